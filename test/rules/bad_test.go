@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -13,7 +14,6 @@ import (
 
 // TestRulesOnTrees checks each rule with small source trees. want is a part of the expected
 // violation, or empty for a valid tree.
-
 func TestRulesOnTrees(t *testing.T) {
 	budget := func(s *tree) []string { return checkBudget(s, map[string]string{"agent.T.reasoned": "a reason"}) }
 	long := strings.Repeat("\n", maxFunctionLines)
@@ -62,6 +62,10 @@ func TestRulesOnTrees(t *testing.T) {
 		{"function in a test", budget, files("agent/a.go", "package agent\n"+within, "agent/a_test.go", "package agent\nfunc f() {"+long+"}"), ""},
 		{"exception not in use", budget, files("agent/a.go", "package agent\n"), "agent.T.reasoned is within the budget"},
 
+		{"package at the limits", checkPackageSizes, packageWith(maxPackageFiles, maxMethods), ""},
+		{"too many files", checkPackageSizes, packageWith(maxPackageFiles+1, maxMethods), "agent: 41 files"},
+		{"too many methods", checkPackageSizes, packageWith(maxPackageFiles, maxMethods+1), "agent.T: 81 methods"},
+
 		{"folder util", checkFolderNames, files("state/util/a.go", "package util"), "state/util"},
 		{"folder helpers", checkFolderNames, files("helpers/a.go", "package helpers"), "helpers"},
 		{"a program's name", checkFolderNames, files("cmd/berth-helper/a.go", "package main"), ""},
@@ -88,6 +92,17 @@ func files(pairs ...string) map[string]string {
 	m := map[string]string{}
 	for i := 0; i < len(pairs); i += 2 {
 		m[pairs[i]] = pairs[i+1]
+	}
+	return m
+}
+
+// packageWith returns a package with a number of files and a type with a number of methods, and a test file with
+// another method.
+func packageWith(fileCount, methodCount int) map[string]string {
+	const method = "\nfunc (t *T) m() {}"
+	m := files("agent/a_test.go", "package agent"+method, "agent/0.go", "package agent"+strings.Repeat(method, methodCount))
+	for i := 1; i < fileCount; i++ {
+		m[fmt.Sprintf("agent/%d.go", i)] = "package agent"
 	}
 	return m
 }

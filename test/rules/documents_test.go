@@ -1,0 +1,108 @@
+package rules
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+// What a document can name: the target of a relative link, `file.go` or `folder/file.go`, and `folder.TestName`.
+var (
+	namedLink = regexp.MustCompile(`\]\(([^)#:]+)(?:#[^)]*)?\)`)
+	namedFile = regexp.MustCompile("`([\\w/-]+\\.(?:go|tsx?|txtar))`")
+	namedTest = regexp.MustCompile("`([a-z0-9/-]+)\\.(Test\\w+)`")
+)
+
+// checkDocuments reports links, source files and tests that a Markdown file names and that don't exist.
+func checkDocuments(t *testing.T, fsys fs.FS) (problems []string) {
+	paths := allPaths(t, fsys)
+	for _, document := range paths {
+		if path.Ext(document) != ".md" {
+			continue
+		}
+		text := readMatching(t, fsys, document)
+		check := func(pattern *regexp.Regexp, exists func(match []string) bool) {
+			for _, match := range pattern.FindAllStringSubmatch(text, -1) {
+				if !exists(match) {
+					problems = append(problems, fmt.Sprintf("%s names %s, which doesn't exist", document, strings.Join(match[1:], ".")))
+				}
+			}
+		}
+		check(namedLink, func(m []string) bool { return slices.Contains(paths, path.Join(path.Dir(document), m[1])) })
+		check(namedFile, func(m []string) bool {
+			return slices.ContainsFunc(paths, func(p string) bool { return strings.HasSuffix("/"+p, "/"+m[1]) })
+		})
+		check(namedTest, func(m []string) bool {
+			return strings.Contains(readMatching(t, fsys, m[1]+"/*_test.go"), "func "+m[2]+"(")
+		})
+	}
+	return problems
+}
+
+// allPaths returns the paths of all files and folders, except those that are built or downloaded.
+func allPaths(t *testing.T, fsys fs.FS) (paths []string) {
+	err := fs.WalkDir(fsys, ".", func(name string, _ fs.DirEntry, err error) error {
+		if slices.Contains([]string{"bin", "build", "web/node_modules"}, name) {
+			return fs.SkipDir
+		}
+		paths = append(paths, name)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return paths
+}
+
+// readMatching returns the text of all files that match a pattern.
+func readMatching(t *testing.T, fsys fs.FS, pattern string) string {
+	names, err := fs.Glob(fsys, pattern)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all strings.Builder
+	for _, name := range names {
+		text, err := fs.ReadFile(fsys, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all.Write(text)
+	}
+	return all.String()
+}
+
+func TestDocuments(t *testing.T) {
+	for _, problem := range checkDocuments(t, os.DirFS(root)) {
+		t.Error(problem)
+	}
+}
+
+func TestDocumentRule(t *testing.T) {
+	for text, want := range map[string]string{
+		"[a](../gpu/mig.go#top) [b](https://example.com) `mig.go` `gpu/mig.go` `gpu.TestMIG`": "",
+		"[a](gpu/mig.go)": "names gpu/mig.go",
+		"`ig.go`":         "names ig.go",
+		"`gpu.TestMI`":    "names gpu.TestMI",
+		"`state.TestMIG`": "names state.TestMIG",
+	} {
+		fsys := fstest.MapFS{"docs/a.md": {Data: []byte(text)}, "gpu/mig.go": {}, "gpu/mig_test.go": {Data: []byte("func TestMIG(")}}
+		expect(t, checkDocuments(t, fsys), want)
+	}
+}
+
+// TestSecurityDocument requires that docs/security.md names each attack of test/attacks.
+func TestSecurityDocument(t *testing.T) {
+	fsys := os.DirFS(root)
+	text := readMatching(t, fsys, "docs/security.md")
+	for _, test := range regexp.MustCompile(`func (Test\w+)\(t `).FindAllStringSubmatch(readMatching(t, fsys, "test/attacks/*_test.go"), -1) {
+		if !strings.Contains(text, "`test/attacks."+test[1]+"`") {
+			t.Errorf("docs/security.md doesn't say what test/attacks.%s attacks", test[1])
+		}
+	}
+}
