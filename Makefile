@@ -11,10 +11,13 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 # All programs and tests are built with the same flags, so that the go command compiles each package
 # once. The tags leave out the C library's functions for names of hosts and users: with them, berth
 # and berth-helper are static. Go's own version stamp (-buildvcs) fails if another user owns the
-# checkout, because git then refuses to read the repository; the linker sets the version.
+# checkout, because git then refuses to read the repository; the linker sets the version. The
+# programs have no information for debuggers (DWARF), so the compiler needn't write any.
 TAGS := netgo,osusergo
-export GOFLAGS += -trimpath -buildvcs=false -tags=$(TAGS)
-GO_BUILD := go build -ldflags '-s -w -X main.version=$(VERSION)'
+export GOFLAGS += -trimpath -buildvcs=false -gcflags=all=-dwarf=false -tags=$(TAGS)
+# Compiler and linker are faster with fewer garbage collections. Programs that they build must not inherit GOGC.
+GO := GOGC=400 go
+GO_BUILD := $(GO) build -ldflags '-s -w -X main.version=$(VERSION)'
 # With "-z lazy", the dynamic linker looks up an NVML function at the first call. Therefore
 # berthd also starts on hosts without NVML, and only the child process that loads the library
 # needs the functions. The warnings about deprecated functions are off, because old drivers need
@@ -45,11 +48,11 @@ RUNTIME_TAGS := no_cri,no_btrfs,no_devmapper,no_zfs,no_tracing,urfave_cli_no_doc
 
 # The first command compiles the packages of all programs together, while npm downloads packages.
 build: prepare-build ## build bin/berthd, bin/berth, bin/berth-helper, and containerd and runc in bin/runtime
-	@go list -e -export -deps -tags $(TAGS),$(RUNTIME_TAGS) $(PROGRAMS) $(RUNTIME) >/dev/null 2>&1 & \
+	@$(GO) list -e -export -deps -tags $(TAGS),$(RUNTIME_TAGS) $(PROGRAMS) $(RUNTIME) >/dev/null 2>&1 & \
 	$(MAKE) --no-print-directory web/dist/index.html; wait
 	$(GO_BUILD) -o bin/ $(PROGRAMS)
-	go build -ldflags '-s -w' -tags $(TAGS),$(RUNTIME_TAGS) -o bin/runtime/ $(RUNTIME)
-	go build -ldflags '-s -w' -tags $(TAGS),no_grpc -o bin/runtime/ $(CONTAINERD)/containerd-shim-runc-v2
+	$(GO) build -ldflags '-s -w' -tags $(TAGS),$(RUNTIME_TAGS) -o bin/runtime/ $(RUNTIME)
+	$(GO) build -ldflags '-s -w' -tags $(TAGS),no_grpc -o bin/runtime/ $(CONTAINERD)/containerd-shim-runc-v2
 
 # berthd contains the web page. The types and the inputs in web/src/*.gen.* come from the document of the API.
 web/dist/index.html: $(shell find web/src -type f ! -name '*.gen.*') web/build.mjs web/tsconfig.json docs/openapi/native.json web/node_modules/.package-lock.json
@@ -151,9 +154,9 @@ prepare-build prepare-run prepare-test prepare-vm prepare-image: prepare-%:
 # The file name has the version, and the finished binary is moved to its name at the end.
 # Therefore make never uses an older or an incomplete golangci-lint.
 $(GOLANGCI):
-	GOBIN=$(CURDIR)/build/tools/new go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
+	GOBIN=$(CURDIR)/build/tools/new $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	mv build/tools/new/golangci-lint $@
 
 $(NFPM):
-	GOBIN=$(CURDIR)/build/tools/new go install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
+	GOBIN=$(CURDIR)/build/tools/new $(GO) install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
 	mv build/tools/new/nfpm $@

@@ -13,7 +13,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 readonly timeout=${TEST_TIMEOUT:-20m}
 readonly hosts='^berth/(runtime|test)(/|$)'
 # The packages with the longest tests start first, so that no package runs alone at the end.
-readonly longest=(berth/test/{e2e,faults,attacks} berth/runtime/containerd berth/test/{web,gpufaults} berth/{cluster,cmd/berth,api,state})
+readonly longest=(berth/test/{e2e,faults,gpufaults} berth/runtime/containerd berth/test/{attacks,web} berth/{cluster,cmd/berth,state,agent})
 
 # The long tests are left out of "make test": they compute for a minute, build an image with Jupyter,
 # or install the clients of other products from npm.
@@ -41,18 +41,19 @@ mkdir -p build
 
 packages() { printf '%s\n' "${longest[@]}" "$(go list ./...)" | grep -E "$@"; }
 
-go_test() { xargs go test -json -vet=off -timeout "$timeout" "$@"; }
+# GOGC speeds up compiler and linker; the tests run with the default.
+go_test() { GOGC=400 xargs go test -exec 'env -u GOGC' -json -vet=off -timeout "$timeout" "$@"; }
 
 # run_all tests all packages, with more flags of "go test".
 run_all() {
 	local failed=0 others
 	(
 		renice -n 5 "$BASHPID" >/dev/null
-		packages -v "$hosts" | TMPDIR=$memory go_test -p 2 "$@"
+		packages -v "$hosts" | TMPDIR=$memory go_test -p 3 "$@"
 	) >build/others.json 2>&1 &
 	others=$!
 	trap 'pkill -P "$others" || true' EXIT # an interrupt doesn't reach background processes
-	packages "$hosts" | go_test -p 3 "$@" || failed=1
+	packages "$hosts" | go_test -p 4 "$@" || failed=1
 	wait "$others" || failed=1
 	trap - EXIT
 	cat build/others.json
@@ -65,7 +66,7 @@ run_long() {
 	# its own mount namespace, in which the volumes of tests would stay in use.
 	go run ./test/image/jupyter &
 	image=$!
-	go list -race -test -deps -export ./... >/dev/null
+	GOGC=400 go list -race -test -deps -export ./... >/dev/null
 	wait "$image"
 	run_all -race -short -skip "$skip" || failed=1
 	packages '^berth/(state|cluster|cluster/leader)$' | go_test -p 1 -run "$models|$sized" || failed=1
