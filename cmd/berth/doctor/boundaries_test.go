@@ -58,7 +58,7 @@ func TestBoundaries(t *testing.T) {
 				must(t, os.MkdirAll(filepath.Dir(root+name), 0o755))
 				must(t, os.WriteFile(root+name, []byte(text), 0o644))
 			}
-			e := &checker{Options: Options{}.withDefaults(), Host: Host{Root: root,
+			e := &checker{Options: Options{DataDir: "/var/lib/berth"}, Host: Host{Root: root,
 				Statfs: func(string) (Filesystem, error) { return c.fs, nil },
 				Sync:   func(string) ([]time.Duration, error) { return []time.Duration{c.fsync}, nil },
 			}}

@@ -1,7 +1,7 @@
 package doctor
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -25,15 +25,15 @@ func (e *checker) daemonPid() int {
 }
 
 // privateMounts maps the systemd settings that give a unit its own mount namespace
-// (systemd.exec(5)) to the values that don't.
-var privateMounts = map[string][]string{
-	"PrivateTmp": {"no"}, "PrivateDevices": {"no"}, "PrivateMounts": {"no"}, "PrivateIPC": {"no"}, "DynamicUser": {"no"},
-	"ProtectSystem": {"no"}, "ProtectHome": {"no"}, "ProtectControlGroups": {"no"},
-	"ProtectKernelTunables": {"no"}, "ProtectKernelModules": {"no"}, "ProtectKernelLogs": {"no"},
-	"ProtectProc": {"default"}, "ProcSubset": {"all"},
-	"ReadWritePaths": nil, "ReadOnlyPaths": nil, "InaccessiblePaths": nil, "ExecPaths": nil, "NoExecPaths": nil,
-	"BindPaths": nil, "BindReadOnlyPaths": nil, "TemporaryFileSystem": nil,
-	"MountFlags": {"0"}, "RootDirectory": nil, "RootImage": nil, "MountImages": nil, "ExtensionImages": nil,
+// (systemd.exec(5)) to the value that doesn't. An empty value is harmless for all settings.
+var privateMounts = map[string]string{
+	"PrivateTmp": "no", "PrivateDevices": "no", "PrivateMounts": "no", "PrivateIPC": "no", "DynamicUser": "no",
+	"ProtectSystem": "no", "ProtectHome": "no", "ProtectControlGroups": "no",
+	"ProtectKernelTunables": "no", "ProtectKernelModules": "no", "ProtectKernelLogs": "no",
+	"ProtectProc": "default", "ProcSubset": "all",
+	"ReadWritePaths": "", "ReadOnlyPaths": "", "InaccessiblePaths": "", "ExecPaths": "", "NoExecPaths": "",
+	"BindPaths": "", "BindReadOnlyPaths": "", "TemporaryFileSystem": "",
+	"MountFlags": "0", "RootDirectory": "", "RootImage": "", "MountImages": "", "ExtensionImages": "",
 }
 
 func (e *checker) unit(ctx context.Context) {
@@ -87,7 +87,7 @@ func (e *checker) checkUnitState(p map[string]string) {
 func (e *checker) checkUnitMounts(p map[string]string) {
 	var set []string
 	for name, harmless := range privateMounts {
-		if value := p[name]; value != "" && !slices.Contains(harmless, value) {
+		if value := p[name]; value != "" && value != harmless {
 			set = append(set, name+"="+value)
 		}
 	}
@@ -96,10 +96,7 @@ func (e *checker) checkUnitMounts(p map[string]string) {
 		e.ok("unit-mounts", "berthd.service has no setting that hides volumes from containerd")
 		return
 	}
-	where := p["FragmentPath"]
-	if p["DropInPaths"] != "" {
-		where += " " + p["DropInPaths"]
-	}
+	where := p["FragmentPath"] + " " + p["DropInPaths"]
 	e.fail("unit-mounts", "remove them from "+strings.TrimSpace(where)+", then systemctl daemon-reload && systemctl restart berthd",
 		"berthd.service has its own mount namespace, which hides volumes from containerd, because of: %s", strings.Join(set, ", "))
 }
@@ -149,20 +146,18 @@ func (e *checker) controlSocket(context.Context) {
 	}
 }
 
+// socketGroup returns the name of a group and the names of its members.
 func (e *checker) socketGroup(gid uint32) (name, members string) {
-	for lines := bufio.NewScanner(strings.NewReader(e.read("/etc/group"))); lines.Scan(); {
-		if f := strings.Split(lines.Text(), ":"); len(f) == 4 && f[2] == strconv.FormatUint(uint64(gid), 10) {
-			if members = strings.ReplaceAll(f[3], ",", ", "); members == "" {
-				members = "none"
-			}
-			return f[0], members
+	for line := range strings.SplitSeq(e.read("/etc/group"), "\n") {
+		if f := strings.Split(line, ":"); len(f) == 4 && f[2] == fmt.Sprint(gid) {
+			return f[0], cmp.Or(strings.ReplaceAll(f[3], ",", ", "), "none")
 		}
 	}
-	return fmt.Sprintf("%d", gid), "unknown"
+	return fmt.Sprint(gid), "unknown"
 }
 
-// readEnd returns why this server has stopped for good, and what to do; empty: it hasn't.
-func (e *checker) readEnd() string {
+// readStopReason returns why this server has stopped for good, and what to do; empty: the server hasn't stopped.
+func (e *checker) readStopReason() string {
 	var membership struct {
 		Successor struct {
 			Reason string `json:"reason"`
@@ -173,29 +168,23 @@ func (e *checker) readEnd() string {
 }
 
 func (e *checker) daemon(ctx context.Context) {
-	if e.Daemon == nil {
-		return
+	var d Daemon
+	err := fs.ErrNotExist
+	hasSocket := e.exists(e.Socket)
+	if hasSocket {
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
+		d, err = e.Daemon(ctx)
 	}
-	if !e.exists(e.Socket) {
-		if e.UID != 0 {
-			e.warn("berthd", runAsRoot, "berthd doesn't run here, or this user has no access to %s", e.Socket)
-			return
-		}
-		if reason := e.readEnd(); reason != "" {
-			e.fail("berthd", "", "berthd can't start: %s", reason)
-			return
-		}
-		e.warn("berthd", "systemctl start berthd, or start berthd by hand", "berthd doesn't run here: %s doesn't exist", e.Socket)
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	d, err := e.Daemon(ctx)
 	switch {
+	case !hasSocket && e.UID != 0:
+		e.warn("berthd", runAsRoot, "berthd doesn't run here, or this user has no access to %s", e.Socket)
 	case err != nil && e.UID != 0:
 		e.warn("berthd", runAsRoot, "this user can't connect to berthd on %s: %v", e.Socket, err)
-	case err != nil && e.readEnd() != "":
-		e.fail("berthd", "", "berthd can't start: %s", e.readEnd())
+	case err != nil && e.readStopReason() != "":
+		e.fail("berthd", "", "berthd can't start: %s", e.readStopReason())
+	case !hasSocket:
+		e.warn("berthd", "systemctl start berthd, or start berthd by hand", "berthd doesn't run here: %s doesn't exist", e.Socket)
 	case err != nil:
 		e.fail("berthd", "see why: systemctl status berthd; journalctl -u berthd -e", "berthd doesn't answer on %s: %v", e.Socket, err)
 	case d.IsWorker && d.Message != "":
@@ -234,7 +223,7 @@ type Guard struct {
 const guardLog = "journalctl -u berth-guard -e; without systemd see guard.log in the directory guard of berthd's run_dir"
 
 func (e *checker) guard(ctx context.Context) {
-	if e.Guard == nil || e.needsRoot("guard") {
+	if e.needsRoot("guard") {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)

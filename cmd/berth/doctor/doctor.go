@@ -10,19 +10,18 @@ import (
 	"berth/model"
 )
 
-// Options say which resources of the host berth uses. The zero value stands for berthd's defaults.
+// Options say which resources of the host berth uses.
 type Options struct {
-	DataDir string       // empty: /var/lib/berth
-	Socket  string       // control socket; empty: /run/berth/berth.sock
-	Subnet  netip.Prefix // of the containers' network; zero: 10.89.0.0/16
-	Bridge  string       // bridge of the containers' network; empty: berth0
+	DataDir string
+	Socket  string       // control socket
+	Subnet  netip.Prefix // of the containers' network
+	Bridge  string       // of the containers' network
 	// Programs is the directory of the containerd and runc that berthd starts; empty: PATH.
 	Programs string
 
-	// Daemon returns the status of the berthd at the control socket. It is called only if the socket
-	// exists; nil skips the check.
+	// Daemon returns the status of the berthd at the control socket. Daemon is called only if the socket exists.
 	Daemon func(context.Context) (Daemon, error)
-	// Guard returns the status of the host's guard; nil skips the check.
+	// Guard returns the status of the host's guard.
 	Guard func(context.Context) (Guard, error)
 }
 
@@ -41,26 +40,10 @@ type Daemon struct {
 	Shares     []model.Share
 }
 
-func (o Options) withDefaults() Options {
-	if o.DataDir == "" {
-		o.DataDir = "/var/lib/berth"
-	}
-	if o.Socket == "" {
-		o.Socket = "/run/berth/berth.sock"
-	}
-	if !o.Subnet.IsValid() {
-		o.Subnet = netip.MustParsePrefix("10.89.0.0/16")
-	}
-	if o.Bridge == "" {
-		o.Bridge = "berth0"
-	}
-	return o
-}
-
 // Check runs all checks. It writes a temporary file of 40 KiB to the data directory and changes
 // nothing else. After the end of ctx the results are invalid.
 func Check(ctx context.Context, h Host, o Options) []model.Check {
-	e := &checker{Host: h, Options: o.withDefaults()}
+	e := &checker{Host: h, Options: o}
 	for _, check := range []func(context.Context){
 		e.user, e.kernel, e.features, e.cgroups, e.securityModules, e.openFiles,
 		e.containerd, e.runc, e.toolkit, e.filesystemTools,

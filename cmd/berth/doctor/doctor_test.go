@@ -241,12 +241,10 @@ func TestJudgements(t *testing.T) {
 		"node isn't known":         {daemon(Daemon{Version: "1.0"}, nil), map[string]want{"berthd": {warn, "isn't in the cluster yet"}}},
 		"a share isn't mounted": {daemon(Daemon{Version: "1.0", Node: "host1", Ready: true, Shares: []model.Share{{Name: "nfs", Path: "/mnt/nfs", Problem: "its directory is empty"}}}, nil),
 			map[string]want{"share-nfs": {warn, "share nfs (/mnt/nfs): its directory is empty"}}},
-		"no guard":              {guard(Guard{}, errors.New("refused")), map[string]want{"guard": {fail, "doesn't answer"}}},
-		"a guard in the open":   {guard(Guard{MissingProtection: []string{"no lock"}}, nil), map[string]want{"guard": {warn, "no lock"}}},
-		"damaged deadlines":     {guard(Guard{Damaged: 2}, nil), map[string]want{"guard": {warn, "can't read 2 stored"}}},
-		"a guard with errors":   {guard(Guard{Error: "disk full"}, nil), map[string]want{"guard": {warn, "disk full"}}},
-		"the guard isn't asked": {func(m *machine) { m.options.Guard = nil }, map[string]want{"guard": {}}},
-		"berthd isn't asked":    {func(m *machine) { m.options.Daemon = nil }, map[string]want{"berthd": {}}},
+		"no guard":            {guard(Guard{}, errors.New("refused")), map[string]want{"guard": {fail, "doesn't answer"}}},
+		"a guard in the open": {guard(Guard{MissingProtection: []string{"no lock"}}, nil), map[string]want{"guard": {warn, "no lock"}}},
+		"damaged deadlines":   {guard(Guard{Damaged: 2}, nil), map[string]want{"guard": {warn, "can't read 2 stored"}}},
+		"a guard with errors": {guard(Guard{Error: "disk full"}, nil), map[string]want{"guard": {warn, "disk full"}}},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -58,10 +59,7 @@ func (h Host) path(name string) string { return h.Root + name }
 
 // read returns a file without surrounding white space, or "" if the file can't be read.
 func (h Host) read(name string) string {
-	text, err := os.ReadFile(h.path(name)) // #nosec G304 -- files of this host
-	if err != nil {
-		return ""
-	}
+	text, _ := os.ReadFile(h.path(name)) // #nosec G304 -- files of this host
 	return strings.TrimSpace(string(text))
 }
 
@@ -141,7 +139,7 @@ func runProgram(ctx context.Context, path string, args ...string) (string, error
 	if ctx.Err() != nil {
 		return "", fmt.Errorf("%s doesn't end", path)
 	}
-	if failed := (*exec.ExitError)(nil); errors.As(err, &failed) && len(failed.Stderr) > 0 {
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok && len(failed.Stderr) > 0 {
 		return "", fmt.Errorf("%s: %s", path, strings.Join(strings.Fields(string(failed.Stderr)), " "))
 	}
 	if err != nil {
@@ -164,11 +162,8 @@ func statfs(path string) (Filesystem, error) {
 	if err := unix.Statfs(path, &s); err != nil {
 		return Filesystem{}, fmt.Errorf("statfs %s: %w", path, err)
 	}
-	magic := int64(s.Type)
-	name, ok := fsNames[magic&0xffffffff]
-	if !ok {
-		name = fmt.Sprintf("type %#x", magic&0xffffffff)
-	}
+	magic := int64(s.Type) & 0xffffffff
+	name := cmp.Or(fsNames[magic], fmt.Sprintf("type %#x", magic))
 	block := uint64(s.Frsize) // #nosec G115 -- a size
 	return Filesystem{Type: name, Size: s.Blocks * block, Free: s.Bavail * block, Inodes: s.Files, FreeInodes: s.Ffree}, nil
 }
@@ -218,12 +213,8 @@ func pingGRPC(ctx context.Context, socket string) error {
 		return err
 	}
 	frame := make([]byte, len(emptySettings))
-	for n := 0; n < len(frame); {
-		more, err := conn.Read(frame[n:])
-		if err != nil {
-			return fmt.Errorf("the server accepts connections but doesn't answer: %w", err)
-		}
-		n += more
+	if _, err := io.ReadFull(conn, frame); err != nil {
+		return fmt.Errorf("the server accepts connections but doesn't answer: %w", err)
 	}
 	if frame[3] != emptySettings[3] {
 		return errors.New("the server doesn't use gRPC")

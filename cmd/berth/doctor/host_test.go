@@ -20,7 +20,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // TestThisHost: the files and programs that the checks use exist on any host where the tests run as
 // root.
 func TestThisHost(t *testing.T) {
-	checks := checksByName(t, Check(t.Context(), ThisHost(), Options{DataDir: t.TempDir()}))
+	o := healthy().options
+	o.DataDir, o.Programs = t.TempDir(), ""
+	checks := checksByName(t, Check(t.Context(), ThisHost(), o))
 	for _, name := range []string{
 		"root", "kernel", "kernel-features", "loop-devices", "cgroups", "containerd", "containerd-version",
 		"containerd-cves", "runc", "runc-cves", "e2fsprogs", "firewall", "disk-data-type", "fsync", "memory", "clock", "open-files",

@@ -38,8 +38,8 @@ func (e *checker) kernel(context.Context) {
 // kernelFeature is a kernel module or option that berth needs.
 type kernelFeature struct {
 	module, config string
-	filesystem     bool // listed in /proc/filesystems if loaded
-	why            string
+	filesystem     bool   // listed in /proc/filesystems if loaded
+	why            string // what needs the feature
 }
 
 var neededFeatures = []kernelFeature{
@@ -125,12 +125,7 @@ func (e *checker) cgroups(context.Context) {
 
 func (e *checker) cgroupV2() {
 	has := strings.Fields(e.read("/sys/fs/cgroup/cgroup.controllers"))
-	var missing []string
-	for _, name := range []string{"cpu", "memory", "pids"} {
-		if !slices.Contains(has, name) {
-			missing = append(missing, name)
-		}
-	}
+	missing := slices.DeleteFunc([]string{"cpu", "memory", "pids"}, func(name string) bool { return slices.Contains(has, name) })
 	// cgroup v2 has no devices controller; access to devices is controlled by BPF programs.
 	if config := e.kernelConfig(); len(config) > 1 && !strings.Contains(config, "\nCONFIG_CGROUP_BPF=y") {
 		missing = append(missing, "devices (CONFIG_CGROUP_BPF)")

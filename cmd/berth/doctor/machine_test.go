@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -88,9 +89,10 @@ func healthy() *machine {
 		clock:   Clock{Synchronised: true, MaxError: 5 * time.Millisecond},
 		hello:   map[string]error{},
 		sockets: map[string]os.FileMode{"/run/berth/berth.sock": 0o660}, group: 777,
-		options: Options{Programs: "/usr/lib/berth", Daemon: func(context.Context) (Daemon, error) {
-			return Daemon{Version: "1.0", Node: "host1", Ready: true}, nil
-		}, Guard: func(context.Context) (Guard, error) { return Guard{Pid: 8}, nil }},
+		options: Options{DataDir: "/var/lib/berth", Socket: "/run/berth/berth.sock", Subnet: netip.MustParsePrefix("10.89.0.0/16"), Bridge: "berth0",
+			Programs: "/usr/lib/berth", Daemon: func(context.Context) (Daemon, error) {
+				return Daemon{Version: "1.0", Node: "host1", Ready: true}, nil
+			}, Guard: func(context.Context) (Guard, error) { return Guard{Pid: 8}, nil }},
 	}
 	for _, program := range []string{"nvidia-ctk", "systemctl", "dpkg-query", "nft", "iptables", "iptables-restore", "mkfs.ext4", "e2fsck", "resize2fs"} {
 		m.files["/usr/bin/"+program] = ""

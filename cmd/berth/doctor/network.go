@@ -3,8 +3,9 @@ package doctor
 import (
 	"context"
 	"encoding/binary"
-	"encoding/hex"
+	"math/bits"
 	"net/netip"
+	"strconv"
 	"strings"
 )
 
@@ -70,8 +71,7 @@ func (e *checker) routes(context.Context) {
 		if len(fields) < 8 || fields[0] == e.Bridge {
 			continue
 		}
-		route, ok := routePrefix(fields[1], fields[7])
-		if ok && route.Bits() > 0 && route.Overlaps(e.Subnet) {
+		if route := routePrefix(fields[1], fields[7]); route.Bits() > 0 && route.Overlaps(e.Subnet) {
 			e.fail("subnet", "set [network] subnet in /etc/berth/berthd.toml to an unused subnet, and repeat this check with --subnet",
 				"the containers' subnet %s overlaps with this host's route to %s on %s", e.Subnet, route, fields[0])
 			return
@@ -81,18 +81,13 @@ func (e *checker) routes(context.Context) {
 }
 
 // routePrefix parses a destination and mask of /proc/net/route, whose byte order is the machine's:
-// little endian on all supported machines.
-func routePrefix(destination, mask string) (netip.Prefix, bool) {
-	raw, err := hex.DecodeString(destination)
-	rawMask, errMask := hex.DecodeString(mask)
-	if err != nil || errMask != nil || len(raw) != 4 || len(rawMask) != 4 {
-		return netip.Prefix{}, false
+// little endian on all supported machines. For other texts, such as the headings, the prefix is invalid.
+func routePrefix(destination, mask string) netip.Prefix {
+	address, err := strconv.ParseUint(destination, 16, 32)
+	ones, errMask := strconv.ParseUint(mask, 16, 32)
+	if err != nil || errMask != nil || len(destination) != 8 {
+		return netip.Prefix{}
 	}
-	var address [4]byte
-	binary.BigEndian.PutUint32(address[:], binary.LittleEndian.Uint32(raw))
-	bits := 0
-	for m := binary.LittleEndian.Uint32(rawMask); m&(1<<31) != 0; m <<= 1 {
-		bits++
-	}
-	return netip.PrefixFrom(netip.AddrFrom4(address), bits), true
+	bytes := binary.LittleEndian.AppendUint32(nil, uint32(address))
+	return netip.PrefixFrom(netip.AddrFrom4([4]byte(bytes)), bits.OnesCount64(ones))
 }

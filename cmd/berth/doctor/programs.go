@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/mod/semver"
@@ -51,7 +52,7 @@ func (e *checker) containerd(ctx context.Context) {
 	if program == "" {
 		return
 	}
-	version := e.programVersion(ctx, "containerd-version", program, "--version")
+	version := e.programVersion(ctx, "containerd-version", program)
 	switch {
 	case version == "":
 	case semver.Compare(version, minContainerd) < 0:
@@ -92,7 +93,7 @@ func (e *checker) runc(ctx context.Context) {
 		e.fail("runc", installPrograms, "runc isn't installed: containers can't start")
 		return
 	}
-	if version := e.programVersion(ctx, "runc", program, "--version"); version != "" {
+	if version := e.programVersion(ctx, "runc", program); version != "" {
 		e.ok("runc", "%s is version %s", program, version[1:])
 		e.checkVulnerabilities(ctx, "runc-cves", program, version, advisory.Runc)
 	}
@@ -105,7 +106,7 @@ func (e *checker) toolkit(ctx context.Context) {
 	if program == "" {
 		return
 	}
-	if version := e.programVersion(ctx, "nvidia-toolkit", program, "--version"); version != "" {
+	if version := e.programVersion(ctx, "nvidia-toolkit", program); version != "" {
 		e.ok("nvidia-toolkit", "%s is version %s; berth doesn't use it", program, version[1:])
 		e.checkVulnerabilities(ctx, "nvidia-toolkit-cves", program, version, advisory.Toolkit)
 	}
@@ -113,15 +114,15 @@ func (e *checker) toolkit(ctx context.Context) {
 
 // programVersion runs a program to find its version. If the version is unknown, it adds a warning
 // or failure and returns "".
-func (e *checker) programVersion(ctx context.Context, name, program, flag string) string {
-	out, err := e.Run(ctx, program, flag)
+func (e *checker) programVersion(ctx context.Context, name, program string) string {
+	out, err := e.Run(ctx, program, "--version")
 	if err != nil {
-		e.fail(name, "run "+program+" "+flag+" to see the error", "the version is unknown: %v", err)
+		e.fail(name, "run "+program+" --version to see the error", "the version is unknown: %v", err)
 		return ""
 	}
 	version := advisory.ParseVersion(out)
 	if version == "" {
-		e.warn(name, "", "the version is unknown: %s %s prints %q", program, flag, out)
+		e.warn(name, "", "the version is unknown: %s --version prints %q", program, out)
 	}
 	return version
 }
@@ -134,17 +135,8 @@ func (e *checker) checkVulnerabilities(ctx context.Context, name, program, versi
 	var open, fix []string
 	fixedByDistribution := 0
 	for _, h := range advisory.Affecting(known, version) {
-		left := h.CVEs
-		if p.backportsFixes() {
-			left = nil
-			for _, cve := range h.CVEs {
-				if strings.Contains(p.changelog, cve) {
-					fixedByDistribution++
-				} else {
-					left = append(left, cve)
-				}
-			}
-		}
+		left := slices.DeleteFunc(slices.Clone(h.CVEs), p.hasFixed)
+		fixedByDistribution += len(h.CVEs) - len(left)
 		if len(left) > 0 {
 			open = append(open, h.Describe(left))
 			fix = append(fix, left...)
@@ -176,6 +168,10 @@ func (p debianPackage) isUbuntu() bool { return strings.Contains(p.maintainer, "
 // Docker's, have upstream versions.
 func (p debianPackage) backportsFixes() bool {
 	return strings.Contains(p.maintainer, "debian.org") || p.isUbuntu()
+}
+
+func (p debianPackage) hasFixed(cve string) bool {
+	return p.backportsFixes() && strings.Contains(p.changelog, cve)
 }
 
 func (p debianPackage) upgradeAdvice(cves []string) string {

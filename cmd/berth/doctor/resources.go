@@ -63,18 +63,18 @@ func (e *checker) checkDiskSpace(name, dir string) *Filesystem {
 		return nil
 	}
 	free := fmt.Sprintf("%s: %s of %s are free", dir, bytesText(fs.Free), bytesText(fs.Size))
-	room := "free disk space, or use a larger disk"
+	fixSpace := "free disk space, or use a larger disk"
 	switch {
 	case fs.Inodes > 0 && fs.FreeInodes == 0:
 		e.fail(name, "delete files, or recreate the file system with more inodes", "%s has no inodes left", dir)
 	case fs.Free < minDiskFree:
-		e.fail(name, room, "%s", free)
+		e.fail(name, fixSpace, "%s", free)
 	case fs.Free < diskReserve:
-		e.warn(name, room, "%s, less than the %s that berthd reserves: no storage can be allocated", free, bytesText(diskReserve))
+		e.warn(name, fixSpace, "%s, less than the %s that berthd reserves: no storage can be allocated", free, bytesText(diskReserve))
 	case fs.Inodes > 0 && (fs.Inodes-fs.FreeInodes)*100/fs.Inodes >= maxInodeUse:
 		e.warn(name, "delete files, or recreate the file system with more inodes", "%s has used %d of %d inodes", dir, fs.Inodes-fs.FreeInodes, fs.Inodes)
 	case fs.Size > 0 && (fs.Size-min(fs.Free, fs.Size))*100/fs.Size >= imageGCThreshold:
-		e.warn(name, room, "%s: above %d %% usage, berthd removes unused pulled images", free, imageGCThreshold)
+		e.warn(name, fixSpace, "%s: above %d %% usage, berthd removes unused pulled images", free, imageGCThreshold)
 	default:
 		e.ok(name, "%s", free)
 	}

@@ -11,7 +11,7 @@ func TestRoutePrefix(t *testing.T) {
 		{"Destination", "Mask"}:  "invalid Prefix",
 		{"00", "00"}:             "invalid Prefix",
 	} {
-		if got, _ := routePrefix(words[0], words[1]); got.String() != want {
+		if got := routePrefix(words[0], words[1]); got.String() != want {
 			t.Errorf("%v: %v, want %s", words, got, want)
 		}
 	}
