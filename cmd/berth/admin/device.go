@@ -33,7 +33,7 @@ func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 			{Title: "STATE", Cell: func(d *gpu.Device) string { return string(d.State) }},
 			{Title: "HEALTH", Cell: deviceHealth},
 			{Title: "HELD BY", Cell: func(d *gpu.Device) string { return holderText(n, d) }},
-			{Title: "SOURCE", Cell: func(d *gpu.Device) string { return deviceSource(d) }},
+			{Title: "SOURCE", Cell: deviceSource},
 			{Title: "PCI", Wide: true, Cell: func(d *gpu.Device) string { return d.PCIBusID }},
 			{Title: "REASON", Wide: true, Cell: func(d *gpu.Device) string { return d.Problem().Reason }},
 			{Title: "PROBLEM", Cell: problemCause},
@@ -154,10 +154,7 @@ PROBLEM). A MIG slice has the index of its GPU and its own, such as 1:0.
 -o wide also shows the UUIDs, and what to do about a problem.`,
 		Example: `  berth device ls
   berth device ls --node gpu-1 --state free`,
-	}, cli.ListSource[gpu.Device]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]gpu.Device, error) { return cli.AllDevices(ctx, cl, o) },
-		View:  deviceView,
-	})
+	}, func(ctx context.Context, cl *client.Client) ([]gpu.Device, error) { return cli.AllDevices(ctx, cl, o) }, deviceView)
 	c.Flags().StringVar(&o.Node, "node", "", "only GPUs of this node")
 	c.Flags().Var(quantity.WordFlag(&o.State, "free", "held", "releasing", "stuck", "unavailable"), "state", "only GPUs in this state: free, held, releasing, stuck or unavailable")
 	return c
@@ -168,15 +165,10 @@ func deviceGetCommand(a *cli.App) *cobra.Command {
 		Use:     "get UUID",
 		Short:   "Show one GPU",
 		Example: `  berth device get GPU-11111111-2222-3333-4444-555555555555`,
-	}, func(ctx context.Context, cl *client.Client, uuid string) (*gpu.Device, error) {
-		return cl.Devices.Get(ctx, uuid)
-	}, deviceView)
+	}, cli.Devices.Get, deviceView)
 }
 
-func deviceIDs(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := cli.ListAll(ctx, cl.Devices, client.ListOptions{})
-	return output.Map(items, func(d gpu.Device) string { return d.UUID }), err
-}
+var deviceIDs = cli.Devices.All().Names(func(d *gpu.Device) string { return d.UUID })
 
 func deviceClearCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
@@ -201,17 +193,12 @@ command isn't needed. Faults that the driver still reports don't end.`,
 }
 
 func deviceForgetCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	return cli.DeleteCommand(a, cobra.Command{
 		Use:     "forget UUID...",
 		Aliases: []string{"rm", "remove"},
 		Short:   "Remove GPUs that were taken out of their hosts from the list",
 		Long: `Removes GPUs that the driver of their host doesn't list any more, and ends the warnings
 about them. A GPU that the driver lists or that a run holds can't be removed.`,
 		Example: `  berth device forget GPU-11111111-2222-3333-4444-555555555555`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			return a.ForEach(c.Context(), args, "GPU %s removed", func(uuid string) error {
-				return cl.Devices.Delete(c.Context(), uuid)
-			})
-		}),
-	}
+	}, cli.Devices, "GPU %s removed")
 }

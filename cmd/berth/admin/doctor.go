@@ -55,7 +55,7 @@ first). The exit code is 1 if a check failed.`,
 		if o.Subnet, err = netip.ParsePrefix(subnet); err != nil || !o.Subnet.Addr().Is4() {
 			return cli.Usagef("--subnet %q isn't an IPv4 network such as 10.89.0.0/16", subnet)
 		}
-		o.Socket = cmp.Or(cmp.Or(a.Socket, os.Getenv("BERTH_SOCKET")), client.DefaultSocket)
+		o.Socket = cmp.Or(a.Socket, os.Getenv("BERTH_SOCKET"), client.DefaultSocket)
 		o.Programs = runtime.ProgramDir()
 		o.Daemon = askDaemon(o.Socket)
 		o.Guard = askGuard(filepath.Join(runDir, "guard", "guard.sock"))
@@ -156,7 +156,7 @@ func showChecks(a *cli.App, checks []model.Check) error {
 			advice = append(advice, []string{c.Name, c.Fix})
 		}
 	}
-	if !a.IsMachineReadable() && a.Format != "name" {
+	if a.IsForPeople() {
 		a.PrintLine("")
 		a.WriteSections([]output.Section{{Label: "What to do", Rows: advice}})
 		a.PrintLine("%d checks: %s", len(checks), countsText(counts, []string{"ok", "warn", "fail"}))

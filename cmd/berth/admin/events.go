@@ -93,11 +93,8 @@ func latestEvents(ctx context.Context, cl *client.Client, object string, last in
 // followEvents prints the latest events, then new events until ctx or the timeout ends, which is no
 // error.
 func followEvents(ctx context.Context, a *cli.App, cl *client.Client, object string, last int, timeout time.Duration) error {
-	if timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
-		defer cancel()
-	}
+	ctx, cancel := cli.WithTimeout(ctx, timeout)
+	defer cancel()
 	events, err := latestEvents(ctx, cl, object, last)
 	t, after := a.NewTable(), ""
 	if len(events) > 0 {
@@ -129,11 +126,11 @@ func auditView(n *cli.NameResolver) output.View[model.AuditRecord] {
 			{Title: "NO", Cell: func(r *model.AuditRecord) string { return strconv.FormatUint(r.Number, 10) }},
 			{Title: "TIME", Cell: func(r *model.AuditRecord) string { return r.At.UTC().Format(time.RFC3339) }},
 			{Title: "ACTOR", Cell: func(r *model.AuditRecord) string { return r.Actor }},
-			{Title: "KEY", Cell: func(r *model.AuditRecord) string { return output.OrDash(r.Key) }},
+			{Title: "KEY", Cell: func(r *model.AuditRecord) string { return r.Key }},
 			{Title: "ACTION", Cell: func(r *model.AuditRecord) string { return r.Action }},
-			{Title: "TARGET", Cell: func(r *model.AuditRecord) string { return output.OrDash(r.Target) }},
+			{Title: "TARGET", Cell: func(r *model.AuditRecord) string { return r.Target }},
 			{Title: "RESULT", Cell: auditResult},
-			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.AuditRecord) string { return output.OrDash(n.Workspace(r.Workspace)) }},
+			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.AuditRecord) string { return n.Workspace(r.Workspace) }},
 			{Title: "REQUEST", Wide: true, Cell: func(r *model.AuditRecord) string { return r.RequestID }},
 		},
 	}

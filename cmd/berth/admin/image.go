@@ -55,12 +55,7 @@ func imageListCommand(a *cli.App) *cobra.Command {
 		Short: "List images, with a row for each node that has the image",
 		Example: `  berth image ls
   berth image ls --node gpu-1`,
-	}, cli.ListSource[model.ImageOnNode]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.ImageOnNode, error) {
-			return cli.ListAll(ctx, cl.Images, o)
-		},
-		View: imageView,
-	})
+	}, cli.Images.Where(&o), imageView)
 	c.Flags().StringVar(&o.Node, "node", "", "only images on this node")
 	return c
 }
@@ -87,11 +82,10 @@ count only in this workspace, and images of a member only in the member's instan
 			if args[0] == "-" && len(nodes) > 0 {
 				return cli.Usagef("standard input can be imported to one node only: write the archive to a file, or use --node")
 			}
-			to := []string{o.Node}
-			if len(nodes) > 0 {
-				to = nodes
+			if len(nodes) == 0 {
+				nodes = []string{o.Node}
 			}
-			return importToNodes(c.Context(), a, cl, args[0], to, o)
+			return importToNodes(c.Context(), a, cl, args[0], nodes, o)
 		}),
 	}
 	c.Flags().StringVar(&o.Node, "node", "", "target node (default: the daemon's host)")
@@ -169,13 +163,13 @@ func sendArchive(ctx context.Context, a *cli.App, cl *client.Client, file string
 	return cl.ImportImage(ctx, archive, o, func(sent int64) {
 		switch {
 		case sent < next && sent != size:
+			return
 		case size > 0:
 			p.Show(fmt.Sprintf("sent %s of %s (%d %%)", quantity.FormatBytes(sent), quantity.FormatBytes(size), 100*sent/size))
-			next = sent + output.ProgressStep
 		default:
 			p.Show("sent " + quantity.FormatBytes(sent))
-			next = sent + output.ProgressStep
 		}
+		next = sent + output.ProgressStep
 	})
 }
 
@@ -217,10 +211,7 @@ func imageRemoveCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-func imageReferences(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := cli.ListAll(ctx, cl.Images, client.ListOptions{})
-	return output.Map(items, func(i model.ImageOnNode) string { return i.Reference }), err
-}
+var imageReferences = cli.Images.All().Names(func(i *model.ImageOnNode) string { return i.Reference })
 
 func imagePullCommand(a *cli.App) *cobra.Command {
 	var node string
@@ -238,8 +229,7 @@ start faster. An interrupted pull continues where it stopped.`,
 			if err != nil {
 				return err
 			}
-			k := output.View[model.NodeImage]{Name: func(i *model.NodeImage) string { return i.Reference }}
-			return output.PrintResult(a.Printer, k, image, "image %s pulled (%s, %s)", image.Reference, image.Digest, quantity.FormatBytes(image.Size))
+			return a.PrintResult(image, image.Reference, "image %s pulled (%s, %s)", image.Reference, image.Digest, quantity.FormatBytes(image.Size))
 		}),
 	}
 	c.Flags().StringVar(&node, "node", "", "target node (default: the daemon's host)")
@@ -252,10 +242,7 @@ func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullI
 	defer p.Clear()
 	tenth := int64(-1)
 	return cl.PullImage(ctx, r, func(now oci.PullProgress) {
-		done := int64(0)
-		if now.TotalBytes > 0 {
-			done = 100 * min(now.DoneBytes, now.TotalBytes) / now.TotalBytes
-		}
+		done := downloadedPercent(&now)
 		rest := fmt.Sprintf("%s of %s, %d of %d layers", quantity.FormatBytes(now.DoneBytes), quantity.FormatBytes(now.TotalBytes), now.LayersDone, now.Layers)
 		if now.Unpacking {
 			done, rest = 100, "unpacking"
@@ -268,6 +255,11 @@ func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullI
 		}
 		tenth = done / 10
 	})
+}
+
+// downloadedPercent returns 0 while the size of the image is unknown.
+func downloadedPercent(p *oci.PullProgress) int64 {
+	return 100 * min(p.DoneBytes, p.TotalBytes) / max(p.TotalBytes, 1)
 }
 
 func imagePrefetchCommand(a *cli.App) *cobra.Command {
@@ -305,7 +297,7 @@ func prefetchImage(ctx context.Context, a *cli.App, cl *client.Client, r model.P
 		case e.Image != nil:
 			done = append(done, importedImage{*e.Image, e.Node})
 		}
-		if progress.add(&e); p.IsLive {
+		if progress[e.Node] = e; p.IsLive {
 			p.Show(progress.describe(r.Reference))
 		}
 	})
@@ -313,10 +305,7 @@ func prefetchImage(ctx context.Context, a *cli.App, cl *client.Client, r model.P
 	slices.SortFunc(done, func(x, y importedImage) int { return strings.Compare(x.Node, y.Node) })
 	slices.SortFunc(errs, func(x, y error) int { return strings.Compare(x.Error(), y.Error()) })
 	if len(done) > 0 && !a.IsMachineReadable() { // the image is the same on all nodes
-		var names []string
-		for _, i := range done {
-			names = append(names, i.Node)
-		}
+		names := output.Map(done, func(i importedImage) string { return i.Node })
 		done = done[:1]
 		done[0].Reference, done[0].Node = r.Reference, strings.Join(names, ", ")
 	}
@@ -337,8 +326,6 @@ func nameNode(node string, err error) error {
 // prefetchProgress has the latest progress of each node.
 type prefetchProgress map[string]model.PrefetchEvent
 
-func (p prefetchProgress) add(e *model.PrefetchEvent) { p[e.Node] = *e }
-
 func (p prefetchProgress) describe(reference string) string {
 	var percent int64
 	complete := 0
@@ -346,8 +333,8 @@ func (p prefetchProgress) describe(reference string) string {
 		switch {
 		case e.Image != nil || e.Error != nil:
 			complete, percent = complete+1, percent+100
-		case e.Progress != nil && e.Progress.TotalBytes > 0:
-			percent += 100 * min(e.Progress.DoneBytes, e.Progress.TotalBytes) / e.Progress.TotalBytes
+		case e.Progress != nil:
+			percent += downloadedPercent(e.Progress)
 		}
 	}
 	percent /= int64(max(len(p), 1))

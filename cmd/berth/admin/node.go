@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
@@ -78,7 +76,7 @@ func nodeStatus(w *model.Node) string {
 	return status
 }
 
-// nodeRunText returns the cells of a run on a node, with the consequence of a drain.
+// nodeRunText returns the cells of a run on a node, with what a drain would do to the run.
 func nodeRunText(r model.NodeRun) []string {
 	ends := ""
 	if !r.EndsAt.IsZero() {
@@ -94,7 +92,10 @@ var afterDrainTexts = map[model.AfterStop]string{
 }
 
 func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
-	f, devices := &w.Facts, n.NodeDevices(w.ID)
+	f, devices, whyNoGPUs := &w.Facts, n.NodeDevices(w.ID), ""
+	if len(devices) == 0 {
+		whyNoGPUs = cmp.Or(f.GPUMessage, "none")
+	}
 	return []output.Section{
 		{Label: "Name", Text: w.Name},
 		{Label: "ID", Text: w.ID},
@@ -114,7 +115,7 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		{Label: "Weak isolation", Text: f.Weakness},
 		{Label: "DNS", Text: f.DNSProblem},
 		{Label: "GPU source", Text: gpuSourceText(f)},
-		{Label: "GPUs", Text: noGPUs(f, devices), Rows: output.Map(devices, func(d gpu.Device) []string {
+		{Label: "GPUs", Text: whyNoGPUs, Rows: output.Map(devices, func(d gpu.Device) []string {
 			row := []string{n.DeviceIndex(&d), d.UUID, d.Type, string(d.State), deviceHealth(&d), holderText(n, &d), problemCause(&d)}
 			if verified := verifiedText(&d); verified != "" {
 				row = append(row, "verified: "+verified)
@@ -146,13 +147,6 @@ func gpuSourceText(f *model.NodeFacts) string {
 		return "driver " + f.DriverVersion
 	}
 	return f.GPUSource
-}
-
-func noGPUs(f *model.NodeFacts, devices []gpu.Device) string {
-	if len(devices) > 0 {
-		return ""
-	}
-	return cmp.Or(f.GPUMessage, "none")
 }
 
 // inventoryText counts devices by type, such as "8×A100-SXM4-80GB". A GPU with MIG slices counts as its slices.
@@ -187,12 +181,7 @@ func nodeListCommand(a *cli.App) *cobra.Command {
 		Short: "List nodes with status, free and total capacity, and holders of GPUs",
 		Example: `  berth node ls
   berth node ls -o wide`,
-	}, cli.ListSource[model.Node]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.Node, error) {
-			return cli.ListAll(ctx, cl.Nodes, client.ListOptions{})
-		},
-		View: nodeView,
-	})
+	}, cli.Nodes.All(), nodeView)
 }
 
 func nodeGetCommand(a *cli.App) *cobra.Command {
@@ -201,7 +190,5 @@ func nodeGetCommand(a *cli.App) *cobra.Command {
 		Short: "Show one node with capacity, GPUs, runs, images and versions",
 		Example: `  berth node get gpu-1
   berth node get gpu-1 -o json`,
-	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
-		return cl.Nodes.Get(ctx, ref)
-	}, nodeView)
+	}, cli.Nodes.Get, nodeView)
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -15,9 +16,19 @@ import (
 	"berth/model"
 )
 
+// nodeAction changes the node with a name or id.
+type nodeAction func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error)
+
+// plainAction returns an action of the API without parameters, such as cordon.
+func plainAction(name string) nodeAction {
+	return func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
+		return cl.Nodes.Do(ctx, ref, name)
+	}
+}
+
 // nodeActionCommand makes a command that carries out an action on one node after another and prints the result
 // of message.
-func nodeActionCommand(a *cli.App, c cobra.Command, do func(context.Context, *client.Client, string) (*model.Node, error), message func(*model.Node) string) *cobra.Command {
+func nodeActionCommand(a *cli.App, c cobra.Command, do nodeAction, message func(*model.Node) string) *cobra.Command {
 	c.Use += " NODE..."
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 		return cli.ForEach(c.Context(), args, func(ref string) error {
@@ -25,7 +36,7 @@ func nodeActionCommand(a *cli.App, c cobra.Command, do func(context.Context, *cl
 			if err != nil {
 				return err
 			}
-			return output.PrintResult(a.Printer, nodeView(cli.NewNameResolver(c.Context(), cl)), n, "%s", message(n))
+			return a.PrintResult(n, n.Name, "%s", message(n))
 		})
 	})
 	return &c
@@ -45,10 +56,7 @@ func nodeCordonCommand(a *cli.App) *cobra.Command {
 		Short: "Exclude nodes from placement; current runs go on",
 		Example: `  berth node cordon gpu-1
   berth node uncordon gpu-1`,
-	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
-		return cl.Nodes.Do(ctx, ref, "cordon")
-	},
-		func(n *model.Node) string { return nodeMessage(n, "is cordoned") })
+	}, plainAction("cordon"), func(n *model.Node) string { return nodeMessage(n, "is cordoned") })
 }
 
 func nodeUncordonCommand(a *cli.App) *cobra.Command {
@@ -59,10 +67,7 @@ func nodeUncordonCommand(a *cli.App) *cobra.Command {
 Uncordon it before a reboot only if you are sure that no container of the earlier runs
 is left.`,
 		Example: `  berth node uncordon gpu-1`,
-	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
-		return cl.Nodes.Do(ctx, ref, "uncordon")
-	},
-		func(n *model.Node) string { return nodeMessage(n, "takes new runs again") })
+	}, plainAction("uncordon"), func(n *model.Node) string { return nodeMessage(n, "takes new runs again") })
 }
 
 // drainFlags are the flags of node drain.
@@ -91,12 +96,7 @@ berth node undrain cancels the drain.`,
 	c.Flags().BoolVar(&f.now, "now", false, "stop all runs now")
 	c.Flags().BoolVar(&f.wait, "wait", false, "wait until the node has no runs, and show the progress on standard error")
 	c.Flags().DurationVar(&f.timeout, "timeout", 0, "timeout of --wait (0: 10 minutes after the deadline)")
-	c.PreRunE = func(c *cobra.Command, _ []string) error {
-		if f.now && c.Flags().Changed("deadline") {
-			return cli.Usagef("--now and --deadline can't be combined")
-		}
-		return nil
-	}
+	c.PreRunE = func(c *cobra.Command, _ []string) error { return cli.RejectBoth(c, "now", "deadline") }
 	return c
 }
 
@@ -104,12 +104,9 @@ berth node undrain cancels the drain.`,
 const drainWaitMargin = 10 * time.Minute
 
 func drainNode(ctx context.Context, a *cli.App, cl *client.Client, ref string, f *drainFlags) (*model.Node, error) {
-	deadline, timeout := f.deadline, f.timeout
+	deadline := f.deadline
 	if f.now {
 		deadline = 0
-	}
-	if timeout == 0 {
-		timeout = deadline + drainWaitMargin
 	}
 	n, err := cl.DrainNode(ctx, ref, deadline)
 	if err != nil || !f.wait {
@@ -117,7 +114,7 @@ func drainNode(ctx context.Context, a *cli.App, cl *client.Client, ref string, f
 	}
 	p := output.NewProgress(a.Stderr)
 	defer p.Clear()
-	n, err = cl.WaitDrained(ctx, n.ID, timeout, func(n *model.Node) { p.Show(n.Name + ": " + n.RunsMessage) })
+	n, err = cl.WaitDrained(ctx, n.ID, cmp.Or(f.timeout, deadline+drainWaitMargin), func(n *model.Node) { p.Show(n.Name + ": " + n.RunsMessage) })
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("interrupted: the drain of %s continues in the background", ref)
 	}
@@ -129,21 +126,17 @@ func nodeUndrainCommand(a *cli.App) *cobra.Command {
 		Use:     "undrain",
 		Short:   "Cancel the drain of nodes",
 		Example: `  berth node undrain gpu-1`,
-	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
-		return cl.Nodes.Do(ctx, ref, "undrain")
-	},
-		func(n *model.Node) string {
-			if n.Cordoned {
-				return "node " + n.Name + " is no longer drained but still cordoned: to change that, run berth node uncordon " + n.Name
-			}
-			return nodeMessage(n, "takes new runs again")
-		})
+	}, plainAction("undrain"), func(n *model.Node) string {
+		if n.Cordoned {
+			return "node " + n.Name + " is no longer drained but still cordoned: to change that, run berth node uncordon " + n.Name
+		}
+		return nodeMessage(n, "takes new runs again")
+	})
 }
 
 func nodeFenceCommand(a *cli.App) *cobra.Command {
-	var yes bool
 	var lost int
-	c := nodeActionCommand(a, cobra.Command{
+	return a.WithYesFlag(nodeActionCommand(a, cobra.Command{
 		Use:   "fence",
 		Short: "Declare unreachable hosts switched off, so that their runs can start elsewhere",
 		Long: `Declares that an unreachable host is switched off. The cluster can't distinguish a
@@ -160,17 +153,15 @@ Only fence a host that is really off. Otherwise the same run can execute twice.`
 			return nil, err
 		}
 		lost = len(n.Runs)
-		if !yes && !n.Reachable && a.IsInteractive() {
-			if err := a.Confirm("Is the host of node %s really switched off? Its runs (%d) end as lost and may start elsewhere.", n.Name, lost); err != nil {
+		if !n.Reachable { // the server refuses a reachable node
+			if err := a.ConfirmOnTerminal("Is the host of node %s really switched off? Its runs (%d) end as lost and may start elsewhere.", n.Name, lost); err != nil {
 				return nil, err
 			}
 		}
 		return cl.Nodes.Do(ctx, n.ID, "fence")
 	}, func(n *model.Node) string {
 		return fmt.Sprintf("node %s is %s. Lost runs: %d", n.Name, n.RunsMessage, lost)
-	})
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
-	return c
+	}))
 }
 
 func nodeResetKeyCommand(a *cli.App) *cobra.Command {
@@ -185,14 +176,11 @@ its volumes, and its containers go on.
 Until then, any host with a join token and the id of the node could join in its place.`,
 		Example: `  berth node reset-key gpu-2
   berth cluster token create`,
-	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
-		return cl.Nodes.Do(ctx, ref, "reset-key")
-	},
-		func(n *model.Node) string { return "node " + n.Name + " can join again with a new key (berthd join)" })
+	}, plainAction("reset-key"), func(n *model.Node) string { return "node " + n.Name + " can join again with a new key (berthd join)" })
 }
 
 func nodeRemoveCommand(a *cli.App) *cobra.Command {
-	var yes, loseVolumes bool
+	var loseVolumes bool
 	c := &cobra.Command{
 		Use:     "remove NODE",
 		Aliases: []string{"rm", "delete"},
@@ -213,10 +201,8 @@ berthd or its files are broken, run berthd rejoin on the host, and the volumes s
 					return err
 				}
 			}
-			if !yes && a.IsInteractive() {
-				if err := a.Confirm("Remove node %s from the cluster for good%s?", args[0], lost); err != nil {
-					return err
-				}
+			if err := a.ConfirmOnTerminal("Remove node %s from the cluster for good%s?", args[0], lost); err != nil {
+				return err
 			}
 			if err := cl.RemoveNode(c.Context(), args[0], loseVolumes); err != nil {
 				return err
@@ -225,9 +211,8 @@ berthd or its files are broken, run berthd rejoin on the host, and the volumes s
 			return nil
 		}),
 	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
 	c.Flags().BoolVar(&loseVolumes, "lose-volumes", false, "remove the node and lose the data of all volumes there, because the host is gone for good")
-	return c
+	return a.WithYesFlag(c)
 }
 
 // describeVolumesOn returns the end of a sentence about the removal of a node: which volumes are lost; empty: none.
@@ -268,12 +253,7 @@ func orphanView(*cli.NameResolver) output.View[nodeOrphan] {
 			{Title: "CONTAINER", Cell: func(s *nodeOrphan) string { return s.Container }},
 			{Title: "REASON", Cell: func(s *nodeOrphan) string { return s.Reason }},
 			{Title: "GPUS", Cell: func(s *nodeOrphan) string { return strings.Join(s.Devices, ", ") }},
-			{Title: "REAPING", Cell: func(s *nodeOrphan) string {
-				if s.Reaping {
-					return "yes"
-				}
-				return ""
-			}},
+			{Title: "REAPING", Cell: func(s *nodeOrphan) string { return output.YesOrNothing(s.Reaping) }},
 			{Title: "CLUSTER", Wide: true, Cell: func(s *nodeOrphan) string { return s.Cluster }},
 		},
 	}
@@ -290,27 +270,29 @@ running, and their GPUs aren't allocated, until you end them (berth node reap) o
 attach them to their instances again (berth node adopt).`,
 		Example: `  berth node orphans
   berth node reap gpu-1 01980000-0000-7000-800d-000000000007`,
-	}, cli.ListSource[nodeOrphan]{Fetch: func(ctx context.Context, cl *client.Client) ([]nodeOrphan, error) { return listOrphans(ctx, cl, node) }, View: orphanView})
+	}, orphansOf(&node), orphanView)
 	c.PreRun = func(_ *cobra.Command, args []string) { node = strings.Join(args, "") }
 	return c
 }
 
-// listOrphans returns the quarantined containers of one node, or of all nodes if node is empty.
-func listOrphans(ctx context.Context, cl *client.Client, node string) (found []nodeOrphan, err error) {
-	var nodes []model.Node
-	if node == "" {
-		nodes, err = cli.ListAll(ctx, cl.Nodes, client.ListOptions{})
-	} else if n, missing := cl.Nodes.Get(ctx, node); missing == nil {
-		nodes = append(nodes, *n)
-	} else {
-		err = missing
-	}
-	for _, n := range nodes {
-		for _, o := range n.Orphans {
-			found = append(found, nodeOrphan{Node: n.ID, NodeName: n.Name, Orphan: o})
+// orphansOf fetches the quarantined containers of one node, or of all nodes if the node's name is empty then.
+func orphansOf(node *string) cli.Fetcher[nodeOrphan] {
+	return func(ctx context.Context, cl *client.Client) (found []nodeOrphan, err error) {
+		var nodes []model.Node
+		if *node == "" {
+			nodes, err = cli.ListAll(ctx, cl.Nodes, client.ListOptions{})
+		} else if n, missing := cl.Nodes.Get(ctx, *node); missing == nil {
+			nodes = append(nodes, *n)
+		} else {
+			err = missing
 		}
+		for _, n := range nodes {
+			for _, o := range n.Orphans {
+				found = append(found, nodeOrphan{Node: n.ID, NodeName: n.Name, Orphan: o})
+			}
+		}
+		return found, err
 	}
-	return found, err
 }
 
 func nodeReapCommand(a *cli.App) *cobra.Command {
@@ -345,7 +327,7 @@ func orphanActionCommand(a *cli.App, c cobra.Command, action, done string) *cobr
 			if len(args) == 0 {
 				return a.Complete(cli.NodeNames)(c, args, start)
 			}
-			return a.Complete(orphanNames(args[0]))(c, args[1:], start)
+			return a.Complete(orphansOf(&args[0]).Names(func(s *nodeOrphan) string { return s.Container }))(c, args[1:], start)
 		},
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			for _, container := range args[1:] {
@@ -353,19 +335,11 @@ func orphanActionCommand(a *cli.App, c cobra.Command, action, done string) *cobr
 				if err != nil {
 					return err
 				}
-				if err := output.PrintResult(a.Printer, nodeView(cli.NewNameResolver(c.Context(), cl)), n, "container %s on node %s %s", container, n.Name, done); err != nil {
+				if err := a.PrintResult(n, n.Name, "container %s on node %s %s", container, n.Name, done); err != nil {
 					return err
 				}
 			}
 			return nil
 		}),
-	}
-}
-
-// orphanNames returns the quarantined containers of a node.
-func orphanNames(node string) cli.NameLister {
-	return func(ctx context.Context, cl *client.Client) ([]string, error) {
-		found, err := listOrphans(ctx, cl, node)
-		return output.Map(found, func(s nodeOrphan) string { return s.Container }), err
 	}
 }

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
@@ -33,13 +33,14 @@ repair the GPU and test it again, or use it nevertheless with berth device clear
 code is 1 if a GPU has failed or a node couldn't test its GPUs.`,
 		Example: `  berth node verify gpu-1
   berth node verify --load 60s`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, nodes []string) (err error) {
 			if load < 0 || load > model.MaxVerifyLoad*time.Second {
 				return cli.Usagef("--load %s is outside 0s to %s", load, model.MaxVerifyLoad*time.Second)
 			}
-			nodes, err := nodesToVerify(c.Context(), cl, args)
-			if err != nil {
-				return err
+			if len(nodes) == 0 {
+				if nodes, err = reachableNodes(c.Context(), cl); err != nil {
+					return err
+				}
 			}
 			return verifyNodes(c.Context(), a, cl, nodes, load)
 		}),
@@ -48,35 +49,23 @@ code is 1 if a GPU has failed or a node couldn't test its GPUs.`,
 	return c
 }
 
-// nodesToVerify returns the given nodes, or all nodes that answer.
-func nodesToVerify(ctx context.Context, cl *client.Client, args []string) ([]string, error) {
-	if len(args) > 0 {
-		return args, nil
-	}
-	nodes, err := cli.ListAll(ctx, cl.Nodes, client.ListOptions{})
-	for i := range nodes {
-		if nodes[i].Reachable {
-			args = append(args, nodes[i].Name)
-		}
-	}
-	return args, err
-}
+// reachableNodes returns the names of the nodes that answer.
+var reachableNodes = cli.Nodes.All().Only(func(n *model.Node) bool { return n.Reachable }).Names(func(n *model.Node) string { return n.Name })
 
 // verifyNodes tests the nodes at the same time, and prints the results of all GPUs in one table.
 func verifyNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, load time.Duration) error {
 	progress := output.NewProgress(a.Stderr)
 	progress.Show("testing the GPUs of " + strings.Join(nodes, ", "))
 	results, errs := make([]*model.NodeVerification, len(nodes)), make([]error, len(nodes))
-	var tests errgroup.Group
+	var tests sync.WaitGroup
 	for i, node := range nodes {
-		tests.Go(func() error {
+		tests.Go(func() {
 			if results[i], errs[i] = cl.VerifyNode(ctx, node, load); errs[i] != nil {
 				errs[i] = fmt.Errorf("node %s: %w", node, errs[i])
 			}
-			return nil
 		})
 	}
-	_ = tests.Wait() // errs has the errors of all nodes
+	tests.Wait()
 	progress.Clear()
 	var gpus []model.DeviceVerification
 	failed := 0
@@ -101,12 +90,12 @@ func verifyNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []str
 }
 
 func verificationView() output.View[model.DeviceVerification] {
-	speed := func(title string, of func(*gpu.Verification) int64) output.Column[model.DeviceVerification] {
+	speed := func(title string, bytesPerSecond func(*gpu.Verification) int64) output.Column[model.DeviceVerification] {
 		return output.Column[model.DeviceVerification]{Title: title, Cell: func(d *model.DeviceVerification) string {
-			if d.Result == nil {
+			if d.Result == nil || bytesPerSecond(d.Result) == 0 { // not measured
 				return ""
 			}
-			return formatSpeed(of(d.Result))
+			return fmt.Sprintf("%.1f GB/s", float64(bytesPerSecond(d.Result))/1e9)
 		}}
 	}
 	return output.View[model.DeviceVerification]{
@@ -133,15 +122,12 @@ func verificationResult(d *model.DeviceVerification) string {
 	return "ok"
 }
 
+// verificationMessage returns why a GPU was skipped or has failed, or the details of a test that the GPU has passed.
 func verificationMessage(d *model.DeviceVerification) string {
-	if d.Result == nil {
+	v := d.Result
+	if v == nil {
 		return d.Skipped
 	}
-	return verificationText(d.Result)
-}
-
-// verificationText returns the failure of a GPU, or what is worth knowing about a GPU that has passed.
-func verificationText(v *gpu.Verification) string {
 	if v.Failure != "" {
 		return v.Failure
 	}
@@ -156,14 +142,6 @@ func verificationText(v *gpu.Verification) string {
 		parts = append(parts, v.Note)
 	}
 	return strings.Join(parts, ", ")
-}
-
-// formatSpeed formats bytes per second; 0 means that the speed wasn't measured.
-func formatSpeed(bytes int64) string {
-	if bytes == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%.1f GB/s", float64(bytes)/1e9)
 }
 
 // verifiedText returns the result and the time of the latest test of a GPU; empty: there was none.

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -32,12 +31,7 @@ func registryListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
 		Short:   "List registries with a saved login",
 		Example: `  berth registry ls`,
-	}, cli.ListSource[model.Registry]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.Registry, error) {
-			return cli.ListAll(ctx, cl.Registries, client.ListOptions{})
-		},
-		View: registryView,
-	})
+	}, cli.Registries.All(), registryView)
 }
 
 func registryLoginCommand(a *cli.App) *cobra.Command {
@@ -66,7 +60,7 @@ because other users can see command lines.`,
 			if err != nil {
 				return err
 			}
-			return output.PrintResult(a.Printer, registryView(nil), r, "login to %s saved for user %s", r.Host, r.Username)
+			return a.PrintResult(r, r.Host, "login to %s saved for user %s", r.Host, r.Username)
 		}),
 	}
 	c.Flags().StringVarP(&user, "username", "u", "", "user name at the registry")
@@ -91,20 +85,12 @@ func readPassword(a *cli.App, host, user string, fromStdin bool) (string, error)
 }
 
 func registryLogoutCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	return cli.DeleteCommand(a, cobra.Command{
 		Use:     "logout HOST...",
 		Aliases: []string{"rm"},
 		Short:   "Delete registry logins",
 		Example: `  berth registry logout ghcr.io`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			return a.ForEach(c.Context(), args, "login to %s deleted", func(host string) error {
-				return cl.Registries.Delete(c.Context(), host)
-			})
-		}),
-	}
+	}, cli.Registries, "login to %s deleted")
 }
 
-func registryHosts(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := cli.ListAll(ctx, cl.Registries, client.ListOptions{})
-	return output.Map(items, func(r model.Registry) string { return r.Host }), err
-}
+var registryHosts = cli.Registries.All().Names(func(r *model.Registry) string { return r.Host })

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -54,12 +53,7 @@ func tokenListCommand(a *cli.App) *cobra.Command {
 		Long: `Lists join tokens, also expired and revoked ones, and the hosts that have joined with each
 token. The address of a host is the one that the server saw during the join.`,
 		Example: `  berth cluster token ls`,
-	}, cli.ListSource[model.JoinToken]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.JoinToken, error) {
-			return cli.ListAll(ctx, cl.Tokens, client.ListOptions{})
-		},
-		View: tokenView,
-	})
+	}, cli.Tokens.All(), tokenView)
 }
 
 func tokenRevokeCommand(a *cli.App) *cobra.Command {
@@ -69,17 +63,13 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 		Short:   "Revoke join tokens; nodes that have joined stay",
 		Example: `  berth cluster token revoke 01980000-0000-7000-8000-00000000000b`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			return cli.ForEach(c.Context(), args, func(id string) error {
+			for i, text := range args {
 				// A complete token works too. Its secret must not be in the request, or the audit log would have it.
-				if parts := strings.Split(id, "-"); len(parts) > 3 && parts[0] == "berth" {
-					id = parts[2]
+				if parts := strings.Split(text, "-"); len(parts) > 3 && parts[0] == "berth" {
+					args[i] = parts[2]
 				}
-				if err := cl.Tokens.Delete(c.Context(), id); err != nil {
-					return err
-				}
-				a.PrintLine("join token %s revoked", id)
-				return nil
-			})
+			}
+			return a.ForEach(c.Context(), args, "join token %s revoked", func(id string) error { return cl.Tokens.Delete(c.Context(), id) })
 		}),
 	}
 }
@@ -108,16 +98,8 @@ users of a host can read: berthd join reads it from standard input.`,
 			if err != nil {
 				return err
 			}
-			if a.IsMachineReadable() {
-				return a.WriteDocument(made)
-			}
-			if a.Format == "name" {
-				a.PrintLine("%s", made.ID)
-				return nil
-			}
-			if !output.IsTerminal(a.Stdout) {
-				a.PrintLine("%s", made.Token)
-				return nil
+			if !a.IsForPeople() || !output.IsTerminal(a.Stdout) {
+				return a.PrintResult(made, made.ID, "%s", made.Token)
 			}
 			printJoinLines(a, made)
 			return nil
@@ -139,15 +121,11 @@ func printJoinLines(a *cli.App, made *model.IssuedJoinToken) {
 	a.PrintLine("berth cluster token ls shows which hosts have joined with the token, and from where.")
 }
 
-func tokenIDs(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := cli.ListAll(ctx, cl.Tokens, client.ListOptions{})
-	items = slices.DeleteFunc(items, func(j model.JoinToken) bool { return j.Status(time.Now()) != "valid" })
-	return output.Map(items, func(j model.JoinToken) string { return j.ID }), err
-}
+var tokenIDs = cli.Tokens.All().Only(func(j *model.JoinToken) bool { return j.Status(time.Now()) == "valid" }).
+	Names(func(j *model.JoinToken) string { return j.ID })
 
 func serverView() output.View[model.Server] {
 	return output.View[model.Server]{
-		ID: func(s *model.Server) string { return s.Node },
 		Columns: []output.Column[model.Server]{
 			{Title: "NAME", Cell: func(s *model.Server) string { return s.Name }},
 			{Title: "ROLE", Cell: serverRole},

@@ -40,13 +40,11 @@ replaced when the new one is complete. The file - is standard output.`,
   berth cluster snapshot save /mnt/backup/berth.snapshot`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			save := func(w io.Writer) error { return cl.SaveSnapshot(c.Context(), w) }
-			if len(args) > 0 && args[0] == "-" {
+			file := strings.Join(args, "")
+			if file == "-" {
 				return save(a.Stdout)
 			}
-			file := ""
-			if len(args) > 0 {
-				file = args[0]
-			} else {
+			if file == "" {
 				cluster, err := cl.Cluster(c.Context())
 				if err != nil {
 					return err
@@ -54,12 +52,10 @@ replaced when the new one is complete. The file - is standard output.`,
 				file = snapshotFile(cluster.Name, time.Now())
 			}
 			var head model.SnapshotHeader
-			err := durablefile.WriteFrom(file, func(w io.Writer) error {
-				if err := save(w); err != nil {
-					return err
+			err := durablefile.WriteFrom(file, func(w io.Writer) (err error) {
+				if err = save(w); err == nil {
+					head, err = verifyWritten(w)
 				}
-				written, err := verifyWritten(w)
-				head = written
 				return err
 			})
 			if err != nil {
@@ -90,21 +86,14 @@ func verifyWritten(w io.Writer) (head model.SnapshotHeader, err error) {
 }
 
 func printSaved(a *cli.App, file string, head *model.SnapshotHeader) error {
-	switch {
-	case a.IsMachineReadable():
-		return a.WriteDocument(head)
-	case a.Format == "name":
-		a.PrintLine("%s", file)
-	default:
-		a.PrintLine("%s: cluster %s at index %d, %s", file, head.Name, head.Index, contentsText(&head.Contents))
-		if len(head.Keys) > 0 {
-			a.PrintLine("to decrypt its secrets, key %s is required: also keep a copy of secret.key", strings.Join(head.Keys, ", "))
-		}
-		if head.Contents.Nodes > 1 {
-			a.PrintLine("after a restore on a new disk, other hosts only connect to a server with its old secret.key and node-id: also keep copies of these files of its data directory")
-		}
+	err := a.PrintResult(head, file, "%s: cluster %s at index %d, %s", file, head.Name, head.Index, contentsText(&head.Contents))
+	if a.IsForPeople() && len(head.Keys) > 0 {
+		a.PrintLine("to decrypt its secrets, key %s is required: also keep a copy of secret.key", strings.Join(head.Keys, ", "))
 	}
-	return nil
+	if a.IsForPeople() && head.Contents.Nodes > 1 {
+		a.PrintLine("after a restore on a new disk, other hosts only connect to a server with its old secret.key and node-id: also keep copies of these files of its data directory")
+	}
+	return err
 }
 
 func contentsText(c *model.StateCounts) string {
@@ -129,7 +118,7 @@ daemon. The exit code is 1 if the file is damaged.`,
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
-			return output.PrintObject(a.Printer, snapshotView(), &head)
+			return output.PrintObject(a.Printer, &head, head.Name, snapshotDetail)
 		},
 	}
 }
@@ -146,34 +135,29 @@ func openSnapshot(file string) (*os.File, error) {
 	return f, nil
 }
 
-func snapshotView() output.View[model.SnapshotHeader] {
-	return output.View[model.SnapshotHeader]{
-		Name: func(h *model.SnapshotHeader) string { return h.Name },
-		Detail: func(h *model.SnapshotHeader) []output.Section {
-			keys := "none: there are no secrets"
-			if len(h.Keys) > 0 {
-				keys = strings.Join(h.Keys, ", ") + " in secret.key"
-			}
-			return []output.Section{
-				{Label: "File", Text: "complete, checksums are valid"},
-				{Label: "Cluster", Text: fmt.Sprintf("%s (%s)", h.Name, h.Cluster)},
-				{Label: "Taken", Text: quantity.FormatTimeAndAge(h.TakenAt)},
-				{Label: "Index", Text: fmt.Sprintf("%d, term %d, incarnation %d", h.Index, h.Term, h.Incarnation)},
-				{Label: "Required key", Text: keys},
-				{Label: "Size", Text: quantity.FormatBytes(h.Bytes)},
-				{Label: "Workspaces", Text: fmt.Sprint(h.Contents.Workspaces)},
-				{Label: "Instances", Text: fmt.Sprint(h.Contents.Instances)},
-				{Label: "Live runs", Text: fmt.Sprint(h.Contents.LiveRuns)},
-				{Label: "Nodes", Text: fmt.Sprint(h.Contents.Nodes)},
-				{Label: "Volumes", Text: fmt.Sprint(h.Contents.Volumes)},
-				{Label: "Total spent", Text: model.FormatUSD(h.Contents.SpentMicroUSD)},
-			}
-		},
+func snapshotDetail(h *model.SnapshotHeader) []output.Section {
+	keys := "none: there are no secrets"
+	if len(h.Keys) > 0 {
+		keys = strings.Join(h.Keys, ", ") + " in secret.key"
+	}
+	return []output.Section{
+		{Label: "File", Text: "complete, checksums are valid"},
+		{Label: "Cluster", Text: fmt.Sprintf("%s (%s)", h.Name, h.Cluster)},
+		{Label: "Taken", Text: quantity.FormatTimeAndAge(h.TakenAt)},
+		{Label: "Index", Text: fmt.Sprintf("%d, term %d, incarnation %d", h.Index, h.Term, h.Incarnation)},
+		{Label: "Required key", Text: keys},
+		{Label: "Size", Text: quantity.FormatBytes(h.Bytes)},
+		{Label: "Workspaces", Text: fmt.Sprint(h.Contents.Workspaces)},
+		{Label: "Instances", Text: fmt.Sprint(h.Contents.Instances)},
+		{Label: "Live runs", Text: fmt.Sprint(h.Contents.LiveRuns)},
+		{Label: "Nodes", Text: fmt.Sprint(h.Contents.Nodes)},
+		{Label: "Volumes", Text: fmt.Sprint(h.Contents.Volumes)},
+		{Label: "Total spent", Text: model.FormatUSD(h.Contents.SpentMicroUSD)},
 	}
 }
 
 func snapshotRestoreCommand(a *cli.App) *cobra.Command {
-	var dryRun, yes bool
+	var dryRun bool
 	c := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Replace the cluster's state by a snapshot",
@@ -191,7 +175,7 @@ decrypt the snapshot's secrets.`,
 		Example: `  berth cluster snapshot restore berth.snapshot --dry-run
   berth cluster snapshot restore berth.snapshot --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			if dryRun || !yes {
+			if dryRun || !a.Yes {
 				plan, err := sendSnapshot(c, cl, args[0], true)
 				if err != nil {
 					return err
@@ -199,13 +183,7 @@ decrypt the snapshot's secrets.`,
 				if dryRun {
 					return printRestoration(a, plan)
 				}
-				if !a.IsInteractive() {
-					return cli.Usagef("%s; nothing was changed, because this needs a confirmation: add --yes", strings.Join(restorationText(plan), "; "))
-				}
-				for _, line := range restorationText(plan) {
-					a.PrintNote("%s", line)
-				}
-				if err := a.Confirm("Restore cluster %s?", plan.Snapshot.Name); err != nil {
+				if err := a.ConfirmEffects(restorationText(plan), "Restore cluster %s?", plan.Snapshot.Name); err != nil {
 					return err
 				}
 			}
@@ -217,8 +195,7 @@ decrypt the snapshot's secrets.`,
 		}),
 	}
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only show the differences")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
-	return c
+	return a.WithYesFlag(c)
 }
 
 func sendSnapshot(c *cobra.Command, cl *client.Client, file string, dryRun bool) (*model.RestoreResult, error) {

@@ -35,18 +35,23 @@ that offer more than their real capacity are marked.`,
 			if err != nil {
 				return err
 			}
-			if a.IsMachineReadable() {
+			switch {
+			case a.IsMachineReadable():
 				return a.WriteDocument(s)
-			}
-			if a.Format == "name" && s.Cluster != nil { // nil: a worker
+			case a.Format == "name" && s.Cluster != nil: // nil: a worker
 				a.PrintLine("%s", s.Cluster.Name)
 				return nil
-			}
-			if s.Role == model.NodeWorker {
+			case s.Role == model.NodeWorker:
 				showWorker(a, s)
-				return nil
+			default:
+				if err := showStatus(c.Context(), a, cl, s); err != nil {
+					return err
+				}
 			}
-			return showStatus(c.Context(), a, cl, s)
+			for _, warning := range s.Warnings {
+				a.PrintLine("WARNING: %s", warning.Message)
+			}
+			return nil
 		}),
 	}
 }
@@ -58,9 +63,6 @@ func showWorker(a *cli.App, s *model.Overview) {
 		{Label: "Runs on this host", Text: fmt.Sprint(s.Runs["here"])},
 		{Label: "More", Text: "run berth status on a server, or here with an API key (BERTH_TOKEN)"},
 	})
-	for _, warning := range s.Warnings {
-		a.PrintLine("WARNING: %s", warning.Message)
-	}
 }
 
 func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Overview) error {
@@ -92,9 +94,6 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 	}
 	for _, e := range s.EndingSoon {
 		a.PrintLine("ENDS SOON: %s %s", cmp.Or(e.Name, e.Run), quantity.WarningText(e.Warning))
-	}
-	for _, warning := range s.Warnings {
-		a.PrintLine("WARNING: %s", warning.Message)
 	}
 	return nil
 }
@@ -155,7 +154,7 @@ func hasSlices(devices []gpu.Device, whole *gpu.Device) bool {
 // readingsTimeout limits the wait for nodes whose GPU driver hangs.
 const readingsTimeout = 2 * time.Second
 
-// idleDevicesText says how many GPUs runs hold without using them, and what they cost; empty: none, or the
+// idleDevicesText says how many GPUs are held by runs but idle, and what they cost; empty: none, or the
 // nodes don't answer.
 func idleDevicesText(ctx context.Context, cl *client.Client) string {
 	ctx, cancel := context.WithTimeout(ctx, readingsTimeout)

@@ -33,9 +33,9 @@ until Ctrl-C. A dash means that a value can't be measured or that the node doesn
   berth top --once -o json`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if instances {
-				return cli.ShowLive(c.Context(), a, cl, once, topInterval, cli.ListSource[instanceLoad]{Fetch: fetchInstanceLoad, View: instanceLoadView})
+				return cli.ShowLive(c.Context(), a, cl, once, topInterval, fetchInstanceLoad, instanceLoadView)
 			}
-			return cli.ShowLive(c.Context(), a, cl, once, topInterval, cli.ListSource[gpuLoad]{Fetch: fetchGPULoad, View: gpuLoadView})
+			return cli.ShowLive(c.Context(), a, cl, once, topInterval, fetchGPULoad, gpuLoadView)
 		}),
 	}
 	c.Flags().BoolVar(&once, "once", false, "print the values once, also on a terminal")
@@ -112,12 +112,11 @@ func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, 
 
 func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
 	return output.View[instanceLoad]{
-		ID: func(l *instanceLoad) string { return l.ID },
 		Columns: []output.Column[instanceLoad]{
 			{Title: "NAME", Cell: func(l *instanceLoad) string { return l.Name }},
 			{Title: "OWNER", Cell: func(l *instanceLoad) string { return l.Owner }},
-			{Title: "CPUS", Cell: func(l *instanceLoad) string { return l.cores() }},
-			{Title: "MEMORY", Cell: func(l *instanceLoad) string { return l.memory() }},
+			{Title: "CPUS", Cell: (*instanceLoad).cores},
+			{Title: "MEMORY", Cell: (*instanceLoad).memory},
 			{Title: "GPUS", Cell: func(l *instanceLoad) string { return strconv.Itoa(l.Resources.GPUCount) }},
 			{Title: "LOAD", Cell: func(l *instanceLoad) string { return l.Values.text(model.RunGPUUtilization, 100, "%") }},
 			{Title: "GPU MEMORY", Cell: func(l *instanceLoad) string {
@@ -128,41 +127,36 @@ func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
 	}
 }
 
-// load has measurements by quantity. The texts are empty for unknown quantities.
+// load has measurements by quantity.
 type load map[gpu.Quantity]float64
 
-// text returns a measurement multiplied by factor, with its unit.
-func (l load) text(q gpu.Quantity, factor float64, unit string) string {
+// format returns the text of a measurement, or "" if the quantity is unknown.
+func (l load) format(q gpu.Quantity, text func(value float64) string) string {
 	value, known := l[q]
 	if !known {
 		return ""
 	}
-	return fmt.Sprintf("%.0f%s", value*factor, unit)
+	return text(value)
+}
+
+// text returns a measurement multiplied by factor, with its unit.
+func (l load) text(q gpu.Quantity, factor float64, unit string) string {
+	return l.format(q, func(value float64) string { return fmt.Sprintf("%.0f%s", value*factor, unit) })
 }
 
 // gpuMemory returns the used memory and the size of GPUs, such as 54/80GiB.
 func (l load) gpuMemory(q gpu.Quantity, size float64) string {
-	used, known := l[q]
-	if !known {
-		return ""
-	}
-	return fmt.Sprintf("%.0f/%.0fGiB", used/(1<<30), size/(1<<30))
+	return l.format(q, func(used float64) string { return fmt.Sprintf("%.0f/%.0fGiB", used/(1<<30), size/(1<<30)) })
 }
 
 // cores returns the cores in use and the limit, such as 1.5/4.
 func (l *instanceLoad) cores() string {
-	used, known := l.Values[model.RunCPU]
-	if !known {
-		return ""
-	}
-	return fmt.Sprintf("%.1f/%s", used, quantity.FormatCores(l.Resources.CPUMilli))
+	limit := quantity.FormatCores(l.Resources.CPUMilli)
+	return l.Values.format(model.RunCPU, func(used float64) string { return fmt.Sprintf("%.1f/%s", used, limit) })
 }
 
 // memory returns the memory in use and the limit, such as 15.5/16GiB.
 func (l *instanceLoad) memory() string {
-	used, known := l.Values[model.RunMemoryUsed]
-	if !known {
-		return ""
-	}
-	return quantity.FormatPart(int64(used)>>20, l.Resources.MemoryMiB)
+	limit := l.Resources.MemoryMiB
+	return l.Values.format(model.RunMemoryUsed, func(used float64) string { return quantity.FormatPart(int64(used)>>20, limit) })
 }

@@ -9,12 +9,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"berth/api/client"
 	"berth/cmd/berth/input"
 	"berth/cmd/berth/output"
 	"berth/model"
-
-	"github.com/spf13/cobra"
 )
 
 // App is the context of a command: the streams, the printer and the global flags.
@@ -23,6 +23,7 @@ type App struct {
 	input.Console
 
 	Socket, Addr string
+	Yes          bool // the flag --yes of a command with questions
 	context      string
 	workspace    string
 	request      *input.Document // the file that ReadRequest has read; nil: none
@@ -51,7 +52,7 @@ func (a *App) client() (*client.Client, error) {
 		return nil, Usagef("--context can't be combined with --socket or --addr")
 	}
 	o.Token = cmp.Or(os.Getenv("BERTH_TOKEN"), o.Token)
-	o.Workspace = cmp.Or(cmp.Or(a.workspace, os.Getenv("BERTH_WORKSPACE")), o.Workspace)
+	o.Workspace = cmp.Or(a.workspace, os.Getenv("BERTH_WORKSPACE"), o.Workspace)
 	return client.New(o)
 }
 
@@ -116,7 +117,7 @@ func (a *App) checkOutputFormat(c *cobra.Command) error {
 // WorkspaceRef returns the workspace that the argument names, or else that of --workspace,
 // BERTH_WORKSPACE or the login, or else the caller's only workspace, or else the default
 // workspace.
-func (a *App) WorkspaceRef(ctx context.Context, cl *client.Client, args []string) (string, error) {
+func WorkspaceRef(ctx context.Context, cl *client.Client, args []string) (string, error) {
 	if len(args) > 0 {
 		return args[0], nil
 	}
@@ -139,23 +140,12 @@ func (a *App) WorkspaceRef(ctx context.Context, cl *client.Client, args []string
 // WorkspaceRef.
 func (a *App) WithWorkspace(do func(c *cobra.Command, cl *client.Client, ref string, args []string) error) func(*cobra.Command, []string) error {
 	return a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-		ref, err := a.WorkspaceRef(c.Context(), cl, nil)
+		ref, err := WorkspaceRef(c.Context(), cl, nil)
 		if err != nil {
 			return err
 		}
 		return do(c, cl, ref, args)
 	})
-}
-
-// ListInWorkspace makes a function that returns all pages of a workspace's list.
-func ListInWorkspace[T any](a *App, list func(*client.Client, string) client.Collection[T]) func(context.Context, *client.Client) ([]T, error) {
-	return func(ctx context.Context, cl *client.Client) ([]T, error) {
-		ref, err := a.WorkspaceRef(ctx, cl, nil)
-		if err != nil {
-			return nil, err
-		}
-		return ListAll(ctx, list(cl, ref), client.ListOptions{})
-	}
 }
 
 var outputFormats = []string{"table", "wide", "json", "yaml", "name"}

@@ -134,12 +134,12 @@ func (a *App) ReadRequest(file string, v any) error {
 	return nil
 }
 
-// ForEach calls do for each name, and returns all errors together. After an error, ForEach continues with the next
-// name, unless the user has interrupted the command.
-func ForEach(ctx context.Context, names []string, do func(name string) error) error {
+// ForEach calls do for each item, and returns all errors together. After an error, ForEach continues with the next
+// item, unless the user has interrupted the command.
+func ForEach[T any](ctx context.Context, items []T, do func(T) error) error {
 	var errs []error
-	for _, name := range names {
-		err := do(name)
+	for _, item := range items {
+		err := do(item)
 		errs = append(errs, err)
 		if ctx.Err() != nil || errors.Is(err, context.Canceled) {
 			break
@@ -148,7 +148,7 @@ func ForEach(ctx context.Context, names []string, do func(name string) error) er
 	return errors.Join(errs...)
 }
 
-// ForEach is ForEach with a message after each success. done has a place for the name.
+// ForEach is ForEach with a message after each success. done is a format with %s for the name.
 func (a *App) ForEach(ctx context.Context, names []string, done string, do func(name string) error) error {
 	return ForEach(ctx, names, func(name string) error {
 		err := do(name)
@@ -165,4 +165,29 @@ func RequireChange(c *cobra.Command, request any) error {
 		return Usagef("%s needs something to change: see %s --help", c.CommandPath(), c.CommandPath())
 	}
 	return nil
+}
+
+// WithYesFlag adds the flag --yes to a command, and returns the command.
+func (a *App) WithYesFlag(c *cobra.Command) *cobra.Command {
+	c.Flags().BoolVarP(&a.Yes, "yes", "y", false, "don't ask for confirmation")
+	return c
+}
+
+// ConfirmOnTerminal is Confirm for a question that scripts and users of --yes aren't asked.
+func (a *App) ConfirmOnTerminal(format string, args ...any) error {
+	if a.Yes || !a.IsInteractive() {
+		return nil
+	}
+	return a.Confirm(format, args...)
+}
+
+// ConfirmEffects shows the effects of a command and asks a question. Without a terminal, the error asks for --yes.
+func (a *App) ConfirmEffects(effects []string, format string, args ...any) error {
+	if !a.IsInteractive() {
+		return Usagef("%s; nothing was changed, because this needs a confirmation: add --yes", strings.Join(effects, "; "))
+	}
+	for _, line := range effects {
+		a.PrintNote("%s", line)
+	}
+	return a.Confirm(format, args...)
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"berth/api/client"
-	"berth/cmd/berth/output"
 	"berth/model"
 )
 
@@ -71,7 +70,7 @@ func (a *App) completeArguments(c *cobra.Command, names NameLister) {
 	}
 }
 
-// completeFlags completes the flags with fixed values, and those in completions.
+// completeFlags completes the flags with fixed values, and the flags whose names are in completions.
 func completeFlags(c *cobra.Command, completions map[string]cobra.CompletionFunc) {
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if _, isComplete := c.GetFlagCompletionFunc(f.Name); isComplete {
@@ -85,40 +84,16 @@ func completeFlags(c *cobra.Command, completions map[string]cobra.CompletionFunc
 	})
 }
 
+// excludeNames removes the used names, and names with characters that are special for a shell.
 func excludeNames(names, used []string) []string {
-	taken := map[string]bool{}
-	for _, u := range used {
-		taken[u] = true
-	}
-	var left []string
-	for _, n := range names {
-		if !taken[n] && model.IsPlain(n) {
-			left = append(left, n)
-		}
-	}
-	return left
+	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(used, name) || !model.IsPlain(name) })
 }
 
-// InstanceNames is the NameLister for instances of the current workspace.
-func InstanceNames(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := ListAll(ctx, cl.Instances, client.ListOptions{})
-	return output.Map(items, func(i model.Instance) string { return i.Name }), err
-}
-
-// WorkspaceNames is the NameLister for workspaces.
-func WorkspaceNames(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := ListAll(ctx, cl.Workspaces, client.ListOptions{})
-	return output.Map(items, func(w model.Workspace) string { return w.Slug }), err
-}
-
-// NodeNames is the NameLister for nodes.
-func NodeNames(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := ListAll(ctx, cl.Nodes, client.ListOptions{})
-	return output.Map(items, func(n model.Node) string { return n.Name }), err
-}
-
-// ProjectTitles is the NameLister for projects of the current workspace.
-func (a *App) ProjectTitles(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := ListInWorkspace(a, (*client.Client).Projects)(ctx, cl)
-	return output.Map(items, func(p model.Project) string { return p.Title }), err
-}
+// The names that commands of several packages complete.
+var (
+	InstanceNames  = Instances.All().Names(func(i *model.Instance) string { return i.Name })
+	WorkspaceNames = Workspaces.All().Names(func(w *model.Workspace) string { return w.Slug })
+	NodeNames      = Nodes.All().Names(func(n *model.Node) string { return n.Name })
+	ProjectTitles  = Projects.All().Names(func(p *model.Project) string { return p.Title })
+	SecretNames    = Secrets.All().Names(func(s *model.NamedSecret) string { return s.Name })
+)

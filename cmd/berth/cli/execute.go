@@ -98,12 +98,10 @@ func Usagef(format string, args ...any) error {
 
 // exitCode returns the exit code for an error.
 func exitCode(err error) int {
-	var process *ProcessExitError
-	if errors.As(err, &process) {
+	if process, ok := errors.AsType[*ProcessExitError](err); ok {
 		return process.Code
 	}
-	var usage *usageError
-	if errors.As(err, &usage) {
+	if _, ok := errors.AsType[*usageError](err); ok {
 		return exitUsage
 	}
 	code := model.CodeOf(err)
@@ -137,8 +135,7 @@ func printError(w io.Writer, err error, request *input.Document) {
 		}
 		return
 	}
-	var process *ProcessExitError
-	if errors.As(err, &process) {
+	if _, ok := errors.AsType[*ProcessExitError](err); ok {
 		return
 	}
 	text := ErrorText(err)
@@ -146,8 +143,8 @@ func printError(w io.Writer, err error, request *input.Document) {
 		text = "interrupted"
 	}
 	fmt.Fprintf(w, "error: %s\n", text)
-	var e *model.Error
-	if !errors.As(err, &e) {
+	e, ok := errors.AsType[*model.Error](err)
+	if !ok {
 		return
 	}
 	for _, field := range slices.Sorted(maps.Keys(e.Fields)) {
@@ -169,17 +166,16 @@ func isJoined(err error, all []error) bool {
 // ErrorText returns the message of an error without the error code, which is for programs.
 func ErrorText(err error) string {
 	text := err.Error()
-	var e *model.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*model.Error](err); ok {
 		text = strings.Replace(text, e.Error(), e.Message, 1)
 	}
 	return output.Sanitize(text)
 }
 
-func (e *ProcessExitError) Error() string {
-	return fmt.Sprintf("the process ended with exit code %d", e.Code)
-}
-
 // ProcessExitError is the exit code of a process that berth ran in a container; berth exits with
 // the same code.
 type ProcessExitError struct{ Code int }
+
+func (e *ProcessExitError) Error() string {
+	return fmt.Sprintf("the process ended with exit code %d", e.Code)
+}

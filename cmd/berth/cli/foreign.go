@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -29,8 +30,7 @@ var foreignCommands = map[string]string{
 
 // foreignFlags maps flags of docker and Slurm, without the hyphens, to hints about the equivalent in berth.
 var foreignFlags = map[string]string{
-	"v":    "the disk of an instance keeps its files; berth cp copies files",
-	"gres": "use --gpus", "mount": "the disk of an instance keeps its files; berth cp copies files", "nodes": "use --members",
+	"v": volumeHint, "volumes": volumeHint, "mount": volumeHint, "gres": "use --gpus", "nodes": "use --members",
 	"ntasks": "use --members", "partition": "use --gpu-type", "time": "use --max-duration", "user": "the image decides the user",
 	"array": "a loop in your shell submits several jobs, such as: for i in 1 2 3; do berth job submit train-$i -- python train.py $i; done",
 	"after": afterHint, "dependency": afterHint, "depends-on": afterHint,
@@ -39,20 +39,15 @@ var foreignFlags = map[string]string{
 	"network":  "each instance has a network of its own", "privileged": "containers are never privileged; root in a container may install packages",
 }
 
-const afterHint = "wait for the first job, such as: berth job wait prepare && berth job submit train -- python train.py"
+const volumeHint = "the disk of an instance keeps its files; berth cp copies files"
 
-func init() {
-	foreignFlags["volumes"] = foreignFlags["v"]
-}
+const afterHint = "wait for the first job, such as: berth job wait prepare && berth job submit train -- python train.py"
 
 // flagSynonyms maps short or singular names of flags to the names in the help.
 var flagSynonyms = map[string]string{"gpu": "gpus", "cpu": "cpus", "mem": "memory", "disk": "storage", "port": "ports", "publish": "ports"}
 
 func normalizeFlag(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-	if usual := flagSynonyms[name]; usual != "" {
-		name = usual
-	}
-	return pflag.NormalizedName(name)
+	return pflag.NormalizedName(cmp.Or(flagSynonyms[name], name))
 }
 
 // flagValues describes the values of flags by the type that pflag gives them.

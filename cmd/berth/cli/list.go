@@ -15,54 +15,61 @@ import (
 	"berth/model"
 )
 
-// ListSource fetches the objects of a list and says how they are shown.
-type ListSource[T any] struct {
-	Fetch func(context.Context, *client.Client) ([]T, error)
-	View  func(*NameResolver) output.View[T]
-}
+// ViewFunc makes the view for one output, in which the resolver turns ids into names.
+type ViewFunc[T any] func(*NameResolver) output.View[T]
 
 // ListCommand makes the command "ls", which lists objects once or, with --watch, whenever they
 // change.
-func ListCommand[T any](a *App, c cobra.Command, s ListSource[T]) *cobra.Command {
+func ListCommand[T any](a *App, c cobra.Command, fetch Fetcher[T], view ViewFunc[T]) *cobra.Command {
 	if c.Use == "" {
 		c.Use, c.Aliases = "ls", []string{"list"}
 	}
-	w := &watchFlags{}
-	w.addFlags(&c)
+	w := addWatchFlags(&c)
 	c.RunE = a.WithClient(func(cmd *cobra.Command, cl *client.Client, _ []string) error {
 		if w.enabled {
-			return watch(cmd.Context(), a, cl, w.timeout, s)
+			return watch(cmd.Context(), a, cl, w.timeout, fetch, view)
 		}
-		items, err := s.Fetch(cmd.Context(), cl)
+		items, err := fetch(cmd.Context(), cl)
 		if err != nil {
 			return err
 		}
-		return output.PrintList(a.Printer, s.View(NewNameResolver(cmd.Context(), cl)), items)
+		return output.PrintList(a.Printer, view(NewNameResolver(cmd.Context(), cl)), items)
 	})
 	return &c
 }
 
 // GetCommand makes the command "get", which shows one object once or, with --watch, whenever it
 // changes.
-func GetCommand[T any](a *App, c cobra.Command, fetch func(context.Context, *client.Client, string) (*T, error), view func(*NameResolver) output.View[T]) *cobra.Command {
-	w := &watchFlags{}
-	w.addFlags(&c)
+func GetCommand[T any](a *App, c cobra.Command, get func(context.Context, *client.Client, string) (*T, error), view ViewFunc[T]) *cobra.Command {
+	w := addWatchFlags(&c)
 	c.RunE = a.WithClient(func(cmd *cobra.Command, cl *client.Client, args []string) error {
 		if w.enabled {
-			return watch(cmd.Context(), a, cl, w.timeout, ListSource[T]{View: view,
-				Fetch: func(ctx context.Context, cl *client.Client) ([]T, error) {
-					item, err := fetch(ctx, cl, args[0])
-					if err != nil {
-						return nil, err
-					}
-					return []T{*item}, nil
-				}})
+			return watch(cmd.Context(), a, cl, w.timeout, func(ctx context.Context, cl *client.Client) ([]T, error) {
+				item, err := get(ctx, cl, args[0])
+				if err != nil {
+					return nil, err
+				}
+				return []T{*item}, nil
+			}, view)
 		}
-		item, err := fetch(cmd.Context(), cl, args[0])
+		item, err := get(cmd.Context(), cl, args[0])
 		if err != nil {
 			return err
 		}
-		return output.PrintObject(a.Printer, view(NewNameResolver(cmd.Context(), cl)), item)
+		v := view(NewNameResolver(cmd.Context(), cl))
+		return output.PrintObject(a.Printer, item, v.NameOf(item), v.Detail)
+	})
+	return &c
+}
+
+// DeleteCommand makes a command that deletes the objects that its arguments name. done is as for App.ForEach.
+func DeleteCommand[T any](a *App, c cobra.Command, kind Kind[T], done string) *cobra.Command {
+	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+		collection, err := kind(c.Context(), cl)
+		if err != nil {
+			return err
+		}
+		return a.ForEach(c.Context(), args, done, func(ref string) error { return collection.Delete(c.Context(), ref) })
 	})
 	return &c
 }
@@ -72,9 +79,19 @@ type watchFlags struct {
 	timeout time.Duration
 }
 
-func (w *watchFlags) addFlags(c *cobra.Command) {
+func addWatchFlags(c *cobra.Command) *watchFlags {
+	w := &watchFlags{}
 	c.Flags().BoolVar(&w.enabled, "watch", false, "keep running and show changes")
 	c.Flags().DurationVar(&w.timeout, "timeout", 0, "stop --watch after this time (0: never)")
+	return w
+}
+
+// WithTimeout is context.WithTimeout for a flag whose value 0 means no timeout.
+func WithTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if timeout <= 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, timeout)
 }
 
 // watchInterval is the longest time between two requests for the objects. Events alone aren't
@@ -84,26 +101,23 @@ const watchInterval = 2 * time.Second
 // watch shows all objects, then each object that has changed, until ctx or the timeout ends,
 // which is no error. The objects are requested again after each event, and at least every
 // watchInterval.
-func watch[T any](ctx context.Context, a *App, cl *client.Client, timeout time.Duration, s ListSource[T]) error {
-	if timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
-		defer cancel()
-	}
+func watch[T any](ctx context.Context, a *App, cl *client.Client, timeout time.Duration, fetch Fetcher[T], newView ViewFunc[T]) error {
+	ctx, cancel := WithTimeout(ctx, timeout)
+	defer cancel()
 	wake, stop := notifyOnEvents(ctx, cl)
 	defer stop()
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	shown, t := map[string][]byte{}, a.NewTable()
 	for {
-		items, err := s.Fetch(ctx, cl)
+		items, err := fetch(ctx, cl)
 		if ctx.Err() != nil {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		view := s.View(NewNameResolver(ctx, cl))
+		view := newView(NewNameResolver(ctx, cl))
 		changed, err := changedItems(shown, view, items)
 		if err != nil {
 			return err
@@ -172,19 +186,20 @@ func ListAll[T any](ctx context.Context, list client.Collection[T], o client.Lis
 
 // ShowLive shows a list on a terminal and replaces the list at each interval, until ctx ends, which is no
 // error. With once, and without a terminal, ShowLive prints the list once.
-func ShowLive[T any](ctx context.Context, a *App, cl *client.Client, once bool, interval time.Duration, s ListSource[T]) error {
+func ShowLive[T any](ctx context.Context, a *App, cl *client.Client, once bool, interval time.Duration,
+	fetch Fetcher[T], newView ViewFunc[T]) error {
 	screen := output.NewScreen(a.Printer)
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
-		items, err := s.Fetch(ctx, cl)
+		items, err := fetch(ctx, cl)
 		if err != nil {
 			if screen != nil && ctx.Err() != nil {
 				return nil
 			}
 			return err
 		}
-		view := s.View(NewNameResolver(ctx, cl))
+		view := newView(NewNameResolver(ctx, cl))
 		if once || screen == nil {
 			return output.PrintList(a.Printer, view, items)
 		}
@@ -207,21 +222,18 @@ const (
 
 // LastOutput returns the last lines that a failed run has written, without empty lines. The result is
 // empty if the run hasn't failed, or if the caller can't read the output.
-func LastOutput(ctx context.Context, cl *client.Client, r *model.Run) []string {
+func (n *NameResolver) LastOutput(r *model.Run) []string {
 	if r == nil || r.Phase != model.PhaseFailed || r.Node == "" || r.Instance == "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lastOutputTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, lastOutputTimeout)
 	defer cancel()
 	tail, end := 2*lastOutputLines, &endBuffer{} // half of the lines may be empty
-	if cl.Logs(ctx, r.Instance, client.LogOptions{Run: r.ID, Tail: &tail}, end) != nil {
+	if n.cl.Logs(ctx, r.Instance, client.LogOptions{Run: r.ID, Tail: &tail}, end) != nil {
 		return nil
 	}
 	return lastLines(string(end.text))
 }
-
-// LastOutput returns the last lines that a failed run has written.
-func (n *NameResolver) LastOutput(r *model.Run) []string { return LastOutput(n.ctx, n.cl, r) }
 
 // terminalSequence matches a command to a terminal, such as a colour.
 var terminalSequence = regexp.MustCompile(`\x1b\[[0-9;?]*[ -/]*[@-~]`)

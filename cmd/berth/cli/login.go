@@ -23,7 +23,7 @@ const (
 
 func LoginCommand(a *App) *cobra.Command {
 	var name string
-	var key savedLogin
+	var login savedLogin
 	c := &cobra.Command{
 		Use:   "login [ADDRESS]",
 		Short: "Log in with an API key, on this host or to a remote cluster",
@@ -49,19 +49,19 @@ Logins are saved in ~/.config/berth/config.toml, which only you can read.`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			if len(args) == 0 {
-				key.Socket, err = filepath.Abs(cmp.Or(a.Socket, os.Getenv("BERTH_SOCKET"), client.DefaultAPISocket))
+				login.Socket, err = filepath.Abs(cmp.Or(a.Socket, os.Getenv("BERTH_SOCKET"), client.DefaultAPISocket))
 			} else {
-				key.Address, err = parseClusterAddress(args[0])
+				login.Address, err = parseClusterAddress(args[0])
 			}
 			if err != nil {
 				return err
 			}
-			return logIn(c.Context(), a, name, key)
+			return logIn(c.Context(), a, name, login)
 		},
 	}
 	c.Flags().StringVar(&name, "name", "", "name of the context (default: the cluster's name)")
-	c.Flags().StringVar(&key.CAHash, "ca-hash", "", "SHA-256 fingerprint of the authority that must have signed the server's certificate")
-	c.Flags().StringVar(&key.CAFile, "ca-file", "", "PEM file of the authorities to trust for this cluster")
+	c.Flags().StringVar(&login.CAHash, "ca-hash", "", "SHA-256 fingerprint of the authority that must have signed the server's certificate")
+	c.Flags().StringVar(&login.CAFile, "ca-file", "", "PEM file of the authorities to trust for this cluster")
 	c.MarkFlagsMutuallyExclusive("ca-hash", "ca-file")
 	return c
 }
@@ -106,32 +106,32 @@ func parseClusterAddress(typed string) (string, error) {
 }
 
 // logIn checks the API key with the cluster and saves both as the current context.
-func logIn(ctx context.Context, a *App, name string, key savedLogin) error {
+func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	known, err := loadLogins()
 	if err != nil {
 		return err
 	}
-	if key.CAFile != "" {
-		if key.CAFile, err = filepath.Abs(key.CAFile); err != nil {
+	if login.CAFile != "" {
+		if login.CAFile, err = filepath.Abs(login.CAFile); err != nil {
 			return err
 		}
 	}
-	status, err := authenticate(ctx, a, &key)
+	status, err := authenticate(ctx, a, &login)
 	if err != nil {
 		return err
 	}
-	key.Workspace, name = a.workspace, cmp.Or(name, status.Cluster.Name)
+	login.Workspace, name = a.workspace, cmp.Or(name, status.Cluster.Name)
 	if name == localContext {
 		return Usagef("the context name %s is reserved for this host's berthd: choose another with --name", localContext)
 	}
 	if known.Logins == nil {
 		known.Logins = map[string]savedLogin{}
 	}
-	known.Logins[name], known.Current = key, name
+	known.Logins[name], known.Current = login, name
 	if err := known.save(); err != nil {
 		return err
 	}
-	a.PrintLine("logged in to cluster %s at %s (context %s)", status.Cluster.Name, key.place(), name)
+	a.PrintLine("logged in to cluster %s at %s (context %s)", status.Cluster.Name, login.place(), name)
 	for _, variable := range []string{"BERTH_SOCKET", "BERTH_ADDR"} {
 		if os.Getenv(variable) != "" {
 			a.PrintNote("%s is set, so other commands don't use this login: unset %s", variable, variable)
@@ -142,32 +142,32 @@ func logIn(ctx context.Context, a *App, name string, key savedLogin) error {
 
 // authenticate verifies the server's certificate, then the API key. The key is sent only to a
 // verified server.
-func authenticate(ctx context.Context, a *App, key *savedLogin) (*model.Overview, error) {
-	o := key.options()
-	asking, cancel := context.WithTimeout(ctx, loginTimeout)
-	hash, err := client.FetchAuthority(asking, o)
+func authenticate(ctx context.Context, a *App, login *savedLogin) (*model.Overview, error) {
+	o := login.options()
+	requestCtx, cancel := context.WithTimeout(ctx, loginTimeout)
+	hash, err := client.FetchAuthority(requestCtx, o)
 	cancel()
 	if err != nil {
 		return nil, err
 	}
 	if hash != "" {
-		if err := confirmAuthority(a, key.Address, hash); err != nil {
+		if err := confirmAuthority(a, login.Address, hash); err != nil {
 			return nil, err
 		}
-		key.CAHash, o.CAHash = hash, hash
+		login.CAHash, o.CAHash = hash, hash
 	}
-	if key.Token, err = readAPIKey(a, key.place()); err != nil {
+	if login.Token, err = readAPIKey(a, login.place()); err != nil {
 		return nil, err
 	}
-	o.Token = key.Token
+	o.Token = login.Token
 	cl, err := client.New(o)
 	if err != nil {
 		return nil, err
 	}
 	defer cl.Close()
-	asking, cancel = context.WithTimeout(ctx, loginTimeout)
+	requestCtx, cancel = context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	return cl.Status(asking)
+	return cl.Status(requestCtx)
 }
 
 // confirmAuthority asks whether the fingerprint of a cluster's own authority is right.

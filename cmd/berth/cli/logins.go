@@ -15,7 +15,6 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/output"
-	"berth/runtime/durablefile"
 )
 
 // localContext is the name of the context that stands for this host's control socket.
@@ -74,13 +73,10 @@ func (c *savedLogins) save() error {
 		return errors.New("logins can't be saved: set HOME or XDG_CONFIG_HOME")
 	}
 	text, err := toml.Marshal(c)
+	if err == nil {
+		err = output.WritePrivate(c.path, text)
+	}
 	if err != nil {
-		return fmt.Errorf("save the login: %w", err)
-	}
-	if err := os.MkdirAll(filepath.Dir(c.path), 0o700); err != nil {
-		return fmt.Errorf("save the login: %w", err)
-	}
-	if err := durablefile.Write(c.path, text); err != nil {
 		return fmt.Errorf("save the login: %w", err)
 	}
 	return nil
@@ -132,12 +128,7 @@ func contextView() output.View[contextRow] {
 	return output.View[contextRow]{
 		Columns: []output.Column[contextRow]{
 			{Title: "NAME", Cell: func(r *contextRow) string { return r.Name }},
-			{Title: "CURRENT", Cell: func(r *contextRow) string {
-				if r.Current {
-					return "yes"
-				}
-				return ""
-			}},
+			{Title: "CURRENT", Cell: func(r *contextRow) string { return output.YesOrNothing(r.Current) }},
 			{Title: "ADDRESS", Cell: func(r *contextRow) string { return r.Address }},
 			{Title: "WORKSPACE", Cell: func(r *contextRow) string { return r.Workspace }},
 		},

@@ -30,45 +30,43 @@ func NewNameResolver(ctx context.Context, cl *client.Client) *NameResolver {
 
 // Node returns the name of a node.
 func (n *NameResolver) Node(id string) string {
-	return findName(n, &n.nodes, id, n.cl.Nodes, client.ListOptions{}, func(w *model.Node) { n.nodes[w.ID] = w.Name })
+	return findName(n, &n.nodes, id, Nodes.All(), func(node *model.Node) { n.nodes[node.ID] = node.Name })
 }
 
 // Workspace returns the slug of a workspace.
 func (n *NameResolver) Workspace(id string) string {
-	return findName(n, &n.workspaces, id, n.cl.Workspaces, client.ListOptions{}, func(w *model.Workspace) { n.workspaces[w.ID] = w.Slug })
+	return findName(n, &n.workspaces, id, Workspaces.All(), func(w *model.Workspace) { n.workspaces[w.ID] = w.Slug })
 }
 
 // Project returns the title of a project.
 func (n *NameResolver) Project(id string) string {
-	if n.projects == nil && id != "" {
-		n.projects = map[string]string{}
-		workspaces, _ := ListAll(n.ctx, n.cl.Workspaces, client.ListOptions{})
-		for i := range workspaces {
-			projects, _ := ListAll(n.ctx, n.cl.Projects(workspaces[i].ID), client.ListOptions{})
-			for j := range projects {
-				n.projects[projects[j].ID] = projects[j].Title
-			}
+	return findName(n, &n.projects, id, Workspaces.All(), func(w *model.Workspace) {
+		projects, _ := ListAll(n.ctx, n.cl.Projects(w.ID), client.ListOptions{})
+		for i := range projects {
+			n.projects[projects[i].ID] = projects[i].Title
 		}
-	}
-	return nameOrID(n.projects, id)
+	})
 }
 
 // Instance returns the name of an instance by its id, or by the id of its latest run.
 func (n *NameResolver) Instance(id string) string {
-	all := client.ListOptions{Workspace: "*"}
-	return findName(n, &n.instances, id, n.cl.Instances, all, func(i *model.Instance) { n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name })
+	all := Instances.Where(&client.ListOptions{Workspace: "*"})
+	return findName(n, &n.instances, id, all, func(i *model.Instance) { n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name })
 }
 
-// findName returns the name of an object in names, which add fills once with all objects of a list.
-func findName[T any](n *NameResolver, names *map[string]string, id string, list client.Collection[T], o client.ListOptions, add func(*T)) string {
-	if *names == nil && id != "" {
+// findName looks an id up in names. If names is nil, findName first calls add for each object of a list.
+func findName[T any](n *NameResolver, names *map[string]string, id string, fetch Fetcher[T], add func(*T)) string {
+	if id == "" {
+		return ""
+	}
+	if *names == nil {
 		*names = map[string]string{}
-		items, _ := ListAll(n.ctx, list, o)
+		items, _ := fetch(n.ctx, n.cl)
 		for i := range items {
 			add(&items[i])
 		}
 	}
-	return nameOrID(*names, id)
+	return cmp.Or((*names)[id], id)
 }
 
 // HolderName returns the name of the instance that a run belongs to.
@@ -85,13 +83,6 @@ func (n *NameResolver) HolderName(run string) string {
 	}
 	n.instances[run] = name
 	return name
-}
-
-func nameOrID(names map[string]string, id string) string {
-	if name := names[id]; name != "" && id != "" {
-		return name
-	}
-	return id
 }
 
 // AllDevices returns devices sorted by node and index, and MIG slices after their GPU.

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
+	"berth/cmd/berth/output"
 	"berth/model"
 )
 
@@ -94,40 +95,31 @@ func hasDesktop() bool {
 func openBrowser(ctx context.Context, address string) error {
 	dir, err := os.UserCacheDir()
 	if err != nil {
-		return fmt.Errorf("open a browser: %w", err)
+		return err
 	}
 	file := filepath.Join(dir, "berth", "ui.html")
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return fmt.Errorf("open a browser: %w", err)
-	}
 	text := fmt.Sprintf("<!doctype html><meta charset=utf-8><meta http-equiv=refresh content=\"0; url=%s\">\n", html.EscapeString(address))
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		return fmt.Errorf("open a browser: %w", err)
+	if err := output.WritePrivate(file, []byte(text)); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	if err := exec.CommandContext(ctx, "xdg-open", file).Run(); err != nil {
-		return fmt.Errorf("open a browser: %w", err)
-	}
-	return nil
+	return exec.CommandContext(ctx, "xdg-open", file).Run()
 }
+
+// IsLoopback reports whether a host name or an IP address leads to the host that uses it.
+func IsLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
 // tunnelCommand returns the ssh command that forwards a loopback address of this host to another
 // computer, or "" for any other address.
 func tunnelCommand(address string) string {
 	u, err := url.Parse(address)
-	if err != nil {
+	if err != nil || !IsLoopback(u.Hostname()) {
 		return ""
 	}
-	if ip := net.ParseIP(u.Hostname()); u.Hostname() != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return ""
-	}
-	host, err := os.Hostname()
-	if err != nil {
-		host = "HOST"
-	}
+	host, _ := os.Hostname()                                                             // empty after an error
 	if connection := strings.Fields(os.Getenv("SSH_CONNECTION")); len(connection) == 4 { // client, its port, this host, its port
 		host = connection[2]
 	}
-	return fmt.Sprintf("ssh -N -L %s:%s %s@%s", u.Port(), u.Host, cmp.Or(os.Getenv("USER"), "USER"), host)
+	return fmt.Sprintf("ssh -N -L %s:%s %s@%s", u.Port(), u.Host, cmp.Or(os.Getenv("USER"), "USER"), cmp.Or(host, "HOST"))
 }

@@ -47,7 +47,7 @@ func Find(dir string) (*Folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The configuration directory isn't used, because many people copy that to their other machines.
+	// The configuration directory isn't used, because many people copy that directory to their other machines.
 	seed, err := output.ReadOrCreate(filepath.Join(state, "folder_seed"), rand.Text)
 	if err != nil {
 		return nil, fmt.Errorf("remember which instance belongs to %s: %w: set XDG_STATE_HOME to a directory in which you can write", path, err)
@@ -136,15 +136,8 @@ func openInside[T any](f *Folder, path string, open func(*os.Root, string) (T, e
 	return opened, err
 }
 
-// OwnerError means that another user could have written a file.
-type OwnerError struct {
-	Path string
-	UID  uint32
-}
-
-func (e *OwnerError) Error() string {
-	return fmt.Sprintf("%s belongs to another user (uid %d)", e.Path, e.UID)
-}
+// ErrOtherOwner is the error for a file that another user could have written.
+var ErrOtherOwner = errors.New("belongs to another user")
 
 // ReadOwnFile returns the content of a file. The file and its folder must belong to the user or to root. If root uses
 // sudo, they may also belong to the user before sudo. Git has the same rule for repositories (safe.directory).
@@ -173,7 +166,7 @@ func checkOwner(path string, stat func() (os.FileInfo, error)) error {
 		return err
 	}
 	if owner, ok := info.Sys().(*syscall.Stat_t); ok && !slices.Contains(ownUIDs(), owner.Uid) {
-		return &OwnerError{path, owner.Uid}
+		return fmt.Errorf("%s %w (uid %d)", path, ErrOtherOwner, owner.Uid)
 	}
 	return nil
 }

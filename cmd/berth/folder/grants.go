@@ -3,26 +3,26 @@ package folder
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"golang.org/x/sys/unix"
 
-	"berth/runtime/durablefile"
+	"berth/cmd/berth/output"
 )
 
 // grants is the file with the answers of a user about one folder.
 type grants struct {
 	Folder string              `json:"folder"` // for people
-	Birth  string              `json:"birth"`  // of the directory, see birth
+	Birth  string              `json:"birth"`  // identity of the directory, see birth
 	Images map[string][]string `json:"images"` // what each image may get
 }
 
 func (f *Folder) grantsFile() string { return filepath.Join(f.state, "grants", f.ID+".json") }
 
-// birth differs between a directory and its successor at the same path, such as the clone of another repository.
+// birth returns the inode number and the creation time of the directory. They differ between a directory and its
+// successor at the same path, such as the clone of another repository.
 func (f *Folder) birth() string {
 	var s unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, f.Path, 0, unix.STATX_INO|unix.STATX_BTIME, &s); err != nil {
@@ -51,8 +51,9 @@ func (f *Folder) Grant(image string, things []string) error {
 	all := slices.Concat(g.Images[image], things)
 	slices.Sort(all)
 	g.Folder, g.Birth, g.Images[image] = f.Path, f.birth(), slices.Compact(all)
-	if err := os.MkdirAll(filepath.Dir(f.grantsFile()), 0o700); err != nil {
+	text, _ := json.Marshal(g) // texts and lists always have a JSON form
+	if err := output.WritePrivate(f.grantsFile(), append(text, '\n')); err != nil {
 		return fmt.Errorf("remember the answer: %w", err)
 	}
-	return durablefile.WriteFrom(f.grantsFile(), func(w io.Writer) error { return json.NewEncoder(w).Encode(g) })
+	return nil
 }

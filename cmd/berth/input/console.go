@@ -85,7 +85,7 @@ func (c *Console) Confirm(format string, args ...any) error {
 	case "y", "yes":
 		return nil
 	}
-	return fmt.Errorf("not confirmed: nothing was changed")
+	return errors.New("not confirmed: nothing was changed")
 }
 
 func (c *Console) readLine() (string, error) {
@@ -95,18 +95,16 @@ func (c *Console) readLine() (string, error) {
 // wait returns the result of read, or context.Canceled after an interrupt. A read from a terminal continues
 // after an interrupt, because the program handles the signal.
 func (c *Console) wait(read func() (string, error)) (string, error) {
-	type answer struct {
-		text string
-		err  error
-	}
-	answered := make(chan answer, 1)
+	var text string
+	ended := make(chan error, 1)
 	go func() {
-		text, err := read()
-		answered <- answer{text, err}
+		var err error
+		text, err = read()
+		ended <- err
 	}()
 	select {
-	case a := <-answered:
-		return a.text, a.err
+	case err := <-ended:
+		return text, err
 	case <-c.Interrupted:
 		fmt.Fprintln(c.Stderr)
 		return "", context.Canceled

@@ -3,6 +3,7 @@ package input
 import (
 	"encoding"
 	"encoding/json"
+	"maps"
 	"reflect"
 	"slices"
 	"strconv"
@@ -55,10 +56,6 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 	case t == variableList && n.Kind == yaml.MappingNode:
 		return d.variables(n, field)
 	}
-	return d.convertKind(n, t, field)
-}
-
-func (d *Document) convertKind(n *yaml.Node, t reflect.Type, field string) (any, error) {
 	switch t.Kind() {
 	case reflect.Struct:
 		return d.object(n, field, jsonFields(t), nil)
@@ -121,18 +118,12 @@ func (d *Document) merge(result map[string]any, n *yaml.Node, field string, fiel
 	if err != nil {
 		return err
 	}
-	for name, v := range converted.(map[string]any) {
-		result[name] = v
-	}
+	maps.Copy(result, converted.(map[string]any))
 	return nil
 }
 
 func (d *Document) unknownKey(key *yaml.Node, field string, fields map[string]reflect.Type) error {
-	var known []string
-	for name := range fields {
-		known = append(known, name)
-	}
-	slices.Sort(known)
+	known := slices.Sorted(maps.Keys(fields))
 	hint := "it can have " + strings.Join(known, ", ")
 	if near := model.Nearest(key.Value, known); near != "" {
 		hint = "did you mean " + near + "?"

@@ -39,12 +39,8 @@ func (d *Document) textsOf(key string, n *yaml.Node) (texts []string, err error)
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
-	switch n.Kind {
-	case yaml.ScalarNode:
+	if n.Kind == yaml.ScalarNode {
 		return []string{n.Value}, nil
-	case yaml.SequenceNode, yaml.MappingNode:
-	default:
-		return nil, d.errorf(n, key, "this value can't be read")
 	}
 	for i, item := range n.Content {
 		if item.Kind != yaml.ScalarNode {

@@ -14,7 +14,7 @@ import (
 )
 
 // NewJSONEncoder returns an encoder that also escapes the control characters that encoding/json
-// leaves as they are. Others have chosen the texts, and the reader may be a terminal.
+// leaves as they are. Other users have chosen the texts, and the reader may be a terminal.
 func NewJSONEncoder(w io.Writer) *json.Encoder {
 	enc := json.NewEncoder(escapingWriter{w})
 	enc.SetEscapeHTML(false)
@@ -35,13 +35,9 @@ func (e escapingWriter) Write(p []byte) (int, error) {
 // escapeControls escapes control characters outside of ASCII, and DEL. In JSON and in YAML with
 // quotes they can only be in strings. All of them are below U+10000.
 func escapeControls(document []byte) []byte {
-	isUnsafe := func(c rune) bool { return c >= 0x7f && isControl(c) }
-	if !strings.ContainsFunc(string(document), isUnsafe) {
-		return document
-	}
 	var out []byte
 	for _, c := range string(document) {
-		if isUnsafe(c) {
+		if c >= 0x7f && isControl(c) {
 			out = fmt.Appendf(out, `\u%04x`, c)
 		} else {
 			out = utf8.AppendRune(out, c)
@@ -89,7 +85,7 @@ type CSVWriter struct{ *csv.Writer }
 func NewCSVWriter(w io.Writer) CSVWriter { return CSVWriter{csv.NewWriter(w)} }
 
 // Write writes a row. A spreadsheet would run a text such as =HYPERLINK(…) as a formula, so an
-// apostrophe makes it a text. Others have chosen the names in the row.
+// apostrophe makes it a text. Other users have chosen the names in the row.
 func (w CSVWriter) Write(cells []string) {
 	_ = w.Writer.Write(Map(cells, func(cell string) string {
 		if _, err := strconv.ParseFloat(cell, 64); err != nil && cell != "" && strings.ContainsRune("=+-@\t\r", rune(cell[0])) {

@@ -6,7 +6,17 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"berth/runtime/durablefile"
 )
+
+// WritePrivate creates or replaces a file that only this user can read, and creates the file's directory.
+func WritePrivate(file string, text []byte) error {
+	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+		return err
+	}
+	return durablefile.Write(file, text)
+}
 
 // ReadOrCreate returns the content of a file that only this user can read. A missing file gets the given text. The file
 // appears with its complete content, so that no process can read a part, and stays if another process has created the
@@ -16,15 +26,12 @@ func ReadOrCreate(file string, text func() string) (string, error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return string(old), err
 	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+	draft := file + "." + rand.Text()
+	defer func() { _ = os.Remove(draft) }()
+	if err := WritePrivate(draft, []byte(text())); err != nil {
 		return "", err
 	}
-	own := file + "." + rand.Text()
-	defer func() { _ = os.Remove(own) }()
-	if err := os.WriteFile(own, []byte(text()), 0o600); err != nil {
-		return "", err
-	}
-	if err := os.Link(own, file); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := os.Link(draft, file); err != nil && !errors.Is(err, fs.ErrExist) {
 		return "", err
 	}
 	created, err := os.ReadFile(file)

@@ -54,6 +54,9 @@ func (p *Printer) NewTable() *table {
 // IsMachineReadable reports whether the format is JSON or YAML.
 func (p *Printer) IsMachineReadable() bool { return p.Format == "json" || p.Format == "yaml" }
 
+// IsForPeople reports whether the format is a table, so that a command may add sentences to its result.
+func (p *Printer) IsForPeople() bool { return p.Format == "table" || p.Format == "wide" }
+
 // PrintList writes a list. JSON and YAML have one document for the whole list.
 func PrintList[T any](p *Printer, view View[T], items []T) error {
 	if p.IsMachineReadable() {
@@ -93,7 +96,7 @@ func PrintChanges[T any](p *Printer, t *table, view View[T], items []T) error {
 func printRows[T any](p *Printer, t *table, view View[T], items []T) {
 	if p.Format == "name" {
 		for i := range items {
-			fmt.Fprintln(p.Stdout, Sanitize(view.NameOf(&items[i])))
+			p.PrintLine("%s", view.NameOf(&items[i]))
 		}
 		return
 	}
@@ -104,25 +107,25 @@ func printRows[T any](p *Printer, t *table, view View[T], items []T) {
 	writeRows(t, columns, items)
 }
 
-// PrintObject writes one object with all its details.
-func PrintObject[T any](p *Printer, view View[T], item *T) error {
-	switch {
-	case p.IsMachineReadable():
-		return p.WriteDocument(item)
-	case p.Format == "name":
-		fmt.Fprintln(p.Stdout, Sanitize(view.NameOf(item)))
-	default:
-		p.WriteSections(view.Detail(item))
+// PrintObject writes one object: as a page with the sections of detail for people, or as PrintResult does for programs.
+func PrintObject[T any](p *Printer, object *T, name string, detail func(*T) []Section) error {
+	if !p.IsForPeople() {
+		return p.PrintResult(object, name, "")
 	}
+	p.WriteSections(detail(object))
 	return nil
 }
 
-// PrintResult writes what a command has done: the sentence for people, or the object for programs.
-func PrintResult[T any](p *Printer, view View[T], item *T, format string, args ...any) error {
-	if p.IsMachineReadable() || p.Format == "name" {
-		return PrintObject(p, view, item)
+// PrintResult writes what a command has done: the sentence for people, the object as JSON or YAML, or the object's name.
+func (p *Printer) PrintResult(object any, name, format string, args ...any) error {
+	switch {
+	case p.IsMachineReadable():
+		return p.WriteDocument(object)
+	case p.Format == "name":
+		p.PrintLine("%s", name)
+	default:
+		p.PrintLine(format, args...)
 	}
-	p.PrintLine(format, args...)
 	return nil
 }
 
@@ -148,7 +151,7 @@ func (p *Printer) WriteSections(sections []Section) {
 			fmt.Fprintf(p.Stdout, "%s:\n", s.Label)
 		}
 		rows := Map(s.Rows, func(cells []string) []string {
-			cells = Map(cells, func(cell string) string { return OrDash(Sanitize(cell)) })
+			cells = Map(cells, cellText)
 			cells[0] = "  " + cells[0]
 			return cells
 		})

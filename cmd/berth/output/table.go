@@ -1,6 +1,7 @@
 package output
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -31,7 +32,7 @@ func writeRows[T any](t *table, columns []Column[T], rows []T) {
 		lines = append(lines, Map(columns, func(c Column[T]) string { return c.Title }))
 	}
 	for i := range rows {
-		lines = append(lines, Map(columns, func(c Column[T]) string { return OrDash(Sanitize(c.Cell(&rows[i]))) }))
+		lines = append(lines, Map(columns, func(c Column[T]) string { return cellText(c.Cell(&rows[i])) }))
 	}
 	t.widths = growWidths(t.widths, lines)
 	writeAligned(t.w, t.widths, lines, t.colorize)
@@ -96,10 +97,13 @@ func Sanitize(text string) string {
 // isControl reports whether a terminal obeys a character instead of showing it.
 func isControl(c rune) bool { return unicode.IsControl(c) || unicode.Is(unicode.Bidi_Control, c) }
 
-// OrDash returns "-" for an empty cell.
-func OrDash(cell string) string {
-	if cell == "" {
-		return "-"
+// cellText returns a cell without control characters, or "-" for an empty cell.
+func cellText(cell string) string { return cmp.Or(Sanitize(cell), "-") }
+
+// YesOrNothing returns the cell for a flag.
+func YesOrNothing(isSet bool) string {
+	if isSet {
+		return "yes"
 	}
-	return cell
+	return ""
 }

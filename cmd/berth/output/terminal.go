@@ -1,15 +1,14 @@
 package output
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/sys/unix"
-
-	"berth/cmd/berth/quantity"
+	"golang.org/x/term"
 )
 
 // FileDescriptor is a stream with a descriptor of the operating system.
@@ -18,27 +17,24 @@ type FileDescriptor interface{ Fd() uintptr }
 // IsTerminal reports whether the stream is a terminal.
 func IsTerminal(stream any) bool {
 	f, ok := stream.(FileDescriptor)
-	if !ok {
-		return false
-	}
-	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
-	return err == nil
+	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// terminalWidth returns the width in characters, or 80 if the width is unknown.
-func terminalWidth(stream any) int {
+// TerminalSize returns the size of a terminal in characters, or 80 by 24 if the size is unknown.
+func TerminalSize(stream any) (width, height int) {
 	if f, ok := stream.(FileDescriptor); ok {
-		if size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil && size.Col > 0 {
-			return int(size.Col)
-		}
+		width, height, _ = term.GetSize(int(f.Fd()))
 	}
-	return 80
+	return cmp.Or(width, 80), cmp.Or(height, 24)
 }
+
+// obeysCodes reports whether the stream is a terminal that can show colours and move the cursor.
+func obeysCodes(stream any) bool { return IsTerminal(stream) && os.Getenv("TERM") != "dumb" }
 
 // stateColorizer returns a function that colours states such as RUNNING, or nil if the stream isn't
 // a terminal or colours are switched off (https://no-color.org).
 func stateColorizer(stream io.Writer) func(string) string {
-	if os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb" || !IsTerminal(stream) {
+	if os.Getenv("NO_COLOR") != "" || !obeysCodes(stream) {
 		return nil
 	}
 	return func(cell string) string {
@@ -58,14 +54,14 @@ func stateColorizer(stream io.Writer) func(string) string {
 // with a new line for each change.
 type Progress struct {
 	w      io.Writer
-	IsLive bool
-	last   string
+	IsLive bool   // w is a terminal
+	last   string // the line that is shown
 	reason string // of the last ShowState
 }
 
 // NewProgress returns a progress display on w.
 func NewProgress(w io.Writer) *Progress {
-	return &Progress{w: w, IsLive: IsTerminal(w) && os.Getenv("TERM") != "dumb"}
+	return &Progress{w: w, IsLive: obeysCodes(w)}
 }
 
 // Show writes a line unless it equals the previous line.
@@ -79,8 +75,8 @@ func (p *Progress) Show(line string) {
 		fmt.Fprintln(p.w, line)
 		return
 	}
-	if width := terminalWidth(p.w); utf8.RuneCountInString(line) >= width {
-		line = string([]rune(line)[:width-2]) + "…"
+	if width, _ := TerminalSize(p.w); utf8.RuneCountInString(line) >= width {
+		line = string([]rune(line)[:max(width-2, 0)]) + "…"
 	}
 	fmt.Fprintf(p.w, "\r\x1b[K%s", line)
 }
@@ -99,31 +95,9 @@ func (p *Progress) Clear() {
 	}
 }
 
-func (t *transferProgress) Write(p []byte) (int, error) {
-	t.sent += int64(len(p))
-	if t.progress.IsLive && t.sent >= t.next {
-		t.next = t.sent + ProgressStep
-		t.progress.Show(quantity.FormatBytes(t.sent) + " copied")
-	}
-	return len(p), nil
-}
-
-func (t *transferProgress) Clear() { t.progress.Clear() }
-
-// transferProgress counts the bytes written to it, and shows the number on a terminal.
-type transferProgress struct {
-	progress   *Progress
-	sent, next int64
-}
-
-// ProgressStep is the number of bytes between two updates of the display, so that the display
+// ProgressStep is the number of bytes of a transfer between two updates of the display, so that the display
 // doesn't slow the transfer down.
 const ProgressStep = 4 << 20
-
-// NewTransferProgress returns a writer that shows how many bytes it has received.
-func NewTransferProgress(w io.Writer) *transferProgress {
-	return &transferProgress{progress: NewProgress(w)}
-}
 
 // ShowState is Show for a state with a reason. A text that is too long for a line of the terminal is wrapped
 // and stays on the terminal when the reason changes, so that people can read the whole text.
@@ -131,7 +105,7 @@ func (p *Progress) ShowState(reason, text string) {
 	text = Sanitize(text)
 	isNew := reason != p.reason
 	p.reason = reason
-	width := terminalWidth(p.w)
+	width, _ := TerminalSize(p.w)
 	if !p.IsLive || !isNew || utf8.RuneCountInString(text) < width {
 		p.Show(text)
 		return
@@ -175,7 +149,7 @@ type Screen struct {
 
 // NewScreen returns a Screen, or nil if the printer's output isn't a table on a terminal.
 func NewScreen(p *Printer) *Screen {
-	if p.Format != "table" && p.Format != "wide" || os.Getenv("TERM") == "dumb" || !IsTerminal(p.Stdout) {
+	if !p.IsForPeople() || !obeysCodes(p.Stdout) {
 		return nil
 	}
 	return &Screen{p: p}
@@ -188,7 +162,8 @@ func ShowList[T any](s *Screen, view View[T], items []T) {
 	t.w = &text
 	printRows(s.p, t, view, items)
 	lines := strings.SplitAfter(strings.TrimSuffix(text.String(), "\n"), "\n")
-	if most := terminalHeight(s.p.Stdout) - 1; len(lines) > most {
+	_, height := TerminalSize(s.p.Stdout)
+	if most := max(height, 3) - 1; len(lines) > most {
 		hidden := len(lines) - most + 1
 		lines = append(lines[:most-1], fmt.Sprintf("%d more: a larger window or --once shows them", hidden))
 	}
@@ -198,14 +173,4 @@ func ShowList[T any](s *Screen, view View[T], items []T) {
 	}
 	s.lines = len(lines)
 	fmt.Fprint(s.p.Stdout, before+lineWrapOff+strings.Join(lines, "")+lineWrapOn+"\n")
-}
-
-// terminalHeight returns the number of lines, at least 3, or 24 if the number is unknown.
-func terminalHeight(stream any) int {
-	if f, ok := stream.(FileDescriptor); ok {
-		if size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil && size.Row > 0 {
-			return max(3, int(size.Row))
-		}
-	}
-	return 24
 }

@@ -47,15 +47,20 @@ func formatRemaining(d time.Duration) string {
 	}
 }
 
+// FormatTime returns a time in UTC as in RFC 3339, or "" for the zero time.
+func FormatTime(at time.Time) string {
+	if at.IsZero() {
+		return ""
+	}
+	return at.UTC().Format(time.RFC3339)
+}
+
 // FormatTimeAndAge returns a time and, if the time is in the past, how long ago that was.
 func FormatTimeAndAge(at time.Time) string {
-	switch {
-	case at.IsZero():
-		return ""
-	case time.Until(at) > 0:
-		return at.UTC().Format(time.RFC3339)
+	if at.IsZero() || time.Until(at) > 0 {
+		return FormatTime(at)
 	}
-	return fmt.Sprintf("%s (%s ago)", at.UTC().Format(time.RFC3339), Age(at))
+	return fmt.Sprintf("%s (%s)", FormatTime(at), FormatAgo(at))
 }
 
 // FormatTimeAndRemaining returns a future time and the time until then.
@@ -63,7 +68,7 @@ func FormatTimeAndRemaining(at time.Time) string {
 	if at.IsZero() {
 		return ""
 	}
-	return fmt.Sprintf("%s (%s)", at.UTC().Format(time.RFC3339), FormatTimeUntil(at))
+	return fmt.Sprintf("%s (%s)", FormatTime(at), FormatTimeUntil(at))
 }
 
 // FormatAgo returns the time since a moment, such as "5m ago".

@@ -13,37 +13,50 @@ import (
 	"berth/model"
 )
 
-// pointerFlag is a flag whose absence leaves a nil pointer, so that another layer can have the value.
-type pointerFlag[T any] struct {
-	target **T
-	parse  func(string) (T, error)
-	kind   string
-	words  []string // allowed values; empty: see parse
+// flagValue implements pflag.Value for all flags of this package.
+type flagValue struct {
+	set     func(text string) error
+	kind    string   // name of the value in the help, such as size
+	initial string   // default in the help
+	words   []string // allowed values; empty: any value that set accepts
 }
 
-func (f pointerFlag[T]) Set(text string) error {
-	value, err := f.parse(text)
-	if err == nil {
-		*f.target = &value
-	}
-	return err
-}
-
-func (f pointerFlag[T]) String() string { return "" }
-func (f pointerFlag[T]) Type() string   { return f.kind }
+func (f flagValue) Set(text string) error { return f.set(text) }
+func (f flagValue) String() string        { return f.initial }
+func (f flagValue) Type() string          { return f.kind }
 
 // Words returns the values for the completion.
-func (f pointerFlag[T]) Words() []string { return f.words }
+func (f flagValue) Words() []string { return f.words }
+
+// pointerFlag returns a flag whose absence leaves a nil pointer, so that another layer can have the value.
+func pointerFlag[T any](target **T, kind string, parse func(string) (T, error), words ...string) pflag.Value {
+	return flagValue{kind: kind, words: words, set: func(text string) error {
+		value, err := parse(text)
+		if err == nil {
+			*target = &value
+		}
+		return err
+	}}
+}
+
+// ListFlag returns a flag value that adds items to a list with each use.
+func ListFlag[T any](items *[]T, parse func(string) ([]T, error)) pflag.Value {
+	return flagValue{kind: "strings", set: func(text string) error {
+		more, err := parse(text)
+		*items = append(*items, more...)
+		return err
+	}}
+}
 
 // DurationFlag returns a flag value for a duration such as 90s, 8h or 7d. An absent flag leaves nil, as for the other
 // flag values here.
 func DurationFlag(span **time.Duration) pflag.Value {
-	return pointerFlag[time.Duration]{target: span, parse: ParseDuration, kind: "duration"}
+	return pointerFlag(span, "duration", ParseDuration)
 }
 
 // TextFlag returns a flag value for a text, which must be one of the words if there are any.
 func TextFlag[T ~string](text **T, words ...string) pflag.Value {
-	return pointerFlag[T]{text, func(text string) (T, error) { return parseWord[T](text, words) }, "string", words}
+	return pointerFlag(text, "string", func(text string) (T, error) { return parseWord[T](text, words) }, words...)
 }
 
 // parseWord returns the word that a text means. The case of the letters makes no difference.
@@ -58,28 +71,16 @@ func parseWord[T ~string](text string, words []string) (T, error) {
 	return "", fmt.Errorf("%q is invalid: use one of %s", text, strings.Join(words, ", "))
 }
 
-// wordFlag is a flag for a text that is open if it is empty.
-type wordFlag[T ~string] struct {
-	text  *T
-	words []string
-}
-
 // WordFlag is TextFlag for a text that isn't a pointer.
-func WordFlag[T ~string](text *T, words ...string) pflag.Value { return wordFlag[T]{text, words} }
-
-func (f wordFlag[T]) Set(text string) (err error) {
-	*f.text, err = parseWord[T](text, f.words)
-	return err
+func WordFlag[T ~string](word *T, words ...string) pflag.Value {
+	return flagValue{kind: "string", initial: string(*word), words: words, set: func(text string) (err error) {
+		*word, err = parseWord[T](text, words)
+		return err
+	}}
 }
-
-func (f wordFlag[T]) String() string  { return string(*f.text) }
-func (f wordFlag[T]) Type() string    { return "string" }
-func (f wordFlag[T]) Words() []string { return f.words }
 
 // BoolFlag returns a flag value for true or false.
-func BoolFlag(value **bool) pflag.Value {
-	return pointerFlag[bool]{target: value, parse: strconv.ParseBool, kind: "bool"}
-}
+func BoolFlag(value **bool) pflag.Value { return pointerFlag(value, "bool", strconv.ParseBool) }
 
 // unit says how people write numbers with a unit of model.Option.
 type unit struct {
@@ -93,16 +94,16 @@ var units = map[string]unit{
 	"MiB":     {"size", parseSize, FormatSize},
 	"cores":   {"cores", parseCores, FormatCores},
 	"percent": {"percent", parseGPUShare, func(milli int64) string { return strconv.FormatInt(milli/10, 10) + "%" }},
-	"":        {"int", func(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }, func(n int64) string { return strconv.FormatInt(n, 10) }},
+	"":        {"int", func(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }, FormatCount},
 }
 
 // NumberFlag returns a flag value for a number with a unit of model.Option.
 func NumberFlag[T int | int64](number **T, unit string) pflag.Value {
 	u := units[unit]
-	return pointerFlag[T]{target: number, kind: u.kind, parse: func(text string) (T, error) {
+	return pointerFlag(number, u.kind, func(text string) (T, error) {
 		n, err := u.parse(text)
 		return T(n), err
-	}}
+	})
 }
 
 // FormatNumber returns a number with a unit of model.Option as people write it.
@@ -114,67 +115,50 @@ func parseSeconds(text string) (int64, error) {
 	return int64((span + time.Second - 1) / time.Second), err
 }
 
-type limitValue struct {
-	limit  *model.Limit
-	target *model.Optional[int64]
-}
-
-func (f limitValue) Set(text string) (err error) {
-	var n int64
-	switch {
-	case text == model.NoLimit:
-		*f.target = model.Optional[int64]{Set: true}
-		return nil
-	case f.limit.IsMoney():
-		n, err = ParseUSD(text)
-	default:
-		if n, err = strconv.ParseInt(text, 10, 64); err != nil || n < 0 {
-			err = errors.New("must be a whole number or none")
+// LimitFlag returns a flag value for a limit, or "none". An absent flag leaves target unset.
+func LimitFlag(l *model.Limit, target *model.Optional[int64]) pflag.Value {
+	kind, parse := "number|none", parseCount
+	if l.IsMoney() {
+		kind, parse = "usd|none", ParseUSD
+	}
+	return flagValue{kind: kind, set: func(text string) error {
+		*target = model.Optional[int64]{Set: true}
+		if text == model.NoLimit {
+			return nil
 		}
-	}
-	*f.target = model.Optional[int64]{Set: true, Value: &n}
-	return err
+		n, err := parse(text)
+		target.Value = &n
+		return err
+	}}
 }
 
-func (f limitValue) String() string { return "" }
-
-func (f limitValue) Type() string {
-	if f.limit.IsMoney() {
-		return "usd|none"
+func parseCount(text string) (int64, error) {
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || n < 0 {
+		return 0, errors.New("must be a whole number or none")
 	}
-	return "number|none"
+	return n, nil
 }
 
 // ParseUSD reads an amount. The error doesn't name a field, so that the caller can name the flag.
 func ParseUSD(text string) (micro int64, err error) {
 	micro, err = model.ParseUSD("", text)
-	var e *model.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*model.Error](err); ok {
 		return 0, errors.New(e.Fields[""])
 	}
 	return micro, err
 }
 
-// FormatLimit returns an amount in USD, or "none" without a limit.
-func FormatLimit(micro *int64) string {
-	if micro == nil {
+// FormatLimit returns a limit in a format such as FormatAmount, or "none" without a limit.
+func FormatLimit(limit *int64, format func(int64) string) string {
+	if limit == nil {
 		return model.NoLimit
 	}
-	return model.FormatUSD(*micro)
+	return format(*limit)
 }
 
 // FormatAmount returns an amount in USD without the unit, for a column whose heading has the unit.
 func FormatAmount(micro int64) string { return strings.TrimSuffix(model.FormatUSD(micro), " USD") }
 
-// FormatAmountLimit returns FormatAmount of a limit, or "none" without a limit.
-func FormatAmountLimit(micro *int64) string {
-	if micro == nil {
-		return model.NoLimit
-	}
-	return FormatAmount(*micro)
-}
-
-// LimitFlag returns a flag value for a limit, or "none". An absent flag leaves target unset.
-func LimitFlag(l *model.Limit, target *model.Optional[int64]) pflag.Value {
-	return limitValue{l, target}
-}
+// FormatCount returns a number without a unit.
+func FormatCount(n int64) string { return strconv.FormatInt(n, 10) }

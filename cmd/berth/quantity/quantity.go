@@ -41,26 +41,26 @@ func parseSize(text string) (mib int64, err error) {
 // FormatSize writes a size in the largest unit that needs no fraction, so that parseSize returns
 // the same number.
 func FormatSize(mib int64) string {
+	name, per := unitOf(mib)
+	return fmt.Sprintf("%d%s", mib/per, name)
+}
+
+// unitOf returns the largest unit that needs no fraction for a size, and the MiB of this unit.
+func unitOf(mib int64) (name string, per int64) {
 	switch {
 	case mib != 0 && mib%(1<<20) == 0:
-		return fmt.Sprintf("%dTiB", mib>>20)
+		return "TiB", 1 << 20
 	case mib != 0 && mib%(1<<10) == 0:
-		return fmt.Sprintf("%dGiB", mib>>10)
+		return "GiB", 1 << 10
 	}
-	return fmt.Sprintf("%dMiB", mib)
+	return "MiB", 1
 }
 
 // FormatPart writes a part of a size in the unit of the whole, rounded down to one decimal, such as
 // 15.5/16GiB.
 func FormatPart(mib, whole int64) string {
-	unit := int64(1)
-	switch {
-	case whole != 0 && whole%(1<<20) == 0:
-		unit = 1 << 20
-	case whole != 0 && whole%(1<<10) == 0:
-		unit = 1 << 10
-	}
-	return strconv.FormatFloat(float64(mib*10/unit)/10, 'f', -1, 64) + "/" + FormatSize(whole)
+	_, per := unitOf(whole)
+	return strconv.FormatFloat(float64(mib*10/per)/10, 'f', -1, 64) + "/" + FormatSize(whole)
 }
 
 // FormatBytes writes a number of bytes with at most one decimal.

@@ -2,7 +2,6 @@ package tenancy
 
 import (
 	"cmp"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -12,13 +11,6 @@ import (
 	"berth/cmd/berth/quantity"
 	"berth/model"
 )
-
-func clusterView() output.View[model.Cluster] {
-	return output.View[model.Cluster]{
-		Name:   func(c *model.Cluster) string { return c.Name },
-		Detail: clusterDetail,
-	}
-}
 
 func clusterDetail(c *model.Cluster) []output.Section {
 	killSwitch := "off"
@@ -39,14 +31,6 @@ func clusterDetail(c *model.Cluster) []output.Section {
 	return sections
 }
 
-// countText returns a limit that isn't money.
-func countText(n *int64) string {
-	if n == nil {
-		return model.NoLimit
-	}
-	return strconv.FormatInt(*n, 10)
-}
-
 func ClusterGetCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "get",
@@ -57,7 +41,7 @@ func ClusterGetCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return output.PrintObject(a.Printer, clusterView(), cluster)
+			return output.PrintObject(a.Printer, cluster, cluster.Name, clusterDetail)
 		}),
 	}
 }
@@ -81,7 +65,7 @@ is higher, or a cluster admin changes the workspace.`,
 			if err != nil {
 				return err
 			}
-			return output.PrintResult(a.Printer, clusterView(), cluster, "cluster %s updated", cluster.Name)
+			return a.PrintResult(cluster, cluster.Name, "cluster %s updated", cluster.Name)
 		}),
 	}
 	f := c.Flags()

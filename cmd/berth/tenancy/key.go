@@ -26,9 +26,9 @@ func keyView(n *cli.NameResolver) output.View[model.Key] {
 			{Title: "ID", Cell: func(k *model.Key) string { return k.ID }},
 			{Title: "KIND", Cell: func(k *model.Key) string { return string(k.Kind) }},
 			{Title: "USER", Cell: func(k *model.Key) string { return k.User }},
-			{Title: "WORKSPACE", Cell: func(k *model.Key) string { return output.OrDash(n.Workspace(k.Workspace)) }},
+			{Title: "WORKSPACE", Cell: func(k *model.Key) string { return n.Workspace(k.Workspace) }},
 			{Title: "STATUS", Cell: func(k *model.Key) string { return k.Status(time.Now()) }},
-			{Title: "EXPIRES", Cell: func(k *model.Key) string { return timeOrNever(k.ExpiresAt) }},
+			{Title: "EXPIRES", Cell: func(k *model.Key) string { return cmp.Or(quantity.FormatTime(k.ExpiresAt), "never") }},
 			{Title: "LAST USED", Cell: func(k *model.Key) string { return cmp.Or(quantity.FormatAgo(k.LastUsedAt), "never") }},
 			{Title: "NAME", Cell: func(k *model.Key) string { return k.Name }},
 			{Title: "LIMITS", Wide: true, Cell: keyLimits},
@@ -44,33 +44,18 @@ func keyLimits(k *model.Key) string {
 	if k.ReadOnly {
 		limits = append(limits, "read-only")
 	}
-	return output.OrDash(strings.Join(limits, ","))
+	return strings.Join(limits, ",")
 }
 
-func timeOrNever(t time.Time) string {
-	if t.IsZero() {
-		return "never"
-	}
-	return t.UTC().Format(time.RFC3339)
-}
-
-func keyIDs(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := cli.ListAll(ctx, cl.Keys, client.ListOptions{})
-	items = slices.DeleteFunc(items, func(k model.Key) bool { return k.Status(time.Now()) != "valid" })
-	return output.Map(items, func(k model.Key) string { return k.ID }), err
-}
+var keyIDs = cli.Keys.All().Only(func(k *model.Key) bool { return k.Status(time.Now()) == "valid" }).
+	Names(func(k *model.Key) string { return k.ID })
 
 func keyListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
 		Short: "List API keys, including expired and revoked ones",
 		Example: `  berth key ls
   berth key ls -o wide`,
-	}, cli.ListSource[model.Key]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.Key, error) {
-			return cli.ListAll(ctx, cl.Keys, client.ListOptions{})
-		},
-		View: keyView,
-	})
+	}, cli.Keys.All(), keyView)
 }
 
 func keyCreateCommand(a *cli.App) *cobra.Command {
@@ -96,9 +81,7 @@ because the cluster stores only a hash.`,
 					key.Kind = kind
 				}
 			}
-			if len(args) > 0 {
-				key.Name = args[0]
-			}
+			key.Name = strings.Join(args, "")
 			made, err := cl.CreateKey(c.Context(), key)
 			return showKey(c.Context(), a, cl, made, cl.DefaultWorkspace(), err)
 		}),
@@ -121,16 +104,10 @@ func showKey(ctx context.Context, a *cli.App, cl *client.Client, made *model.Iss
 	switch {
 	case err != nil:
 		return err
-	case a.IsMachineReadable():
-		return a.WriteDocument(made)
-	case a.Format == "name":
-		a.PrintLine("%s", made.ID)
-		return nil
-	case output.IsTerminal(a.Stdout) && made.Kind != model.KeyMetrics:
+	case a.IsForPeople() && output.IsTerminal(a.Stdout) && made.Kind != model.KeyMetrics:
 		return printLogin(ctx, a, cl, made, workspace)
 	}
-	a.PrintLine("%s", made.Secret)
-	return nil
+	return a.PrintResult(made, made.ID, "%s", made.Secret)
 }
 
 // printLogin prints the commands with which the user of a key logs in, on this host and on others.
@@ -170,15 +147,10 @@ func keyRotateCommand(a *cli.App) *cobra.Command {
 }
 
 func keyRevokeCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	return cli.DeleteCommand(a, cobra.Command{
 		Use:     "revoke ID...",
 		Aliases: []string{"rm", "delete"},
 		Short:   "Revoke API keys",
 		Example: `  berth key revoke k3tq7mzpw2ab`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			return a.ForEach(c.Context(), args, "API key %s revoked", func(id string) error {
-				return cl.Keys.Delete(c.Context(), id)
-			})
-		}),
-	}
+	}, cli.Keys, "API key %s revoked")
 }

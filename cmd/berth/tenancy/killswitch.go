@@ -25,12 +25,12 @@ func ClusterKillSwitchCommand(a *cli.App) *cobra.Command {
   berth cluster kill-switch off`)
 }
 
-func killSwitchCommand(a *cli.App, scope, of, example string) *cobra.Command {
-	yes := false
+// killSwitchCommand makes the command for the scope "workspace" or "cluster". place names the scope in the help.
+func killSwitchCommand(a *cli.App, scope, place, example string) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "kill-switch on|off",
-		Short: "Stop all runs in " + of + " and prevent new ones",
-		Long: `on stops all runs in ` + of + `, each with its grace period,
+		Short: "Stop all runs in " + place + " and prevent new ones",
+		Long: `on stops all runs in ` + place + `, each with its grace period,
 and prevents new runs until the switch is off. Pending jobs stay in the queue. Runs on
 an unreachable host stop when the host reconnects. off doesn't restart stopped runs.
 
@@ -46,7 +46,7 @@ on shows the affected runs and asks for confirmation; without a terminal it need
 		}
 		get, set := cl.ClusterKillSwitch, cl.SetClusterKillSwitch
 		if scope == "workspace" {
-			ref, err := a.WorkspaceRef(c.Context(), cl, args[1:])
+			ref, err := cli.WorkspaceRef(c.Context(), cl, args[1:])
 			if err != nil {
 				return err
 			}
@@ -54,10 +54,11 @@ on shows the affected runs and asks for confirmation; without a terminal it need
 			set = func(ctx context.Context, on bool) (*model.KillSwitch, error) { return cl.SetKillSwitch(ctx, ref, on) }
 		}
 		on := args[0] == "on"
-		if on && !yes {
+		if on && !a.Yes {
 			preview, err := get(c.Context())
 			if err == nil {
-				err = confirmKillSwitch(a, preview, scope)
+				effect := fmt.Sprintf("%s %s: %s", scope, preview.Name, stoppedRunsText(preview, "will be stopped"))
+				err = a.ConfirmEffects([]string{effect}, "Turn the kill switch of %s %s on?", scope, preview.Name)
 			}
 			if err != nil {
 				return err
@@ -67,34 +68,13 @@ on shows the affected runs and asks for confirmation; without a terminal it need
 		if err != nil {
 			return err
 		}
-		return printKillSwitch(a, done, scope)
+		state := "off: pending jobs can start, stopped runs aren't restarted"
+		if done.Active {
+			state = "on: " + stoppedRunsText(done, "stopping")
+		}
+		return a.PrintResult(done, done.Name, "the kill switch of %s %s is %s", scope, done.Name, state)
 	})
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
-	return c
-}
-
-// confirmKillSwitch shows which runs will be stopped and asks for confirmation.
-func confirmKillSwitch(a *cli.App, preview *model.KillSwitch, scope string) error {
-	what := fmt.Sprintf("%s %s: %s", scope, preview.Name, stoppedRunsText(preview, "will be stopped"))
-	if !a.IsInteractive() {
-		return cli.Usagef("%s; nothing was changed, because this needs a confirmation: add --yes", what)
-	}
-	a.PrintNote("%s", what)
-	return a.Confirm("Turn the kill switch of %s %s on?", scope, preview.Name)
-}
-
-func printKillSwitch(a *cli.App, k *model.KillSwitch, of string) error {
-	switch {
-	case a.IsMachineReadable():
-		return a.WriteDocument(k)
-	case a.Format == "name":
-		a.PrintLine("%s", k.Name)
-	case k.Active:
-		a.PrintLine("the kill switch of %s %s is on: %s", of, k.Name, stoppedRunsText(k, "stopping"))
-	default:
-		a.PrintLine("the kill switch of %s %s is off: pending jobs can start, stopped runs aren't restarted", of, k.Name)
-	}
-	return nil
+	return a.WithYesFlag(c)
 }
 
 // stoppedRunsText lists the runs that a kill switch stops.

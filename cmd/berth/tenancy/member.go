@@ -15,7 +15,7 @@ import (
 )
 
 func MemberCommand(a *cli.App) *cobra.Command {
-	return a.Group("member", "Manage the members of a workspace and their roles", []string{"members"}, memberNames(a),
+	return a.Group("member", "Manage the members of a workspace and their roles", []string{"members"}, memberNames,
 		memberListCommand(a), memberAddCommand(a), memberSetCommand(a), memberRemoveCommand(a))
 }
 
@@ -35,12 +35,7 @@ func memberView(*cli.NameResolver) output.View[model.Member] {
 	}
 }
 
-func memberNames(a *cli.App) cli.NameLister {
-	return func(ctx context.Context, cl *client.Client) ([]string, error) {
-		items, err := cli.ListInWorkspace(a, (*client.Client).Members)(ctx, cl)
-		return output.Map(items, func(m model.Member) string { return m.User }), err
-	}
-}
+var memberNames = cli.Members.All().Names(func(m *model.Member) string { return m.User })
 
 func memberListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
@@ -49,7 +44,7 @@ func memberListCommand(a *cli.App) *cobra.Command {
 from the workspace (berth workspace block).`,
 		Example: `  berth member ls
   berth member ls -w vision`,
-	}, cli.ListSource[model.Member]{Fetch: cli.ListInWorkspace(a, (*client.Client).Members), View: memberView})
+	}, cli.Members.All(), memberView)
 }
 
 const roleFlag = "owner, admin or member"
@@ -78,7 +73,7 @@ the workspace is valid only for this workspace.`,
 			case err != nil:
 				return err
 			}
-			return output.PrintResult(a.Printer, memberView(nil), m, "%s added to workspace %s with role %s", m.User, ref, m.Role)
+			return a.PrintResult(m, m.User, "%s added to workspace %s with role %s", m.User, ref, m.Role)
 		}),
 	}
 	c.Flags().Var(quantity.WordFlag(&role, "owner", "admin", "member"), "role", roleFlag)
@@ -93,7 +88,7 @@ func createLogin(ctx context.Context, a *cli.App, cl *client.Client, workspace, 
 	if model.CodeOf(err) == model.CodeDenied {
 		made, err = cl.CreateKey(ctx, model.CreateKeyRequest{Kind: model.KeyWorkspace, Name: "login", User: user, Workspace: workspace})
 	}
-	if err != nil || a.IsMachineReadable() || a.Format == "name" {
+	if err != nil || !a.IsForPeople() {
 		return showKey(ctx, a, cl, made, workspace, err)
 	}
 	a.PrintLine("%s is a member of workspace %s.", user, workspace)
@@ -111,7 +106,7 @@ func memberSetCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return output.PrintResult(a.Printer, memberView(nil), m, "%s now has role %s in workspace %s", m.User, m.Role, ref)
+			return a.PrintResult(m, m.User, "%s now has role %s in workspace %s", m.User, m.Role, ref)
 		}),
 	}
 }
@@ -140,7 +135,7 @@ func userView(n *cli.NameResolver) output.View[model.User] {
 		Columns: []output.Column[model.User]{
 			{Title: "USER", Cell: func(u *model.User) string { return u.Name }},
 			{Title: "WORKSPACES", Cell: func(u *model.User) string {
-				return output.OrDash(strings.Join(output.Map(u.Memberships, func(m model.Member) string { return n.Workspace(m.Workspace) + " " + membershipText(m) }), ", "))
+				return strings.Join(output.Map(u.Memberships, func(m model.Member) string { return n.Workspace(m.Workspace) + " " + membershipText(m) }), ", ")
 			}},
 			{Title: "KEYS", Cell: func(u *model.User) string { return strconv.Itoa(u.Keys) }},
 		},
@@ -163,12 +158,7 @@ func userListCommand(a *cli.App) *cobra.Command {
 		Short: "List users with their workspaces and the number of their API keys",
 		Example: `  berth user ls
   berth user ls -o json`,
-	}, cli.ListSource[model.User]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.User, error) {
-			return cli.ListAll(ctx, cl.Users, client.ListOptions{})
-		},
-		View: userView,
-	})
+	}, cli.Users.All(), userView)
 }
 
 func WhoamiCommand(a *cli.App) *cobra.Command {
@@ -182,42 +172,26 @@ func WhoamiCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return output.PrintObject(a.Printer, identityView(), me)
+			return output.PrintObject(a.Printer, me, me.User, identityDetail)
 		}),
 	}
 }
 
-func identityView() output.View[model.Identity] {
-	return output.View[model.Identity]{
-		Name: func(me *model.Identity) string { return me.User },
-		Detail: func(me *model.Identity) []output.Section {
-			return []output.Section{
-				{Label: "User", Text: me.User},
-				{Label: "Rights", Text: rightsText(me)},
-				{Label: "Workspaces", Rows: output.Map(me.Workspaces, func(w model.WorkspaceRole) []string {
-					return []string{w.Slug, string(w.Role)}
-				})},
-				{Label: "More", Text: moreWorkspacesText(me)},
-			}
-		},
-	}
-}
-
-// rightsText returns what the caller may do in the whole cluster.
-func rightsText(me *model.Identity) string {
-	rights := "those of the roles below"
+func identityDetail(me *model.Identity) []output.Section {
+	rights, more := "those of the roles below", ""
 	if me.ClusterAdmin {
 		rights = "cluster admin"
 	}
 	if me.ReadOnly {
 		rights += ", read only"
 	}
-	return rights
-}
-
-func moreWorkspacesText(me *model.Identity) string {
-	if !me.HasMore {
-		return ""
+	if me.HasMore {
+		more = "berth workspace ls shows all workspaces"
 	}
-	return "berth workspace ls shows all workspaces"
+	return []output.Section{
+		{Label: "User", Text: me.User},
+		{Label: "Rights", Text: rights},
+		{Label: "Workspaces", Rows: output.Map(me.Workspaces, func(w model.WorkspaceRole) []string { return []string{w.Slug, string(w.Role)} })},
+		{Label: "More", Text: more},
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/gpu"
 	"berth/model"
 )
 
@@ -21,7 +22,6 @@ func PriceCommand(a *cli.App) *cobra.Command {
 
 func priceView(n *cli.NameResolver) output.View[model.Price] {
 	return output.View[model.Price]{
-		ID:   func(p *model.Price) string { return p.Resource + " " + p.GPUType + " " + p.Node },
 		Name: priceName,
 		Columns: []output.Column[model.Price]{
 			{Title: "RESOURCE", Cell: func(p *model.Price) string { return p.Resource }},
@@ -46,22 +46,26 @@ only to this node. A resource without a price is free, but a GPU without a price
 be started in a workspace with a budget or spending limit.`,
 		Example: `  berth price ls`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			book, err := cl.Prices(c.Context())
+			book, err := readPriceBook(c.Context(), a, cl)
 			if err != nil {
 				return err
 			}
-			printUnpricedWarnings(a, book)
 			return output.PrintList(a.Printer, priceView(cli.NewNameResolver(c.Context(), cl)), book.Items)
 		}),
 	}
 }
 
-// printUnpricedWarnings warns of GPU types without a price.
-func printUnpricedWarnings(a *cli.App, book *model.PriceBook) {
+// readPriceBook returns the price book, and warns of GPU types without a price.
+func readPriceBook(ctx context.Context, a *cli.App, cl *client.Client) (*model.PriceBook, error) {
+	book, err := cl.Prices(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, gpuType := range book.Unpriced {
 		a.PrintNote(
 			"WARNING: GPU type %s has no price, so workspaces with a budget or spending limit can't use it: set one with berth price set gpu %s AMOUNT", gpuType, model.ShellWord(gpuType))
 	}
+	return book, nil
 }
 
 // printUnusedWarning warns that a price applies to no GPU, and names the types that exist.
@@ -126,18 +130,17 @@ price.`,
 			if err != nil {
 				return err
 			}
-			book, err := cl.Prices(c.Context())
+			book, err := readPriceBook(c.Context(), a, cl)
 			if err != nil {
 				return err
 			}
-			printUnpricedWarnings(a, book)
 			if slices.Contains(book.Unused, set.GPUType) {
 				if err := printUnusedWarning(c.Context(), a, cl, set.GPUType); err != nil {
 					return err
 				}
 			}
 			n := cli.NewNameResolver(c.Context(), cl)
-			return output.PrintResult(a.Printer, priceView(n), set, "an hour of %s costs %s%s", priceName(set), model.FormatUSD(set.Amount), nodeSuffix(n, set))
+			return a.PrintResult(set, priceName(set), "an hour of %s costs %s%s", priceName(set), model.FormatUSD(set.Amount), nodeSuffix(n, set))
 		}),
 	}
 	addNodeFlag(c, &node)
@@ -173,11 +176,9 @@ func priceRemoveCommand(a *cli.App) *cobra.Command {
 			if err := cl.RemovePrice(c.Context(), p); err != nil {
 				return err
 			}
-			book, err := cl.Prices(c.Context())
-			if err != nil {
+			if _, err := readPriceBook(c.Context(), a, cl); err != nil {
 				return err
 			}
-			printUnpricedWarnings(a, book)
 			a.PrintLine("price of %s%s removed", priceName(&p), nodeSuffix(cli.NewNameResolver(c.Context(), cl), &p))
 			return nil
 		}),
@@ -199,15 +200,4 @@ func completeResource(a *cli.App) cobra.CompletionFunc {
 	}
 }
 
-func gpuTypes(ctx context.Context, cl *client.Client) ([]string, error) {
-	devices, err := cli.ListAll(ctx, cl.Devices, client.ListOptions{})
-	seen := map[string]bool{}
-	var types []string
-	for i := range devices {
-		if t := devices[i].Type; !seen[t] {
-			seen[t] = true
-			types = append(types, t)
-		}
-	}
-	return types, err
-}
+var gpuTypes = cli.Devices.All().Names(func(d *gpu.Device) string { return d.Type })

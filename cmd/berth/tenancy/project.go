@@ -18,7 +18,7 @@ import (
 )
 
 func ProjectCommand(a *cli.App) *cobra.Command {
-	return a.Group("project", "Manage projects: groups of instances in a workspace", []string{"projects"}, a.ProjectTitles,
+	return a.Group("project", "Manage projects: groups of instances in a workspace", []string{"projects"}, cli.ProjectTitles,
 		projectListCommand(a), projectGetCommand(a), projectCreateCommand(a), projectSetCommand(a), projectRemoveCommand(a))
 }
 
@@ -40,7 +40,7 @@ func projectListCommand(a *cli.App) *cobra.Command {
 		Short: "List the projects of a workspace",
 		Example: `  berth project ls
   berth project ls -w vision -o wide`,
-	}, cli.ListSource[model.Project]{Fetch: cli.ListInWorkspace(a, (*client.Client).Projects), View: projectView})
+	}, cli.Projects.All(), projectView)
 }
 
 // projectWithStats is a project with the number of its runs by phase.
@@ -73,7 +73,7 @@ func projectGetCommand(a *cli.App) *cobra.Command {
 removed from the history aren't counted.`,
 		Example: `  berth project get speech -w vision`,
 	}, func(ctx context.Context, cl *client.Client, project string) (*projectWithStats, error) {
-		ref, err := a.WorkspaceRef(ctx, cl, nil)
+		ref, err := cli.WorkspaceRef(ctx, cl, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -84,12 +84,10 @@ removed from the history aren't counted.`,
 		stats, err := cl.ProjectStats(ctx, ref, p.ID)
 		return &projectWithStats{p, stats}, err
 	}, func(n *cli.NameResolver) output.View[projectWithStats] {
-		k := projectView(n)
-		columns := output.Map(k.Columns, func(c output.Column[model.Project]) output.Column[projectWithStats] {
+		columns := output.Map(projectView(n).Columns, func(c output.Column[model.Project]) output.Column[projectWithStats] {
 			return output.Column[projectWithStats]{Title: c.Title, Wide: c.Wide, Cell: func(p *projectWithStats) string { return c.Cell(p.Project) }}
 		})
-		return output.View[projectWithStats]{Columns: columns, Detail: projectDetail,
-			ID: func(p *projectWithStats) string { return p.ID }, Name: func(p *projectWithStats) string { return p.Title }}
+		return output.View[projectWithStats]{Columns: columns, Detail: projectDetail, ID: func(p *projectWithStats) string { return p.ID }}
 	})
 }
 
@@ -123,7 +121,7 @@ func projectCreateCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return output.PrintResult(a.Printer, projectView(nil), p, "project %s created", p.Title)
+			return a.PrintResult(p, p.Title, "project %s created", p.Title)
 		}),
 	}
 	addProjectFlags(c, &r.Description, &r.Icon, &r.Settings)
@@ -147,7 +145,7 @@ or id.`,
 			if err != nil {
 				return err
 			}
-			return output.PrintResult(a.Printer, projectView(nil), p, "project %s updated", p.Title)
+			return a.PrintResult(p, p.Title, "project %s updated", p.Title)
 		}),
 	}
 	addProjectFlags(c, &change.Description, &change.Icon, &change.Settings)
@@ -157,16 +155,11 @@ or id.`,
 }
 
 func projectRemoveCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	return cli.DeleteCommand(a, cobra.Command{
 		Use:   "rm TITLE...",
 		Short: "Delete projects without instances",
 		Long: `Deletes projects without instances. Costs of earlier runs stay in the ledger under the
 project's id.`,
 		Example: `  berth project rm speech`,
-		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
-			return a.ForEach(c.Context(), args, "project %s deleted", func(project string) error {
-				return cl.Projects(ref).Delete(c.Context(), project)
-			})
-		}),
-	}
+	}, cli.Projects, "project %s deleted")
 }

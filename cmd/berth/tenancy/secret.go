@@ -1,7 +1,7 @@
 package tenancy
 
 import (
-	"context"
+	"cmp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,7 +14,7 @@ import (
 )
 
 func SecretCommand(a *cli.App) *cobra.Command {
-	return a.Group("secret", "Manage secrets that instances get as environment variables", []string{"secrets"}, secretNames(a),
+	return a.Group("secret", "Manage secrets that instances get as environment variables", []string{"secrets"}, cli.SecretNames,
 		secretListCommand(a), secretSetCommand(a), secretRemoveCommand(a))
 }
 
@@ -30,26 +30,14 @@ func secretView(*cli.NameResolver) output.View[model.NamedSecret] {
 }
 
 // usersText says whose instances may use a secret.
-func usersText(s *model.NamedSecret) string {
-	if s.Owner == "" {
-		return "all members"
-	}
-	return s.Owner
-}
-
-func secretNames(a *cli.App) cli.NameLister {
-	return func(ctx context.Context, cl *client.Client) ([]string, error) {
-		items, err := cli.ListInWorkspace(a, (*client.Client).Secrets)(ctx, cl)
-		return output.Map(items, func(s model.NamedSecret) string { return s.Name }), err
-	}
-}
+func usersText(s *model.NamedSecret) string { return cmp.Or(s.Owner, "all members") }
 
 func secretListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
 		Short: "List your secrets and those of the workspace, without their values",
 		Example: `  berth secret ls
   berth secret ls -w vision`,
-	}, cli.ListSource[model.NamedSecret]{Fetch: cli.ListInWorkspace(a, (*client.Client).Secrets), View: secretView})
+	}, cli.Secrets.All(), secretView)
 }
 
 const sharedFlag = "the secret of the workspace, for all members; only admins and owners may change it"
@@ -87,7 +75,7 @@ all members can.`,
 			if err != nil {
 				return err
 			}
-			return output.PrintResult(a.Printer, secretView(nil), s, "secret %s saved for %s in workspace %s", s.Name, usersText(s), ref)
+			return a.PrintResult(s, s.Name, "secret %s saved for %s in workspace %s", s.Name, usersText(s), ref)
 		}),
 	}
 	c.Flags().StringVar(&file, "from-file", "", "read the value from this file (-: standard input)")
@@ -115,7 +103,7 @@ a deleted secret can't start again until there is a secret with this name.`,
 }
 
 func SSHKeyCommand(a *cli.App) *cobra.Command {
-	return a.Group("ssh-key", "Manage the SSH keys that open your instances", []string{"ssh-keys"}, sshKeyNames(a),
+	return a.Group("ssh-key", "Manage the SSH keys that open your instances", []string{"ssh-keys"}, sshKeyNames,
 		sshKeyListCommand(a), sshKeyAddCommand(a), sshKeyRemoveCommand(a))
 }
 
@@ -130,19 +118,14 @@ func sshKeyView(*cli.NameResolver) output.View[model.SSHKey] {
 	}
 }
 
-func sshKeyNames(a *cli.App) cli.NameLister {
-	return func(ctx context.Context, cl *client.Client) ([]string, error) {
-		items, err := cli.ListInWorkspace(a, (*client.Client).SSHKeys)(ctx, cl)
-		return output.Map(items, func(k model.SSHKey) string { return k.Name }), err
-	}
-}
+var sshKeyNames = cli.SSHKeys.All().Names(func(k *model.SSHKey) string { return k.Name })
 
 func sshKeyListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
 		Short: "List your SSH keys in the workspace",
 		Example: `  berth ssh-key ls
   berth ssh-key ls -w vision`,
-	}, cli.ListSource[model.SSHKey]{Fetch: cli.ListInWorkspace(a, (*client.Client).SSHKeys), View: sshKeyView})
+	}, cli.SSHKeys.All(), sshKeyView)
 }
 
 func sshKeyAddCommand(a *cli.App) *cobra.Command {
@@ -167,7 +150,7 @@ ones, for computers without berth: through the SSH gateway if the operator has o
 			if err != nil {
 				return err
 			}
-			if err := output.PrintResult(a.Printer, sshKeyView(nil), k, "SSH key %s opens your instances in workspace %s", k.Name, ref); err != nil {
+			if err := a.PrintResult(k, k.Name, "SSH key %s opens your instances in workspace %s", k.Name, ref); err != nil {
 				return err
 			}
 			if s, err := cl.Status(c.Context()); err == nil && s.SSH != nil {
@@ -181,14 +164,9 @@ ones, for computers without berth: through the SSH gateway if the operator has o
 }
 
 func sshKeyRemoveCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	return cli.DeleteCommand(a, cobra.Command{
 		Use:     "rm NAME...",
 		Short:   "Delete SSH keys, and end their connections through the SSH gateway",
 		Example: `  berth ssh-key rm laptop`,
-		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
-			return a.ForEach(c.Context(), args, "SSH key %s deleted", func(name string) error {
-				return cl.SSHKeys(ref).Delete(c.Context(), name)
-			})
-		}),
-	}
+	}, cli.SSHKeys, "SSH key %s deleted")
 }

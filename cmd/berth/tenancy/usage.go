@@ -2,6 +2,7 @@ package tenancy
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -140,7 +141,7 @@ func usageColumns(n *cli.NameResolver, by []string) []output.Column[model.UsageR
 		output.Column[model.UsageRow]{Title: "RUNS", Cell: func(r *model.UsageRow) string { return strconv.FormatInt(r.Runs, 10) }})
 }
 
-// unusedColumns returns the columns for GPUs that runs held in vain, if there was such time.
+// unusedColumns returns the columns for the time in which GPUs of runs were idle or broken, if there was such time.
 func unusedColumns(total *model.UsageRow) (columns []output.Column[model.UsageRow]) {
 	if total.IdleGPUMS > 0 {
 		columns = append(columns,
@@ -253,13 +254,18 @@ const progressRows = 1000
 func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.UsageQuery, to io.Writer) error {
 	defer e.progress.Clear()
 	out := bufio.NewWriter(to)
-	row := e.jsonRows(out)
-	if e.csv {
-		row = e.csvRows(out)
+	table, lines := output.NewCSVWriter(out), output.NewJSONEncoder(out)
+	if e.csv && e.headers {
+		table.Write(ledgerHeader)
 	}
 	for entry, err := range cl.Ledger(ctx, q) {
-		if err == nil {
-			err = row(&entry)
+		switch {
+		case err != nil:
+		case e.csv:
+			table.Write(ledgerCells(&entry))
+			err = table.Error()
+		default:
+			err = lines.Encode(&entry)
 		}
 		if err != nil {
 			return err
@@ -273,41 +279,17 @@ func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.
 			e.progress.Show(e.summary())
 		}
 	}
-	if err := row(nil); err != nil {
-		return err
-	}
-	return out.Flush()
+	table.Flush()
+	return cmp.Or(table.Error(), out.Flush())
 }
 
-// jsonRows returns a function that writes a row as a line of JSON. A nil row ends the output.
-func (e *ledgerExporter) jsonRows(w io.Writer) func(*model.LedgerEntry) error {
-	enc := output.NewJSONEncoder(w)
-	return func(l *model.LedgerEntry) error {
-		if l == nil {
-			return nil
-		}
-		return enc.Encode(l)
-	}
-}
+// ledgerHeader has the names of the cells of ledgerCells.
+var ledgerHeader = []string{"run", "instance", "workspace", "user", "project", "kind", "gpu_type", "day", "generation",
+	"rate_micro_usd_per_hour", "amount_micro_usd", "charged_ms", "charged_through_ms", "final", "model", "prompt_tokens", "completion_tokens",
+	"idle_ms", "broken_ms", "broken_reason"}
 
-// csvRows returns a function that writes a row as CSV. A nil row ends the output.
-func (e *ledgerExporter) csvRows(w io.Writer) func(*model.LedgerEntry) error {
-	out := output.NewCSVWriter(w)
-	if e.headers {
-		out.Write([]string{"run", "instance", "workspace", "user", "project", "kind", "gpu_type", "day", "generation",
-			"rate_micro_usd_per_hour", "amount_micro_usd", "charged_ms", "charged_through_ms", "final", "model", "prompt_tokens", "completion_tokens",
-			"idle_ms", "broken_ms", "broken_reason"})
-	}
-	return func(l *model.LedgerEntry) error {
-		if l == nil {
-			out.Flush()
-			return out.Error()
-		}
-		out.Write([]string{l.Run, l.Instance, l.Workspace, l.User, l.Project, string(l.Kind), l.GPUType, l.Day.String(),
-			strconv.FormatUint(l.Generation, 10), strconv.FormatInt(l.Rate, 10), strconv.FormatInt(l.Amount, 10),
-			strconv.FormatInt(l.MS, 10), strconv.FormatInt(l.ChargedThrough, 10), strconv.FormatBool(l.Final),
-			l.Model, strconv.FormatInt(l.PromptTokens, 10), strconv.FormatInt(l.CompletionTokens, 10),
-			strconv.FormatInt(l.Unused.IdleMS, 10), strconv.FormatInt(l.Unused.BrokenMS, 10), l.BrokenReason})
-		return out.Error()
-	}
+func ledgerCells(l *model.LedgerEntry) []string {
+	return output.Map([]any{l.Run, l.Instance, l.Workspace, l.User, l.Project, l.Kind, l.GPUType, l.Day, l.Generation,
+		l.Rate, l.Amount, l.MS, l.ChargedThrough, l.Final, l.Model, l.PromptTokens, l.CompletionTokens,
+		l.Unused.IdleMS, l.Unused.BrokenMS, l.BrokenReason}, func(value any) string { return fmt.Sprint(value) })
 }

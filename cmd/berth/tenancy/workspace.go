@@ -4,7 +4,6 @@ package tenancy
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -32,21 +31,19 @@ func workspaceView(*cli.NameResolver) output.View[model.Workspace] {
 		ID: func(w *model.Workspace) string { return w.ID },
 		Columns: []output.Column[model.Workspace]{
 			{Title: "SLUG", Cell: func(w *model.Workspace) string { return w.Slug }},
-			{Title: "NAME", Cell: workspaceName},
+			{Title: "NAME", Cell: func(w *model.Workspace) string { return model.TextOf(w.Name) }},
 			{Title: "STATUS", Cell: workspaceStatus},
 			{Title: "PLAN", Cell: func(w *model.Workspace) string { return string(w.Plan) }},
-			{Title: "MAX RUNS", Cell: func(w *model.Workspace) string { return countText(w.Limits.MaxConcurrentRuns) }},
+			{Title: "MAX RUNS", Cell: func(w *model.Workspace) string {
+				return quantity.FormatLimit(w.Limits.MaxConcurrentRuns, quantity.FormatCount)
+			}},
 			{Title: "AGE", Cell: func(w *model.Workspace) string { return quantity.Age(w.CreatedAt) }},
-			{Title: "DAILY BUDGET", Wide: true, Cell: func(w *model.Workspace) string { return quantity.FormatLimit(w.Limits.DailyBudget) }},
+			{Title: "DAILY BUDGET", Wide: true, Cell: func(w *model.Workspace) string { return quantity.FormatLimit(w.Limits.DailyBudget, model.FormatUSD) }},
 			{Title: "ID", Wide: true, Cell: func(w *model.Workspace) string { return w.ID }},
 			{Title: "DESCRIPTION", Wide: true, Cell: func(w *model.Workspace) string { return model.TextOf(w.Description) }},
 		},
 		Detail: workspaceDetail,
 	}
-}
-
-func workspaceName(w *model.Workspace) string {
-	return model.TextOf(w.Name)
 }
 
 func workspaceStatus(w *model.Workspace) string {
@@ -64,7 +61,7 @@ func workspaceStatus(w *model.Workspace) string {
 func workspaceDetail(w *model.Workspace) []output.Section {
 	return slices.Concat([]output.Section{
 		{Label: "Slug", Text: w.Slug},
-		{Label: "Name", Text: workspaceName(w)},
+		{Label: "Name", Text: model.TextOf(w.Name)},
 		{Label: "ID", Text: w.ID},
 		{Label: "Description", Text: model.TextOf(w.Description)},
 		{Label: "Status", Text: workspaceStatus(w)},
@@ -96,13 +93,7 @@ func workspaceListCommand(a *cli.App) *cobra.Command {
 		Long:  `Lists workspaces. --all includes archived workspaces, but not deleted ones.`,
 		Example: `  berth workspace ls
   berth workspace ls --all`,
-	}, cli.ListSource[model.Workspace]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.Workspace, error) {
-			items, err := cli.ListAll(ctx, cl.Workspaces, client.ListOptions{})
-			return slices.DeleteFunc(items, func(w model.Workspace) bool { return w.IsArchived() && !archived }), err
-		},
-		View: workspaceView,
-	})
+	}, cli.Workspaces.All().Only(func(w *model.Workspace) bool { return archived || !w.IsArchived() }), workspaceView)
 	c.Flags().BoolVar(&archived, "all", false, "include archived workspaces")
 	return c
 }
@@ -112,9 +103,7 @@ func workspaceGetCommand(a *cli.App) *cobra.Command {
 		Use:     "get SLUG",
 		Short:   "Show one workspace and its limits",
 		Example: `  berth workspace get default -o json`,
-	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Workspace, error) {
-		return cl.Workspaces.Get(ctx, ref)
-	}, workspaceView)
+	}, cli.Workspaces.Get, workspaceView)
 }
 
 func workspaceCreateCommand(a *cli.App) *cobra.Command {
@@ -146,10 +135,7 @@ the API; flags override the file.`,
 			if err != nil {
 				return err
 			}
-			if err := output.PrintResult(a.Printer, workspaceView(nil), w, "workspace %s created", w.Slug); err != nil {
-				return err
-			}
-			return printBudgetWarnings(c.Context(), a, cl, w.ID, &r.WorkspaceLimitsChange)
+			return printChange(c.Context(), a, cl, w, "created", &r.WorkspaceLimitsChange)
 		}),
 	}
 	f := c.Flags()
@@ -202,10 +188,7 @@ spending limit can't be lower than the amount already spent and reserved.`,
 			if err != nil {
 				return err
 			}
-			if err := output.PrintResult(a.Printer, workspaceView(nil), w, "workspace %s updated", w.Slug); err != nil {
-				return err
-			}
-			return printBudgetWarnings(c.Context(), a, cl, w.ID, &change.WorkspaceLimitsChange)
+			return printChange(c.Context(), a, cl, w, "updated", &change.WorkspaceLimitsChange)
 		}),
 	}
 	setName := func(name *string) error {

@@ -30,7 +30,7 @@ wasn't spent is released when the run ends.`,
 		Example: `  berth workspace usage
   berth workspace usage vision -o json`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			ref, err := a.WorkspaceRef(c.Context(), cl, args)
+			ref, err := cli.WorkspaceRef(c.Context(), cl, args)
 			if err != nil {
 				return err
 			}
@@ -38,7 +38,10 @@ wasn't spent is released when the run ends.`,
 			if err != nil {
 				return err
 			}
-			if err := output.PrintObject(a.Printer, workspaceUsageView(cli.NewNameResolver(c.Context(), cl)), u); err != nil || a.IsMachineReadable() {
+			detail := func(u *model.WorkspaceUsage) []output.Section {
+				return usageDetail(cli.NewNameResolver(c.Context(), cl), u)
+			}
+			if err := output.PrintObject(a.Printer, u, u.Slug, detail); err != nil || a.IsMachineReadable() {
 				return err
 			}
 			printUsageWarnings(a, u)
@@ -47,26 +50,21 @@ wasn't spent is released when the run ends.`,
 	}
 }
 
-func workspaceUsageView(n *cli.NameResolver) output.View[model.WorkspaceUsage] {
-	return output.View[model.WorkspaceUsage]{
-		Name: func(u *model.WorkspaceUsage) string { return u.Slug },
-		Detail: func(u *model.WorkspaceUsage) []output.Section {
-			killSwitch := ""
-			if u.KillSwitch != "" {
-				killSwitch = "ON for the " + u.KillSwitch + ": no run can start"
-			}
-			return []output.Section{
-				{Label: "Workspace", Text: u.Slug},
-				{Label: "Kill switch", Text: killSwitch},
-				{Label: "Total spent", Text: model.FormatUSD(u.Spent)},
-				{Label: "Reserved", Text: model.FormatUSD(u.Reserved)},
-				{Label: "Runs this month", Text: monthText(u)},
-				{Label: "Concurrent runs", Text: concurrencyText(&u.Concurrency)},
-				{Label: "Budgets (USD)", Rows: budgetRows(u)},
-				{Label: "Active runs", Rows: holderRows(n, u.Concurrency.Holders)},
-				{Label: "Denied today", Rows: deniedRows(u.DeniedToday)},
-			}
-		},
+func usageDetail(n *cli.NameResolver, u *model.WorkspaceUsage) []output.Section {
+	killSwitch := ""
+	if u.KillSwitch != "" {
+		killSwitch = "ON for the " + u.KillSwitch + ": no run can start"
+	}
+	return []output.Section{
+		{Label: "Workspace", Text: u.Slug},
+		{Label: "Kill switch", Text: killSwitch},
+		{Label: "Total spent", Text: model.FormatUSD(u.Spent)},
+		{Label: "Reserved", Text: model.FormatUSD(u.Reserved)},
+		{Label: "Runs this month", Text: monthText(u)},
+		{Label: "Concurrent runs", Text: concurrencyText(&u.Concurrency)},
+		{Label: "Budgets (USD)", Rows: budgetRows(u)},
+		{Label: "Active runs", Rows: holderRows(n, u.Concurrency.Holders)},
+		{Label: "Denied today", Rows: deniedRows(u.DeniedToday)},
 	}
 }
 
@@ -104,46 +102,36 @@ var budgetNames = map[string]string{
 }
 
 func budgetRows(u *model.WorkspaceUsage) [][]string {
-	rows := [][]string{{"BUDGET", "USER", "LIMIT", "SPENT", "RESERVED", "LEFT", "RESETS"}}
-	for i := range u.Budgets {
-		b := &u.Budgets[i]
-		rows = append(rows, []string{cmp.Or(budgetNames[b.Budget], b.Budget), b.User, quantity.FormatAmountLimit(b.Limit), quantity.FormatAmount(b.Spent),
-			quantity.FormatAmount(b.Reserved), quantity.FormatAmountLimit(b.Left), resetText(u.At, b.ResetsAt)})
-	}
-	if len(rows) == 1 {
-		return nil
-	}
-	return rows
+	limit := func(micro *int64) string { return quantity.FormatLimit(micro, quantity.FormatAmount) }
+	return withHeader(output.Map(u.Budgets, func(b model.BudgetUsage) []string {
+		return []string{cmp.Or(budgetNames[b.Budget], b.Budget), b.User, limit(b.Limit), quantity.FormatAmount(b.Spent),
+			quantity.FormatAmount(b.Reserved), limit(b.Left), resetText(u.At, b.ResetsAt)}
+	}), "BUDGET", "USER", "LIMIT", "SPENT", "RESERVED", "LEFT", "RESETS")
 }
 
 func holderRows(n *cli.NameResolver, holders []model.ConcurrencyHolder) [][]string {
-	rows := [][]string{{"NAME", "USER", "KIND", "PHASE", "NODE", "SINCE", "USD/HOUR", "PAID UNTIL"}}
-	for i := range holders {
-		h := &holders[i]
-		paid := ""
-		if !h.PaidUntil.IsZero() {
-			paid = h.PaidUntil.UTC().Format(time.RFC3339)
-		}
-		rows = append(rows, []string{cmp.Or(h.Name, h.Run), h.User, string(h.Kind), string(h.Phase), n.Node(h.Node),
-			quantity.FormatTimeAndAge(h.Since), quantity.FormatAmount(h.Rate), paid})
-	}
-	if len(rows) == 1 {
+	return withHeader(output.Map(holders, func(h model.ConcurrencyHolder) []string {
+		return []string{cmp.Or(h.Name, h.Run), h.User, string(h.Kind), string(h.Phase), n.Node(h.Node),
+			quantity.FormatTimeAndAge(h.Since), quantity.FormatAmount(h.Rate), quantity.FormatTime(h.PaidUntil)}
+	}), "NAME", "USER", "KIND", "PHASE", "NODE", "SINCE", "USD/HOUR", "PAID UNTIL")
+}
+
+// withHeader puts a row of titles before the rows, unless there are no rows.
+func withHeader(rows [][]string, titles ...string) [][]string {
+	if len(rows) == 0 {
 		return nil
 	}
-	return rows
+	return append([][]string{titles}, rows...)
 }
 
 func deniedRows(denied map[model.Code]int64) [][]string {
-	var rows [][]string
-	for _, code := range slices.Sorted(maps.Keys(denied)) {
-		rows = append(rows, []string{string(code), strconv.FormatInt(denied[code], 10)})
-	}
-	return rows
+	return output.Map(slices.Sorted(maps.Keys(denied)), func(code model.Code) []string {
+		return []string{string(code), quantity.FormatCount(denied[code])}
+	})
 }
 
 func workspaceArchiveCommand(a *cli.App) *cobra.Command {
-	var yes bool
-	c := &cobra.Command{
+	return a.WithYesFlag(&cobra.Command{
 		Use:   "archive SLUG",
 		Short: "Archive a workspace for good and stop its runs",
 		Long: `Archives a workspace: pending runs are cancelled, current runs are stopped, and
@@ -151,23 +139,20 @@ nothing can start again. This can't be undone, so the command shows the affected
 and asks for confirmation; without a terminal it needs --yes.`,
 		Example: `  berth workspace archive vision --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Archive", args[0], yes); err != nil {
+			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Archive", args[0]); err != nil {
 				return err
 			}
 			w, err := cl.Workspaces.Do(c.Context(), args[0], "archive")
 			if err != nil {
 				return err
 			}
-			return output.PrintResult(a.Printer, workspaceView(nil), w, "workspace %s archived", w.Slug)
+			return a.PrintResult(w, w.Slug, "workspace %s archived", w.Slug)
 		}),
-	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
-	return c
+	})
 }
 
 func workspaceRemoveCommand(a *cli.App) *cobra.Command {
-	var yes bool
-	c := &cobra.Command{
+	return a.WithYesFlag(&cobra.Command{
 		Use:   "rm SLUG",
 		Short: "Delete a workspace with its instances",
 		Long: `Deletes a workspace with its instances and projects. Volumes stay as long as their
@@ -176,7 +161,7 @@ undone, so the command shows the affected runs and asks for confirmation; withou
 terminal it needs --yes.`,
 		Example: `  berth workspace rm vision --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Delete", args[0], yes); err != nil {
+			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Delete", args[0]); err != nil {
 				return err
 			}
 			if err := cl.Workspaces.Delete(c.Context(), args[0]); err != nil {
@@ -185,14 +170,12 @@ terminal it needs --yes.`,
 			a.PrintLine("workspace %s deleted", args[0])
 			return nil
 		}),
-	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
-	return c
+	})
 }
 
 // confirmWorkspaceEnd shows what the end of a workspace stops and asks for confirmation.
-func confirmWorkspaceEnd(ctx context.Context, a *cli.App, cl *client.Client, verb, ref string, yes bool) error {
-	if yes {
+func confirmWorkspaceEnd(ctx context.Context, a *cli.App, cl *client.Client, verb, ref string) error {
+	if a.Yes {
 		return nil
 	}
 	w, err := cl.Workspaces.Get(ctx, ref)
@@ -227,7 +210,7 @@ func affectedRunsText(ctx context.Context, cl *client.Client, id string) (string
 	}
 	var parts []string
 	if stopped > 0 {
-		parts = append(parts, fmt.Sprintf("stops %s", quantity.Pluralize(stopped, "run")))
+		parts = append(parts, "stops "+quantity.Pluralize(stopped, "run"))
 	}
 	if cancelled > 0 {
 		parts = append(parts, fmt.Sprintf("cancels %s in the queue", quantity.Pluralize(cancelled, "run")))

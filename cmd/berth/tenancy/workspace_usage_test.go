@@ -30,7 +30,7 @@ func TestUsageForPeople(t *testing.T) {
 	var out bytes.Buffer
 	p := &output.Printer{Stdout: &out}
 	n := cli.NewNameResolver(t.Context(), &client.Client{})
-	p.WriteSections(workspaceUsageView(n).Detail(u))
+	p.WriteSections(usageDetail(n, u))
 	for _, want := range []string{
 		"Kill switch:      ON for the cluster: no run can start",
 		"Runs this month:  7, resets in 29d, at 2026-01-31T00:00:00Z",

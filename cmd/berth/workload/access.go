@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"net/url"
 	"slices"
 	"strings"
@@ -34,7 +33,7 @@ and generated secrets. Anybody with the tokens can access published ports.`,
 			if len(access.Endpoints) == 0 && !a.IsMachineReadable() {
 				a.PrintNote("%s is %s and has no endpoints; berth exec and berth port-forward work without endpoints while it runs", access.Name, access.Status)
 			}
-			if err := output.PrintObject(a.Printer, accessView(), access); err != nil || a.IsMachineReadable() || a.Format == "name" {
+			if err := output.PrintObject(a.Printer, access, access.Name, accessDetail); err != nil || !a.IsForPeople() {
 				return err
 			}
 			return suggestPortForward(c.Context(), a, cl, access)
@@ -42,19 +41,14 @@ and generated secrets. Anybody with the tokens can access published ports.`,
 	}
 }
 
-func accessView() output.View[model.InstanceEndpoints] {
-	return output.View[model.InstanceEndpoints]{
-		Name: func(x *model.InstanceEndpoints) string { return x.Name },
-		Detail: func(x *model.InstanceEndpoints) []output.Section {
-			return []output.Section{
-				{Label: "Name", Text: x.Name},
-				{Label: "Status", Text: string(x.Status)},
-				{Label: "Pages", Rows: output.Map(pagesOf(x), func(w model.Endpoint) []string { return []string{w.Name, w.Page} })},
-				{Label: "Pages open to", Text: string(x.PageAccess)},
-				{Label: "Endpoints", Rows: output.Map(x.Endpoints, func(w model.Endpoint) []string { return []string{w.Name, w.Protocol, endpointText(w)} })},
-				{Label: "Secrets", Rows: variableRows(x.Secrets)},
-			}
-		},
+func accessDetail(x *model.InstanceEndpoints) []output.Section {
+	return []output.Section{
+		{Label: "Name", Text: x.Name},
+		{Label: "Status", Text: string(x.Status)},
+		{Label: "Pages", Rows: output.Map(pagesOf(x), func(w model.Endpoint) []string { return []string{w.Name, w.Page} })},
+		{Label: "Pages open to", Text: string(x.PageAccess)},
+		{Label: "Endpoints", Rows: output.Map(x.Endpoints, func(w model.Endpoint) []string { return []string{w.Name, w.Protocol, endpointText(w)} })},
+		{Label: "Secrets", Rows: variableRows(x.Secrets)},
 	}
 }
 
@@ -65,13 +59,7 @@ func pagesOf(x *model.InstanceEndpoints) []model.Endpoint {
 
 // endpointText returns the URL or the command that leads to an endpoint.
 func endpointText(w model.Endpoint) string {
-	switch {
-	case w.URL != "":
-		return w.URL
-	case w.Command != "":
-		return w.Command
-	}
-	return fmt.Sprintf("%s:%d", w.Host, w.Port)
+	return cmp.Or(w.URL, w.Command, fmt.Sprintf("%s:%d", w.Host, w.Port))
 }
 
 // printAccess shows the endpoints of an instance that has started and the command for a shell, or
@@ -121,7 +109,7 @@ func withName(name, address string) string {
 // suggestPortForward prints a port-forward command if the instance listens only on the loopback
 // address of another host.
 func suggestPortForward(ctx context.Context, a *cli.App, cl *client.Client, access *model.InstanceEndpoints) error {
-	local := slices.IndexFunc(access.Endpoints, func(w model.Endpoint) bool { return isLoopback(w.Host) })
+	local := slices.IndexFunc(access.Endpoints, func(w model.Endpoint) bool { return cli.IsLoopback(w.Host) })
 	if local < 0 || !runsOnAnotherHost(ctx, cl, access.Instance) {
 		return nil
 	}
@@ -135,21 +123,12 @@ func suggestPortForward(ctx context.Context, a *cli.App, cl *client.Client, acce
 	return nil
 }
 
-func isLoopback(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
-}
-
 func runsOnAnotherHost(ctx context.Context, cl *client.Client, instance string) bool {
-	if u, err := url.Parse(cl.Address()); err == nil && u.Host != "" && !isLoopback(u.Hostname()) {
+	if u, err := url.Parse(cl.Address()); err == nil && u.Host != "" && !cli.IsLoopback(u.Hostname()) {
 		return true
 	}
-	inst, err := cl.Instances.Get(ctx, instance)
-	if err != nil {
-		return false
-	}
-	run, err := cl.Runs.Get(ctx, inst.Run)
-	if err != nil {
+	_, run := findLatestRun(ctx, cl, instance)
+	if run == nil {
 		return false
 	}
 	status, err := cl.Status(ctx)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"strings"
@@ -99,11 +100,12 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 	if e.sendStdin {
 		streams.Stdin = a.Stdin
 	}
-	run := cl.Exec
+	var code int
 	if e.allocateTTY {
-		run = execOnTerminal(a, cl)
+		code, err = execOnTerminal(ctx, a, cl, instance, spec, streams)
+	} else {
+		code, err = cl.Exec(ctx, instance, spec, streams)
 	}
-	code, err := run(ctx, instance, spec, streams)
 	if code > signalExitCode {
 		noteEndOfInstance(ctx, a, cl, instance)
 	}
@@ -118,48 +120,40 @@ const signalExitCode = 128
 
 // noteEndOfInstance says why the instance of an ended process stops, if it does.
 func noteEndOfInstance(ctx context.Context, a *cli.App, cl *client.Client, ref string) {
-	inst, err := cl.Instances.Get(ctx, ref)
-	if err != nil || inst.Run == "" {
-		return
-	}
-	run, err := cl.Runs.Get(ctx, inst.Run)
-	if err == nil && (run.Desired == model.RunDesiredStopped || run.Phase == model.PhasePending || run.Phase.IsTerminal()) {
+	inst, run := findLatestRun(ctx, cl, ref)
+	if run != nil && (run.Desired == model.RunDesiredStopped || run.Phase == model.PhasePending || run.Phase.IsTerminal()) {
 		a.PrintNote("%s", stateText(inst))
 	}
 }
 
 // execOnTerminal runs a process on this terminal. The terminal is in raw mode, so that all keys, ^C
 // included, reach the process.
-func execOnTerminal(a *cli.App, cl *client.Client) func(context.Context, string, process.ExecSpec, process.ExecStreams) (int, error) {
-	return func(ctx context.Context, instance string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
-		if !a.IsInteractive() {
-			return 0, cli.Usagef("-t requires a terminal on standard input: use only -i")
-		}
-		fd := int(a.Stdin.(output.FileDescriptor).Fd())
-		before, err := term.MakeRaw(fd)
-		if err != nil {
-			return 0, fmt.Errorf("set the terminal to raw mode: %w", err)
-		}
-		defer func() { _ = term.Restore(fd, before) }() // the command's result matters more than this error
-		sizes, stop := watchTerminalSize(fd)
-		defer stop()
-		spec.Size, streams.Resize = terminalSize(fd), sizes
-		spec.Env = append([]process.EnvVar{{Name: "TERM", Value: cmp.Or(os.Getenv("TERM"), "xterm")}}, spec.Env...)
-		return cl.Exec(ctx, instance, spec, streams)
+func execOnTerminal(ctx context.Context, a *cli.App, cl *client.Client, instance string,
+	spec process.ExecSpec, streams process.ExecStreams) (int, error) {
+	if !a.IsInteractive() {
+		return 0, cli.Usagef("-t requires a terminal on standard input: use only -i")
 	}
+	fd := int(a.Stdin.(output.FileDescriptor).Fd())
+	before, err := term.MakeRaw(fd)
+	if err != nil {
+		return 0, fmt.Errorf("set the terminal to raw mode: %w", err)
+	}
+	defer func() { _ = term.Restore(fd, before) }() // the command's result matters more than this error
+	sizes, stop := watchTerminalSize(a.Stdin)
+	defer stop()
+	spec.Size, streams.Resize = terminalSize(a.Stdin), sizes
+	spec.Env = append([]process.EnvVar{{Name: "TERM", Value: cmp.Or(os.Getenv("TERM"), "xterm")}}, spec.Env...)
+	return cl.Exec(ctx, instance, spec, streams)
 }
 
-func terminalSize(fd int) process.TerminalSize {
-	columns, rows, err := term.GetSize(fd)
-	if err != nil {
-		return process.TerminalSize{Columns: 80, Rows: 24}
-	}
+func terminalSize(terminal io.Reader) process.TerminalSize {
+	columns, rows := output.TerminalSize(terminal)
 	return process.TerminalSize{Columns: uint16(columns), Rows: uint16(rows)}
 }
 
 // watchTerminalSize returns a channel with each new size of the terminal, and a function that stops
 // the watch.
-func watchTerminalSize(fd int) (sizes <-chan process.TerminalSize, stop func()) {
+func watchTerminalSize(terminal io.Reader) (sizes <-chan process.TerminalSize, stop func()) {
 	changed, out, done := make(chan os.Signal, 1), make(chan process.TerminalSize), make(chan struct{})
 	signal.Notify(changed, syscall.SIGWINCH)
 	go func() {
@@ -170,7 +164,7 @@ func watchTerminalSize(fd int) (sizes <-chan process.TerminalSize, stop func()) 
 			case <-changed:
 			}
 			select {
-			case out <- terminalSize(fd):
+			case out <- terminalSize(terminal):
 			case <-done:
 				return
 			}

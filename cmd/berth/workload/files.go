@@ -76,6 +76,9 @@ user. An archive from a container is passed on as it is: don't unpack it as root
 
 // copyAll copies sources of one kind: all are local, or all are in instances.
 func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copyPath, to copyPath) error {
+	if len(sources) > 1 { // the destination must be a directory
+		to.path = strings.TrimSuffix(to.path, "/") + "/"
+	}
 	if sources[0].instance == "" {
 		return copyToInstance(ctx, a, cl, sources, to)
 	}
@@ -83,17 +86,7 @@ func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copyP
 	if to.instance != "" {
 		copyOne = copyBetween
 	}
-	if len(sources) > 1 { // the destination must be a directory
-		to.path = strings.TrimSuffix(to.path, "/") + "/"
-	}
-	var errs []error
-	for _, from := range sources {
-		errs = append(errs, copyOne(ctx, a, cl, from, to))
-		if ctx.Err() != nil {
-			break
-		}
-	}
-	return errors.Join(errs...)
+	return cli.ForEach(ctx, sources, func(from copyPath) error { return copyOne(ctx, a, cl, from, to) })
 }
 
 // copyPath is a source or the destination of a copy.
@@ -165,43 +158,91 @@ func completePath(ctx context.Context, cl *client.Client, p copyPath) (copyPath,
 	return copyPath{p.instance, full}, nil
 }
 
-// copyNotes collects messages about single files of a copy. A container decides how many
-// files there are, so only the first notes are kept.
-type copyNotes struct {
-	first            []string
-	count            int
+// transfer shows the progress and the result of one copy. Bytes that are written to a transfer count as progress.
+type transfer struct {
+	a          *cli.App
+	progress   *output.Progress
+	sent, next int64 // bytes until now, and at the next update of the progress
+	done       archive.Stats
+
+	// Notes are messages about single files. A container decides how many files there are, so only the first notes are kept.
+	notes            []string
+	noteCount        int
 	isFileIncomplete bool
 }
 
 const maxCopyNotes = 10
 
-func (n *copyNotes) add(note string, isFileIncomplete bool) {
-	if n.count++; n.count <= maxCopyNotes {
-		n.first = append(n.first, note)
-	}
-	n.isFileIncomplete = n.isFileIncomplete || isFileIncomplete
+func newTransfer(a *cli.App) *transfer {
+	return &transfer{a: a, progress: output.NewProgress(a.Stderr)}
 }
 
-// finish prints the notes, then the result of the copy.
-func (n *copyNotes) finish(a *cli.App, err error, done archive.Stats, where string) error {
-	n.print(a)
+func (t *transfer) Write(p []byte) (int, error) {
+	t.sent += int64(len(p))
+	if t.progress.IsLive && t.sent >= t.next {
+		t.next = t.sent + output.ProgressStep
+		t.progress.Show(quantity.FormatBytes(t.sent) + " copied")
+	}
+	return len(p), nil
+}
+
+func (t *transfer) addNote(note string, isFileIncomplete bool) {
+	if t.noteCount++; t.noteCount <= maxCopyNotes {
+		t.notes = append(t.notes, note)
+	}
+	t.isFileIncomplete = t.isFileIncomplete || isFileIncomplete
+}
+
+// skip notes an entry of an archive that isn't copied.
+func (t *transfer) skip(entry *tar.Header, reason string) {
+	t.addNote(fmt.Sprintf("%.200q wasn't copied: %s", entry.Name, reason), entry.Typeflag == tar.TypeReg)
+}
+
+// pack writes an archive of local files.
+func (t *transfer) pack(w io.Writer, sources ...archive.Source) (err error) {
+	t.done, err = archive.Pack(w, func(err error) { t.addNote(err.Error(), true) }, sources...)
+	return err
+}
+
+// printNotes replaces the progress by the notes.
+func (t *transfer) printNotes() {
+	t.progress.Clear()
+	for _, note := range t.notes {
+		t.a.PrintNote("%s", note)
+	}
+	if t.noteCount > maxCopyNotes {
+		t.a.PrintNote("… and %d more", t.noteCount-maxCopyNotes)
+	}
+}
+
+// finish prints the notes, then the result of the copy. err is the error of the copy.
+func (t *transfer) finish(err error, destination string) error {
+	t.printNotes()
 	if err != nil {
 		return err
 	}
-	a.PrintLine("%s (%s) copied to %s", quantity.Pluralize(done.Files, "file"), quantity.FormatBytes(done.Bytes), where)
-	if n.isFileIncomplete {
+	t.a.PrintLine("%s (%s) copied to %s", quantity.Pluralize(t.done.Files, "file"), quantity.FormatBytes(t.done.Bytes), destination)
+	if t.isFileIncomplete {
 		return errors.New("some files weren't copied, or not completely: see above")
 	}
 	return nil
 }
 
-func (n *copyNotes) print(a *cli.App) {
-	for _, note := range n.first {
-		a.PrintNote("%s", note)
+// pipe passes the output of write to read while both run. If both fail, the result is the error that has caused the other.
+func pipe(write func(io.Writer) error, read func(io.Reader) error) error {
+	source, sink := io.Pipe()
+	written := make(chan error, 1)
+	go func() {
+		err := write(sink)
+		sink.CloseWithError(err)
+		written <- err
+	}()
+	err := read(source)
+	source.CloseWithError(io.ErrClosedPipe) // unblocks write if read has ended early
+	if writeErr := <-written; writeErr != nil && !errors.Is(writeErr, io.ErrClosedPipe) {
+		return writeErr
 	}
-	if n.count > maxCopyNotes {
-		a.PrintNote("… and %d more", n.count-maxCopyNotes)
-	}
+	return err
 }
 
 // copyFromInstance copies a file or directory of an instance to this machine.
@@ -218,35 +259,12 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, 
 
 // unpackHere unpacks the archive of a download under a name in a directory of this machine.
 func unpackHere(a *cli.App, dir, name string, download func(io.Writer) error) error {
-	p := output.NewTransferProgress(a.Stderr)
-	notes := copyNotes{}
-	done, err := receive(download, func(r io.Reader) (archive.Stats, error) {
-		return archive.Unpack(io.TeeReader(r, p), dir, archive.Options{Name: name, Skip: notes.skip})
+	t := newTransfer(a)
+	err := pipe(download, func(r io.Reader) (err error) {
+		t.done, err = archive.Unpack(io.TeeReader(r, t), dir, archive.Options{Name: name, Skip: t.skip})
+		return err
 	})
-	p.Clear()
-	return notes.finish(a, err, done, filepath.Join(dir, name))
-}
-
-// skip notes an entry of an archive that isn't copied.
-func (n *copyNotes) skip(entry *tar.Header, reason string) {
-	n.add(fmt.Sprintf("%.200q wasn't copied: %s", entry.Name, reason), entry.Typeflag == tar.TypeReg)
-}
-
-// receive passes a download to use. If both fail, the result is the error that has caused the other.
-func receive(download func(io.Writer) error, use func(io.Reader) (archive.Stats, error)) (archive.Stats, error) {
-	source, sink := io.Pipe()
-	fetched := make(chan error, 1)
-	go func() {
-		err := download(sink)
-		sink.CloseWithError(err)
-		fetched <- err
-	}()
-	done, err := use(source)
-	source.CloseWithError(err)
-	if downloadErr := <-fetched; downloadErr != nil && (err == nil || errors.Is(err, downloadErr)) {
-		err = downloadErr
-	}
-	return done, err
+	return t.finish(err, filepath.Join(dir, name))
 }
 
 // localDestination returns the directory and the name for a copy to this machine. The name is empty
@@ -266,9 +284,7 @@ func localDestination(to, base string) (dir, name string, err error) {
 		}
 	}
 	dir, name = filepath.Split(filepath.Clean(to))
-	if dir == "" {
-		dir = "."
-	}
+	dir = cmp.Or(dir, ".")
 	if _, err := os.Stat(dir); err != nil {
 		return "", "", fmt.Errorf("copy to %s: %w", to, err)
 	}
@@ -291,9 +307,6 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 		}
 		packed = append(packed, archive.Source{Path: full, Name: filepath.Base(full)})
 	}
-	if len(packed) > 1 { // the destination must be a directory
-		to.path = strings.TrimSuffix(to.path, "/") + "/"
-	}
 	dir, name, err := remoteDestination(ctx, cl, to, packed[0].Name)
 	if err != nil {
 		return err
@@ -302,33 +315,10 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 	if len(packed) == 1 {
 		packed[0].Name, where = name, path.Join(dir, name)
 	}
-	p := output.NewTransferProgress(a.Stderr)
-	notes := copyNotes{}
-	done, err := send(func(w io.Writer) (archive.Stats, error) {
-		return archive.Pack(io.MultiWriter(w, p), func(err error) { notes.add(err.Error(), true) }, packed...)
-	}, func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) })
-	p.Clear()
-	return notes.finish(a, err, done, to.instance+":"+where)
-}
-
-// send passes an archive to upload while pack writes it. If both fail, the result is the error that has
-// caused the other.
-func send(pack func(io.Writer) (archive.Stats, error), upload func(io.Reader) error) (archive.Stats, error) {
-	source, sink := io.Pipe()
-	packed := make(chan error, 1)
-	var done archive.Stats
-	go func() {
-		var err error
-		done, err = pack(sink)
-		sink.CloseWithError(err)
-		packed <- err
-	}()
-	err := upload(source)
-	source.CloseWithError(io.ErrClosedPipe) // unblocks pack if the upload ended early
-	if packErr := <-packed; packErr != nil && !errors.Is(packErr, io.ErrClosedPipe) {
-		err = packErr // the cause of the daemon's error
-	}
-	return done, err
+	t := newTransfer(a)
+	err = pipe(func(w io.Writer) error { return t.pack(io.MultiWriter(w, t), packed...) },
+		func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) })
+	return t.finish(err, to.instance+":"+where)
 }
 
 // copyBetween copies a file or directory from one instance to another, through this machine.
@@ -341,15 +331,15 @@ func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from, to co
 	if err != nil {
 		return err
 	}
-	p := output.NewTransferProgress(a.Stderr)
-	notes := copyNotes{}
-	done, err := send(func(w io.Writer) (archive.Stats, error) {
-		return receive(func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }, func(r io.Reader) (archive.Stats, error) {
-			return archive.Relay(io.TeeReader(r, p), w, archive.Options{Name: name, Skip: notes.skip})
+	t := newTransfer(a)
+	download := func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }
+	err = pipe(func(w io.Writer) error {
+		return pipe(download, func(r io.Reader) (err error) {
+			t.done, err = archive.Relay(io.TeeReader(r, t), w, archive.Options{Name: name, Skip: t.skip})
+			return err
 		})
 	}, func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) })
-	p.Clear()
-	return notes.finish(a, err, done, to.instance+":"+path.Join(dir, name))
+	return t.finish(err, to.instance+":"+path.Join(dir, name))
 }
 
 // remoteDestination returns the directory and the name for a copy into an instance. Unpacking an

@@ -64,31 +64,16 @@ func optionFlag(o model.Option) pflag.Value {
 	case **int64:
 		return quantity.NumberFlag(field, o.Unit)
 	case *[]string:
-		return &listFlag[string]{field, func(text string) ([]string, error) { return []string{text}, nil }}
+		return quantity.ListFlag(field, func(text string) ([]string, error) { return []string{text}, nil })
 	case *[]model.SecretRef:
-		return &listFlag[model.SecretRef]{field, parseSecret}
+		return quantity.ListFlag(field, parseSecret)
 	case *[]model.ShareMount:
-		return &listFlag[model.ShareMount]{field, parseShare}
+		return quantity.ListFlag(field, parseShare)
 	case *[]model.Port:
-		return &listFlag[model.Port]{field, parseOwnPorts}
+		return quantity.ListFlag(field, parseOwnPorts)
 	}
 	return nil
 }
-
-// listFlag is a flag that adds items to a list with each use.
-type listFlag[T any] struct {
-	items *[]T
-	parse func(string) ([]T, error)
-}
-
-func (f *listFlag[T]) Set(text string) error {
-	items, err := f.parse(text)
-	*f.items = append(*f.items, items...)
-	return err
-}
-
-func (f *listFlag[T]) String() string { return "" }
-func (f *listFlag[T]) Type() string   { return "strings" }
 
 // isList reports whether a flag can be used several times, so that a file can have a list of values.
 func isList(f *pflag.Flag) bool {
@@ -136,8 +121,10 @@ type envFlags struct {
 	files     []string
 	project   *folder.Folder // the files must be inside; nil: a person has named the files
 
-	// The names of the variables after read. ofHost and ofHostInFiles have the values of this machine.
-	ofHost, ofHostInFiles, ofFiles []string
+	// Names of variables, set by read:
+	ofFiles       []string // all variables of the files
+	ofHostInFiles []string // variables of the files that take their value from this machine
+	ofHost        []string // variables of --env that take their value from this machine
 }
 
 func (e *envFlags) addFlags(c *cobra.Command) {
@@ -282,12 +269,16 @@ func (v *variableFlags) mergeInto(a *cli.App, r *model.CreateInstanceRequest) (e
 				return err
 			}
 		}
-		if r.Template.Variables == nil {
-			r.Template.Variables = map[string]string{}
-		}
-		r.Template.Variables[name] = value
+		setVariable(r, name, value)
 	}
 	return nil
+}
+
+func setVariable(r *model.CreateInstanceRequest, name, value string) {
+	if r.Template.Variables == nil {
+		r.Template.Variables = map[string]string{}
+	}
+	r.Template.Variables[name] = value
 }
 
 // refuseSecrets returns an error if a flag has the value of a secret variable, because all users of the host can read
@@ -360,8 +351,8 @@ func isPortNumber(text string) bool { return text != "" && strings.Trim(text, "0
 func FlagCompletions(a *cli.App) map[string]cobra.CompletionFunc {
 	nodes := a.Complete(cli.NodeNames)
 	return map[string]cobra.CompletionFunc{
-		"template": a.Complete(templateNames), "share": a.Complete(shareNames), "volume": a.Complete(detachedVolumes), "project": a.Complete(a.ProjectTitles),
-		"var": completeVariables(a), "secret": completeSecrets(a), "env": cobra.NoFileCompletions,
+		"template": a.Complete(templateNames), "share": a.Complete(shareNames), "volume": a.Complete(detachedVolumes), "project": a.Complete(cli.ProjectTitles),
+		"var": completeVariables(a), "secret": a.Complete(cli.SecretNames), "env": cobra.NoFileCompletions,
 		"instance": a.Complete(cli.InstanceNames), "run": a.Complete(runIDs), "node": nodes, "nodes": nodes, "without": nodes,
 	}
 }
@@ -382,14 +373,6 @@ func completeVariables(a *cli.App) cobra.CompletionFunc {
 	}
 }
 
-// completeSecrets offers the secrets of the user and the workspace.
-func completeSecrets(a *cli.App) cobra.CompletionFunc {
-	return a.Complete(func(ctx context.Context, cl *client.Client) ([]string, error) {
-		secrets, err := cli.ListInWorkspace(a, (*client.Client).Secrets)(ctx, cl)
-		return output.Map(secrets, func(s model.NamedSecret) string { return s.Name }), err
-	})
-}
-
 // completeCopyPath offers the instances and the files of the working directory, because a shell that gets
 // names from a program doesn't add files. For a word with a slash or a colon, the shell completes files.
 func completeCopyPath(a *cli.App) cobra.CompletionFunc {
@@ -400,11 +383,7 @@ func completeCopyPath(a *cli.App) cobra.CompletionFunc {
 		names, _ := a.Complete(cli.InstanceNames)(c, nil, start)
 		found := output.Map(names, func(n string) string { return n + ":/" })
 		files, _ := filepath.Glob("*") // the pattern is valid
-		for _, file := range files {
-			if model.IsPlain(file) {
-				found = append(found, file)
-			}
-		}
-		return found, cobra.ShellCompDirectiveNoSpace
+		files = slices.DeleteFunc(files, func(file string) bool { return !model.IsPlain(file) })
+		return append(found, files...), cobra.ShellCompDirectiveNoSpace
 	}
 }

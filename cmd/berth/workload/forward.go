@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
@@ -83,11 +84,11 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 			a.PrintLine("  %s", page)
 		}
 	}
-	users, ctx := errgroup.WithContext(ctx)
+	listeners, ctx := errgroup.WithContext(ctx)
 	for _, f := range all {
-		users.Go(func() error { return acceptConnections(ctx, a, cl, f) })
+		listeners.Go(func() error { return acceptConnections(ctx, a, cl, f) })
 	}
-	return users.Wait()
+	return listeners.Wait()
 }
 
 // parsePorts reads [LOCAL:]PORT. PORT may be the name of one of the instance's ports.
@@ -143,8 +144,8 @@ func localAddress(listening net.Addr) string {
 
 // acceptConnections forwards connections until ctx ends, which is no error.
 func acceptConnections(ctx context.Context, a *cli.App, cl *client.Client, f *portForward) error {
-	var open errgroup.Group
-	defer func() { _ = open.Wait() }() // each connection reports its own error
+	var connections sync.WaitGroup
+	defer connections.Wait()
 	defer context.AfterFunc(ctx, func() { f.listener.Close() })()
 	for {
 		conn, err := f.listener.Accept()
@@ -154,12 +155,11 @@ func acceptConnections(ctx context.Context, a *cli.App, cl *client.Client, f *po
 		if err != nil {
 			return fmt.Errorf("listen on %s: %w", f.listener.Addr(), err)
 		}
-		open.Go(func() error {
+		connections.Go(func() {
 			defer conn.Close() // after the error has been reported
 			if err := forwardConnection(ctx, cl, f, conn.(*net.TCPConn)); err != nil && ctx.Err() == nil {
 				a.PrintNote("connection from %s to port %d failed: %s", conn.RemoteAddr(), f.remote, cli.ErrorText(err))
 			}
-			return nil
 		})
 	}
 }

@@ -4,7 +4,6 @@ package workload
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"net"
@@ -28,30 +27,36 @@ func InstanceCommand(a *cli.App) *cobra.Command {
 		instanceAccessCommand(a), ExecCommand(a), LogsCommand(a), PortForwardCommand(a), CopyCommand(a))
 }
 
-// instanceView shows instances. If all workspaces are listed, the table has a column for the
-// workspace.
-func instanceView(n *cli.NameResolver, everywhere bool) output.View[model.Instance] {
-	k := output.View[model.Instance]{
+// instanceView shows instances in a list with the flags l.
+func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance] {
+	return l.viewWith(n, []output.Column[model.Instance]{
+		{Title: "GPUS", Cell: func(i *model.Instance) string { return gpusText(&i.Resources) }},
+		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatCores(i.Resources.CPUMilli) }},
+		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatSize(i.Resources.MemoryMiB) }},
+		{Title: "TEMPLATE", Wide: true, Cell: func(i *model.Instance) string { return i.Template.Name }},
+		{Title: "ACCESS", Cell: accessText},
+		{Title: "AGE", Wide: true, Cell: func(i *model.Instance) string { return quantity.Age(i.CreatedAt) }},
+		{Title: "ENDS", Cell: endText},
+	})
+}
+
+// viewWith returns what the views of instances and jobs share, with their own columns in the middle. If all workspaces
+// are listed, the table has a column for the workspace.
+func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Instance]) output.View[model.Instance] {
+	return output.View[model.Instance]{
 		ID: func(i *model.Instance) string { return i.ID },
-		Columns: []output.Column[model.Instance]{
+		Columns: slices.Concat([]output.Column[model.Instance]{
 			{Title: "NAME", Cell: func(i *model.Instance) string { return i.Name }},
-			{Title: "WORKSPACE", Wide: !everywhere, Cell: func(i *model.Instance) string { return n.Workspace(i.Workspace) }},
+			{Title: "WORKSPACE", Wide: l.Workspace == "", Cell: func(i *model.Instance) string { return n.Workspace(i.Workspace) }},
 			{Title: "OWNER", Cell: func(i *model.Instance) string { return i.Owner }},
 			{Title: "STATUS", Cell: statusText},
 			{Title: "REASON", Cell: reasonText},
-			{Title: "GPUS", Cell: func(i *model.Instance) string { return gpusText(&i.Resources) }},
-			{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatCores(i.Resources.CPUMilli) }},
-			{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatSize(i.Resources.MemoryMiB) }},
-			{Title: "TEMPLATE", Wide: true, Cell: func(i *model.Instance) string { return i.Template.Name }},
-			{Title: "ACCESS", Cell: accessText},
-			{Title: "AGE", Wide: true, Cell: func(i *model.Instance) string { return quantity.Age(i.CreatedAt) }},
-			{Title: "ENDS", Cell: endText},
+		}, own, []output.Column[model.Instance]{
 			{Title: "ID", Wide: true, Cell: func(i *model.Instance) string { return i.ID }},
 			{Title: "MESSAGE", Wide: true, Cell: func(i *model.Instance) string { return i.Message }},
-		},
+		}),
+		Detail: func(i *model.Instance) []output.Section { return instanceDetail(n, i) },
 	}
-	k.Detail = func(i *model.Instance) []output.Section { return instanceDetail(n, i) }
-	return k
 }
 
 // reasonText returns an instance's reason, with the progress of a pull.
@@ -199,9 +204,7 @@ func instanceGetCommand(a *cli.App) *cobra.Command {
 the latest run with its node and GPUs, and the addresses.`,
 		Example: `  berth instance get demo
   berth instance get demo -o yaml`,
-	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Instance, error) {
-		return cl.Instances.Get(ctx, ref)
-	}, func(n *cli.NameResolver) output.View[model.Instance] { return instanceView(n, false) })
+	}, cli.Instances.Get, new(listFlags).instanceView)
 }
 
 func instanceExplainCommand(a *cli.App) *cobra.Command {
@@ -216,35 +219,32 @@ what each node lacks, and whether waiting can help.`,
 			if err != nil {
 				return err
 			}
-			return output.PrintObject(a.Printer, explanationView(cli.NewNameResolver(c.Context(), cl)), e)
+			return output.PrintObject(a.Printer, e, e.Name, func(e *model.Explanation) []output.Section {
+				return explanationDetail(cli.NewNameResolver(c.Context(), cl), e)
+			})
 		}),
 	}
 }
 
-func explanationView(n *cli.NameResolver) output.View[model.Explanation] {
-	return output.View[model.Explanation]{
-		Name: func(e *model.Explanation) string { return e.Name },
-		Detail: func(e *model.Explanation) []output.Section {
-			sections := []output.Section{
-				{Label: "Name", Text: e.Name},
-				{Label: "Status", Text: string(e.Status)},
-				{Label: "Reason", Text: e.Reason},
-				{Label: "Message", Text: e.Message},
-				{Label: "Since", Text: quantity.FormatTimeAndAge(e.Since)},
-				{Label: "Run", Text: e.Run},
-				{Label: "Phase", Text: string(e.Phase)},
-				{Label: "Rate", Text: priceText(e.Price)},
-			}
-			if e.Placement != nil {
-				sections = append(sections, output.Section{Label: "Placement", Text: placementText(n, e.Placement)})
-			}
-			if e.Phase == model.PhaseFailed {
-				run, _ := n.Run(e.Run)
-				sections = append(sections, failureSections(n, run, e.Name)...)
-			}
-			return sections
-		},
+func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Section {
+	sections := []output.Section{
+		{Label: "Name", Text: e.Name},
+		{Label: "Status", Text: string(e.Status)},
+		{Label: "Reason", Text: e.Reason},
+		{Label: "Message", Text: e.Message},
+		{Label: "Since", Text: quantity.FormatTimeAndAge(e.Since)},
+		{Label: "Run", Text: e.Run},
+		{Label: "Phase", Text: string(e.Phase)},
+		{Label: "Rate", Text: priceText(e.Price)},
 	}
+	if e.Placement != nil {
+		sections = append(sections, output.Section{Label: "Placement", Text: placementText(n, e.Placement)})
+	}
+	if e.Phase == model.PhaseFailed {
+		run, _ := n.Run(e.Run)
+		sections = append(sections, failureSections(n, run, e.Name)...)
+	}
+	return sections
 }
 
 // placementText says where a run would be placed and what it would cost, or why there is no place.
@@ -299,26 +299,27 @@ func statusText(i *model.Instance) string {
 	return statusCancelled
 }
 
-// listFlags select instances or jobs for a list.
+// listFlags select instances, jobs, runs or volumes for a list.
 type listFlags struct {
-	everywhere bool
-	mine       bool
-	status     string
+	client.ListOptions
+	status string // as statusText returns it
 }
 
-func (l *listFlags) addFlags(c *cobra.Command, statuses ...string) {
-	f := c.Flags()
-	f.BoolVarP(&l.everywhere, "all-workspaces", "A", false, "of all workspaces")
-	f.BoolVar(&l.mine, "mine", false, "only your own")
-	f.Var(quantity.WordFlag(&l.status, statuses...), "status", "only with this status: "+strings.Join(statuses, ", "))
-}
-
-func (l *listFlags) options() client.ListOptions {
-	o := client.ListOptions{Mine: l.mine}
-	if l.everywhere {
-		o.Workspace = "*"
+// addAllWorkspacesFlag adds the flag -A.
+func (l *listFlags) addAllWorkspacesFlag(c *cobra.Command) {
+	isSet := c.Flags().BoolP("all-workspaces", "A", false, "of all workspaces")
+	c.PreRun = func(*cobra.Command, []string) {
+		if *isSet {
+			l.Workspace = "*"
+		}
 	}
-	return o
+}
+
+// addFlags adds the flags for instances and jobs.
+func (l *listFlags) addFlags(c *cobra.Command, statuses ...string) {
+	l.addAllWorkspacesFlag(c)
+	c.Flags().BoolVar(&l.Mine, "mine", false, "only your own")
+	c.Flags().Var(quantity.WordFlag(&l.status, statuses...), "status", "only with this status: "+strings.Join(statuses, ", "))
 }
 
 // matches reports whether the instance has the requested status.
@@ -337,24 +338,13 @@ keeps running and prints each instance that changes.`,
   berth instance ls --status FAILED -o wide
   berth instance ls --watch --timeout 1m
   berth instance ls -o json | jq '.[].name'`,
-	}, instanceSource(&l, l.matches))
+	}, cli.Instances.Where(&l.ListOptions).Only(l.matches), l.instanceView)
 	l.addFlags(c, "PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED")
 	return c
 }
 
-// instanceSource lists the instances that isShown accepts.
-func instanceSource(l *listFlags, isShown func(*model.Instance) bool) cli.ListSource[model.Instance] {
-	return cli.ListSource[model.Instance]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
-			items, err := cli.ListAll(ctx, cl.Instances, l.options())
-			return slices.DeleteFunc(items, func(i model.Instance) bool { return !isShown(&i) }), err
-		},
-		View: func(n *cli.NameResolver) output.View[model.Instance] { return instanceView(n, l.everywhere) },
-	}
-}
-
 func jobListCommand(a *cli.App) *cobra.Command {
-	var l listFlags
+	l := listFlags{ListOptions: client.ListOptions{Kind: string(model.KindJob)}}
 	c := cli.ListCommand(a, cobra.Command{
 		Short: "List jobs",
 		Long: `Lists the jobs of a workspace, oldest first, including ended jobs that weren't
@@ -363,15 +353,7 @@ one and the maximum in a row), when the job started and ended, and when it will 
 		Example: `  berth job ls
   berth job ls --mine --status FAILED
   berth job ls --status PENDING -o wide`,
-	}, cli.ListSource[model.Instance]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
-			o := l.options()
-			o.Kind = string(model.KindJob)
-			items, err := cli.ListAll(ctx, cl.Instances, o)
-			return slices.DeleteFunc(items, func(j model.Instance) bool { return !l.matches(&j) }), err
-		},
-		View: func(n *cli.NameResolver) output.View[model.Instance] { return jobView(n, l.everywhere) },
-	})
+	}, cli.Instances.Where(&l.ListOptions).Only(l.matches), l.jobView)
 	l.addFlags(c, "PENDING", "RUNNING", "SUCCEEDED", "CANCELLED", "FAILED", "STOPPED")
 	return c
 }

@@ -69,10 +69,9 @@ func showProgress(p *output.Progress, i *model.Instance) {
 type instanceAction struct {
 	apply       func(*client.Client, context.Context, string) (*model.Instance, error)
 	targetPhase string // the phase in which --wait ends
-	// endsRun is the verb of a command that ends the processes of running instances, such as
+	// confirmVerb is the verb of a command that ends the processes of running instances, such as
 	// "Stop". On a terminal such a command asks before it ends the run of another user.
-	endsRun string
-	deletes bool // ask also before a running instance of the caller is deleted
+	confirmVerb string
 }
 
 // applyAction applies an action to one instance after another.
@@ -89,21 +88,18 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 				return err
 			}
 			if act.targetPhase == "deleted" {
-				last = inst
+				return a.PrintResult(inst, inst.Name, "%s deleted", inst.Name)
 			}
 			inst = last
 		}
-		return printState(ctx, a, cl, inst, w.enabled && act.targetPhase == "deleted")
+		return printState(ctx, a, cl, inst)
 	})
 }
 
-func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance, gone bool) error {
+// printState prints the status of an instance, and for people also its price and its addresses.
+func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	inst = awaitScheduler(ctx, cl, inst)
-	k := instanceView(cli.NewNameResolver(ctx, cl), false)
-	if gone {
-		return output.PrintResult(a.Printer, k, inst, "%s deleted", inst.Name)
-	}
-	if err := output.PrintResult(a.Printer, k, inst, "%s", stateText(inst)); err != nil || a.IsMachineReadable() || a.Format == "name" {
+	if err := a.PrintResult(inst, inst.Name, "%s", stateText(inst)); err != nil || !a.IsForPeople() {
 		return err
 	}
 	if price := priceText(inst.Price); price != "" && inst.Desired == model.DesiredRunning {
@@ -136,9 +132,8 @@ func awaitScheduler(ctx context.Context, cl *client.Client, inst *model.Instance
 
 func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cobra.Command {
 	var w waitFlags
-	var yes bool
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-		if act.endsRun != "" && !yes && a.IsInteractive() {
+		if act.confirmVerb != "" && !a.Yes && a.IsInteractive() {
 			if err := confirmAction(c.Context(), a, cl, args, act); err != nil {
 				return err
 			}
@@ -146,8 +141,8 @@ func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cob
 		return applyAction(c.Context(), a, cl, args, act, w)
 	})
 	w.addFlags(&c, act.targetPhase)
-	if act.endsRun != "" {
-		c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
+	if act.confirmVerb != "" {
+		a.WithYesFlag(&c)
 	}
 	return &c
 }
@@ -183,7 +178,7 @@ func instanceStopCommand(a *cli.App) *cobra.Command {
 		Long: `Stops instances: their processes get SIGTERM and, after the template's grace period,
 SIGKILL. Volumes are kept for the next start.`,
 		Example: `  berth instance stop demo --wait`,
-	}, instanceAction{apply: (*client.Client).StopInstance, targetPhase: "stopped", endsRun: "Stop"})
+	}, instanceAction{apply: (*client.Client).StopInstance, targetPhase: "stopped", confirmVerb: "Stop"})
 }
 
 func instanceRestartCommand(a *cli.App) *cobra.Command {
@@ -192,7 +187,7 @@ func instanceRestartCommand(a *cli.App) *cobra.Command {
 		Short:   "Restart instances",
 		Long:    `Stops instances, and starts a new run of each when its container has ended.`,
 		Example: `  berth instance restart demo --wait`,
-	}, instanceAction{apply: (*client.Client).RestartInstance, targetPhase: "running", endsRun: "Restart"})
+	}, instanceAction{apply: (*client.Client).RestartInstance, targetPhase: "running", confirmVerb: "Restart"})
 }
 
 func instanceRemoveCommand(a *cli.App) *cobra.Command {
@@ -204,7 +199,7 @@ policy; the command says until when, and how to use them again. On a terminal th
 command asks before it deletes a running instance.`,
 		Example: `  berth instance rm demo
   berth instance rm demo --yes --wait`,
-	}, instanceAction{apply: deleteInstance(a), targetPhase: "deleted", endsRun: "Delete", deletes: true})
+	}, instanceAction{apply: deleteInstance(a), targetPhase: "deleted", confirmVerb: "Delete"})
 }
 
 // confirmAction asks before the action changes an instance of another user, or deletes a running
@@ -224,10 +219,10 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		state := "is " + strings.ToLower(statusText(inst))
 		if inst.Owner != status.User {
 			state = "belongs to " + inst.Owner + " and " + state
-		} else if !act.deletes || inst.Status != model.StatusRunning {
+		} else if act.targetPhase != "deleted" || inst.Status != model.StatusRunning {
 			continue
 		}
-		if err := a.Confirm("%s %s. %s %s?", inst.Name, state, act.endsRun, inst.Name); err != nil {
+		if err := a.Confirm("%s %s. %s %s?", inst.Name, state, act.confirmVerb, inst.Name); err != nil {
 			return err
 		}
 	}
@@ -253,8 +248,10 @@ because it has failed, and 6 after the timeout.`,
 			case inst == nil:
 				a.PrintLine("%s deleted", args[0])
 				return nil
+			case phase == "deleted":
+				return a.PrintResult(inst, inst.Name, "%s deleted", inst.Name)
 			}
-			return printState(c.Context(), a, cl, inst, phase == "deleted")
+			return printState(c.Context(), a, cl, inst)
 		}),
 	}
 	c.Flags().Var(quantity.WordFlag(&phase, "running", "stopped", "deleted"), "for", "state to wait for: running, stopped, deleted")
@@ -300,7 +297,7 @@ func maxDurationText(r *model.Run) string {
 	}
 	text := (time.Duration(r.Spec.MaxDuration) * time.Second).String()
 	if end := r.LatestEnd(); !end.IsZero() && !r.Phase.IsTerminal() {
-		text += fmt.Sprintf(", over at %s (%s)", end.UTC().Format(time.RFC3339), quantity.FormatTimeUntil(end))
+		text += ", over at " + quantity.FormatTimeAndRemaining(end)
 	}
 	return text
 }
@@ -351,8 +348,7 @@ This applies to the present run only, not after the next start.`,
 			if err != nil {
 				return err
 			}
-			return output.PrintResult(a.Printer, instanceView(cli.NewNameResolver(c.Context(), cl), false), inst,
-				"%s isn't stopped for being idle before %s (%s)", inst.Name, until.Format(time.RFC3339), quantity.FormatTimeUntil(until))
+			return a.PrintResult(inst, inst.Name, "%s isn't stopped for being idle before %s", inst.Name, quantity.FormatTimeAndRemaining(until))
 		}),
 	}
 	c.Flags().Var(quantity.DurationFlag(&span), "for", "time from now, such as 4h or 2d (default: 4h)")
@@ -383,9 +379,9 @@ takes a UTC time that ends in Z.`,
 			}
 			text := "won't be deleted automatically"
 			if !inst.ToBeDeletedAt.IsZero() {
-				text = fmt.Sprintf("will be deleted at %s (%s)", inst.ToBeDeletedAt.UTC().Format(time.RFC3339), quantity.FormatTimeUntil(inst.ToBeDeletedAt))
+				text = "will be deleted at " + quantity.FormatTimeAndRemaining(inst.ToBeDeletedAt)
 			}
-			return output.PrintResult(a.Printer, instanceView(cli.NewNameResolver(c.Context(), cl), false), inst, "%s %s", inst.Name, text)
+			return a.PrintResult(inst, inst.Name, "%s %s", inst.Name, text)
 		}),
 	}
 	c.Flags().Var(quantity.DurationFlag(&by), "by", "delete this much later, such as 4h or 7d")
@@ -407,7 +403,7 @@ func newDeletionTime(ctx context.Context, cl *client.Client, ref string, by *tim
 		return time.Time{}, cli.Usagef("one of --by DURATION, --until TIME and --never is required")
 	}
 	if until != "" {
-		return parseUTC("--until", until)
+		return parseUntil(until)
 	}
 	if never {
 		return time.Time{}, nil
@@ -423,13 +419,13 @@ func newDeletionTime(ctx context.Context, cl *client.Client, ref string, by *tim
 	return from.Add(*by), nil
 }
 
-func parseUTC(flag, text string) (time.Time, error) {
+func parseUntil(text string) (time.Time, error) {
 	at, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return at, cli.Usagef("%s %q is not a time such as 2026-01-31T18:00:00Z", flag, text)
+		return at, cli.Usagef("--until %q is not a time such as 2026-01-31T18:00:00Z", text)
 	}
-	if err := model.ValidateUTC(flag, at); err != nil {
-		return at, cli.Usagef("%s %s: times are UTC and end in Z, such as %s", flag, text, at.UTC().Format(time.RFC3339))
+	if model.ValidateUTC("", at) != nil {
+		return at, cli.Usagef("--until %s: times are UTC and end in Z, such as %s", text, at.UTC().Format(time.RFC3339))
 	}
 	return at, nil
 }

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -24,33 +25,22 @@ func JobCommand(a *cli.App) *cobra.Command {
 		jobSubmitCommand(a), jobListCommand(a), jobGetCommand(a), jobWaitCommand(a), jobLogsCommand(a), jobResultsCommand(a), jobCancelCommand(a), jobRemoveCommand(a))
 }
 
-func jobView(n *cli.NameResolver, everywhere bool) output.View[model.Instance] {
-	k := output.View[model.Instance]{
-		ID: func(j *model.Instance) string { return j.ID },
-		Columns: []output.Column[model.Instance]{
-			{Title: "NAME", Cell: func(j *model.Instance) string { return j.Name }},
-			{Title: "WORKSPACE", Wide: !everywhere, Cell: func(j *model.Instance) string { return n.Workspace(j.Workspace) }},
-			{Title: "OWNER", Cell: func(j *model.Instance) string { return j.Owner }},
-			{Title: "STATUS", Cell: func(j *model.Instance) string { return statusText(j) }},
-			{Title: "REASON", Cell: func(j *model.Instance) string { return reasonText(j) }},
-			{Title: "ATTEMPT", Wide: true, Cell: attemptText},
-			{Title: "EXIT", Cell: func(j *model.Instance) string { return latestRunText(j, exitText) }},
-			{Title: "GPUS", Cell: func(j *model.Instance) string { return gpusText(&j.Resources) }},
-			{Title: "COST", Cell: totalCostText},
-			{Title: "STARTED", Wide: true, Cell: func(j *model.Instance) string {
-				return latestRunText(j, func(r *model.RunSummary) string { return quantity.FormatAgo(r.StartedAt) })
-			}},
-			{Title: "ENDED", Wide: true, Cell: func(j *model.Instance) string {
-				return latestRunText(j, func(r *model.RunSummary) string { return quantity.FormatAgo(r.EndedAt) })
-			}},
-			{Title: "AGE", Cell: func(j *model.Instance) string { return quantity.Age(j.CreatedAt) }},
-			{Title: "ENDS", Wide: true, Cell: endText},
-			{Title: "ID", Wide: true, Cell: func(j *model.Instance) string { return j.ID }},
-			{Title: "MESSAGE", Wide: true, Cell: func(j *model.Instance) string { return j.Message }},
-		},
-	}
-	k.Detail = func(j *model.Instance) []output.Section { return instanceDetail(n, j) }
-	return k
+// jobView shows jobs in a list with the flags l.
+func (l *listFlags) jobView(n *cli.NameResolver) output.View[model.Instance] {
+	return l.viewWith(n, []output.Column[model.Instance]{
+		{Title: "ATTEMPT", Wide: true, Cell: attemptText},
+		{Title: "EXIT", Cell: func(j *model.Instance) string { return latestRunText(j, exitText) }},
+		{Title: "GPUS", Cell: func(j *model.Instance) string { return gpusText(&j.Resources) }},
+		{Title: "COST", Cell: totalCostText},
+		{Title: "STARTED", Wide: true, Cell: func(j *model.Instance) string {
+			return latestRunText(j, func(r *model.RunSummary) string { return quantity.FormatAgo(r.StartedAt) })
+		}},
+		{Title: "ENDED", Wide: true, Cell: func(j *model.Instance) string {
+			return latestRunText(j, func(r *model.RunSummary) string { return quantity.FormatAgo(r.EndedAt) })
+		}},
+		{Title: "AGE", Cell: func(j *model.Instance) string { return quantity.Age(j.CreatedAt) }},
+		{Title: "ENDS", Wide: true, Cell: endText},
+	})
 }
 
 // latestRunText applies show to the latest run, or returns "" for a job that was never started.
@@ -65,14 +55,10 @@ func latestRunText(j *model.Instance, show func(*model.RunSummary) string) strin
 // possible number.
 func attemptText(j *model.Instance) string {
 	text := strconv.Itoa(j.Attempts)
-	if most := j.RestartPolicy.MaxRestarts; isRetriedOnFailure(j) && most > 0 {
+	if j.RestartPolicy.ShouldRestart(model.PhaseFailed) && j.RestartPolicy.MaxRestarts > 0 {
 		text += fmt.Sprintf("/%d", j.Attempts+retriesLeft(j))
 	}
 	return text
-}
-
-func isRetriedOnFailure(j *model.Instance) bool {
-	return slices.Contains([]model.RestartMode{model.RestartOnFailure, model.RestartAlways}, j.RestartPolicy.Mode)
 }
 
 // retriesLeft returns how many more restarts the restart policy allows.
@@ -86,7 +72,7 @@ func retriesLeft(j *model.Instance) int {
 
 func retriesText(j *model.Instance) string {
 	switch {
-	case !isRetriedOnFailure(j):
+	case !j.RestartPolicy.ShouldRestart(model.PhaseFailed):
 		return "none: " + restartText(j.RestartPolicy)
 	case j.RestartPolicy.MaxRestarts == 0:
 		return "without end"
@@ -134,9 +120,7 @@ func jobGetCommand(a *cli.App) *cobra.Command {
 		Short: "Show one job with its attempts, exit code, cost and what it waits for",
 		Example: `  berth job get train
   berth job get train -o json | jq .latest_run.exit_code`,
-	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Instance, error) {
-		return findJob(ctx, cl, ref)
-	}, func(n *cli.NameResolver) output.View[model.Instance] { return jobView(n, false) })
+	}, findJob, new(listFlags).jobView)
 }
 
 func jobLogsCommand(a *cli.App) *cobra.Command {
@@ -156,7 +140,7 @@ func jobCancelCommand(a *cli.App) *cobra.Command {
 get SIGTERM and, after the grace period, SIGKILL. A cancelled job isn't retried; its
 output is kept like that of other runs.`,
 		Example: `  berth job cancel train --wait`,
-	}, instanceAction{apply: requireJob((*client.Client).StopInstance), targetPhase: "stopped", endsRun: "Cancel"})
+	}, instanceAction{apply: requireJob((*client.Client).StopInstance), targetPhase: "stopped", confirmVerb: "Cancel"})
 }
 
 func jobRemoveCommand(a *cli.App) *cobra.Command {
@@ -167,7 +151,7 @@ func jobRemoveCommand(a *cli.App) *cobra.Command {
 policy, and the costs stay in the ledger. On a terminal the command asks before it
 deletes a running job.`,
 		Example: `  berth job rm train --yes`,
-	}, instanceAction{apply: requireJob(deleteInstance(a)), targetPhase: "deleted", endsRun: "Delete", deletes: true})
+	}, instanceAction{apply: requireJob(deleteInstance(a)), targetPhase: "deleted", confirmVerb: "Delete"})
 }
 
 // findJob returns a job by name or id. An interactive instance is an error.
@@ -190,10 +174,7 @@ func requireJob(do func(*client.Client, context.Context, string) (*model.Instanc
 	}
 }
 
-func jobNames(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Kind: string(model.KindJob)})
-	return output.Map(items, func(i model.Instance) string { return i.Name }), err
-}
+var jobNames = cli.Instances.Where(&client.ListOptions{Kind: string(model.KindJob)}).Names(func(j *model.Instance) string { return j.Name })
 
 func jobResultsCommand(a *cli.App) *cobra.Command {
 	run := ""
@@ -245,7 +226,7 @@ func findRunWithResults(ctx context.Context, cl *client.Client, job, id string) 
 	if err != nil {
 		return nil, err
 	}
-	for i := len(runs) - 1; i >= 0; i-- {
+	for i := range slices.Backward(runs) {
 		if !runs[i].Times.Starting.IsZero() {
 			return &runs[i], nil
 		}
@@ -259,9 +240,6 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, run *model
 		return download(a.Stdout)
 	}
 	dir, name := filepath.Split(filepath.Clean(to))
-	if dir == "" {
-		dir = "."
-	}
 	if name == "." || name == ".." { // unpackHere needs the real name of the directory
 		full, err := filepath.Abs(to)
 		if err != nil {
@@ -269,7 +247,7 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, run *model
 		}
 		dir, name = filepath.Split(full)
 	}
-	if err := unpackHere(a, dir, name, download); err != nil {
+	if err := unpackHere(a, cmp.Or(dir, "."), name, download); err != nil {
 		return err
 	}
 	a.PrintNote("berth keeps the results %s", resultsEnd(ctx, cl, run))

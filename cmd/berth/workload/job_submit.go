@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -126,10 +127,7 @@ func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, 
 			return err
 		}
 	}
-	if err := s.upload.send(c.Context(), a, cl, &s.request); err != nil {
-		return err
-	}
-	inst, err := cl.Instances.Create(c.Context(), s.request)
+	inst, err := s.uploadAndCreate(c.Context(), a, cl)
 	if err != nil {
 		return err
 	}
@@ -140,10 +138,11 @@ func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, 
 	if inst.Size > 0 {
 		text += fmt.Sprintf("; first of %d members that start together", inst.Size)
 	}
-	if price := priceText(inst.Price); price != "" {
-		text += "\n  " + price
+	err = a.PrintResult(inst, inst.Name, "%s", text)
+	if price := priceText(inst.Price); price != "" && a.IsForPeople() {
+		a.PrintLine("  %s", price)
 	}
-	return output.PrintResult(a.Printer, instanceView(cli.NewNameResolver(c.Context(), cl), false), inst, "%s", text)
+	return err
 }
 
 func (s *submitFlags) mergeMembers(c *cobra.Command) error {
@@ -171,7 +170,7 @@ func (s *submitFlags) mergeRetries(c *cobra.Command) error {
 }
 
 func jobWaitCommand(a *cli.App) *cobra.Command {
-	w := jobWaitFlags{enabled: true}
+	var w jobWaitFlags
 	c := &cobra.Command{
 		Use:   "wait NAME",
 		Short: "Wait until a job has ended, and exit with its exit code",
@@ -198,10 +197,7 @@ const maxJobWait = 10 * 365 * 24 * time.Hour
 // waitForJob waits for the end of a job, prints the result and returns the job's exit code as an
 // error.
 func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, id string, w jobWaitFlags) error {
-	waiting, cancel := context.WithCancel(ctx)
-	if w.timeout > 0 {
-		waiting, cancel = context.WithTimeout(ctx, w.timeout)
-	}
+	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	out := &jobOutput{a: a, cl: cl, id: id, seen: map[string]bool{}}
 	p := output.NewProgress(a.Stderr)
@@ -233,13 +229,12 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, id string, w
 	return printJobEnd(ctx, a, cl, j, w.logs)
 }
 
-// printJobEnd prints how a job ended. After the job's output, that goes to standard error.
+// printJobEnd prints how a job ended. If the job's output was shown, the sentence goes to standard error.
 func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.Instance, outputShown bool) error {
 	end := jobExitError(j)
-	var process *cli.ProcessExitError
-	if end != nil && !errors.As(end, &process) {
+	if _, hasExitCode := errors.AsType[*cli.ProcessExitError](end); end != nil && !hasExitCode {
 		if a.IsMachineReadable() {
-			return errors.Join(end, output.PrintResult(a.Printer, jobView(cli.NewNameResolver(ctx, cl), false), j, ""))
+			return errors.Join(end, a.WriteDocument(j))
 		}
 		return end
 	}
@@ -250,10 +245,7 @@ func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.In
 	if end != nil && !a.IsMachineReadable() {
 		printLastOutput(ctx, a, cl, j.ID)
 	}
-	if err := output.PrintResult(a.Printer, jobView(cli.NewNameResolver(ctx, cl), false), j, "%s", stateText(j)); err != nil {
-		return err
-	}
-	return end
+	return cmp.Or(a.PrintResult(j, j.Name, "%s", stateText(j)), end)
 }
 
 // jobExitError returns nil for a successful job. Otherwise the error has the job's exit code, or

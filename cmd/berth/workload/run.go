@@ -44,6 +44,13 @@ func runView(n *cli.NameResolver) output.View[model.Run] {
 }
 
 func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
+	resources, unreleased := "", ""
+	if r.Kind != model.KindExternal { // an external run has no resources in the cluster
+		resources = resourcesText(&r.Resources)
+	}
+	if r.Phase.IsTerminal() && r.Unreleased {
+		unreleased = "the run has ended, but its node hasn't confirmed yet that the GPUs are free"
+	}
 	about := []output.Section{
 		{Label: "ID", Text: r.ID},
 		{Label: "Instance", Text: n.Instance(r.Instance)},
@@ -59,30 +66,16 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		{Label: "Stop reason", Text: r.StopReason},
 		{Label: "Image", Text: imageText(&r.Spec)},
 		{Label: "Environment", Rows: specEnvRows(&r.Spec)},
-		{Label: "Resources", Text: runResources(r)},
+		{Label: "Resources", Text: resources},
 		{Label: "Limits", Text: containerLimitsText(r)},
 		{Label: "Shares", Rows: shareRows(r)},
 		{Label: "Node", Text: n.Node(r.Node)},
-		{Label: "Devices", Text: unreleasedText(r), Rows: deviceRows(n, r)},
+		{Label: "Devices", Text: unreleased, Rows: deviceRows(n, r)},
 		{Label: "Exit code", Text: exitText(r.Summary())},
 		{Label: "Replaces", Text: r.Replaces},
 	}
 	return slices.Concat(about, warningSections(n, r.Warnings(), n.Instance(r.Instance), r.Workspace), moneySections(r), resultSections(r),
 		[]output.Section{{Label: "Times", Rows: timeRows(&r.Times)}})
-}
-
-func runResources(r *model.Run) string {
-	if r.Kind == model.KindExternal {
-		return "" // an external run has no resources in the cluster
-	}
-	return resourcesText(&r.Resources)
-}
-
-func unreleasedText(r *model.Run) string {
-	if r.Phase.IsTerminal() && r.Unreleased {
-		return "the run has ended, but its node hasn't confirmed yet that the GPUs are free"
-	}
-	return ""
 }
 
 func imageText(s *model.RunSpec) string {
@@ -130,8 +123,8 @@ func deviceRows(n *cli.NameResolver, r *model.Run) [][]string {
 }
 
 func runListCommand(a *cli.App) *cobra.Command {
-	var everywhere bool
-	var instance, phase, only string
+	var l listFlags
+	var instance string
 	c := cli.ListCommand(a, cobra.Command{
 		Short: "List runs",
 		Long: `Lists the runs of a workspace, oldest first, including ended runs. Each start of an
@@ -139,28 +132,20 @@ instance makes a new run with one container.`,
 		Example: `  berth runs ls --instance demo
   berth runs ls --phase running -A
   berth runs ls --watch`,
-	}, cli.ListSource[model.Run]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.Run, error) {
-			o := client.ListOptions{Phase: phase, Kind: only}
-			if everywhere {
-				o.Workspace = "*"
-			}
-			if instance == "" {
-				return cli.ListAll(ctx, cl.Runs, o)
-			}
+	}, func(ctx context.Context, cl *client.Client) ([]model.Run, error) {
+		if instance != "" {
 			i, err := cl.Instances.Get(ctx, instance)
 			if err != nil {
 				return nil, err
 			}
-			o.Instance = i.ID
-			return cli.ListAll(ctx, cl.Runs, o)
-		},
-		View: runView,
-	})
-	c.Flags().BoolVarP(&everywhere, "all-workspaces", "A", false, "of all workspaces")
+			l.Instance = i.ID
+		}
+		return cli.ListAll(ctx, cl.Runs, l.ListOptions)
+	}, runView)
+	l.addAllWorkspacesFlag(c)
 	c.Flags().StringVar(&instance, "instance", "", "only runs of this instance")
-	c.Flags().StringVar(&phase, "phase", "", "only those in a phase, such as running")
-	c.Flags().Var(quantity.WordFlag(&only, "interactive", "job", "external"), "kind", "only runs of this kind: interactive, job or external")
+	c.Flags().StringVar(&l.Phase, "phase", "", "only those in a phase, such as running")
+	c.Flags().Var(quantity.WordFlag(&l.Kind, "interactive", "job", "external"), "kind", "only runs of this kind: interactive, job or external")
 	return c
 }
 
@@ -169,15 +154,10 @@ func runGetCommand(a *cli.App) *cobra.Command {
 		Use:     "get ID",
 		Short:   "Show one run with image, node, GPUs, times and exit code",
 		Example: `  berth runs get 0190a2b4-0000-7000-8000-000000000001 -o json`,
-	}, func(ctx context.Context, cl *client.Client, id string) (*model.Run, error) {
-		return cl.Runs.Get(ctx, id)
-	}, runView)
+	}, cli.Runs.Get, runView)
 }
 
-func runIDs(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := cli.ListAll(ctx, cl.Runs, client.ListOptions{})
-	return output.Map(items, func(r model.Run) string { return r.ID }), err
-}
+var runIDs = cli.Runs.All().Names(func(r *model.Run) string { return r.ID })
 
 // rateText returns the price of an hour of a run, or "" if the run is free.
 func rateText(r *model.Run) string {
@@ -240,7 +220,7 @@ func moneySections(r *model.Run) []output.Section {
 	return append(sections, output.Section{Label: "Max duration", Text: maxDurationText(r)})
 }
 
-// unusedSections describe the time in which a run held its GPUs in vain.
+// unusedSections describe the time in which a run held its GPUs without using them: they were broken or idle.
 func unusedSections(r *model.Run) (sections []output.Section) {
 	if r.Unused.BrokenMS > 0 {
 		sections = append(sections, output.Section{Label: "Not charged", Text: quantity.FormatMillis(r.Unused.BrokenMS) + ": " + r.BrokenReason})
@@ -291,18 +271,21 @@ func failureSections(n *cli.NameResolver, r *model.Run, name string) []output.Se
 	}
 }
 
+// findLatestRun returns an instance and its latest run, for a note. The run is nil if there is none, or after an error.
+func findLatestRun(ctx context.Context, cl *client.Client, ref string) (*model.Instance, *model.Run) {
+	inst, err := cl.Instances.Get(ctx, ref)
+	if err != nil || inst.Run == "" {
+		return inst, nil
+	}
+	run, _ := cl.Runs.Get(ctx, inst.Run)
+	return inst, run
+}
+
 // printLastOutput writes the last output of an instance's latest run to standard error, if the run has
 // failed.
 func printLastOutput(ctx context.Context, a *cli.App, cl *client.Client, ref string) {
-	inst, err := cl.Instances.Get(ctx, ref)
-	if err != nil || inst.Run == "" {
-		return
-	}
-	run, err := cl.Runs.Get(ctx, inst.Run)
-	if err != nil {
-		return
-	}
-	lines := cli.LastOutput(ctx, cl, run)
+	inst, run := findLatestRun(ctx, cl, ref)
+	lines := cli.NewNameResolver(ctx, cl).LastOutput(run)
 	if len(lines) == 0 {
 		return
 	}

@@ -83,28 +83,31 @@ func (r *runFlags) isInteractive() bool { return r.terminal.sendStdin || r.termi
 func runImage(c *cobra.Command, a *cli.App, cl *client.Client, r *runFlags, args []string) error {
 	image, command := args[0], args[1:]
 	r.request.Name, r.request.Image = cmp.Or(r.request.Name, nameFromImage(image)), image
-	run := runAsJob
 	r.request.Template.Name = imageJobTemplate
 	if r.isInteractive() {
-		run, r.request.Template.Name = runAttached, imageTemplate
+		r.request.Template.Name = imageTemplate
 	} else if len(command) > 0 {
 		r.request.Command = programArguments(command)
 	}
 	if err := r.buildRequest(a, c, nil); err != nil {
 		return err
 	}
-	if err := r.upload.send(c.Context(), a, cl, &r.request); err != nil {
+	inst, err := r.uploadAndCreate(c.Context(), a, cl)
+	switch {
+	case err != nil:
 		return err
-	}
-	id, err := run(c.Context(), a, cl, r, command)
-	if !r.remove || id == "" {
-		return err
+	case r.detach:
+		a.PrintLine("%s", inst.Name)
+	case r.isInteractive():
+		err = runAttached(c.Context(), a, cl, r, inst, command)
+	default:
+		err = waitForJob(c.Context(), a, cl, inst.ID, jobWaitFlags{logs: true})
 	}
 	ctx := context.WithoutCancel(c.Context())
-	if !r.isInteractive() && !hasJobEnded(ctx, cl, id) {
+	if !r.remove || !r.isInteractive() && !hasJobEnded(ctx, cl, inst.ID) {
 		return err
 	}
-	_, deleteErr := cl.DeleteInstance(ctx, id)
+	_, deleteErr := cl.DeleteInstance(ctx, inst.ID)
 	return errors.Join(err, deleteErr)
 }
 
@@ -114,45 +117,28 @@ func hasJobEnded(ctx context.Context, cl *client.Client, id string) bool {
 	return err == nil && (j.Status == model.StatusStopped || j.Status == model.StatusFailed)
 }
 
-// runAsJob submits a job, waits for the end and returns the id of the job.
-func runAsJob(ctx context.Context, a *cli.App, cl *client.Client, r *runFlags, _ []string) (id string, err error) {
-	inst, err := cl.Instances.Create(ctx, r.request)
-	if err != nil {
-		return "", err
-	}
-	if r.detach {
-		a.PrintLine("%s", inst.Name)
-		return inst.ID, nil
-	}
-	return inst.ID, waitForJob(ctx, a, cl, inst.ID, jobWaitFlags{logs: true})
-}
-
-// runAttached creates an instance, connects the command to the standard streams, stops the instance
-// when the command has ended, and returns the id of the instance. If the user interrupts the wait for the
-// start, runAttached stops the instance too: otherwise the instance would start later and cost money.
-func runAttached(ctx context.Context, a *cli.App, cl *client.Client, r *runFlags, command []string) (id string, err error) {
-	inst, err := cl.Instances.Create(ctx, r.request)
-	if err != nil {
-		return "", err
-	}
+// runAttached connects the command to the standard streams once the instance runs, and stops the instance
+// when the command has ended. If the user interrupts the wait for the start, runAttached stops the instance too:
+// otherwise the instance would start later and cost money.
+func runAttached(ctx context.Context, a *cli.App, cl *client.Client, r *runFlags, inst *model.Instance, command []string) error {
 	if _, err := waitForInstance(ctx, a, cl, inst.ID, "running", defaultWait); err != nil {
 		if ctx.Err() != nil {
 			err = fmt.Errorf("interrupted: %s is stopped", inst.Name)
 		}
 		_, stopErr := cl.StopInstance(context.WithoutCancel(ctx), inst.ID)
-		return inst.ID, errors.Join(err, stopErr)
+		return errors.Join(err, stopErr)
 	}
 	if len(command) == 0 {
 		command = loginShell
 	}
-	err = runExec(ctx, a, cl, inst.ID, command, &r.terminal)
+	err := runExec(ctx, a, cl, inst.ID, command, &r.terminal)
 	if _, stopErr := cl.StopInstance(context.WithoutCancel(ctx), inst.ID); stopErr != nil {
-		return inst.ID, errors.Join(err, stopErr)
+		return errors.Join(err, stopErr)
 	}
 	if !r.remove {
 		a.PrintNote("%s is stopped and keeps its files: berth start %s, or berth rm %s", inst.Name, inst.Name, inst.Name)
 	}
-	return inst.ID, err
+	return err
 }
 
 // nameFromImage returns a new name for an instance, such as python-k3tq for the image python:3.12.
@@ -160,8 +146,6 @@ func nameFromImage(image string) string {
 	base, _, _ := strings.Cut(path.Base(image), "@")
 	base, _, _ = strings.Cut(base, ":")
 	base = model.Slugify(base)
-	if longest := model.MaxInstanceName - 10; len(base) > longest {
-		base = base[:longest]
-	}
+	base = base[:min(len(base), model.MaxInstanceName-10)]
 	return model.Slugify(base + "-" + rand.Text()[:4])
 }

@@ -1,8 +1,6 @@
 package workload
 
 import (
-	"context"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -61,22 +59,12 @@ as datasets. An instance or a job uses them with --share NAME, and finds the fil
 /shares/NAME. -o wide also shows notes and, to cluster admins, paths and workspaces.`,
 		Example: `  berth share ls
   berth job submit train --share imagenet -- python train.py /shares/imagenet`,
-	}, cli.ListSource[model.ShareOnNode]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.ShareOnNode, error) {
-			return cli.ListAll(ctx, cl.Shares, o)
-		},
-		View: shareView,
-	})
+	}, cli.Shares.Where(&o), shareView)
 	c.Flags().StringVar(&o.Node, "node", "", "only shares of this node")
 	return c
 }
 
-func shareNames(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := cli.ListAll(ctx, cl.Shares, client.ListOptions{})
-	names := output.Map(items, func(s model.ShareOnNode) string { return s.Name })
-	slices.Sort(names)
-	return slices.Compact(names), err
-}
+var shareNames = cli.Shares.All().Names(func(s *model.ShareOnNode) string { return s.Name })
 
 // shareRows returns the shares of a run with their directories in the container.
 func shareRows(r *model.Run) [][]string {

@@ -22,7 +22,6 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/model"
-	"berth/runtime/durablefile"
 	"berth/runtime/process"
 )
 
@@ -48,12 +47,12 @@ name: ssh nb.berth.`,
 	f := c.Flags()
 	f.SetInterspersed(false)
 	f.BoolVar(&start, "start", false, "start a stopped instance")
-	own := addSSHFlags(f)
+	sshArgs := addSSHFlags(f)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return cli.Usagef("berth ssh needs INSTANCE: berth ps shows them")
 		}
-		client, err := exec.LookPath("ssh")
+		program, err := exec.LookPath("ssh")
 		if err != nil {
 			return cli.Usagef("this host has no ssh: install OpenSSH's client, or use berth shell %s", args[0])
 		}
@@ -61,15 +60,15 @@ name: ssh nb.berth.`,
 		if err != nil {
 			return err
 		}
-		run := exec.CommandContext(c.Context(), client)
+		run := exec.CommandContext(c.Context(), program)
 		for _, o := range options {
 			run.Args = append(run.Args, "-o", o.name+"="+o.value)
 		}
-		run.Args = append(append(run.Args, own()...), args[0]+sshDomain)
+		run.Args = append(append(run.Args, sshArgs()...), args[0]+sshDomain)
 		run.Args = append(run.Args, args[1:]...)
 		run.Stdin, run.Stdout, run.Stderr = a.Stdin, a.Stdout, a.Stderr
 		err = run.Run()
-		if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() > 0 {
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() > 0 {
 			return &cli.ProcessExitError{Code: exit.ExitCode()}
 		}
 		return err
@@ -275,9 +274,6 @@ func writeSSHConfig(part string) (file string, err error) {
 		return "", err
 	}
 	file = filepath.Join(home, ".ssh", "config")
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return "", err
-	}
 	if target, err := filepath.EvalSymlinks(file); err == nil {
 		file = target // the link stays
 	}
@@ -294,10 +290,7 @@ func writeSSHConfig(part string) (file string, err error) {
 		}
 		rest = before + after
 	}
-	return file, durablefile.WriteFrom(file, func(w io.Writer) error {
-		_, err := io.WriteString(w, part+rest)
-		return err
-	})
+	return file, output.WritePrivate(file, []byte(part+rest))
 }
 
 func sshFile(name string) (string, error) {
@@ -341,8 +334,5 @@ func writeKnownHosts() (file string, err error) {
 	if file, err = sshFile("ssh_known_hosts"); err != nil {
 		return "", err
 	}
-	return file, durablefile.WriteFrom(file, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "%s %s", sshHostAlias, ssh.MarshalAuthorizedKey(key))
-		return err
-	})
+	return file, output.WritePrivate(file, fmt.Appendf(nil, "%s %s", sshHostAlias, ssh.MarshalAuthorizedKey(key)))
 }

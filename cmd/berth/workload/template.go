@@ -30,7 +30,7 @@ func templateView(*cli.NameResolver) output.View[model.Template] {
 			{Title: "VARIABLES", Cell: func(t *model.Template) string {
 				return strings.Join(output.Map(t.Variables, variableText), " ")
 			}},
-			{Title: "BUILT IN", Wide: true, Cell: func(t *model.Template) string { return yesOrNothing(t.BuiltIn) }},
+			{Title: "BUILT IN", Wide: true, Cell: func(t *model.Template) string { return output.YesOrNothing(t.BuiltIn) }},
 			{Title: "AGE", Cell: func(t *model.Template) string { return quantity.Age(t.CreatedAt) }},
 			{Title: "DESCRIPTION", Wide: true, Cell: func(t *model.Template) string { return t.Description }},
 		},
@@ -57,13 +57,6 @@ func initText(hasBerthInit *bool) string {
 	return "the image's"
 }
 
-func yesOrNothing(b bool) string {
-	if b {
-		return "yes"
-	}
-	return ""
-}
-
 func templateDetail(t *model.Template) []output.Section {
 	full, spec := (&model.ResourceRequest{}).WithDefaults(t.Resources), t.WithDefaults()
 	return []output.Section{
@@ -85,7 +78,7 @@ func templateDetail(t *model.Template) []output.Section {
 		{Label: "Stoppable", Text: strconv.FormatBool(spec.Stoppable)},
 		{Label: "Stop grace", Text: strconv.FormatInt(spec.StopGrace, 10) + "s"},
 		{Label: "Storage policy", Text: t.StoragePolicy},
-		{Label: "Built in", Text: yesOrNothing(t.BuiltIn)},
+		{Label: "Built in", Text: output.YesOrNothing(t.BuiltIn)},
 		{Label: "Created", Text: quantity.FormatTimeAndAge(t.CreatedAt)},
 		{Label: "Updated", Text: quantity.FormatTimeAndAge(t.UpdatedAt)},
 	}
@@ -95,12 +88,7 @@ func templateListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
 		Short:   "List templates; a star marks required variables",
 		Example: `  berth template ls`,
-	}, cli.ListSource[model.Template]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.Template, error) {
-			return cli.ListAll(ctx, cl.Templates, client.ListOptions{})
-		},
-		View: templateView,
-	})
+	}, cli.Templates.All(), templateView)
 }
 
 func templateGetCommand(a *cli.App) *cobra.Command {
@@ -109,9 +97,7 @@ func templateGetCommand(a *cli.App) *cobra.Command {
 		Short: "Show one template with its variables",
 		Example: `  berth template get demo
   berth template get demo -o yaml >mine.yaml`,
-	}, func(ctx context.Context, cl *client.Client, name string) (*model.Template, error) {
-		return cl.Templates.Get(ctx, name)
-	}, templateView)
+	}, cli.Templates.Get, templateView)
 }
 
 func templateCreateCommand(a *cli.App) *cobra.Command {
@@ -142,12 +128,11 @@ variable: don't put it into the arguments of a program, which all users of a hos
 			if err := a.ReadRequest(file, &t); err != nil {
 				return err
 			}
-			word := "created"
-			write := func(ctx context.Context, t model.Template) (*model.Template, error) {
-				return cl.Templates.Create(ctx, t)
-			}
-			if replace {
-				write, word = cl.PutTemplate, "written"
+			word, write := "written", cl.PutTemplate
+			if !replace {
+				word, write = "created", func(ctx context.Context, t model.Template) (*model.Template, error) {
+					return cl.Templates.Create(ctx, t)
+				}
 			}
 			made, err := write(c.Context(), t)
 			if err != nil {
@@ -157,7 +142,7 @@ variable: don't put it into the arguments of a program, which all users of a hos
 				a.PrintNote("all users of the hosts can read the arguments of programs, and the command seems to have $%s there: "+
 					"let the program read the secret from its environment, a file or standard input", name)
 			}
-			return output.PrintResult(a.Printer, templateView(nil), made, "template %s %s", made.Name, word)
+			return a.PrintResult(made, made.Name, "template %s %s", made.Name, word)
 		}),
 	}
 	c.Flags().StringVarP(&file, "file", "f", "", "file to read (-: standard input)")
@@ -183,19 +168,11 @@ func secretArgument(t *model.Template) string {
 }
 
 func templateRemoveCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	return cli.DeleteCommand(a, cobra.Command{
 		Use:     "rm NAME...",
 		Short:   "Delete templates; existing instances aren't changed",
 		Example: `  berth template rm shell`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			return a.ForEach(c.Context(), args, "template %s deleted", func(name string) error {
-				return cl.Templates.Delete(c.Context(), name)
-			})
-		}),
-	}
+	}, cli.Templates, "template %s deleted")
 }
 
-func templateNames(ctx context.Context, cl *client.Client) ([]string, error) {
-	items, err := cli.ListAll(ctx, cl.Templates, client.ListOptions{})
-	return output.Map(items, func(t model.Template) string { return t.Name }), err
-}
+var templateNames = cli.Templates.All().Names(func(t *model.Template) string { return t.Name })

@@ -3,7 +3,6 @@ package workload
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -51,7 +50,7 @@ func (u *upFlags) readProject() error {
 			return cli.Usagef("%s: there is no setting %q: it can be %s", s.Place, s.Name, strings.Join(names, ", "))
 		}
 		if s.Name == "upload" || s.Name == "env-file" {
-			s.Values = output.Map(s.Values, func(path string) string { return below(u.folder.Path, path) })
+			s.Values = output.Map(s.Values, func(path string) string { return absolutePath(u.folder.Path, path) })
 		}
 		if !isList(flag) {
 			s.Values = []string{strings.Join(s.Values, ",")} // such as gpu-type: [A100, H100]
@@ -90,12 +89,12 @@ func (u *upFlags) layOverProject(a *cli.App) error {
 // withoutNames removes variables, NAME=VALUE or NAME, whose names are also in others.
 func withoutNames(texts, others []string) []string {
 	return slices.DeleteFunc(texts, func(text string) bool {
-		return slices.ContainsFunc(others, func(other string) bool { return beforeSign(other, "=") == beforeSign(text, "=") })
+		return slices.ContainsFunc(others, func(other string) bool { return variableName(other) == variableName(text) })
 	})
 }
 
-// below returns the absolute path for a path of the file.
-func below(dir, path string) string {
+// absolutePath returns the absolute path for a path in a project file in dir.
+func absolutePath(dir, path string) string {
 	if filepath.IsAbs(path) {
 		return path
 	}
@@ -133,9 +132,8 @@ func readFound(file string, isAbove bool) ([]byte, error) {
 		return os.ReadFile(file)
 	}
 	text, err := folder.ReadOwnFile(file)
-	var foreign *folder.OwnerError
-	if errors.As(err, &foreign) {
-		return nil, cli.Usagef("%v, so the settings in %s aren't used. If you trust this user, name the file: -f %s", foreign, file, shellQuote(file))
+	if errors.Is(err, folder.ErrOtherOwner) {
+		return nil, cli.Usagef("%v, so the settings in %s aren't used. If you trust this user, name the file: -f %s", err, file, shellQuote(file))
 	}
 	return text, err
 }
@@ -150,27 +148,21 @@ func projectSettings(r *requestFlags) *pflag.FlagSet {
 func printProjectSchema(a *cli.App) error {
 	properties := map[string]any{}
 	projectSettings(&requestFlags{}).VisitAll(func(f *pflag.Flag) { properties[f.Name] = map[string]string{"description": f.Usage} })
-	text, err := json.MarshalIndent(map[string]any{
+	return a.WriteDocument(map[string]any{
 		"$schema": "http://json-schema.org/draft-07/schema#", "title": projectFile, "type": "object",
 		"properties": properties, "additionalProperties": false,
-	}, "", "  ")
-	if err != nil {
-		return err
-	}
-	a.PrintLine("%s", text)
-	return nil
+	})
 }
 
 // grant is what an image gets because of the project file. This file may come from somebody else, as the file of a cloned
 // repository does, so the person must agree once.
 type grant struct {
-	kind  string
+	kind  string // such as secrets
 	names []string
 }
 
-func (g grant) texts() []string {
-	return output.Map(g.names, func(name string) string { return g.kind + ": " + name })
-}
+// entry returns how one name of the grant is stored after the user has agreed.
+func (g grant) entry(name string) string { return g.kind + ": " + name }
 
 const (
 	grantOfFiles   = "files"
@@ -191,7 +183,7 @@ func (u *upFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Clien
 	granted := u.folder.Granted(image)
 	var fresh []grant
 	for _, g := range append(wanted, others...) {
-		g.names = slices.DeleteFunc(slices.Clone(g.names), func(name string) bool { return slices.Contains(granted, grant{g.kind, []string{name}}.texts()[0]) })
+		g.names = slices.DeleteFunc(slices.Clone(g.names), func(name string) bool { return slices.Contains(granted, g.entry(name)) })
 		if len(g.names) > 0 {
 			fresh = append(fresh, g)
 		}
@@ -212,7 +204,7 @@ func (u *upFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Clien
 		}
 	}
 	for _, g := range fresh {
-		granted = append(granted, g.texts()...)
+		granted = append(granted, output.Map(g.names, g.entry)...)
 	}
 	return !u.trust, u.folder.Grant(image, granted)
 }
@@ -293,9 +285,10 @@ func without(names, excluded []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(excluded, name) })
 }
 
-func beforeSign(text, sign string) string {
-	before, _, _ := strings.Cut(text, sign)
-	return before
+// variableName returns the name in NAME=VALUE or NAME.
+func variableName(text string) string {
+	name, _, _ := strings.Cut(text, "=")
+	return name
 }
 
 // publicKeys returns the SSH keys among the values of a template's variables.
@@ -328,7 +321,7 @@ func (u *upFlags) openPorts(t *model.Template) (ports []string) {
 // must agree once to the number of GPUs.
 func (u *upFlags) gpusOfJob(a *cli.App) []grant {
 	gpus := u.project.request.Resources.GPUCount
-	if gpus == nil || *gpus == 0 || u.typed.Resources.GPUCount != nil || u.yes || !a.IsInteractive() {
+	if gpus == nil || *gpus == 0 || u.typed.Resources.GPUCount != nil || a.Yes || !a.IsInteractive() {
 		return nil
 	}
 	return []grant{{"GPUs for each job", []string{strconv.Itoa(*gpus)}}}

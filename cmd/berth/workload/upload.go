@@ -20,7 +20,6 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
-	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
 	"berth/runtime/archive"
@@ -54,26 +53,20 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 			return err
 		}
 	}
-	p := output.NewTransferProgress(a.Stderr)
-	notes := copyNotes{}
-	done, err := send(func(w io.Writer) (archive.Stats, error) {
-		compressed, err := gzip.NewWriterLevel(io.MultiWriter(w, p), gzip.BestSpeed)
-		if err != nil {
-			return archive.Stats{}, err
-		}
-		done, err := archive.Pack(compressed, func(err error) { notes.add(err.Error(), true) }, *source)
-		return done, errors.Join(err, compressed.Close())
+	t := newTransfer(a)
+	err = pipe(func(w io.Writer) error {
+		compressed, _ := gzip.NewWriterLevel(io.MultiWriter(w, t), gzip.BestSpeed) // the level is valid
+		return errors.Join(t.pack(compressed, *source), compressed.Close())
 	}, func(archive io.Reader) (err error) {
 		r.Upload, err = cl.Upload(ctx, archive)
 		return err
 	})
-	p.Clear()
-	notes.print(a)
+	t.printNotes()
 	if err != nil {
 		return fmt.Errorf("--upload %s: %w", u.dir, err)
 	}
 	r.WorkDir = source.Name
-	a.PrintNote("%s (%s, compressed %s) uploaded from %s", quantity.Pluralize(done.Files, "file"), quantity.FormatBytes(done.Bytes),
+	a.PrintNote("%s (%s, compressed %s) uploaded from %s", quantity.Pluralize(t.done.Files, "file"), quantity.FormatBytes(t.done.Bytes),
 		quantity.FormatBytes(r.Upload.Size), u.dir)
 	return nil
 }
@@ -106,6 +99,15 @@ func (u *uploadFlags) open() (*archive.Source, error) {
 		return nil, fmt.Errorf("--upload: %w", err)
 	}
 	return &archive.Source{Path: dir, Name: filepath.Base(dir), Root: root, IsIgnored: newIgnoreRules(dir).isIgnored}, nil
+}
+
+// nameOnDisk returns the name that the directory gets on the disk of the instance.
+func (u *uploadFlags) nameOnDisk() (string, error) {
+	source, err := u.open()
+	if err != nil {
+		return "", err
+	}
+	return source.Name, source.Root.Close()
 }
 
 // maxNamedFiles is the number of names in a summary.

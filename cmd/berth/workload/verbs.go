@@ -30,12 +30,7 @@ func shortCommand(c *cobra.Command, example string) *cobra.Command {
 func psCommand(a *cli.App) *cobra.Command {
 	var l listFlags
 	all := false
-	source := instanceSource(&l, func(i *model.Instance) bool {
-		if all || l.status != "" {
-			return l.matches(i)
-		}
-		return isOpen(i)
-	})
+	isShown := func(i *model.Instance) bool { return l.matches(i) && (all || l.status != "" || isActiveOrFailed(i)) }
 	c := cli.ListCommand(a, cobra.Command{
 		Use:   "ps",
 		Short: "List instances and jobs that run, wait or need attention",
@@ -43,21 +38,15 @@ func psCommand(a *cli.App) *cobra.Command {
 -a also lists stopped instances and ended jobs, as berth instance ls does.`,
 		Example: `  berth ps
   berth ps -a --mine`,
-	}, source)
+	}, cli.Instances.Where(&l.ListOptions).Only(isShown), l.instanceView)
 	l.addFlags(c, "PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED")
 	c.Flags().BoolVarP(&all, "all", "a", false, "also stopped instances and ended jobs")
 	return c
 }
 
-// isOpen reports whether an instance runs, waits, or has failed and needs attention.
-func isOpen(i *model.Instance) bool {
-	switch i.Status {
-	case model.StatusPending, model.StatusRunning:
-		return true
-	case model.StatusFailed:
-		return i.Kind != model.KindJob
-	}
-	return false
+// isActiveOrFailed reports whether an instance runs, waits, or has failed and needs attention.
+func isActiveOrFailed(i *model.Instance) bool {
+	return i.Status == model.StatusPending || i.Status == model.StatusRunning || i.Status == model.StatusFailed && i.Kind != model.KindJob
 }
 
 // loginShell starts the best shell of an image.

@@ -21,12 +21,13 @@ func VolumeCommand(a *cli.App) *cobra.Command {
 		volumeListCommand(a), volumeGetCommand(a), volumeKeepCommand(a), volumeRemoveCommand(a), volumePruneCommand(a))
 }
 
-func volumeView(n *cli.NameResolver, everywhere bool) output.View[model.Volume] {
+// volumeView shows volumes in a list with the flags l.
+func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 	return output.View[model.Volume]{
 		Name: func(v *model.Volume) string { return v.ID },
 		Columns: []output.Column[model.Volume]{
 			{Title: "NAME", Cell: func(v *model.Volume) string { return v.Name }},
-			{Title: "WORKSPACE", Wide: !everywhere, Cell: func(v *model.Volume) string { return n.Workspace(v.Workspace) }},
+			{Title: "WORKSPACE", Wide: l.Workspace == "", Cell: func(v *model.Volume) string { return n.Workspace(v.Workspace) }},
 			{Title: "OWNER", Wide: true, Cell: func(v *model.Volume) string { return v.Owner }},
 			{Title: "NODE", Cell: func(v *model.Volume) string { return n.Node(v.Node) }},
 			{Title: "SIZE", Cell: func(v *model.Volume) string { return quantity.FormatSize(v.SizeMiB) }},
@@ -94,7 +95,7 @@ func volumeEnd(v *model.Volume) string {
 }
 
 func volumeListCommand(a *cli.App) *cobra.Command {
-	var everywhere bool
+	var l listFlags
 	c := cli.ListCommand(a, cobra.Command{
 		Short: "List the volumes of a workspace",
 		Long: `Lists the volumes of a workspace. A volume has the name of its instance. Other commands
@@ -108,17 +109,8 @@ is deleted at the time shown, unless you keep it with berth volume keep or use i
 berth instance create --volume); lost (its node no longer has the data).`,
 		Example: `  berth volume ls
   berth volume ls -A -o wide`,
-	}, cli.ListSource[model.Volume]{
-		Fetch: func(ctx context.Context, cl *client.Client) ([]model.Volume, error) {
-			o := client.ListOptions{}
-			if everywhere {
-				o.Workspace = "*"
-			}
-			return cli.ListAll(ctx, cl.Volumes, o)
-		},
-		View: func(n *cli.NameResolver) output.View[model.Volume] { return volumeView(n, everywhere) },
-	})
-	c.Flags().BoolVarP(&everywhere, "all-workspaces", "A", false, "of all workspaces")
+	}, cli.Volumes.Where(&l.ListOptions), l.volumeView)
+	l.addAllWorkspacesFlag(c)
 	return c
 }
 
@@ -127,9 +119,7 @@ func volumeGetCommand(a *cli.App) *cobra.Command {
 		Use:     "get NAME",
 		Short:   "Show one volume",
 		Example: `  berth volume get nb`,
-	}, func(ctx context.Context, cl *client.Client, id string) (*model.Volume, error) {
-		return cl.Volumes.Get(ctx, id)
-	}, func(n *cli.NameResolver) output.View[model.Volume] { return volumeView(n, false) })
+	}, cli.Volumes.Get, new(listFlags).volumeView)
 }
 
 func volumeKeepCommand(a *cli.App) *cobra.Command {
@@ -143,7 +133,6 @@ removes them, or as long as --policy says from now on.`,
   berth volume keep nb --policy retain:90`,
 		ValidArgsFunction: a.Complete(detachedVolumes),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			k := volumeView(cli.NewNameResolver(c.Context(), cl), false)
 			return cli.ForEach(c.Context(), args, func(id string) error {
 				v, err := cl.KeepVolume(c.Context(), id, policy)
 				if err != nil {
@@ -153,7 +142,7 @@ removes them, or as long as --policy says from now on.`,
 				if !v.PurgeAt.IsZero() {
 					until = "until " + v.PurgeAt.UTC().Format(time.RFC3339)
 				}
-				return output.PrintResult(a.Printer, k, v, "volume %s is kept %s", v.ID, until)
+				return a.PrintResult(v, v.ID, "volume %s is kept %s", v.ID, until)
 			})
 		}),
 	}
@@ -162,8 +151,7 @@ removes them, or as long as --policy says from now on.`,
 }
 
 func volumeRemoveCommand(a *cli.App) *cobra.Command {
-	var yes bool
-	c := &cobra.Command{
+	return a.WithYesFlag(&cobra.Command{
 		Use:   "rm NAME...",
 		Short: "Delete detached volumes with their data",
 		Long: `Deletes detached volumes with their data for good. On a terminal the command asks for
@@ -172,27 +160,18 @@ first.`,
 		Example:           `  berth volume rm nb --yes`,
 		ValidArgsFunction: a.Complete(detachedVolumes),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			return cli.ForEach(c.Context(), args, func(id string) error {
-				if !yes && a.IsInteractive() {
-					if err := a.Confirm("Delete volume %s with all its data?", id); err != nil {
-						return err
-					}
-				}
-				if err := cl.Volumes.Delete(c.Context(), id); err != nil {
+			return a.ForEach(c.Context(), args, "volume %s is being deleted", func(id string) error {
+				if err := a.ConfirmOnTerminal("Delete volume %s with all its data?", id); err != nil {
 					return err
 				}
-				a.PrintLine("volume %s is being deleted", id)
-				return nil
+				return cl.Volumes.Delete(c.Context(), id)
 			})
 		}),
-	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
-	return c
+	})
 }
 
 func volumePruneCommand(a *cli.App) *cobra.Command {
-	var yes bool
-	c := &cobra.Command{
+	return a.WithYesFlag(&cobra.Command{
 		Use:   "prune",
 		Short: "Delete all detached volumes of a workspace with their data",
 		Long: `Deletes all detached volumes of a workspace with their data for good: the volumes of
@@ -209,7 +188,7 @@ other users, unless you are an owner or admin of the workspace.`,
 				a.PrintLine("there are no detached volumes")
 				return nil
 			}
-			if !yes {
+			if !a.Yes {
 				if err := a.Confirm("Delete %s of deleted instances with all data?", quantity.Pluralize(len(ids), "volume")); err != nil {
 					return err
 				}
@@ -230,9 +209,7 @@ other users, unless you are an owner or admin of the workspace.`,
 			}
 			return nil
 		}),
-	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
-	return c
+	})
 }
 
 // volumeNames returns the name or id with which commands find each volume: the name of its instance,
@@ -264,10 +241,7 @@ func detachedVolumes(ctx context.Context, cl *client.Client) ([]string, error) {
 	return volumeNames(items), err
 }
 
-func listDetached(ctx context.Context, cl *client.Client) ([]model.Volume, error) {
-	items, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{})
-	return slices.DeleteFunc(items, func(v model.Volume) bool { return !v.Detached || v.Purging }), err
-}
+var listDetached = cli.Volumes.All().Only(func(v *model.Volume) bool { return v.Detached && !v.Purging })
 
 // deleteInstance deletes an instance and says how to get its files back.
 func deleteInstance(a *cli.App) func(*client.Client, context.Context, string) (*model.Instance, error) {

@@ -1,0 +1,95 @@
+package cli
+
+import (
+	"context"
+	"slices"
+
+	"berth/api/client"
+	"berth/gpu"
+	"berth/model"
+)
+
+// Kind is a kind of objects of the API, such as templates: the function finds their collection.
+type Kind[T any] func(context.Context, *client.Client) (client.Collection[T], error)
+
+// The kinds that commands list, get and delete.
+var (
+	Devices    = kindOf(func(cl *client.Client) client.Collection[gpu.Device] { return cl.Devices })
+	Images     = kindOf(func(cl *client.Client) client.Collection[model.ImageOnNode] { return cl.Images })
+	Instances  = kindOf(func(cl *client.Client) client.Collection[model.Instance] { return cl.Instances })
+	Keys       = kindOf(func(cl *client.Client) client.Collection[model.Key] { return cl.Keys })
+	Nodes      = kindOf(func(cl *client.Client) client.Collection[model.Node] { return cl.Nodes })
+	Registries = kindOf(func(cl *client.Client) client.Collection[model.Registry] { return cl.Registries })
+	Runs       = kindOf(func(cl *client.Client) client.Collection[model.Run] { return cl.Runs })
+	Shares     = kindOf(func(cl *client.Client) client.Collection[model.ShareOnNode] { return cl.Shares })
+	Templates  = kindOf(func(cl *client.Client) client.Collection[model.Template] { return cl.Templates })
+	Tokens     = kindOf(func(cl *client.Client) client.Collection[model.JoinToken] { return cl.Tokens })
+	Users      = kindOf(func(cl *client.Client) client.Collection[model.User] { return cl.Users })
+	Volumes    = kindOf(func(cl *client.Client) client.Collection[model.Volume] { return cl.Volumes })
+	Workspaces = kindOf(func(cl *client.Client) client.Collection[model.Workspace] { return cl.Workspaces })
+
+	Members  = kindInWorkspace((*client.Client).Members)
+	Projects = kindInWorkspace((*client.Client).Projects)
+	Secrets  = kindInWorkspace((*client.Client).Secrets)
+	SSHKeys  = kindInWorkspace((*client.Client).SSHKeys)
+)
+
+func kindOf[T any](of func(*client.Client) client.Collection[T]) Kind[T] {
+	return func(_ context.Context, cl *client.Client) (client.Collection[T], error) { return of(cl), nil }
+}
+
+// kindInWorkspace returns a kind whose collection belongs to the workspace of WorkspaceRef.
+func kindInWorkspace[T any](of func(*client.Client, string) client.Collection[T]) Kind[T] {
+	return func(ctx context.Context, cl *client.Client) (client.Collection[T], error) {
+		ref, err := WorkspaceRef(ctx, cl, nil)
+		return of(cl, ref), err
+	}
+}
+
+// Where returns a function that fetches the objects that match the options. Flags may set the options until then.
+func (k Kind[T]) Where(o *client.ListOptions) Fetcher[T] {
+	return func(ctx context.Context, cl *client.Client) ([]T, error) {
+		collection, err := k(ctx, cl)
+		if err != nil {
+			return nil, err
+		}
+		return ListAll(ctx, collection, *o)
+	}
+}
+
+// All returns a function that fetches all objects.
+func (k Kind[T]) All() Fetcher[T] { return k.Where(&client.ListOptions{}) }
+
+// Get returns an object by name or id.
+func (k Kind[T]) Get(ctx context.Context, cl *client.Client, ref string) (*T, error) {
+	collection, err := k(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+	return collection.Get(ctx, ref)
+}
+
+// Fetcher requests a list from the daemon.
+type Fetcher[T any] func(context.Context, *client.Client) ([]T, error)
+
+// Only returns a function that fetches only the objects that isWanted accepts.
+func (fetch Fetcher[T]) Only(isWanted func(*T) bool) Fetcher[T] {
+	return func(ctx context.Context, cl *client.Client) ([]T, error) {
+		items, err := fetch(ctx, cl)
+		return slices.DeleteFunc(items, func(item T) bool { return !isWanted(&item) }), err
+	}
+}
+
+// Names returns a function that fetches the names of the objects. Each name is returned once.
+func (fetch Fetcher[T]) Names(nameOf func(*T) string) NameLister {
+	return func(ctx context.Context, cl *client.Client) (names []string, err error) {
+		items, err := fetch(ctx, cl)
+		seen := map[string]bool{}
+		for i := range items {
+			if name := nameOf(&items[i]); !seen[name] {
+				seen[name], names = true, append(names, name)
+			}
+		}
+		return names, err
+	}
+}
