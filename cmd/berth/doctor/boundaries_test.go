@@ -73,3 +73,31 @@ func TestBoundaries(t *testing.T) {
 		})
 	}
 }
+
+// TestOldestContainerd checks the oldest version that berth accepts, and the version before.
+func TestOldestContainerd(t *testing.T) {
+	for version, want := range map[string]model.CheckStatus{"2.0.0": model.CheckOK, "1.7.99": model.CheckFail} {
+		m := healthy()
+		m.answers["containerd --version"] = "containerd " + version
+		if got := checksByName(t, Check(t.Context(), m.host(t), m.options))["containerd-version"]; got.Status != want {
+			t.Errorf("%s: %+v", version, got)
+		}
+	}
+}
+
+// TestKernelModule checks that a module in the kernel's configuration counts only on a host with modules.
+func TestKernelModule(t *testing.T) {
+	e, veth := &checker{Host: Host{Root: t.TempDir()}}, kernelFeature{module: "veth", config: "CONFIG_VETH"}
+	for _, c := range []struct {
+		modules    []string
+		config     string
+		has, known bool
+	}{
+		{[]string{"loop"}, "\nCONFIG_VETH=m", true, true}, {nil, "\nCONFIG_VETH=m", false, true},
+		{[]string{"loop"}, "\n", false, true}, {nil, "\n", false, false},
+	} {
+		if has, known := e.hasFeature(veth, c.modules, c.config); has != c.has || known != c.known {
+			t.Errorf("%+v: %v, %v", c, has, known)
+		}
+	}
+}

@@ -135,3 +135,11 @@ func TestGrants(t *testing.T) {
 		t.Errorf("with a damaged file, the image may have %q", got)
 	}
 }
+
+// TestUserBeforeSudo checks that only root trusts the files of the user in SUDO_UID.
+func TestUserBeforeSudo(t *testing.T) {
+	t.Setenv("SUDO_UID", "54321")
+	if own := ownUIDs(); slices.Contains(own, 54321) != (os.Geteuid() == 0) {
+		t.Errorf("uid %d trusts %v", os.Geteuid(), own)
+	}
+}

@@ -46,3 +46,9 @@ func TestCSVHasNoFormulas(t *testing.T) {
 		t.Errorf("%q, want %q", b.String(), want)
 	}
 }
+
+func TestSanitize(t *testing.T) {
+	if got := Sanitize("a\tb\nc\xffd\x7fé"); got != "a b c?d?é" {
+		t.Errorf("%q", got)
+	}
+}

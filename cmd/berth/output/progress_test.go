@@ -46,3 +46,17 @@ func TestProgressOfAState(t *testing.T) {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }
+
+// TestLongestLine checks that a live line leaves the last column free, because a full line would move the cursor down.
+func TestLongestLine(t *testing.T) {
+	for length, isCut := range map[int]bool{79: false, 80: true} {
+		var b bytes.Buffer
+		(&Progress{w: &b, IsLive: true}).Show(strings.Repeat("x", length))
+		if strings.HasSuffix(b.String(), "…") != isCut {
+			t.Errorf("%d characters: %q", length, &b)
+		}
+	}
+	if diff := cmp.Diff([]string{"ab cd", "  e"}, wrap("ab cd e", 5)); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}

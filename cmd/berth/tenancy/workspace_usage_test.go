@@ -2,6 +2,9 @@ package tenancy
 
 import (
 	"bytes"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -42,6 +45,29 @@ func TestUsageForPeople(t *testing.T) {
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, out.String())
+		}
+	}
+}
+
+// TestAffectedRuns checks what the question before the end of a workspace says.
+func TestAffectedRuns(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `{"items":[{"phase":"pending"},{"phase":"running"},{"phase":"pulling"},{"phase":"failed"}]}`)
+	}))
+	defer server.Close()
+	cl, err := client.New(client.Options{Addr: server.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := affectedRunsText(t.Context(), cl, "w"); err != nil || got != "stops 2 runs and cancels 1 run in the queue" {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
+func TestParseRetention(t *testing.T) {
+	for text, isValid := range map[string]bool{"7d": true, "36h": true, "7": false, "7dh": false, "d": false} {
+		if got, err := parseRetention(text); (err == nil) != isValid {
+			t.Errorf("%s: %+v, %v", text, got, err)
 		}
 	}
 }

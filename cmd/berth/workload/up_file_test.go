@@ -1,0 +1,105 @@
+package workload
+
+import (
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/folder"
+	"berth/cmd/berth/input"
+	"berth/model"
+)
+
+// requestOf returns the request of flags such as "page=public priority=1".
+func requestOf(t *testing.T, settings string) model.CreateInstanceRequest {
+	t.Helper()
+	r := &requestFlags{}
+	flags := projectSettings(r)
+	for _, setting := range strings.Fields(settings) {
+		name, value, _ := strings.Cut(setting, "=")
+		if err := flags.Set(name, value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := r.variables.mergeInto(&cli.App{}, &r.request); err != nil {
+		t.Fatal(err)
+	}
+	return r.request
+}
+
+// TestGrantsOfFile checks that a person is asked about all that the file gives away, and not about the own flags.
+func TestGrantsOfFile(t *testing.T) {
+	template := &model.Template{Variables: []model.Variable{{Name: "key", Type: model.VarPublicKey}, {Name: "text", Type: model.VarString}}}
+	template.Secrets = []model.SecretRef{{Name: "OF_TEMPLATE"}}
+	template.Ports = []model.Port{{Name: "open", Publish: true}, {Name: "closed"}}
+	for _, c := range []struct{ file, typed, want string }{
+		{"", "", ""},
+		{"page=members", "", "pages open to: members"},
+		{"page=public", "", "pages open to: public"},
+		{"page=owner", "", ""},
+		{"page=public", "page=owner", ""},
+		{"priority=1", "", "priority over the runs of others: 1"},
+		{"priority=0", "", ""},
+		{"priority=1", "priority=2", ""},
+		{"image=other", "", "secrets: OF_TEMPLATE"},
+		{"image=other", "image=mine", ""},
+		{"var=key=ssh-ed25519 var=text=x", "", "SSH keys that can log in: ssh-ed25519"},
+		{"template=t", "", "ports open to everybody in the network: open"},
+		{"template=t", "template=t", ""},
+	} {
+		u := &upFlags{project: requestFlags{request: requestOf(t, c.file)}, typed: requestOf(t, c.typed)}
+		var got []string
+		for _, g := range u.grantsOfFile(template) {
+			got = append(got, g.entry(strings.Join(g.names, ",")))
+		}
+		if strings.Join(got, "; ") != c.want {
+			t.Errorf("file %q, flags %q: %q, want %q", c.file, c.typed, got, c.want)
+		}
+	}
+}
+
+func TestLongestGrant(t *testing.T) {
+	a := &cli.App{Console: input.Console{Stderr: io.Discard}}
+	for length, isShown := range map[int]bool{maxGrantText: true, maxGrantText + 1: false} {
+		err := new(upFlags).showGrants(a, "image", []grant{{"secrets", []string{strings.Repeat("x", length)}}}, false)
+		if (err == nil) != isShown {
+			t.Errorf("%d bytes: %v", length, err)
+		}
+	}
+}
+
+func TestSummarizeNames(t *testing.T) {
+	longest := strings.Repeat("é", maxShownName)
+	if got := summarizeNames([]string{longest, "x" + longest}); got != longest+", …"+longest {
+		t.Error(got)
+	}
+	for count, end := range map[int]string{maxNamedFiles: "a, a", maxNamedFiles + 1: "a, and 1 more"} {
+		if got := summarizeNames(slices.Repeat([]string{"a"}, count)); !strings.HasSuffix(got, end) {
+			t.Errorf("%d names: %s", count, got)
+		}
+	}
+}
+
+func TestUploadOfFileSystem(t *testing.T) {
+	if _, err := (&uploadFlags{dir: "/"}).nameOnDisk(); err == nil {
+		t.Error("the whole file system can be uploaded")
+	}
+}
+
+// TestFindInstance checks which instance berth up starts and berth down stops.
+func TestFindInstance(t *testing.T) {
+	instance := func(name, folderID, asked string) model.Instance {
+		return model.Instance{Name: name, LocalFolder: model.LocalFolder{ID: folderID, Name: asked}}
+	}
+	own := []model.Instance{instance("lab", "other", "lab"), instance("x", "here", "x"), instance("lab-2", "here", "lab"), instance("lab-3", "here", "lab")}
+	u := &upFlags{folder: &folder.Folder{ID: "here"}, name: "lab"}
+	if got := u.findInstance(own); got != &own[2] {
+		t.Errorf("with the name of the file: %+v", got)
+	}
+	u.typed.Name = "lab"
+	if got := u.findInstance(own); got != nil {
+		t.Errorf("with --name: %+v", got)
+	}
+}
