@@ -23,13 +23,6 @@ const (
 	shareSteps = 64
 )
 
-// shareCheck is the check of one share. If the file server doesn't answer, the goroutine of the check
-// blocks without a time limit. So Run waits only for shareTimeout, and begins no other check of the
-// share until the goroutine has ended.
-type shareCheck struct {
-	result chan model.Share // nil: no check is in progress
-}
-
 // Shares checks the directories of this host that containers share, and reports their state. All methods are safe for
 // concurrent use.
 type Shares struct {
@@ -59,23 +52,29 @@ func (s *Shares) Find(name string) model.Share {
 	return model.Share{Problem: "the node doesn't have it any more"}
 }
 
-// Run checks the shares at every interval and reports changes, until ctx ends.
+// Run checks the shares at every interval and reports changes, until ctx ends. If a file server doesn't answer, the
+// goroutine of its check blocks without a time limit. So Run waits only for shareTimeout, and begins no other check of
+// the share until the goroutine has ended.
 func (s *Shares) Run(ctx context.Context) {
-	checks := make([]shareCheck, len(s.configured))
+	checks := make([]chan model.Share, len(s.configured)) // nil: no check of the share is in progress
 	for len(checks) > 0 && ctx.Err() == nil {
-		for i := range checks {
-			if checks[i].result == nil {
-				checks[i].result = make(chan model.Share, 1)
-				go func(share model.Share, result chan<- model.Share) { result <- s.check(share) }(s.configured[i], checks[i].result)
+		for i, share := range s.configured {
+			if checks[i] == nil {
+				checks[i] = make(chan model.Share, 1)
+				go func(result chan<- model.Share) { result <- s.check(share) }(checks[i])
 			}
 		}
 		deadline, cancel := context.WithTimeout(ctx, shareTimeout)
 		current := slices.Clone(s.configured)
 		for i := range checks {
+			timeout := deadline.Done()
+			if len(checks[i]) > 0 { // a result counts even if another share has used up the time
+				timeout = nil
+			}
 			select {
-			case current[i] = <-checks[i].result:
-				checks[i].result = nil
-			case <-deadline.Done():
+			case current[i] = <-checks[i]:
+				checks[i] = nil
+			case <-timeout:
 				current[i].Problem = "its file system doesn't answer"
 			}
 		}
