@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"debug/elf"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -29,17 +28,8 @@ func emptyImage() ([]byte, error) {
 		return nil, err
 	}
 	sum := fmt.Sprintf("%x", sha256.Sum256(layer.Bytes()))
-	config, err := json.Marshal(map[string]any{
-		"architecture": goruntime.GOARCH, "os": "linux", "config": struct{}{},
-		"rootfs": map[string]any{"type": "layers", "diff_ids": []string{"sha256:" + sum}},
-	})
-	if err != nil {
-		return nil, err
-	}
-	manifest, err := json.Marshal([]map[string]any{{"Config": "config.json", "RepoTags": []string{Image}, "Layers": []string{sum + ".tar"}}})
-	if err != nil {
-		return nil, err
-	}
+	config := fmt.Appendf(nil, `{"architecture":%q,"config":{},"os":"linux","rootfs":{"diff_ids":["sha256:%s"],"type":"layers"}}`, goruntime.GOARCH, sum)
+	manifest := fmt.Appendf(nil, `[{"Config":"config.json","Layers":["%s.tar"],"RepoTags":[%q]}]`, sum, Image)
 	out := tar.NewWriter(&archive)
 	for _, f := range []struct {
 		name    string
@@ -52,7 +42,8 @@ func emptyImage() ([]byte, error) {
 			return nil, err
 		}
 	}
-	return archive.Bytes(), out.Close()
+	err := out.Close() // writes the end of the archive
+	return archive.Bytes(), err
 }
 
 // libraries are the parts of the C library that the program and the driver's libraries need. New versions

@@ -1,6 +1,7 @@
 package verifier
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"strings"
@@ -87,4 +88,13 @@ func TestRemoveLeftover(t *testing.T) {
 		t.Errorf("others: %+v, %v", others, err)
 	}
 	checkNothingLeft(t, fake)
+}
+
+// A tar archive consists of blocks, and ends with two empty blocks.
+func TestEmptyImageIsComplete(t *testing.T) {
+	const block = 512
+	archive, err := emptyImage()
+	if err != nil || len(archive)%block != 0 || !bytes.HasSuffix(archive, make([]byte, 2*block)) {
+		t.Errorf("the archive has %d bytes: %v", len(archive), err)
+	}
 }
