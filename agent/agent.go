@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	goruntime "runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -63,17 +64,17 @@ type ClusterClient interface {
 
 // Intervals, timeouts and limits of the agent.
 const (
-	defaultReconcileInterval = 10 * time.Second
-	defaultMaxLogBytes       = 4 << 30
-	hardwareInterval         = 30 * time.Second // between reads of devices and images
-	killTimeout              = 10 * time.Second // a cgroup that still has processes after this time is reported as stuck
-	actionTimeout            = 30 * time.Second // of a call to the runtime, except Import, Wait, and calls on the way to SIGKILL
-	inspectTimeout           = 5 * time.Second  // of Inspect and of SIGTERM: short, because SIGKILL may have to follow
-	startTimeout             = 5 * time.Minute  // for how long failures of registry, disk or network are retried before a start
-	prepareTimeout           = 10 * time.Minute // of a volume that is created, checked or resized
-	noSpaceDelay             = 30 * time.Second // between tries on a full disk: images are being removed, and each try may fill it again
-	maxCreateAttempts        = 3                // after so many unknown errors the run fails
-	readyTimeout             = 5 * time.Second  // for how long requests wait for an agent that has just started
+	reconcileInterval  = 10 * time.Second // between lists of the runtime's containers
+	defaultMaxLogBytes = 4 << 30
+	hardwareInterval   = 30 * time.Second // between reads of devices and images
+	killTimeout        = 10 * time.Second // a cgroup that still has processes after this time is reported as stuck
+	actionTimeout      = 30 * time.Second // of a call to the runtime, except Import, Wait, and calls on the way to SIGKILL
+	inspectTimeout     = 5 * time.Second  // of Inspect and of SIGTERM: short, because SIGKILL may have to follow
+	startTimeout       = 5 * time.Minute  // for how long failures of registry, disk or network are retried before a start
+	prepareTimeout     = 10 * time.Minute // of a volume that is created, checked or resized
+	noSpaceDelay       = 30 * time.Second // between tries on a full disk: images are being removed, and each try may fill it again
+	maxCreateAttempts  = 3                // after so many unknown errors the run fails
+	readyTimeout       = 5 * time.Second  // for how long requests wait for an agent that has just started
 )
 
 // ClusterLabel is the container label with the id of the cluster.
@@ -101,7 +102,6 @@ type Agent struct {
 	shares     *hostcheck.Shares
 	startTest  *hostcheck.StartTest
 	turns      startTurns
-	stats      counters
 
 	group           *errgroup.Group // all goroutines of the current call of run
 	hostCheckNow    chan struct{}   // wakes monitorHost
@@ -115,14 +115,11 @@ type Agent struct {
 	workers          map[string]*worker       // by run or container
 	synced           chan struct{}            // closed once every assignment and every container has a worker
 	orphans          map[string]model.Orphan  // containers in quarantine
+	stats            Stats
 }
 
-// New creates an Agent. New returns an error when a required field of cfg is
-// missing or when agent.json in cfg.Dir can't be read.
+// New creates an Agent. New returns an error when the files in cfg.Dir can't be read.
 func New(cfg Config) (*Agent, error) {
-	if err := cfg.validate(); err != nil {
-		return nil, err
-	}
 	cfg.setDefaults()
 	if err := os.MkdirAll(filepath.Join(cfg.Dir, "logs"), 0o700); err != nil {
 		return nil, fmt.Errorf("agent: make the log directory: %w", err)
@@ -146,6 +143,7 @@ func New(cfg Config) (*Agent, error) {
 		hostCheckNow: make(chan struct{}, 1),
 		heartbeatNow: make(chan struct{}, 1),
 		synced:       make(chan struct{}),
+		turns:        startTurns{maxStarts: max(2, goruntime.NumCPU())},
 		view:         clusterView{assignments: map[string]*model.Assignment{}},
 		containers:   map[string]runtime.State{},
 		workers:      map[string]*worker{},

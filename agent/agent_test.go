@@ -129,8 +129,8 @@ func (h *host) startDaemon(crashAt string) *daemon {
 		},
 		Facts:    model.NodeFacts{Name: "alpha"},
 		Boottime: h.boottime, ProcessStart: h.processStart, CgroupsOf: h.cgroupsOf,
-		Guard: &daemonGuard{h.guard, d},
-		Log:   slog.New(slog.NewTextHandler(h.log, nil)),
+		Guard: &daemonGuard{h.guard, d}, IsOnlyHost: func() bool { return false },
+		Log: slog.New(slog.NewTextHandler(h.log, nil)),
 		Crash: func(point string) {
 			if point == crashAt && d.dead.CompareAndSwap(false, true) {
 				cancel()

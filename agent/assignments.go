@@ -90,12 +90,8 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		}
 		a.collector.Wake()
 	}
-	if !slices.Equal(a.view.resultsToDelete, view.DeleteResults) {
-		a.view.resultsToDelete = view.DeleteResults
-		a.collector.Wake()
-	}
-	if !slices.Equal(a.view.imagesToDelete, view.DeleteImages) {
-		a.view.imagesToDelete = view.DeleteImages
+	if !slices.Equal(a.view.resultsToDelete, view.DeleteResults) || !slices.Equal(a.view.imagesToDelete, view.DeleteImages) {
+		a.view.resultsToDelete, a.view.imagesToDelete = view.DeleteResults, view.DeleteImages
 		a.collector.Wake()
 	}
 	if slices.ContainsFunc(view.Upsert, func(as model.Assignment) bool { return as.Lease != nil && as.Lease.End.BootID != a.cfg.BootID }) {
@@ -184,9 +180,7 @@ func (a *Agent) updateContainers(list []runtime.Container) {
 		// The devices of found containers are marked as held before a run can
 		// reserve them.
 		for i := range list {
-			placement, _ := containerspec.ParseLabels(&list[i])
-			a.checkpoint.AdoptDevices(list[i].ID, placement.Devices)
-			a.locks.Adopt(list[i].ID, locksOfContainer(&list[i])...)
+			a.adoptResources(&list[i])
 		}
 		defer a.collector.Wake()
 	}

@@ -2,8 +2,6 @@ package agent
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 
@@ -25,7 +23,7 @@ type Config struct {
 	Runtime  runtime.Runtime
 	Volumes  runtime.Volumes
 	Networks runtime.Networks
-	Guard    Guard // nil: runs with a time limit don't start here
+	Guard    Guard
 	Devices  devices.Config
 	Facts    model.NodeFacts // static part; the agent adds runtime, driver and publish address
 	// Storage returns the disk space for all volumes together in MiB; nil: as in Facts.
@@ -43,15 +41,14 @@ type Config struct {
 	CgroupsOf    func(pid int) ([]string, error)
 
 	// IsOnlyHost reports whether the cluster has no other host. Then no host needs the compressed layers of pulled
-	// images. nil: the cluster has other hosts.
+	// images.
 	IsOnlyHost func() bool
 	// DNSProblem returns why containers can't resolve names, or "" if they can. It may be nil.
 	DNSProblem func() string
 
-	Images            gc.ImagePolicy     // the zero value keeps all images
-	MaxLogBytes       int64              // size of the output of all ended runs together; 0: 4 GiB
-	ReconcileInterval time.Duration      // between lists of the runtime's containers; 0: 10 s
-	Crash             func(point string) // called at each of CrashPoints and LimitedRunCrashPoints; may be nil
+	Images      gc.ImagePolicy     // the zero value keeps all images
+	MaxLogBytes int64              // size of the output of all ended runs together; 0: 4 GiB
+	Crash       func(point string) // called at each point at which a test may crash the daemon (crash.go); may be nil
 }
 
 // PublishRange is the address and the range of host ports at which the ports of
@@ -61,31 +58,10 @@ type PublishRange struct {
 	First, Last int    // of the range, inclusive
 }
 
-func (c *Config) validate() error {
-	switch {
-	case c.Node == "", c.BootID == "", c.Dir == "":
-		return errors.New("agent: Node, BootID and Dir are required")
-	case c.Cluster == nil, c.Runtime == nil, c.Devices.GPU == nil:
-		return errors.New("agent: Cluster, Runtime and Devices.GPU are required")
-	case c.Volumes == nil, c.Networks == nil:
-		return errors.New("agent: Volumes and Networks are required")
-	case c.Publish.Address == "", c.Publish.First < 1, c.Publish.Last < c.Publish.First, c.Publish.Last > 65535:
-		return fmt.Errorf("agent: ports can't be published at %q from %d to %d: an address and a range of ports are required",
-			c.Publish.Address, c.Publish.First, c.Publish.Last)
-	case c.Boottime == nil, c.Log == nil:
-		return errors.New("agent: Boottime and Log are required")
-	}
-	return nil
-}
-
 func (c *Config) setDefaults() {
-	c.ReconcileInterval = cmp.Or(c.ReconcileInterval, defaultReconcileInterval)
 	c.MaxLogBytes = cmp.Or(c.MaxLogBytes, defaultMaxLogBytes)
 	if c.Crash == nil {
 		c.Crash = func(string) {}
-	}
-	if c.IsOnlyHost == nil {
-		c.IsOnlyHost = func() bool { return false }
 	}
 	if c.ProcessStart == nil {
 		c.ProcessStart = guard.ProcessStart

@@ -1,7 +1,5 @@
 package agent
 
-import "berth/agent/gc"
-
 // Points at which a test may crash the daemon.
 const (
 	crashAfterMount      = "after-mount" // the volume is created and mounted
@@ -44,10 +42,4 @@ func CrashPoints() []string {
 		crashBeforeDelete, crashAfterDelete, crashBeforeDetach, crashAfterDetach,
 		crashBeforeUnmount, crashAfterUnmount, crashBeforeRelease, crashAfterRelease,
 	}
-}
-
-// LimitedRunCrashPoints lists the crash points of runs with a time limit and of the
-// deletion of results.
-func LimitedRunCrashPoints() []string {
-	return []string{crashAfterDeadlineSet, crashAfterDeadlineSaved, crashBeforeExpiry, gc.CrashDuringResults, gc.CrashAfterResults}
 }

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"berth/agent/gc"
 	"berth/model"
 	"berth/runtime"
 )
@@ -24,7 +25,7 @@ type daemonLife struct {
 // After any sequence of crashes, stops and exits, each run was started at most
 // once, no invariant is violated, and the host has exactly the wanted containers.
 func TestManyCrashes(t *testing.T) {
-	points := slices.Concat([]string{""}, CrashPoints(), LimitedRunCrashPoints())
+	points := slices.Concat([]string{""}, CrashPoints(), limitedRunCrashPoints)
 	rapid.Check(t, func(rt *rapid.T) {
 		lives := rapid.SliceOfN(rapid.Custom(func(rt *rapid.T) daemonLife {
 			return daemonLife{
@@ -127,3 +128,6 @@ func (c *fakeCluster) volumeMade() bool {
 	}
 	return false
 }
+
+// limitedRunCrashPoints lists the crash points of runs with a time limit and of the deletion of results.
+var limitedRunCrashPoints = []string{crashAfterDeadlineSet, crashAfterDeadlineSaved, crashBeforeExpiry, gc.CrashDuringResults, gc.CrashAfterResults}

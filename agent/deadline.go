@@ -9,7 +9,6 @@ import (
 	"berth/agent/checkpoint"
 	"berth/agent/guard"
 	"berth/agent/retry"
-	"berth/model"
 	"berth/runtime"
 )
 
@@ -35,8 +34,6 @@ const maxGuardQueries = 5
 // graceSlack is the delay between the end of a run's grace and the guard's SIGKILL.
 // The agent normally kills the run first.
 const graceSlack = time.Second
-
-var errNoGuard = errors.New("no guard runs on this node")
 
 // setDeadline stores the deadline of the run with the guard and then in the
 // checkpoint. All errors are disk errors.
@@ -73,9 +70,6 @@ func (w *worker) setDeadline(ctx context.Context, in input) error {
 // sendDeadline sends the deadline of the next lifecycle to the guard.
 func (w *worker) sendDeadline(ctx context.Context, in input, next *checkpoint.Lifecycle) error {
 	a := w.agent
-	if a.cfg.Guard == nil {
-		return errNoGuard
-	}
 	end, _ := next.Deadline()
 	if end.Kill == 0 {
 		return a.cfg.Guard.Clear(ctx, w.run)
@@ -115,7 +109,7 @@ func (w *worker) handleGuardError(in input, err error) {
 	if in.container.State == runtime.StateCreated {
 		p.guard.killedBeforeStart = errors.Is(err, guard.ErrEnded)
 		w.failOrRetry(in, "store its deadline with the guard", &failure{
-			reason: reasonNoGuard, err: err, permanent: errors.Is(err, errNoGuard) || errors.Is(err, guard.ErrInvalid),
+			reason: reasonNoGuard, err: err, permanent: errors.Is(err, guard.ErrInvalid),
 			message: "the guard of node " + a.cfg.Facts.Name + " can't store the deadline of the run, which has a time limit",
 		})
 		return
@@ -144,7 +138,7 @@ func (w *worker) queryGuard(ctx context.Context, in input) {
 	entry, err := w.agent.guardEntry(ctx, w.run)
 	if err != nil {
 		w.retryGuard(err)
-		if p.guard.failures >= maxGuardQueries && (in.container == nil || in.container.State != runtime.StateRunning) {
+		if p.guard.failures >= maxGuardQueries && !in.isRunning() {
 			p.guard.isQueried, p.guard.entry = true, nil // the report of the end doesn't wait any longer
 		}
 		return
@@ -153,7 +147,7 @@ func (w *worker) queryGuard(ctx context.Context, in input) {
 	stored, _ := p.lifecycle.Deadline()
 	p.guard.deadlineUnknown = entry == nil || entry.Kill < stored.Kill
 	switch {
-	case in.container == nil || in.container.State != runtime.StateRunning:
+	case !in.isRunning():
 		if entry != nil && entry.Emptied != 0 && (p.exitedMS == 0 || entry.Emptied < p.exitedMS) {
 			p.exitedMS = entry.Emptied
 		}
@@ -181,9 +175,6 @@ func (a *Agent) guardEntry(ctx context.Context, run string) (*guard.Entry, error
 // a second SIGTERM makes some programs abort.
 func (w *worker) setGraceDeadline(ctx context.Context, in input) (termed bool) {
 	a := w.agent
-	if a.cfg.Guard == nil {
-		return false
-	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	stored, _ := in.progress.lifecycle.Deadline()
@@ -212,7 +203,7 @@ func (w *worker) setGraceDeadline(ctx context.Context, in input) (termed bool) {
 // failure the garbage collection removes the entry.
 func (w *worker) clearDeadline(ctx context.Context) {
 	p := &w.progress
-	if end, _ := p.lifecycle.Deadline(); w.agent.cfg.Guard == nil || end.Kill == 0 && p.stop.graceStart == 0 && p.guard.entry == nil && !p.guard.killedBeforeStart {
+	if end, _ := p.lifecycle.Deadline(); end.Kill == 0 && p.stop.graceStart == 0 && p.guard.entry == nil && !p.guard.killedBeforeStart {
 		return
 	}
 	if err := w.agent.cfg.Guard.Clear(ctx, w.run); err != nil {
@@ -247,8 +238,4 @@ func (w *worker) recordStart(at time.Time) error {
 func (w *worker) toBootClock(at time.Time) time.Duration {
 	now := w.agent.cfg.Boottime()
 	return min(now, now-time.Since(at))
-}
-
-func (w *worker) reportLeaseWait(in input) {
-	w.reportReason(in, model.PhasePulling, reasonAwaitingLease, "everything is ready; the run waits until the cluster grants its lease")
 }

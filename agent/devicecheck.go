@@ -29,17 +29,12 @@ func (in *input) needsDeviceCheck() bool {
 // queue.
 func (w *worker) checkDevices(ctx context.Context, in input) {
 	a, assignment := w.agent, in.assignment
-	w.prepareJob = w.startJob(ctx, deviceCheckTimeout, func(ctx context.Context, j *job) func(input) {
+	w.startJob(ctx, &w.prepareJob, deviceCheckTimeout, func(ctx context.Context) func(input) {
 		fault, err := a.devices.CheckBeforeStart(ctx, assignment)
 		if err != nil && ctx.Err() != nil {
 			err = errDriverSlow
 		}
-		return func(in input) {
-			w.prepareJob = nil
-			if !j.isObsolete(&in) {
-				w.finishDeviceCheck(in, fault, err)
-			}
-		}
+		return func(in input) { w.finishDeviceCheck(in, fault, err) }
 	})
 }
 

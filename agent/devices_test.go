@@ -56,7 +56,7 @@ func TestGPUFails(t *testing.T) {
 			t.Errorf("ready %+v, run-1 is %s", c.nodeReports().ready, r.Phase)
 		}
 		h.gpus.Set(working)
-		advance(hardwareInterval + defaultReconcileInterval)
+		advance(hardwareInterval + reconcileInterval)
 		if _, health = c.volumeAndHealthReports(); len(health) != 2 || health[1].Health != gpu.Healthy {
 			t.Errorf("health: %+v", health)
 		}
@@ -102,9 +102,9 @@ func TestStrangerOnDeviceOfRun(t *testing.T) {
 		d := h.startRun(t, nil)
 		h.gpus.SetReadings(gpu.Reading{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.MemoryUsed: 40 << 30}}) // memory of the run
 		h.gpus.SetProcesses(processOn(uuid(0), 7), processOn(uuid(0), 8))
-		advance(hardwareInterval + defaultReconcileInterval)
+		advance(hardwareInterval + reconcileInterval)
 		h.gpus.SetProcesses()
-		advance(hardwareInterval + defaultReconcileInterval)
+		advance(hardwareInterval + reconcileInterval)
 		_, health := c.volumeAndHealthReports()
 		if len(health) != 2 || health[0].Device != uuid(0) || health[0].Reason != gpu.ReasonHeldByOther || health[1].Health != gpu.Healthy {
 			t.Errorf("health: %+v", health)
@@ -124,7 +124,7 @@ func TestAProcessOfNobodyHereKeepsADeviceFromRuns(t *testing.T) {
 		h.cgroups(8, "/berth/run-1")
 		d := h.startRun(t, nil)
 		h.gpus.SetProcesses(processOn(uuid(1), 7), processOn(uuid(0), 8))
-		advance(hardwareInterval + defaultReconcileInterval)
+		advance(hardwareInterval + reconcileInterval)
 		_, health := c.volumeAndHealthReports()
 		if len(health) != 1 || health[0].Device != uuid(1) || health[0].Reason != "held_by_other" || !strings.Contains(health[0].Message, "process 7 (python)") {
 			t.Errorf("health: %+v", health)
@@ -174,7 +174,7 @@ func TestTheHealthOfDevices(t *testing.T) {
 			}, "4: healthy "},
 		} {
 			step.do()
-			advance(hardwareInterval + defaultReconcileInterval)
+			advance(hardwareInterval + reconcileInterval)
 			if got := last(); got != step.want {
 				t.Errorf("%s: %s, want %s", step.what, got, step.want)
 			}

@@ -32,7 +32,7 @@ func TestFullDiskFreezesContainers(t *testing.T) {
 			free.Store(mib)
 			advance(250 * time.Millisecond)
 			advance(250 * time.Millisecond)
-			if r := c.nodeReports().ready; r.Ready != ready || !ready && r.Reason != reasonDiskFull {
+			if r := c.nodeReports().ready; r.Ready != ready || !ready && r.Reason != model.ReasonDiskFull {
 				t.Errorf("with %d MiB free the node is %+v", mib, r)
 			}
 			for _, run := range []string{"run-1", "run-2", "run-3"} {

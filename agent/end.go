@@ -8,38 +8,30 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/agent/hostcheck"
 	"berth/model"
 	"berth/runtime"
 )
 
-// Reasons that the agent reports with phases and ends.
+// Reasons that the agent reports with phases and ends. Reasons that other packages act on are in model.
 const (
 	reasonPulling         = "pulling_image"
 	reasonStarting        = "starting"
 	reasonRunning         = "running"
 	reasonStopped         = "stopped"
-	reasonExited          = model.ReasonExited
 	reasonOOM             = "oom_killed"       // the main process was killed
 	reasonChildOOM        = "child_oom_killed" // another process was killed, and the main process failed
-	reasonPidsLimit       = model.ReasonPidsLimit
-	reasonUnknown         = model.ReasonExitUnknown
 	reasonAwaitingProbe   = "waiting_for_probe"
 	reasonNotReady        = "not_ready"
 	reasonInUse           = "in_use"
 	reasonDeleting        = "deleting_files"
 	reasonPortMoved       = "port_moved"
 	reasonNoSpace         = "no_space"
-	reasonVolumeFailed    = hostcheck.ReasonVolumeFailed
 	reasonNoShare         = "share_unavailable"
 	reasonUploadFailed    = "upload_failed"
 	reasonUpload          = "copying_upload"
 	reasonVolumeCorrupt   = "volume_corrupt"
-	reasonNetworkFailed   = hostcheck.ReasonNetworkFailed
 	reasonNoPort          = "no_port"
 	reasonNoAddress       = "no_address"
-	reasonCreateFailed    = model.ReasonCreateFailed
-	reasonStartFailed     = model.ReasonStartFailed
 	reasonStaleEpoch      = "stale_epoch"
 	reasonDisplaced       = "displaced"
 	reasonDeviceBusy      = "device_busy"
@@ -47,13 +39,10 @@ const (
 	reasonRuntimeInsecure = "runtime_insecure"
 	reasonGPUDown         = "gpu_unavailable"
 	reasonGPUStarting     = "gpu_starting"
-	reasonDiskFull        = model.ReasonDiskFull
 	reasonUnkillable      = "unkillable"
 	reasonTermFailed      = "term_failed"
 	reasonKilled          = "killed"
 	reasonContainerLeft   = "container_left"
-	reasonLeaseExpired    = model.ReasonLeaseExpired
-	reasonMaxDuration     = model.ReasonMaxDuration
 	reasonAwaitingLease   = "waiting_for_lease"
 	reasonNoGuard         = "guard_unavailable"
 )
@@ -91,7 +80,7 @@ func decideEnd(in input) *model.RunReport {
 	case in.isTerminal() && in.wasEndedByGuard():
 		return in.expiryReport()
 	case in.isTerminal():
-		return newEndReport(a, model.PhaseFailed, reasonUnknown,
+		return newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
 			"its container is gone, and its exit status is unknown")
 	}
 	return nil
@@ -117,14 +106,14 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 		end = newEndReport(a, model.PhaseFailed, reasonOOM, fmt.Sprintf(
 			"it exceeded its memory limit of %d MiB after %s; give it more memory", a.Resources.MemoryMiB, formatSeconds(lifetime)))
 	case !exit.Known:
-		end = newEndReport(a, model.PhaseFailed, reasonUnknown,
+		end = newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
 			"its process has ended with an unknown exit status; the host or the container runtime may have been restarted")
 	case exit.PidsExceeded && exit.Code != 0:
-		end = newEndReport(a, model.PhaseFailed, reasonPidsLimit, fmt.Sprintf(
+		end = newEndReport(a, model.PhaseFailed, model.ReasonPidsLimit, fmt.Sprintf(
 			"it reached its limit of %d processes and threads, and ended with exit code %d after %s; allow more with --pids-limit, or start fewer",
 			a.Spec.MaxPids(a.Resources.CPUMilli), exit.Code, formatSeconds(lifetime)))
 	case exit.Code == 0:
-		end = newEndReport(a, model.PhaseSucceeded, reasonExited, fmt.Sprintf("exit code 0 after %s", formatSeconds(lifetime)))
+		end = newEndReport(a, model.PhaseSucceeded, model.ReasonExited, fmt.Sprintf("exit code 0 after %s", formatSeconds(lifetime)))
 		if exit.PidsExceeded {
 			end.Message += fmt.Sprintf("; it reached its limit of %d processes and threads", a.Spec.MaxPids(a.Resources.CPUMilli))
 		}
@@ -132,7 +121,7 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 			end.Message += fmt.Sprintf("; one of its processes was killed because the run exceeded its memory limit of %d MiB", a.Resources.MemoryMiB)
 		}
 	default:
-		end = newEndReport(a, model.PhaseFailed, reasonExited, exitMessage(a, exit.Code, lifetime))
+		end = newEndReport(a, model.PhaseFailed, model.ReasonExited, exitMessage(a, exit.Code, lifetime))
 	}
 	end.OOM = exit.OOM
 	return end

@@ -1,10 +1,12 @@
 package agent
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
 
+	"berth/agent/hostcheck"
 	"berth/agent/redact"
 	"berth/model"
 	"berth/runtime"
@@ -22,9 +24,7 @@ type failure struct {
 // or has lasted for startTimeout.
 func (w *worker) failOrRetry(in input, action string, f *failure) {
 	now := w.agent.cfg.Boottime()
-	if w.failingSince == 0 {
-		w.failingSince = now
-	}
+	w.failingSince = cmp.Or(w.failingSince, now)
 	message := redact.Text(fmt.Sprintf("%s: %v", f.message, f.err), w.secrets)
 	switch {
 	case f.permanent:
@@ -48,11 +48,5 @@ func (w *worker) resetFailures() { w.failures, w.failingSince = 0, 0 }
 
 // canHostBeCause reports whether other runs may fail in the same way on this host.
 func (f *failure) canHostBeCause() bool {
-	return !f.permanent && (f.reason == reasonNetworkFailed || f.reason == reasonVolumeFailed)
-}
-
-// returnToQueue ends a run that can't start because no container can start on this host. The run doesn't use up a
-// restart.
-func (w *worker) returnToQueue(in input, why *model.Readiness) {
-	w.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonHostNotReady, why.Message)
+	return !f.permanent && (f.reason == hostcheck.ReasonNetworkFailed || f.reason == hostcheck.ReasonVolumeFailed)
 }

@@ -52,7 +52,7 @@ func TestLeftoversAreRemoved(t *testing.T) {
 		if _, err := h.Create(t.Context(), containerspec.New("cluster-2", testImage, "", &late, &containerspec.Resources{})); err != nil {
 			t.Fatal(err)
 		}
-		advance(defaultReconcileInterval)
+		advance(reconcileInterval)
 		if _, err := h.volumes.Mount(t.Context(), runtime.VolumeSpec{ID: "volume-of-gone", SizeMiB: 8}); err != nil {
 			t.Fatal(err)
 		}

@@ -23,7 +23,7 @@ func TestFaultsAreReportedBeforeTheEnd(t *testing.T) {
 		},
 		"undecided": func(h *host) {
 			h.gpus.SetReadings(gpu.Reading{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 0}})
-			advance(hardwareInterval + defaultReconcileInterval)
+			advance(hardwareInterval + reconcileInterval)
 			h.gpus.Emit(gpu.Event{UUID: uuid(0), Kind: gpu.EventError, Code: 79})
 			time.AfterFunc(4*time.Second, func() {
 				h.gpus.SetReadings(gpu.Reading{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 2}})

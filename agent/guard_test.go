@@ -53,7 +53,7 @@ func (g *fakeGuard) store(d guard.Deadline, stop bool) error {
 	switch {
 	case d.BootID != "boot-1":
 		return guard.ErrOtherBoot
-	case d.Kill <= 0 || d.Term < 0 || d.Term > d.Kill || len(d.Cgroups) == 0 || len(d.NoticeText) > maxNoticeSize:
+	case d.Kill <= 0 || d.Term < 0 || d.Term > d.Kill || len(d.Cgroups) == 0 || len(d.NoticeText) > guard.MaxNotice:
 		return fmt.Errorf("%w: %+v", guard.ErrInvalid, d)
 	case held == nil:
 	case d.Kill < held.Kill && !stop:

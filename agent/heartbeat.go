@@ -30,7 +30,7 @@ type processInfo struct {
 // sendHeartbeats sends a heartbeat with the lifetimes of all runs at every interval
 // until ctx ends. sendHeartbeats also stores the lifetimes on disk, for runs that
 // end while nobody watches.
-func (a *Agent) sendHeartbeats(ctx context.Context) error {
+func (a *Agent) sendHeartbeats(ctx context.Context) {
 	var lastWarning, lastSaved time.Duration
 	for ctx.Err() == nil {
 		b, now := a.newHeartbeat(), a.cfg.Boottime()
@@ -47,7 +47,6 @@ func (a *Agent) sendHeartbeats(ctx context.Context) error {
 		retry.Sleep(ctx, model.HeartbeatInterval, a.heartbeatNow)
 	}
 	a.saveLifetimes(a.newHeartbeat().Runs)
-	return nil
 }
 
 func (a *Agent) sendHeartbeat(ctx context.Context, b model.Heartbeat) error {

@@ -344,7 +344,7 @@ func TestTheNodeReportsItself(t *testing.T) {
 		h.gpus.Set(more)
 		h.AddImage("second")
 		advance(hardwareInterval)
-		advance(defaultReconcileInterval)
+		advance(reconcileInterval)
 		if len(c.nodeReports().devices.Devices) != 3 || len(c.nodeReports().images) != 2 {
 			t.Errorf("after a change: devices %v, images %v", c.nodeReports().devices, c.nodeReports().images)
 		}

@@ -8,23 +8,32 @@ import (
 // job is a long task that runs beside the loop of a worker, so that a stop doesn't
 // wait for it.
 type job struct {
+	slot     **job // the field of the worker that has the job until its end
 	cancel   context.CancelFunc
-	canceled bool // by the loop
-	finish   func(in input)
+	canceled bool           // by the loop
+	finish   func(in input) // stores the result
 }
 
-// startJob runs work in a goroutine. The loop later calls the function that work
-// returns, even if the job was canceled.
-func (w *worker) startJob(ctx context.Context, limit time.Duration, work func(ctx context.Context, j *job) func(in input)) *job {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	j := &job{cancel: cancel}
+// startJob stores a new job in slot and runs work in a goroutine. work returns the function with which the loop
+// stores the result.
+func (w *worker) startJob(ctx context.Context, slot **job, timeout time.Duration, work func(context.Context) (finish func(in input))) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	j := &job{slot: slot, cancel: cancel}
+	*slot = j
 	w.agent.group.Go(func() error {
 		defer cancel()
-		j.finish = work(ctx, j)
+		j.finish = work(ctx)
 		w.doneJobs <- j // has capacity for one job of each kind
 		return nil
 	})
-	return j
+}
+
+// finishJob frees the slot of a job that has ended, and stores the result if the run still needs it.
+func (w *worker) finishJob(j *job) {
+	*j.slot = nil
+	if in := w.input(); !j.canceled && in.assignment != nil && !in.mustStop() {
+		j.finish(in)
+	}
 }
 
 // abort cancels a job; a nil job is allowed.
@@ -33,11 +42,6 @@ func (j *job) abort() {
 		j.canceled = true
 		j.cancel()
 	}
-}
-
-// isObsolete reports whether the run doesn't need the result of the job any more.
-func (j *job) isObsolete(in *input) bool {
-	return j.canceled || in.assignment == nil || in.mustStop()
 }
 
 // abortJobs cancels the jobs that the run doesn't need any more.

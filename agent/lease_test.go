@@ -269,13 +269,14 @@ func TestWithoutAGuardNothingLimitedStarts(t *testing.T) {
 	}
 }
 
-func TestANodeThatHasNoGuardSaysSo(t *testing.T) {
+// Only runs with a time limit need the guard.
+func TestANodeWhoseGuardIsDeadSaysSo(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c := h.cluster
 		c.setGrants(true)
-		h.conf = func(conf *Config) { conf.Guard = nil }
+		h.guard.dead = true
 		d := h.startRun(t, withLease(time.Hour))
-		advance(time.Second)
+		advance(startTimeout + time.Minute)
 		c.checkPhase(t, "run-1", model.PhaseFailed, "guard_unavailable")
 		c.place("run-2", nil, uuid(1))
 		advance(time.Second)

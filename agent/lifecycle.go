@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -62,7 +63,7 @@ func (in *input) needsGuardQuery() bool {
 	end, _ := p.lifecycle.Deadline()
 	ended := in.container == nil || in.container.State == runtime.StateExited
 	limited := in.assignment.Lease != nil || in.assignment.Spec.MaxDuration > 0
-	return in.hasGuard && (end.Kill != 0 || ended && limited) && !p.guard.isQueried && p.end == nil
+	return (end.Kill != 0 || ended && limited) && !p.guard.isQueried && p.end == nil
 }
 
 // isDeadlineReached reports whether the run must end now: the time has come, or the
@@ -86,7 +87,7 @@ func (in *input) nextDeadline() time.Duration {
 	p := &in.progress
 	end, _ := p.lifecycle.Deadline()
 	switch {
-	case end.Kill == 0 || in.assignment == nil || in.assignment.Phase.IsTerminal() || in.container == nil || in.container.State != runtime.StateRunning || p.stop.killedAt != 0:
+	case end.Kill == 0 || in.assignment == nil || in.assignment.Phase.IsTerminal() || !in.isRunning() || p.stop.killedAt != 0:
 		return 0
 	case !in.mustStop():
 		return milliseconds(end.Term)
@@ -114,10 +115,7 @@ func (in *input) wasEndedByGuard() bool {
 		end, _ := p.lifecycle.Deadline()
 		return end.Kill != 0 && p.exitedMS != 0 && p.exitedMS+inaccuracy >= end.Term
 	}
-	first := p.guard.entry.Termed
-	if first == 0 {
-		first = p.guard.entry.Killed
-	}
+	first := cmp.Or(p.guard.entry.Termed, p.guard.entry.Killed)
 	return first != 0 && (p.exitedMS == 0 || p.exitedMS+inaccuracy >= first)
 }
 
@@ -132,15 +130,15 @@ func (in *input) wasEndedBeforeStart() bool {
 // expiryReport returns the end of a run that has reached its deadline.
 func (in *input) expiryReport() *model.RunReport {
 	a := in.assignment
-	if _, reason := in.progress.lifecycle.Deadline(); reason == reasonMaxDuration {
-		return newEndReport(a, model.PhaseFailed, reasonMaxDuration, fmt.Sprintf(
+	if _, reason := in.progress.lifecycle.Deadline(); reason == model.ReasonMaxDuration {
+		return newEndReport(a, model.PhaseFailed, model.ReasonMaxDuration, fmt.Sprintf(
 			"it reached its max_duration of %s", time.Duration(a.Spec.MaxDuration)*time.Second))
 	}
 	message := "its lease has ended and wasn't renewed"
 	if a.Lease != nil && !a.Lease.PaidUntil.IsZero() {
 		message += "; its time was paid until " + a.Lease.PaidUntil.UTC().Format(time.RFC3339)
 	}
-	return newEndReport(a, model.PhaseStopped, reasonLeaseExpired, message)
+	return newEndReport(a, model.PhaseStopped, model.ReasonLeaseExpired, message)
 }
 
 // livedMS returns how long the run's process has lived, rounded down.
@@ -151,7 +149,7 @@ func (in *input) livedMS() int64 {
 		return l.LivedMS
 	case p.exitedMS != 0:
 		return max(0, p.exitedMS-l.StartedMS)
-	case in.container != nil && in.container.State == runtime.StateRunning:
+	case in.isRunning():
 		return max(0, in.nowMS()-l.StartedMS)
 	default:
 		return l.LivedMS

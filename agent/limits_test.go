@@ -2,7 +2,6 @@ package agent
 
 import (
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"strings"
@@ -11,33 +10,14 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
-	"berth/agent/devices"
 	"berth/agent/guard"
 	"berth/gpu"
-	"berth/gpu/gputest"
 	"berth/model"
 	"berth/runtime"
 	"berth/runtime/runtimetest"
 )
 
 // Each limit is tested at its value and one beyond.
-
-func TestLimitsOfThePortRange(t *testing.T) {
-	for _, test := range []struct {
-		first, last int
-		isValid     bool
-	}{{1, 1, true}, {0, 1, false}, {2, 1, false}, {65535, 65535, true}, {65535, 65536, false}} {
-		c := Config{
-			Node: "node-1", BootID: "boot-1", Dir: "/", Cluster: &daemonCluster{}, Runtime: &hostRuntime{}, Volumes: &hostVolumes{},
-			Networks: &hostNetworks{}, Devices: devices.Config{GPU: gputest.New("", 0)},
-			Boottime: func() time.Duration { return 1 }, Log: slog.Default(),
-			Publish: PublishRange{Address: "127.0.0.1", First: test.first, Last: test.last},
-		}
-		if err := c.validate(); (err == nil) != test.isValid {
-			t.Errorf("%d to %d: %v", test.first, test.last, err)
-		}
-	}
-}
 
 func TestProbeInterval(t *testing.T) {
 	for waited, want := range map[time.Duration]time.Duration{
@@ -126,7 +106,7 @@ func TestBackoffOfTheGuard(t *testing.T) {
 		for retryAt, want := range map[time.Duration]verb{tableNow: c.want, tableNow + 1: doNothing} {
 			p := reported(a, c.progress)
 			p.guard.retryAt = retryAt
-			in := input{assignment: a, container: c.container, clusterID: "cluster-1", bootID: "boot-1", hasGuard: true, progress: p, now: tableNow}
+			in := input{assignment: a, container: c.container, clusterID: "cluster-1", bootID: "boot-1", progress: p, now: tableNow}
 			if got := step(in); got.do != want {
 				t.Errorf("%s, retry in %s: %s, want %s", name, retryAt-tableNow, got.do, want)
 			}
@@ -144,8 +124,8 @@ func TestSizeOfTheNotice(t *testing.T) {
 			in := input{assignment: a, now: tableNow}
 			return w.expiryNotice(&in, checkpoint.Deadline{Kill: hourMS})
 		}
-		padding := maxNoticeSize - len(encode(0))
-		if got := encode(padding); len(got) != maxNoticeSize || !strings.Contains(got, "xxx") {
+		padding := guard.MaxNotice - len(encode(0))
+		if got := encode(padding); len(got) != guard.MaxNotice || !strings.Contains(got, "xxx") {
 			t.Errorf("at the limit: %d bytes", len(got))
 		}
 		if got := encode(padding + 1); strings.Contains(got, "xxx") {

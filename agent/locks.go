@@ -13,10 +13,14 @@ func locksOf(a *model.Assignment) []string {
 	return lockNames(a.Run, a.Instance, containerspec.DiskID(a.Run, containerspec.VolumeID(a)))
 }
 
-// locksOfContainer returns the resources of an existing container.
-func locksOfContainer(c *runtime.Container) []string {
+// adoptResources marks the devices, the network, the ports and the disk of an existing container as held by the
+// container. The result is the id of the disk.
+func (a *Agent) adoptResources(c *runtime.Container) (disk string) {
 	placement, _ := containerspec.ParseLabels(c)
-	return lockNames(c.ID, placement.Instance, containerspec.DiskID(c.ID, placement.Volume))
+	disk = containerspec.DiskID(c.ID, placement.Volume)
+	a.checkpoint.AdoptDevices(c.ID, placement.Devices)
+	a.locks.Adopt(c.ID, lockNames(c.ID, placement.Instance, disk)...)
+	return disk
 }
 
 func lockNames(run, instance, disk string) []string {

@@ -21,7 +21,7 @@ type hostReport struct {
 
 // monitorHost checks runtime and devices at every interval and reports changes.
 // After a failure it checks again sooner.
-func (a *Agent) monitorHost(ctx context.Context) error {
+func (a *Agent) monitorHost(ctx context.Context) {
 	var reported hostReport
 	for failures := 0; ctx.Err() == nil; {
 		readiness := a.checkHost(ctx, &reported)
@@ -29,14 +29,14 @@ func (a *Agent) monitorHost(ctx context.Context) error {
 			readiness = a.disk.Readiness()
 		}
 		if ctx.Err() != nil {
-			return nil
+			return
 		}
 		a.reconcile(ctx)
 		if readiness.Ready {
 			readiness = a.startTest.Run(ctx)
 		}
 		if ctx.Err() != nil {
-			return nil
+			return
 		}
 		if reported.readiness == nil || *reported.readiness != readiness {
 			reported.readiness = &readiness
@@ -44,7 +44,7 @@ func (a *Agent) monitorHost(ctx context.Context) error {
 			a.cfg.Log.Info("the readiness of this node changed", "ready", readiness.Ready, "reason", readiness.Reason, "message", readiness.Message)
 		}
 		a.startTest.SetFault(&readiness) // after the report, so that no run returns to this host at once
-		wait := a.cfg.ReconcileInterval
+		wait := reconcileInterval
 		if readiness.Ready {
 			failures = 0
 		} else {
@@ -53,7 +53,6 @@ func (a *Agent) monitorHost(ctx context.Context) error {
 		}
 		retry.Sleep(ctx, wait, a.hostCheckNow)
 	}
-	return nil
 }
 
 // checkHardwareNow makes monitorHost read the devices without a delay.

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 
 	"berth/agent/checkpoint"
 	"berth/agent/containerspec"
+	"berth/agent/hostcheck"
 	"berth/agent/locks"
 	"berth/model"
 	"berth/runtime"
@@ -48,18 +51,15 @@ func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.
 
 // attachWithOtherPorts replaces one host port after the other, and finally all,
 // until the network can be attached.
-func (p *preparer) attachWithOtherPorts(ctx context.Context, host map[string]int, taken error) (runtime.Attachment, map[string]int, error) {
+func (p *preparer) attachWithOtherPorts(ctx context.Context, host map[string]int, takenErr error) (runtime.Attachment, map[string]int, error) {
 	var tries [][]string
-	var all []string
 	for _, port := range p.assignment.Spec.Ports {
-		if !port.IsPublished() {
-			continue
+		if port.IsPublished() {
+			tries = append(tries, []string{port.Name})
 		}
-		tries = append(tries, []string{port.Name})
-		all = append(all, port.Name)
 	}
-	if len(all) > 1 {
-		tries = append(tries, all)
+	if len(tries) > 1 {
+		tries = append(tries, slices.Concat(tries...))
 	}
 	for _, names := range tries {
 		other, err := p.hostPorts(checkpoint.PortConflict{Assigned: host, Taken: names})
@@ -68,19 +68,15 @@ func (p *preparer) attachWithOtherPorts(ctx context.Context, host map[string]int
 		}
 		attachment, err := p.tryAttach(ctx, other)
 		if err == nil {
-			moved := map[string]int{}
-			for name, port := range other {
-				if host[name] != port {
-					moved[name] = port
-				}
-			}
+			moved := maps.Clone(other)
+			maps.DeleteFunc(moved, func(name string, port int) bool { return host[name] == port })
 			return attachment, moved, nil
 		}
 		if !errors.Is(err, runtime.ErrPortTaken) {
 			return runtime.Attachment{}, nil, err
 		}
 	}
-	return runtime.Attachment{}, nil, taken
+	return runtime.Attachment{}, nil, takenErr
 }
 
 // hostPorts returns the host ports of the run's published ports.
@@ -95,7 +91,7 @@ func (p *preparer) hostPorts(conflict checkpoint.PortConflict) (map[string]int, 
 }
 
 func explainNetworkError(node string, err error) *failure {
-	f := &failure{err: err, reason: reasonNetworkFailed, message: "its network can't be created on node " + node}
+	f := &failure{err: err, reason: hostcheck.ReasonNetworkFailed, message: "its network can't be created on node " + node}
 	switch {
 	case errors.Is(err, runtime.ErrInvalid):
 		f.permanent = true

@@ -11,11 +11,9 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/agent/containerspec"
+	"berth/agent/guard"
 	"berth/model"
 )
-
-// maxNoticeSize is the guard's limit in bytes.
-const maxNoticeSize = 4 << 10
 
 // notice is the JSON file that tells a container when and why it will be stopped.
 type notice struct {
@@ -48,7 +46,7 @@ func warningNotice(a *model.Assignment) string { return notice{Warnings: a.Warni
 func (w *worker) expiryNotice(in *input, end checkpoint.Deadline) string {
 	e := in.expiryReport()
 	n := notice{Warnings: in.assignment.Warnings, Stopping: &stopNotice{Reason: e.Reason, Message: e.Message, KillAt: w.toWallClock(milliseconds(end.Kill))}}
-	if text := n.encode(); len(text) <= maxNoticeSize {
+	if text := n.encode(); len(text) <= guard.MaxNotice {
 		return text
 	}
 	n.Warnings = nil

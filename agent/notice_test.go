@@ -12,6 +12,7 @@ import (
 
 	"berth/agent/containerspec"
 	"berth/agent/gc"
+	"berth/agent/guard"
 	"berth/model"
 )
 
@@ -112,7 +113,7 @@ func TestLeaseEndInTheNotice(t *testing.T) {
 				c := h.cluster
 				c.setGrants(true)
 				d := h.startRun(t, all(command("ignore-term"), withLease(time.Minute), func(a *model.Assignment) {
-					a.Warnings = []model.Warning{{Reason: "long", Message: strings.Repeat("x", maxNoticeSize)}}
+					a.Warnings = []model.Warning{{Reason: "long", Message: strings.Repeat("x", guard.MaxNotice)}}
 				}))
 				c.setGrants(false)
 				if !alive {

@@ -87,7 +87,7 @@ func TestStoredEndOfAStuckContainer(t *testing.T) {
 			t.Fatal(err)
 		}
 		a := c.runState("run-1").Assignment
-		if err := kept.SaveEnd(*newEndReport(&a, model.PhaseSucceeded, reasonExited, "exit code 0")); err != nil {
+		if err := kept.SaveEnd(*newEndReport(&a, model.PhaseSucceeded, model.ReasonExited, "exit code 0")); err != nil {
 			t.Fatal(err)
 		}
 		h.Stick("run-1", true)
@@ -131,7 +131,7 @@ func TestAStopWithoutARuntime(t *testing.T) {
 			t.Errorf("%d kills", kills)
 		}
 		h.startRuntime()
-		advance(defaultReconcileInterval)
+		advance(reconcileInterval)
 		if r := c.runState("run-1"); r.Phase != model.PhaseStopped || *r.end.ExitCode != 137 || r.listed() {
 			t.Errorf("with the runtime back: %s (%s: %s)", r.Phase, r.reason, r.message)
 		}

@@ -10,6 +10,7 @@ import (
 	"berth/agent/checkpoint"
 	"berth/agent/containerspec"
 	"berth/agent/retry"
+	"berth/model"
 	"berth/runtime"
 )
 
@@ -44,7 +45,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	if upload := assignment.Spec.Upload; upload != nil {
 		w.reportDelay(in, reasonUpload, fmt.Sprintf("copying the uploaded files to its disk (%d KiB, compressed)", (upload.Size+1023)/1024))
 	}
-	w.prepareJob = w.startJob(ctx, prepareTimeout, func(ctx context.Context, j *job) func(input) {
+	w.startJob(ctx, &w.prepareJob, prepareTimeout, func(ctx context.Context) func(input) {
 		var resources containerspec.Resources
 		var volumeFailure *failure
 		var mounting sync.WaitGroup
@@ -56,12 +57,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 		networkFailure, moved := p.attachNetwork(ctx, ports, &resources)
 		shareFailure := p.findShares(&resources.Shares)
 		mounting.Wait()
-		return func(in input) {
-			w.prepareJob = nil
-			if !j.isObsolete(&in) {
-				w.finishPreparing(in, &resources, moved, volumeFailure, networkFailure, shareFailure)
-			}
-		}
+		return func(in input) { w.finishPreparing(in, &resources, moved, volumeFailure, networkFailure, shareFailure) }
 	})
 	return nil
 }
@@ -94,7 +90,8 @@ func (w *worker) handlePrepareError(in input, f *failure) {
 		w.failOrRetry(in, "read the image's user", f)
 	case f.canHostBeCause():
 		if fault := w.agent.startTest.Fault(); fault != nil {
-			w.returnToQueue(in, fault)
+			// No container can start on this host. The run goes back to the queue, and uses up no restart.
+			w.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonHostNotReady, fault.Message)
 			return
 		}
 		w.agent.startTest.Require()

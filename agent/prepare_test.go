@@ -476,7 +476,7 @@ func TestAResultForARunThatHasGone(t *testing.T) {
 			h.volumes.FailNext("Mount", runtime.ErrCorrupt)
 			w := &worker{agent: d.Agent, run: "run-1", doneJobs: make(chan *job, 2)}
 			begin(w, input{assignment: a, container: c})
-			(<-w.doneJobs).finish(input{})
+			w.finishJob(<-w.doneJobs)
 			if p := &w.progress; p.end != nil || p.image != "" || p.resources != nil || w.failures != 0 {
 				t.Errorf("%s: %+v", name, p)
 			}

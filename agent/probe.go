@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -45,30 +46,23 @@ func probeInterval(waited time.Duration) time.Duration {
 // timeout of the probe is over.
 func (w *worker) startProbe(ctx context.Context, in input) {
 	a, assignment, p := w.agent, in.assignment, *in.assignment.Spec.Probe
-	timeout := time.Duration(p.Timeout) * time.Second
-	if timeout == 0 {
-		timeout = model.DefaultProbeTimeout * time.Second
-	}
+	timeout := time.Duration(cmp.Or(p.Timeout, model.DefaultProbeTimeout)) * time.Second
 	w.reportReason(in, model.PhaseStarting, reasonAwaitingProbe, fmt.Sprintf(
 		"its container is running; it is ready when %s, within %s", describeProbe(p), timeout))
 	elapsed := max(0, a.cfg.Boottime()-milliseconds(in.progress.lifecycle.StartedMS)) // the timeout counts from the start of the process
 	left := max(timeout-elapsed, 0)
 	probe := prober{networks: a.cfg.Networks, boottime: a.cfg.Boottime, assignment: assignment, secrets: w.secrets}
-	w.probeJob = w.startJob(ctx, left+probeSlack, func(ctx context.Context, j *job) func(input) {
+	w.startJob(ctx, &w.probeJob, left+probeSlack, func(ctx context.Context) func(input) {
 		last := probe.untilReady(ctx, a.cfg.Boottime()+left)
 		if last == nil {
 			a.cfg.Crash(crashAfterProbe)
+			return func(in input) {
+				w.reportPhase(in, model.PhaseRunning, reasonRunning, "its container is ready"+w.progress.movedPorts)
+			}
 		}
 		return func(in input) {
-			w.probeJob = nil
-			switch {
-			case j.isObsolete(&in):
-			case last == nil:
-				w.reportPhase(in, model.PhaseRunning, reasonRunning, "its container is ready"+w.progress.movedPorts)
-			default:
-				w.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonNotReady, redact.Text(fmt.Sprintf(
-					"not ready after %s: the probe waits until %s; the last error: %v", timeout, describeProbe(p), last), w.secrets))
-			}
+			w.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonNotReady, redact.Text(fmt.Sprintf(
+				"not ready after %s: the probe waits until %s; the last error: %v", timeout, describeProbe(p), last), w.secrets))
 		}
 	})
 }
@@ -135,11 +129,7 @@ func (p *prober) once(ctx context.Context) error {
 	}
 	response, err := client.Do(request)
 	if err != nil {
-		var quoted *url.Error // url.Error quotes the URL, which may contain a secret
-		if errors.As(err, &quoted) {
-			err = quoted.Err
-		}
-		return err
+		return errors.Unwrap(err) // the error is always a url.Error, whose URL may contain a secret
 	}
 	_, _ = io.CopyN(io.Discard, response.Body, maxProbeHeader) // so that the server can finish a short page
 	response.Body.Close()

@@ -26,8 +26,7 @@ func (w *worker) ensureImage(ctx, actionCtx context.Context, in input) {
 	case err != nil:
 		w.retryRuntime(in, err)
 	default:
-		w.resetFailures()
-		w.progress.image = reference
+		w.setImage(reference)
 	}
 }
 
@@ -41,20 +40,19 @@ func (w *worker) pullImage(ctx context.Context, in input) {
 	assignment := in.assignment
 	w.progress.reason = "" // the search for the image was reported with the same reason
 	w.reportDelay(in, reasonPulling, "pulling image "+assignment.Spec.Image+" from its registry")
-	w.prepareJob = w.startJob(ctx, pullTimeout, func(ctx context.Context, j *job) func(input) {
+	w.startJob(ctx, &w.prepareJob, pullTimeout, func(ctx context.Context) func(input) {
 		reference, err := w.agent.images.PullForRun(ctx, assignment)
-		return func(in input) {
-			w.prepareJob = nil
-			switch {
-			case j.isObsolete(&in):
-			case err != nil:
-				w.handlePullError(in, err)
-			default:
-				w.resetFailures()
-				w.progress.image = reference
-			}
+		if err != nil {
+			return func(in input) { w.handlePullError(in, err) }
 		}
+		return func(input) { w.setImage(reference) }
 	})
+}
+
+// setImage stores the local reference of the run's image.
+func (w *worker) setImage(reference string) {
+	w.resetFailures()
+	w.progress.image = reference
 }
 
 func (w *worker) handlePullError(in input, err error) {

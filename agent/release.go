@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -80,12 +81,10 @@ func (w *worker) releaseDevices(ctx context.Context, in input) {
 	a := w.agent
 	a.cfg.Crash(crashBeforeRelease)
 	releases := w.heldDevices(in)
-	if len(releases) > 0 {
-		hasRun := in.assignment == nil || w.progress.lifecycle.StartedMS != 0
-		if err := a.devices.CheckUnused(ctx, w.run, releases, hasRun); err != nil {
-			w.retryRelease(in, "release the devices", err)
-			return
-		}
+	hasRun := in.assignment == nil || w.progress.lifecycle.StartedMS != 0
+	if err := a.devices.CheckUnused(ctx, w.run, releases, hasRun); err != nil {
+		w.retryRelease(in, "release the devices", err)
+		return
 	}
 	w.failures = 0
 	a.checkpoint.ReleaseDevices(w.run)
@@ -107,9 +106,7 @@ func (w *worker) heldDevices(in input) []model.DeviceRelease {
 // stuck, with err as the reason.
 func (w *worker) retryRelease(in input, action string, err error) {
 	p, now := &w.progress, w.agent.cfg.Boottime()
-	if p.release.failedAt == 0 {
-		p.release.failedAt = now
-	}
+	p.release.failedAt = cmp.Or(p.release.failedAt, now)
 	w.retryLater(action, err)
 	message := fmt.Sprintf("%s; the node tries again to release its GPUs", w.redact(err))
 	releases := w.heldDevices(in)
@@ -117,6 +114,11 @@ func (w *worker) retryRelease(in input, action string, err error) {
 		return
 	}
 	p.release.reported = message
+	w.reportStuckDevices(releases, message)
+}
+
+// reportStuckDevices tells the cluster why devices can't be released.
+func (w *worker) reportStuckDevices(releases []model.DeviceRelease, message string) {
 	for i := range releases {
 		releases[i].Stuck, releases[i].Message = true, message
 	}

@@ -16,13 +16,13 @@ func (a *Agent) sendReports(ctx context.Context) {
 		batch.Node, batch.Stamp = a.cfg.Node, a.stamp()
 		if err := a.cfg.Cluster.Report(ctx, batch); err != nil {
 			failures++
-			a.stats.reportFailures.Add(1)
+			a.count(&a.stats.ReportFailures)
 			a.warn("the cluster didn't record a report; it will be sent again", err)
 			retry.Sleep(ctx, retry.Backoff(failures), nil)
 			return err
 		}
 		failures = 0
-		a.stats.reports.Add(1)
+		a.count(&a.stats.Reports)
 		a.callCrashPoints(batch)
 		return nil
 	})

@@ -36,15 +36,15 @@ func (a *Agent) run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	a.group = group
 	a.shares.Announce()
-	group.Go(func() error { return a.monitorHost(ctx) })
 	group.Go(func() error { return a.watchAssignments(ctx) })
-	for _, loop := range []func(context.Context){a.sendReports, a.collector.Run, a.files.Run, a.devices.Run, a.measure, a.shares.Run, a.disk.Run} {
+	for _, loop := range []func(context.Context){
+		a.monitorHost, a.sendHeartbeats, a.sendReports, a.measure, a.collector.Run, a.files.Run, a.devices.Run, a.shares.Run, a.disk.Run,
+	} {
 		group.Go(func() error {
 			loop(ctx)
 			return nil
 		})
 	}
-	group.Go(func() error { return a.sendHeartbeats(ctx) })
 	return group.Wait()
 }
 

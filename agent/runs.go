@@ -12,7 +12,7 @@ import (
 )
 
 // hostRuns has the current state of the runs, containers and images of this host for
-// packages gc and runio.
+// packages gc, devices and runio.
 type hostRuns struct{ agent *Agent }
 
 // IsManaged reports whether the agent has a worker, an assignment or a container
@@ -51,14 +51,12 @@ func (r hostRuns) WaitUntilSynced(ctx context.Context) error {
 	a.mu.Lock()
 	synced := a.synced
 	a.mu.Unlock()
-	timeout := time.NewTimer(readyTimeout)
-	defer timeout.Stop()
 	select {
 	case <-synced:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-timeout.C:
+	case <-time.After(readyTimeout):
 	}
 	a.mu.Lock()
 	missing := "the cluster's assignments"
@@ -79,11 +77,7 @@ func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 		return nil
 	}
 	a.mu.Lock()
-	assignment, w, listed := a.view.assignments[run], a.workers[run], a.containers[run]
-	known := listed
-	if w != nil {
-		known = w.containerState
-	}
+	assignment, known := a.view.assignments[run], a.containerState(run)
 	a.mu.Unlock()
 	switch {
 	case assignment == nil && known == "":
@@ -115,14 +109,16 @@ func (r hostRuns) HasEnded(run string) bool {
 	a := r.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	assignment, w, known := a.view.assignments[run], a.workers[run], a.containers[run]
-	if w != nil {
-		known = w.containerState
+	assignment, w, known := a.view.assignments[run], a.workers[run], a.containerState(run)
+	return (known == "" || known == runtime.StateExited) && (assignment == nil || assignment.Phase.IsTerminal() || w == nil || w.hasRun)
+}
+
+// containerState returns the latest known state of a run's container; empty: no container. The caller holds mu.
+func (a *Agent) containerState(run string) runtime.State {
+	if w := a.workers[run]; w != nil {
+		return w.containerState
 	}
-	if known == "" || known == runtime.StateExited {
-		return assignment == nil || assignment.Phase.IsTerminal() || w == nil || w.hasRun
-	}
-	return false
+	return a.containers[run]
 }
 
 // OwnsCgroup reports whether a cgroup belongs to a container of this agent.

@@ -38,7 +38,7 @@ func (w *worker) execute(ctx context.Context, next action, in input) error {
 	case doCreate:
 		w.createContainer(actionCtx, in)
 	case doAwaitLease:
-		w.reportLeaseWait(in)
+		w.reportDelay(in, reasonAwaitingLease, "everything is ready; the run waits until the cluster grants its lease")
 	case doSetDeadline:
 		return w.setDeadline(actionCtx, in)
 	case doStart:
@@ -119,7 +119,7 @@ func (w *worker) askGoAhead(ctx context.Context, in input) {
 		w.retryLater("ask for the go-ahead", err)
 		return
 	}
-	a.stats.goAheads.Add(1)
+	a.count(&a.stats.GoAheads)
 	w.progress.goAhead = &answer
 	if in.assignment == nil && answer.Ended || answer.Start {
 		w.failures = 0
@@ -176,7 +176,7 @@ func (w *worker) handleCreateError(in input, err error) {
 		// leftovers that Inspect doesn't show.
 		w.isContainerStale = errors.Is(err, runtime.ErrExists)
 		if w.createFailures++; w.createFailures == maxCreateAttempts || errors.Is(err, runtime.ErrInvalid) {
-			w.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonCreateFailed,
+			w.progress.end = newEndReport(in.assignment, model.PhaseFailed, model.ReasonCreateFailed,
 				"the container can't be created: "+w.redact(err).Error())
 			return
 		}
@@ -184,7 +184,7 @@ func (w *worker) handleCreateError(in input, err error) {
 	}
 }
 
-// startContainer starts the process of the container. act limits the call, ctx the
+// startContainer starts the process of the container. actionCtx limits the call, ctx the
 // wait for the exit. All errors are disk errors.
 func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error {
 	a := w.agent
@@ -196,11 +196,11 @@ func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error 
 			w.retryLater("start", err)
 			return nil
 		}
-		w.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonStartFailed,
+		w.progress.end = newEndReport(in.assignment, model.PhaseFailed, model.ReasonStartFailed,
 			"the command of the container can't be started: "+w.redact(err).Error())
 		return nil
 	}
-	a.stats.starts.Add(1)
+	a.count(&a.stats.Starts)
 	w.wasAdopted = true
 	w.failures = 0
 	a.cfg.Crash(crashAfterStart)
@@ -237,7 +237,7 @@ func (w *worker) adoptContainer(ctx context.Context, in input) error {
 	if !in.mustStop() {
 		if !w.wasAdopted {
 			w.wasAdopted = true
-			w.agent.stats.adoptions.Add(1)
+			w.agent.count(&w.agent.stats.Adoptions)
 		}
 		w.reportRunning(in)
 	}

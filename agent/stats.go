@@ -1,7 +1,5 @@
 package agent
 
-import "sync/atomic"
-
 // Stats counts the work of an agent since New.
 type Stats struct {
 	Starts         uint64 // started containers
@@ -16,25 +14,18 @@ type Stats struct {
 	Orphans        int    // containers in quarantine
 }
 
-type counters struct {
-	starts, adoptions, ends, kills, reaped, goAheads, reports, reportFailures atomic.Uint64
-}
-
 // Stats returns the current counters.
 func (a *Agent) Stats() Stats {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	c := &a.stats
-	return Stats{
-		Starts:         c.starts.Load(),
-		Adoptions:      c.adoptions.Load(),
-		Ends:           c.ends.Load(),
-		Kills:          c.kills.Load(),
-		Reaped:         c.reaped.Load(),
-		GoAheads:       c.goAheads.Load(),
-		Reports:        c.reports.Load(),
-		ReportFailures: c.reportFailures.Load(),
-		Runs:           max(len(a.workers), len(a.containers)),
-		Orphans:        len(a.orphans),
-	}
+	stats := a.stats
+	stats.Runs, stats.Orphans = max(len(a.workers), len(a.containers)), len(a.orphans)
+	return stats
+}
+
+// count adds 1 to a field of a.stats.
+func (a *Agent) count(counter *uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	*counter++
 }

@@ -17,11 +17,10 @@ type input struct {
 	container        *runtime.Container // nil: none
 	clusterID        string             // of the assignments
 	bootID           string             // of this host
-	hasGuard         bool
-	isContainerStale bool // the runtime doesn't answer, and container is the last known state
-	killOrphan       bool // ordered by an operator
-	isPreparing      bool // a job pulls the image or prepares the resources
-	isProbing        bool // a job probes the container
+	isContainerStale bool               // the runtime doesn't answer, and container is the last known state
+	killOrphan       bool               // ordered by an operator
+	isPreparing      bool               // a job pulls the image or prepares the resources
+	isProbing        bool               // a job probes the container
 	progress         progress
 	now              time.Duration // on the boot clock, never 0
 }
@@ -136,7 +135,7 @@ func step(in input) action {
 		return action{do: doReportEnd, end: endReportWithContainer(p)}
 	case in.isPreparing: // wait for the job, even if it was canceled
 		return action{do: doNothing}
-	case in.isContainerStale && (in.container == nil || in.container.State != runtime.StateRunning):
+	case in.isContainerStale && !in.isRunning():
 		return action{do: doNothing}
 	case in.assignment == nil && in.container == nil:
 		return stepCleanUp(in)
@@ -228,11 +227,16 @@ func stepAwaitLease(in input) action {
 // stepEnded handles a run whose process has exited. The guard is queried first,
 // because the guard may have ended the process.
 func stepEnded(in input) action {
-	switch {
-	case !in.needsGuardQuery():
-		return action{do: doDelete, end: endReport(in)}
-	case in.now < in.progress.guard.retryAt:
-		return action{do: doNothing, until: in.progress.guard.retryAt}
+	if in.needsGuardQuery() {
+		return stepQueryGuard(in)
+	}
+	return action{do: doDelete, end: endReport(in)}
+}
+
+// stepQueryGuard queries the guard after the back-off of earlier queries.
+func stepQueryGuard(in input) action {
+	if retryAt := in.progress.guard.retryAt; in.now < retryAt {
+		return action{do: doNothing, until: retryAt}
 	}
 	return action{do: doQueryGuard}
 }
@@ -247,7 +251,7 @@ func earliest(a, b time.Duration) time.Duration {
 
 // gracefulReasons are the reasons for which a run with a decided end still gets
 // SIGTERM and its grace.
-var gracefulReasons = map[string]bool{reasonNotReady: true, reasonLeaseExpired: true, reasonMaxDuration: true}
+var gracefulReasons = map[string]bool{reasonNotReady: true, model.ReasonLeaseExpired: true, model.ReasonMaxDuration: true}
 
 // stepStop handles a container that must be removed. A run that the cluster still
 // has gets SIGTERM and its grace first. A run that has ended for the cluster, or
@@ -282,19 +286,14 @@ func stepGone(in input) action {
 	p, a := &in.progress, in.assignment
 	switch {
 	case !a.Phase.IsTerminal() && !p.endSent && in.needsGuardQuery():
-		if in.now < p.guard.retryAt {
-			return action{do: doNothing, until: p.guard.retryAt}
-		}
-		return action{do: doQueryGuard}
+		return stepQueryGuard(in)
 	case !a.Phase.IsTerminal() && !p.endSent:
 		return action{do: doReportEnd, end: endReport(in)}
 	case p.networkAttached:
 		return action{do: doDetach}
 	case p.mountedDisk != "":
 		return action{do: doUnmount}
-	case a.Phase.IsTerminal() && !a.Unreleased:
-		return action{do: doNothing}
-	case !p.release.isDone:
+	case !p.release.isDone && (!a.Phase.IsTerminal() || a.Unreleased):
 		return action{do: doRelease}
 	}
 	return action{do: doNothing}
@@ -344,6 +343,11 @@ func (in *input) quarantineOrphan(reason string) action {
 		return action{do: doNothing}
 	}
 	return action{do: doQuarantine, reason: reason}
+}
+
+// isRunning reports whether the run has a running container.
+func (in *input) isRunning() bool {
+	return in.container != nil && in.container.State == runtime.StateRunning
 }
 
 // mustStop reports whether the run must not have a running container any more.

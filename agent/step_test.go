@@ -154,7 +154,7 @@ func TestStep(t *testing.T) {
 		return p
 	}
 	end := &model.RunReport{Run: "run-1", Phase: model.PhaseFailed, Reason: "image_missing"}
-	expired := &model.RunReport{Run: "run-1", Phase: model.PhaseStopped, Reason: reasonLeaseExpired}
+	expired := &model.RunReport{Run: "run-1", Phase: model.PhaseStopped, Reason: model.ReasonLeaseExpired}
 	ended := func(phase, reason string) string { return "delete " + phase + " " + reason }
 
 	for _, test := range []struct {
@@ -251,12 +251,12 @@ func TestStep(t *testing.T) {
 		{"ended, guard doesn't answer", limited(stampIn(60)), exited(runtime.Exit{Known: true, Code: 137}),
 			changed(ready, func(p *progress) { withDeadline(30, 60)(p); p.guard.retryAt = tableNow + time.Second }), "nothing until 1s"},
 		{"ended by the guard", limited(stampIn(0)), exited(runtime.Exit{Known: true, Code: 137}),
-			runningProgress(func(p *progress) { withDeadline(-30, 0)(p); p.guard.entry = &guard.Entry{Killed: hourMS} }), ended("stopped", reasonLeaseExpired)},
+			runningProgress(func(p *progress) { withDeadline(-30, 0)(p); p.guard.entry = &guard.Entry{Killed: hourMS} }), ended("stopped", model.ReasonLeaseExpired)},
 		{"ended by itself before that", limited(stampIn(0)), exited(runtime.Exit{Known: true, Code: 3}),
 			runningProgress(func(p *progress) {
 				withDeadline(-30, 0)(p)
 				p.guard.entry, p.exitedMS = &guard.Entry{Killed: hourMS}, hourMS-40_000
-			}), ended("failed", reasonExited)},
+			}), ended("failed", model.ReasonExited)},
 		{"ended by the guard, and gone", limited(stampIn(0)), nil,
 			runningProgress(func(p *progress) { withDeadline(-30, 0)(p); p.guard.entry = &guard.Entry{Killed: hourMS} }), "report-end stopped lease_expired"},
 		{"gone, guard not asked yet", limited(stampIn(0)), nil, runningProgress(func(p *progress) { withDeadline(-30, 0)(p); p.guard.isQueried = false }), "query-guard"},
@@ -270,7 +270,7 @@ func TestStep(t *testing.T) {
 		{"found running, report lost", wanted(model.PhaseAssigned), containerIn(runtime.StateRunning), progress{}, "adopt"},
 		{"found created", wanted(model.PhaseStarting), containerIn(runtime.StateCreated), progress{}, "ask-go-ahead"},
 		{"found without a task", wanted(model.PhaseStarting), withoutTask(), progress{}, "delete"},
-		{"found without a task, but it ran", wanted(model.PhaseRunning), withoutTask(), progress{}, ended("failed", reasonUnknown)},
+		{"found without a task, but it ran", wanted(model.PhaseRunning), withoutTask(), progress{}, ended("failed", model.ReasonExitUnknown)},
 		{"container gone before it ran", wanted(model.PhaseStarting), nil, progress{}, "pull"},
 		{"container gone", wanted(model.PhaseRunning), nil, progress{}, "report-end failed exit_unknown"},
 		{"container gone, reported by us", wanted(model.PhaseStarting), nil, progress{phase: model.PhaseRunning}, "report-end failed exit_unknown"},
@@ -278,10 +278,10 @@ func TestStep(t *testing.T) {
 		{"end kept, container left", wanted(model.PhaseRunning), containerIn(runtime.StateExited), progress{end: end}, ended("failed", "image_missing")},
 
 		// Exits.
-		{"exit 0", wanted(model.PhaseRunning), exited(runtime.Exit{Known: true}), progress{}, ended("succeeded", reasonExited)},
-		{"exit 3", wanted(model.PhaseRunning), exited(runtime.Exit{Known: true, Code: 3}), progress{}, ended("failed", reasonExited)},
+		{"exit 0", wanted(model.PhaseRunning), exited(runtime.Exit{Known: true}), progress{}, ended("succeeded", model.ReasonExited)},
+		{"exit 3", wanted(model.PhaseRunning), exited(runtime.Exit{Known: true, Code: 3}), progress{}, ended("failed", model.ReasonExited)},
 		{"out of memory", wanted(model.PhaseRunning), exited(runtime.Exit{Known: true, Code: 137, OOM: true}), progress{}, ended("failed", reasonOOM)},
-		{"nobody saw how", wanted(model.PhaseRunning), exited(runtime.Exit{}), progress{}, ended("failed", reasonUnknown)},
+		{"nobody saw how", wanted(model.PhaseRunning), exited(runtime.Exit{}), progress{}, ended("failed", model.ReasonExitUnknown)},
 		{"gone before it was ready", probed(model.PhaseStarting), nil, progress{lifecycle: checkpoint.Lifecycle{StartedMS: 1}}, "report-end failed exit_unknown"},
 		{"ended, network left", wanted(model.PhaseRunning), nil, progress{end: end, endSent: true, networkAttached: true, mountedDisk: "v"}, "detach"},
 		{"ended, volume left", wanted(model.PhaseRunning), nil, progress{end: end, endSent: true, mountedDisk: "v"}, "unmount"},
@@ -347,7 +347,7 @@ func TestStep(t *testing.T) {
 		{"reassigned", wanted(model.PhaseRunning), containerIn(runtime.StateRunning), progress{orphanReason: "unknown_run"}, "adopt"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			in := input{assignment: test.assignment, container: test.container, clusterID: "cluster-1", bootID: "boot-1", hasGuard: true, progress: reported(test.assignment, test.progress), now: tableNow}
+			in := input{assignment: test.assignment, container: test.container, clusterID: "cluster-1", bootID: "boot-1", progress: reported(test.assignment, test.progress), now: tableNow}
 			if got := describe(step(in)); got != test.want {
 				t.Errorf("step: %s, want %s", got, test.want)
 			}
@@ -416,7 +416,7 @@ func TestStepWithoutARuntime(t *testing.T) {
 		{"orphan", nil, containerIn(runtime.StateRunning), orphan, "kill"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			in := input{assignment: test.assignment, container: test.container, clusterID: "cluster-1", bootID: "boot-1", hasGuard: true, isContainerStale: true, progress: reported(test.assignment, test.progress), now: tableNow}
+			in := input{assignment: test.assignment, container: test.container, clusterID: "cluster-1", bootID: "boot-1", isContainerStale: true, progress: reported(test.assignment, test.progress), now: tableNow}
 			if got := describe(step(in)); got != test.want {
 				t.Errorf("step: %s, want %s", got, test.want)
 			}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,12 +91,9 @@ func (w *worker) killContainer(ctx context.Context, in input) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 	a, p, now := w.agent, &w.progress, w.agent.cfg.Boottime()
-	if p.stop.killedAt == 0 {
-		p.stop.killedAt = now
-	}
-	p.stop.nextKillAt = now + killTimeout
+	p.stop.killedAt, p.stop.nextKillAt = cmp.Or(p.stop.killedAt, now), now+killTimeout
 	a.cfg.Crash(crashBeforeKill)
-	a.stats.kills.Add(1)
+	a.count(&a.stats.Kills)
 	err := a.cfg.Runtime.Kill(ctx, w.run)
 	w.isContainerStale = true
 	if err != nil {
@@ -136,7 +134,7 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 	} else {
 		placement, _ := containerspec.ParseLabels(w.container)
 		w.progress.release.orphanDevices = releasesOf(w.run, placement.Epoch, placement.Devices)
-		a.stats.reaped.Add(1)
+		a.count(&a.stats.Reaped)
 	}
 	w.setContainer(nil)
 	a.cfg.Crash(crashAfterDelete)
@@ -148,9 +146,7 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 func (w *worker) handleDeleteError(in input, err error) {
 	p := &w.progress
 	w.isContainerStale = true
-	if p.stop.deleteFailedAt == 0 {
-		p.stop.deleteFailedAt = w.agent.cfg.Boottime()
-	}
+	p.stop.deleteFailedAt = cmp.Or(p.stop.deleteFailedAt, w.agent.cfg.Boottime())
 	p.stop.deleteError = w.redact(err).Error()
 	w.reportDelay(in, reasonContainerLeft, "its processes have ended, but its container can't be deleted, which is tried again: "+p.stop.deleteError)
 	w.retryLater("delete", err)
@@ -159,7 +155,7 @@ func (w *worker) handleDeleteError(in input, err error) {
 func (w *worker) reportEnd(end *model.RunReport) {
 	w.progress.end, w.progress.endSent = end, true
 	w.progress.phase, w.progress.reason = end.Phase, end.Reason
-	w.agent.stats.ends.Add(1)
+	w.agent.count(&w.agent.stats.Ends)
 	w.agent.reports.Add(model.Report{Runs: []model.RunReport{*end}})
 }
 
@@ -171,20 +167,12 @@ func (w *worker) reportStuck(in input) {
 	p := &w.progress
 	p.stuckReported = true
 	if a := in.assignment; a != nil && !a.Phase.IsTerminal() && !p.endSent {
-		end := p.end
-		if end == nil {
-			end = newEndReport(a, model.PhaseFailed, reasonUnkillable, message)
-		}
-		stuck := *end
+		stuck := *cmp.Or(p.end, newEndReport(a, model.PhaseFailed, reasonUnkillable, message))
 		stuck.LivedMS, stuck.Unused = in.livedMS(), in.progress.lifecycle.Unused
 		w.reportEnd(&stuck)
 	}
 	placement, _ := containerspec.ParseLabels(w.container)
-	releases := releasesOf(w.run, placement.Epoch, placement.Devices)
-	for i := range releases {
-		releases[i].Stuck, releases[i].Message = true, message
-	}
-	w.agent.reports.Add(model.Report{Released: releases})
+	w.reportStuckDevices(releasesOf(w.run, placement.Epoch, placement.Devices), message)
 }
 
 // reportOrphan puts a container into quarantine and leaves it running. All errors

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	goruntime "runtime"
 	"slices"
 	"sync"
 	"time"
@@ -16,7 +15,7 @@ const longestTurn = 5 * time.Second
 // the last. The next turn belongs to the user with the fewest turns at present, so that the many runs of one
 // user can't delay the runs of others. The runs of a user start in the order of their arrival.
 type startTurns struct {
-	most int // 0: two, or one for each core
+	maxStarts int // number of runs that may have a turn at a time
 
 	mu    sync.Mutex
 	queue []turn
@@ -41,11 +40,7 @@ func (s *startTurns) take(w *worker, user string, now time.Duration) (ok bool, a
 	if s.queue[at].began != 0 {
 		return true, 0
 	}
-	free := s.most
-	if free == 0 {
-		free = max(2, goruntime.NumCPU())
-	}
-	busy := map[string]int{} // number of turns
+	free, busy := s.maxStarts, map[string]int{} // busy has the number of turns of each user
 	for _, t := range s.queue {
 		if end := t.began + longestTurn; t.began != 0 && now < end {
 			busy[t.user]++

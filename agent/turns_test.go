@@ -6,7 +6,7 @@ import (
 )
 
 func TestStartTurns(t *testing.T) {
-	turns := startTurns{most: 2}
+	turns := startTurns{maxStarts: 2}
 	var workers []*worker
 	for range 5 {
 		workers = append(workers, &worker{wake: make(chan struct{}, 1)})
@@ -38,7 +38,7 @@ func TestStartTurns(t *testing.T) {
 
 // A run that asks before the next runs have taken their turns asks again later: those runs may be slow.
 func TestSlowTurns(t *testing.T) {
-	turns, now := startTurns{most: 1}, time.Second
+	turns, now := startTurns{maxStarts: 1}, time.Second
 	slow, next, last := &worker{}, &worker{}, &worker{}
 	for _, w := range []*worker{slow, next, last} {
 		turns.take(w, "", now)
@@ -51,7 +51,7 @@ func TestSlowTurns(t *testing.T) {
 
 // TestStartTurnsOfUsers checks that a user with many runs can't delay the starts of others.
 func TestStartTurnsOfUsers(t *testing.T) {
-	turns, now := startTurns{most: 2}, time.Second
+	turns, now := startTurns{maxStarts: 2}, time.Second
 	newWorker := func() *worker { return &worker{wake: make(chan struct{}, 1)} }
 	greedy, other := "mallory", "anna"
 	var many []*worker

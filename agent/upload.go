@@ -44,7 +44,7 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 	}
 	switch {
 	case errors.Is(err, errHostDiskFull):
-		return &failure{err: runtime.ErrNoSpace, reason: reasonDiskFull,
+		return &failure{err: runtime.ErrNoSpace, reason: model.ReasonDiskFull,
 			message: fmt.Sprintf("the disk of node %s is too full for the uploaded files", p.agent.cfg.Facts.Name)}
 	case archive.err != nil:
 		return &failure{err: archive.err, reason: reasonUploadFailed, permanent: model.CodeOf(archive.err) == model.CodeNotFound,

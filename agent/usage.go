@@ -1,10 +1,12 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
+	"berth/agent/containerspec"
 	"berth/agent/readings"
 	"berth/gpu"
 	"berth/model"
@@ -31,9 +33,7 @@ func (a *Agent) ReadingHistory(_ context.Context, id string) (model.ReadingHisto
 	a.mu.Lock()
 	var devices []string
 	if assignment := a.view.assignments[id]; assignment != nil {
-		for _, d := range assignment.Devices {
-			devices = append(devices, d.UUID)
-		}
+		devices = containerspec.UUIDs(assignment.Devices)
 	}
 	a.mu.Unlock()
 	return a.readings.History(id, devices...), nil
@@ -75,10 +75,7 @@ func (a *Agent) reportIdleRuns(list []gpu.Reading, earlier map[string]time.Time)
 		isUsed := len(assignment.Devices) == 0 || a.HasConnections(run) ||
 			slices.ContainsFunc(assignment.Devices, func(d model.DeviceAllocation) bool { return !isIdleGPU[d.UUID] })
 		if !isUsed {
-			unused[run] = earlier[run]
-			if unused[run].IsZero() {
-				unused[run] = time.Now()
-			}
+			unused[run] = cmp.Or(earlier[run], time.Now())
 		}
 		isIdle := !isUsed && time.Since(unused[run]) >= spec.IdleWarningAfter()
 		if isIdle != assignment.IsIdle && len(changes) < model.MaxReportChanges {

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"berth/agent/containerspec"
+	"berth/agent/hostcheck"
 	"berth/model"
 	"berth/runtime"
 )
@@ -39,7 +40,7 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 		return nil
 	}
 	node := p.agent.cfg.Facts.Name
-	f := &failure{err: err, reason: reasonVolumeFailed, message: fmt.Sprintf("%s can't be mounted on node %s", name, node)}
+	f := &failure{err: err, reason: hostcheck.ReasonVolumeFailed, message: fmt.Sprintf("%s can't be mounted on node %s", name, node)}
 	switch {
 	case errors.Is(err, errVolumeLost):
 		p.agent.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Deleted: true}}})

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"berth/agent/containerspec"
 	"berth/agent/redact"
 	"berth/agent/retry"
 	"berth/model"
@@ -21,8 +20,7 @@ type worker struct {
 	run         string
 	wake        chan struct{}
 	exitResults chan exitResult
-
-	doneJobs chan *job
+	doneJobs    chan *job
 
 	// Guarded by Agent.mu.
 	ordersChanged     bool                    // since the last call of step
@@ -118,16 +116,13 @@ func (w *worker) observe(ctx context.Context) input {
 func (w *worker) input() input {
 	a := w.agent
 	a.mu.Lock()
-	assignment, cluster := a.view.assignments[w.run], a.view.clusterID
-	reap := slices.Contains(a.view.orphansToKill, w.run)
-	a.mu.Unlock()
+	defer a.mu.Unlock()
 	return input{
-		assignment:       assignment,
+		assignment:       a.view.assignments[w.run],
 		container:        w.container,
-		clusterID:        cluster,
-		killOrphan:       reap,
+		clusterID:        a.view.clusterID,
+		killOrphan:       slices.Contains(a.view.orphansToKill, w.run),
 		bootID:           a.cfg.BootID,
-		hasGuard:         a.cfg.Guard != nil,
 		isContainerStale: w.isContainerStale,
 		isPreparing:      w.prepareJob != nil,
 		isProbing:        w.probeJob != nil,
@@ -141,11 +136,9 @@ func (w *worker) rememberSecrets(a *model.Assignment) {
 	if len(a.Secrets) == 0 && a.Login == nil {
 		return
 	}
-	secrets := maps.Clone(a.Secrets)
+	secrets := map[string]model.Secret{}
+	maps.Copy(secrets, a.Secrets)
 	if a.Login != nil {
-		if secrets == nil {
-			secrets = map[string]model.Secret{}
-		}
 		secrets["registry password"] = a.Login.Password // the blank avoids a conflict with a variable
 	}
 	w.secrets = secrets
@@ -192,11 +185,7 @@ func (w *worker) setContainer(c *runtime.Container) {
 		if state == runtime.StateExited && c.Exit.Known {
 			p.exitedMS = w.toBootClock(c.Exit.At).Milliseconds()
 		}
-		placement, _ := containerspec.ParseLabels(c)
-		w.agent.checkpoint.AdoptDevices(w.run, placement.Devices)
-		w.agent.locks.Adopt(w.run, locksOfContainer(c)...)
-		w.progress.networkAttached = true
-		w.progress.mountedDisk = containerspec.DiskID(w.run, placement.Volume)
+		p.networkAttached, p.mountedDisk = true, w.agent.adoptResources(c)
 	}
 	w.agent.mu.Lock()
 	w.containerState = state
@@ -207,14 +196,9 @@ func (w *worker) setContainer(c *runtime.Container) {
 // wait returns when something has changed, when the container must be inspected, or
 // when the boot clock reaches until (0: never).
 func (w *worker) wait(ctx context.Context, until time.Duration) {
-	if until == 0 || w.inspectAt != 0 && w.inspectAt < until {
-		until = w.inspectAt
-	}
 	var due <-chan time.Time
-	if until != 0 {
-		timer := time.NewTimer(until - w.agent.cfg.Boottime())
-		defer timer.Stop()
-		due = timer.C
+	if until = earliest(until, w.inspectAt); until != 0 {
+		due = time.After(until - w.agent.cfg.Boottime())
 	}
 	select {
 	case <-ctx.Done():
@@ -223,7 +207,7 @@ func (w *worker) wait(ctx context.Context, until time.Duration) {
 	case end := <-w.exitResults:
 		w.handleExit(end)
 	case done := <-w.doneJobs:
-		done.finish(w.input())
+		w.finishJob(done)
 	}
 }
 
@@ -275,10 +259,9 @@ func (w *worker) logFailure(action string, err error) {
 // reportPhase reports that the run has reached a phase, unless it is already in
 // this phase or a later one.
 func (w *worker) reportPhase(in input, phase model.Phase, reason, message string) {
-	if !in.phase().CanBecome(phase) {
-		return
+	if in.phase().CanBecome(phase) {
+		w.queueReport(in.assignment, phase, reason, message)
 	}
-	w.queueReport(in.assignment, phase, reason, message)
 }
 
 // reportDelay reports why the run doesn't leave its phase.

@@ -118,11 +118,7 @@ func (f *File) DeviceHolders(device string) []string {
 }
 
 // IsDeviceHeld reports whether a run holds the device.
-func (f *File) IsDeviceHeld(device string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return len(f.holders[device]) > 0
-}
+func (f *File) IsDeviceHeld(device string) bool { return len(f.DeviceHolders(device)) > 0 }
 
 // ReleaseDevices releases all devices of a run.
 func (f *File) ReleaseDevices(run string) {

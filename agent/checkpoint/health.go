@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"cmp"
 	"maps"
 	"strings"
 
@@ -64,10 +65,7 @@ func (h *DeviceHealth) SetDriver(fault gpu.Fault, load string) {
 // least as bad. If the driver recommends recovery actions, the device counts as worn until Decide is
 // called: no run starts there, and the runs on the device go on.
 func (h *DeviceHealth) SetEvent(fault gpu.Fault, load string, atMS int64, hasAction bool) {
-	current := h.Event.Severity
-	if h.Undecided != "" {
-		current = h.Undecided
-	}
+	current := cmp.Or(h.Undecided, h.Event.Severity)
 	if h.Load == load && !fault.Severity.IsWorseThan(current) {
 		if h.Undecided != "" && h.Event.Reason != fault.Reason { // the driver has to judge the new event too
 			h.EventMS = atMS

@@ -20,7 +20,7 @@ type Lifecycle struct {
 	BootID    string `json:"boot_id"`
 	StartedMS int64  `json:"started_ms,omitempty"` // 0: not started
 	LivedMS   int64  `json:"lived_ms,omitempty"`   // confirmed lifetime
-	// Unused has the parts of LivedMS in which the run held GPUs in vain.
+	// Unused has the parts of LivedMS in which the run held GPUs that were idle or broken.
 	Unused model.UnusedTime `json:"unused,omitzero"`
 	Lease  Deadline         `json:"lease,omitzero"` // end of the lease, as stored with the guard
 	Max    Deadline         `json:"max,omitzero"`   // end of max_duration, as stored with the guard
@@ -99,10 +99,8 @@ func (f *File) SaveLifetimes(runs []model.RunLifetime) error {
 	next := f.data
 	next.Lifecycles = maps.Clone(f.data.Lifecycles)
 	for _, run := range runs {
-		if l, ok := next.Lifecycles[run.Run]; ok {
-			if run.LivedMS > l.LivedMS {
-				l.LivedMS, l.Unused = run.LivedMS, run.Unused
-			}
+		if l, ok := next.Lifecycles[run.Run]; ok && run.LivedMS > l.LivedMS {
+			l.LivedMS, l.Unused = run.LivedMS, run.Unused
 			next.Lifecycles[run.Run] = l
 		}
 	}

@@ -1,6 +1,7 @@
 package containerspec
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -22,8 +23,8 @@ const (
 	LabelDevices     = "dev.berth/devices" // uuid or uuid=milli, separated by commas
 )
 
-// Origin is the placement of a container, read from its labels.
-type Origin struct {
+// Placement says for which cluster and on which devices a container was created, as in its labels.
+type Placement struct {
 	Cluster  string
 	Instance string
 	Volume   string    // id; empty: none
@@ -70,10 +71,7 @@ const temporaryPrefix = "tmp-"
 // DiskID returns the id of the disk for everything that a run writes: the volume, or a
 // temporary disk that is deleted with the run's container.
 func DiskID(run, volume string) string {
-	if volume != "" {
-		return volume
-	}
-	return temporaryPrefix + run
+	return cmp.Or(volume, temporaryPrefix+run)
 }
 
 // IsTemporary reports whether the disk is deleted with its run's container.
@@ -81,8 +79,8 @@ func IsTemporary(disk string) bool { return strings.HasPrefix(disk, temporaryPre
 
 // ParseLabels parses the labels of a container. If an agent didn't create the
 // container, ParseLabels returns an error and all labels with a valid value.
-func ParseLabels(c *runtime.Container) (Origin, error) {
-	o := Origin{Cluster: c.Labels[LabelCluster], Instance: c.Labels[LabelInstance], Volume: c.Labels[LabelVolume]}
+func ParseLabels(c *runtime.Container) (Placement, error) {
+	p := Placement{Cluster: c.Labels[LabelCluster], Instance: c.Labels[LabelInstance], Volume: c.Labels[LabelVolume]}
 	var failed error
 	number := func(text string) uint64 {
 		n, err := strconv.ParseUint(text, 10, 64)
@@ -91,8 +89,8 @@ func ParseLabels(c *runtime.Container) (Origin, error) {
 		}
 		return n
 	}
-	o.Epoch.Incarnation = number(c.Labels[LabelIncarnation])
-	o.Epoch.Index = number(c.Labels[LabelIndex])
+	p.Epoch.Incarnation = number(c.Labels[LabelIncarnation])
+	p.Epoch.Index = number(c.Labels[LabelIndex])
 	for entry := range strings.SplitSeq(c.Labels[LabelDevices], ",") {
 		uuid, milli, shared := strings.Cut(entry, "=")
 		if uuid == "" {
@@ -102,12 +100,12 @@ func ParseLabels(c *runtime.Container) (Origin, error) {
 		if shared {
 			d.Milli = int(number(milli))
 		}
-		o.Devices = append(o.Devices, d)
+		p.Devices = append(p.Devices, d)
 	}
-	if o.Cluster == "" || c.Labels[LabelRun] != c.ID {
+	if p.Cluster == "" || c.Labels[LabelRun] != c.ID {
 		failed = fmt.Errorf("container %s has no labels of berth", c.ID)
 	}
-	return o, failed
+	return p, failed
 }
 
 // UUIDs returns the UUIDs of devices.

@@ -18,7 +18,7 @@ func TestLabels(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Origin{Cluster: "cluster-1", Epoch: a.Epoch, Devices: a.Devices}
+	want := Placement{Cluster: "cluster-1", Epoch: a.Epoch, Devices: a.Devices}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}

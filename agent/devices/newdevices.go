@@ -55,7 +55,7 @@ func (t *tester) run(ctx context.Context) {
 			retry.Notify(t.wake)
 			continue
 		}
-		t.busy.Lock() // plan may not be ready
+		t.busy.Lock() // waits for the end of plan
 		inventory := t.m.inventory.Load()
 		var waiting []string
 		for i := range inventory.Devices {

@@ -16,28 +16,17 @@ type thermals struct {
 	slowdown string // why the driver has lowered the clocks; empty: it hasn't, or only to keep the power limit
 }
 
-// watchTemperature collects measurements until the returned function is called.
-func (t *tester) watchTemperature(ctx context.Context, devices []string) (stop func() map[string]thermals) {
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan map[string]thermals, 1)
-	go func() {
-		all := map[string]thermals{}
-		for {
-			retry.Sleep(ctx, readings.Interval, nil)
-			for _, uuid := range devices {
-				values, _ := t.m.host.Readings.Latest(uuid)
-				all[uuid] = all[uuid].with(values)
-			}
-			if ctx.Err() != nil {
-				done <- all
-				return
-			}
+// watchTemperature returns the measurements of devices from now until ctx ends.
+func (t *tester) watchTemperature(ctx context.Context, devices []string) map[string]thermals {
+	all := map[string]thermals{}
+	for isLast := false; !isLast; isLast = ctx.Err() != nil {
+		retry.Sleep(ctx, readings.Interval, nil)
+		for _, uuid := range devices {
+			values, _ := t.m.host.Readings.Latest(uuid)
+			all[uuid] = all[uuid].with(values)
 		}
-	}()
-	return func() map[string]thermals {
-		cancel()
-		return <-done
 	}
+	return all
 }
 
 func (h thermals) with(values map[gpu.Quantity]float64) thermals {

@@ -17,9 +17,9 @@ import (
 // useTimeout limits CheckUnused.
 const useTimeout = 5 * time.Second
 
-// deviceUse is the use of a device by others than the runs of this agent.
+// deviceUse is the use of a device by programs that belong to no run of this agent.
 type deviceUse struct {
-	stranger  string // a process outside of berth, for messages; empty: none
+	foreign   string // a process outside of berth, for messages; empty: none
 	memoryMiB int64  // memory in use, without the memory of tolerated processes
 	isKnown   bool   // memoryMiB is known, and doesn't include the memory of a run
 }
@@ -39,9 +39,9 @@ func (m *Manager) readDeviceUse(ctx context.Context, inventory *gpu.Inventory, p
 		case m.isTolerated(process.Command):
 			use.memoryMiB -= p.UsedMiB
 			use.isKnown = use.isKnown && p.UsedMiB > 0
-		case use.stranger == "":
+		case use.foreign == "":
 			// The text has no number that changes with time, because the node reports each new text to the cluster.
-			use.stranger = fmt.Sprintf("process %d (%s)", p.PID, process.Command)
+			use.foreign = fmt.Sprintf("process %d (%s)", p.PID, process.Command)
 		}
 		uses[p.UUID] = use
 	}
@@ -85,15 +85,15 @@ func (m *Manager) isTolerated(command string) bool {
 	return slices.ContainsFunc(m.cfg.Tolerate, func(name string) bool { return name[:min(len(name), maxCommandName)] == command })
 }
 
-// judgeUse stores and returns the fault of a device that others than runs use: a process outside of berth uses the
+// judgeUse stores and returns the fault of a device that is in use, but not by a run: a process outside of berth uses the
 // device, or an earlier program has left memory in use. The zero value means that neither is the case.
 func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fault) {
 	load := m.driverLoad()
 	m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
 		switch {
-		case use.stranger != "":
+		case use.foreign != "":
 			fault = gpu.Fault{Reason: gpu.ReasonHeldByOther, Message: fmt.Sprintf(
-				"%s uses %s, but belongs to no run: stop the process, or add its name to [gpu] tolerate in the configuration of the host", use.stranger, nameWithUUID(index, d.UUID))}
+				"%s uses %s, but belongs to no run: stop the process, or add its name to [gpu] tolerate in the configuration of the host", use.foreign, nameWithUUID(index, d.UUID))}
 		case use.isKnown && !h.Memory.Measure(use.memoryMiB, load):
 			fault = m.newMemoryFault(index, d.UUID, use.memoryMiB, h.Memory.MiB)
 		}
@@ -142,7 +142,7 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 // findLeftMemory returns a fault if the last run on a device has left memory in use. Memory that a process outside of
 // berth may use doesn't count.
 func (m *Manager) findLeftMemory(inventory *gpu.Inventory, device string, use deviceUse) (fault gpu.Fault) {
-	if !use.isKnown || use.stranger != "" || len(m.host.Checkpoint.DeviceHolders(device)) > 1 {
+	if !use.isKnown || use.foreign != "" || len(m.host.Checkpoint.DeviceHolders(device)) > 1 {
 		return gpu.Fault{}
 	}
 	load := m.driverLoad()
@@ -158,6 +158,9 @@ func (m *Manager) findLeftMemory(inventory *gpu.Inventory, device string, use de
 // on one of its devices, or doesn't answer. If the run has had a process, the memory of the devices must be
 // free too.
 func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.DeviceRelease, hasRun bool) error {
+	if len(releases) == 0 {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, useTimeout)
 	defer cancel()
 	processes, err := m.cfg.GPU.Processes(ctx)

@@ -112,9 +112,12 @@ func (t *tester) testDevices(ctx context.Context, driver string, devices []strin
 	for _, uuid := range reserved {
 		t.m.updateHealth(uuid, func(h *checkpoint.DeviceHealth) { h.AwaitVerification(whileVerifying) })
 	}
-	watch := t.watchTemperature(ctx, reserved)
+	watchCtx, stopWatching := context.WithCancel(ctx)
+	watched := make(chan map[string]thermals, 1)
+	go func() { watched <- t.watchTemperature(watchCtx, reserved) }()
 	results, err := t.m.cfg.Verifier.Run(ctx, reserved, load)
-	temperatures := watch()
+	stopWatching()
+	temperatures := <-watched
 	if err == nil {
 		err = t.awaitUnusedDevices(ctx, reserved)
 	}

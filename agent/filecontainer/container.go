@@ -10,6 +10,7 @@ import (
 
 	"berth/agent/containerspec"
 	"berth/agent/locks"
+	"berth/agent/retry"
 	"berth/model"
 	"berth/runtime"
 )
@@ -45,22 +46,15 @@ func (s *Server) start(c *container) error {
 
 // lock locks the volume. lock waits up to lockTimeout until the last run has released the volume.
 func (s *Server) lock(c *container) error {
-	for deadline := time.Now().Add(lockTimeout); ; {
-		other := s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume))
-		if other == "" {
-			return nil
-		}
-		if time.Now().After(deadline) {
-			return model.Errorf(model.CodeConflict, "the disk of instance %s is in use by %s: try again later", c.disk.Name, other)
-		}
-		timer := time.NewTimer(lockInterval)
-		select {
-		case <-c.ctx.Done():
-			timer.Stop()
-			return context.Cause(c.ctx)
-		case <-timer.C:
-		}
+	var owner string
+	isLocked := retry.Poll(c.ctx, lockInterval, lockTimeout, func() bool {
+		owner = s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume))
+		return owner == ""
+	})
+	if !isLocked {
+		return model.Errorf(model.CodeConflict, "the disk of instance %s is in use by %s: try again later", c.disk.Name, owner)
 	}
+	return nil
 }
 
 // assignment returns the assignment from which the spec of the container is made. The main process of the

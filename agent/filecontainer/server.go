@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"berth/agent/locks"
+	"berth/agent/retry"
 	"berth/model"
 	"berth/runtime"
 )
@@ -83,7 +84,7 @@ type Server struct {
 type container struct {
 	id     string
 	disk   model.StoredDisk
-	ctx    context.Context // ends when the container must end; the cause is the error for its users
+	ctx    context.Context // ends when the container accepts no more requests; the cause is the error for its users
 	end    context.CancelCauseFunc
 	opened chan struct{} // closed when the container has started or has failed to start
 	err    error         // why the container has failed to start; valid after opened is closed
@@ -92,7 +93,6 @@ type container struct {
 	// Guarded by Server.mu.
 	requests int       // in progress
 	lastUse  time.Time // the latest call of Open or end of a request
-	closing  bool      // the container accepts no more requests
 }
 
 // New returns a Server. Its containers live only during Run.
@@ -116,17 +116,17 @@ func (s *Server) Run(ctx context.Context) {
 // ends some seconds after its last request, or at once when a run needs the disk.
 func (s *Server) Open(ctx context.Context, disk model.StoredDisk) (id string, err error) {
 	for {
-		c, retry, err := s.findOrStart(disk)
+		c, again, err := s.findOrStart(disk)
 		if err != nil {
 			return "", err
 		}
 		if c != nil {
-			retry = c.opened
+			again = c.opened
 		}
 		select {
 		case <-ctx.Done():
 			return "", context.Cause(ctx)
-		case <-retry:
+		case <-again:
 		}
 		if c != nil {
 			return c.id, c.err
@@ -135,26 +135,26 @@ func (s *Server) Open(ctx context.Context, disk model.StoredDisk) (id string, er
 }
 
 // findOrStart returns the container of a disk, which can be used after opened is closed. While another
-// container must end first, the result is a channel instead: the caller calls findOrStart again when retry
+// container must end first, the result is a channel instead: the caller calls findOrStart again when again
 // is closed.
-func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retry <-chan struct{}, err error) {
+func (s *Server) findOrStart(disk model.StoredDisk) (c *container, again <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.containers[ID(disk.Volume)]; c != nil {
 		if c.disk.Run != disk.Run {
-			c.close(errOtherResults)
+			c.end(errOtherResults)
 		}
-		if c.closing {
+		if c.ctx.Err() != nil {
 			return nil, c.gone, nil
 		}
 		c.lastUse = time.Now()
 		return c, nil, nil
 	}
-	if s.ctx == nil {
+	if s.ctx == nil || s.ctx.Err() != nil {
 		return nil, nil, model.Errorf(model.CodeUnavailable, "node %s is starting or stopping; try again soon", s.cfg.Node)
 	}
-	if retry, err := s.makeRoom(&disk); retry != nil || err != nil {
-		return nil, retry, err
+	if again, err := s.makeRoom(&disk); again != nil || err != nil {
+		return nil, again, err
 	}
 	return s.startContainer(disk), nil, nil
 }
@@ -169,9 +169,9 @@ func (s *Server) startContainer(disk model.StoredDisk) *container {
 }
 
 // makeRoom checks whether the container of a disk may start on this host. At the limit of a user or workspace,
-// makeRoom ends the container of the same user or workspace that was unused for the longest time. If retry isn't
-// nil, the caller calls makeRoom again when retry is closed. The caller holds mu.
-func (s *Server) makeRoom(disk *model.StoredDisk) (retry <-chan struct{}, err error) {
+// makeRoom ends the container of the same user or workspace that was unused for the longest time. If again isn't
+// nil, the caller calls makeRoom again when again is closed. The caller holds mu.
+func (s *Server) makeRoom(disk *model.StoredDisk) (again <-chan struct{}, err error) {
 	ofUser, unused := s.containersOf(disk)
 	switch {
 	case ofUser < maxOfUser && len(s.containers) < maxContainers:
@@ -186,7 +186,7 @@ func (s *Server) makeRoom(disk *model.StoredDisk) (retry <-chan struct{}, err er
 		time.AfterFunc(left, func() { close(timeout) })
 		return timeout, nil
 	}
-	unused.close(errMadeRoom)
+	unused.end(errMadeRoom)
 	return unused.gone, nil
 }
 
@@ -211,31 +211,16 @@ func shareLimit(a, b *model.StoredDisk) bool {
 	return a.Workspace == b.Workspace || a.Owner != "" && a.Owner == b.Owner || a.LimitOwner != "" && a.LimitOwner == b.LimitOwner
 }
 
-// close begins the end of the container. The caller holds Server.mu.
-func (c *container) close(why error) {
-	c.closing = true
-	c.end(why)
-}
-
 // serve starts a container, waits until it must end, and removes it.
 func (s *Server) serve(c *container) {
-	defer c.end(nil)
-	c.err = s.start(c)
-	if c.err != nil && c.ctx.Err() != nil {
-		c.err = context.Cause(c.ctx)
+	if c.err = s.start(c); c.err != nil {
+		c.end(c.err)
+		c.err = context.Cause(c.ctx) // an earlier end is the reason of the failure
 	}
 	close(c.opened)
-	for c.err == nil && c.ctx.Err() == nil && !s.closeIfIdle(c) {
-		timer := time.NewTimer(idleTime)
-		select {
-		case <-c.ctx.Done():
-		case <-timer.C:
-		}
-		timer.Stop()
+	for s.endIfIdle(c); c.ctx.Err() == nil; s.endIfIdle(c) {
+		retry.Sleep(c.ctx, idleTime, nil)
 	}
-	s.mu.Lock()
-	c.closing = true
-	s.mu.Unlock()
 	s.remove(c)
 	s.mu.Lock()
 	delete(s.containers, c.id)
@@ -243,13 +228,13 @@ func (s *Server) serve(c *container) {
 	close(c.gone)
 }
 
-// closeIfIdle ends the acceptance of requests if the container had no request for idleTime. The result is
-// true if the container accepts no more requests.
-func (s *Server) closeIfIdle(c *container) bool {
+// endIfIdle begins the end of a container that had no request for idleTime.
+func (s *Server) endIfIdle(c *container) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c.closing = c.closing || c.requests == 0 && time.Since(c.lastUse) >= idleTime
-	return c.closing
+	if c.requests == 0 && time.Since(c.lastUse) >= idleTime {
+		c.end(nil)
+	}
 }
 
 // Use calls work, which sends a request to the container with the id. A file container stays open until
@@ -258,7 +243,7 @@ func (s *Server) closeIfIdle(c *container) bool {
 func (s *Server) Use(ctx context.Context, id string, work func(context.Context) error) error {
 	s.mu.Lock()
 	c := s.containers[id]
-	if c == nil || c.closing {
+	if c == nil || c.ctx.Err() != nil {
 		s.mu.Unlock()
 		return work(ctx)
 	}
@@ -283,7 +268,7 @@ func (s *Server) IsOpen(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.containers[id]
-	return c != nil && !c.closing
+	return c != nil && c.ctx.Err() == nil
 }
 
 // Close begins the end of a file container, whose users get the error why. Close returns false if the id
@@ -293,7 +278,7 @@ func (s *Server) Close(id string, why error) bool {
 	defer s.mu.Unlock()
 	c := s.containers[id]
 	if c != nil {
-		c.close(why)
+		c.end(why)
 	}
 	return c != nil
 }
@@ -306,7 +291,7 @@ func (s *Server) CloseAll(why error) {
 		end(why)
 	}
 	for _, c := range s.containers {
-		c.close(why)
+		c.end(why)
 	}
 }
 

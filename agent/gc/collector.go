@@ -69,7 +69,7 @@ type Config struct {
 	Runtime  ImageStore
 	Volumes  runtime.Volumes
 	Networks runtime.Networks
-	Guard    Guard // nil: none
+	Guard    Guard
 	Locks    *locks.Table
 	Runs     Runs
 	Boottime func() time.Duration

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"berth/agent/guard"
 	"berth/agent/locks"
 	"berth/model"
 	"berth/runtime"
@@ -49,7 +50,7 @@ func TestIntervals(t *testing.T) {
 			Images: ImagePolicy{High: 85, Low: 75}, MaxLogBytes: 1 << 30,
 			Orders: func() (Orders, bool) { return Orders{}, true },
 			Report: func(model.Report) {}, Unlocked: func() {}, ImagesChanged: func(context.Context) {}, RemoveUploads: func() {}, Crash: func(string) {},
-			IsOnlyHost: isOnlyHost.Load,
+			IsOnlyHost: isOnlyHost.Load, Guard: guard.NewClient(""), // a guard that doesn't answer
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan struct{})

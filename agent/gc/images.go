@@ -101,10 +101,9 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 		return nil
 	}
 	isFull := percent(disk) > float64(high)
+	low = min(low, high)
 	if !isFull {
 		low = 100 // only the number of images counts
-	} else {
-		low = min(low, high)
 	}
 	stays := map[string]bool{} // by digest
 	var candidates []imageUse
@@ -127,25 +126,19 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 		if order := cmp.Compare(a.Size, b.Size); order != 0 && !isFull {
 			return order
 		}
-		if order := latest[a.Digest].Compare(latest[b.Digest]); order != 0 {
-			return order
-		}
-		if order := strings.Compare(a.Digest, b.Digest); order != 0 {
-			return order
-		}
-		return strings.Compare(a.Reference, b.Reference)
+		return cmp.Or(latest[a.Digest].Compare(latest[b.Digest]), strings.Compare(a.Digest, b.Digest), strings.Compare(a.Reference, b.Reference))
 	})
 	var remove []string
-	before := ""
+	previous := "" // digest
 	for i, image := range candidates {
-		if image.Digest != before && percent(disk) <= float64(low) && len(candidates)-i <= maxUnusedImages {
+		if image.Digest != previous && percent(disk) <= float64(low) && len(candidates)-i <= maxUnusedImages {
 			break
 		}
 		remove = append(remove, image.Reference)
-		if image.Digest != before {
+		if image.Digest != previous {
 			disk.Used = max(disk.Used-image.Size, 0)
 		}
-		before = image.Digest
+		previous = image.Digest
 	}
 	return remove
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -54,9 +55,6 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 
 // clearStaleDeadlines removes the guard's entries of unknown runs.
 func (c *Collector) clearStaleDeadlines(ctx context.Context) {
-	if c.Guard == nil {
-		return
-	}
 	entries, err := c.Guard.List(ctx)
 	if err != nil {
 		return // a start or a renewal reports the same error to the user
@@ -102,11 +100,7 @@ func (c *Collector) repairNetworks(ctx context.Context) {
 // reported outcome of each volume.
 func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reported map[string]string) {
 	const deleted = "deleted"
-	for id := range reported {
-		if !slices.Contains(volumes, id) {
-			delete(reported, id)
-		}
-	}
+	maps.DeleteFunc(reported, func(id, _ string) bool { return !slices.Contains(volumes, id) })
 	for _, id := range volumes {
 		if reported[id] == deleted {
 			continue

@@ -83,7 +83,7 @@ func (c *Collector) endedLogs() ([]endedLog, error) {
 	if err != nil {
 		return nil, err
 	}
-	byRun := map[string]*endedLog{}
+	byRun := map[string]endedLog{}
 	for _, entry := range entries {
 		run, _, isLog := strings.Cut(entry.Name(), ".log") // also the rotated log
 		var stat unix.Stat_t
@@ -92,10 +92,7 @@ func (c *Collector) endedLogs() ([]endedLog, error) {
 			continue
 		}
 		log := byRun[run]
-		if log == nil {
-			log = &endedLog{run: run}
-			byRun[run] = log
-		}
+		log.run = run
 		log.size += max(stat.Blocks*512, minLogSize)
 		if at := time.Unix(stat.Mtim.Unix()); at.After(log.ended) {
 			log.ended = at
@@ -104,12 +101,9 @@ func (c *Collector) endedLogs() ([]endedLog, error) {
 		if n, err := unix.Lgetxattr(path, workspaceAttribute, name); err == nil {
 			log.workspace = string(name[:n])
 		}
+		byRun[run] = log
 	}
-	logs := make([]endedLog, 0, len(byRun))
-	for _, log := range byRun {
-		logs = append(logs, *log)
-	}
-	return logs, nil
+	return slices.Collect(maps.Values(byRun)), nil
 }
 
 // logsToRemove returns the runs whose logs are older than logRetention, and further runs until the

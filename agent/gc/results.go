@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,11 +21,9 @@ import (
 // the last error of each run; "" means deleted. If a run has very many files, the
 // collector does its other work before it continues.
 func (c *Collector) deleteResults(ctx context.Context, results []model.RunResults, reported map[string]string) {
-	for run := range reported {
-		if !slices.ContainsFunc(results, func(r model.RunResults) bool { return r.Run == run }) {
-			delete(reported, run)
-		}
-	}
+	maps.DeleteFunc(reported, func(run, _ string) bool {
+		return !slices.ContainsFunc(results, func(r model.RunResults) bool { return r.Run == run })
+	})
 	for _, r := range results {
 		before, known := reported[r.Run]
 		if known && before == "" || ctx.Err() != nil {

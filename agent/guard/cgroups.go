@@ -1,44 +1,44 @@
 package guard
 
 import (
-	"bufio"
-	"errors"
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
+
+	"github.com/moby/sys/mountinfo"
 )
 
-// ProcessStart returns when a process started, in clock ticks since boot (field 22
-// of /proc/PID/stat). pid and start identify one process of this boot.
-func ProcessStart(pid int) (uint64, error) {
-	fields, err := statFields(pid)
-	if err != nil {
-		return 0, err
-	}
-	return strconv.ParseUint(fields[statStart], 10, 64)
+// ProcessStat has some fields of /proc/PID/stat; see proc(5).
+type ProcessStat struct {
+	Parent, Session       int
+	Start                 uint64 // in clock ticks since boot: pid and Start identify one process of this boot
+	IsZombie, HasTerminal bool
 }
 
-// Indexes of fields in /proc/PID/stat, counted after the name.
-const (
-	statParent = 1
-	statStart  = 19
-)
-
-// statFields returns the fields of /proc/PID/stat after the name. The name itself
-// may contain parentheses and spaces.
-func statFields(pid int) ([]string, error) {
+// ReadStat reads /proc/PID/stat.
+func ReadStat(pid int) (ProcessStat, error) {
+	const state, parent, session, terminal, start = 0, 1, 3, 4, 19 // indexes of the fields after the name
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return nil, fmt.Errorf("process %d: %w", pid, err)
+		return ProcessStat{}, fmt.Errorf("process %d: %w", pid, err)
 	}
-	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
-	if len(fields) <= statStart {
-		return nil, fmt.Errorf("process %d: /proc/PID/stat has only %d fields", pid, len(fields))
+	// The name may contain parentheses and spaces.
+	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
+	if len(fields) <= start {
+		return ProcessStat{}, fmt.Errorf("process %d: /proc/PID/stat has only %d fields", pid, len(fields))
 	}
-	return fields, nil
+	stat := ProcessStat{IsZombie: strings.Contains("ZX", fields[state]), HasTerminal: fields[terminal] != "0"}
+	_, err = fmt.Sscan(fields[parent]+" "+fields[session]+" "+fields[start], &stat.Parent, &stat.Session, &stat.Start)
+	return stat, err
+}
+
+// ProcessStart returns ProcessStat.Start.
+func ProcessStart(pid int) (uint64, error) {
+	stat, err := ReadStat(pid)
+	return stat.Start, err
 }
 
 // CgroupsOf returns the cgroup directories of a container by the pid of its first
@@ -51,7 +51,7 @@ func statFields(pid int) ([]string, error) {
 // every runtime knows. The error reports a missing process or a process without an
 // own cgroup.
 func CgroupsOf(pid int) ([]string, error) {
-	stat, err := statFields(pid)
+	stat, err := ReadStat(pid)
 	if err != nil {
 		return nil, err
 	}
@@ -60,43 +60,38 @@ func CgroupsOf(pid int) ([]string, error) {
 		return nil, fmt.Errorf("process %d: %w", pid, err)
 	}
 	// Without a visible parent, no cgroup counts as shared.
-	parent, _ := os.ReadFile("/proc/" + stat[statParent] + "/cgroup")
-	mounts, err := os.ReadFile("/proc/self/mountinfo")
+	parent, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", stat.Parent))
+	mounts, err := mountinfo.GetMounts(onlyCgroups)
 	if err != nil {
 		return nil, err
 	}
-	dirs := slices.DeleteFunc(cgroupDirs(string(own), string(parent), string(mounts)), func(dir string) bool {
+	dirs := slices.DeleteFunc(cgroupDirs(string(own), string(parent), mounts), func(dir string) bool {
 		_, err := os.Stat(dir)
 		return err != nil
 	})
 	if len(dirs) == 0 {
-		return nil, fmt.Errorf("process %d: %w", pid, errNoOwnCgroup)
+		return nil, fmt.Errorf("process %d has no cgroup of its own", pid)
 	}
 	return dirs, nil
 }
 
-var errNoOwnCgroup = errors.New("it has no cgroup of its own")
+// onlyCgroups selects the mounts of cgroup hierarchies.
+var onlyCgroups = mountinfo.FSTypeFilter("cgroup", "cgroup2")
 
 // cgroupDirs combines /proc/PID/cgroup (see cgroups(7)) with the mount points of
 // the hierarchies.
-func cgroupDirs(own, parents, mountinfo string) []string {
-	shared := map[string]bool{}
-	for line := range strings.Lines(parents) {
-		shared[strings.TrimSpace(line)] = true
-	}
-	mounts := cgroupMounts(mountinfo)
+func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
+	shared := strings.Split(parents, "\n")
 	var found []foundCgroup
-	for line := range strings.Lines(own) {
-		line = strings.TrimSpace(line)
+	for line := range strings.SplitSeq(own, "\n") {
 		parts := strings.SplitN(line, ":", 3)
-		if len(parts) != 3 || shared[line] {
+		if len(parts) != 3 || slices.Contains(shared, line) {
 			continue
 		}
 		controller, _, _ := strings.Cut(parts[1], ",") // empty: version 2
 		for _, m := range mounts {
-			below, ok := m.pathBelow(parts[2])
-			if ok && m.hasController(controller) {
-				found = append(found, foundCgroup{controller: controller, name: below, dir: filepath.Join(m.point, below)})
+			if below := pathBelow(m, parts[2]); below != "" && hasController(m, controller) {
+				found = append(found, foundCgroup{controller: controller, name: below, dir: filepath.Join(m.Mountpoint, below)})
 				break
 			}
 		}
@@ -104,7 +99,7 @@ func cgroupDirs(own, parents, mountinfo string) []string {
 	name := containerCgroupName(found)
 	var dirs []string
 	for _, f := range found {
-		if name != "" && (f.name == name || strings.HasPrefix(f.name, name+"/")) && !slices.Contains(dirs, f.dir) {
+		if (f.name == name || strings.HasPrefix(f.name, name+"/")) && !slices.Contains(dirs, f.dir) {
 			dirs = append(dirs, f.dir)
 		}
 	}
@@ -121,7 +116,7 @@ type foundCgroup struct {
 // first.
 var commonControllers = []string{"freezer", "pids", "memory", "devices", ""}
 
-// containerCgroupName returns the name of the container's cgroup.
+// containerCgroupName returns the name of the container's cgroup, or "".
 func containerCgroupName(found []foundCgroup) string {
 	for _, controller := range commonControllers {
 		for _, f := range found {
@@ -133,58 +128,19 @@ func containerCgroupName(found []foundCgroup) string {
 	return ""
 }
 
-// cgroupMount is a mounted cgroup hierarchy, or a part of one.
-type cgroupMount struct {
-	root, point string
-	controllers []string // mount options; nil: version 2
-}
-
-func (m *cgroupMount) hasController(controller string) bool {
-	if m.controllers == nil {
+func hasController(m *mountinfo.Info, controller string) bool {
+	if m.FSType == "cgroup2" {
 		return controller == ""
 	}
-	return slices.Contains(m.controllers, controller)
+	return slices.Contains(strings.Split(m.VFSOptions, ","), controller)
 }
 
-// pathBelow returns the path of a cgroup below this mount. pathBelow returns false
-// for the root of the mount, which never belongs to a single run.
-func (m *cgroupMount) pathBelow(path string) (string, bool) {
-	if strings.HasPrefix(path, "/..") || strings.HasSuffix(path, " (deleted)") {
-		return "", false
+// pathBelow returns the path of a cgroup relative to a mount. The result is empty for a cgroup outside of the
+// mount, and for the root of the mount, which never belongs to a single run.
+func pathBelow(m *mountinfo.Info, path string) string {
+	below, ok := strings.CutPrefix(path, strings.TrimSuffix(m.Root, "/")+"/")
+	if !ok || strings.HasPrefix(path, "/..") || strings.HasSuffix(path, " (deleted)") {
+		return ""
 	}
-	below := path
-	if m.root != "/" {
-		var ok bool
-		if below, ok = strings.CutPrefix(path, m.root); !ok || below != "" && below[0] != '/' {
-			return "", false
-		}
-	}
-	return below, below != "" && below != "/"
+	return below
 }
-
-// cgroupMounts parses /proc/self/mountinfo (see proc(5)).
-func cgroupMounts(mountinfo string) []cgroupMount {
-	var mounts []cgroupMount
-	lines := bufio.NewScanner(strings.NewReader(mountinfo))
-	for lines.Scan() {
-		head, tail, ok := strings.Cut(lines.Text(), " - ")
-		fields, fsFields := strings.Fields(head), strings.Fields(tail)
-		if !ok || len(fields) < 5 || len(fsFields) < 3 {
-			continue
-		}
-		m := cgroupMount{root: unescape(fields[3]), point: unescape(fields[4])}
-		switch fsFields[0] {
-		case "cgroup2":
-		case "cgroup":
-			m.controllers = strings.Split(fsFields[2], ",")
-		default:
-			continue
-		}
-		mounts = append(mounts, m)
-	}
-	return mounts
-}
-
-var escapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-
-func unescape(path string) string { return escapes.Replace(path) }

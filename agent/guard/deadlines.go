@@ -1,7 +1,6 @@
 package guard
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +8,8 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"berth/agent/retry"
 )
 
 // processKiller signals the processes of runs.
@@ -17,18 +18,18 @@ type processKiller interface {
 	// missing directory is valid.
 	checkCgroup(dir string) error
 	writeNotice(path, text string) error
-	// sendTerm sends SIGTERM to the first process of the run if it still exists.
+	// sendTerm sends the signal of the deadline to the first process of the run if it still exists.
 	sendTerm(d *Deadline) error
 	// killCgroups sends SIGKILL to all processes in the cgroups. killCgroups
-	// returns what was there before the signals, which take effect a little later.
-	killCgroups(dirs []string) (remaining, error)
+	// returns the state before the signals, which take effect a little later.
+	killCgroups(dirs []string) (cgroupState, error)
 }
 
-// remaining is what is left of a run's cgroups.
-type remaining int
+// cgroupState says what is left of the cgroups of a run.
+type cgroupState int
 
 const (
-	processesRemain remaining = iota
+	processesRemain cgroupState = iota
 	cgroupsEmpty
 	cgroupsGone
 )
@@ -86,17 +87,12 @@ func (t *deadlineTable) start(ctx context.Context) error {
 	return nil
 }
 
-func (t *deadlineTable) wait() { t.goroutines.Wait() }
-
 // startTimer starts the goroutine of an entry. The caller holds mu.
 func (t *deadlineTable) startTimer(e Entry) {
-	ctx, end := context.WithCancel(t.ctx)
-	r := &runTimer{entry: e, changed: make(chan struct{}, 1), cancel: end}
+	ctx, cancel := context.WithCancel(t.ctx)
+	r := &runTimer{entry: e, changed: make(chan struct{}, 1), cancel: cancel}
 	t.timers[e.Run] = r
-	t.goroutines.Go(func() {
-		defer end()
-		t.enforceDeadline(ctx, r)
-	})
+	t.goroutines.Go(func() { t.enforceDeadline(ctx, r) })
 }
 
 // setDeadline returns nil after the deadline is on disk and in force. stop allows
@@ -116,13 +112,8 @@ func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 		return errors.New("the guard is shutting down")
 	}
 	t.mu.Lock()
-	_, known := t.timers[d.Run]
-	full := !known && len(t.timers) >= maxEntries
 	next, err := t.replaceEntry(d, stop)
 	t.mu.Unlock()
-	if full {
-		return fmt.Errorf("run %s: the guard already has the maximum of %d deadlines", d.Run, maxEntries)
-	}
 	if err != nil {
 		return err
 	}
@@ -147,26 +138,25 @@ func (t *deadlineTable) commit(d *Deadline, stop bool, stored *Entry) error {
 	if next.Kill != stored.Kill || next.Termed != stored.Termed || next.Killed != stored.Killed || next.Emptied != stored.Emptied {
 		t.markUnsaved(d.Run)
 	}
-	select {
-	case r.changed <- struct{}{}:
-	default:
-	}
+	retry.Notify(r.changed)
 	return err
 }
 
 // replaceEntry returns the entry of the run with a new deadline. The caller holds
 // mu.
 func (t *deadlineTable) replaceEntry(d *Deadline, stop bool) (Entry, error) {
-	var held *Entry
 	if r := t.timers[d.Run]; r != nil {
-		held = &r.entry
+		return replaceDeadline(&r.entry, d, stop, t.now())
 	}
-	return replaceDeadline(held, d, stop, t.now())
+	if len(t.timers) >= maxEntries {
+		return Entry{}, fmt.Errorf("run %s: the guard already has the maximum of %d deadlines", d.Run, maxEntries)
+	}
+	return Entry{Deadline: *d}, nil
 }
 
 // remove deletes the entry of a run from memory and disk.
 func (t *deadlineTable) remove(run string) error {
-	if !runName.MatchString(run) || len(run) > maxRun {
+	if !isRunName(run) {
 		return fmt.Errorf("%w: run %.200q", ErrInvalid, run)
 	}
 	t.storeMu.Lock()
@@ -201,15 +191,15 @@ func (t *deadlineTable) refuseDeadlines() error {
 func (t *deadlineTable) list() []Entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := make([]Entry, 0, len(t.timers))
-	for r := range maps.Values(t.timers) {
-		all = append(all, r.entry)
+	var all []Entry
+	for _, run := range slices.Sorted(maps.Keys(t.timers)) {
+		all = append(all, t.timers[run].entry)
 	}
-	slices.SortFunc(all, func(a, b Entry) int { return cmp.Compare(a.Run, b.Run) })
 	return all
 }
 
 func (t *deadlineTable) fillStatus(s *Status) {
+	s.Damaged = t.store.countDamaged()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s.Entries, s.LastError = len(t.timers), t.lastError
@@ -227,10 +217,7 @@ func (t *deadlineTable) recordFailure(err error) error {
 // markUnsaved schedules a write of the run's entry. The caller holds mu.
 func (t *deadlineTable) markUnsaved(run string) {
 	t.unsaved[run] = true
-	select {
-	case t.saveNow <- struct{}{}:
-	default:
-	}
+	retry.Notify(t.saveNow)
 }
 
 // saveLoop writes changed entries in the background, for the next guard and for
@@ -262,14 +249,12 @@ func (t *deadlineTable) saveOne(run string) {
 	defer t.storeMu.Unlock()
 	t.mu.Lock()
 	r := t.timers[run]
-	var e Entry
-	if r != nil {
-		e = r.entry
-	}
-	t.mu.Unlock()
-	if r == nil {
+	if r == nil { // the entry was removed meanwhile
+		t.mu.Unlock()
 		return
 	}
+	e := r.entry
+	t.mu.Unlock()
 	if err := t.store.write(&e); err != nil {
 		_ = t.recordFailure(fmt.Errorf("store the state of run %s: %w", run, err))
 	}

@@ -67,7 +67,7 @@ func (f *fakeProcesses) sendTerm(d *Deadline) error {
 	return nil
 }
 
-func (f *fakeProcesses) killCgroups(dirs []string) (remaining, error) {
+func (f *fakeProcesses) killCgroups(dirs []string) (cgroupState, error) {
 	if slices.Contains(dirs, "/cg/hung") {
 		<-f.hangs
 	}
@@ -124,7 +124,7 @@ func (b *testTable) open() {
 	}
 	b.end = func() {
 		cancel()
-		b.wait()
+		b.goroutines.Wait()
 	}
 }
 

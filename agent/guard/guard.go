@@ -54,8 +54,7 @@ type Deadline struct {
 	// Cgroups are the absolute directories of the run's cgroups, from CgroupsOf.
 	Cgroups []string `json:"cgroups"`
 
-	// Notice is the path of a file that is written before SIGTERM; empty: none.
-	// NoticeText has at most 4 KiB.
+	// Notice is the path of a file that gets NoticeText before SIGTERM; empty: none.
 	Notice     string `json:"notice,omitempty"`
 	NoticeText string `json:"notice_text,omitempty"`
 }
@@ -96,18 +95,20 @@ const (
 	maxEntries = 1024
 	maxRun     = 128
 	maxCgroups = 32
-	maxSignal  = 64   // SIGRTMAX
-	maxPath    = 4096 // PATH_MAX of Linux
-	maxNotice  = 4 << 10
+	maxSignal  = 64       // SIGRTMAX
+	maxPath    = 4096     // PATH_MAX of Linux
+	MaxNotice  = 4 << 10  // bytes of Deadline.NoticeText
 	maxLine    = 64 << 10 // of a request
 )
 
 var runName = regexp.MustCompile(`^[A-Za-z0-9_-][A-Za-z0-9._-]*$`)
 
+func isRunName(run string) bool { return len(run) <= maxRun && runName.MatchString(run) }
+
 // check returns an ErrInvalid that names the broken rule.
 func (d *Deadline) check() error {
 	switch {
-	case len(d.Run) > maxRun || !runName.MatchString(d.Run):
+	case !isRunName(d.Run):
 		return fmt.Errorf("%w: run %.200q: want 1 to %d of A-Z a-z 0-9 . _ -, and no dot first", ErrInvalid, d.Run, maxRun)
 	case d.BootID == "":
 		return fmt.Errorf("%w: run %s: no boot id", ErrInvalid, d.Run)
@@ -119,19 +120,19 @@ func (d *Deadline) check() error {
 		return fmt.Errorf("%w: run %s: signal %d", ErrInvalid, d.Run, d.Signal)
 	case len(d.Cgroups) == 0 || len(d.Cgroups) > maxCgroups:
 		return fmt.Errorf("%w: run %s: %d cgroups: want 1 to %d", ErrInvalid, d.Run, len(d.Cgroups), maxCgroups)
-	case d.Notice != "" && !cleanPath(d.Notice):
+	case d.Notice != "" && !isCleanPath(d.Notice):
 		return fmt.Errorf("%w: run %s: notice %.200q: want an absolute path", ErrInvalid, d.Run, d.Notice)
-	case len(d.NoticeText) > maxNotice:
-		return fmt.Errorf("%w: run %s: a notice of %d bytes: at most %d", ErrInvalid, d.Run, len(d.NoticeText), maxNotice)
+	case len(d.NoticeText) > MaxNotice:
+		return fmt.Errorf("%w: run %s: a notice of %d bytes: at most %d", ErrInvalid, d.Run, len(d.NoticeText), MaxNotice)
 	}
 	for _, dir := range d.Cgroups {
-		if !cleanPath(dir) {
+		if !isCleanPath(dir) {
 			return fmt.Errorf("%w: run %s: cgroup %.200q: want an absolute directory", ErrInvalid, d.Run, dir)
 		}
 	}
 	return nil
 }
 
-func cleanPath(path string) bool {
+func isCleanPath(path string) bool {
 	return len(path) < maxPath && filepath.IsAbs(path) && filepath.Clean(path) == path && path != "/" && !strings.ContainsRune(path, 0)
 }

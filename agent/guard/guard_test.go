@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/moby/sys/mountinfo"
 )
 
 func TestCheck(t *testing.T) {
@@ -32,7 +34,7 @@ func TestCheck(t *testing.T) {
 		"the root":          func(d *Deadline) { d.Cgroups = []string{"/"} },
 		"a zero byte":       func(d *Deadline) { d.Cgroups = []string{"/a\x00b"} },
 		"a relative notice": func(d *Deadline) { d.Notice = "n" },
-		"a long notice":     func(d *Deadline) { d.NoticeText = strings.Repeat("x", maxNotice+1) },
+		"a long notice":     func(d *Deadline) { d.NoticeText = strings.Repeat("x", MaxNotice+1) },
 	} {
 		d := good()
 		spoil(d)
@@ -66,9 +68,13 @@ func TestCgroupDirs(t *testing.T) {
 		"what is the shim's too":    {"8:pids:/system.slice/containerd.service\n0::/r\n", "8:pids:/system.slice/containerd.service\n0::/\n", hybridMounts, "/sys/fs/cgroup/unified/r"},
 		"beside the mount":          {"6:freezer:/boxes/r\n8:pids:/../r\n", "", hybridMounts, ""},
 		"deleted, or not mounted":   {"8:pids:/r (deleted)\n5:rdma:/r\n", "", hybridMounts, ""},
-		"what can't be made out of": {"x\n\n8:pids\n", "y", "z\n - \n1 2 3 - cgroup\n", ""},
+		"what can't be made out of": {"x\n\n8:pids\n", "y", hybridMounts, ""},
 	} {
-		if got := strings.Join(cgroupDirs(c.own, c.parent, c.mounts), " "); got != c.want {
+		mounts, err := mountinfo.GetMountsFromReader(strings.NewReader(c.mounts), onlyCgroups)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(cgroupDirs(c.own, c.parent, mounts), " "); got != c.want {
 			t.Errorf("%s: %q\nwant %q", name, got, c.want)
 		}
 	}

@@ -7,32 +7,15 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// hostProcesses signals processes of this host. Each process is opened by pidfd
-// before its pid is looked up in the run's cgroups, so that a reused pid is never
-// signalled.
-type hostProcesses struct {
-	guardPID int // never killed; no run's cgroup may contain it
-	// checkDir returns an error if an existing directory isn't a cgroup, or is the
-	// root of a hierarchy.
-	checkDir func(dir string) error
-	// openProcess opens a process for signals.
-	openProcess func(pid int) (processHandle, error)
-}
-
-// processHandle refers to one process, even after its pid is reused.
-type processHandle interface {
-	signal(unix.Signal) error
-	close()
-}
-
-func newHostProcesses() *hostProcesses {
-	return &hostProcesses{guardPID: os.Getpid(), checkDir: checkCgroupDir, openProcess: openProcess}
-}
+// hostProcesses signals processes of this host. Each process is opened with os.FindProcess,
+// which gets a pidfd, before its pid is looked up in the run's cgroups. So a reused pid is never signalled.
+type hostProcesses struct{}
 
 // checkCgroupDir returns an error if a directory isn't a cgroup, or is the root of
 // a hierarchy. Only a root is on another file system than its parent.
@@ -51,52 +34,40 @@ func checkCgroupDir(dir string) error {
 	return nil
 }
 
-func (h *hostProcesses) checkCgroup(dir string) error {
-	if err := h.checkDir(dir); err != nil {
-		return ignoreGone(err)
-	}
-	_, err := h.pidsBelow(dir)
-	return err
+func (hostProcesses) checkCgroup(dir string) error {
+	_, err := pidsBelow(dir)
+	return ignoreGone(err)
 }
 
 func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENODEV) }
 
-func (h *hostProcesses) killCgroups(dirs []string) (remaining, error) {
+func (hostProcesses) killCgroups(dirs []string) (cgroupState, error) {
 	var errs []error
 	var existing []string
-	empty := true
+	isEmpty := true
 	for _, dir := range dirs {
-		var pids map[int]bool
-		err := h.checkDir(dir)
-		if err == nil {
-			pids, err = h.pidsBelow(dir)
-		}
-		switch {
+		switch pids, err := pidsBelow(dir); {
 		case isGone(err):
-			continue
 		case err != nil: // the cgroup may have processes
-			errs = append(errs, err)
-			empty = false
-			continue
+			errs, isEmpty = append(errs, err), false
+		default:
+			existing, isEmpty = append(existing, dir), isEmpty && len(pids) == 0
 		}
-		existing = append(existing, dir)
-		empty = empty && len(pids) == 0
 	}
 	switch {
-	case len(existing) == 0 && empty:
-		return cgroupsGone, nil
-	case empty:
+	case !isEmpty:
+		return processesRemain, errors.Join(append(errs, signalAll(existing))...)
+	case len(existing) > 0:
 		return cgroupsEmpty, nil
 	}
-	errs = append(errs, h.signalAll(existing))
-	return processesRemain, errors.Join(errs...)
+	return cgroupsGone, nil
 }
 
 // signalAll sends SIGKILL to all processes of the cgroups. Version 2 has
 // cgroup.kill (Linux 5.14), which includes processes during a fork. In version 1
 // the cgroup is frozen first, so that no process can fork between the signals.
 // Without a freezer, the signals are repeated until no new process appears.
-func (h *hostProcesses) signalAll(dirs []string) error {
+func signalAll(dirs []string) error {
 	var rest, freezers []string
 	for _, dir := range dirs {
 		if err := writeCgroupFile(dir, "cgroup.kill", "1"); err == nil {
@@ -111,13 +82,13 @@ func (h *hostProcesses) signalAll(dirs []string) error {
 	for _, dir := range freezers {
 		errs = append(errs, freeze(dir))
 	}
-	done := map[int]bool{}
+	killed := map[int]bool{}
 	for range maxKillPasses {
-		before := len(done)
+		before := len(killed)
 		for _, dir := range rest {
-			errs = append(errs, h.killRemaining(dir, done))
+			errs = append(errs, killRemaining(dir, killed))
 		}
-		if len(done) == before {
+		if len(killed) == before {
 			break
 		}
 	}
@@ -168,82 +139,62 @@ func writeCgroupFile(dir, name, text string) error {
 	return errors.Join(err, file.Close())
 }
 
-// killRemaining kills all processes in a cgroup and below it, except the processes
-// in done, and adds the killed processes to done.
-func (h *hostProcesses) killRemaining(dir string, done map[int]bool) error {
+// killRemaining kills the processes in a cgroup and below it that aren't in killed yet, and adds them to killed.
+func killRemaining(dir string, killed map[int]bool) error {
 	return walkCgroups(dir, func(sub string) error {
 		pids, err := readPids(sub)
-		if err != nil {
-			return err
+		pids = slices.DeleteFunc(pids, func(pid int) bool { return killed[pid] })
+		for batch := range slices.Chunk(pids, maxOpenProcesses) {
+			err = errors.Join(err, killBatch(sub, batch, killed))
 		}
-		for len(pids) > 0 {
-			n := min(len(pids), maxOpenProcesses)
-			if err := h.killBatch(sub, pids[:n], done); err != nil {
-				return err
-			}
-			pids = pids[n:]
-		}
-		return nil
+		return err
 	})
 }
 
 // maxOpenProcesses limits the number of open pidfds.
 const maxOpenProcesses = 256
 
-func (h *hostProcesses) killBatch(dir string, pids []int, done map[int]bool) error {
-	var errs []error
-	handles := map[int]processHandle{}
+// killBatch kills the processes that are still in the cgroup after they were opened.
+func killBatch(dir string, pids []int, killed map[int]bool) error {
+	opened := map[int]*os.Process{}
 	for _, pid := range pids {
-		if done[pid] {
-			continue
-		}
-		p, err := h.openProcess(pid)
-		if err == nil {
-			handles[pid] = p
-			defer p.close()
-		} else if !errors.Is(err, unix.ESRCH) {
-			errs = append(errs, err)
-		}
+		opened[pid], _ = os.FindProcess(pid) // never fails on Linux
+		defer opened[pid].Release()          //nolint:errcheck // never fails on Linux
 	}
 	current, err := readPids(dir)
-	errs = append(errs, err)
 	for _, pid := range current {
-		p := handles[pid]
-		if p == nil || pid == h.guardPID || pid == 1 {
-			continue
-		}
-		done[pid] = true
-		if err := p.signal(unix.SIGKILL); err != nil && !errors.Is(err, unix.ESRCH) {
-			errs = append(errs, fmt.Errorf("kill %d: %w", pid, err))
+		if p := opened[pid]; p != nil && pid != os.Getpid() && pid != 1 {
+			killed[pid] = true
+			err = errors.Join(err, sendSignal(p, unix.SIGKILL))
 		}
 	}
-	return errors.Join(errs...)
+	return err
 }
 
-func (h *hostProcesses) sendTerm(d *Deadline) error {
-	p, err := h.openProcess(d.Pid)
-	if errors.Is(err, unix.ESRCH) {
-		return nil // the process has ended
+// sendSignal sends a signal. A process that has ended is no error.
+func sendSignal(p *os.Process, signal unix.Signal) error {
+	if p.Pid <= 0 {
+		return fmt.Errorf("process %d isn't visible in the guard's pid namespace", p.Pid)
 	}
-	if err != nil {
-		return err
+	if err := p.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		return fmt.Errorf("send %s to process %d: %w", unix.SignalName(signal), p.Pid, err)
 	}
-	defer p.close()
-	if d.Started != 0 {
-		if started, err := ProcessStart(d.Pid); err != nil || started != d.Started {
-			return nil // the pid was reused
-		}
+	return nil
+}
+
+func (hostProcesses) sendTerm(d *Deadline) error {
+	p, _ := os.FindProcess(d.Pid) // never fails on Linux
+	defer p.Release()             //nolint:errcheck // never fails on Linux
+	if started, _ := ProcessStart(d.Pid); d.Started != 0 && started != d.Started {
+		return nil // the process has ended, or its pid was reused
 	}
 	for _, dir := range d.Cgroups {
-		pids, err := h.pidsBelow(dir)
-		if err != nil {
+		pids, err := pidsBelow(dir)
+		if ignoreGone(err) != nil {
 			return err
 		}
 		if pids[d.Pid] {
-			if err := p.signal(cmp.Or(unix.Signal(d.Signal), unix.SIGTERM)); err != nil && !errors.Is(err, unix.ESRCH) {
-				return fmt.Errorf("term %d: %w", d.Pid, err)
-			}
-			return nil
+			return sendSignal(p, cmp.Or(unix.Signal(d.Signal), unix.SIGTERM))
 		}
 	}
 	return nil

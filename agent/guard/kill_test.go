@@ -7,12 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
 // Directories that can't be a run's cgroup are neither accepted nor killed.
 func TestNoRunsCgroup(t *testing.T) {
-	h := newHostProcesses()
+	h := hostProcesses{}
 	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		t.Fatal(err)
@@ -21,11 +22,11 @@ func TestNoRunsCgroup(t *testing.T) {
 	for name, root := range hierarchies(t) {
 		refused["the root of "+name] = root
 	}
-	mounts, err := os.ReadFile("/proc/self/mountinfo")
+	mounts, err := mountinfo.GetMounts(onlyCgroups)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, dir := range cgroupDirs(string(own), "", string(mounts)) {
+	for _, dir := range cgroupDirs(string(own), "", mounts) {
 		refused["the guard's own "+dir] = dir
 	}
 	for name, dir := range refused {
@@ -59,7 +60,7 @@ func TestFrozenRun(t *testing.T) {
 				}
 			}
 			go func() { _ = w.cmd.Wait() }()
-			h := newHostProcesses()
+			h := hostProcesses{}
 			eventually(t, "it is empty", func() bool {
 				left, err := h.killCgroups(w.dirs)
 				if err != nil {
@@ -99,7 +100,7 @@ func TestCgroupsOf(t *testing.T) {
 
 // Writing the notice neither follows symbolic links nor blocks on pipes.
 func TestNotice(t *testing.T) {
-	h := newHostProcesses()
+	h := hostProcesses{}
 	dir := t.TempDir()
 	precious, link, pipe, file := filepath.Join(dir, "precious"), filepath.Join(dir, "link"), filepath.Join(dir, "pipe"), filepath.Join(dir, "file")
 	for _, err := range []error{

@@ -2,6 +2,7 @@ package guard
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -17,7 +18,7 @@ func TestLimits(t *testing.T) {
 	long := "/" + strings.Repeat("x", maxPath-2)
 	d := Deadline{
 		Run: strings.Repeat("r", maxRun), BootID: "b", Term: 2, Kill: 2, Pid: 2, Cgroups: cgroups,
-		Notice: long, NoticeText: strings.Repeat("x", maxNotice),
+		Notice: long, NoticeText: strings.Repeat("x", MaxNotice),
 	}
 	if err := d.check(); err != nil {
 		t.Errorf("at the limits: %.200v", err)
@@ -62,7 +63,7 @@ func TestReplacedTerm(t *testing.T) {
 }
 
 func TestInvisibleProcess(t *testing.T) {
-	if _, err := openProcess(0); err == nil || !strings.Contains(err.Error(), "isn't visible") {
+	if err := sendSignal(&os.Process{}, 0); err == nil || !strings.Contains(err.Error(), "isn't visible") {
 		t.Errorf("process 0: %v", err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"berth/test/hosts"
@@ -116,17 +117,17 @@ func hierarchies(t *testing.T) map[string]string {
 		}
 		t.Skip("needs root")
 	}
-	text, err := os.ReadFile("/proc/self/mountinfo")
+	mounts, err := mountinfo.GetMounts(onlyCgroups)
 	if err != nil {
 		t.Fatal(err)
 	}
 	found := map[string]string{}
-	for _, m := range cgroupMounts(string(text)) {
+	for _, m := range mounts {
 		name := "v2"
-		if m.controllers != nil {
-			name = m.controllers[len(m.controllers)-1]
+		if m.FSType == "cgroup" {
+			name = m.VFSOptions[strings.LastIndexByte(m.VFSOptions, ',')+1:]
 		}
-		found[name] = m.point
+		found[name] = m.Mountpoint
 	}
 	return found
 }
@@ -181,7 +182,7 @@ func start(t *testing.T, script string, in ...string) *workload {
 
 // removeCgroup removes a cgroup with all its processes.
 func removeCgroup(t *testing.T, dir string) {
-	h := newHostProcesses()
+	h := hostProcesses{}
 	eventually(t, dir+" is empty", func() bool {
 		left, err := h.killCgroups([]string{dir})
 		return left != processesRemain && err == nil
@@ -212,7 +213,7 @@ func (w *workload) pids(t *testing.T) int {
 	t.Helper()
 	n := 0
 	for _, dir := range w.dirs {
-		pids, err := newHostProcesses().pidsBelow(dir)
+		pids, err := pidsBelow(dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -313,7 +314,7 @@ func TestSignalOfAnInit(t *testing.T) {
 	w := start(t, "trap 'exit 4' USR1; echo ready; while :; do sleep 0.01; done", "pids", "v2")
 	d := w.deadline(t, "r", time.Minute)
 	d.Signal = int(unix.SIGUSR1)
-	if err := newHostProcesses().sendTerm(&d); err != nil {
+	if err := (hostProcesses{}).sendTerm(&d); err != nil {
 		t.Fatal(err)
 	}
 	if _ = w.cmd.Wait(); w.cmd.ProcessState.ExitCode() != 4 {
@@ -330,7 +331,7 @@ func TestTermIsForTheRightProcess(t *testing.T) {
 	if err := stranger.Start(); err != nil {
 		t.Fatal(err)
 	}
-	h := newHostProcesses()
+	h := hostProcesses{}
 	d := w.deadline(t, "r", time.Minute)
 	elsewhere, reused := d, d
 	elsewhere.Pid, elsewhere.Started = stranger.Process.Pid, 0

@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -25,6 +26,10 @@ const heapPercent = 20
 func Protect() Protection {
 	goruntime.GOMAXPROCS(1)
 	debug.SetGCPercent(heapPercent)
+	// The first call of FindProcess tests the kernel with a child process, which may fail later, when memory is low.
+	if self, err := os.FindProcess(os.Getpid()); err == nil {
+		_ = self.Release()
+	}
 	p := Protection{}
 	// MCL_ONFAULT locks only used pages, not the whole address space that the Go
 	// runtime reserves.
@@ -54,17 +59,29 @@ const guardCgroup = "berth-guard"
 // kill or freeze of the parent's cgroup then doesn't affect the guard. RecordCgroup
 // records the outcome, and LeaveOwnCgroup removes the cgroup at the end.
 func EnterOwnCgroup() error {
-	return eachHierarchy(func(m *cgroupMount) error { return m.joinOwnCgroup(guardCgroup) })
+	return eachHierarchy(func(root string) error {
+		own := filepath.Join(root, guardCgroup)
+		err := os.Mkdir(own, 0o755) // #nosec G301 -- the usual mode of a cgroup
+		if err == nil || errors.Is(err, fs.ErrExist) {
+			err = joinCgroup(own)
+		}
+		// A new cpuset of version 1, for example, accepts no process before its CPUs are set.
+		if err != nil && joinCgroup(root) == nil {
+			_ = unix.Rmdir(own)
+			return nil
+		}
+		return err
+	})
 }
 
 // LeaveOwnCgroup moves this process to the root cgroups and removes the guard's
 // cgroup if it is empty.
 func LeaveOwnCgroup() error {
-	return eachHierarchy(func(m *cgroupMount) error {
-		if err := m.joinCgroup("."); err != nil {
+	return eachHierarchy(func(root string) error {
+		if err := joinCgroup(root); err != nil {
 			return err
 		}
-		if err := unix.Rmdir(filepath.Join(m.point, guardCgroup)); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.EBUSY) {
+		if err := unix.Rmdir(filepath.Join(root, guardCgroup)); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.EBUSY) {
 			return err
 		}
 		return nil
@@ -89,36 +106,14 @@ func (p *Protection) RecordCgroup(err error) {
 	p.addMissing("it shares the cgroup of its parent process")
 }
 
-func eachHierarchy(do func(*cgroupMount) error) error {
-	mounts, err := os.ReadFile("/proc/self/mountinfo")
-	if err != nil {
-		return err
-	}
-	var errs []error
-	for _, m := range cgroupMounts(string(mounts)) {
-		errs = append(errs, do(&m))
-	}
-	return errors.Join(errs...)
-}
-
-func (m *cgroupMount) joinOwnCgroup(name string) error {
-	err := os.Mkdir(filepath.Join(m.point, name), 0o755) // #nosec G301 -- the usual mode of a cgroup
-	if err == nil || errors.Is(err, fs.ErrExist) {
-		err = m.joinCgroup(name)
-	}
-	if err == nil {
-		return nil
-	}
-	// A new cpuset of version 1, for example, accepts no process before its CPUs
-	// are set.
-	if m.joinCgroup(".") == nil {
-		_ = unix.Rmdir(filepath.Join(m.point, name))
-		return nil
+// eachHierarchy calls do with the mount point of each cgroup hierarchy.
+func eachHierarchy(do func(root string) error) error {
+	mounts, err := mountinfo.GetMounts(onlyCgroups)
+	for _, m := range mounts {
+		err = errors.Join(err, do(m.Mountpoint))
 	}
 	return err
 }
 
 // joinCgroup moves this process to a cgroup; "0" means the calling process.
-func (m *cgroupMount) joinCgroup(name string) error {
-	return writeCgroupFile(filepath.Join(m.point, name), "cgroup.procs", "0")
-}
+func joinCgroup(dir string) error { return writeCgroupFile(dir, "cgroup.procs", "0") }

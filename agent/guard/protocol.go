@@ -1,10 +1,6 @@
 package guard
 
-import (
-	"encoding/json"
-	"errors"
-	"fmt"
-)
+import "errors"
 
 // Protocol: the client sends one JSON object per line. The server answers with one
 // reply. For opList the server sends one reply per entry and an empty last reply. A
@@ -24,15 +20,15 @@ const (
 
 type request struct {
 	Op       operation `json:"op"`
-	Deadline *Deadline `json:"deadline,omitempty"` // of opSet and opStop
-	Run      string    `json:"run,omitempty"`      // of opClear
+	Deadline Deadline  `json:"deadline,omitzero"` // of opSet and opStop
+	Run      string    `json:"run,omitempty"`     // of opClear
 }
 
 type reply struct {
-	Code    string  `json:"code,omitempty"`    // empty: success
-	Message string  `json:"message,omitempty"` // of an error
-	Entry   *Entry  `json:"entry,omitempty"`   // of opList; another reply follows
-	Status  *Status `json:"status,omitempty"`
+	Code    string `json:"code,omitempty"`    // empty: success
+	Message string `json:"message,omitempty"` // of an error
+	Entry   *Entry `json:"entry,omitempty"`   // of opList; another reply follows
+	Status  Status `json:"status,omitzero"`   // of opStatus
 }
 
 // errorCodes has the protocol codes of errors. All other errors use codeFailed.
@@ -66,21 +62,4 @@ func (r *reply) err() error {
 		return nil
 	}
 	return &remoteError{cause: errorCodes[r.Code], message: r.Message}
-}
-
-func decodeRequest(line []byte) (*request, error) {
-	r := &request{}
-	if err := json.Unmarshal(line, r); err != nil {
-		return nil, fmt.Errorf("%w: malformed request: %w", ErrInvalid, err)
-	}
-	switch r.Op {
-	case opSet, opStop:
-		if r.Deadline == nil {
-			return nil, fmt.Errorf("%w: %s without a deadline", ErrInvalid, r.Op)
-		}
-		return r, r.Deadline.check()
-	case opClear, opList, opStatus, opQuit:
-		return r, nil
-	}
-	return nil, fmt.Errorf("%w: unknown operation %.50q", ErrInvalid, string(r.Op))
 }

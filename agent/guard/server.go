@@ -13,10 +13,12 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"berth/agent/retry"
 )
 
 // Server is a guard. Dir and Socket are required.
@@ -33,8 +35,8 @@ type Server struct {
 	BootID string
 	Now    func() int64
 
-	processes processKiller // nil: those of this host
-	since     int64
+	processes processKiller // nil: hostProcesses
+	since     int64         // start of the guard, ms on the boot clock
 	deadlines *deadlineTable
 }
 
@@ -67,19 +69,18 @@ func (s *Server) Run(ctx context.Context) error {
 		return err
 	}
 	s.deadlines = &deadlineTable{bootID: s.BootID, now: s.Now, store: store, processes: s.processes, log: s.Log}
-	// Timers must outlive the connections.
-	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
-	if err := s.deadlines.start(watching); err != nil {
-		stop()
+	timersCtx, stopTimers := context.WithCancel(context.WithoutCancel(ctx)) // the timers must outlive the connections
+	defer s.deadlines.goroutines.Wait()
+	defer stopTimers()
+	if err := s.deadlines.start(timersCtx); err != nil {
 		return err
 	}
-	defer s.deadlines.wait()
-	defer stop()
 	listener, err := listen(s.Socket)
 	if err != nil {
 		return err
 	}
-	return s.serve(ctx, listener)
+	s.serve(ctx, listener)
+	return nil
 }
 
 func (s *Server) setDefaults() (err error) {
@@ -90,7 +91,7 @@ func (s *Server) setDefaults() (err error) {
 		s.Now = bootClock
 	}
 	if s.processes == nil {
-		s.processes = newHostProcesses()
+		s.processes = hostProcesses{}
 	}
 	if s.BootID == "" {
 		if s.BootID, err = hostBootID(); err != nil {
@@ -131,14 +132,11 @@ func lock(dir string) (unlock func(), err error) {
 		}
 		return nil, fmt.Errorf("lock %s: %w", dir, err)
 	}
-	// LockHolder reads the pid.
-	if err := errors.Join(file.Truncate(0), ignoreCount(file.WriteString(strconv.Itoa(os.Getpid())))); err != nil {
+	if err := os.WriteFile(lockFile(dir), []byte(strconv.Itoa(os.Getpid())), 0o600); err != nil { // for LockHolder
 		return nil, errors.Join(err, file.Close())
 	}
 	return func() { _ = file.Close() }, nil
 }
-
-func ignoreCount(_ int, err error) error { return err }
 
 // LockHolder returns the pid of the guard that uses a directory, or 0.
 func LockHolder(dir string) int {
@@ -184,119 +182,85 @@ func listen(socket string) (net.Listener, error) {
 	return l, nil
 }
 
-func (s *Server) serve(ctx context.Context, l net.Listener) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer l.Close()
-	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
-	defer stop()
-	var conns sync.WaitGroup
-	defer conns.Wait()
-	defer cancel() // before conns.Wait: ends the connections
-	slots := make(chan struct{}, maxConns)
+// serve accepts connections until ctx ends or a client calls Quit.
+func (s *Server) serve(ctx context.Context, l net.Listener) {
+	ctx, quit := context.WithCancel(ctx)
+	defer quit()
+	defer l.Close() // removes the socket, before the next guard can lock the directory
+	context.AfterFunc(ctx, func() { _ = l.Close() })
 	s.Log.Info("the guard runs", "pid", os.Getpid(), "dir", s.Dir, "missing_protection", s.Protection.Missing)
 	if s.Ready != nil {
 		s.Ready()
 	}
-	for {
+	var conns errgroup.Group
+	conns.SetLimit(maxConns)
+	for ctx.Err() == nil {
 		conn, err := l.Accept()
-		switch {
-		case ctx.Err() != nil:
-			if err == nil {
-				_ = conn.Close()
-			}
-			return nil
-		case err != nil: // such as too many open files; deadlines stay in force
-			_ = s.deadlines.recordFailure(fmt.Errorf("accept: %w", err))
-			select {
-			case <-ctx.Done():
-			case <-time.After(maxKillRetry):
-			}
-			continue
-		}
-		select {
-		case slots <- struct{}{}:
-		default:
+		if err == nil && !conns.TryGo(func() error { return s.serveConn(ctx, conn, quit) }) {
 			_ = conn.Close()
-			continue
 		}
-		conns.Go(func() {
-			defer func() { <-slots }()
-			stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
-			defer stop()
-			defer conn.Close()
-			if s.serveConn(ctx, conn) {
-				cancel()
-			}
-		})
+		if err != nil && ctx.Err() == nil { // such as too many open files; deadlines stay in force
+			_ = s.deadlines.recordFailure(fmt.Errorf("accept: %w", err))
+			retry.Sleep(ctx, maxKillRetry, nil)
+		}
 	}
+	_ = conns.Wait() // a broken connection is the problem of its client
 }
 
-// serveConn answers requests until the connection ends or is silent for
-// readTimeout. The result is true after a successful opQuit.
-func (s *Server) serveConn(ctx context.Context, conn net.Conn) (quit bool) {
-	lines := bufio.NewScanner(conn)
+// serveConn answers requests until ctx or the connection ends, or the client is silent for readTimeout. serveConn
+// calls quit after a successful opQuit.
+func (s *Server) serveConn(ctx context.Context, conn net.Conn, quit func()) error {
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	lines, out := bufio.NewScanner(conn), json.NewEncoder(conn)
 	lines.Buffer(nil, maxLine)
-	replies := json.NewEncoder(conn)
-	for {
-		if conn.SetDeadline(time.Now().Add(readTimeout)) != nil || ctx.Err() != nil {
-			return false
+	for conn.SetDeadline(time.Now().Add(readTimeout)) == nil && lines.Scan() {
+		replies, mustQuit := s.handleRequest(lines.Bytes())
+		if mustQuit {
+			defer quit()
+			return out.Encode(reply{})
 		}
-		if !lines.Scan() {
-			if errors.Is(lines.Err(), bufio.ErrTooLong) {
-				_ = replies.Encode(errorReply(fmt.Errorf("%w: a line of more than %d bytes", ErrInvalid, maxLine)))
+		for _, r := range replies {
+			if err := out.Encode(r); err != nil {
+				return err
 			}
-			return false
-		}
-		all, quit := s.handleRequest(lines.Bytes())
-		for _, r := range all {
-			if replies.Encode(r) != nil {
-				return quit
-			}
-		}
-		if quit {
-			return true
 		}
 	}
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return out.Encode(errorReply(fmt.Errorf("%w: a line of more than %d bytes", ErrInvalid, maxLine)))
+	}
+	return lines.Err()
 }
 
-func (s *Server) handleRequest(line []byte) (all []reply, quit bool) {
-	r, err := decodeRequest(line)
-	if err != nil {
-		return []reply{errorReply(err)}, false
-	}
-	switch r.Op {
-	case opSet, opStop:
-		err = s.deadlines.setDeadline(r.Deadline, r.Op == opStop)
-	case opClear:
+// handleRequest executes a request and returns the replies. quit is true after a successful opQuit.
+func (s *Server) handleRequest(line []byte) (replies []reply, quit bool) {
+	var r request
+	var last reply
+	err := json.Unmarshal(line, &r)
+	switch {
+	case err != nil:
+		err = fmt.Errorf("%w: malformed request: %w", ErrInvalid, err)
+	case r.Op == opSet, r.Op == opStop:
+		if err = r.Deadline.check(); err == nil {
+			err = s.deadlines.setDeadline(&r.Deadline, r.Op == opStop)
+		}
+	case r.Op == opClear:
 		err = s.deadlines.remove(r.Run)
-	case opList:
-		return s.list(), false
-	case opStatus:
-		return []reply{{Status: s.status()}}, false
-	case opQuit:
+	case r.Op == opList:
+		for _, e := range s.deadlines.list() {
+			replies = append(replies, reply{Entry: &e})
+		}
+	case r.Op == opStatus:
+		last.Status = Status{Pid: os.Getpid(), BootID: s.BootID, Since: s.since, Protection: s.Protection}
+		s.deadlines.fillStatus(&last.Status)
+	case r.Op == opQuit:
 		err = s.deadlines.refuseDeadlines()
 		quit = err == nil
+	default:
+		err = fmt.Errorf("%w: unknown operation %.50q", ErrInvalid, string(r.Op))
 	}
 	if err != nil {
-		return []reply{errorReply(err)}, false
+		last = errorReply(err)
 	}
-	return []reply{{}}, quit
-}
-
-func (s *Server) list() []reply {
-	entries := s.deadlines.list()
-	replies := make([]reply, 0, len(entries)+1)
-	for i := range entries {
-		replies = append(replies, reply{Entry: &entries[i]})
-	}
-	return append(replies, reply{})
-}
-
-func (s *Server) status() *Status {
-	status := &Status{
-		Pid: os.Getpid(), BootID: s.BootID, Since: s.since, Protection: s.Protection, Damaged: s.deadlines.store.countDamaged(),
-	}
-	s.deadlines.fillStatus(status)
-	return status
+	return append(replies, last), quit
 }

@@ -34,21 +34,19 @@ func step(e *Entry, now int64) (due action, wait int64) {
 
 func isEnded(e *Entry, now int64) bool { return e.Killed != 0 || now >= e.Kill }
 
-// replaceDeadline returns the entry of a run with a new deadline. held is the run's
-// present entry, or nil. An entry whose deadline was reached doesn't change.
-func replaceDeadline(held *Entry, d *Deadline, stop bool, now int64) (Entry, error) {
+// replaceDeadline returns the entry of a run with a new deadline. stop allows an
+// earlier deadline. An entry whose deadline was reached doesn't change.
+func replaceDeadline(old *Entry, d *Deadline, stop bool, now int64) (Entry, error) {
 	switch {
-	case held == nil:
-		return Entry{Deadline: *d}, nil
-	case d.Kill < held.Kill && !stop:
-		return *held, fmt.Errorf("%w for run %s: %d, not %d", ErrEarlier, d.Run, held.Kill, d.Kill)
-	case isEnded(held, now) && d.Kill > held.Kill && !stop:
-		return *held, fmt.Errorf("run %s: %w at %d: it can't be moved to %d", d.Run, ErrEnded, held.Kill, d.Kill)
-	case isEnded(held, now):
-		return *held, nil
+	case d.Kill < old.Kill && !stop:
+		return *old, fmt.Errorf("%w for run %s: %d, not %d", ErrEarlier, d.Run, old.Kill, d.Kill)
+	case isEnded(old, now) && d.Kill > old.Kill && !stop:
+		return *old, fmt.Errorf("run %s: %w at %d: it can't be moved to %d", d.Run, ErrEnded, old.Kill, d.Kill)
+	case isEnded(old, now):
+		return *old, nil
 	}
-	next := Entry{Deadline: *d, Termed: held.Termed}
-	if d.Term > held.Termed {
+	next := Entry{Deadline: *d, Termed: old.Termed}
+	if d.Term > old.Termed {
 		next.Termed = 0
 	}
 	return next, nil

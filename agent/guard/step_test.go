@@ -46,8 +46,6 @@ func TestReplace(t *testing.T) {
 		err        error
 		want       [3]int64 // kill, termed, killed afterwards
 	}{
-		"first":                        {nil, 1, 2, false, 0, nil, [3]int64{2, 0, 0}},
-		"first, overdue":               {nil, 1, 2, false, 9, nil, [3]int64{2, 0, 0}},
 		"later":                        {&held, 150, 300, false, 50, nil, [3]int64{300, 0, 0}},
 		"the same":                     {&held, 100, 200, false, 50, nil, [3]int64{200, 0, 0}},
 		"earlier":                      {&held, 100, 199, false, 50, ErrEarlier, [3]int64{200, 0, 0}},

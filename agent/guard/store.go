@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"berth/runtime/durablefile"
@@ -47,28 +48,21 @@ func (s *store) load(bootID string) (entries []Entry, problems []error, err erro
 		path := filepath.Join(s.dir, f.Name())
 		run, ok := strings.CutSuffix(f.Name(), entrySuffix)
 		if !ok { // an interrupted write, which was never acknowledged
-			problems = appendError(problems, os.RemoveAll(path))
+			problems = append(problems, os.RemoveAll(path))
 			continue
 		}
 		e, err := readEntry(path, run)
 		switch {
 		case err != nil:
 			problems = append(problems, fmt.Errorf("%s is damaged and was moved to %s: %w", path, s.damaged, err))
-			problems = appendError(problems, os.Rename(path, filepath.Join(s.damaged, f.Name())))
+			problems = append(problems, os.Rename(path, filepath.Join(s.damaged, f.Name())))
 		case e.BootID != bootID:
-			problems = appendError(problems, os.Remove(path))
+			problems = append(problems, os.Remove(path))
 		default:
 			entries = append(entries, e)
 		}
 	}
-	return entries, problems, nil
-}
-
-func appendError(all []error, err error) []error {
-	if err == nil {
-		return all
-	}
-	return append(all, err)
+	return entries, slices.DeleteFunc(problems, func(err error) bool { return err == nil }), nil
 }
 
 func readEntry(path, run string) (e Entry, err error) {

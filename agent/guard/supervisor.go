@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"syscall"
 	"time"
+
+	"berth/agent/retry"
 )
 
 const (
@@ -31,16 +33,10 @@ type Supervisor struct {
 
 // Run starts the guard again whenever the guard has ended, until ctx ends.
 func (s *Supervisor) Run(ctx context.Context) error {
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-			s.EnsureRunning(ctx)
-		}
+	for retry.Sleep(ctx, checkInterval, nil); ctx.Err() == nil; retry.Sleep(ctx, checkInterval, nil) {
+		s.EnsureRunning(ctx)
 	}
+	return nil
 }
 
 // EnsureRunning starts the guard if the guard doesn't answer, and logs an error if
@@ -51,7 +47,10 @@ func (s *Supervisor) EnsureRunning(ctx context.Context) {
 		start, cancel := context.WithTimeout(ctx, startTimeout)
 		defer cancel()
 		if err = s.Start(start); err == nil {
-			status, err = s.waitForStatus(start)
+			retry.Poll(start, pollInterval, startTimeout, func() bool {
+				status, err = s.Status(start)
+				return err == nil
+			})
 		}
 	}
 	switch {
@@ -63,22 +62,6 @@ func (s *Supervisor) EnsureRunning(ctx context.Context) {
 		s.Log.Info("the guard is running", "pid", status.Pid, "entries", status.Entries)
 		for _, missing := range status.Missing {
 			s.Log.Warn("the guard lacks a protection", "missing", missing)
-		}
-	}
-}
-
-func (s *Supervisor) waitForStatus(ctx context.Context) (Status, error) {
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
-	for {
-		status, err := s.Status(ctx)
-		if err == nil {
-			return status, nil
-		}
-		select {
-		case <-ctx.Done():
-			return status, err
-		case <-tick.C:
 		}
 	}
 }
@@ -107,7 +90,7 @@ func StartProcess(helper, dir, socket string) func(context.Context) error {
 }
 
 // Shutdown ends the guard of a host that has no containers of berth any more. Where
-// systemd runs the guard, a new one without deadlines takes its place.
+// systemd runs the guard, systemd starts a new guard without deadlines.
 func Shutdown(ctx context.Context, client *Client) error {
 	entries, err := client.List(ctx)
 	if isNotListening(err) {
@@ -122,19 +105,14 @@ func Shutdown(ctx context.Context, client *Client) error {
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("end the guard: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	for {
+	hasEnded := func() bool {
 		status, err := client.Status(ctx)
-		if isNotListening(err) || err == nil && status.Pid != old.Pid {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("the guard (pid %d) didn't end within %s", old.Pid, startTimeout)
-		case <-time.After(pollInterval):
-		}
+		return isNotListening(err) || err == nil && status.Pid != old.Pid
 	}
+	if !retry.Poll(ctx, pollInterval, startTimeout, hasEnded) {
+		return fmt.Errorf("the guard (pid %d) didn't end within %s", old.Pid, startTimeout)
+	}
+	return nil
 }
 
 // isNotListening reports whether an error shows that no guard has the socket. A guard

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"berth/agent/retry"
 )
 
 const (
@@ -25,29 +27,19 @@ const (
 // enforceDeadline enforces the deadline of one entry until ctx ends or the entry is
 // removed.
 func (t *deadlineTable) enforceDeadline(ctx context.Context, r *runTimer) {
-	retry := minKillRetry
-	for {
-		e, due, wait := t.nextAction(r)
-		rest := min(maxTimerSleep, time.Duration(wait)*time.Millisecond)
-		switch due {
+	for killDelay := minKillRetry; ctx.Err() == nil; {
+		switch e, due, waitMS := t.nextAction(r); due {
+		case actNone:
+			retry.Sleep(ctx, min(maxTimerSleep, time.Duration(waitMS)*time.Millisecond), r.changed)
 		case actTerm:
 			t.terminate(r, &e)
-			continue
+		case actKill:
+			var pause time.Duration
+			pause, killDelay = t.kill(r, &e, killDelay)
+			retry.Sleep(ctx, pause, r.changed)
 		case actForget:
 			_ = t.remove(e.Run) // remove records its error
 			return
-		case actKill:
-			rest, retry = t.kill(r, &e, retry)
-		}
-		timer := time.NewTimer(rest)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return
-		case <-r.changed:
-			timer.Stop()
-			retry = minKillRetry
-		case <-timer.C:
 		}
 	}
 }
@@ -87,30 +79,27 @@ func (t *deadlineTable) writeNotice(e *Entry) error {
 	}
 	written := make(chan error, 1)
 	go func() { written <- t.processes.writeNotice(e.Notice, e.NoticeText) }()
-	timer := time.NewTimer(noticeTimeout)
-	defer timer.Stop()
 	select {
 	case err := <-written:
 		return err
-	case <-timer.C:
+	case <-time.After(noticeTimeout):
 		return errors.New("the notice " + e.Notice + " can't be written in time: its file system may hang")
 	}
 }
 
-// kill kills the run's processes once. rest is the time until the next attempt or
-// check, next the delay after that.
-func (t *deadlineTable) kill(r *runTimer, e *Entry, retry time.Duration) (rest, next time.Duration) {
-	left, err := t.processes.killCgroups(e.Cgroups)
+// kill kills the run's processes once. delay is the pause if processes remain. kill returns the pause until the
+// next attempt or check, and the delay for the next call.
+func (t *deadlineTable) kill(r *runTimer, e *Entry, delay time.Duration) (pause, nextDelay time.Duration) {
+	state, err := t.processes.killCgroups(e.Cgroups)
 	t.recordEntryError(r, err)
-	if left == processesRemain {
-		t.setEmptied(r, false)
-		return retry, min(2*retry, maxKillRetry)
+	t.setEmptied(r, state != processesRemain)
+	switch state {
+	case processesRemain:
+		return delay, min(2*delay, maxKillRetry)
+	case cgroupsEmpty:
+		return emptyCheckInterval, minKillRetry
 	}
-	t.setEmptied(r, true)
-	if left == cgroupsGone {
-		return goneCheckInterval, minKillRetry
-	}
-	return emptyCheckInterval, minKillRetry
+	return goneCheckInterval, minKillRetry
 }
 
 // setEmptied records whether all processes of the run are gone. New processes reset

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"sync"
 	"time"
 
@@ -109,16 +110,13 @@ func (d *Disk) update(space DiskSpace) (before, now diskLevel) {
 // work. On an exhausted disk all containers are frozen, because one container could make the writes of all
 // others fail.
 func (d *Disk) freezeContainers(ctx context.Context, frozen map[string]bool) {
-	wanted, level := map[string]bool{}, d.current()
-	for id, mustStop := range d.cfg.Running() {
-		wanted[id] = level == diskExhausted || level == diskFull && !mustStop
-	}
-	for id := range frozen {
-		if _, exists := wanted[id]; !exists {
-			delete(frozen, id)
-		}
-	}
-	for id, freeze := range wanted {
+	running, level := d.cfg.Running(), d.current()
+	maps.DeleteFunc(frozen, func(id string, _ bool) bool {
+		_, isRunning := running[id]
+		return !isRunning
+	})
+	for id, mustStop := range running {
+		freeze := level == diskExhausted || level == diskFull && !mustStop
 		if current, known := frozen[id]; known && current == freeze {
 			continue
 		}

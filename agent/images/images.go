@@ -40,7 +40,7 @@ type Peers interface {
 // Store has the images of one host. All methods are safe for concurrent use.
 type Store struct {
 	cfg   Config
-	slots sync.Map // oci.Scope of a member → chan struct{}, full during maxMemberPulls pulls
+	slots sync.Map // oci.Scope of a member → *semaphore.Weighted with maxMemberPulls slots
 
 	listMu sync.Mutex // held while the images are read and reported; locked before mu
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"golang.org/x/sync/semaphore"
+
 	"berth/model"
 	"berth/runtime"
 	"berth/runtime/oci"
@@ -55,14 +57,14 @@ func (s *Store) FindOrPull(ctx context.Context, disk *model.StoredDisk) (string,
 	if err == nil {
 		return reference, nil
 	}
-	if errors.Is(err, ErrMissing) {
-		image, err := s.pullForMember(ctx, owner, imageSource(disk.Image), nil)
-		if err == nil {
-			return image.Reference, nil
-		}
+	if !errors.Is(err, ErrMissing) {
+		return "", s.cfg.Unavailable(err)
+	}
+	image, err := s.pullForMember(ctx, owner, imageSource(disk.Image), nil)
+	if err != nil {
 		return "", s.explainError(disk.Image, err)
 	}
-	return "", s.cfg.Unavailable(err)
+	return image.Reference, nil
 }
 
 // readBlobsWith returns a function that reads the blobs of an image from other nodes, with the run or the pass in
@@ -80,16 +82,14 @@ func (s *Store) readBlobsWith(request model.BlobRequest) runtime.BlobReader {
 }
 
 // pullForMember pulls an image for a member of a workspace, or for a run of the member. pullForMember first
-// waits for other pulls of this member, so that others aren't delayed by many images or by a slow registry.
+// waits for other pulls of this member, so that other members aren't delayed by many images or by a slow registry.
 func (s *Store) pullForMember(ctx context.Context, member oci.Scope, source runtime.ImageSource, progress func(oci.PullProgress)) (runtime.Image, error) {
-	stored, _ := s.slots.LoadOrStore(member, make(chan struct{}, maxMemberPulls))
-	slots := stored.(chan struct{})
-	select {
-	case slots <- struct{}{}:
-		defer func() { <-slots }()
-	case <-ctx.Done():
-		return runtime.Image{}, ctx.Err()
+	stored, _ := s.slots.LoadOrStore(member, semaphore.NewWeighted(maxMemberPulls))
+	slots := stored.(*semaphore.Weighted)
+	if err := slots.Acquire(ctx, 1); err != nil {
+		return runtime.Image{}, err
 	}
+	defer slots.Release(1)
 	if count := len(s.known()); count >= maxImages {
 		return runtime.Image{}, fmt.Errorf("%w: the host has %d images, and at most %d are allowed", runtime.ErrNoSpace, count, maxImages)
 	}
@@ -105,21 +105,11 @@ func (s *Store) pull(ctx context.Context, source runtime.ImageSource, progress f
 	return image, err
 }
 
-// registryOf returns the registry of an image reference; empty if the reference is
-// invalid.
-func registryOf(image string) string {
-	reference, err := oci.ParseReference(image)
-	if err != nil {
-		return ""
-	}
-	return reference.Registry()
-}
-
 // imageSource returns the runtime's description of an image. Only the registry of the
 // image gets the login.
 func imageSource(s model.ImageSource) runtime.ImageSource {
 	source := runtime.ImageSource{Reference: s.Reference, Digest: s.Digest, Scope: s.Scope, StaysUntilUsed: s.StaysUntilUsed}
-	if s.Login != nil && s.Login.Host == registryOf(s.Reference) {
+	if reference, err := oci.ParseReference(s.Reference); err == nil && s.Login != nil && s.Login.Host == reference.Registry() {
 		source.Username, source.Password = s.Login.Username, s.Login.Password.Reveal()
 	}
 	return source

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -206,9 +207,7 @@ func (m *Meter) RunReadings() []model.RunReading {
 			continue
 		}
 		r := model.RunReading{Run: running.Run, At: at, Values: m.gpuValues(running.Devices)}
-		for q, value := range values {
-			r.Values[q] = value
-		}
+		maps.Copy(r.Values, values)
 		list = append(list, r)
 	}
 	slices.SortFunc(list, func(x, y model.RunReading) int { return cmp.Compare(x.Run, y.Run) })

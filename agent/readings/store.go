@@ -3,6 +3,7 @@
 package readings
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -22,8 +23,8 @@ const length = int64(time.Hour / Interval)
 // maxAge is the highest age of a current measurement.
 const maxAge = 3 * Interval
 
-// stored lists the quantities whose history the Store has.
-var stored = []gpu.Quantity{
+// storedQuantities lists the quantities whose history the Store has.
+var storedQuantities = []gpu.Quantity{
 	gpu.Utilization, gpu.MemoryUsed, gpu.MemoryTotal, gpu.Power, gpu.Temperature, // MemoryUsed is also RunMemoryUsed
 	model.RunCPU, model.RunMemoryLimit,
 }
@@ -61,13 +62,13 @@ func (s *Store) Add(id string, values map[gpu.Quantity]float64) {
 	at := s.interval(now)
 	x := s.series[id]
 	if x == nil {
-		s.removeOld(at)
+		maps.DeleteFunc(s.series, func(_ string, old *series) bool { return old.last <= at-length }) // not measured for an hour
 		x = &series{first: at, last: at - 1, history: map[gpu.Quantity]*[length]float32{}}
 		s.series[id] = x
 	}
 	x.latest, x.latestAt = values, now
 	x.advance(at)
-	for _, q := range stored {
+	for _, q := range storedQuantities {
 		if value, known := values[q]; known {
 			x.store(q, value)
 		}
@@ -94,15 +95,6 @@ func (x *series) store(q gpu.Quantity, value float64) {
 		x.history[q] = values
 	}
 	values[x.last%length] = float32(value)
-}
-
-// removeOld removes the objects without a measurement in the last hour.
-func (s *Store) removeOld(now int64) {
-	for id, x := range s.series {
-		if x.last <= now-length {
-			delete(s.series, id)
-		}
-	}
 }
 
 // Remove removes the measurements of an object.

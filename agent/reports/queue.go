@@ -2,9 +2,11 @@
 package reports
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
+	"berth/agent/retry"
 	"berth/model"
 )
 
@@ -29,13 +31,10 @@ func New() *Queue {
 // Add queues a report.
 func (q *Queue) Add(report model.Report) {
 	q.mu.Lock()
+	defer q.mu.Unlock()
 	q.waiting = merge(q.waiting, report)
 	q.lastAdded++
-	q.mu.Unlock()
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
+	retry.Notify(q.wake)
 }
 
 // Flush waits until the cluster has recorded all reports added so far.
@@ -68,11 +67,14 @@ func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report
 			}
 			continue
 		}
-		if err := send(ctx, batch); err != nil {
-			q.requeue(batch)
-			continue
+		err := send(ctx, batch)
+		q.mu.Lock()
+		if err != nil {
+			q.waiting = merge(batch, q.waiting)
+		} else {
+			q.setRecorded(last)
 		}
-		q.markRecorded(last)
+		q.mu.Unlock()
 	}
 }
 
@@ -100,18 +102,7 @@ func (q *Queue) takeBatch() (batch model.Report, last uint64, ok bool) {
 	return batch, q.lastAdded, true
 }
 
-func (q *Queue) requeue(batch model.Report) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.waiting = merge(batch, q.waiting)
-}
-
-func (q *Queue) markRecorded(last uint64) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.setRecorded(last)
-}
-
+// setRecorded wakes the callers of Flush. The caller holds mu.
 func (q *Queue) setRecorded(last uint64) {
 	q.lastRecorded = last
 	close(q.recorded)
@@ -121,13 +112,13 @@ func (q *Queue) setRecorded(last uint64) {
 // merge appends later to earlier. Of consecutive reports of one run in the same phase
 // merge keeps only the latest.
 func merge(earlier, later model.Report) model.Report {
-	replaceIfSet(&earlier.Facts, later.Facts)
-	replaceIfSet(&earlier.Devices, later.Devices)
-	replaceIfSet(&earlier.Images, later.Images)
-	replaceIfSet(&earlier.Ready, later.Ready)
-	replaceIfSet(&earlier.Orphans, later.Orphans)
-	replaceIfSet(&earlier.Shares, later.Shares)
-	replaceIfSet(&earlier.Idle, later.Idle)
+	earlier.Facts = cmp.Or(later.Facts, earlier.Facts)
+	earlier.Devices = cmp.Or(later.Devices, earlier.Devices)
+	earlier.Images = cmp.Or(later.Images, earlier.Images)
+	earlier.Ready = cmp.Or(later.Ready, earlier.Ready)
+	earlier.Orphans = cmp.Or(later.Orphans, earlier.Orphans)
+	earlier.Shares = cmp.Or(later.Shares, earlier.Shares)
+	earlier.Idle = cmp.Or(later.Idle, earlier.Idle)
 	for _, run := range later.Runs {
 		earlier.Runs = appendRun(earlier.Runs, run)
 	}
@@ -137,12 +128,6 @@ func merge(earlier, later model.Report) model.Report {
 	earlier.Expired = append(earlier.Expired, later.Expired...)
 	earlier.ProgramErrors = append(earlier.ProgramErrors, later.ProgramErrors...)
 	return earlier
-}
-
-func replaceIfSet[T any](value **T, later *T) {
-	if later != nil {
-		*value = later
-	}
 }
 
 func appendRun(runs []model.RunReport, next model.RunReport) []model.RunReport {

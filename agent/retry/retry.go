@@ -25,13 +25,22 @@ func Backoff(n int) time.Duration {
 
 // Sleep returns after d, when wake receives, or when ctx ends.
 func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 	case <-wake:
-	case <-timer.C:
+	case <-time.After(d):
 	}
+}
+
+// Poll calls isDone at once and then at each interval, until isDone returns true. The result is false if the
+// timeout is over or ctx has ended before.
+func Poll(ctx context.Context, interval, timeout time.Duration, isDone func() bool) bool {
+	for end := time.Now().Add(timeout); !isDone(); {
+		if Sleep(ctx, interval, nil); ctx.Err() != nil || time.Now().After(end) {
+			return false
+		}
+	}
+	return true
 }
 
 // Notify sends to a channel of capacity one without blocking.

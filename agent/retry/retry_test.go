@@ -1,7 +1,9 @@
 package retry
 
 import (
+	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -10,5 +12,21 @@ func TestBackoff(t *testing.T) {
 		if got := Backoff(n); want != 0 && got != want {
 			t.Errorf("after %d failures: %s, want %s", n, got, want)
 		}
+	}
+}
+
+func TestPoll(t *testing.T) {
+	for _, test := range []struct {
+		doneAt, cancelAt time.Duration
+		want             bool
+	}{{0, time.Hour, true}, {3 * time.Second, time.Hour, true}, {3*time.Second + 1, time.Hour, false}, {time.Millisecond, time.Millisecond, false}} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), test.cancelAt)
+			defer cancel()
+			if got := Poll(ctx, time.Second, 3*time.Second, func() bool { return time.Since(start) >= test.doneAt }); got != test.want {
+				t.Errorf("%+v: %t", test, got)
+			}
+		})
 	}
 }

@@ -30,15 +30,6 @@ func (s *Server) Exec(ctx context.Context, run string, spec process.ExecSpec, st
 	if len(spec.Command) == 0 {
 		return 0, model.InvalidField("command", "is required")
 	}
-	return s.execIn(ctx, run, spec, streams)
-}
-
-// HasConnections reports whether a user runs a command in the container of a run, such as a shell, or is
-// connected to one of its ports.
-func (s *Server) HasConnections(run string) bool { return s.limits.isConnected(run) }
-
-// execIn runs a command in a run's container. execIn returns API errors.
-func (s *Server) execIn(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	if err := s.cfg.Runs.CheckRunning(ctx, run); err != nil {
 		return 0, err
 	}
@@ -100,7 +91,7 @@ func (s *Server) ListFiles(ctx context.Context, run, path string) (*listing.List
 func (s *Server) runHelper(ctx context.Context, run string, args []string, streams process.ExecStreams) error {
 	stderr := &limitedBuffer{limit: maxHelperError}
 	streams.Stderr = stderr
-	code, err := s.execIn(ctx, run, process.ExecSpec{Command: slices.Concat([]string{runtime.HelperPath}, args)}, streams)
+	code, err := s.Exec(ctx, run, process.ExecSpec{Command: slices.Concat([]string{runtime.HelperPath}, args)}, streams)
 	if err != nil || code == 0 {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"net"
 	"sync"
 	"time"
 
@@ -97,11 +98,19 @@ func (l *limiter) find(run string) *runRequests {
 
 // countedStream ends a request when the connection is closed.
 type countedStream struct {
-	model.Stream
+	net.Conn
 	end func()
 }
 
 func (s countedStream) Close() error {
 	s.end()
-	return s.Stream.Close()
+	return s.Conn.Close()
+}
+
+// CloseWrite does nothing if the connection can't close its sending side alone: Close would cut off the answer.
+func (s countedStream) CloseWrite() error {
+	if stream, ok := s.Conn.(model.Stream); ok {
+		return stream.CloseWrite()
+	}
+	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"time"
 
+	"berth/agent/retry"
 	"berth/model"
 )
 
@@ -53,10 +54,7 @@ func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.
 		if quiet > drainTime {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(PollInterval):
-		}
+		retry.Sleep(ctx, PollInterval, nil)
 	}
 }
 

@@ -24,59 +24,52 @@ type logReader struct {
 	file *os.File // nil: not created yet
 }
 
-func (r *logReader) close() {
-	if r.file != nil {
-		r.file.Close()
-	}
-}
+func (r *logReader) close() { r.file.Close() } // harmless for nil
 
 // copyTail writes the last lines of the rotated and the current log; a negative
 // number means all lines.
-func (r *logReader) copyTail(lines int) error {
-	if err := r.open(); err != nil {
+func (r *logReader) copyTail(lines int) (err error) {
+	if r.file, err = openIfExists(r.path); err != nil {
 		return err
 	}
-	rotated, err := os.Open(r.path + rotatedSuffix)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	rotated, err := openIfExists(r.path + rotatedSuffix)
+	if err != nil {
 		return err
 	}
-	if rotated != nil {
-		defer rotated.Close()
-	}
+	defer rotated.Close() // harmless for nil
 	start, missing, err := tailStart(r.file, lines)
 	if err != nil {
 		return err
 	}
-	if rotated != nil && missing != 0 {
+	if missing != 0 {
 		rotatedStart, _, err := tailStart(rotated, missing)
 		if err != nil {
 			return err
 		}
-		if _, err := rotated.Seek(rotatedStart, io.SeekStart); err != nil {
-			return err
-		}
-		if _, err := r.copy(rotated); err != nil {
+		if err := r.copyFrom(rotated, rotatedStart); err != nil {
 			return err
 		}
 	}
-	if r.file == nil {
-		return nil
-	}
-	if _, err := r.file.Seek(start, io.SeekStart); err != nil {
-		return err
-	}
-	_, err = r.copy(r.file)
-	return err
+	return r.copyFrom(r.file, start)
 }
 
-// copy writes the rest of a file, and returns the number of bytes read.
-func (r *logReader) copy(file *os.File) (int64, error) { return io.Copy(&r.out, file) }
+// copyFrom writes a file from an offset on. A nil file is empty.
+func (r *logReader) copyFrom(file *os.File, offset int64) error {
+	if file == nil {
+		return nil
+	}
+	_, err := file.Seek(offset, io.SeekStart)
+	if err == nil {
+		_, err = io.Copy(&r.out, file)
+	}
+	return err
+}
 
 // copyNew writes the output since the last call. copyNew follows rotations.
 func (r *logReader) copyNew() (written int64, err error) {
 	for {
 		if r.file == nil {
-			if err := r.open(); err != nil || r.file == nil {
+			if r.file, err = openIfExists(r.path); err != nil || r.file == nil {
 				return written, err
 			}
 		}
@@ -84,7 +77,7 @@ func (r *logReader) copyNew() (written int64, err error) {
 		if err != nil {
 			return written, err
 		}
-		n, err := r.copy(r.file)
+		n, err := io.Copy(&r.out, r.file)
 		written += n
 		if err != nil || !isRotated {
 			return written, err
@@ -118,16 +111,13 @@ func (r *logReader) isRotated() (bool, error) {
 	return err == nil && !os.SameFile(open, current), err
 }
 
-func (r *logReader) open() error {
-	file, err := os.Open(r.path)
+// openIfExists opens a file for reading. The result is nil if there is no such file.
+func openIfExists(path string) (*os.File, error) {
+	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return nil, nil
 	}
-	if err != nil {
-		return err
-	}
-	r.file = file
-	return nil
+	return file, err
 }
 
 // tailStart returns the offset of the last lines of a file, and how many lines the

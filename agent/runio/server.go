@@ -4,7 +4,6 @@ package runio
 
 import (
 	"context"
-	"net"
 
 	"berth/model"
 	"berth/runtime"
@@ -60,15 +59,9 @@ func (s *Server) Dial(ctx context.Context, run string, port int) (model.Stream, 
 		return nil, model.Errorf(model.CodeUnavailable,
 			"port %d in the container of run %s doesn't accept connections: %v; check that its program listens there", port, run, s.cfg.Runs.Redact(run, err))
 	}
-	stream, ok := conn.(model.Stream)
-	if !ok {
-		stream = fullCloseStream{conn}
-	}
-	return countedStream{stream, end}, nil
+	return countedStream{conn, end}, nil
 }
 
-// fullCloseStream is a connection that can't close its sending side alone.
-type fullCloseStream struct{ net.Conn }
-
-// CloseWrite does nothing: closing the connection would cut off the answer.
-func (fullCloseStream) CloseWrite() error { return nil }
+// HasConnections reports whether a user runs a command in the container of a run, such as a shell, or is
+// connected to one of its ports.
+func (s *Server) HasConnections(run string) bool { return s.limits.isConnected(run) }

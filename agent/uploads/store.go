@@ -18,6 +18,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 
 	"berth/model"
@@ -39,7 +40,7 @@ const (
 // Store stores archives in one directory. All methods are safe for concurrent use and return API errors.
 type Store struct {
 	dir   string
-	users sync.Map // prefix → chan struct{}, full during an upload
+	users sync.Map // prefix → *semaphore.Weighted, held during an upload
 }
 
 // Open returns the store in a directory, which it creates, and deletes unfinished archives.
@@ -57,14 +58,12 @@ func Open(dir string) (*Store, error) {
 // Add stores an archive. Its id consists of prefix and the checksum of the archive, so that a repeated
 // upload needs no more space. A user's uploads are stored one after another.
 func (s *Store) Add(ctx context.Context, prefix string, archive io.Reader) (id string, size int64, err error) {
-	stored, _ := s.users.LoadOrStore(prefix, make(chan struct{}, 1))
-	slot := stored.(chan struct{})
-	select {
-	case slot <- struct{}{}:
-		defer func() { <-slot }()
-	case <-ctx.Done():
+	stored, _ := s.users.LoadOrStore(prefix, semaphore.NewWeighted(1))
+	slot := stored.(*semaphore.Weighted)
+	if slot.Acquire(ctx, 1) != nil {
 		return "", 0, context.Cause(ctx)
 	}
+	defer slot.Release(1)
 	used, err := s.usedBy(prefix)
 	if err != nil {
 		return "", 0, storeError(err)

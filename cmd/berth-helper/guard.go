@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"strconv"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -25,7 +24,8 @@ type guardArgs struct {
 	detached    bool // this process is the guard in the background
 }
 
-func parseGuardArgs(args []string) (guardArgs, error) {
+// runGuard runs a guard in the foreground or starts one in the background.
+func runGuard(args []string) error {
 	var a guardArgs
 	flags := flag.NewFlagSet("guard", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
@@ -33,28 +33,20 @@ func parseGuardArgs(args []string) (guardArgs, error) {
 	flags.StringVar(&a.socket, "socket", "", "")
 	flags.BoolVar(&a.daemon, "daemon", false, "")
 	flags.BoolVar(&a.detached, "detached", false, "")
-	if err := flags.Parse(args); err != nil {
-		return a, err
-	}
-	if !filepath.IsAbs(a.dir) || !filepath.IsAbs(a.socket) || flags.NArg() > 0 {
-		return a, errors.New("--dir and --socket with absolute paths are required; --daemon is the only other option")
-	}
-	return a, nil
-}
-
-// runGuard runs a guard in the foreground or starts one in the background.
-func runGuard(args []string) int {
-	a, err := parseGuardArgs(args)
-	if err == nil && a.daemon {
+	err := flags.Parse(args)
+	switch {
+	case err != nil:
+	case !filepath.IsAbs(a.dir) || !filepath.IsAbs(a.socket) || flags.NArg() > 0:
+		err = errors.New("--dir and --socket with absolute paths are required; --daemon is the only other option")
+	case a.daemon:
 		err = startGuard(a)
-	} else if err == nil {
+	default:
 		err = runGuardServer(a)
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "berth-helper guard:", err)
-		return 1
+		return fmt.Errorf("berth-helper guard: %w", err)
 	}
-	return 0
+	return nil
 }
 
 // guardLogMax limits the log of a guard in the background, in bytes. There may be
@@ -81,30 +73,21 @@ func runGuardServer(a guardArgs) error {
 	}
 	protection.RecordCgroup(cgroupErr)
 	server := guard.Server{
-		Dir: a.dir, Socket: a.socket, Protection: protection, Ready: func() { notifyReady(ctx) },
+		Dir: a.dir, Socket: a.socket, Protection: protection, Ready: notifyReady,
 		Log: slog.New(slog.NewTextHandler(out, nil)),
 	}
 	return server.Run(ctx)
 }
 
-// notifyReady reports the start to systemd and then sends watchdog notifications if
-// systemd wants them.
-func notifyReady(ctx context.Context) {
+// notifyReady reports the start to systemd. If systemd has a watchdog, a goroutine resets the watchdog until the
+// process exits.
+func notifyReady() {
 	_, _ = daemon.SdNotify(false, daemon.SdNotifyReady)
-	usec, err := strconv.ParseInt(os.Getenv("WATCHDOG_USEC"), 10, 64)
-	if err != nil || usec <= 0 {
-		return
-	}
-	go func() {
-		tick := time.NewTicker(time.Duration(usec) * time.Microsecond / 3)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
+	if timeout, _ := daemon.SdWatchdogEnabled(false); timeout > 0 {
+		go func() {
+			for range time.Tick(timeout / 3) {
 				_, _ = daemon.SdNotify(false, daemon.SdNotifyWatchdog)
 			}
-		}
-	}()
+		}()
+	}
 }

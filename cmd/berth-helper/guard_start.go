@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent/guard"
+	"berth/agent/retry"
 )
 
 const (
@@ -24,20 +25,20 @@ const (
 // session, cgroup and log, and is reparented to init when this process exits. A guard that doesn't
 // answer is killed, and the next guard loads the stored deadlines.
 func startGuard(a guardArgs) error {
-	client := guard.NewClient(a.socket)
-	s, err := client.Status(context.Background())
+	ctx, client := context.Background(), guard.NewClient(a.socket)
+	s, err := client.Status(ctx)
 	for attempt := 0; err != nil && attempt < 2; attempt++ {
 		if pid := guard.LockHolder(a.dir); pid > 1 && attempt > 0 {
 			fmt.Printf("the guard of %s (pid %d) doesn't answer and is killed\n", a.dir, pid)
 			_ = unix.Kill(pid, unix.SIGKILL)
-			waitFor(guardStartTimeout, func() bool { return guard.LockHolder(a.dir) == 0 })
+			retry.Poll(ctx, guardPollInterval, guardStartTimeout, func() bool { return guard.LockHolder(a.dir) == 0 })
 		}
 		started, failed := startDetached(a)
 		if failed != nil {
 			return failed
 		}
-		waitFor(guardStartTimeout, func() bool {
-			s, err = client.Status(context.Background())
+		retry.Poll(ctx, guardPollInterval, guardStartTimeout, func() bool {
+			s, err = client.Status(ctx)
 			return err == nil && (s.Pid == started || unix.Kill(started, 0) != nil)
 		})
 	}
@@ -46,13 +47,6 @@ func startGuard(a guardArgs) error {
 	}
 	fmt.Printf("the guard of %s is running: pid %d\n", a.dir, s.Pid)
 	return nil
-}
-
-// waitFor polls a condition until it holds or the timeout is over.
-func waitFor(timeout time.Duration, holds func() bool) {
-	for end := time.Now().Add(timeout); !holds() && time.Now().Before(end); {
-		time.Sleep(guardPollInterval)
-	}
 }
 
 // startDetached starts the guard's process. If another guard has locked the directory, the new

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"os/user"
 	goruntime "runtime"
 	"slices"
 	"strconv"
@@ -130,7 +129,7 @@ func (c *containerInit) stopProcesses() (isDone bool) {
 	if !c.seesAll {
 		return true
 	}
-	live := slices.DeleteFunc(readProcesses(c.stop), func(p process) bool { return p.isZombie })
+	live := slices.DeleteFunc(readProcesses(c.stop), func(p process) bool { return p.IsZombie })
 	if len(live) == 0 {
 		return !reap(c.recordEnd) // threads of a zombie may still end
 	}
@@ -164,7 +163,9 @@ func shellCode(status unix.WaitStatus) int {
 }
 
 func spawn(args []string) (pid, code int) {
-	setHome()
+	if os.Getenv("HOME") == "" {
+		_ = os.Setenv("HOME", currentAccount().home) // as images expect
+	}
 	goruntime.LockOSThread() // the capabilities of this thread decide which files the command can be
 	defer goruntime.UnlockOSThread()
 	path, err := "", dropCapabilities()
@@ -202,18 +203,6 @@ func dropCapabilities() error {
 		return fmt.Errorf("drop capabilities: %w", err)
 	}
 	return nil
-}
-
-// setHome sets HOME from the image's /etc/passwd, as images expect.
-func setHome() {
-	if os.Getenv("HOME") != "" {
-		return
-	}
-	home := "/"
-	if account, err := user.LookupId(strconv.Itoa(os.Getuid())); err == nil && account.HomeDir != "" {
-		home = account.HomeDir
-	}
-	_ = os.Setenv("HOME", home)
 }
 
 // reap waits for all children that have exited and passes them to record. One SIGCHLD can stand for

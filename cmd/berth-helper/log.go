@@ -39,7 +39,8 @@ func runLog(target string) int {
 	file := &cappedFile{path: path, limit: limit}
 	file.open() // a container without output has an empty log
 	defer file.close()
-	ignoreTermination()
+	// The shim sends SIGTERM when the container is deleted, but the last lines may still be in the pipe.
+	signal.Ignore(unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 
 	var streams sync.WaitGroup
 	limiter := newOutputLimiter()
@@ -48,12 +49,6 @@ func runLog(target string) int {
 	_ = os.NewFile(fdReady, "ready").Close()
 	streams.Wait()
 	return 0
-}
-
-// ignoreTermination ignores signals, because the shim sends SIGTERM when the
-// container is deleted, and the last lines may still be in the pipe.
-func ignoreTermination() {
-	signal.Ignore(unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 }
 
 // parseTarget parses MAXBYTES:FILE. Both values are in one argument, because the
@@ -79,7 +74,7 @@ type cappedFile struct {
 	size    int64
 	midLine bool  // the last record is partial
 	dropped int64 // bytes since the last successful write
-	reason  error
+	dropErr error // why the latest write has failed
 
 	hasRateNote bool // the current file has rateNote
 }
@@ -106,7 +101,7 @@ func (c *cappedFile) writeDropNote() bool {
 	if c.dropped == 0 {
 		return true
 	}
-	if !c.writeNote(fmt.Sprintf("berth: %d bytes of output are missing here: %v", c.dropped, c.reason)) {
+	if !c.writeNote(fmt.Sprintf("berth: %d bytes of output are missing here: %v", c.dropped, c.dropErr)) {
 		return false
 	}
 	c.dropped = 0
@@ -157,7 +152,7 @@ func (c *cappedFile) write(records []byte) (output int) {
 	}
 	n, err := c.file.Write(records)
 	if err != nil {
-		c.reason = err
+		c.dropErr = err
 		n = bytes.LastIndexByte(records[:n], '\n') + 1
 		_ = c.file.Truncate(c.size + int64(n)) // removes an incomplete record
 	}
@@ -173,7 +168,7 @@ func (c *cappedFile) write(records []byte) (output int) {
 func (c *cappedFile) open() {
 	file, err := os.OpenFile(c.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
 	if err != nil {
-		c.reason = err
+		c.dropErr = err
 		return
 	}
 	c.file, c.size = file, 0

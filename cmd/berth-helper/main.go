@@ -47,21 +47,30 @@ func run(args []string) int {
 	case len(args) == 1 && args[0] == "pause":
 		return runPause()
 	case len(args) == 2 && args[0] == "list":
-		return runList(args[1], os.Stdout)
+		return exitCodeOf(runList(args[1], os.Stdout))
 	case len(args) == 2 && args[0] == "tar-out":
 		return runTarOut(args[1], os.Stdout)
 	case len(args) == 2 && args[0] == "tar-in":
-		return runTarIn(args[1], os.Stdin)
+		return exitCodeOf(runTarIn(args[1], os.Stdin))
 	case len(args) == 5 && args[0] == "sshd" && args[1] == "--port" && args[3] == "--dir":
 		return runSSHD(args[2], args[4])
 	case len(args) == 1 && args[0] == "ssh":
-		return runSSH(os.Stdin, os.Stdout)
+		return exitCodeOf(runSSH(&stdioConn{Reader: os.Stdin, Writer: os.Stdout}))
 	case len(args) > 1 && args[0] == "guard":
-		return runGuard(args[1:])
+		return exitCodeOf(runGuard(args[1:]))
 	case len(args) == 1 && args[0] == "version":
 		fmt.Println(version)
 		return 0
 	}
 	fmt.Fprintln(os.Stderr, usage)
 	return 2
+}
+
+// exitCodeOf prints an error and returns 1, or returns 0 for nil.
+func exitCodeOf(err error) int {
+	if err == nil {
+		return 0
+	}
+	fmt.Fprintln(os.Stderr, err)
+	return 1
 }

@@ -14,10 +14,7 @@ func runPause() int {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, unix.SIGTERM, unix.SIGINT, unix.SIGCHLD)
 	fmt.Println("berth: waiting for SIGTERM")
-	for s := range signals {
-		if s != unix.SIGCHLD {
-			return 0
-		}
+	for <-signals == unix.SIGCHLD {
 		reap(func(int, unix.WaitStatus) {})
 	}
 	return 0

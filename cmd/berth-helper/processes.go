@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -12,18 +11,16 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"berth/agent/guard"
 )
 
 // process is a process of the container, as proc(5) describes it.
 type process struct {
-	pid, parent int
-	start       uint64 // in clock ticks since boot: pid and start identify a process
-	isZombie    bool
-	// isTerminalLeader reports whether the process leads the session of a terminal.
-	isTerminalLeader bool
-	hasTerminal      bool
-	isShell          bool
-	isSSHServer      bool
+	guard.ProcessStat
+	pid         int
+	isShell     bool
+	isSSHServer bool
 	// handled is the signal that makes the program stop in its own way: the stop signal, or SIGTERM;
 	// 0: neither has a handler.
 	handled      unix.Signal
@@ -31,6 +28,9 @@ type process struct {
 	readsPipe    bool // the standard input is a pipe
 	isBackground bool // of a shell without job control: such processes ignore SIGINT and SIGQUIT
 }
+
+// leadsTerminal reports whether the process leads the session of a terminal.
+func (p *process) leadsTerminal() bool { return p.HasTerminal && p.Session == p.pid }
 
 // seesOwnProcesses reports whether /proc shows the processes of this PID namespace, and whether
 // this process is PID 1 there. Otherwise the PIDs in /proc may belong to processes outside of the
@@ -57,33 +57,15 @@ func readProcesses(stop unix.Signal) []process {
 	return all
 }
 
-// Indexes of fields in /proc/PID/stat, counted after the name of the program.
-const (
-	statState    = 0
-	statParent   = 1
-	statSession  = 3
-	statTerminal = 4
-	statStart    = 19
-)
-
-func readProcess(pid int, stop unix.Signal) (p process, err error) {
+func readProcess(pid int, stop unix.Signal) (process, error) {
 	dir := fmt.Sprintf("/proc/%d/", pid)
-	stat, statErr := os.ReadFile(dir + "stat")
+	stat, statErr := guard.ReadStat(pid)
 	status, statusErr := os.ReadFile(dir + "status")
 	command, commandErr := os.ReadFile(dir + "cmdline")
 	if err := errors.Join(statErr, statusErr, commandErr); err != nil {
-		return p, err
+		return process{}, err
 	}
-	// The name may contain parentheses and spaces.
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-	if len(fields) <= statStart {
-		return p, fmt.Errorf("%sstat has only %d fields", dir, len(fields))
-	}
-	p.pid, p.isZombie = pid, strings.Contains("ZX", fields[statState])
-	p.parent, _ = strconv.Atoi(fields[statParent])
-	p.start, _ = strconv.ParseUint(fields[statStart], 10, 64)
-	p.hasTerminal = fields[statTerminal] != "0"
-	p.isTerminalLeader = p.hasTerminal && fields[statSession] == strconv.Itoa(pid)
+	p := process{pid: pid, ProcessStat: stat}
 	p.readCommand(string(command))
 	p.readSignals(string(status), stop)
 	input, _ := os.Readlink(dir + "fd/0") // fails for processes of other users

@@ -19,17 +19,8 @@ import (
 //
 // The host key comes from the client, too: the first line of stdin is the seed of an Ed25519 key in
 // hexadecimal digits. So each client sees the same host key on all instances, and the container stores no key.
-func runSSH(stdin io.Reader, stdout io.Writer) int {
+func runSSH(conn *stdioConn) error {
 	debug.SetGCPercent(20) // saves memory: the server is idle most of the time
-	conn := &stdioConn{Reader: stdin, Writer: stdout}
-	if err := serveSSHClient(conn); err != nil {
-		printError(err)
-		return 1
-	}
-	return 0
-}
-
-func serveSSHClient(conn *stdioConn) error {
 	host, err := readHostKey(conn)
 	if err != nil {
 		return fmt.Errorf("read the host key: %w", err)

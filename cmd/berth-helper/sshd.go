@@ -40,15 +40,13 @@ func runSSHD(port, dir string) int {
 	}
 	server, err := newSSHServer(os.Getenv(explicitKeysVariable), os.Getenv(storedKeysVariable), dir)
 	if err != nil {
-		printError(err)
-		return 1
+		return exitCodeOf(err)
 	}
 	// The kernel's defaults for keep-alives, as in OpenSSH: a terminal survives hours without a network.
 	socket := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: -1, Interval: -1, Count: -1}}
 	listener, err := socket.Listen(context.Background(), "tcp", net.JoinHostPort("", port))
 	if err != nil {
-		printError(err)
-		return 1
+		return exitCodeOf(err)
 	}
 	// While the server handles SIGHUP, its programs start with the default action, also if the server was started with nohup.
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT, unix.SIGHUP)

@@ -159,7 +159,7 @@ func freePort(t *testing.T) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	noErrors(t, err)
 	defer listener.Close()
-	_, port := splitAddr(listener.Addr())
+	_, port, _ := net.SplitHostPort(listener.Addr().String())
 	return port
 }
 

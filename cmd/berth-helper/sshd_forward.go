@@ -3,9 +3,9 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
-	"strconv"
 	"sync"
 	"time"
 
@@ -27,27 +27,26 @@ func forward(ctx context.Context, offer ssh.NewChannel) {
 		_ = offer.Reject(ssh.ConnectionFailed, err.Error())
 		return
 	}
-	channel, requests, err := offer.Accept()
-	if err != nil {
-		conn.Close()
-		return
-	}
-	go ssh.DiscardRequests(requests)
-	join(ctx, channel, conn)
+	join(ctx, conn, offer.Accept)
 }
+
+// tcpChannel is the data with which a channel for a TCP connection is opened.
+type tcpChannel struct {
+	Host       string
+	Port       uint32
+	OriginHost string
+	OriginPort uint32
+}
+
+func joinAddr(host string, port uint32) string { return net.JoinHostPort(host, fmt.Sprint(port)) }
 
 // parseForward returns the network and the address for net.Dial. RFC 4254, section 7.2, and OpenSSH's file
 // PROTOCOL, section 2.4, define the data of the two channel types.
 func parseForward(offer ssh.NewChannel) (network, address string, err error) {
 	if offer.ChannelType() == "direct-tcpip" {
-		var target struct {
-			Host       string
-			Port       uint32
-			OriginHost string
-			OriginPort uint32
-		}
+		var target tcpChannel
 		err := ssh.Unmarshal(offer.ExtraData(), &target)
-		return "tcp", net.JoinHostPort(target.Host, strconv.FormatUint(uint64(target.Port), 10)), err
+		return "tcp", joinAddr(target.Host, target.Port), err
 	}
 	var target struct {
 		Path       string
@@ -58,8 +57,15 @@ func parseForward(offer ssh.NewChannel) (network, address string, err error) {
 	return "unix", target.Path, err
 }
 
-// join copies in both directions until both have ended or ctx ends, and closes both.
-func join(ctx context.Context, channel ssh.Channel, conn net.Conn) {
+// join opens a channel, and copies between the channel and conn until both directions have ended or ctx ends. join
+// closes conn and the channel.
+func join(ctx context.Context, conn net.Conn, open func() (ssh.Channel, <-chan *ssh.Request, error)) {
+	channel, requests, err := open()
+	if err != nil {
+		conn.Close()
+		return
+	}
+	go ssh.DiscardRequests(requests)
 	closeBoth := func() {
 		conn.Close()
 		_ = channel.Close()
@@ -127,7 +133,7 @@ func (l *listeners) handle(ctx context.Context, request *ssh.Request) (answer []
 			return nil, err
 		}
 		if request.Type == "cancel-tcpip-forward" {
-			return nil, l.close(asked.key())
+			return nil, l.close(joinAddr(asked.Host, asked.Port))
 		}
 		return l.listenTCP(ctx, asked)
 	case "streamlocal-forward@openssh.com", "cancel-streamlocal-forward@openssh.com":
@@ -138,21 +144,17 @@ func (l *listeners) handle(ctx context.Context, request *ssh.Request) (answer []
 		if request.Type == "cancel-streamlocal-forward@openssh.com" {
 			return nil, l.close(asked.Path)
 		}
-		return nil, l.listenUnix(ctx, asked.Path, asked.Path, func(net.Conn) (string, []byte) {
+		return nil, l.listenUnix(ctx, asked.Path, func(net.Conn) (string, []byte) {
 			return "forwarded-streamlocal@openssh.com", ssh.Marshal(struct{ Path, Reserved string }{asked.Path, ""})
 		})
 	}
 	return nil, errors.New("unknown request " + request.Type) // such as a keep-alive, for which any answer is enough
 }
 
-func (f forwardedPort) key() string {
-	return net.JoinHostPort(f.Host, strconv.FormatUint(uint64(f.Port), 10))
-}
-
 // listenTCP listens on the loopback address, whatever address the client asks for, as OpenSSH's server does
 // by default. The answer has the port if the client has asked for any free port.
 func (l *listeners) listenTCP(ctx context.Context, asked forwardedPort) (answer []byte, err error) {
-	listener, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.FormatUint(uint64(asked.Port), 10)))
+	listener, err := net.Listen("tcp", joinAddr("127.0.0.1", asked.Port))
 	if err != nil {
 		return nil, err
 	}
@@ -160,24 +162,18 @@ func (l *listeners) listenTCP(ctx context.Context, asked forwardedPort) (answer 
 		asked.Port = uint32(listener.Addr().(*net.TCPAddr).Port)
 		answer = ssh.Marshal(struct{ Port uint32 }{asked.Port})
 	}
-	return answer, l.add(ctx, asked.key(), listener, func(conn net.Conn) (string, []byte) {
-		host, port := splitAddr(conn.RemoteAddr())
-		origin, _ := strconv.ParseUint(port, 10, 16)
-		return "forwarded-tcpip", ssh.Marshal(struct {
-			Host       string
-			Port       uint32
-			OriginHost string
-			OriginPort uint32
-		}{asked.Host, asked.Port, host, uint32(origin)})
+	return answer, l.add(ctx, joinAddr(asked.Host, asked.Port), listener, func(conn net.Conn) (string, []byte) {
+		origin := conn.RemoteAddr().(*net.TCPAddr)
+		return "forwarded-tcpip", ssh.Marshal(tcpChannel{asked.Host, asked.Port, origin.IP.String(), uint32(origin.Port)})
 	})
 }
 
-func (l *listeners) listenUnix(ctx context.Context, key, path string, describe func(net.Conn) (string, []byte)) error {
+func (l *listeners) listenUnix(ctx context.Context, path string, describe func(net.Conn) (string, []byte)) error {
 	listener, err := net.Listen("unix", path)
 	if err != nil {
 		return err
 	}
-	return l.add(ctx, key, listener, describe)
+	return l.add(ctx, path, listener, describe)
 }
 
 // add forwards the connections of a listener to the client. describe returns the type and the data of the
@@ -208,14 +204,7 @@ func (l *listeners) accept(ctx context.Context, listener net.Listener, describe 
 			return
 		}
 		l.serving.Go(func() {
-			kind, data := describe(conn)
-			channel, requests, err := l.client.OpenChannel(kind, data)
-			if err != nil {
-				conn.Close()
-				return
-			}
-			go ssh.DiscardRequests(requests)
-			join(ctx, channel, conn)
+			join(ctx, conn, func() (ssh.Channel, <-chan *ssh.Request, error) { return l.client.OpenChannel(describe(conn)) })
 		})
 	}
 }

@@ -3,10 +3,11 @@ package main
 import (
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -69,26 +70,26 @@ func (p *sessionProcess) startInTerminal(size windowSize) error {
 	return nil
 }
 
-// startPiped uses own pipes, because those of exec.Cmd are closed when the process exits. Another process may
+// startPiped uses own pipes, because the pipes of exec.Cmd are closed when the process exits. Another process may
 // still write to them.
 func (p *sessionProcess) startPiped() (err error) {
-	var input, output, errors *os.File // ends of the process
+	var stdin, stdout, stderr *os.File // the ends of the pipes that the process gets
 	defer func() {
-		closeFiles(input, output, errors)
+		closeFiles(stdin, stdout, stderr)
 		if err != nil {
 			p.disconnect()
 		}
 	}()
-	if input, p.stdin, err = os.Pipe(); err != nil {
+	if stdin, p.stdin, err = os.Pipe(); err != nil {
 		return err
 	}
-	if p.stdout, output, err = os.Pipe(); err != nil {
+	if p.stdout, stdout, err = os.Pipe(); err != nil {
 		return err
 	}
-	if p.stderr, errors, err = os.Pipe(); err != nil {
+	if p.stderr, stderr, err = os.Pipe(); err != nil {
 		return err
 	}
-	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = input, output, errors
+	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = stdin, stdout, stderr
 	return p.cmd.Start()
 }
 
@@ -105,58 +106,42 @@ func closeFiles(files ...*os.File) {
 func (p *sessionProcess) serve(channel ssh.Channel) {
 	defer func() { _ = channel.Close() }()
 	defer p.disconnect()
-	copied := p.copyStreams(channel)
+	var output sync.WaitGroup
+	defer output.Wait()
+	if p.master != nil {
+		go func() { _, _ = io.Copy(p.master, channel) }()
+		output.Go(func() { _, _ = io.Copy(channel, p.master) })
+	} else {
+		go func() {
+			_, _ = io.Copy(p.stdin, channel)
+			p.stdin.Close()
+		}()
+		output.Go(func() { _, _ = io.Copy(channel, p.stdout) })
+		output.Go(func() { _, _ = io.Copy(channel.Stderr(), p.stderr) })
+	}
 	_ = p.cmd.Wait() // sendStatus reads the result
 	p.sendStatus(channel)
 	if p.master != nil {
 		_ = p.master.SetReadDeadline(time.Now().Add(terminalDrainTime))
 	}
-	<-copied
-}
-
-// copyStreams copies the input and the output of the process. copied is closed at the end of the output.
-func (p *sessionProcess) copyStreams(channel ssh.Channel) (copied <-chan struct{}) {
-	done := make(chan struct{})
-	if p.master != nil {
-		go func() { _, _ = io.Copy(p.master, channel) }()
-		go func() {
-			_, _ = io.Copy(channel, p.master)
-			close(done)
-		}()
-		return done
-	}
-	go func() {
-		_, _ = io.Copy(p.stdin, channel)
-		p.stdin.Close()
-	}()
-	go func() {
-		var copying sync.WaitGroup
-		copying.Go(func() { _, _ = io.Copy(channel, p.stdout) })
-		copying.Go(func() { _, _ = io.Copy(channel.Stderr(), p.stderr) })
-		copying.Wait()
-		close(done)
-	}()
-	return done
 }
 
 // sendStatus sends the exit status of the ended process, or the signal that has ended the process.
 func (p *sessionProcess) sendStatus(channel ssh.Channel) {
-	status := p.cmd.ProcessState.Sys().(syscall.WaitStatus)
-	if !status.Signaled() {
-		_, _ = channel.SendRequest("exit-status", false, ssh.Marshal(struct{ Status uint32 }{uint32(status.ExitStatus())}))
+	status := unix.WaitStatus(p.cmd.ProcessState.Sys().(syscall.WaitStatus))
+	if !slices.Contains(sshSignals, status.Signal()) {
+		sendExitCode(channel, shellCode(status))
 		return
 	}
-	for name, number := range signalsByName {
-		if number == status.Signal() {
-			_, _ = channel.SendRequest("exit-signal", false, ssh.Marshal(struct {
-				Name          string
-				Core          bool
-				Message, Lang string
-			}{name, status.CoreDump(), "", ""}))
-			return
-		}
-	}
-	_, _ = channel.SendRequest("exit-status", false, ssh.Marshal(struct{ Status uint32 }{uint32(128 + status.Signal())}))
+	_, _ = channel.SendRequest("exit-signal", false, ssh.Marshal(struct {
+		Name          string
+		Core          bool
+		Message, Lang string
+	}{Name: strings.TrimPrefix(unix.SignalName(status.Signal()), "SIG"), Core: status.CoreDump()}))
+}
+
+func sendExitCode(channel ssh.Channel, code int) {
+	_, _ = channel.SendRequest("exit-status", false, ssh.Marshal(struct{ Status uint32 }{uint32(code)}))
 }
 
 // disconnect closes the terminal or the pipes of the process, and sends no signals, as OpenSSH's server. When a
@@ -164,12 +149,4 @@ func (p *sessionProcess) sendStatus(channel ssh.Channel) {
 // continues until it reads the end of its input or writes to the closed pipes.
 func (p *sessionProcess) disconnect() {
 	closeFiles(p.master, p.stdin, p.stdout, p.stderr)
-}
-
-func splitAddr(address net.Addr) (host, port string) {
-	host, port, err := net.SplitHostPort(address.String())
-	if err != nil {
-		return address.String(), "0"
-	}
-	return host, port
 }

@@ -8,7 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"sync"
+	"slices"
+	"sync/atomic"
 
 	"github.com/pkg/sftp"
 	"golang.org/x/crypto/ssh"
@@ -25,10 +26,9 @@ type session struct {
 	terminal string     // TERM; empty: no terminal requested
 	size     windowSize
 	env      []string
+	started  bool // a process or SFTP
 
-	mu      sync.Mutex
-	started bool
-	process *sessionProcess // nil before the start and for SFTP
+	process atomic.Pointer[sessionProcess] // nil before the start and for SFTP
 }
 
 // Limits of the environment that a client can set.
@@ -118,9 +118,7 @@ func (x *session) start(command string) bool {
 		fmt.Fprintf(x.channel.Stderr(), "berth: %v\n", err)
 		return false
 	}
-	x.mu.Lock()
-	x.process = process
-	x.mu.Unlock()
+	x.process.Store(process)
 	x.started = true
 	return true
 }
@@ -130,7 +128,7 @@ func (x *session) start(command string) bool {
 func (x *session) serveStarted(request string) {
 	switch request {
 	case "shell", "exec":
-		go x.process.serve(x.channel)
+		go x.process.Load().serve(x.channel)
 	case "subsystem":
 		go x.serveSFTP()
 	}
@@ -145,43 +143,35 @@ func (x *session) serveSFTP() {
 		return
 	}
 	defer func() { _ = server.Close() }()
-	status := uint32(0)
+	code := 0
 	if err := server.Serve(); err != nil {
-		status = 1
+		code = 1
 	}
-	_, _ = x.channel.SendRequest("exit-status", false, ssh.Marshal(struct{ Status uint32 }{status}))
+	sendExitCode(x.channel, code)
 }
 
 func (x *session) resize(size windowSize) bool {
 	x.size = size
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.process == nil || x.process.master == nil || size.apply(x.process.master) == nil
+	p := x.process.Load()
+	return p == nil || p.master == nil || size.apply(p.master) == nil
 }
 
-// signalsByName has the signals of RFC 4254, section 6.10.
-var signalsByName = map[string]unix.Signal{
-	"ABRT": unix.SIGABRT, "ALRM": unix.SIGALRM, "FPE": unix.SIGFPE, "HUP": unix.SIGHUP, "ILL": unix.SIGILL,
-	"INT": unix.SIGINT, "KILL": unix.SIGKILL, "PIPE": unix.SIGPIPE, "QUIT": unix.SIGQUIT, "SEGV": unix.SIGSEGV,
-	"TERM": unix.SIGTERM, "USR1": unix.SIGUSR1, "USR2": unix.SIGUSR2,
+// sshSignals are the signals of RFC 4254, section 6.10.
+var sshSignals = []unix.Signal{
+	unix.SIGABRT, unix.SIGALRM, unix.SIGFPE, unix.SIGHUP, unix.SIGILL, unix.SIGINT, unix.SIGKILL,
+	unix.SIGPIPE, unix.SIGQUIT, unix.SIGSEGV, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2,
 }
 
+// signal sends a signal, named as in RFC 4254, to the process of the session.
 func (x *session) signal(name string) bool {
-	number, ok := signalsByName[name]
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if !ok || x.process == nil {
-		return false
-	}
-	return x.process.cmd.Process.Signal(number) == nil
+	number, p := unix.SignalNum("SIG"+name), x.process.Load()
+	return slices.Contains(sshSignals, number) && p != nil && p.cmd.Process.Signal(number) == nil
 }
 
 // disconnect separates the process of the session from the client.
 func (x *session) disconnect() {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.process != nil {
-		x.process.disconnect()
+	if p := x.process.Load(); p != nil {
+		p.disconnect()
 	}
 }
 
@@ -189,8 +179,8 @@ func (x *session) disconnect() {
 // If a name occurs several times, the last value is used.
 func (x *session) environment() []string {
 	env := x.server.account.environment()
-	host, port := splitAddr(x.client.RemoteAddr())
-	ownHost, ownPort := splitAddr(x.client.LocalAddr())
+	host, port, _ := net.SplitHostPort(x.client.RemoteAddr().String()) // the addresses are always those of TCP
+	ownHost, ownPort, _ := net.SplitHostPort(x.client.LocalAddr().String())
 	env = append(env, "SSH_CONNECTION="+host+" "+port+" "+ownHost+" "+ownPort)
 	if x.terminal != "" {
 		env = append(env, "TERM="+x.terminal)
@@ -200,13 +190,16 @@ func (x *session) environment() []string {
 
 // forwardAgent lets the processes of the session use the SSH agent of the client.
 func (x *session) forwardAgent(ctx context.Context) bool {
+	if len(x.agents.open) > 0 { // a session has only one socket
+		return false
+	}
 	dir, err := os.MkdirTemp("", "berth-agent-") // with mode 0700
 	if err != nil {
 		return false
 	}
 	context.AfterFunc(ctx, func() { _ = os.RemoveAll(dir) })
 	socket := filepath.Join(dir, "agent")
-	err = x.agents.listenUnix(ctx, "agent", socket, func(net.Conn) (string, []byte) { return "auth-agent@openssh.com", nil })
+	err = x.agents.listenUnix(ctx, socket, func(net.Conn) (string, []byte) { return "auth-agent@openssh.com", nil })
 	if err != nil {
 		return false
 	}

@@ -34,11 +34,11 @@ const pipeGrace = 2 * time.Second
 // startTimes is a set of processes: the start times by PID.
 type startTimes map[int]uint64
 
-func (s startTimes) has(p *process) bool { start, ok := s[p.pid]; return ok && start == p.start }
-func (s startTimes) add(p *process)      { s[p.pid] = p.start }
+func (s startTimes) has(p *process) bool { start, ok := s[p.pid]; return ok && start == p.Start }
+func (s startTimes) add(p *process)      { s[p.pid] = p.Start }
 
-// order is a signal for a process.
-type order struct {
+// signalOrder is a signal that a process must get.
+type signalOrder struct {
 	pid    int
 	signal unix.Signal
 }
@@ -51,11 +51,11 @@ func newStopPlan() *stopPlan {
 // created looks like the shell until the child starts its program, which hasn't got the signal.
 func (s *stopPlan) isSignaled(p *process) bool {
 	signaled, ok := s.signaled[p.pid]
-	return ok && signaled.start == p.start && signaled.isShell == p.isShell
+	return ok && signaled.Start == p.Start && signaled.isShell == p.isShell
 }
 
 // next returns the signals that are due. live has all processes of the container except zombies.
-func (s *stopPlan) next(live []process, now time.Time) []order {
+func (s *stopPlan) next(live []process, now time.Time) []signalOrder {
 	r := &stopRound{stopPlan: s, now: now, children: childrenByParent(live)}
 	r.signalPrograms(r.children[0])
 	isRunning := func(isShell bool) bool {
@@ -86,7 +86,7 @@ func childrenByParent(live []process) map[int][]*process {
 	}
 	children := map[int][]*process{}
 	for i := range live {
-		parent := live[i].parent
+		parent := live[i].Parent
 		if !pids[parent] {
 			parent = 0
 		}
@@ -100,12 +100,12 @@ type stopRound struct {
 	*stopPlan
 	now      time.Time
 	children map[int][]*process // see childrenByParent
-	orders   []order
+	orders   []signalOrder
 }
 
 func (r *stopRound) send(p *process, signals ...unix.Signal) {
 	for _, signal := range signals {
-		r.orders = append(r.orders, order{p.pid, signal})
+		r.orders = append(r.orders, signalOrder{p.pid, signal})
 	}
 }
 
@@ -139,14 +139,14 @@ func (r *stopRound) signalFirst(p *process) (isRunning bool) {
 
 // hostsSessions reports whether the end of the process would end programs that users have started
 // there: the process is an interactive shell or an SSH server.
-func (p *process) hostsSessions() bool { return p.isShell && p.hasTerminal || p.isSSHServer }
+func (p *process) hostsSessions() bool { return p.isShell && p.HasTerminal || p.isSSHServer }
 
 // signalTerminals sends the signal to the programs in the terminals below p, such as the terminals of
 // tmux or Jupyter, because these programs would end with p. The result is true while such a program is
 // running.
 func (r *stopRound) signalTerminals(p *process) (isRunning bool) {
 	for _, child := range r.children[p.pid] {
-		if child.isTerminalLeader {
+		if child.leadsTerminal() {
 			isRunning = r.signalFirst(child) || isRunning
 		} else {
 			isRunning = r.signalTerminals(child) || isRunning
@@ -191,7 +191,7 @@ func (r *stopRound) terminate(list []*process) {
 		if !mayFinish && !r.terminated.has(p) && !r.isSignaled(p) {
 			r.terminated.add(p)
 			r.send(p, unix.SIGTERM)
-			if p.hasTerminal {
+			if p.HasTerminal {
 				r.send(p, unix.SIGHUP)
 			}
 			r.send(p, unix.SIGCONT)

@@ -8,24 +8,24 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"berth/agent/guard"
 )
 
 // Processes of the tests. The PID is the position in the list plus 10.
-func program(parent int) process { return process{parent: parent, handled: unix.SIGTERM} }
-func simple(parent int) process  { return process{parent: parent} }
-func trapShell(parent int) process {
-	return process{parent: parent, isShell: true, handled: unix.SIGTERM}
-}
-func pipeReader(parent int) process { return process{parent: parent, readsPipe: true} }
+func program(parent int) process    { p := simple(parent); p.handled = unix.SIGTERM; return p }
+func simple(parent int) process     { return process{ProcessStat: guard.ProcessStat{Parent: parent}} }
+func trapShell(parent int) process  { p := program(parent); p.isShell = true; return p }
+func pipeReader(parent int) process { p := simple(parent); p.readsPipe = true; return p }
 func background(p process) process  { p.isBackground = true; return p }
-func onTerminal(p process) process  { p.hasTerminal, p.isTerminalLeader = true, true; return p }
+func onTerminal(p process) process  { p.HasTerminal = true; return p }
 
 // simulateStop returns the signals of a stop, step by step. After each step, these processes end:
 // programs that have handled their signal, shells whose trap could run, and processes without a handler
 // that have got SIGTERM. Processes that read a pipe don't end by themselves: the next step is pipeGrace later.
 func simulateStop(processes []process) string {
 	for i := range processes {
-		processes[i].pid = 10 + i
+		processes[i].pid, processes[i].Session = 10+i, 10+i
 	}
 	plan := newStopPlan()
 	var steps []string
@@ -51,7 +51,7 @@ func simulateStop(processes []process) string {
 		}
 		steps = append(steps, strings.Join(step, ", "))
 		processes = slices.DeleteFunc(slices.Clone(processes), func(p process) bool {
-			waits := p.isShell && slices.ContainsFunc(processes, func(c process) bool { return c.parent == p.pid && !c.isBackground })
+			waits := p.isShell && slices.ContainsFunc(processes, func(c process) bool { return c.Parent == p.pid && !c.isBackground })
 			return plan.terminated.has(&p) && !p.ignoresTerm || plan.isSignaled(&p) && !waits
 		})
 	}
@@ -78,7 +78,7 @@ func TestStopOrder(t *testing.T) {
 		{"a trap inside a trap", []process{trapShell(1), trapShell(10), simple(11)}, "10 TERM, 11 TERM, 12 TERM CONT"},
 		{"a program in a user's shell", []process{program(1), onTerminal(trapShell(0)), program(11)}, "10 TERM, 12 TERM | 11 TERM HUP CONT"},
 		{"a program in tmux", []process{simple(1), program(1), onTerminal(trapShell(11)), program(12)}, "13 TERM | 11 TERM | 10 TERM CONT, 12 TERM HUP CONT"},
-		{"a process that ignores the signal", []process{{parent: 1, ignoresTerm: true}, program(10)}, "11 TERM | 10 TERM CONT"},
+		{"a process that ignores the signal", []process{{ProcessStat: guard.ProcessStat{Parent: 1}, ignoresTerm: true}, program(10)}, "11 TERM | 10 TERM CONT"},
 	} {
 		if got := simulateStop(test.processes); got != test.want {
 			t.Errorf("%s: %s\nwant %s", test.name, got, test.want)

@@ -4,56 +4,57 @@ import (
 	"archive/tar"
 	"bufio"
 	"compress/gzip"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"berth/runtime/archive"
+	"berth/runtime/listing"
 )
+
+// runList writes a listing.Listing of a file or directory to w.
+func runList(path string, w io.Writer) error {
+	l, err := listing.Read(path)
+	if err != nil {
+		return fmt.Errorf("list files: %w", err)
+	}
+	return json.NewEncoder(w).Encode(l)
+}
 
 // runTarOut writes a file or directory to w as a tar archive and returns the exit code. Files that
 // can't be read are reported on stderr, and the exit code is 1.
-func runTarOut(path string, w io.Writer) int {
+func runTarOut(path string, w io.Writer) (code int) {
 	name := filepath.Base(path)
 	if name == string(filepath.Separator) {
 		name = "."
 	}
-	code := 0
-	_, err := archive.Pack(w, func(err error) {
-		printError(err)
-		code = 1
-	}, archive.Source{Path: path, Name: name})
+	_, err := archive.Pack(w, func(err error) { code = exitCodeOf(err) }, archive.Source{Path: path, Name: name})
 	if errors.Is(err, fs.ErrNotExist) {
-		printError(fmt.Errorf("%s doesn't exist", path))
-		return 1
+		return exitCodeOf(fmt.Errorf("%s doesn't exist", path))
 	}
 	if err != nil {
-		printError(fmt.Errorf("write the archive of %s: %w", path, err))
-		return 1
+		return exitCodeOf(fmt.Errorf("write the archive of %s: %w", path, err))
 	}
 	return code
 }
 
 // runTarIn unpacks a tar archive, which may be compressed with gzip, in an existing directory as the
 // current user. The sender of the archive may run any command in this container, so the archive is trusted.
-func runTarIn(dir string, r io.Reader) int {
+func runTarIn(dir string, r io.Reader) error {
 	plain, err := decompress(r)
-	if err != nil {
-		printError(fmt.Errorf("unpack in %s: %w", dir, err))
-		return 1
+	if err == nil {
+		_, err = archive.Unpack(plain, dir, archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}})
 	}
-	_, err = archive.Unpack(plain, dir, archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}})
 	if err != nil {
-		printError(fmt.Errorf("unpack in %s: %w", dir, err))
-		return 1
+		return fmt.Errorf("unpack in %s: %w", dir, err)
 	}
 	// Read the padding, so that the sender doesn't fail.
 	_, _ = io.Copy(io.Discard, plain)
 	_, _ = io.Copy(io.Discard, r)
-	return 0
+	return nil
 }
 
 // decompress returns the content of an archive that may be compressed.
@@ -64,5 +65,3 @@ func decompress(r io.Reader) (io.Reader, error) {
 	}
 	return gzip.NewReader(buffered)
 }
-
-func printError(err error) { fmt.Fprintln(os.Stderr, err) }

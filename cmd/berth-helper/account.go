@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"os"
-	"os/user"
 	"path"
 	"strconv"
 	"strings"
@@ -13,48 +12,33 @@ import (
 
 const defaultShell = "/bin/sh"
 
-// account is the user of all sessions, which is the user of this process.
+// account is the user of this process, and so of all its children and SSH sessions.
 type account struct {
 	name, home, shell string
 }
 
-// currentAccount reads /etc/passwd. HOME of the environment takes precedence,
+// currentAccount reads /etc/passwd of the image. HOME of the environment takes precedence,
 // because it may be on the volume.
 func currentAccount() account {
 	uid := strconv.Itoa(os.Getuid())
-	a := account{name: uid, home: os.Getenv("HOME"), shell: defaultShell}
-	if found, err := user.LookupId(uid); err == nil {
-		a.name = found.Username
-		a.home = cmp.Or(a.home, found.HomeDir)
-	}
-	a.home = cmp.Or(a.home, "/")
-	if shell := loginShell(uid); isUsableShell(shell) {
-		a.shell = shell
-	}
-	return a
-}
-
-func loginShell(uid string) string {
-	passwd, err := os.ReadFile("/etc/passwd")
-	if err != nil {
-		return ""
-	}
+	var entry account
+	passwd, _ := os.ReadFile("/etc/passwd") // an image needn't have the file
 	for line := range strings.Lines(string(passwd)) {
-		if fields := strings.Split(strings.TrimSpace(line), ":"); len(fields) == 7 && fields[2] == uid {
-			return fields[6]
+		if fields := strings.Split(strings.TrimSpace(line), ":"); len(fields) == 7 && fields[2] == uid && line[0] != '#' {
+			entry = account{name: fields[0], home: fields[5], shell: fields[6]}
+			break
 		}
 	}
-	return ""
+	if !isUsableShell(entry.shell) {
+		entry.shell = defaultShell
+	}
+	return account{name: cmp.Or(entry.name, os.Getenv("USER"), uid), home: cmp.Or(os.Getenv("HOME"), entry.home, "/"), shell: entry.shell}
 }
 
 // isUsableShell reports whether a shell can be started. Images often give service
 // users nologin or false, but a client with a valid key gets a shell.
 func isUsableShell(shell string) bool {
-	switch path.Base(shell) {
-	case "nologin", "false":
-		return false
-	}
-	return shell != "" && unix.Access(shell, unix.X_OK) == nil
+	return path.Base(shell) != "nologin" && path.Base(shell) != "false" && unix.Access(shell, unix.X_OK) == nil
 }
 
 // environment returns the container's environment with the variables of a login.
