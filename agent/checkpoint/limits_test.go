@@ -1,7 +1,10 @@
 package checkpoint
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
 
 	"berth/model"
@@ -66,5 +69,46 @@ func TestEarlierDeadline(t *testing.T) {
 		if _, reason := l.Deadline(); reason != test.reason {
 			t.Errorf("lease until %d, max_duration until %d: %q, want %q", test.lease, test.max, reason, test.reason)
 		}
+	}
+}
+
+// The first end of a run counts. A later end may only add details.
+func TestSecondEnd(t *testing.T) {
+	first := model.RunReport{Run: "r", Phase: model.PhaseFailed, Reason: "a"}
+	for _, test := range []struct {
+		phase    model.Phase
+		reason   string
+		isStored bool
+	}{{model.PhaseFailed, "a", true}, {model.PhaseStopped, "a", false}, {model.PhaseFailed, "b", false}} {
+		f, err := Open(filepath.Join(t.TempDir(), "agent.json"))
+		if err == nil {
+			err = errors.Join(f.SaveEnd(first), f.SaveEnd(model.RunReport{Run: "r", Phase: test.phase, Reason: test.reason, Message: "second"}))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if end := f.End("r"); (end.Message == "second") != test.isStored {
+			t.Errorf("%+v: %+v", test, end)
+		}
+	}
+}
+
+func TestFileGrows(t *testing.T) {
+	for size, want := range map[int]int{minFileSize: minFileSize, minFileSize + 1: 2 * minFileSize} {
+		path := filepath.Join(t.TempDir(), "agent.json")
+		err := replaceFile(path, make([]byte, size))
+		if text, _ := os.ReadFile(path); err != nil || len(text) != want {
+			t.Errorf("%d bytes are stored in %d: %v", size, len(text), err)
+		}
+	}
+}
+
+func TestLeastRecentInstanceLosesItsPort(t *testing.T) {
+	d := data{Ports: map[string]hostPorts{}}
+	for port := 1; port <= 50; port++ {
+		d.Ports[strconv.Itoa(port)] = hostPorts{LastStart: uint64(port), ByName: map[string]int{"page": port}}
+	}
+	if port, err := d.pickPort("new", PortRange{First: 1, Last: 50}, func(owner string) bool { return owner == "1" }); port != 2 || err != nil {
+		t.Errorf("port %d, %v; want 2", port, err)
 	}
 }

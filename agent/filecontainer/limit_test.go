@@ -1,9 +1,18 @@
 package filecontainer
 
 import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strconv"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"berth/agent/locks"
 	"berth/model"
+	"berth/runtime"
 )
 
 // TestShareLimit checks whose copies use the limit of a disk. An admin of a workspace can create API keys with further
@@ -24,4 +33,61 @@ func TestShareLimit(t *testing.T) {
 			t.Errorf("%+v: %v", test.other, got)
 		}
 	}
+}
+
+func TestUnknownOwnersShareNoLimit(t *testing.T) {
+	if shareLimit(&model.StoredDisk{Workspace: "w1"}, &model.StoredDisk{Workspace: "w2"}) {
+		t.Error("two workspaces without owners share a limit")
+	}
+}
+
+func TestLimitOfTheNode(t *testing.T) {
+	for count, isRefused := range map[int]bool{maxContainers - 1: false, maxContainers: true} {
+		s := New(Config{})
+		for i := range count {
+			s.containers[strconv.Itoa(i)] = &container{disk: model.StoredDisk{Workspace: "other"}}
+		}
+		if _, err := s.makeRoom(&model.StoredDisk{Workspace: "w"}); (err != nil) != isRefused {
+			t.Errorf("beside %d containers: %v", count, err)
+		}
+	}
+}
+
+// A container has the results of one run, so a request for another run ends the container.
+func TestRequestForAnotherRun(t *testing.T) {
+	s := New(Config{})
+	c := &container{id: ID("v"), disk: model.StoredDisk{Volume: "v", Run: "r1"}, gone: make(chan struct{})}
+	c.ctx, c.end = context.WithCancelCause(t.Context())
+	s.containers[c.id] = c
+	if found, _, _ := s.findOrStart(c.disk); found != c || !s.IsOpen(c.id) {
+		t.Error("the container isn't used for its own run")
+	}
+	found, again, _ := s.findOrStart(model.StoredDisk{Volume: "v", Run: "r2"})
+	if found != nil || again != c.gone || s.IsOpen(c.id) || !errors.Is(context.Cause(c.ctx), errOtherResults) {
+		t.Errorf("for another run: %+v, %v", found, context.Cause(c.ctx))
+	}
+}
+
+func TestResultsMustBeADirectory(t *testing.T) {
+	disk := t.TempDir()
+	results := filepath.Join(disk, runtime.DiskResults)
+	if err := errors.Join(os.MkdirAll(results+"/dir", 0o700), os.Symlink("/etc", results+"/link")); err != nil {
+		t.Fatal(err)
+	}
+	for run, want := range map[string]string{"dir": results + "/dir", "link": "", "missing": ""} {
+		if got := resultsDir(disk, run); got != want {
+			t.Errorf("%s: %q, want %q", run, got, want)
+		}
+	}
+}
+
+func TestDiskThatStaysLocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, start := New(Config{Locks: locks.New()}), time.Now()
+		s.cfg.Locks.Adopt("run-1", locks.Volume("v"))
+		err := s.lock(&container{id: ID("v"), ctx: t.Context(), disk: model.StoredDisk{Volume: "v"}})
+		if model.CodeOf(err) != model.CodeConflict || time.Since(start) != lockTimeout+lockInterval {
+			t.Errorf("after %s: %v", time.Since(start), err)
+		}
+	})
 }

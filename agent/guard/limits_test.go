@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // A deadline is valid at each limit. TestCheck tests one value beyond.
@@ -65,5 +67,69 @@ func TestReplacedTerm(t *testing.T) {
 func TestInvisibleProcess(t *testing.T) {
 	if err := sendSignal(&os.Process{}, 0); err == nil || !strings.Contains(err.Error(), "isn't visible") {
 		t.Errorf("process 0: %v", err)
+	}
+}
+
+func TestLimitsOfTheSignal(t *testing.T) {
+	for signal, isValid := range map[int]bool{-1: false, 0: true, maxSignal: true, maxSignal + 1: false} {
+		d := later("r")
+		d.Signal = signal
+		if err := d.check(); (err == nil) != isValid {
+			t.Errorf("signal %d: %v", signal, err)
+		}
+	}
+}
+
+func TestLengthOfARequest(t *testing.T) {
+	overhead := len(`{"op":"clear","run":""}`)
+	for size, want := range map[int]error{maxLine - 1: ErrUnavailable, maxLine: ErrInvalid} {
+		if err := NewClient("/nowhere").Clear(t.Context(), strings.Repeat("r", size-overhead)); !errors.Is(err, want) {
+			t.Errorf("%d bytes: %.200v, want %v", size, err, want)
+		}
+	}
+}
+
+// If an entry changes during the write of a new deadline, the entry is written again.
+func TestChangeDuringAWrite(t *testing.T) {
+	d := later("r")
+	moved := d
+	moved.Kill++
+	for i, stored := range []Entry{{Deadline: d}, {Deadline: moved}, {Deadline: d, Termed: 1}, {Deadline: d, Killed: 1}, {Deadline: d, Emptied: 1}} {
+		table := deadlineTable{now: func() int64 { return 1 }, timers: map[string]*runTimer{"r": {entry: Entry{Deadline: d}}}, unsaved: map[string]bool{}}
+		if err := table.commit(&d, false, &stored); err != nil || table.unsaved["r"] != (i > 0) {
+			t.Errorf("%+v is on disk: unsaved %t, %v", stored, table.unsaved["r"], err)
+		}
+	}
+}
+
+func TestFileOfAnotherRun(t *testing.T) {
+	s := store{dir: t.TempDir()}
+	if err := s.write(&Entry{Deadline: later("a")}); err != nil {
+		t.Fatal(err)
+	}
+	for run, isValid := range map[string]bool{"a": true, "b": false} {
+		if _, err := readEntry(s.path("a"), run); (err == nil) != isValid {
+			t.Errorf("as the entry of %s: %v", run, err)
+		}
+	}
+}
+
+func TestReadPids(t *testing.T) {
+	dir := t.TempDir()
+	for text, isValid := range map[string]bool{"": true, "0\n7\n": true, "-1\n": false, "x\n": false} {
+		if err := os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := readPids(dir); (err == nil) != isValid {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}
+
+func TestReadStat(t *testing.T) {
+	stat, err := ReadStat(os.Getpid())
+	session, _ := unix.Getsid(0)
+	if err != nil || stat.Parent != os.Getppid() || stat.Session != session || stat.Start == 0 || stat.IsZombie {
+		t.Errorf("%+v, %v", stat, err)
 	}
 }

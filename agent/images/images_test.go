@@ -98,3 +98,12 @@ func TestBlobReadsAreLimited(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheRegistryOfTheLoginGetsThePassword(t *testing.T) {
+	login := &model.RegistryLogin{Host: "registry.test", Username: "eve", Password: model.NewSecret("secret")}
+	for reference, want := range map[string]string{"registry.test/a:1": "secret", "other.test/a:1": "", "no reference": ""} {
+		if got := imageSource(model.ImageSource{Reference: reference, Login: login}).Password; got != want {
+			t.Errorf("%s gets the password %q", reference, got)
+		}
+	}
+}

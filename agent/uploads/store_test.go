@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"berth/model"
@@ -137,3 +138,19 @@ func TestUploadsOfManyWorkspaces(t *testing.T) {
 type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
+
+// Unused archives are deleted at minAge, but not while they are being written.
+func TestAgeOfArchives(t *testing.T) {
+	s, dir := openStore(t)
+	synctest.Test(t, func(t *testing.T) {
+		for name, age := range map[string]time.Duration{"young": minAge - time.Second, "old": minAge, unfinishedPrefix + "old": minAge} {
+			path, at := filepath.Join(dir, name), time.Now().Add(-age)
+			if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Chtimes(path, at, at), s.RemoveUnused(nil)); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := os.Stat(path); (err != nil) != (name == "old") {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
+}
