@@ -3,6 +3,7 @@ package memdb
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -28,21 +29,17 @@ var errDamaged = errors.New("its checksum doesn't hold: the snapshot is damaged,
 func (s *Schema) WriteSnapshot(w io.Writer, txn *Txn) error {
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 1<<16)
-	if _, err := out.WriteString(snapshotMagic); err != nil {
-		return fmt.Errorf("write snapshot: %w", err)
-	}
+	_, _ = out.WriteString(snapshotMagic) // Flush returns the error too
 	for _, t := range s.saved {
 		if err := writeTable(out, t, txn); err != nil {
 			return fmt.Errorf("write snapshot: table %s: %w", t.TableName(), err)
 		}
 	}
-	if err := encoder.NewEncoder(out).Encode(section{}); err != nil {
-		return fmt.Errorf("write snapshot: %w", err)
+	err := cmp.Or(encoder.NewEncoder(out).Encode(section{}), out.Flush())
+	if err == nil {
+		_, err = w.Write(sum.Sum(nil))
 	}
-	if err := out.Flush(); err != nil {
-		return fmt.Errorf("write snapshot: %w", err)
-	}
-	if _, err := w.Write(sum.Sum(nil)); err != nil {
+	if err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	return nil
@@ -126,39 +123,30 @@ func (s *Schema) readTable(dec *cbor.Decoder, txn *Txn) (string, error) {
 // checksumReader returns the bytes of a stream except the last sha256.Size, which are the
 // checksum of the others.
 type checksumReader struct {
-	r   io.Reader
+	r   *bufio.Reader
 	sum hash.Hash // of the returned bytes
-	buf []byte    // read, but not returned yet
-	eof bool
 }
 
 func (c *checksumReader) Read(p []byte) (int, error) {
-	for !c.eof && len(c.buf) <= sha256.Size {
-		chunk := make([]byte, 1<<15)
-		n, err := c.r.Read(chunk)
-		c.buf = append(c.buf, chunk[:n]...)
-		if errors.Is(err, io.EOF) {
-			c.eof = true
-		} else if err != nil {
-			return 0, err
-		}
+	next, err := c.r.Peek(min(len(p)+sha256.Size, c.r.Size()))
+	n := copy(p, next[:max(0, len(next)-sha256.Size)])
+	if err != nil && (n == 0 || !errors.Is(err, io.EOF)) {
+		return 0, err
 	}
-	n := copy(p, c.buf[:max(0, len(c.buf)-sha256.Size)])
-	if n == 0 {
-		return 0, io.EOF
-	}
-	c.sum.Write(c.buf[:n])
-	c.buf = c.buf[n:]
-	return n, nil
+	c.sum.Write(p[:n])
+	return c.r.Discard(n)
 }
 
 // verify checks that the checksum holds and that no bytes follow the last section, neither
 // in the stream nor in what the decoder has read ahead.
 func (c *checksumReader) verify(ahead io.Reader) error {
-	if n, _ := io.Copy(io.Discard, io.MultiReader(ahead, c)); n > 0 {
+	n, err := io.Copy(io.Discard, io.MultiReader(ahead, c))
+	switch stored, _ := c.r.Peek(sha256.Size); {
+	case err != nil:
+		return err
+	case n > 0:
 		return fmt.Errorf("%d bytes follow its end: %w", n, errDamaged)
-	}
-	if !bytes.Equal(c.sum.Sum(nil), c.buf) {
+	case !bytes.Equal(c.sum.Sum(nil), stored):
 		return errDamaged
 	}
 	return nil

@@ -61,14 +61,16 @@ func (t *Table[T]) Get(from Reader, index string, key ...any) *T {
 	return row
 }
 
-// Scan returns the rows whose key begins with these parts, in the order of the index.
+// Scan returns the rows whose key begins with these parts, in the order of the index. The caller may
+// write to the table during a scan, which doesn't see these writes.
 func (t *Table[T]) Scan(from Reader, index string, prefix ...any) iter.Seq[*T] {
-	return typedRows[T](from.Tables().scan(t.tree(index), Key(prefix...)))
+	key := Key(prefix...)
+	return typedRows[T](from.Tables().scan(t.tree(index), key, key))
 }
 
 // ScanFrom returns the rows from a key on, in the order of the index.
 func (t *Table[T]) ScanFrom(from Reader, index string, key ...any) iter.Seq[*T] {
-	return typedRows[T](from.Tables().scanFrom(t.tree(index), Key(key...)))
+	return typedRows[T](from.Tables().scan(t.tree(index), Key(key...), nil))
 }
 
 // ScanReverse returns all rows, from the highest id to the lowest.
@@ -92,11 +94,10 @@ func (t *Table[T]) DeleteAll(from ReadWriter, index string, prefix ...any) {
 	}
 }
 
-// TableName returns the name of the table.
 func (t *Table[T]) TableName() string { return t.Name }
 
 // Rows returns all rows.
-func (t *Table[T]) Rows(txn *Txn) iter.Seq[any] { return txn.scan(t.first, nil) }
+func (t *Table[T]) Rows(txn *Txn) iter.Seq[any] { return txn.scan(t.first, nil, nil) }
 
 // RowCount counts the rows that EncodeRows returns.
 func (t *Table[T]) RowCount(txn *Txn) (n uint64) {
@@ -154,6 +155,17 @@ func First[T any](rows iter.Seq[*T]) *T {
 		return row
 	}
 	return nil
+}
+
+// Filter returns the rows for which a condition is true.
+func Filter[T any](rows iter.Seq[*T], is func(*T) bool) iter.Seq[*T] {
+	return func(yield func(*T) bool) {
+		for row := range rows {
+			if is(row) && !yield(row) {
+				return
+			}
+		}
+	}
 }
 
 // Count returns for how many rows a condition is true.

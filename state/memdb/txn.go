@@ -90,22 +90,13 @@ func (t *Txn) set(tree int, key []byte, row any) (previous any) {
 	return previous
 }
 
-// scan returns the rows of a tree whose key begins with a prefix. Rows that are written
-// during the scan aren't in it.
-func (t *Txn) scan(at int, prefix []byte) iter.Seq[any] {
+// scan returns the rows of a tree from a key on, as long as their keys begin with a prefix. The scan
+// doesn't see rows that are written during the scan.
+func (t *Txn) scan(at int, from, prefix []byte) iter.Seq[any] {
 	return func(yield func(any) bool) {
 		root, release := t.pinTree(at)
 		defer release()
-		root.ascend(prefix, func(x item) bool { return strings.HasPrefix(x.key, string(prefix)) && yield(x.row) })
-	}
-}
-
-// scanFrom returns the rows of a tree from a key on.
-func (t *Txn) scanFrom(at int, key []byte) iter.Seq[any] {
-	return func(yield func(any) bool) {
-		root, release := t.pinTree(at)
-		defer release()
-		root.ascend(key, func(x item) bool { return yield(x.row) })
+		root.ascend(from, func(x item) bool { return strings.HasPrefix(x.key, string(prefix)) && yield(x.row) })
 	}
 }
 
