@@ -97,11 +97,8 @@ func InvalidField(field, format string, args ...any) *Error {
 
 // ErrorOf converts an error into the form for other processes: the first *Error in the chain of err if there is one.
 func ErrorOf(err error) *Error {
-	var e *Error
-	switch {
-	case err == nil:
-		return nil
-	case errors.As(err, &e):
+	switch e, isKnown := errors.AsType[*Error](err); {
+	case err == nil || isKnown:
 		return e
 	case errors.Is(err, context.Canceled):
 		return Errorf(CodeUnavailable, "the request was canceled: %v", err)
@@ -117,8 +114,7 @@ func CodeOf(err error) Code {
 	if err == nil {
 		return ""
 	}
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code
 	}
 	return CodeInternal

@@ -10,7 +10,7 @@ import (
 // text literal, as in Compose files: $${name} stands for ${name}, and $$${name} for a dollar sign
 // and the value. Dollar signs elsewhere have no special meaning.
 //
-// Servers replace all variables but secrets. The node replaces the secrets when the container
+// Servers replace all variables except secrets. The node replaces the secrets when the container
 // starts, so the rendered texts of a RunSpec still have ${name} of secrets, and $${name} where
 // ${name} is literal.
 
@@ -20,6 +20,7 @@ var placeholder = regexp.MustCompile(`(\$+)\{([a-z][a-zA-Z0-9_]*)\}`)
 // secretMark marks the place of a secret while a text is rendered. Texts have no zero bytes.
 const secretMark = "\x00"
 
+// markedName matches {name} with all dollar signs and the secretMark before the brace.
 var markedName = regexp.MustCompile(`\$*` + secretMark + `?\{[a-z][a-zA-Z0-9_]*\}`)
 
 // placeholderNames returns the names of the variables that a text uses.
@@ -66,7 +67,7 @@ func escape(text string) string {
 // nameIn returns the name between the braces of a match.
 func nameIn(match string) string { return match[strings.IndexByte(match, '{')+1 : len(match)-1] }
 
-// expandForNode replaces all variables but secrets, which the node replaces with Expand.
+// expandForNode replaces all variables except secrets, which the node replaces with Expand.
 func expandForNode(text string, values map[string]string, secrets map[string]Secret) string {
 	marked := maps.Clone(values)
 	for name := range secrets {

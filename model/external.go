@@ -1,6 +1,9 @@
 package model
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // MaxExternalLease is the longest lease of an external run.
 const MaxExternalLease = 30 * 24 * time.Hour
@@ -63,13 +66,17 @@ type ModelPrice struct {
 
 // Validate checks the name and the amounts.
 func (p *ModelPrice) Validate() error {
-	switch {
-	case p.Model == "" || len(p.Model) > MaxName:
+	return cmp.Or(
+		ValidateModelName(p.Model),
+		ValidateRange("input_micro_usd_per_million_tokens", p.Input, 0, MaxTokenPrice),
+		ValidateRange("output_micro_usd_per_million_tokens", p.Output, 0, MaxTokenPrice),
+	)
+}
+
+// ValidateModelName checks the name of a language model or a tool.
+func ValidateModelName(name string) error {
+	if name == "" || len(name) > MaxName {
 		return InvalidField("model", "must have 1 to %d bytes", MaxName)
-	case p.Input < 0 || p.Input > MaxTokenPrice:
-		return InvalidField("input_micro_usd_per_million_tokens", "%d is outside 0 to %d", p.Input, MaxTokenPrice)
-	case p.Output < 0 || p.Output > MaxTokenPrice:
-		return InvalidField("output_micro_usd_per_million_tokens", "%d is outside 0 to %d", p.Output, MaxTokenPrice)
 	}
 	return nil
 }

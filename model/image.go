@@ -44,7 +44,6 @@ type ImageName struct {
 	Owner       string    `cbor:"7,keyasint,omitempty"` // the name counts only in instances of this user; empty: in all of the workspace
 }
 
-// Ownership implements Owned.
 func (n *ImageName) Ownership() Ownership { return Ownership{n.Workspace, n.Owner, "the image"} }
 
 // ImagePass permits a node to copy an image from other nodes without a run of the image. A server encrypts the
@@ -95,8 +94,5 @@ func (r *Registry) Validate() error {
 	} else if host != r.Host {
 		return InvalidField("host", "%.80q must be written as %s", r.Host, host)
 	}
-	if r.Username == "" {
-		return InvalidField("username", "is required")
-	}
-	return cmp.Or(validateName("host", r.Host, MaxName), validateName("username", r.Username, MaxName))
+	return cmp.Or(validateRequiredName("username", r.Username), validateName("host", r.Host, MaxName))
 }

@@ -42,7 +42,7 @@ type JoinedHost struct {
 }
 
 func (h *JoinedHost) String() string {
-	return h.Name + " from " + h.From + " on " + h.At.UTC().Format("2006-01-02 15:04 UTC")
+	return h.Name + " from " + h.From + " on " + h.At.UTC().Format(TimeLayout)
 }
 
 // Status returns "valid", "used up", "expired" or "revoked".

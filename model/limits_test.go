@@ -30,7 +30,7 @@ func TestLimitTags(t *testing.T) {
 		if l.Help == "" || l.least < 0 || l.least >= l.most || l.most > MaxMoney {
 			t.Errorf("%s: no doc, or a wrong range: %+v", f.Name, l)
 		}
-		if l.Plan != "" && !l.Plan.IsValid() || !slices.Contains([]string{"", "runs", "gpus"}, l.Holds) ||
+		if l.Plan != "" && l.Plan.Validate("plan") != nil || !slices.Contains([]string{"", "runs", "gpus"}, l.Holds) ||
 			!slices.Contains([]string{"", "admin"}, f.Tag.Get("who")) || !slices.Contains([]string{"", "workspace"}, f.Tag.Get("only")) {
 			t.Errorf("%s: a tag has an unknown value: %s", f.Name, f.Tag)
 		}

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"fmt"
 	"math"
 	"math/bits"
 	"strconv"
@@ -29,10 +30,15 @@ func Cost(rate, ms int64) int64 {
 		return 0
 	}
 	hi, lo := bits.Mul64(uint64(rate), uint64(ms))
-	if hi >= msPerHour {
+	return divide128(hi, lo, msPerHour)
+}
+
+// divide128 divides a number of 128 bits. The result is at most math.MaxInt64.
+func divide128(hi, lo, divisor uint64) int64 {
+	if hi >= divisor {
 		return math.MaxInt64
 	}
-	q, _ := bits.Div64(hi, lo, msPerHour)
+	q, _ := bits.Div64(hi, lo, divisor)
 	return int64(min(q, math.MaxInt64)) // #nosec G115 -- bounded
 }
 
@@ -48,12 +54,7 @@ func MaxAffordableMS(rate, amount int64) int64 {
 	// The largest ms with rate × ms < (amount + 1) × 3 600 000.
 	hi, lo := bits.Mul64(uint64(amount)+1, msPerHour)
 	lo, borrow := bits.Sub64(lo, 1, 0)
-	hi -= borrow
-	if hi >= uint64(rate) {
-		return math.MaxInt64
-	}
-	q, _ := bits.Div64(hi, lo, uint64(rate))
-	return int64(min(q, math.MaxInt64)) // #nosec G115 -- bounded
+	return divide128(hi-borrow, lo, uint64(rate))
 }
 
 // FormatUSD formats micro-USD as USD with two to six decimals, such as "12.50 USD".
@@ -62,19 +63,16 @@ func FormatUSD(micro int64) string {
 	if micro < 0 {
 		sign, micro = "-", -micro
 	}
-	frac := strings.TrimRight(strconv.FormatInt(micro%microUSD+microUSD, 10)[1:], "0")
-	for len(frac) < 2 {
-		frac += "0"
-	}
-	return sign + strconv.FormatInt(micro/microUSD, 10) + "." + frac + " USD"
+	decimals := fmt.Sprintf("%06d", micro%microUSD)
+	return fmt.Sprintf("%s%d.%s%s USD", sign, micro/microUSD, decimals[:2], strings.TrimRight(decimals[2:], "0"))
 }
 
 // ParseUSD parses an amount in USD such as 12, 12.5, 0.000001 or "12.50 USD". Other currencies,
 // signs, exponents and more than six decimals are errors with CodeInvalid.
 func ParseUSD(field, text string) (micro int64, err error) {
 	number, currency, _ := strings.Cut(strings.TrimSpace(text), " ")
-	if plain, ok := strings.CutSuffix(number, "USD"); ok && currency == "" {
-		number, currency = plain, "USD"
+	if currency == "" {
+		number = strings.TrimSuffix(number, "USD")
 	}
 	if currency = strings.TrimSpace(currency); currency != "" && currency != "USD" {
 		return 0, InvalidField(field, "%.40q is in %.20q: amounts are in USD", text, currency)
@@ -83,10 +81,7 @@ func ParseUSD(field, text string) (micro int64, err error) {
 	if !isDigits(whole) || hasPoint && !isDigits(frac) || len(frac) > 6 {
 		return 0, InvalidField(field, "%.40q isn't an amount in USD such as 12.50, of at most six decimals", text)
 	}
-	for len(frac) < 6 {
-		frac += "0"
-	}
-	micro, err = strconv.ParseInt(whole+frac, 10, 64)
+	micro, err = strconv.ParseInt(whole+frac+strings.Repeat("0", 6-len(frac)), 10, 64)
 	if err != nil || micro > MaxMoney {
 		return 0, InvalidField(field, "%.40q is above %s", text, FormatUSD(MaxMoney))
 	}
@@ -94,6 +89,9 @@ func ParseUSD(field, text string) (micro int64, err error) {
 }
 
 func isDigits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
+
+// TimeLayout is the form of a time in messages. The time must be in UTC.
+const TimeLayout = "2006-01-02 15:04 UTC"
 
 // Day is a UTC date, stored as the number of days since 1970-01-01. JSON and text use the form
 // 2006-01-02.

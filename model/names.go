@@ -56,11 +56,8 @@ func ValidateLabel(field, s string, longest int) error {
 		return InvalidField(field, "%d characters; at most %d", len(s), longest)
 	case s[0] == '-' || s[len(s)-1] == '-':
 		return InvalidField(field, "%q must begin and end with a letter or digit", s)
-	}
-	for _, c := range s {
-		if !isLabelRune(c) {
-			return InvalidField(field, "%q may hold a-z, 0-9 and hyphens only", s)
-		}
+	case strings.Trim(s, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
+		return InvalidField(field, "%q may hold a-z, 0-9 and hyphens only", s)
 	}
 	return validateNotID(field, s)
 }
@@ -82,37 +79,25 @@ func ValidateDomain(field, s string) error {
 // Slugify converts a name to a DNS label. The result is empty if the name has no letter or
 // digit of ASCII, or the form of an id.
 func Slugify(name string) string {
-	var b strings.Builder
-	for _, c := range strings.ToLower(name) {
-		if isLabelRune(c) && c != '-' {
-			b.WriteRune(c)
-		} else if b.Len() > 0 && !strings.HasSuffix(b.String(), "-") {
-			b.WriteByte('-')
-		}
-	}
-	slug := b.String()
-	if len(slug) > MaxSlug {
-		slug = slug[:MaxSlug]
-	}
-	if slug = strings.Trim(slug, "-"); idForm.MatchString(slug) {
+	slug := strings.TrimLeft(nonLabelText.ReplaceAllString(strings.ToLower(name), "-"), "-")
+	if slug = strings.TrimRight(slug[:min(len(slug), MaxSlug)], "-"); idForm.MatchString(slug) {
 		return ""
 	}
 	return slug
 }
 
-func isLabelRune(c rune) bool {
-	return c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-'
-}
+// nonLabelText matches characters that are neither small letters of ASCII nor digits.
+var nonLabelText = regexp.MustCompile(`[^a-z0-9]+`)
 
 // plainWords are words of letters, digits and _ . : / @ % + = , - that begin with a letter, a digit
 // or _.
 var plainWords = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.:/@%+=,-]*( [\pL\pN_][\pL\pN_.:/@%+=,-]*)*$`)
 
 // IsPlain reports whether a shell takes a name as text: the name has no character with a special
-// meaning but single blanks, and no word looks like an option.
+// meaning except single blanks, and no word looks like an option.
 func IsPlain(name string) bool { return plainWords.MatchString(name) }
 
-// ShellWord quotes a name for a command line that people copy. Others may have chosen the name.
+// ShellWord quotes a name for a command line that people copy. Another user may have chosen the name.
 func ShellWord(name string) string {
 	if IsPlain(name) && !strings.Contains(name, " ") {
 		return name

@@ -102,7 +102,7 @@ type RunLifetime struct {
 	// boot clock; 0 means none. The leader declares a run ended without a word of its node only
 	// after a deadline that the node has confirmed in this way.
 	EndMS int64 `json:"end_ms,omitempty" cbor:"3,keyasint,omitempty"`
-	// Unused has the parts of LivedMS in which the run held GPUs in vain.
+	// Unused has the parts of LivedMS in which GPUs of the run were broken or idle.
 	Unused UnusedTime `json:"unused,omitzero" cbor:"4,keyasint,omitzero"`
 }
 
@@ -166,7 +166,7 @@ type RunReport struct {
 	OOM      bool         `json:"oom_killed,omitempty" cbor:"7,keyasint,omitempty"`
 	Access   []AccessInfo `json:"access_information,omitempty" cbor:"8,keyasint,omitempty" max:"ports"`
 	LivedMS  int64        `json:"lived_ms,omitempty" cbor:"9,keyasint,omitempty"` // age of the process at the time of Report.Stamp, in milliseconds
-	// Unused has the parts of LivedMS in which the run held GPUs in vain.
+	// Unused has the parts of LivedMS in which GPUs of the run were broken or idle.
 	Unused UnusedTime `json:"unused,omitzero" cbor:"15,keyasint,omitzero"`
 }
 

@@ -79,7 +79,7 @@ type StoredDisk struct {
 	SizeMiB    int64       `json:"size_mib"`
 	Workspace  string      `json:"workspace"`
 	Owner      string      `json:"owner"`
-	LimitOwner string      `json:"limit_owner"` // who uses the limits of the workspace, see state.View.LimitOwner
+	LimitOwner string      `json:"limit_owner"` // see state.View.LimitOwner
 	Instance   string      `json:"instance"`
 	Name       string      `json:"name"` // name of the instance, for messages
 	Image      ImageSource `json:"-"`    // of the last run that has used the disk

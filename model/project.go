@@ -28,14 +28,11 @@ type Project struct {
 
 // Validate checks the fields that a user can set.
 func (p *Project) Validate() error {
-	switch {
-	case p.Title == "":
-		return InvalidField("title", "is required")
-	case p.Status == "":
+	if p.Status == "" {
 		return InvalidField("status", "is empty: a project begins as %s", ProjectActive)
 	}
 	return cmp.Or(
-		validateName("title", p.Title, MaxName),
+		validateRequiredName("title", p.Title),
 		validateNotID("title", p.Title),
 		validateText("description", TextOf(p.Description), MaxText),
 		validateName("icon", TextOf(p.Icon), MaxName),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"reflect"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -27,7 +28,7 @@ const (
 	maxNodeCapacity  = 1 << 40 // of each resource: a sum over all nodes can't overflow
 )
 
-// reportLimits has the values of the tag max of fields in a Report: the largest number of bytes of a text, of entries of a
+// reportLimits has the limit for each word in the tag max of the fields of a Report: the largest number of bytes of a text, of entries of a
 // list, or the largest number. Without the tag, a text has at most MaxNodeID bytes, a list has at most MaxReportChanges
 // changes, and a number isn't checked. The tag min has the smallest number; absent: 0.
 var reportLimits = map[string]int{
@@ -42,9 +43,7 @@ func eachReportPart(v reflect.Value, field string, tag reflect.StructTag, visit 
 	most := reportLimits[tag.Get("max")]
 	switch v.Kind() {
 	case reflect.Pointer:
-		if !v.IsNil() {
-			eachReportPart(v.Elem(), field, tag, visit)
-		}
+		eachReportPart(v.Elem(), field, tag, visit) // nil has no parts
 	case reflect.Struct:
 		for i := range v.NumField() {
 			f := v.Type().Field(i)
@@ -93,8 +92,8 @@ func (r *Report) Validate() (err error) {
 			err = validateCount(field, v.Len(), cmp.Or(most, MaxReportChanges))
 		case v.Kind() == reflect.String && v.Len() > most:
 			err = InvalidField(field, "%d bytes; at most %d", v.Len(), most)
-		case v.CanInt() && (v.Int() < int64(least) || v.Int() > int64(most)):
-			err = InvalidField(field, "%d is outside %d to %d", v.Int(), least, most)
+		case v.CanInt():
+			err = ValidateRange(field, v.Int(), int64(least), int64(most))
 		}
 	})
 	return err
@@ -122,7 +121,7 @@ func (r Report) WithinLimits() Report {
 	return short
 }
 
-// cutText returns a text of at most that many bytes. A text that was cut ends with an ellipsis.
+// cutText returns a text of at most the given number of bytes. A text that was cut ends with an ellipsis.
 func cutText(text string, most int) string {
 	const ellipsis = "…"
 	if len(text) <= most {
@@ -141,23 +140,20 @@ func (b *Heartbeat) Validate() error {
 	err := cmp.Or(
 		validateText("stamp.boot_id", b.Stamp.BootID, MaxNodeID),
 		validateCount("runs", len(b.Runs), MaxNodeRuns),
+		ValidateRange("stamp.boottime_ms", b.Stamp.BoottimeMS, 0, maxNodeCapacity),
 	)
-	if ms := b.Stamp.BoottimeMS; ms < 0 || ms > maxNodeCapacity {
-		err = cmp.Or(err, error(InvalidField("stamp.boottime_ms", "%d is outside 0 to %d", ms, maxNodeCapacity)))
-	}
 	for i := range b.Runs {
 		err = cmp.Or(err, validateText("runs", b.Runs[i].Run, MaxNodeID))
 	}
 	return err
 }
 
+var hostName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]*$`)
+
 // ValidateNodeName checks a host name. Operators choose nodes by their names, so two names must
 // not look the same.
 func ValidateNodeName(field, name string) error {
-	isPlain := func(c rune) bool {
-		return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || strings.ContainsRune("-._", c)
-	}
-	if name == "" || len(name) > MaxName || strings.ContainsFunc(name, func(c rune) bool { return !isPlain(c) }) || strings.ContainsRune("-._", rune(name[0])) {
+	if len(name) > MaxName || !hostName.MatchString(name) {
 		return InvalidField(field, "%.80q isn't the name of a host: use 1 to %d letters, digits, hyphens, dots and underscores, and begin with a letter or digit", name, MaxName)
 	}
 	return nil

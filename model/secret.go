@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 )
 
@@ -27,12 +28,7 @@ type Secret struct {
 func NewSecret(text string) Secret { return Secret{&text} }
 
 // Reveal returns the text of the secret, and "" for the zero value.
-func (s Secret) Reveal() string {
-	if s.text == nil {
-		return ""
-	}
-	return *s.text
-}
+func (s Secret) Reveal() string { return TextOf(s.text) }
 
 const redacted = "[redacted]"
 
@@ -97,12 +93,7 @@ func (r SecretRef) EnvName() string { return cmp.Or(r.Env, r.Name) }
 func (r SecretRef) Key() string { return "secret " + r.Name }
 
 func hasSecretFor(refs []SecretRef, variable string) bool {
-	for _, r := range refs {
-		if r.EnvName() == variable {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(refs, func(r SecretRef) bool { return r.EnvName() == variable })
 }
 
 func validateSecretRefs(refs []SecretRef) error {

@@ -35,10 +35,7 @@ var publicKeyForm = regexp.MustCompile(`^(ssh|ecdsa|sk)-[a-zA-Z0-9@.-]+ [A-Za-z0
 
 // Validate checks the name and the form of the key.
 func (k *SSHKey) Validate() error {
-	if k.Name == "" {
-		return InvalidField("name", "is required")
-	}
-	if err := cmp.Or(validateName("name", k.Name, MaxName), validateNotID("name", k.Name), validateText("public_key", k.PublicKey, MaxText)); err != nil {
+	if err := cmp.Or(validateRequiredName("name", k.Name), validateNotID("name", k.Name), validateText("public_key", k.PublicKey, MaxText)); err != nil {
 		return err
 	}
 	if !publicKeyForm.MatchString(k.PublicKey) {

@@ -30,7 +30,7 @@ type LedgerEntry struct {
 	Model            string `json:"model,omitempty" cbor:"15,keyasint,omitempty"`
 	PromptTokens     int64  `json:"prompt_tokens,omitempty" cbor:"16,keyasint,omitempty"`
 	CompletionTokens int64  `json:"completion_tokens,omitempty" cbor:"17,keyasint,omitempty"`
-	// Unused has the time on this day in which the run held GPUs in vain. BrokenReason says which GPU was broken.
+	// Unused has the time on this day in which GPUs of the run were broken or idle. BrokenReason says which GPU was broken.
 	Unused       UnusedTime `json:"unused,omitzero" cbor:"18,keyasint,omitzero"`
 	BrokenReason string     `json:"broken_reason,omitempty" cbor:"19,keyasint,omitempty" doc:"why time isn't charged"`
 }
@@ -126,7 +126,7 @@ type UsageRow struct {
 	MS        int64     `json:"charged_ms" doc:"running time of runs, also of free runs"`
 	GPUMS     int64     `json:"gpu_ms" doc:"charged time multiplied by the number of GPUs"`
 	Runs      int64     `json:"runs" doc:"number of charged runs; a run over midnight counts on both days, and a run over the full hour in both hours"`
-	// GPUs that runs held in vain:
+	// Idle and broken GPUs:
 	IdleGPUMS   int64 `json:"idle_gpu_ms,omitempty" doc:"part of gpu_ms in which the GPUs were idle"`
 	IdleSpent   int64 `json:"idle_micro_usd,omitempty" doc:"part of spent_micro_usd for idle GPUs, with the cores and memory of their runs"`
 	BrokenGPUMS int64 `json:"broken_gpu_ms,omitempty" doc:"GPU time that isn't charged, because a GPU of the run was broken; absent if the rows are hours"`
@@ -150,7 +150,7 @@ type RunMetering struct {
 	GrantedMS         int64  `json:"granted_ms"`         // age up to which the cost is reserved
 	Reserved          int64  `json:"reserved_micro_usd"` // reserved but not charged yet
 	DeadlineConfirmed bool   `json:"deadline_confirmed"` // the node has confirmed that it enforces the deadline
-	// Unused has the time in which the run held GPUs in vain. BrokenReason says which GPU was broken.
+	// Unused has the time in which GPUs of the run were broken or idle. BrokenReason says which GPU was broken.
 	Unused       UnusedTime `json:"unused,omitzero"`
 	BrokenReason string     `json:"broken_reason,omitempty"`
 }
@@ -181,8 +181,5 @@ func (p *Price) Validate() error {
 	default:
 		return InvalidField("resource", "%.40q is none of gpu, cpu, memory", p.Resource)
 	}
-	if p.Amount < 0 || p.Amount > MaxRate {
-		return InvalidField("amount_micro_usd_per_hour", "%d is outside 0 to %d", p.Amount, MaxRate)
-	}
-	return nil
+	return ValidateRange("amount_micro_usd_per_hour", p.Amount, 0, MaxRate)
 }

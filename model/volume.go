@@ -67,12 +67,9 @@ func (v *Volume) MayHaveData() bool { return v.OnDisk || v.IsLost() }
 // the given time. A zero time with atOnce false means never.
 func PurgeTime(policy string, at time.Time) (when time.Time, atOnce bool) {
 	days, limited := strings.CutPrefix(policy, "retain:")
-	if !limited {
-		return time.Time{}, policy == "delete"
-	}
 	n, err := strconv.Atoi(days)
-	if err != nil {
-		return time.Time{}, false // an invalid policy deletes nothing
+	if !limited || err != nil { // an invalid policy deletes nothing
+		return time.Time{}, policy == "delete"
 	}
 	return at.AddDate(0, 0, n), false
 }

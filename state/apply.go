@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -127,24 +126,33 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 type entryTx struct {
 	*memdb.Txn
 	rules
-	env             Envelope
-	index           uint64
-	term            uint64
-	at              time.Time
-	events          []model.Event // of this entry so far
-	result          Result
-	changedNodes    []string       // by this entry so far
-	grown           []share        // of rows that this entry has added or made larger
-	position        *position      // after this entry
-	openBooks       *billing.Books // see books
-	deniedWorkspace string         // in which admission has refused the command
-	refusalEvent    *model.Event   // is added if the command is refused and the refusal has an audit record
-	skipOutcome     bool           // a retry must be decided again, though the command succeeded
-	derivedIDs      uint64         // number of ids from derivedID
-	gangEnders      []string       // runs whose end also ends their gangs, for stopGangs
-	replacement     *database      // restored database that replaces the present one; nil: none
-	fatal           error          // why this server can't follow the log
+
+	// Set before the command is applied:
+	env      Envelope
+	index    uint64
+	term     uint64
+	at       time.Time
+	position *position // after this entry
+
+	// Collected while the command is applied, and dropped if the command is refused:
+	result         Result
+	events         []model.Event
+	changedNodes   []string
+	grown          []spaceUse     // of rows that this entry has added or made larger, for checkSpace
+	openBooks      *billing.Books // see books
+	derivedIDs     uint64         // number of ids from derivedID
+	gangEndingRuns []string       // runs whose end also ends their gangs, for stopGangs
+
+	// Set by the command for the steps after the command:
+	deniedWorkspace string       // in which admission has refused the command
+	refusalEvent    *model.Event // is added if the command is refused and the refusal has an audit record
+	skipOutcome     bool         // a retry must be decided again, though the command succeeded
+	replacement     *database    // restored database that replaces the present one; nil: none
+	fatal           error        // why this server can't follow the log
 }
+
+// view returns the state with the writes of this entry so far.
+func (t *entryTx) view() View { return View{txn: t.Txn} }
 
 // Result is the result of a log entry. Err is the refusal of the command, for the caller.
 type Result struct {
@@ -196,11 +204,7 @@ func (t *entryTx) applyOnce(cmd Command) Result {
 	}
 	t.result = Result{Index: t.index}
 	if err := t.applyCommand(cmd); err != nil {
-		var e *model.Error
-		if !errors.As(err, &e) {
-			e = model.Errorf(model.CodeInternal, "%v", err)
-		}
-		return Result{Index: t.index, Err: e}
+		return Result{Index: t.index, Err: model.ErrorOf(err)}
 	}
 	return t.result
 }
@@ -287,10 +291,8 @@ var outcomes = memdb.NewTable("outcomes", func(o *outcome) []byte { return memdb
 
 // previousResult returns the result of a request that the log already has.
 func (t *entryTx) previousResult() (Result, bool) {
-	if id := t.env.RequestID; id != "" {
-		if o := outcomes.Get(t, "id", id); o != nil {
-			return o.replay(), true
-		}
+	if o := outcomes.Get(t, "id", t.env.RequestID); o != nil { // no outcome has an empty id
+		return o.replay(), true
 	}
 	if t.env.IdempotencyKey == nil {
 		return Result{}, false
@@ -336,7 +338,7 @@ func (t *entryTx) storeOutcome(r Result) {
 	// again.
 	if idem := t.env.IdempotencyKey; idem != nil && !t.skipOutcome && (r.Err == nil || r.Err.Code == model.CodeInvalid) {
 		o := &outcome{ID: "key:" + idem.Scope, Body: idem.Body, Until: t.at.Add(idempotencyRetention).UnixMicro(), Result: r}
-		if isMemberRole(t.env.Role) {
+		if t.env.Role.IsMember() {
 			o.User, o.Workspace = t.env.Principal, t.env.Workspace
 		}
 		outcomes.Put(t, o)

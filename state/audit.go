@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"math/bits"
@@ -35,7 +36,7 @@ const singleRefusals = 100
 // this hour, and whether this one gets a record: after singleRefusals, only each time that the number
 // has doubled. So a member can't fill the audit log, which would delete the records of others.
 func (t *entryTx) countRefusal() (count uint64, isRecorded bool) {
-	n := refusalCount{Hour: t.at.Unix() / 3600, Owner: ownerOf(t, share{workspace: t.env.Workspace, user: t.env.Principal})}
+	n := refusalCount{Hour: t.at.Unix() / 3600, Owner: ownerOf(t, spaceUse{workspace: t.env.Workspace, user: t.env.Principal})}
 	if old := refusals.Get(t, "id", n.Owner); old != nil && old.Hour == n.Hour {
 		n.Count = old.Count
 	}
@@ -51,14 +52,11 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 		return
 	}
 	n := &model.AuditRecord{Number: 1, Index: t.index, At: t.at, Actor: t.env.Principal, Key: t.env.Key, Role: t.env.Role,
-		Action: auditActions[typeOf(cmd)], Target: res.Object, Result: "ok", RequestID: t.env.RequestID}
-	if n.Target == "" {
-		n.Target = commandTarget(cmd)
-	}
+		Action: auditActions[typeOf(cmd)], Target: cmp.Or(res.Object, commandTarget(cmd)), Result: "ok", RequestID: t.env.RequestID}
 	if res.Err != nil {
 		n.Result = string(res.Err.Code)
 	}
-	if res.Err != nil && isMemberRole(t.env.Role) {
+	if res.Err != nil && t.env.Role.IsMember() {
 		count, isRecorded := t.countRefusal()
 		if !isRecorded {
 			return
@@ -137,7 +135,7 @@ var auditActions = func() map[Type]string {
 // pruneAudits deletes the records up to a number, except the latest record: the checksum of the
 // next record depends on it.
 func (t *entryTx) pruneAudits(upTo uint64) {
-	last := lastAudit(View{txn: t.Txn})
+	last := lastAudit(t)
 	for r := range audits.Scan(t, "id") {
 		if r.Number > upTo || r.Number == last {
 			return
@@ -149,7 +147,7 @@ func (t *entryTx) pruneAudits(upTo uint64) {
 // restoreAudits keeps the present records during a restore. If the snapshot has more records,
 // this is a new cluster that replaces a lost one, and the records of the snapshot stay.
 func (t restorer) restoreAudits(present View) {
-	if lastAudit(present) < lastAudit(View{txn: t.Txn}) {
+	if lastAudit(present) < lastAudit(t) {
 		return
 	}
 	audits.DeleteAll(t, "id")
@@ -158,8 +156,8 @@ func (t restorer) restoreAudits(present View) {
 	}
 }
 
-func lastAudit(v View) uint64 {
-	if last := audits.Last(v.txn); last != nil {
+func lastAudit(in memdb.Reader) uint64 {
+	if last := audits.Last(in); last != nil {
 		return last.Number
 	}
 	return 0
@@ -208,7 +206,7 @@ func (c *FoldHistory) apply(t *entryTx) error {
 // foldDenials adds up the counts of denials before a day. The sum for each workspace and code
 // is in the row of day 0.
 func (t *entryTx) foldDenials(before model.Day) {
-	for _, old := range collect(denials.Scan(t, "id")) {
+	for old := range denials.Scan(t, "id") {
 		if old.Day == 0 || old.Day >= before {
 			continue
 		}
@@ -221,35 +219,21 @@ func (t *entryTx) foldDenials(before model.Day) {
 	}
 }
 
-// foldAll deletes those of the runs that ended before a time, in µs since 1970.
+// foldAll deletes the runs with these ids that ended before a time, in µs since 1970.
 func (t runRules) foldAll(ids []string, before int64) {
 	for _, id := range ids {
 		r := runs.Get(t, "id", id)
-		if r == nil || !isFoldable(r) || r.Times.Ended.UnixMicro() >= before {
-			continue
+		// The status of an instance depends on its latest run, so this run stays.
+		if r != nil && isFoldable(r) && r.Times.Ended.UnixMicro() < before && instanceOfLatest(t, r) == nil {
+			t.books().DeleteEntries(r.ID)
+			runs.Delete(t, r)
 		}
-		if inst := instances.Get(t, "id", r.Instance); inst != nil && inst.Run == id {
-			continue // the status of the instance depends on its latest run
-		}
-		t.books().DeleteEntries(r.ID)
-		runs.Delete(t, r)
 	}
 }
 
 // FoldableRuns returns the ended runs that FoldHistory may delete, in the order of their ends.
 // The latest run of each instance isn't among them.
 func (v View) FoldableRuns(before time.Time) iter.Seq[*model.Run] {
-	return func(yield func(*model.Run) bool) {
-		for r := range runs.Scan(v.txn, "ended") {
-			if !r.Times.Ended.Before(before) {
-				return
-			}
-			if inst := v.Instance(r.Instance); inst != nil && inst.Run == r.ID {
-				continue
-			}
-			if !yield(r) {
-				return
-			}
-		}
-	}
+	old := takeWhile(runs.Scan(v.txn, "ended"), func(r *model.Run) bool { return r.Times.Ended.Before(before) })
+	return memdb.Filter(old, func(r *model.Run) bool { return instanceOfLatest(v.txn, r) == nil })
 }

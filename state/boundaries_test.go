@@ -48,7 +48,7 @@ func TestCommandLimits(t *testing.T) {
 			}
 			return c
 		}},
-		{"idle timeout of a workspace", boundaryAdmin, model.MinIdleTimeout, model.MaxIdleTimeout, func(n int64) Command {
+		{"idle timeout of a workspace", boundaryAdmin, 5 * 60, model.MaxIdleTimeout, func(n int64) Command {
 			return &UpdateWorkspace{ID: "w0", IdleTimeout: &n}
 		}},
 		{"warning of an idle instance", boundaryAdmin, 60, model.MaxIdleTimeout, func(n int64) Command {

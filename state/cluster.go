@@ -3,8 +3,10 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"reflect"
 	"time"
 
+	"berth/gpu"
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
@@ -14,6 +16,11 @@ import (
 var clusters = memdb.NewTable("cluster", func(*model.Cluster) []byte { return memdb.Key("cluster") })
 
 func (t *entryTx) cluster() *model.Cluster { return clusters.Get(t, "id", "cluster") }
+
+// epoch returns the incarnation and the index of this entry.
+func (t *entryTx) epoch() gpu.Epoch {
+	return gpu.Epoch{Incarnation: t.cluster().Incarnation, Index: t.index}
+}
 
 // InitCluster is the first entry of a cluster. It creates the cluster, its default workspace
 // and the built-in templates. In an existing cluster the command changes nothing, so every
@@ -33,8 +40,7 @@ func (c *InitCluster) apply(t *entryTx) error {
 	clusters.Put(t, &model.Cluster{
 		ID: c.ID, Name: c.Name, Incarnation: 1, Version: 1, CreatedAt: t.at, ModifyIndex: t.index,
 	})
-	name := "default"
-	def := &CreateWorkspace{ID: c.Workspace, Name: &name, Plan: model.PlanScale}
+	def := &CreateWorkspace{ID: c.Workspace, Name: new("default"), Plan: model.PlanScale}
 	if err := def.apply(t); err != nil {
 		return err
 	}
@@ -90,7 +96,7 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	t.addEventOf("cluster.updated", &n, "", "cluster "+n.Name+" updated")
 	killSwitchEvent(t, n.ID, "", "the cluster", old.KillSwitch, n.KillSwitch)
 	if n.KillSwitch && !old.KillSwitch {
-		for _, w := range collect(workspaces.Scan(t, "id")) {
+		for w := range workspaces.Scan(t, "id") {
 			t.workspaces.stopRuns(w.ID, model.ReasonKillSwitch, "the cluster's kill switch was switched on by "+t.env.Principal)
 		}
 	}
@@ -112,8 +118,8 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 		n.Creation = *c.Creation
 	}
 	if plan := c.Defaults.Plan; plan != nil {
-		if !plan.IsValid() {
-			return model.InvalidField("new_workspace_defaults.plan", "%.40q is none of basic, pro, scale, enterprise", *plan)
+		if err := plan.Validate("new_workspace_defaults.plan"); err != nil {
+			return err
 		}
 		n.Defaults.Plan = *plan
 	}
@@ -148,13 +154,13 @@ func (c *ResetClock) apply(t *entryTx) error {
 	}
 	t.at, t.position.At = now, t.env.At
 	t.position.ClockResets++
-	for _, r := range collect(runs.Scan(t, "id")) {
+	for r := range runs.Scan(t, "id") {
 		if !r.Phase.IsTerminal() || !r.ExpiresAt.IsZero() {
 			t.runs.redate(r, ahead)
 		}
 	}
 	t.devices.redate()
-	for _, m := range collect(billing.Meters.All(t)) {
+	for m := range billing.Meters.All(t) {
 		t.books().Redate(m)
 	}
 	t.redateOutcomes(now.Add(ahead))
@@ -196,7 +202,7 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 		dated.At = e.At.Add(-ahead)
 		n.ProgramError = &dated
 	}
-	if n.ProgramError != old.ProgramError || n.IdleWarning != old.IdleWarning || !n.KeptUntil.Equal(old.KeptUntil) || n.Times != old.Times || !n.Since.Equal(old.Since) || !n.ExpiresAt.Equal(old.ExpiresAt) || !n.StepsExpireAt.Equal(old.StepsExpireAt) || !n.NotBefore.Equal(old.NotBefore) {
+	if !reflect.DeepEqual(&n, old) {
 		t.put(&n)
 	}
 }
@@ -205,7 +211,7 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 // shortens the others to the usual retention.
 func (t *entryTx) redateOutcomes(was time.Time) {
 	longest := t.at.Add(idempotencyRetention).UnixMicro()
-	for _, old := range collect(outcomes.Scan(t, "id")) {
+	for old := range outcomes.Scan(t, "id") {
 		switch {
 		case old.Until < was.UnixMicro():
 			outcomes.Delete(t, old)
@@ -220,7 +226,7 @@ func (t *entryTx) redateOutcomes(was time.Time) {
 // redate moves the times of all devices that are in the future back to the state's time, after the clock was set
 // back. A failed order for a slice is deleted, so that the GPU gets its next order soon.
 func (t deviceRules) redate() {
-	for _, old := range collect(devices.Scan(t, "id")) {
+	for old := range devices.Scan(t, "id") {
 		d := *old
 		d.EvictedAt, d.FaultySince = earliest(d.EvictedAt, t.at), earliest(d.FaultySince, t.at)
 		if o := d.SliceOrder; o != nil && (o.Ordered.After(t.at) || o.Failed.After(t.at)) {

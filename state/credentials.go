@@ -86,61 +86,29 @@ func (t *entryTx) addSecretEvent(s *model.NamedSecret, what string) {
 	}
 }
 
-// deleteSecrets deletes the secrets of a user in a workspace. Without a user, it deletes all secrets
-// of the workspace.
-func (t workspaceRules) deleteSecrets(workspaceID, user string) {
-	for _, s := range collect(secrets.Scan(t, "id", workspaceID)) {
-		if user == "" || s.Owner == user {
-			secrets.Delete(t, s)
-		}
-	}
-}
-
-// findSecret returns the secret that an instance of the owner gets by this name: the owner's, or else
-// that of the workspace. So no instance gets the secret of another user, whoever has created or
-// started the instance.
-func findSecret(in memdb.Reader, workspaceID, owner, name string) *model.NamedSecret {
-	if owner != "" {
-		if own := secrets.Get(in, "id", workspaceID, owner, name); own != nil {
-			return own
-		}
-	}
-	return secrets.Get(in, "id", workspaceID, "", name)
-}
-
 // checkSecrets refuses the start of an instance that needs a missing secret.
 func (t instanceRules) checkSecrets(inst *model.Instance) error {
 	for _, r := range inst.Spec.Secrets {
-		if findSecret(t, inst.Workspace, inst.Owner, r.Name) == nil {
-			return missingSecretError(inst, r.Name)
+		if _, err := t.view().Secret(inst, r.Name); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-func missingSecretError(inst *model.Instance, name string) error {
-	return model.Errorf(model.CodeConflict, "instance %s needs the secret %s, and neither %s nor the workspace has a secret of this name: create it with berth secret set %s",
-		inst.Name, name, cmp.Or(inst.Owner, "its owner"), name)
-}
-
-// Secret returns the secret that an instance gets by this name. The error says which secret is
-// missing.
+// Secret returns the secret that an instance gets by this name: that of the instance's owner, or else that of the
+// workspace. So no instance gets the secret of another user, whoever has created or started the instance.
 func (v View) Secret(inst *model.Instance, name string) (*model.NamedSecret, error) {
-	if s := findSecret(v.txn, inst.Workspace, inst.Owner, name); s != nil {
+	if s := cmp.Or(secrets.Get(v.txn, "id", inst.Workspace, inst.Owner, name), secrets.Get(v.txn, "id", inst.Workspace, "", name)); s != nil {
 		return s, nil
 	}
-	return nil, missingSecretError(inst, name)
+	return nil, model.Errorf(model.CodeConflict, "instance %s needs the secret %s, and neither %s nor the workspace has a secret of this name: create it with berth secret set %s",
+		inst.Name, name, cmp.Or(inst.Owner, "its owner"), name)
 }
 
 // Secrets returns the shared secrets of a workspace, then those of a user, each in order of name.
 func (v View) Secrets(workspaceID, user string) iter.Seq[*model.NamedSecret] {
-	return func(yield func(*model.NamedSecret) bool) {
-		for s := range secrets.Scan(v.txn, "id", workspaceID) {
-			if (s.Owner == "" || s.Owner == user) && !yield(s) {
-				return
-			}
-		}
-	}
+	return memdb.Filter(secrets.Scan(v.txn, "id", workspaceID), func(s *model.NamedSecret) bool { return s.Owner == "" || s.Owner == user })
 }
 
 // registries has the logins to image registries by canonical host name. The passwords are
@@ -182,7 +150,7 @@ type RemoveRegistry struct {
 }
 
 func (c *RemoveRegistry) apply(t *entryTx) error {
-	old := View{txn: t.Txn}.Registry(c.Host)
+	old := t.view().Registry(c.Host)
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "there is no login to registry %.80q", c.Host)
 	}
@@ -234,8 +202,7 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 	if old := authorizedKeys.Get(t, "id", w.ID, t.env.Principal); old != nil {
 		all = *old
 	}
-	for i := range all.Keys {
-		old := &all.Keys[i]
+	for _, old := range all.Keys {
 		switch {
 		case old.Name == n.Name:
 			return model.Errorf(model.CodeExists, "you have an SSH key %q in workspace %s: choose another name, or delete the key first", n.Name, w.Slug)
@@ -288,16 +255,6 @@ func findSSHKey(in *model.AuthorizedKeys, id string) *model.SSHKey {
 	return nil
 }
 
-// deleteSSHKeys deletes the SSH keys of a user in a workspace. Without a user, it deletes the SSH keys
-// of all users there.
-func (t workspaceRules) deleteSSHKeys(workspaceID, user string) {
-	for _, a := range collect(authorizedKeys.Scan(t, "id", workspaceID)) {
-		if user == "" || a.User == user {
-			authorizedKeys.Delete(t, a)
-		}
-	}
-}
-
 // restoreSSHKeys replaces the SSH keys of a snapshot by the keys of the state before the restore: a key that
 // was deleted after the snapshot must open nothing. If the snapshot is of another cluster, its keys stay.
 func (t restorer) restoreSSHKeys(present View) {
@@ -314,13 +271,7 @@ func (t restorer) restoreSSHKeys(present View) {
 
 // UsersOfSSHKey returns the rows that contain a public key: the users who have stored the key, with the workspaces.
 func (v View) UsersOfSSHKey(publicKey string) iter.Seq[*model.AuthorizedKeys] {
-	return func(yield func(*model.AuthorizedKeys) bool) {
-		for a := range authorizedKeys.Scan(v.txn, "id") {
-			if a.Contains(publicKey) && !yield(a) {
-				return
-			}
-		}
-	}
+	return memdb.Filter(authorizedKeys.Scan(v.txn, "id"), func(a *model.AuthorizedKeys) bool { return a.Contains(publicKey) })
 }
 
 // AuthorizedKeys returns the SSH keys of a user in a workspace; nil when there are none.

@@ -26,8 +26,8 @@ var devices = &memdb.Table[gpu.Device]{Name: "devices", Indexes: []memdb.Index[g
 // reserve gives a run all its devices, or none and the reason. This function alone adds
 // holders, so it ensures that at most 1000 milli of a device are held.
 func (t deviceRules) reserve(run *model.Run, node *model.Node, want []model.DeviceAllocation, epoch gpu.Epoch) (reason, message string) {
-	if reason, message = checkDeviceShares(run, want); reason != "" {
-		return reason, message
+	if !matchesRequest(run, want) {
+		return "bad_suggestion", "the scheduler's choice doesn't match the request"
 	}
 	for _, a := range want {
 		d := devices.Get(t, "id", a.UUID)
@@ -49,21 +49,16 @@ func (t deviceRules) reserve(run *model.Run, node *model.Node, want []model.Devi
 	return "", ""
 }
 
-// checkDeviceShares checks that the devices of a suggestion are distinct, and that their number
-// and shares are what the run asks for.
-func checkDeviceShares(run *model.Run, want []model.DeviceAllocation) (reason, message string) {
-	milli := run.Resources.MilliPerGPU()
+// matchesRequest reports whether devices are distinct, and whether their number and shares are what a run asks for.
+func matchesRequest(run *model.Run, want []model.DeviceAllocation) bool {
 	seen := map[string]bool{}
 	for _, a := range want {
-		if a.Milli != milli || seen[a.UUID] {
-			return "bad_suggestion", "the scheduler's choice doesn't match the request"
+		if a.Milli != run.Resources.MilliPerGPU() || seen[a.UUID] {
+			return false
 		}
 		seen[a.UUID] = true
 	}
-	if len(want) != run.Resources.GPUCount {
-		return "bad_suggestion", "the scheduler's choice doesn't match the request"
-	}
-	return "", ""
+	return len(want) == run.Resources.GPUCount
 }
 
 // acceptedDeviceProblems don't refuse a log entry: the scheduler alone avoids such devices.
@@ -99,17 +94,8 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 // isParentOrSliceHeld reports whether a run holds the parent of a slice, or a slice of a
 // parent. A device and its slices can't be held at once.
 func (t deviceRules) isParentOrSliceHeld(d *gpu.Device) bool {
-	if d.Parent != "" {
-		if p := devices.Get(t, "id", d.Parent); p != nil && p.Node == d.Node && len(p.Holders) > 0 {
-			return true
-		}
-	}
-	for child := range devices.Scan(t, "parent", d.UUID) {
-		if child.Node == d.Node && len(child.Holders) > 0 {
-			return true
-		}
-	}
-	return false
+	isHeld := func(o *gpu.Device) bool { return o != nil && o.Node == d.Node && len(o.Holders) > 0 }
+	return d.Parent != "" && isHeld(devices.Get(t, "id", d.Parent)) || memdb.Count(devices.Scan(t, "parent", d.UUID), isHeld) > 0
 }
 
 // markReleasing marks the devices of an ended run: their node still has to confirm that nothing
@@ -254,7 +240,8 @@ func (t deviceRules) addConflictEvent(node *model.Node, uuids []string) {
 // address.
 func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added map[string]string) {
 	var missing []*gpu.Device
-	for _, d := range collect(devices.Scan(t, "node", node.ID)) {
+	var names []string
+	for d := range devices.Scan(t, "node", node.ID) {
 		hasLeft := len(listed) > 0 && d.ListedAtBoot != node.Stamp.BootID
 		if listed[d.UUID] || d.Missing && d.LeftHost == hasLeft {
 			continue
@@ -271,15 +258,11 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 			t.addEvent(model.Event{Type: "device.replaced", Object: n.ReplacedBy, Node: node.ID,
 				Message: fmt.Sprintf("%s was replaced: %s is in the place of %s", t.name(&n), n.ReplacedBy, n.UUID)})
 		case !d.Missing && devices.Get(t, "id", d.UUID) != nil:
-			missing = append(missing, &n)
+			missing, names = append(missing, &n), append(names, t.name(&n))
 		}
 	}
 	if len(missing) == 0 {
 		return
-	}
-	names := make([]string, len(missing))
-	for i, d := range missing {
-		names[i] = t.name(d)
 	}
 	t.addEventOf("device.missing", missing[0], gpu.ReasonMissing, "the driver doesn't list "+shortList(names)+" any more")
 	t.addRunFaults(missing...)
@@ -288,7 +271,7 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 // deleteMissing deletes missing devices while a node has more than model.MaxNodeDevices. New MIG
 // slices have new UUIDs, and a node may invent any number. Devices in use stay.
 func (t deviceRules) deleteMissing(node *model.Node) {
-	all := collect(devices.Scan(t, "node", node.ID))
+	all := slices.Collect(devices.Scan(t, "node", node.ID))
 	excess := len(all) - model.MaxNodeDevices
 	for _, d := range all {
 		if excess > 0 && d.Missing && len(d.Holders) == 0 && d.Blocked == "" {
@@ -339,7 +322,7 @@ func (t deviceRules) setBlocked(node string, orphans []model.Orphan) {
 			by[uuid] = o.Container
 		}
 	}
-	for _, d := range collect(devices.Scan(t, "node", node)) {
+	for d := range devices.Scan(t, "node", node) {
 		if d.Blocked != by[d.UUID] {
 			n := *d
 			n.Blocked = by[d.UUID]
@@ -372,7 +355,7 @@ func (c *ClearDevice) apply(t *entryTx) error {
 		return err
 	}
 	d := *old
-	d.Cleared = gpu.Epoch{Incarnation: t.cluster().Incarnation, Index: t.index}
+	d.Cleared = t.epoch()
 	d.SliceOrder = d.SliceOrder.WithoutFailure()
 	t.devices.put(&d)
 	t.devices.resume(&d)

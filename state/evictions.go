@@ -31,19 +31,14 @@ func (c *EvictRuns) apply(t *entryTx) error {
 			continue
 		}
 		limit.count(gpus, t.at)
-		t.devices.noteEviction(gpus)
+		for _, d := range gpus {
+			n := *d
+			n.EvictedAt = t.at
+			t.devices.put(&n)
+		}
 		t.runs.stop(run, model.ReasonGPUFailed, describeFault(t, gpus[0])+"; it starts again on another GPU")
 	}
 	return nil
-}
-
-// noteEviction stores that the runs of some GPUs are evicted now.
-func (t deviceRules) noteEviction(gpus []*gpu.Device) {
-	for _, d := range gpus {
-		n := *devices.Get(t, "id", d.UUID)
-		n.EvictedAt = t.at
-		t.put(&n)
-	}
 }
 
 // maxGPUFailures is how many runs of an instance in a row may end because of a GPU without using up a restart. After
@@ -52,8 +47,8 @@ const maxGPUFailures = 3
 
 // wantsEviction reports whether the fault policy moves a run from its faulty GPUs.
 func wantsEviction(in memdb.Reader, run *model.Run) bool {
-	inst, node := instances.Get(in, "id", run.Instance), nodes.Get(in, "id", run.Node)
-	if inst == nil || inst.Run != run.ID || inst.Desired != model.DesiredRunning || inst.NextRun != "" ||
+	inst, node := instanceOfLatest(in, run), nodes.Get(in, "id", run.Node)
+	if inst == nil || inst.Desired != model.DesiredRunning || inst.NextRun != "" ||
 		run.Desired != model.RunDesiredRunning || !run.Phase.IsActive() || run.Phase == model.PhaseStopping ||
 		node == nil || !node.Reachable {
 		return false
@@ -104,7 +99,7 @@ func faultyGPUs(in memdb.Reader, run *model.Run) (gpus []*gpu.Device) {
 			continue
 		}
 		for _, d := range faultyDevicesOf(in, run) {
-			if !slices.ContainsFunc(gpus, func(o *gpu.Device) bool { return o.UUID == d.UUID }) {
+			if !slices.ContainsFunc(gpus, isSameDevice(d)) {
 				gpus = append(gpus, d)
 			}
 		}
@@ -148,21 +143,24 @@ func compareFaults(a, b *gpu.Device) int {
 
 // runsOnFaultyGPUs returns the active runs that use faulty GPUs, in the order of their ids.
 func runsOnFaultyGPUs(in memdb.Reader) (all []*model.Run) {
-	add := func(d *gpu.Device) {
-		for _, h := range d.Holders {
+	for d := range devices.Scan(in, "faulty") {
+		for _, h := range holdersOf(in, d) {
 			if run := runs.Get(in, "id", h.Run); run != nil && run.Phase.IsActive() {
 				all = append(all, run)
 			}
 		}
 	}
-	for d := range devices.ScanFrom(in, "faulty") {
-		add(d)
-		for slice := range devices.Scan(in, "parent", d.UUID) {
-			add(slice)
-		}
-	}
 	slices.SortFunc(all, func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) })
 	return slices.Compact(all)
+}
+
+// holdersOf returns the holders of a GPU and of its slices.
+func holdersOf(in memdb.Reader, d *gpu.Device) []gpu.Holder {
+	holders := slices.Clone(d.Holders)
+	for slice := range devices.Scan(in, "parent", d.UUID) {
+		holders = append(holders, slice.Holders...)
+	}
+	return holders
 }
 
 // EvictionPlan has the runs that leave their broken GPUs.
@@ -187,9 +185,7 @@ func PlanEvictions(v View, now time.Time, canMove func(*model.Run) bool) (plan E
 		gpus := faultyGPUs(v.txn, run)
 		if at := limit.allowedAt(gpus); !at.IsZero() {
 			plan.Waiting++
-			if plan.Next.IsZero() || at.Before(plan.Next) {
-				plan.Next = at
-			}
+			plan.Next = earliestKnown(plan.Next, at)
 			continue
 		}
 		limit.count(gpus, now)
@@ -206,8 +202,8 @@ type evictionLimit struct {
 }
 
 const (
-	evictionWindow = 5 * time.Minute
-	evictableShare = 4 // a quarter of the GPUs, at least one
+	evictionWindow  = 5 * time.Minute
+	evictionDivisor = 4 // a quarter of the GPUs, at least one
 	// EvictionLimitMessage describes this limit to users.
 	EvictionLimitMessage = "only a quarter of all GPUs is emptied within 5 minutes"
 )
@@ -223,19 +219,14 @@ func newEvictionLimit(in memdb.Reader, at time.Time) *evictionLimit {
 		}
 	}
 	slices.SortStableFunc(l.recent, func(a, b *gpu.Device) int { return a.EvictedAt.Compare(b.EvictedAt) })
-	l.most = max(1, total/evictableShare)
+	l.most = max(1, total/evictionDivisor)
 	return l
 }
 
 // allowedAt returns from when on the runs of some GPUs may be evicted; zero: now. If there was no eviction within the
 // window, the runs of any number of GPUs may be evicted together: otherwise a run with many GPUs could never move.
 func (l *evictionLimit) allowedAt(gpus []*gpu.Device) time.Time {
-	added := len(gpus)
-	for _, d := range gpus {
-		if l.includes(d) {
-			added--
-		}
-	}
+	added := memdb.Count(slices.Values(gpus), func(d *gpu.Device) bool { return !slices.ContainsFunc(l.recent, isSameDevice(d)) })
 	excess := len(l.recent) + added - l.most
 	if len(l.recent) == 0 || added == 0 || excess <= 0 {
 		return time.Time{}
@@ -243,8 +234,8 @@ func (l *evictionLimit) allowedAt(gpus []*gpu.Device) time.Time {
 	return l.recent[min(excess, len(l.recent))-1].EvictedAt.Add(evictionWindow)
 }
 
-func (l *evictionLimit) includes(d *gpu.Device) bool {
-	return slices.ContainsFunc(l.recent, func(o *gpu.Device) bool { return o.UUID == d.UUID })
+func isSameDevice(d *gpu.Device) func(*gpu.Device) bool {
+	return func(o *gpu.Device) bool { return o.UUID == d.UUID }
 }
 
 // count counts GPUs whose runs are evicted at a time.
@@ -252,14 +243,14 @@ func (l *evictionLimit) count(gpus []*gpu.Device, at time.Time) {
 	for _, d := range gpus {
 		n := *d
 		n.EvictedAt = at
-		l.recent = slices.DeleteFunc(l.recent, func(o *gpu.Device) bool { return o.UUID == d.UUID })
+		l.recent = slices.DeleteFunc(l.recent, isSameDevice(d))
 		l.recent = append(l.recent, &n)
 	}
 }
 
 // describeFault says since when a GPU has a fault, for the users of its runs.
 func describeFault(in memdb.Reader, d *gpu.Device) string {
-	name, since, problem := d.NameOn(nodeName(in, d.Node)), d.FaultySince.Format(timeLayout), d.Problem()
+	name, since, problem := d.NameOn(nodeName(in, d.Node)), d.FaultySince.Format(model.TimeLayout), d.Problem()
 	switch {
 	case d.IsLost():
 		return fmt.Sprintf("its %s is lost since %s", name, since)
@@ -274,7 +265,7 @@ func describeSharedGPU(in memdb.Reader, run *model.Run) string {
 	for _, a := range run.Devices {
 		if d := devices.Get(in, "id", a.UUID); d != nil && d.Node == run.Node && d.Problem().Reason == gpu.ReasonHeldByOther {
 			return fmt.Sprintf("a process that no run has started also uses its %s since %s, so the run may lack GPU memory or speed: ask an admin of the cluster to stop the process",
-				d.NameOn(nodeName(in, d.Node)), d.FaultySince.Format(timeLayout))
+				d.NameOn(nodeName(in, d.Node)), d.FaultySince.Format(model.TimeLayout))
 		}
 	}
 	return ""
@@ -296,7 +287,6 @@ func GPUFaultMessage(v View, inst *model.Instance, now time.Time, canMove func(*
 
 // evictionOutlook says what will happen to a run on a faulty GPU.
 func evictionOutlook(v View, inst *model.Instance, run *model.Run, faulty []*gpu.Device, now time.Time, canMove func(*model.Run) bool) string {
-	isWanted := wantsEviction(v.txn, run)
 	node := v.Node(run.Node)
 	switch {
 	case hasFailingGPUs(run, faulty):
@@ -305,7 +295,7 @@ func evictionOutlook(v View, inst *model.Instance, run *model.Run, faulty []*gpu
 		return "the run goes on there"
 	case !canMove(run):
 		return "the run goes on there, because no other place could hold it"
-	case isWanted:
+	case wantsEviction(v.txn, run):
 		if at := newEvictionLimit(v.txn, now).allowedAt(faultyGPUs(v.txn, run)); !at.IsZero() {
 			return fmt.Sprintf("the run starts again on another GPU after %s, because %s", at.Format("15:04 UTC"), EvictionLimitMessage)
 		}
@@ -326,11 +316,7 @@ func (t deviceRules) explainBroken(d *gpu.Device) {
 	if !d.IsLost() {
 		reason = fmt.Sprintf("%s was broken (%s)", t.name(d), d.Reason)
 	}
-	holders := slices.Clone(d.Holders)
-	for slice := range devices.Scan(t, "parent", d.UUID) {
-		holders = append(holders, slice.Holders...)
-	}
-	for _, h := range holders {
+	for _, h := range holdersOf(t, d) {
 		t.books().SetBrokenReason(h.Run, reason)
 	}
 }

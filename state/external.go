@@ -46,10 +46,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 	t.result.Object, t.result.Run = run.ID, run.ID
 	t.claimBooks(run)
 	denial := t.admit(admissionRequest{workspace: w, user: run.User, at: t.at, needs: runTotalsOf(&run.Resources), countsWaiting: true})
-	if denial == nil {
-		denial = t.checkExternalRuns(run, w)
-	}
-	if denial != nil {
+	if denial = cmp.Or(denial, t.checkExternalRuns(run, w)); denial != nil {
 		t.countDenial(w.ID, denial.Code)
 		t.skipOutcome = true
 		t.runs.setPhase(run, model.PhaseFailed, string(denial.Code), denial.Message)
@@ -74,10 +71,7 @@ func (c *RenewExternal) apply(t *entryTx) error {
 	}
 	t.result.Object, t.result.Run = run.ID, run.ID
 	w := t.workspace(run.Workspace)
-	if denial := checkKillSwitch(t, w); denial != nil {
-		return denial
-	}
-	if denial := checkArchived(w); denial != nil {
+	if denial := cmp.Or(checkKillSwitch(t, w), checkArchived(w)); denial != nil {
 		return denial
 	}
 	n := *run
@@ -110,18 +104,17 @@ func (c *EndExternal) apply(t *entryTx) error {
 // The error doesn't tell runs of other workspaces from unknown runs.
 func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
 	run := runs.Get(t, "id", id)
-	if run != nil && run.Kind == model.KindExternal {
-		if roleOf(t, t.env.Caller, run.Workspace) != "" { // a deleted workspace counts too: its runs must be able to end
-			if err := checkOwner(t, t.env.Caller, run); err != nil {
-				return nil, err
-			}
-			if run.Phase.IsTerminal() {
-				return nil, model.Errorf(model.CodeConflict, "external run %s has ended: it is %s (%s)", id, run.Phase, run.Reason)
-			}
-			return run, nil
-		}
+	// A deleted workspace counts too: its runs must be able to end.
+	if run == nil || run.Kind != model.KindExternal || roleOf(t, t.env.Caller, run.Workspace) == "" {
+		return nil, model.Errorf(model.CodeNotFound, "there is no external run %.40q", id)
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no external run %.40q", id)
+	if err := checkOwner(t, t.env.Caller, run); err != nil {
+		return nil, err
+	}
+	if run.Phase.IsTerminal() {
+		return nil, model.Errorf(model.CodeConflict, "external run %s has ended: it is %s (%s)", id, run.Phase, run.Reason)
+	}
+	return run, nil
 }
 
 // A step is a part of an external run that costs money, such as a call of a language model. The
@@ -141,7 +134,7 @@ func (c *StartStep) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	if err := c.validate(); err != nil {
+	if err := cmp.Or(model.ValidateModelName(c.Model), model.ValidateRange("estimated_cost_micro_usd", c.Estimate, 0, model.MaxStepCost)); err != nil {
 		return err
 	}
 	w := t.workspace(run.Workspace)
@@ -157,7 +150,7 @@ func (c *StartStep) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "run %s has %d open steps, which is the limit: report the cost of finished steps first", run.ID, len(m.Steps))
 	}
 	// The end of a step may need space for a ledger entry, but is never refused.
-	t.grown = append(t.grown, share{workspace: run.Workspace, user: run.User, kind: spaceRuns})
+	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})
 	t.result.Object, t.result.Run = c.ID, run.ID
 	if denial := t.claimBooks(run).StartStep(run.ID, c.ID, c.Model, c.Estimate); denial != nil {
 		return denial
@@ -172,16 +165,6 @@ func (t runRules) setStepsExpiry(run *model.Run, at time.Time) {
 	n := *run
 	n.StepsExpireAt = at
 	t.put(&n)
-}
-
-func (c *StartStep) validate() error {
-	switch {
-	case c.Model == "" || len(c.Model) > model.MaxName:
-		return model.InvalidField("model", "must have 1 to %d bytes", model.MaxName)
-	case c.Estimate < 0 || c.Estimate > model.MaxStepCost:
-		return model.InvalidField("estimated_cost_micro_usd", "%d is outside 0 to %d", c.Estimate, model.MaxStepCost)
-	}
-	return nil
 }
 
 // EndStep reports what a step has used. The cost is charged even if a budget is exhausted or a
@@ -240,13 +223,9 @@ func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64)
 }
 
 func (c *EndStep) validate() error {
-	switch {
-	case c.Cost != nil && (*c.Cost < 0 || *c.Cost > model.MaxStepCost):
-		return model.InvalidField("cost_micro_usd", "%d is outside 0 to %d", *c.Cost, model.MaxStepCost)
-	case c.PromptTokens < 0 || c.PromptTokens > model.MaxStepTokens:
-		return model.InvalidField("prompt_tokens", "%d is outside 0 to %d", c.PromptTokens, model.MaxStepTokens)
-	case c.CompletionTokens < 0 || c.CompletionTokens > model.MaxStepTokens:
-		return model.InvalidField("completion_tokens", "%d is outside 0 to %d", c.CompletionTokens, model.MaxStepTokens)
-	}
-	return nil
+	return cmp.Or(
+		model.ValidateRange("cost_micro_usd", *cmp.Or(c.Cost, new(int64)), 0, model.MaxStepCost),
+		model.ValidateRange("prompt_tokens", c.PromptTokens, 0, model.MaxStepTokens),
+		model.ValidateRange("completion_tokens", c.CompletionTokens, 0, model.MaxStepTokens),
+	)
 }

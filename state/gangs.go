@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"berth/model"
@@ -63,7 +64,7 @@ func gangMembers(in memdb.Reader, inst *model.Instance) []*model.Instance {
 	if inst.Group == "" {
 		return []*model.Instance{inst}
 	}
-	return collect(instances.Scan(in, "gang", inst.Group))
+	return slices.Collect(instances.Scan(in, "gang", inst.Group))
 }
 
 // placeGang places all members of a gang. If one member can't be placed, none is, and the runs
@@ -85,9 +86,9 @@ func (t placer) tryPlaceGang(members []Placement, place placeFunc) (reason, mess
 	if len(members) != first.Size {
 		return "waiting_for_gang", fmt.Sprintf("there is a place for %d of the %d members of its gang", len(members), first.Size)
 	}
-	later := int64(0) // price per hour of the members that aren't placed yet
+	laterRate := int64(0) // price per hour of the members that aren't placed yet
 	for i := range members {
-		later += quoteFor(t, &first.Resources, &members[i].Suggestion).Rate
+		laterRate += quoteFor(t, &first.Resources, &members[i].Suggestion).Rate
 	}
 	for i := range members {
 		s, run := &members[i].Suggestion, t.pendingRun(&members[i])
@@ -95,8 +96,8 @@ func (t placer) tryPlaceGang(members []Placement, place placeFunc) (reason, mess
 			return "waiting_for_gang", fmt.Sprintf("there is no place for all %d members of its gang", first.Size)
 		}
 		request := newAdmissionRequest(t, run, s, t.at)
-		later -= request.quote.Rate
-		request.quote.OtherMembersRate = later
+		laterRate -= request.quote.Rate
+		request.quote.OtherMembersRate = laterRate
 		if denial := t.admit(request); denial != nil {
 			reason, message = string(denial.Code), denial.Message
 		} else {
@@ -132,11 +133,11 @@ func (t placer) leadingGangSize(placements []Placement) (n int) {
 // withSavepoint calls a function, and rolls back its writes if it returns a reason.
 func (t *entryTx) withSavepoint(do func() (reason, message string)) (reason, message string) {
 	t.flushBooks() // changes from before the savepoint must survive the rollback
-	savepoint, events, nodes, enders := t.Savepoint(), len(t.events), len(t.changedNodes), len(t.gangEnders)
+	savepoint, events, nodes, enders := t.Savepoint(), len(t.events), len(t.changedNodes), len(t.gangEndingRuns)
 	if reason, message = do(); reason != "" {
 		t.RollbackTo(savepoint)
 		t.openBooks = nil
-		t.events, t.changedNodes, t.gangEnders = t.events[:events], t.changedNodes[:nodes], t.gangEnders[:enders]
+		t.events, t.changedNodes, t.gangEndingRuns = t.events[:events], t.changedNodes[:nodes], t.gangEndingRuns[:enders]
 	}
 	return reason, message
 }
@@ -153,14 +154,14 @@ func endsGang(run *model.Run) bool {
 // stopGangs stops the other members of each gang that this entry has ended. It is called after
 // the command, whose own reasons for stopping a run have precedence.
 func (t instanceRules) stopGangs() {
-	for len(t.gangEnders) > 0 {
-		run := runs.Get(t, "id", t.gangEnders[0])
-		t.gangEnders = t.gangEnders[1:]
+	for len(t.gangEndingRuns) > 0 {
+		run := runs.Get(t, "id", t.gangEndingRuns[0])
+		t.gangEndingRuns = t.gangEndingRuns[1:]
 		how := "is stopping"
 		if run.Phase.IsTerminal() {
 			how = "has ended (" + string(run.Phase) + ")"
 		}
-		for _, other := range collect(instances.Scan(t, "gang", run.Group)) {
+		for other := range instances.Scan(t, "gang", run.Group) {
 			r := t.latestRun(other)
 			switch {
 			case r.Attempt != run.Attempt || endsGang(r) || r.Phase.IsTerminal():
@@ -237,11 +238,11 @@ func (v View) Gang(group string) (members []*model.Run) {
 }
 
 // GangRefusal returns why the next entry would refuse to place a gang on these nodes and
-// devices; empty: it would place the gang. With later the devices needn't be free yet, and only
+// devices; empty: it would place the gang. With ignoresDevices the devices needn't be free yet, and only
 // limits are checked.
-func (v View) GangRefusal(members []Placement, now time.Time, later bool) (reason, message string) {
+func (v View) GangRefusal(members []Placement, now time.Time, ignoresDevices bool) (reason, message string) {
 	t := withRules(&entryTx{Txn: v.txn.Fork(), at: effectiveTime(v, now), index: v.Index() + 1})
-	if later {
+	if ignoresDevices {
 		return t.placer.tryPlaceGang(members, t.placer.assignWithoutDevices)
 	}
 	return t.placer.tryPlaceGang(members, t.placer.place)
@@ -249,6 +250,6 @@ func (v View) GangRefusal(members []Placement, now time.Time, later bool) (reaso
 
 // assignWithoutDevices is a placeFunc that counts and charges a run, but reserves no devices.
 func (t placer) assignWithoutDevices(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string) {
-	t.assign(run, nodes.Get(t, "id", s.Node), s, q, t.epochOf(run), nil)
+	t.assign(run, nodes.Get(t, "id", s.Node), s, q, t.epoch(), nil)
 	return "", ""
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -94,7 +95,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	if _, err := reference.WithDigest(image.Digest); err != nil {
 		return model.InvalidField("digest", "%v", err)
 	}
-	if old == nil && scope == (oci.Scope{}) && len(collect(imageNames.Scan(t, "workspace", ""))) >= maxImageNames {
+	if old == nil && scope == (oci.Scope{}) && countRows(imageNames.Scan(t, "workspace", "")) >= maxImageNames {
 		return model.Errorf(model.CodeConflict, "the cluster has %d image names, the most there may be: remove images with berth image rm", maxImageNames)
 	}
 	imageNames.Put(t, &model.ImageName{
@@ -155,23 +156,14 @@ func RunOwner(v View, run *model.Run) oci.Scope {
 
 // ImageSources returns the reachable nodes that have an image and may send the image to other nodes for a run of owner.
 func ImageSources(v View, owner oci.Scope, spec *model.RunSpec) iter.Seq[*model.Node] {
-	return func(yield func(*model.Node) bool) {
-		for n := range v.Nodes() {
-			if n.Reachable && slices.ContainsFunc(n.Images, func(i model.NodeImage) bool {
-				return i.CanBeCopied(owner, spec.Image, spec.ImageDigest)
-			}) && !yield(n) {
-				return
-			}
-		}
-	}
+	return memdb.Filter(v.Nodes(), func(n *model.Node) bool {
+		return n.Reachable && slices.ContainsFunc(n.Images, func(i model.NodeImage) bool { return i.CanBeCopied(owner, spec.Image, spec.ImageDigest) })
+	})
 }
 
 // CanCopyImage reports whether a reachable node has the image of a run of owner and may send the image to other nodes.
 func CanCopyImage(v View, owner oci.Scope, spec *model.RunSpec) bool {
-	for range ImageSources(v, owner, spec) {
-		return true
-	}
-	return false
+	return memdb.First(ImageSources(v, owner, spec)) != nil
 }
 
 // NodesGettingImage returns the reachable nodes that need the image of a run for runs of their own that haven't
@@ -189,13 +181,7 @@ func NodesGettingImage(v View, run *model.Run) []*model.Node {
 		}
 	}
 	slices.SortFunc(others, func(a, b *model.Run) int {
-		switch {
-		case a.Epoch.Less(b.Epoch):
-			return -1
-		case b.Epoch.Less(a.Epoch):
-			return 1
-		}
-		return strings.Compare(a.ID, b.ID)
+		return cmp.Or(cmp.Compare(a.Epoch.Incarnation, b.Epoch.Incarnation), cmp.Compare(a.Epoch.Index, b.Epoch.Index), cmp.Compare(a.ID, b.ID))
 	})
 	var found []*model.Node
 	for _, other := range others {

@@ -3,8 +3,6 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"iter"
-	"slices"
 	"time"
 
 	"berth/model"
@@ -17,10 +15,7 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 	// The name of a deleted instance is free at once. The row stays until the container is
 	// gone.
 	{Name: "name", Key: func(i *model.Instance) []byte {
-		if i.Desired == model.DesiredDeleted {
-			return nil
-		}
-		return memdb.Key(i.Workspace, i.Name)
+		return memdb.KeyIf(i.Desired != model.DesiredDeleted, i.Workspace, i.Name)
 	}},
 	// gang: the members of each gang by rank
 	{Name: "gang", Key: func(i *model.Instance) []byte {
@@ -37,8 +32,6 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 	{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
 }}
 
-func collect[T any](seq iter.Seq[T]) []T { return slices.Collect(seq) }
-
 // StartInstance starts a stopped or failed instance. For a running instance nothing changes. A
 // stopping instance starts again after its end.
 type StartInstance struct {
@@ -50,12 +43,12 @@ type StartInstance struct {
 }
 
 func (c *StartInstance) apply(t *entryTx) error {
-	w, inst, err := t.instances.require(c.ID)
+	inst, err := t.instances.require(c.ID)
 	if err != nil {
 		return err
 	}
 	if c.FreshVolume {
-		if inst, err = t.volumes.detachForFresh(inst); err != nil {
+		if inst, err = t.volumes.detachForEmptyVolume(inst); err != nil {
 			return err
 		}
 	}
@@ -76,26 +69,24 @@ func (c *StartInstance) apply(t *entryTx) error {
 			}
 			return nil
 		}
-		return t.instances.promiseNextRun(w, inst, c.Run, c.ImageDigest)
+		return t.instances.promiseNextRun(inst, c.Run, c.ImageDigest)
 	}
 	return t.runs.start(withDigest(inst, c.ImageDigest), c.Run)
 }
 
 func withDigest(inst *model.Instance, digest string) *model.Instance {
 	n := *inst
-	if digest != "" {
-		n.Spec.ImageDigest = digest
-	}
+	n.Spec.ImageDigest = cmp.Or(digest, n.Spec.ImageDigest)
 	return &n
 }
 
 // promiseNextRun reserves the id of a run that starts when the present run, which is stopping,
 // has ended. An earlier promise stays, since its caller waits for that run. Budgets and
 // concurrency are checked when the run is placed: the end of the present run may change them.
-func (t instanceRules) promiseNextRun(w *model.Workspace, inst *model.Instance, run, digest string) error {
-	denial := checkBlocked(t, w, t.env.Principal)
+func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) error {
+	denial := checkBlocked(t, t.workspace(inst.Workspace), t.env.Principal)
 	if denial != nil && (inst.Kind != model.KindJob || denial.Code == model.CodeWorkspaceArchived) {
-		t.deniedWorkspace = w.ID
+		t.deniedWorkspace = inst.Workspace
 		return denial
 	}
 	if inst.NextRun != "" {
@@ -110,7 +101,7 @@ func (t instanceRules) promiseNextRun(w *model.Workspace, inst *model.Instance, 
 	t.result.Run = run
 	t.put(n)
 	// The next run counts here: the end of the current run creates it, and is never refused.
-	t.grown = append(t.grown, shareOf(t.runs.next(n, run)))
+	t.grown = append(t.grown, spaceUseOf(t.runs.next(n, run)))
 	return nil
 }
 
@@ -120,7 +111,7 @@ type StopInstance struct {
 }
 
 func (c *StopInstance) apply(t *entryTx) error {
-	_, inst, err := t.instances.require(c.ID)
+	inst, err := t.instances.require(c.ID)
 	if err != nil {
 		return err
 	}
@@ -143,28 +134,28 @@ type RestartInstance struct {
 }
 
 func (c *RestartInstance) apply(t *entryTx) error {
-	w, inst, err := t.instances.require(c.ID)
+	inst, err := t.instances.require(c.ID)
 	if err != nil {
 		return err
 	}
 	t.result.Object = inst.ID
 	run := t.latestRun(inst)
-	over := run == nil || run.Phase.IsTerminal()
-	if inst.Group != "" && !over {
+	hasEnded := run == nil || run.Phase.IsTerminal()
+	if inst.Group != "" && !hasEnded {
 		return model.Errorf(model.CodeConflict,
 			"instance %s is a member of a gang, which starts again only after all members have ended: stop the instance, then start it", inst.Name)
 	}
 	if inst.Group != "" {
 		return t.instances.startGang(inst, c.Run, c.ImageDigest)
 	}
-	if over {
+	if hasEnded {
 		return t.runs.start(withDigest(inst, c.ImageDigest), c.Run)
 	}
 	if !inst.Spec.Stoppable {
 		return model.Errorf(model.CodeConflict,
 			"instance %s can't be restarted, because its template doesn't allow it (stoppable = false)", inst.Name)
 	}
-	if err := t.instances.promiseNextRun(w, inst, c.Run, c.ImageDigest); err != nil {
+	if err := t.instances.promiseNextRun(inst, c.Run, c.ImageDigest); err != nil {
 		return err
 	}
 	t.runs.stop(run, "restart_requested", "restarted by "+t.env.Principal)
@@ -177,7 +168,7 @@ type DeleteInstance struct {
 }
 
 func (c *DeleteInstance) apply(t *entryTx) error {
-	_, inst, err := t.instances.requireOrDeleting(c.ID)
+	inst, err := t.instances.requireOrDeleting(c.ID)
 	if err != nil {
 		return err
 	}
@@ -213,7 +204,7 @@ type ExtendInstance struct {
 }
 
 func (c *ExtendInstance) apply(t *entryTx) error {
-	_, inst, err := t.instances.require(c.ID)
+	inst, err := t.instances.require(c.ID)
 	if err != nil {
 		return err
 	}
@@ -222,7 +213,7 @@ func (c *ExtendInstance) apply(t *entryTx) error {
 	message := "instance " + n.Name + " isn't deleted by time any more, changed by " + t.env.Principal
 	if until := c.ToBeDeletedAt.Value; until != nil {
 		n.ToBeDeletedAt = until.UTC()
-		message = "instance " + n.Name + " is deleted at " + n.ToBeDeletedAt.Format("2006-01-02 15:04 UTC") + ", changed by " + t.env.Principal
+		message = "instance " + n.Name + " is deleted at " + n.ToBeDeletedAt.Format(model.TimeLayout) + ", changed by " + t.env.Principal
 	}
 	if err := t.instances.checkLifetime(&n); err != nil {
 		return err
@@ -242,33 +233,33 @@ func (t instanceRules) checkLifetime(inst *model.Instance) error {
 }
 
 // require returns an instance that the caller may change and that isn't deleted.
-func (t instanceRules) require(id string) (*model.Workspace, *model.Instance, error) {
-	w, inst, err := t.requireOrDeleting(id)
-	if err != nil {
-		return nil, nil, err
+func (t instanceRules) require(id string) (*model.Instance, error) {
+	inst, err := t.requireOrDeleting(id)
+	if err == nil && inst.Desired == model.DesiredDeleted {
+		return nil, model.Errorf(model.CodeConflict, "instance %s is being deleted", inst.Name)
 	}
-	if inst.Desired == model.DesiredDeleted {
-		return nil, nil, model.Errorf(model.CodeConflict, "instance %s is being deleted", inst.Name)
-	}
-	return w, inst, nil
+	return inst, err
 }
 
 // requireOrDeleting returns an instance that the caller may change; it may be deleted, with its
 // container still there. Callers outside of the workspace get the same error as for an unknown id.
-func (t instanceRules) requireOrDeleting(id string) (*model.Workspace, *model.Instance, error) {
-	if inst := instances.Get(t, "id", id); inst != nil {
-		if w, err := t.requireMember(inst.Workspace); err == nil {
-			return w, inst, checkOwner(t, t.env.Caller, inst)
-		}
+func (t instanceRules) requireOrDeleting(id string) (*model.Instance, error) {
+	inst := instances.Get(t, "id", id)
+	if inst == nil || !t.isMemberOf(inst.Workspace) {
+		return nil, model.Errorf(model.CodeNotFound, "there is no instance %q", id)
 	}
-	return nil, nil, model.Errorf(model.CodeNotFound, "there is no instance %q", id)
+	return inst, checkOwner(t, t.env.Caller, inst)
 }
 
-func (t *entryTx) latestRun(inst *model.Instance) *model.Run {
-	if inst.Run == "" {
-		return nil
+// latestRun returns nil if the instance was never started.
+func (t *entryTx) latestRun(inst *model.Instance) *model.Run { return runs.Get(t, "id", inst.Run) }
+
+// instanceOfLatest returns the instance whose latest run is this run; nil: there is none.
+func instanceOfLatest(in memdb.Reader, run *model.Run) *model.Instance {
+	if inst := instances.Get(in, "id", run.Instance); inst != nil && inst.Run == run.ID {
+		return inst
 	}
-	return runs.Get(t, "id", inst.Run)
+	return nil
 }
 
 // stop stops an instance and its run, also a promised or pending run.
@@ -373,10 +364,8 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 		t.deniedWorkspace = w.ID
 		return denial
 	}
-	if c.Project != "" {
-		if p := projects.Get(t, "id", c.Project); p == nil || p.Workspace != w.ID {
-			return model.InvalidField("project", "there is no project %.40q in workspace %s: berth project ls shows them", c.Project, w.Slug)
-		}
+	if p := projects.Get(t, "id", c.Project); c.Project != "" && (p == nil || p.Workspace != w.ID) {
+		return model.InvalidField("project", "there is no project %.40q in workspace %s: berth project ls shows them", c.Project, w.Slug)
 	}
 	if err := checkNewID("instance", c.ID, instances.Get(t, "id", c.ID)); err != nil {
 		return err
@@ -395,7 +384,7 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 		return err
 	}
 	if old := instances.Get(t, "name", c.Workspace, c.Name); old != nil {
-		return t.instances.nameTaken(w, old)
+		return t.instances.nameTakenError(w, old)
 	}
 	if c.Start && c.Impossible != nil { // a failed instance would only hold the name
 		return c.Impossible
@@ -414,14 +403,14 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	return t.runs.start(inst, c.Run)
 }
 
-// nameTaken says who has the name of a new instance, and since when. Every member may know that.
-func (t instanceRules) nameTaken(w *model.Workspace, old *model.Instance) error {
+// nameTakenError says who has the name of a new instance, and since when. Every member may know that.
+func (t instanceRules) nameTakenError(w *model.Workspace, old *model.Instance) error {
 	remedy := "choose another name"
 	if checkOwner(t, t.env.Caller, old) == nil {
 		remedy += ", or delete it: berth instance rm " + old.Name
 	}
 	return model.Errorf(model.CodeExists, "instance %q exists in workspace %s: %s has it since %s, and it is %s; %s",
-		old.Name, w.Slug, old.Owner, old.CreatedAt.Format(timeLayout), old.Status, remedy)
+		old.Name, w.Slug, old.Owner, old.CreatedAt.Format(model.TimeLayout), old.Status, remedy)
 }
 
 // deriveStatus returns the status of an instance, with a reason. The status follows from the
@@ -434,21 +423,17 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 		return model.StatusStopped, "never_started", "it was created without a start"
 	}
 	reason, message = run.Reason, run.Message
-	stopping := run.Desired == model.RunDesiredStopped
+	hasProcess := run.Phase == model.PhaseRunning || run.Phase == model.PhaseStopping
+	switch isStopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
+	case isStopping && inst.NextRun != "":
+		return model.StatusPending, "restarting", "it starts again when its container has ended"
+	case isStopping:
+		reason = "stopping"
+	case hasProcess && run.ProgramError != nil:
+		message += "; at " + run.ProgramError.At.Format("15:04:05 UTC") + ", " + run.ProgramError.Message
+	}
 	switch {
-	case stopping && !run.Phase.IsTerminal():
-		reason, message = "stopping", run.Message
-		if inst.NextRun != "" {
-			return model.StatusPending, "restarting", "it starts again when its container has ended"
-		}
-		if run.Phase == model.PhaseRunning || run.Phase == model.PhaseStopping {
-			return model.StatusRunning, reason, message
-		}
-		return model.StatusPending, reason, message
-	case run.Phase == model.PhaseRunning, run.Phase == model.PhaseStopping:
-		if e := run.ProgramError; e != nil {
-			message += "; at " + e.At.Format("15:04:05 UTC") + ", " + e.Message
-		}
+	case hasProcess:
 		return model.StatusRunning, reason, message
 	case !run.Phase.IsTerminal():
 		return model.StatusPending, reason, message

@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -63,12 +64,9 @@ func (c *CreateKey) apply(t *entryTx) error {
 
 func (c *CreateKey) validate() error {
 	const longest = 10 * 365 * 24 * 60 * 60 // seconds
-	switch c.Kind {
-	case model.KeyAdmin, model.KeyUser, model.KeyMetrics, model.KeyWorkspace:
-	default:
-		return model.InvalidField("kind", "%.40q is none of admin, workspace, user, metrics", c.Kind)
-	}
 	switch {
+	case !slices.Contains([]model.KeyKind{model.KeyAdmin, model.KeyUser, model.KeyMetrics, model.KeyWorkspace}, c.Kind):
+		return model.InvalidField("kind", "%.40q is none of admin, workspace, user, metrics", c.Kind)
 	case c.Hash == "":
 		return model.InvalidField("hash", "is required: a key without a secret would let anyone in")
 	case len(c.Name) > model.MaxText:
@@ -93,7 +91,7 @@ func (t keyRules) checkGrant(n *model.Key) error {
 	if by := keys.Get(t, "id", t.env.Key); by != nil {
 		switch {
 		case !by.ExpiresAt.IsZero() && (n.ExpiresAt.IsZero() || n.ExpiresAt.After(by.ExpiresAt)):
-			return t.deniedError("a key can't be valid longer than the key that creates it, which expires on " + by.ExpiresAt.Format("2006-01-02 15:04 UTC"))
+			return t.deniedError("a key can't be valid longer than the key that creates it, which expires on " + by.ExpiresAt.Format(model.TimeLayout))
 		case !by.Covers(n.AllowedIPs):
 			return t.deniedError("a key can't be valid for more clients than the key that creates it, which is for " + strings.Join(by.AllowedIPs, ", ") + " (allowed_ips)")
 		}
@@ -102,7 +100,7 @@ func (t keyRules) checkGrant(n *model.Key) error {
 	case model.KeyAdmin, model.KeyMetrics:
 		return t.requireAdmin()
 	case model.KeyUser:
-		if n.User == t.env.Principal && t.env.Workspace == "" && isMemberRole(t.env.Role) {
+		if n.User == t.env.Principal && t.env.Workspace == "" && t.env.Role.IsMember() {
 			return nil
 		}
 		return t.requireAdmin()
@@ -126,10 +124,10 @@ func (t keyRules) checkGrant(n *model.Key) error {
 // checkUser checks that the caller may have a key in the name of another member. Such a key
 // permits all that the member may do, so an admin can't have the key of an owner.
 func (t keyRules) checkUser(workspaceID, user string) error {
-	if t.env.Role == model.RoleClusterAdmin || t.env.Role == model.RoleSystem {
+	if t.env.isClusterAdmin() {
 		return nil
 	}
-	if other := members.Get(t, "id", workspaceID, user); other == nil || !isMemberRole(other.Role) {
+	if other := members.Get(t, "id", workspaceID, user); other == nil || !other.Role.IsMember() {
 		return model.InvalidField("user", "%.40q is no member of the workspace", user)
 	}
 	return t.checkRank(workspaceID, user)
@@ -209,20 +207,11 @@ func (t keyRules) addKeyEvent(k *model.Key, what string) {
 	t.addEventOf("key."+what, k, "", "API key "+k.ID+" ("+string(k.Kind)+", of "+k.User+") "+what+" by "+t.env.Principal)
 }
 
-// revokeOfWorkspace revokes the keys that are limited to a workspace.
-func (t keyRules) revokeOfWorkspace(workspaceID string) {
-	for _, k := range collect(keys.Scan(t, "id")) {
-		if k.Workspace == workspaceID {
-			t.revoke(k)
-		}
-	}
-}
-
 // require returns a key that the caller may change: an own key, a key of a workspace whose
 // admin the caller is, or any key for cluster admins. Other keys seem not to exist.
 func (t keyRules) require(id string) (*model.Key, error) {
 	k := keys.Get(t, "id", id)
-	if k != nil && (t.requireAdmin() == nil || k.User == t.env.Principal && isMemberRole(t.env.Role) && (t.env.Workspace == "" || k.Workspace == t.env.Workspace)) {
+	if k != nil && (t.env.isClusterAdmin() || k.User == t.env.Principal && t.env.Role.IsMember() && (t.env.Workspace == "" || k.Workspace == t.env.Workspace)) {
 		return k, nil
 	}
 	if k != nil && k.Workspace != "" {
@@ -235,7 +224,7 @@ func (t keyRules) require(id string) (*model.Key, error) {
 
 // prune deletes keys that expired or were revoked longer than keyRetention ago.
 func (t keyRules) prune() {
-	for _, k := range collect(keys.Scan(t, "id")) {
+	for k := range keys.Scan(t, "id") {
 		if end := cmp.Or(k.RevokedAt, k.ExpiresAt); !end.IsZero() && end.Add(keyRetention).Before(t.at) {
 			t.removeServiceUser(k)
 			keys.Delete(t, k)
@@ -249,14 +238,12 @@ type NoteKeyUse struct {
 }
 
 func (c *NoteKeyUse) apply(t *entryTx) error {
-	for _, k := range collect(keys.Scan(t, "id")) {
-		at := time.UnixMicro(c.Used[k.ID]).UTC()
-		if c.Used[k.ID] == 0 || !at.After(k.LastUsedAt) {
-			continue
+	for k := range keys.Scan(t, "id") {
+		if at := time.UnixMicro(c.Used[k.ID]).UTC(); c.Used[k.ID] != 0 && at.After(k.LastUsedAt) {
+			n := *k
+			n.LastUsedAt = at
+			keys.Put(t, &n)
 		}
-		n := *k
-		n.LastUsedAt = at
-		keys.Put(t, &n)
 	}
 	return nil
 }

@@ -125,8 +125,7 @@ func (v View) Meter(run string) *model.RunMetering {
 	if m == nil {
 		return nil
 	}
-	lease := m.Lease
-	return &model.RunMetering{Lease: &lease, Cost: m.Spent(), ChargedMS: m.ChargedMS, GrantedMS: m.GrantedMS,
+	return &model.RunMetering{Lease: new(m.Lease), Cost: m.Spent(), ChargedMS: m.ChargedMS, GrantedMS: m.GrantedMS,
 		Reserved: m.Reserved(), DeadlineConfirmed: m.DeadlineConfirmed, Unused: m.UnusedTime(), BrokenReason: m.ExplainBrokenTime()}
 }
 

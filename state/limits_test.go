@@ -53,7 +53,7 @@ func TestConcurrencyAtTheLimit(t *testing.T) {
 	limited := &model.Workspace{ID: "w1"}
 	limited.Limits.MaxConcurrentRuns = ptr[int64](5)
 	isDenied := func(own, all int64) bool {
-		return checkHeld(w.store.View().txn, limited, "anna", RunTotals{Runs: 1}, func(s RunScope) RunTotals {
+		return checkActiveLimits(w.store.View().txn, limited, "anna", RunTotals{Runs: 1}, func(s RunScope) RunTotals {
 			return map[RunScope]RunTotals{{Workspace: "w1"}: {Runs: own}, {}: {Runs: all}}[s]
 		}) != nil
 	}

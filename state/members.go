@@ -13,6 +13,11 @@ import (
 // The server that authenticated the caller writes the caller's role into the envelope. The
 // functions below decide what the caller may do, when the entry is applied.
 
+// isClusterAdmin reports whether the caller is a cluster admin, or one of the cluster's own servers.
+func (c *Caller) isClusterAdmin() bool {
+	return c.Role == model.RoleClusterAdmin || c.Role == model.RoleSystem
+}
+
 func (t *entryTx) requireSystem() error {
 	if t.env.Role != model.RoleSystem {
 		return t.deniedError("only the cluster's own servers may do this")
@@ -21,7 +26,7 @@ func (t *entryTx) requireSystem() error {
 }
 
 func (t *entryTx) requireAdmin() error {
-	if t.env.Role != model.RoleClusterAdmin && t.env.Role != model.RoleSystem {
+	if !t.env.isClusterAdmin() {
 		return t.deniedError("only a cluster admin may do this")
 	}
 	return nil
@@ -32,21 +37,15 @@ func (t *entryTx) requireAdmin() error {
 // membership, not the role in the envelope.
 func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 	switch {
-	case by.Role == model.RoleClusterAdmin || by.Role == model.RoleSystem:
+	case by.isClusterAdmin():
 		return model.RoleClusterAdmin
-	case !isMemberRole(by.Role) || by.Workspace != "" && by.Workspace != workspaceID:
+	case !by.Role.IsMember() || by.Workspace != "" && by.Workspace != workspaceID:
 		return ""
 	}
 	if m := members.Get(in, "id", workspaceID, by.Principal); m != nil {
 		return m.Role // empty for a user who is only blocked
 	}
 	return ""
-}
-
-// isMemberRole reports whether members of workspaces can have this role. Nodes, and callers
-// without a role, can't be members, whatever their names are.
-func isMemberRole(r model.Role) bool {
-	return r == model.RoleOwner || r == model.RoleAdmin || r == model.RoleMember
 }
 
 // checkOwner refuses callers who may not decide about an object and its contents. Members decide
@@ -74,12 +73,16 @@ func (v View) CheckOwner(by Caller, x model.Owned) error { return checkOwner(v.t
 
 // requireMember returns a workspace in which the caller may create objects.
 func (t *entryTx) requireMember(id string) (*model.Workspace, error) {
-	w := t.workspace(id)
-	if w == nil || !w.DeletedAt.IsZero() || roleOf(t, t.env.Caller, id) == "" {
-		// Only members may learn that the workspace exists.
+	if !t.isMemberOf(id) { // only members may learn that the workspace exists
 		return nil, model.Errorf(model.CodeNotFound, "there is no workspace %q", id)
 	}
-	return w, nil
+	return t.workspace(id), nil
+}
+
+// isMemberOf reports whether a workspace exists, and the caller has a role there.
+func (t *entryTx) isMemberOf(id string) bool {
+	w := t.workspace(id)
+	return w != nil && w.DeletedAt.IsZero() && roleOf(t, t.env.Caller, id) != ""
 }
 
 // requireWorkspaceAdmin returns a workspace if the caller may change its settings, not only the
@@ -109,7 +112,7 @@ func (t *entryTx) requireRole(id, why string, allowed ...model.Role) (*model.Wor
 // checkPriority refuses a priority above 0 unless a cluster admin asks for it: such runs go
 // before the runs of all workspaces, and may preempt them.
 func (t *entryTx) checkPriority(priority int) error {
-	if priority > 0 && t.requireAdmin() != nil {
+	if priority > 0 && !t.env.isClusterAdmin() {
 		return t.deniedError(fmt.Sprintf("only cluster admins may set a priority above 0 (here %d), because such runs go before those of all workspaces: ask a cluster admin, or leave the priority out", priority))
 	}
 	return nil
@@ -134,13 +137,9 @@ func (c *SetMember) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	m := model.Member{Workspace: w.ID, User: c.User, CreatedAt: t.at}
-	old := members.Get(t, "id", w.ID, c.User)
-	if old != nil { // a user may be blocked without being a member
-		m = *old
-	}
+	m := t.workspaces.copyMember(w, c.User)
 	was := m.Role
-	m.Role, m.UpdatedAt = c.Role, t.at
+	m.Role = c.Role
 	if err := m.Validate(); err != nil {
 		return err
 	}
@@ -163,9 +162,24 @@ func (c *SetMember) apply(t *entryTx) error {
 		m.CreatedAt = t.at
 		e.Type, e.Message = "member.added", c.User+" was added to workspace "+w.Slug+" with role "+string(c.Role)
 	}
-	members.Put(t, &m)
+	t.workspaces.putMember(&m)
 	t.addEvent(e)
 	return nil
+}
+
+// copyMember returns a copy of the row of a user, or a new row. A user without a role isn't a member, but may be blocked.
+func (t workspaceRules) copyMember(w *model.Workspace, user string) model.Member {
+	return *cmp.Or(members.Get(t, "id", w.ID, user), &model.Member{Workspace: w.ID, User: user, CreatedAt: t.at})
+}
+
+// putMember writes the row of a user, or deletes the row if the user is neither a member nor blocked.
+func (t workspaceRules) putMember(m *model.Member) {
+	m.UpdatedAt = t.at
+	if m.Role == "" && !m.Blocked {
+		members.Delete(t, m)
+		return
+	}
+	members.Put(t, m)
 }
 
 // RemoveMember ends the membership of a user. A blocked user stays blocked.
@@ -192,15 +206,11 @@ func (c *RemoveMember) apply(t *entryTx) error {
 }
 
 func (t workspaceRules) removeMember(w *model.Workspace, old *model.Member) {
-	if old.Blocked {
-		m := *old
-		m.Role, m.UpdatedAt = "", t.at
-		members.Put(t, &m)
-	} else {
-		members.Delete(t, old)
-	}
-	t.workspaces.deleteSecrets(w.ID, old.User)
-	t.workspaces.deleteSSHKeys(w.ID, old.User)
+	m := *old
+	m.Role = ""
+	t.putMember(&m)
+	secrets.DeleteAll(t, "id", w.ID, old.User)
+	authorizedKeys.DeleteAll(t, "id", w.ID, old.User)
 	t.addEvent(model.Event{Type: "member.removed", Object: old.User, Workspace: w.ID,
 		Message: old.User + " was removed from workspace " + w.Slug + "; their runs go on"})
 }
@@ -212,15 +222,14 @@ func notMemberError(w *model.Workspace, user string) error {
 // checkRoleChange checks that the caller may change a user's role from was to role. The empty
 // role means no membership.
 func (t workspaceRules) checkRoleChange(w *model.Workspace, user string, was, role model.Role) error {
-	isClusterAdmin := t.requireAdmin() == nil
 	if user == t.env.Principal && was != "" {
 		return t.deniedError("nobody changes their own membership: ask another owner, or a cluster admin")
 	}
-	isManager := func(r model.Role) bool { return r == model.RoleOwner || r == model.RoleAdmin }
-	if (isManager(was) || isManager(role)) && !isClusterAdmin && members.Get(t, "id", w.ID, t.env.Principal).Role != model.RoleOwner {
+	own := roleOf(t, t.env.Caller, w.ID)
+	if (was.IsManager() || role.IsManager()) && own != model.RoleClusterAdmin && own != model.RoleOwner {
 		return t.deniedError("only owners of the workspace make and unmake owners and admins")
 	}
-	if isManager(role) && isServiceUser(t, user) {
+	if role.IsManager() && isServiceUser(t, user) {
 		return model.InvalidField("role", "%s is a program, which can only be a member", user)
 	}
 	isOwner := func(m *model.Member) bool { return m.Role == model.RoleOwner }
@@ -260,18 +269,12 @@ func (c *BlockUser) apply(t *entryTx) error {
 	if err := model.ValidateUser(c.User); err != nil {
 		return err
 	}
-	m := model.Member{Workspace: w.ID, User: c.User, CreatedAt: t.at} // without a role, a user isn't a member
-	if old := members.Get(t, "id", w.ID, c.User); old != nil {
-		m = *old
-	}
+	m := t.workspaces.copyMember(w, c.User)
 	if err := t.workspaces.checkBlock(&m); err != nil {
 		return err
 	}
-	m.Blocked, m.UpdatedAt = c.Blocked, t.at
-	members.Put(t, &m)
-	if m.Role == "" && !m.Blocked {
-		members.Delete(t, &m)
-	}
+	m.Blocked = c.Blocked
+	t.workspaces.putMember(&m)
 	t.result.Object = c.User
 	e := model.Event{Type: "member.unblocked", Object: c.User, Workspace: w.ID, Message: "user " + c.User + " may start runs again"}
 	if c.Blocked {

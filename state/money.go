@@ -259,7 +259,7 @@ func (m Money) LeaseGauges() (g LeaseGauges) {
 // books returns the books of this entry, at the time and index that the entry has now.
 func (t *entryTx) books() *billing.Books {
 	if t.openBooks == nil {
-		t.openBooks = billing.Open(View{txn: t.Txn}, t, t.at, t.index)
+		t.openBooks = billing.Open(t.view(), t, t.at, t.index)
 	}
 	return t.openBooks
 }
@@ -300,15 +300,10 @@ func quoteFor(in memdb.Reader, r *model.Resources, s *Suggestion) (q billing.Quo
 
 // SetPrice sets the price of an hour of a resource. Runs that are placed already keep their
 // rate.
-type SetPrice struct {
-	Resource string `cbor:"1,keyasint"`
-	GPUType  string `cbor:"2,keyasint,omitempty"`
-	Node     string `cbor:"3,keyasint,omitempty"` // id; empty: all nodes
-	Amount   int64  `cbor:"4,keyasint"`           // micro-USD
-}
+type SetPrice model.Price
 
 func (c *SetPrice) apply(t *entryTx) error {
-	p := &model.Price{Resource: c.Resource, GPUType: c.GPUType, Node: c.Node, Amount: c.Amount}
+	p := (*model.Price)(c)
 	if err := p.Validate(); err != nil {
 		return err
 	}

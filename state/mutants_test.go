@@ -40,21 +40,21 @@ var plantedEdits = []struct{ file, old, new string }{
 	{"store.go", "return schema.WriteSnapshot(w, s.txn)", `txn := s.txn
 		if planted == "idempotency" {
 			txn = txn.Fork()
-			for _, o := range collect(outcomes.Scan(txn, "id")) { outcomes.Delete(txn, o) }
+			for o := range outcomes.Scan(txn, "id") { outcomes.Delete(txn, o) }
 		}
 		return schema.WriteSnapshot(w, txn)`},
 	{"evictions.go", "excess <= 0 {", `excess <= 0 || planted == "evict_all" {`},
 	{"restarts.go", "t.addNextRuns(inst, ended, counts, notBefore",
 		`if planted == "count_gpu_failure" { counts.restarts++ }; t.addNextRuns(inst, ended, counts, notBefore`},
-	{"billing/books.go", "b.spend(m, p.Day, p.Day, p.Generation, amount, amount)", `reserved, day := amount, p.Day
+	{"billing/books.go", "b.addMoney(m, p.Day, p.Generation, -amount, amount)", `reserved, day := amount, p.Day
 		switch {
 		case planted == "truncate": amount = model.Cost(m.Rate, ms)
 		case planted == "charge_twice" && m.ChargedMS > 0: amount += amount / 1000
 		case planted == "posting_day": p.Day = model.DayOf(b.at)
 		}
-		b.spend(m, day, p.Day, p.Generation, reserved, amount)`},
-	{"billing/meter.go", "b.addReserved(m, p.Day, p.Generation, -m.Cost(from, p.EndMS))",
-		`if planted != "keep_reservation" { b.addReserved(m, p.Day, p.Generation, -m.Cost(from, p.EndMS)) }`},
+		b.addMoney(m, day, p.Generation, -reserved, 0); b.addMoney(m, p.Day, p.Generation, 0, amount)`},
+	{"billing/meter.go", "b.addMoney(m, p.Day, p.Generation, -m.Cost(from, p.EndMS), 0)",
+		`if planted != "keep_reservation" { b.addMoney(m, p.Day, p.Generation, -m.Cost(from, p.EndMS), 0) }`},
 	{"billing/meter.go", "early > 0 {", `early > 0 && planted != "day_twice" {`},
 	{"billing/lease.go", "r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy",
 		`if planted == "renew_past" && m.GrantedMS > 0 { affordable, deniedBy = end, nil }; r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy`},

@@ -30,7 +30,7 @@ func checkNotRemoved(in memdb.Reader, node string) error {
 	}
 	return model.Errorf(model.CodeDenied,
 		"node %s (%s) was removed from the cluster on %s, and its id can't be used again: to use the host as a new node, stop berthd there, run berthd clear --move-files, start berthd, and join the cluster again",
-		d.Name, d.Node, d.At.Format("2006-01-02 15:04 UTC"))
+		d.Name, d.Node, d.At.Format(model.TimeLayout))
 }
 
 // AdmitNode adds a host to the cluster and uses a join token up. The server that the host has
@@ -117,7 +117,7 @@ func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToke
 	case token == nil || c.Secret == "" || token.Hash != c.Secret:
 		return nil, model.Errorf(model.CodeDenied, "this cluster has no such join token: check that it is complete and of this cluster, or "+createAnother)
 	case !token.RevokedAt.IsZero():
-		return nil, model.Errorf(model.CodeDenied, "join token %s was revoked on %s: %s", token.ID, token.RevokedAt.Format("2006-01-02 15:04 UTC"), createAnother)
+		return nil, model.Errorf(model.CodeDenied, "join token %s was revoked on %s: %s", token.ID, token.RevokedAt.Format(model.TimeLayout), createAnother)
 	case !token.ExpiresAt.After(at):
 		return nil, model.Errorf(model.CodeDenied, "join token %s expired on %s, it is %s: %s", token.ID,
 			token.ExpiresAt.Format("2006-01-02 15:04:05 UTC"), at.Format("15:04:05"), createAnother)
@@ -232,12 +232,9 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 			Message: "its agent hasn't reported that it is ready"}
 	}
 	n := *old
-	n.Role, n.Address = c.Role, c.Address
+	n.Role, n.Address, n.Key = c.Role, c.Address, cmp.Or(c.Key, n.Key)
 	if c.Name != "" {
 		n.Name = t.nodes.chooseName(&n, c.Name)
-	}
-	if c.Key != "" {
-		n.Key = c.Key
 	}
 	if n.Name == old.Name && n.Role == old.Role && n.Address == old.Address && n.Key == old.Key {
 		return nil
@@ -262,8 +259,7 @@ func (t nodeRules) put(n *model.Node) {
 func (t nodeRules) restore(present View) {
 	for current := range present.Nodes() {
 		n := *current
-		n.Ready, n.Reason, n.Since = false, "restored", t.at
-		n.Message = "its agent hasn't reported since the cluster was restored"
+		t.restorer.markUnreported(&n)
 		t.put(&n)
 		if !n.FencedAt.IsZero() {
 			t.endRuns(&n, model.ReasonNodeFenced, "its node "+n.Name+" was fenced after the snapshot that the cluster was restored from")
@@ -315,21 +311,29 @@ func (c *CreateToken) apply(t *entryTx) error {
 	if err := checkNewID("join token", c.ID, tokens.Get(t, "id", c.ID)); err != nil {
 		return err
 	}
-	t.nodes.pruneTokens()
+	for old := range tokens.Scan(t, "id") {
+		if old.ExpiresAt.Add(tokenRetention).Before(t.at) {
+			tokens.Delete(t, old)
+		}
+	}
 	n := &model.JoinToken{ID: c.ID, Role: c.Role, Hash: c.Hash, UsesLeft: uses, ExpiresAt: t.at.Add(time.Duration(ttl) * time.Second),
 		CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index}
 	tokens.Put(t, n)
 	t.result.Object = n.ID
-	t.addEventOf("token.created", n, "", fmt.Sprintf("join token %s created by %s: for %d %s until %s",
-		n.ID, n.CreatedBy, n.UsesLeft, plural(n.UsesLeft, n.Role), n.ExpiresAt.Format("2006-01-02 15:04 UTC")))
+	t.addEventOf("token.created", n, "", fmt.Sprintf("join token %s created by %s: for %s until %s",
+		n.ID, n.CreatedBy, counted(n.UsesLeft, n.Role), n.ExpiresAt.Format(model.TimeLayout)))
 	return nil
 }
 
-func plural(n int, word string) string {
+// counted returns a number with a noun: "1 run", "2 runs".
+func counted(n int, noun string) string { return countedForm(n, noun, noun+"s") }
+
+// countedForm returns a number with the singular or the plural of some words: "1 run ends", "2 runs end".
+func countedForm(n int, one, many string) string {
 	if n == 1 {
-		return word
+		return "1 " + one
 	}
-	return word + "s"
+	return fmt.Sprintf("%d %s", n, many)
 }
 
 func isNodeRole(role string) bool {
@@ -338,15 +342,6 @@ func isNodeRole(role string) bool {
 
 func invalidRole(role string) error {
 	return model.InvalidField("role", "%.40q; a node is a %s or a %s", role, model.NodeServer, model.NodeWorker)
-}
-
-// pruneTokens deletes join tokens that expired longer than tokenRetention ago.
-func (t nodeRules) pruneTokens() {
-	for _, j := range collect(tokens.Scan(t, "id")) {
-		if j.ExpiresAt.Add(tokenRetention).Before(t.at) {
-			tokens.Delete(t, j)
-		}
-	}
 }
 
 // RevokeToken makes a join token invalid. Nodes that joined with the token stay.

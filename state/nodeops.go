@@ -84,7 +84,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	t.nodes.put(&n)
 	until := "now"
 	if c.Seconds > 0 {
-		until = "at " + n.DrainDeadline.Format("2006-01-02 15:04 UTC")
+		until = "at " + n.DrainDeadline.Format(model.TimeLayout)
 	}
 	t.addEventOf("node.draining", &n, "", "node "+n.Name+" is drained by "+t.env.Principal+": its runs are stopped "+until)
 	if c.Seconds == 0 {
@@ -116,7 +116,7 @@ func (t nodeRules) endDrain(old *model.Node) {
 	n := *old
 	n.DrainDeadlinePassed = true
 	t.put(&n)
-	for _, run := range collect(runs.Scan(t, "node", n.ID)) {
+	for run := range runs.Scan(t, "node", n.ID) {
 		if run.Phase.IsActive() {
 			t.runs.stop(run, model.ReasonNodeDrained, "its node "+n.Name+" is drained, and the deadline for its end has passed")
 		}
@@ -153,12 +153,12 @@ func (c *FenceNode) apply(t *entryTx) error {
 // endRuns ends all runs of a host that is or was off, and frees its devices. A device of a quarantined container stays
 // blocked, since the container may be there again when the host is back.
 func (t nodeRules) endRuns(n *model.Node, reason, message string) {
-	for _, run := range collect(runs.Scan(t, "node", n.ID)) {
+	for run := range runs.Scan(t, "node", n.ID) {
 		if run.Phase.IsActive() {
 			t.runs.end(run, model.PhaseLost, reason, message)
 		}
 	}
-	for _, old := range collect(devices.Scan(t, "node", n.ID)) {
+	for old := range devices.Scan(t, "node", n.ID) {
 		d := *old
 		d.Holders = nil
 		if len(n.Orphans) == 0 {
@@ -197,12 +197,12 @@ func (c *RemoveNode) apply(t *entryTx) error {
 // drop deletes a node without active runs, its devices and its volumes, and refuses its id from
 // now on.
 func (t nodeRules) drop(n *model.Node) {
-	for _, v := range collect(volumes.Scan(t, "node", n.ID)) {
+	for v := range volumes.Scan(t, "node", n.ID) {
 		t.volumes.drop(v, n)
 	}
 	devices.DeleteAll(t, "node", n.ID)
 	reapOrders.DeleteAll(t, "id", n.ID)
-	for _, r := range collect(runs.Scan(t, "expiring", n.ID)) {
+	for r := range runs.Scan(t, "expiring", n.ID) {
 		updated := *r
 		updated.Results = model.ResultsDeleted
 		t.runs.put(&updated)
@@ -218,24 +218,23 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 		return model.Errorf(model.CodeConflict,
 			"node %s is the last server: the cluster's state is there. Let another server join first (berth cluster token create --role server)", n.Name)
 	}
-	live := memdb.Count(runs.Scan(t, "node", n.ID), func(r *model.Run) bool { return r.Phase.IsActive() })
-	releasing := len(collect(runs.Scan(t, "node", n.ID))) - live
+	live, releasing := countNodeRuns(t, n.ID)
 	empty := fmt.Sprintf(": berth node drain %s --now --wait empties it", n.Name)
 	if !n.Reachable {
 		empty = fmt.Sprintf(" and is unreachable: if the host is off, run berth node fence %s", n.Name)
 	}
 	switch {
 	case live > 0:
-		return model.Errorf(model.CodeConflict, "node %s has %d live %s%s", n.Name, live, plural(live, "run"), empty)
+		return model.Errorf(model.CodeConflict, "node %s has %s%s", n.Name, counted(live, "live run"), empty)
 	case releasing > 0:
-		return model.Errorf(model.CodeConflict, "node %s hasn't released the GPUs of %d ended %s: wait for that (berth device ls), or switch the host off and fence the node",
-			n.Name, releasing, plural(releasing, "run"))
+		return model.Errorf(model.CodeConflict, "node %s hasn't released the GPUs of %s: wait for that (berth device ls), or switch the host off and fence the node",
+			n.Name, counted(releasing, "ended run"))
 	}
 	if lost := t.volumes.describeOn(n.ID); len(lost) > 0 && !loseVolumes {
 		return model.Errorf(model.CodeConflict,
-			"node %s has %d %s with data, which would be lost: %s. If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host repairs it, and the volumes stay. "+
+			"node %s has %s with data, which would be lost: %s. If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host repairs it, and the volumes stay. "+
 				"Only if the host is gone for good, or you have copied the data (berth cp), run berth node remove %s --lose-volumes",
-			n.Name, len(lost), plural(len(lost), "volume"), shortList(lost), n.Name)
+			n.Name, counted(len(lost), "volume"), shortList(lost), n.Name)
 	}
 	return nil
 }
@@ -275,11 +274,7 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 		t.addEventOf("volume.lost", &n, n.Reason, "the volume of instance "+n.Name+" was lost with node "+node.Name+", which was removed from the cluster")
 		return
 	}
-	if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
-		n := *inst
-		n.Volume = ""
-		t.instances.put(&n)
-	}
+	t.removeFromInstance(v)
 	volumes.Delete(t, v)
 	if v.MayHaveData() {
 		t.addEventOf("volume.lost", v, model.ReasonVolumeLost, "the detached volume of instance "+v.Name+" was lost with node "+node.Name+", which was removed from the cluster")

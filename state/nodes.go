@@ -188,8 +188,8 @@ func (t runRules) applyReport(node string, r *model.RunReport) {
 
 // publishAccess stores on the instance how users reach its running container.
 func (t runRules) publishAccess(run *model.Run, r *model.RunReport) {
-	inst := instances.Get(t, "id", run.Instance)
-	if inst == nil || inst.Run != run.ID || r.Phase != model.PhaseRunning || len(r.Access) == 0 {
+	inst := instanceOfLatest(t, run)
+	if inst == nil || r.Phase != model.PhaseRunning || len(r.Access) == 0 {
 		return
 	}
 	n := *inst
@@ -250,13 +250,7 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 		shown.Reason = model.ReasonNodeUnreachable
 		shown.Message = "the leader gets no heartbeat from it: the host is off, its network is broken, or berthd isn't running there"
 	}
-	var messages []string
-	for _, s := range []string{drainOutlook(&shown), silenceOutlook(&shown)} {
-		if s != "" {
-			messages = append(messages, s)
-		}
-	}
-	shown.RunsMessage = strings.Join(messages, "; ")
+	shown.RunsMessage = strings.Trim(drainOutlook(v, n)+"; "+unreachableOutlook(&shown), "; ")
 	return &shown
 }
 
@@ -289,33 +283,33 @@ func afterDrain(inst *model.Instance, run *model.Run) model.AfterStop {
 }
 
 // drainOutlook returns what a drain waits for; empty: the node isn't drained.
-func drainOutlook(n *model.Node) string {
-	live, releasing := countRuns(n)
-	switch {
-	case !n.Draining:
+func drainOutlook(v View, n *model.Node) string {
+	if !n.Draining {
 		return ""
-	case live > 0 && !n.DrainDeadlinePassed:
-		return fmt.Sprintf("%s may go on until %s, then %s stopped", runsText(live), n.DrainDeadline.Format(timeLayout), verbBe(live))
+	}
+	switch live, releasing := countNodeRuns(v, n.ID); {
+	case live == 1 && !n.DrainDeadlinePassed:
+		return fmt.Sprintf("1 run may go on until %s, then is stopped", n.DrainDeadline.Format(model.TimeLayout))
+	case live > 1 && !n.DrainDeadlinePassed:
+		return fmt.Sprintf("%d runs may go on until %s, then are stopped", live, n.DrainDeadline.Format(model.TimeLayout))
 	case live > 0:
-		return fmt.Sprintf("%s %s being stopped", runsText(live), verbBe(live))
+		return countedForm(live, "run is", "runs are") + " being stopped"
 	case releasing > 0:
-		return fmt.Sprintf("the GPUs of %s aren't released yet", runsText(releasing))
+		return fmt.Sprintf("the GPUs of %s aren't released yet", counted(releasing, "run"))
 	}
 	return "nothing runs there any more"
 }
 
-const timeLayout = "2006-01-02 15:04 UTC"
-
-// silenceOutlook returns what will happen to the runs of an unreachable node; empty: the node
+// unreachableOutlook returns what will happen to the runs of an unreachable node; empty: the node
 // is reachable.
-func silenceOutlook(n *model.Node) string {
+func unreachableOutlook(n *model.Node) string {
 	if !n.FencedAt.IsZero() {
-		return fmt.Sprintf("fenced at %s: it takes new runs after its next boot, or after berth node uncordon %s", n.FencedAt.Format(timeLayout), n.Name)
+		return fmt.Sprintf("fenced at %s: it takes new runs after its next boot, or after berth node uncordon %s", n.FencedAt.Format(model.TimeLayout), n.Name)
 	}
 	if n.Reachable {
 		return ""
 	}
-	since := "no heartbeat since " + n.Since.Format(timeLayout)
+	since := "no heartbeat since " + n.Since.Format(model.TimeLayout)
 	var lasting, ending int
 	var last model.NodeRun
 	for _, r := range n.Runs {
@@ -332,21 +326,18 @@ func silenceOutlook(n *model.Node) string {
 	}
 	var fate []string
 	if ending > 0 {
-		fate = append(fate, fmt.Sprintf("%s there with the lease, by %s", countedVerb(ending, "ends", "end"), last.EndsAt.Format(timeLayout)))
+		fate = append(fate, fmt.Sprintf("%s there with the lease, by %s", countedForm(ending, "run ends", "runs end"), last.EndsAt.Format(model.TimeLayout)))
 	}
 	if lasting > 0 {
-		fate = append(fate, fmt.Sprintf("%s on until the node is reachable again, or is fenced because the host is off (berth node fence %s)", countedVerb(lasting, "goes", "go"), n.Name))
+		fate = append(fate, fmt.Sprintf("%s on until the node is reachable again, or is fenced because the host is off (berth node fence %s)", countedForm(lasting, "run goes", "runs go"), n.Name))
 	}
-	if len(fate) == 0 {
-		return since + ": no run is there"
-	}
-	return since + ": " + strings.Join(fate, ", ")
+	return since + ": " + cmp.Or(strings.Join(fate, ", "), "no run is there")
 }
 
-// countRuns counts the active runs of a node, and the ended runs whose devices the node hasn't
+// countNodeRuns counts the active runs of a node, and the ended runs whose devices the node hasn't
 // released.
-func countRuns(n *model.Node) (live, releasing int) {
-	for _, r := range n.Runs {
+func countNodeRuns(in memdb.Reader, node string) (live, releasing int) {
+	for r := range runs.Scan(in, "node", node) {
 		if r.Phase.IsActive() {
 			live++
 		} else {
@@ -354,23 +345,6 @@ func countRuns(n *model.Node) (live, releasing int) {
 		}
 	}
 	return live, releasing
-}
-
-func runsText(n int) string { return fmt.Sprintf("%d %s", n, plural(n, "run")) }
-
-func verbBe(n int) string {
-	if n == 1 {
-		return "is"
-	}
-	return "are"
-}
-
-// countedVerb returns a number of runs with a verb: "1 run ends", "2 runs end".
-func countedVerb(n int, one, many string) string {
-	if n == 1 {
-		return runsText(n) + " " + one
-	}
-	return runsText(n) + " " + many
 }
 
 // UnreachableMessage returns since when the node of an instance's run is unreachable, and what
@@ -386,7 +360,7 @@ func (v View) UnreachableMessage(inst *model.Instance) (message string) {
 	}
 	fate := fmt.Sprintf("it goes on there; if the host is off, a cluster admin can fence the node (berth node fence %s), and the instance can start elsewhere", n.Name)
 	if m := v.Meter(run.ID); m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
-		fate = fmt.Sprintf("it ends there with its lease, by %s", m.Lease.PaidUntil.Format(timeLayout))
+		fate = fmt.Sprintf("it ends there with its lease, by %s", m.Lease.PaidUntil.Format(model.TimeLayout))
 	}
-	return fmt.Sprintf("its node %s is unreachable since %s: %s", n.Name, n.Since.Format(timeLayout), fate)
+	return fmt.Sprintf("its node %s is unreachable since %s: %s", n.Name, n.Since.Format(model.TimeLayout), fate)
 }

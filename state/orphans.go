@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"berth/gpu"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -101,9 +100,13 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 // instance would have; empty: they don't.
 func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) string {
 	r, volume := &run.Resources, VolumeOf(t, run)
-	if reason, _ := checkDeviceShares(run, held); reason != "" {
+	if !matchesRequest(run, held) {
+		milli := 0
+		for _, a := range held {
+			milli += a.Milli
+		}
 		return fmt.Sprintf("it has %d GPUs (%d milli in total), but its instance asks for %d (%d milli)",
-			len(held), totalMilli(held), r.GPUCount, r.GPUCount*r.MilliPerGPU())
+			len(held), milli, r.GPUCount, r.GPUCount*r.MilliPerGPU())
 	}
 	switch {
 	case needsVolume(run) != (run.Volume != ""):
@@ -116,13 +119,6 @@ func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) str
 	return ""
 }
 
-func totalMilli(all []model.DeviceAllocation) (sum int) {
-	for _, a := range all {
-		sum += a.Milli
-	}
-	return sum
-}
-
 // remove deletes a container from the quarantine, so that its devices are free for runs.
 func (t orphanRules) remove(old *model.Node, o *model.Orphan) {
 	n := *old
@@ -133,22 +129,8 @@ func (t orphanRules) remove(old *model.Node, o *model.Orphan) {
 	t.addEventOf("node.adopted", &n, "", "the quarantined container "+o.Container+" on node "+n.Name+" was adopted by "+t.env.Principal)
 }
 
-// epochOf returns the epoch of a run that is placed by this entry. An adopted run keeps the
-// epoch of its container.
-func (t placer) epochOf(run *model.Run) gpu.Epoch {
-	if run.Epoch != (gpu.Epoch{}) {
-		return run.Epoch
-	}
-	return gpu.Epoch{Incarnation: t.cluster().Incarnation, Index: t.index}
-}
-
-// reapOrder tells a node to end a quarantined container.
-type reapOrder struct {
-	Node      string `cbor:"1,keyasint"`
-	Container string `cbor:"2,keyasint"`
-}
-
-var reapOrders = memdb.NewTable("reaps", func(r *reapOrder) []byte { return memdb.Key(r.Node, r.Container) })
+// reapOrders has the commands that the nodes have not carried out yet.
+var reapOrders = memdb.NewTable("reaps", func(r *ReapOrphan) []byte { return memdb.Key(r.Node, r.Container) })
 
 // ReapOrphan tells a node to end a quarantined container. The order is deleted when the node
 // reports that the container is gone.
@@ -166,7 +148,7 @@ func (c *ReapOrphan) apply(t *entryTx) error {
 		return err
 	}
 	if reapOrders.Get(t, "id", c.Node, c.Container) == nil {
-		reapOrders.Put(t, &reapOrder{Node: c.Node, Container: c.Container})
+		reapOrders.Put(t, c)
 		t.addEventOf("node.reaping", n, "", fmt.Sprintf("the quarantined container %s on node %s will be ended, ordered by %s", c.Container, n.Name, t.env.Principal))
 	}
 	return nil
@@ -174,7 +156,7 @@ func (c *ReapOrphan) apply(t *entryTx) error {
 
 // pruneReapOrders deletes the orders for containers that the node doesn't have any more.
 func (t orphanRules) pruneReapOrders(n *model.Node) {
-	for _, r := range collect(reapOrders.Scan(t, "id", n.ID)) {
+	for r := range reapOrders.Scan(t, "id", n.ID) {
 		if !slices.ContainsFunc(n.Orphans, func(o model.Orphan) bool { return o.Container == r.Container }) {
 			reapOrders.Delete(t, r)
 			t.addEventOf("node.reaped", n, "", "the quarantined container "+r.Container+" on node "+n.Name+" is gone")

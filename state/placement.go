@@ -111,7 +111,7 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 	if reason, message = t.checkNode(node, run, volume); reason != "" {
 		return reason, message
 	}
-	epoch := t.epochOf(run)
+	epoch := cmp.Or(run.Epoch, t.epoch()) // an adopted run keeps the epoch of its container
 	if reason, message = t.devices.reserve(run, node, s.Devices, epoch); reason != "" {
 		return reason, message
 	}
@@ -131,18 +131,11 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	if volume != nil {
 		t.volumes.attach(volume, &n)
 	}
-	t.runs.setPhase(&n, model.PhaseAssigned, "assigned", placedMessage(node, &n))
-}
-
-func placedMessage(node *model.Node, run *model.Run) string {
-	switch n := len(run.Devices); n {
-	case 0:
-		return "placed on " + node.Name
-	case 1:
-		return "placed on " + node.Name + " with 1 GPU"
-	default:
-		return fmt.Sprintf("placed on %s with %d GPUs", node.Name, n)
+	message := "placed on " + node.Name
+	if len(n.Devices) > 0 {
+		message += " with " + counted(len(n.Devices), "GPU")
 	}
+	t.runs.setPhase(&n, model.PhaseAssigned, "assigned", message)
 }
 
 const reasonShare = "waiting_for_share"
@@ -272,7 +265,7 @@ func (t deviceRules) orderSlice(s *Suggestion) (reason, message string) {
 		return reasonSlice, fmt.Sprintf("%s has no room for a %s slice", t.name(d), want.Profile)
 	}
 	n := *d
-	n.SliceOrder = &gpu.SliceOrder{Profile: want.Profile, Start: want.Start, Remove: remove, Ordered: t.at, Epoch: gpu.Epoch{Incarnation: t.cluster().Incarnation, Index: t.index}}
+	n.SliceOrder = &gpu.SliceOrder{Profile: want.Profile, Start: want.Start, Remove: remove, Ordered: t.at, Epoch: t.epoch()}
 	t.put(&n)
 	e := model.Event{Type: "device.slicing", Object: d.UUID, Node: d.Node, Message: fmt.Sprintf("%s gets a %s slice", t.name(d), want.Profile)}
 	if len(remove) > 0 {

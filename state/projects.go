@@ -93,7 +93,7 @@ func (c *DeleteProject) apply(t *entryTx) error {
 	}
 	isInside := func(i *model.Instance) bool { return i.Project == old.ID && i.Desired != model.DesiredDeleted }
 	if n := memdb.Count(instances.Scan(t, "workspace", old.Workspace), isInside); n > 0 {
-		return model.Errorf(model.CodeConflict, "project %s has %d %s: delete what is in it first", old.Title, n, plural(n, "instance"))
+		return model.Errorf(model.CodeConflict, "project %s has %s: delete what is in it first", old.Title, counted(n, "instance"))
 	}
 	projects.Delete(t, old)
 	t.result.Object = old.ID
@@ -104,10 +104,8 @@ func (c *DeleteProject) apply(t *entryTx) error {
 // requireProject returns a project that the caller may change. Callers without access get the
 // same error as for an unknown id.
 func (t workspaceRules) requireProject(id string) (*model.Project, error) {
-	if p := projects.Get(t, "id", id); p != nil {
-		if _, err := t.requireMember(p.Workspace); err == nil {
-			return p, nil
-		}
+	if p := projects.Get(t, "id", id); p != nil && t.isMemberOf(p.Workspace) {
+		return p, nil
 	}
 	return nil, model.Errorf(model.CodeNotFound, "there is no project %.40q: berth project ls shows them", id)
 }

@@ -21,14 +21,8 @@ import (
 // the log: if that leader fails before another server has the snapshot, the leader's state
 // differs for good.
 
-// snapshotPart is a part of a snapshot that will be restored.
-type snapshotPart struct {
-	Restore string `cbor:"1,keyasint"`
-	Number  uint64 `cbor:"2,keyasint"` // from 0
-	Data    []byte `cbor:"3,keyasint"`
-}
-
-var parts = memdb.NewTable("parts", func(p *snapshotPart) []byte { return memdb.Key(p.Number) })
+// parts has the parts of a snapshot that will be restored.
+var parts = memdb.NewTable("parts", func(p *LoadSnapshot) []byte { return memdb.Key(p.Number) })
 
 // LoadSnapshot stores a part of a snapshot. Part 0 deletes the parts of other restores. A
 // command without data deletes the parts of its restore, or all parts if it has no restore id.
@@ -53,7 +47,7 @@ func (c *LoadSnapshot) apply(t *entryTx) error {
 	case !known:
 		return model.Errorf(model.CodeConflict, "another restore has begun, or the leader has changed: nothing was restored, try again")
 	}
-	parts.Put(t, &snapshotPart{Restore: c.Restore, Number: c.Number, Data: c.Data})
+	parts.Put(t, c)
 	return nil
 }
 
@@ -87,7 +81,7 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 		t.fatal = fmt.Errorf("the cluster was restored from a snapshot that this server can't read: %w", err)
 		return t.fatal
 	}
-	present, saved := View{txn: t.Txn}, View{txn: txn}
+	present, saved := t.view(), View{txn: txn}
 	if err := CheckRestorable(present, saved.Cluster()); err != nil {
 		return err
 	}
@@ -118,11 +112,7 @@ func CheckRestorable(present View, saved *model.Cluster) error {
 
 // isPristine reports whether nothing was created in the cluster yet.
 func isPristine(v View) bool {
-	n := 0
-	for range v.Workspaces("") {
-		n++
-	}
-	return n == 1 && memdb.First(instances.Scan(v.txn, "id")) == nil && memdb.First(v.AllRuns()) == nil && memdb.First(volumes.Scan(v.txn, "id")) == nil
+	return countRows(v.Workspaces("")) == 1 && memdb.First(instances.Scan(v.txn, "id")) == nil && memdb.First(v.AllRuns()) == nil && memdb.First(volumes.Scan(v.txn, "id")) == nil
 }
 
 // replaceState continues the entry in the restored database. The index of the entry becomes
@@ -168,13 +158,18 @@ func (t restorer) beginIncarnation(number uint64) {
 	c := *t.cluster()
 	c.Incarnation, c.ModifyIndex = number, t.index
 	clusters.Put(t, &c)
-	for _, old := range collect(nodes.Scan(t, "id")) {
+	for old := range nodes.Scan(t, "id") {
 		n := *old
-		n.Ready, n.Reason, n.Since, n.ModifyIndex = false, "restored", t.at, t.index
-		n.Message = "its agent hasn't reported since the cluster was restored"
+		t.markUnreported(&n)
 		nodes.Put(t, &n)
 	}
 	t.books().ResetDeadlines()
+}
+
+// markUnreported keeps new runs off a node until its agent reports again. The caller writes the node.
+func (t restorer) markUnreported(n *model.Node) {
+	n.Ready, n.Reason, n.Since, n.ModifyIndex = false, "restored", t.at, t.index
+	n.Message = "its agent hasn't reported since the cluster was restored"
 }
 
 // reconcile copies facts about the hosts from the current state into the restored state: ended runs,
@@ -194,13 +189,12 @@ func (t restorer) reconcile(present View) {
 		}
 	}
 	t.restoreAudits(present)
-	for _, old := range collect(nodes.Scan(t, "id")) {
-		current := present.Node(old.ID)
-		if current == nil {
-			continue // the present state doesn't know the node
+	for old := range nodes.Scan(t, "id") {
+		if present.Node(old.ID) == nil {
+			continue
 		}
 		n := *old
-		n.Orphans = OrphansAfterRestore(present, View{txn: t.Txn}, n.ID)
+		n.Orphans = OrphansAfterRestore(present, t.view(), n.ID)
 		n.DrainDeadlinePassed = false // the next sweep also stops runs that the restore brought back
 		nodes.Put(t, &n)
 		t.devices.setBlocked(n.ID, n.Orphans)
@@ -211,16 +205,12 @@ func (t restorer) reconcile(present View) {
 // restoreVolumeOwners detaches the volumes that have another owner in the present state than in the
 // snapshot: their disks have the data of the present owner now. The instances get new volumes.
 func (t restorer) restoreVolumeOwners(present View) {
-	for _, old := range collect(volumes.Scan(t, "id")) {
+	for old := range volumes.Scan(t, "id") {
 		current := present.Volume(old.ID)
 		if current == nil || current.Owner == old.Owner {
 			continue
 		}
-		if inst := instances.Get(t, "id", old.Instance); inst != nil && inst.Volume == old.ID {
-			n := *inst
-			n.Volume = ""
-			t.instances.put(&n)
-		}
+		t.volumes.removeFromInstance(old)
 		n := *current
 		n.Detached, n.Purging, n.PurgeAt, n.Policy = true, false, time.Time{}, "retain"
 		t.volumes.put(&n)
@@ -239,7 +229,7 @@ func (t restorer) endRunsEndedIn(present View) {
 // endRunsEndedInOnce ends the runs that have ended in the present state, and those that were
 // placed after the snapshot. It reports whether there was any.
 func (t restorer) endRunsEndedInOnce(present View) (some bool) {
-	for _, r := range collect(runs.Scan(t, "id")) {
+	for r := range runs.Scan(t, "id") {
 		current := present.Run(r.ID)
 		switch {
 		case current == nil || r.Phase.IsTerminal():
@@ -313,10 +303,7 @@ func (s *Store) Recover(entry []byte) (Result, error) {
 
 // LogIndex returns the index of the last entry in the Raft log. View.Index is higher after a
 // snapshot of a longer log was restored.
-func (v View) LogIndex() uint64 {
-	p := positionOf(v.txn)
-	return p.logIndex()
-}
+func (v View) LogIndex() uint64 { return positionOf(v.txn).logIndex() }
 
 // Snapshot returns the state of this view.
 func (v View) Snapshot() *Snapshot { return &Snapshot{v.txn} }
@@ -330,24 +317,16 @@ func (v View) Contents() (c model.StateCounts) {
 		}
 		c.SpentMicroUSD += money.Account(w.ID).Spent
 	}
-	for range undeletedInstances(v) {
-		c.Instances++
-	}
-	c.Nodes, c.Volumes = len(collect(v.Nodes())), len(collect(volumes.Scan(v.txn, "id")))
+	c.Instances, c.Nodes, c.Volumes = countRows(undeletedInstances(v)), countRows(v.Nodes()), countRows(volumes.Scan(v.txn, "id"))
 	c.LiveRuns = int(runCountOf(v.txn, "", RunsActive))
 	return c
 }
 
-// undeletedInstances returns all instances that aren't deleted.
 func undeletedInstances(v View) iter.Seq[*model.Instance] {
-	return func(yield func(*model.Instance) bool) {
-		for i := range instances.Scan(v.txn, "id") {
-			if i.Desired != model.DesiredDeleted && !yield(i) {
-				return
-			}
-		}
-	}
+	return memdb.Filter(instances.Scan(v.txn, "id"), func(i *model.Instance) bool { return i.Desired != model.DesiredDeleted })
 }
+
+func countRows[T any](rows iter.Seq[T]) int { return len(slices.Collect(rows)) }
 
 // SealingKeys returns the ids of the keys that encrypt the secrets in the state.
 func (v View) SealingKeys() []string {
@@ -371,15 +350,14 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 	r := &model.RestoreResult{
 		Incarnation: nextIncarnation(present.Cluster(), saved.Cluster()),
 		Index:       present.Index(), ReplacedAt: present.At(), Replaced: present.Contents(),
-		LostWorkspaces: []string{}, LostInstances: []string{}, LostVolumes: []string{}, RestoredInstances: []string{}, Quarantined: []model.StoppedRun{},
+		LostWorkspaces: []string{}, LostVolumes: []string{}, Quarantined: []model.StoppedRun{},
+		LostInstances: missingInstances(present, saved), RestoredInstances: missingInstances(saved, present),
 	}
 	for w := range present.Workspaces("") {
 		if saved.Workspace(w.ID) == nil && w.DeletedAt.IsZero() && !w.IsDefault {
 			r.LostWorkspaces = append(r.LostWorkspaces, w.Slug)
 		}
 	}
-	r.LostInstances = append(r.LostInstances, missingInstances(present, saved)...)
-	r.RestoredInstances = append(r.RestoredInstances, missingInstances(saved, present)...)
 	for v := range volumes.Scan(present.txn, "id") {
 		if saved.Volume(v.ID) == nil {
 			r.LostVolumes = append(r.LostVolumes, v.ID)
@@ -394,7 +372,8 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 }
 
 // missingInstances returns the instances of one state that another state doesn't have.
-func missingInstances(in, from View) (names []string) {
+func missingInstances(in, from View) []string {
+	names := []string{}
 	for i := range undeletedInstances(in) {
 		if other := from.Instance(i.ID); other == nil || other.Desired == model.DesiredDeleted {
 			names = append(names, in.Workspace(i.Workspace).Slug+"/"+i.Name)

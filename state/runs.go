@@ -203,10 +203,10 @@ func (t runRules) put(run *model.Run) {
 	run.Devices = slices.Clip(run.Devices)
 	run.ModifyIndex = t.index
 	if run.Group != "" && endsGang(run) && !endsGang(runs.Get(t, "id", run.ID)) {
-		t.gangEnders = append(t.gangEnders, run.ID)
+		t.gangEndingRuns = append(t.gangEndingRuns, run.ID)
 	}
 	runs.Put(t, run)
-	if inst := instances.Get(t, "id", run.Instance); inst != nil && inst.Run == run.ID {
+	if inst := instanceOfLatest(t, run); inst != nil {
 		t.instances.put(inst)
 	}
 }
@@ -282,7 +282,7 @@ type KeepInstance struct {
 }
 
 func (c *KeepInstance) apply(t *entryTx) error {
-	_, inst, err := t.instances.require(c.ID)
+	inst, err := t.instances.require(c.ID)
 	if err != nil {
 		return err
 	}

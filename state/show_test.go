@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"iter"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -304,3 +306,5 @@ func (w *world) poke(l *line) {
 		nodes.Put(txn, &n)
 	}
 }
+
+func collect[T any](seq iter.Seq[T]) []T { return slices.Collect(seq) }

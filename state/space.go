@@ -54,9 +54,8 @@ var spaceLimits = map[spaceKind]spaceLimit{
 // enterpriseFactor multiplies the limits of a workspace with the plan enterprise.
 const enterpriseFactor = 16
 
-// memberShare says which part of the space of a workspace a member may use who is neither owner nor
-// admin: a quarter.
-const memberShare = 4
+// memberDivisor limits a member who is neither owner nor admin to a quarter of the space of the workspace.
+const memberDivisor = 4
 
 // Bytes that a row needs besides its texts, with indexes and derived rows.
 const (
@@ -67,58 +66,58 @@ const (
 	workspaceSpace = 256 << 10
 )
 
-// share says how much space a row uses, and whose. The zero value means that the row has other limits.
-type share struct {
+// spaceUse says how much space a row uses, and whose. The zero value means that the row has other limits.
+type spaceUse struct {
 	workspace string // empty: the row belongs to the user alone
 	user      string // empty: the row belongs to the whole workspace
 	kind      spaceKind
 	bytes     int
 }
 
-func shareOf(row any) share {
+func spaceUseOf(row any) spaceUse {
 	switch r := row.(type) {
 	case *model.Instance:
-		return share{r.Workspace, r.Owner, spaceObjects, rowSpace + r.TextSize()}
+		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace + r.TextSize()}
 	case *model.NamedSecret:
-		return share{r.Workspace, r.Owner, spaceObjects, rowSpace + len(r.Value.Ciphertext)}
+		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace + len(r.Value.Ciphertext)}
 	case *model.AuthorizedKeys:
-		return share{r.Workspace, r.User, spaceObjects, rowSpace + r.TextSize()}
+		return spaceUse{r.Workspace, r.User, spaceObjects, rowSpace + r.TextSize()}
 	case *model.Project:
-		return share{r.Workspace, "", spaceProjects, rowSpace + len(model.TextOf(r.Description)) + len(r.Settings)}
+		return spaceUse{r.Workspace, "", spaceProjects, rowSpace + len(model.TextOf(r.Description)) + len(r.Settings)}
 	case *model.Volume:
-		return share{r.Workspace, r.Owner, spaceObjects, rowSpace}
+		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace}
 	case *model.ImageName:
 		if r.Workspace != "" {
-			return share{r.Workspace, r.Owner, spaceObjects, rowSpace + len(r.Reference)}
+			return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace + len(r.Reference)}
 		}
 	case *model.Member:
-		return share{r.Workspace, "", spaceObjects, rowSpace}
+		return spaceUse{r.Workspace, "", spaceObjects, rowSpace}
 	case *model.Workspace:
 		size := workspaceSpace
 		if !r.DeletedAt.IsZero() {
 			size = rowSpace
 		}
-		return share{r.ID, "", spaceObjects, size + len(model.TextOf(r.Description)) + len(r.Settings)}
+		return spaceUse{r.ID, "", spaceObjects, size + len(model.TextOf(r.Description)) + len(r.Settings)}
 	case *model.Key:
-		return share{r.Workspace, r.User, spaceObjects, rowSpace + len(r.Name) + len(r.AllowedIPs)*networkSpace}
+		return spaceUse{r.Workspace, r.User, spaceObjects, rowSpace + len(r.Name) + len(r.AllowedIPs)*networkSpace}
 	case *model.Run:
-		return share{r.Workspace, r.User, spaceRuns, rowSpace + r.Spec.TextSize()}
+		return spaceUse{r.Workspace, r.User, spaceRuns, rowSpace + r.Spec.TextSize()}
 	case *billing.Usage:
-		return share{r.Workspace, r.User, spaceRuns, outcomeSpace}
+		return spaceUse{r.Workspace, r.User, spaceRuns, outcomeSpace}
 	case *model.LedgerEntry:
 		if r.Model != "" { // the callers choose the names of models
-			return share{r.Workspace, r.User, spaceRuns, outcomeSpace}
+			return spaceUse{r.Workspace, r.User, spaceRuns, outcomeSpace}
 		}
 	case *outcome:
 		if r.User != "" {
-			return share{r.Workspace, r.User, spaceRequests, outcomeSpace}
+			return spaceUse{r.Workspace, r.User, spaceRequests, outcomeSpace}
 		}
 	}
-	return share{}
+	return spaceUse{}
 }
 
-// ownerOf returns whose space a share uses.
-func ownerOf(in memdb.Reader, s share) string {
+// ownerOf returns whose space a row uses.
+func ownerOf(in memdb.Reader, s spaceUse) string {
 	if s.workspace == "" {
 		return "user " + s.user
 	}
@@ -128,10 +127,10 @@ func ownerOf(in memdb.Reader, s share) string {
 	return s.workspace
 }
 
-// LimitOwner returns who uses the limits for a workspace: the workspace, or its creator, who can
-// create more. People can read the name.
+// LimitOwner returns the name, for messages too, of the owner for whose limits a workspace counts: the workspace itself, or
+// all workspaces of its creator, because the creator can create more workspaces.
 func (v View) LimitOwner(workspaceID string) string {
-	return ownerName(v.txn, ownerOf(v.txn, share{workspace: workspaceID}))
+	return ownerName(v.txn, ownerOf(v.txn, spaceUse{workspace: workspaceID}))
 }
 
 func ownerName(in memdb.Reader, owner string) string {
@@ -141,22 +140,22 @@ func ownerName(in memdb.Reader, owner string) string {
 	return owner
 }
 
-// updateSpace updates the sums after a write; nil stands for no row. It returns the share of the
+// updateSpace updates the sums after a write; nil stands for no row. It returns the space of the
 // row if the row has become larger.
-func updateSpace(txn *memdb.Txn, before, after any) (grown share) {
-	from, to := shareOf(before), shareOf(after)
+func updateSpace(txn *memdb.Txn, before, after any) (grown spaceUse) {
+	from, to := spaceUseOf(before), spaceUseOf(after)
 	if from == to {
-		return share{}
+		return spaceUse{}
 	}
 	addSpace(txn, from, -1)
 	addSpace(txn, to, 1)
 	if to.bytes > from.bytes {
 		return to
 	}
-	return share{}
+	return spaceUse{}
 }
 
-func addSpace(txn *memdb.Txn, s share, sign int64) {
+func addSpace(txn *memdb.Txn, s spaceUse, sign int64) {
 	if s.kind == "" {
 		return
 	}
@@ -167,7 +166,7 @@ func addSpace(txn *memdb.Txn, s share, sign int64) {
 	}
 }
 
-func addToSum(txn *memdb.Txn, sum usedSpace, s share, sign int64) {
+func addToSum(txn *memdb.Txn, sum usedSpace, s spaceUse, sign int64) {
 	if old := usedSpaces.Get(txn, "id", sum.Owner, sum.User, string(sum.Kind)); old != nil {
 		sum = *old
 	}
@@ -192,7 +191,7 @@ func rebuildSpace(txn *memdb.Txn) {
 // checkSpace refuses the entry of a user if a row that the entry has added exceeds a limit. Rows that
 // the cluster itself adds, such as restarted runs, are never refused.
 func (t *entryTx) checkSpace() error {
-	if !isMemberRole(t.env.Role) {
+	if !t.env.Role.IsMember() {
 		return nil
 	}
 	for _, s := range t.grown {
@@ -203,15 +202,15 @@ func (t *entryTx) checkSpace() error {
 	return nil
 }
 
-// spaceOf returns the space that the owner of a share uses, and the limit. With a user it is the
+// spaceOf returns the space that the owner of a row uses, and the limit. With a user it is the
 // space of this user's rows.
-func spaceOf(in memdb.Reader, s share, user string) (sum usedSpace, limit spaceLimit) {
+func spaceOf(in memdb.Reader, s spaceUse, user string) (sum usedSpace, limit spaceLimit) {
 	limit = spaceLimits[s.kind]
 	if w := workspaces.Get(in, "id", s.workspace); w != nil && w.Plan == model.PlanEnterprise {
 		limit.bytes *= enterpriseFactor
 	}
 	if user != "" {
-		limit.bytes /= memberShare
+		limit.bytes /= memberDivisor
 	}
 	if found := usedSpaces.Get(in, "id", ownerOf(in, s), user, string(s.kind)); found != nil {
 		sum = *found
@@ -219,16 +218,16 @@ func spaceOf(in memdb.Reader, s share, user string) (sum usedSpace, limit spaceL
 	return sum, limit
 }
 
-// limitedMember returns the user of a share if this user may have only a part of the workspace's
+// limitedMember returns the user of a row if this user may have only a part of the workspace's
 // space: so no member can stop the work of the others. Owners and admins may use all.
-func limitedMember(in memdb.Reader, s share) string {
+func limitedMember(in memdb.Reader, s spaceUse) string {
 	if m := members.Get(in, "id", s.workspace, s.user); m != nil && m.Role == model.RoleMember {
 		return s.user
 	}
 	return ""
 }
 
-func checkSpaceOf(in memdb.Reader, s share) error {
+func checkSpaceOf(in memdb.Reader, s spaceUse) error {
 	if user := limitedMember(in, s); user != "" {
 		if sum, limit := spaceOf(in, s, user); sum.Bytes > limit.bytes {
 			return spaceError("user "+user, sum, limit)
@@ -248,22 +247,25 @@ func spaceError(name string, sum usedSpace, limit spaceLimit) error {
 
 // checkRequestSpace refuses a new request with an Idempotency-Key if the user has sent too many.
 func (t *entryTx) checkRequestSpace() error {
-	if t.env.IdempotencyKey == nil || !isMemberRole(t.env.Role) {
+	if t.env.IdempotencyKey == nil || !t.env.Role.IsMember() {
 		return nil
 	}
-	return checkSpaceOf(t, share{workspace: t.env.Workspace, user: t.env.Principal, kind: spaceRequests})
+	return checkSpaceOf(t, spaceUse{workspace: t.env.Workspace, user: t.env.Principal, kind: spaceRequests})
 }
 
 // ExcessRuns returns runs that FoldHistory may delete early, the oldest first: as many as are needed
 // until each owner, and each user with a limit, uses only half of the space for runs.
 func (v View) ExcessRuns() iter.Seq[*model.Run] {
 	return func(yield func(*model.Run) bool) {
-		if !hasExcessRuns(v) {
+		isLarge := func(sum *usedSpace) bool {
+			return sum.Kind == spaceRuns && sum.Bytes > spaceLimits[spaceRuns].bytes/2/memberDivisor
+		}
+		if memdb.Count(usedSpaces.Scan(v.txn, "id"), isLarge) == 0 {
 			return
 		}
 		freed := map[usedSpace]int64{} // bytes by sum
 		for r := range v.FoldableRuns(v.At().Add(-minHistory)) {
-			s := shareOf(r)
+			s := spaceUseOf(r)
 			all, limit := spaceOf(v.txn, s, "")
 			own, ownLimit := usedSpace{}, spaceLimit{}
 			if user := limitedMember(v.txn, s); user != "" {
@@ -279,13 +281,4 @@ func (v View) ExcessRuns() iter.Seq[*model.Run] {
 			}
 		}
 	}
-}
-
-func hasExcessRuns(v View) bool {
-	for sum := range usedSpaces.Scan(v.txn, "id") {
-		if sum.Kind == spaceRuns && sum.Bytes > spaceLimits[spaceRuns].bytes/2/memberShare {
-			return true
-		}
-	}
-	return false
 }

@@ -28,7 +28,7 @@ var tableBounds = map[string]string{
 func TestAllTablesHaveBounds(t *testing.T) {
 	for _, table := range savedTables {
 		if tableBounds[table.TableName()] == "" {
-			t.Errorf("table %s: say in tableBounds what limits its size; what users can add belongs into shareOf", table.TableName())
+			t.Errorf("table %s: say in tableBounds what limits its size; what users can add belongs into spaceUseOf", table.TableName())
 		}
 	}
 }

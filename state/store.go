@@ -50,7 +50,7 @@ type position struct {
 	ClockResets uint64 `cbor:"5,keyasint,omitempty"` // number of ResetClock commands that changed At
 }
 
-func (p *position) logIndex() uint64 { return p.Index - p.LogOffset }
+func (p position) logIndex() uint64 { return p.Index - p.LogOffset }
 
 const metaKey = "position"
 

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -14,7 +15,7 @@ import (
 // program fails at once is always free, and would get most of the work. A failure counts against the place only if the
 // program works elsewhere: a broken image or a bug fails everywhere.
 
-// quickFailureTime is the age at which a run works. A program that can't use its GPU fails earlier, even if it first
+// quickFailureTime is the age from which on a run counts as working. A program that can't use its GPU fails earlier, even if it first
 // loads its libraries from a slow disk.
 const quickFailureTime = 2 * time.Minute
 
@@ -121,7 +122,7 @@ func mayPlaceBeCause(run *model.Run) bool {
 		!slices.Contains([]string{model.ReasonPidsLimit, model.ReasonMaxDuration, model.ReasonGPUFailed}, run.Reason)
 }
 
-// Bounds of the failures that a place remembers. Nobody can push out the failures of all others.
+// Bounds of the failures that a place remembers. The failures of one person can't replace all failures of other people.
 const (
 	maxFailures          = 16
 	maxFailuresPerPerson = 12
@@ -144,7 +145,7 @@ func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.R
 	return added
 }
 
-// personBehind returns who is responsible for a run. Who creates a workspace can invent users there, so all runs of
+// personBehind returns who is responsible for a run. The creator of a workspace can invent users there, so all runs of
 // the workspace count as runs of its creator. The user of a service key is no person.
 func personBehind(in memdb.Reader, run *model.Run) string {
 	if w := workspaces.Get(in, "id", run.Workspace); w != nil && w.CreatedBy != "" {
@@ -186,9 +187,9 @@ func markFailures(in memdb.Reader, p runPlace, works *model.Run) gpu.RunFailures
 	return failures
 }
 
-// noteWorkingRuns calls noteWorkingRun for all witnesses that have worked until now.
+// noteWorkingRuns calls noteWorkingRun for all comparison runs that have worked until now.
 func (t runRules) noteWorkingRuns(p runPlace) runPlace {
-	for _, run := range witnesses(t, p) {
+	for _, run := range comparisonRuns(t, p) {
 		if hasWorked(run, t.at) {
 			p = t.noteWorkingRun(p, run)
 		}
@@ -196,9 +197,9 @@ func (t runRules) noteWorkingRuns(p runPlace) runPlace {
 	return p
 }
 
-// witnesses returns the runs that may show a fault of a suspicious place: the retries of the failed runs and, after many
+// comparisonRuns returns the runs that may show a fault of a suspicious place: the retries of the failed runs and, after many
 // failures, all active runs of their workspaces.
-func witnesses(in memdb.Reader, p runPlace) (all []*model.Run) {
+func comparisonRuns(in memdb.Reader, p runPlace) (all []*model.Run) {
 	if !p.failures().AreSuspicious() {
 		return nil
 	}
@@ -213,7 +214,7 @@ func witnesses(in memdb.Reader, p runPlace) (all []*model.Run) {
 		}
 		if len(p.failures()) >= manyFailures && !isIncluded[failed.Workspace] {
 			isIncluded[failed.Workspace] = true
-			all = append(all, collect(runs.Scan(in, "live", failed.Workspace, RunsActive))...)
+			all = slices.AppendSeq(all, runs.Scan(in, "live", failed.Workspace, RunsActive))
 		}
 	}
 	return all
@@ -251,15 +252,8 @@ func showsFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
 		return false
 	}
 	first := runs.Get(in, "id", p.failures()[0].Run)
-	return !works.Times.Created.After(failed.Times.Ended) && (first == nil || !startOf(works).Before(first.Times.Assigned))
-}
-
-// startOf returns when a run has started, or was placed if its start wasn't reported.
-func startOf(run *model.Run) time.Time {
-	if run.Times.Running.IsZero() {
-		return run.Times.Assigned
-	}
-	return run.Times.Running
+	started := cmp.Or(works.Times.Running, works.Times.Assigned) // a node may not report the start of a short run
+	return !works.Times.Created.After(failed.Times.Ended) && (first == nil || !started.Before(first.Times.Assigned))
 }
 
 // A device or a node is suspended if runs fail there that work elsewhere. Nobody can suspend a place alone, and most
@@ -273,8 +267,8 @@ const (
 	manyFailures = 10
 	// neededPeople is the number of different people behind these runs, in a cluster with as many people.
 	neededPeople = 2
-	// suspendableShare is the part of all devices, and of all nodes, that can be suspended: a quarter, at least one.
-	suspendableShare = 4
+	// suspensionDivisor limits the suspended devices, and the suspended nodes, to a quarter of all, but at least one.
+	suspensionDivisor = 4
 )
 
 // suspendIfAtFault keeps new runs off a place if runs fail there that work elsewhere.
@@ -317,8 +311,8 @@ func isAtFault(in memdb.Reader, p runPlace, at time.Time) bool {
 }
 
 // isInUse reports whether a run works on a place at a time, and was placed there after the first failure. For a device,
-// each running program counts: its end will show whether the device works. On a node, there may always be another one
-// that is about to fail.
+// each running program counts: its end will show whether the device works. For a node, young runs don't count, because
+// a broken node may always have a run that is about to fail.
 func isInUse(in memdb.Reader, p runPlace, at time.Time) bool {
 	first := runs.Get(in, "id", p.failures()[0].Run)
 	for run := range runs.Scan(in, "node", p.node.ID) {
@@ -378,23 +372,12 @@ func countPeople(in memdb.Reader) int {
 
 // maySuspend reports whether enough other places of the same kind stay in use.
 func maySuspend(in memdb.Reader, p runPlace) bool {
-	total, suspended := 0, 0
-	count := func(isSuspended bool) {
-		total++
-		if isSuspended {
-			suspended++
-		}
-	}
 	if p.device != nil {
-		for d := range devices.Scan(in, "id") {
-			count(!d.RunsFailSince.IsZero())
-		}
-	} else {
-		for n := range nodes.Scan(in, "id") {
-			count(n.CordonReason != "")
-		}
+		all := devices.Scan(in, "id")
+		return memdb.Count(all, func(d *gpu.Device) bool { return !d.RunsFailSince.IsZero() }) < max(1, countRows(all)/suspensionDivisor)
 	}
-	return suspended < max(1, total/suspendableShare)
+	all := nodes.Scan(in, "id")
+	return memdb.Count(all, func(n *model.Node) bool { return n.CordonReason != "" }) < max(1, countRows(all)/suspensionDivisor)
 }
 
 // resume lets new runs start on a device again.
@@ -414,16 +397,16 @@ func resumeNode(n *model.Node) {
 
 // resumeAll lets new runs start on all devices of a node again, because the host or its driver was started anew.
 func (t deviceRules) resumeAll(node string) {
-	for _, d := range collect(devices.Scan(t, "node", node)) {
+	for d := range devices.Scan(t, "node", node) {
 		t.resume(d)
 	}
 }
 
-// nextProof returns the suspicious place for which a run shows next that the place is at fault, and when; zero: never,
-// unless the state changes.
+// nextProof returns the next time at which a run elsewhere becomes old enough to show a fault of a suspicious place, and
+// this place. A zero time means never, unless the state changes.
 func nextProof(in memdb.Reader) (place runPlace, at time.Time) {
 	for _, p := range suspiciousPlaces(in) {
-		for _, run := range witnesses(in, p) {
+		for _, run := range comparisonRuns(in, p) {
 			works := run.Times.Running.Add(quickFailureTime)
 			if run.Phase == model.PhaseRunning && (at.IsZero() || works.Before(at)) && !slices.Equal(markFailures(in, p, run), p.failures()) {
 				place, at = p, works

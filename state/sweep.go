@@ -39,30 +39,28 @@ func dueKey(at time.Time, id string) []byte {
 
 // NextSweepAt returns when the next Sweep has something to do; zero: nothing is due at any
 // time. The answer changes only with TopicVolumes, TopicRuns, TopicInstances and TopicNodes.
-func (v View) NextSweepAt() (next time.Time) {
-	consider := func(when time.Time) {
-		if !when.IsZero() && (next.IsZero() || when.Before(next)) {
-			next = when
+func (v View) NextSweepAt() time.Time {
+	_, proof := nextProof(v.txn)
+	return earliestKnown(proof, nextDueAt(v, volumes, "due", volumeDueAt), nextDueAt(v, runs, "due", runDueAt),
+		nextDueAt(v, runs, "ending", runWarningDueAt), nextDueAt(v, instances, "due", instanceDueAt), nextDueAt(v, nodes, "due", nodeDueAt))
+}
+
+// nextDueAt returns the time of the first row of an index by time; zero: the index is empty.
+func nextDueAt[T any](v View, table *memdb.Table[T], index string, dueAt func(*T) time.Time) time.Time {
+	if row := memdb.First(table.Scan(v.txn, index)); row != nil {
+		return dueAt(row)
+	}
+	return time.Time{}
+}
+
+// earliestKnown returns the earliest of the times that aren't zero; zero: all are zero.
+func earliestKnown(times ...time.Time) (first time.Time) {
+	for _, at := range times {
+		if !at.IsZero() && (first.IsZero() || at.Before(first)) {
+			first = at
 		}
 	}
-	if x := memdb.First(volumes.ScanFrom(v.txn, "due")); x != nil {
-		consider(volumeDueAt(x))
-	}
-	if x := memdb.First(runs.ScanFrom(v.txn, "due")); x != nil {
-		consider(runDueAt(x))
-	}
-	if x := memdb.First(runs.ScanFrom(v.txn, "ending")); x != nil {
-		consider(runWarningDueAt(x))
-	}
-	if x := memdb.First(instances.ScanFrom(v.txn, "due")); x != nil {
-		consider(instanceDueAt(x))
-	}
-	if x := memdb.First(nodes.ScanFrom(v.txn, "due")); x != nil {
-		consider(nodeDueAt(x))
-	}
-	_, proof := nextProof(v.txn)
-	consider(proof)
-	return next
+	return first
 }
 
 // sweep warns of the deletion of a volume, or orders the deletion. It returns false if no
@@ -84,7 +82,7 @@ func (t volumeRules) sweep() bool {
 	t.put(&n)
 	t.addEventOf("volume.purge_soon", &n, "", fmt.Sprintf(
 		"the volume of instance %s on node %s is deleted on %s: berth volume keep %s keeps it", n.Name, nodeName(t, n.Node),
-		n.PurgeAt.Format("2006-01-02 15:04 UTC"), n.ID))
+		n.PurgeAt.Format(model.TimeLayout), n.ID))
 	return true
 }
 
@@ -180,17 +178,17 @@ func (t instanceRules) sweep(warns bool) bool {
 	}
 	late := !i.ToBeDeletedAt.After(t.at)
 	if late && (i.Warning != nil || !warns) {
-		t.delete(i, "deleted: its lifetime is over (to_be_deleted_at "+i.ToBeDeletedAt.Format("2006-01-02 15:04 UTC")+")")
+		t.delete(i, "deleted: its lifetime is over (to_be_deleted_at "+i.ToBeDeletedAt.Format(model.TimeLayout)+")")
 		return true
 	}
 	n := *i
 	why := ""
 	if late {
 		n.ToBeDeletedAt = t.at.Add(endWarning)
-		why = ", not at " + i.ToBeDeletedAt.Format("2006-01-02 15:04 UTC") + ", because there was no warning before"
+		why = ", not at " + i.ToBeDeletedAt.Format(model.TimeLayout) + ", because there was no warning before"
 	}
 	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt, Message: fmt.Sprintf(
-		"it is deleted at %s%s: berth instance extend %s changes that", n.ToBeDeletedAt.Format("2006-01-02 15:04 UTC"), why, i.Name)}
+		"it is deleted at %s%s: berth instance extend %s changes that", n.ToBeDeletedAt.Format(model.TimeLayout), why, i.Name)}
 	t.put(&n)
 	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, "instance "+n.Name+": "+n.Warning.Message)
 	return true

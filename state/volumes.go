@@ -31,11 +31,8 @@ func needsVolume(run *model.Run) bool {
 // VolumeOf returns the present volume of a run's instance. It returns nil if there is none, or
 // if the run doesn't use a volume.
 func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
-	if !needsVolume(run) {
-		return nil
-	}
 	inst := instances.Get(in, "id", run.Instance)
-	if inst == nil || inst.Volume == "" {
+	if inst == nil || !needsVolume(run) {
 		return nil
 	}
 	return volumes.Get(in, "id", inst.Volume)
@@ -44,12 +41,7 @@ func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
 // volumeUser returns the run that may have a volume mounted: an active run, or an ended run
 // whose node hasn't released its devices. It returns nil if there is none.
 func volumeUser(in memdb.Reader, v *model.Volume) *model.Run {
-	for run := range runs.Scan(in, "node", v.Node) {
-		if run.Volume == v.ID {
-			return run
-		}
-	}
-	return nil
+	return memdb.First(memdb.Filter(runs.Scan(in, "node", v.Node), func(run *model.Run) bool { return run.Volume == v.ID }))
 }
 
 // VolumeBlocker returns why a run can't use its volume now, on any node; empty: it can.
@@ -157,6 +149,15 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	return nil
 }
 
+// removeFromInstance makes the instance of a volume forget the volume, so that its next run gets a new one.
+func (t volumeRules) removeFromInstance(v *model.Volume) {
+	if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
+		n := *inst
+		n.Volume = ""
+		t.instances.put(&n)
+	}
+}
+
 // detach detaches the volume of an instance, and returns in words what will happen to the
 // volume. The caller writes inst.
 func (t volumeRules) detach(inst *model.Instance) (fate string) {
@@ -191,11 +192,11 @@ func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 	case v.PurgeAt.IsZero():
 		return fmt.Sprintf("is kept until a user removes it (storage policy %s)", v.Policy)
 	}
-	return fmt.Sprintf("is kept until %s (storage policy %s)", v.PurgeAt.Format("2006-01-02 15:04 UTC"), v.Policy)
+	return fmt.Sprintf("is kept until %s (storage policy %s)", v.PurgeAt.Format(model.TimeLayout), v.Policy)
 }
 
-// detachForFresh detaches the volume of an instance, so that the next run gets an empty one.
-func (t volumeRules) detachForFresh(inst *model.Instance) (*model.Instance, error) {
+// detachForEmptyVolume detaches the volume of an instance, so that the next run gets an empty one.
+func (t volumeRules) detachForEmptyVolume(inst *model.Instance) (*model.Instance, error) {
 	if run := t.latestRun(inst); run != nil && run.Phase.IsActive() {
 		return nil, model.Errorf(model.CodeConflict, "instance %s has a run that uses its volume: stop the instance first", inst.Name)
 	}
@@ -321,10 +322,7 @@ func (c *KeepVolume) apply(t *entryTx) error {
 // workspace get the same error as for an unknown id.
 func (t volumeRules) requireDetached(id string) (*model.Volume, error) {
 	v := volumes.Get(t, "id", id)
-	if v == nil {
-		return nil, model.Errorf(model.CodeNotFound, "there is no volume %.40q", id)
-	}
-	if _, err := t.requireMember(v.Workspace); err != nil {
+	if v == nil || !t.isMemberOf(v.Workspace) {
 		return nil, model.Errorf(model.CodeNotFound, "there is no volume %.40q", id)
 	}
 	if err := checkOwner(t, t.env.Caller, v); err != nil {
