@@ -33,9 +33,9 @@ type Books struct {
 	out    memdb.ReadWriter // nil: the books are read only
 	at     time.Time
 	index  uint64
-	claim  Claim
+	claim  Claim                      // see SetClaim
 	scopes map[[2]string]*budgetScope // by workspace and user
-	latest *budgetScope
+	latest *budgetScope               // used last; saves the search in scopes and totals
 	// Rows that Flush writes:
 	totals   map[totalsKey]*DailyTotals
 	accounts map[string]*Account
@@ -43,15 +43,16 @@ type Books struct {
 }
 
 // Read opens the books of a state for reading.
-func Read(state State, at time.Time) *Books { return &Books{state: state, at: at} }
+func Read(state State, at time.Time) *Books { return Open(state, nil, at, 0) }
 
 // Open opens the books for the log entry with an index and a time.
 func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books {
-	return &Books{state: state, out: out, at: at, index: index}
+	return &Books{state: state, out: out, at: at, index: index, scopes: map[[2]string]*budgetScope{},
+		totals: map[totalsKey]*DailyTotals{}, accounts: map[string]*Account{}, usage: map[string]*Usage{}}
 }
 
 // LimitsChanged must be called when the entry has written a workspace or the cluster.
-func (b *Books) LimitsChanged() { b.scopes, b.latest = nil, nil }
+func (b *Books) LimitsChanged() { b.scopes, b.latest = map[[2]string]*budgetScope{}, nil }
 
 // DailyTotals are the money that the cluster, a workspace or a user has spent and reserved
 // on one UTC day. Totals exist without a budget as well, for budgets that are set later.
@@ -63,13 +64,6 @@ type DailyTotals struct {
 	Spent     int64     `cbor:"5,keyasint,omitempty"` // micro-USD
 	Reserved  int64     `cbor:"6,keyasint,omitempty"`
 	External  int64     `cbor:"7,keyasint,omitempty"` // part of Spent and Reserved that external runs have
-}
-
-// add adds money of a run.
-func (s *DailyTotals) add(m *Meter, reserved, spent int64) {
-	s.Reserved += reserved
-	s.Spent += spent
-	s.External += m.external(reserved + spent)
 }
 
 // Level says whose money DailyTotals count.
@@ -135,37 +129,28 @@ func (b *Books) openTotals(level Level, workspace, user string, day model.Day) *
 			return s
 		}
 	}
-	k := totalsKey{level, workspace, user, day}
-	s := b.totals[k]
-	if s == nil {
-		s = &DailyTotals{Level: level, Workspace: workspace, User: user, Day: day}
-		if row := Totals.Get(b.state, "id", s.Key()); row != nil {
-			*s = *row
+	return openRow(b, b.totals, totalsKey{level, workspace, user, day}, Totals, DailyTotals{Level: level, Workspace: workspace, User: user, Day: day})
+}
+
+// openRow returns the copy of a row that the books may change, and that Flush writes. opened has the copies so far.
+// empty is the row if the table has none with this id.
+func openRow[K comparable, T any](b *Books, opened map[K]*T, key K, table *memdb.Table[T], empty T) *T {
+	row := opened[key]
+	if row == nil {
+		row = new(empty)
+		if stored := table.Get(b.state, "id", table.Indexes[0].Key(row)); stored != nil {
+			*row = *stored
 		}
-		if b.totals == nil {
-			b.totals = map[totalsKey]*DailyTotals{}
-		}
-		b.totals[k] = s
+		opened[key] = row
 	}
-	return s
+	return row
 }
 
 // Account returns the account of a workspace.
 func (b *Books) Account(workspace string) Account { return *b.openAccount(workspace) }
 
 func (b *Books) openAccount(workspace string) *Account {
-	a := b.accounts[workspace]
-	if a == nil {
-		a = &Account{Workspace: workspace}
-		if row := Accounts.Get(b.state, "id", workspace); row != nil {
-			*a = *row
-		}
-		if b.accounts == nil {
-			b.accounts = map[string]*Account{}
-		}
-		b.accounts[workspace] = a
-	}
-	return a
+	return openRow(b, b.accounts, workspace, Accounts, Account{Workspace: workspace})
 }
 
 // StartGeneration sets the money that counts for a workspace's spending limit to 0.
@@ -174,7 +159,7 @@ func (b *Books) StartGeneration(workspace string, generation uint64) {
 	a.Generation, a.GenerationSpent, a.GenerationReserved, a.GenerationExternal = generation, 0, 0, 0
 }
 
-// Flush writes the changed totals, in an order that is the same on every server.
+// Flush writes the changed totals, in an order that is the same on every server. The books must not be used afterwards.
 func (b *Books) Flush() {
 	for _, k := range slices.SortedFunc(maps.Keys(b.totals), totalsKey.compare) {
 		s := b.totals[k]
@@ -191,8 +176,6 @@ func (b *Books) Flush() {
 	for _, k := range slices.Sorted(maps.Keys(b.usage)) {
 		UsageSums.Put(b.out, b.usage[k])
 	}
-	b.totals, b.accounts, b.usage = nil, nil, nil
-	b.LimitsChanged() // the scopes refer to the written totals
 }
 
 // totalsOfRun returns the totals of a day that the money of a run is part of: those of the
@@ -207,35 +190,25 @@ func (b *Books) totalsOfRun(m *Meter, day model.Day) *[3]*DailyTotals {
 	return &p.totals
 }
 
-// addReserved adds an amount to all reservations of a run, or releases a negative amount.
-func (b *Books) addReserved(m *Meter, day model.Day, generation uint64, amount int64) {
+// addMoney adds to the reserved and the spent money of a run, in all totals of a day and in the account. A negative
+// amount releases reserved money.
+func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, spent int64) {
+	var external int64
+	if m.Kind == model.KindExternal {
+		external = reserved + spent
+	}
 	for _, s := range b.totalsOfRun(m, day) {
-		s.add(m, amount, 0)
+		s.Reserved += reserved
+		s.Spent += spent
+		s.External += external
 	}
 	a := b.openAccount(m.Workspace)
-	a.Reserved += amount
-	if generation != 0 && generation == a.Generation {
-		a.GenerationReserved += amount
-		a.GenerationExternal += m.external(amount)
-	}
-}
-
-// spend releases an amount that a run has reserved on a day, and adds another amount to the spent
-// money of a day.
-func (b *Books) spend(m *Meter, reservedOn, spentOn model.Day, generation uint64, reserved, spent int64) {
-	for _, s := range b.totalsOfRun(m, reservedOn) {
-		s.add(m, -reserved, 0)
-	}
-	for _, s := range b.totalsOfRun(m, spentOn) {
-		s.add(m, 0, spent)
-	}
-	a := b.openAccount(m.Workspace)
-	a.Reserved -= reserved
+	a.Reserved += reserved
 	a.Spent += spent
 	if generation != 0 && generation == a.Generation {
-		a.GenerationReserved -= reserved
+		a.GenerationReserved += reserved
 		a.GenerationSpent += spent
-		a.GenerationExternal += m.external(spent - reserved)
+		a.GenerationExternal += external
 	}
 }
 
@@ -243,7 +216,7 @@ func (b *Books) spend(m *Meter, reservedOn, spentOn model.Day, generation uint64
 // money, and adds it to the ledger.
 func (b *Books) postCharge(m *Meter, p ReservedPeriod, ms int64) {
 	amount := m.Cost(m.ChargedMS, m.ChargedMS+ms)
-	b.spend(m, p.Day, p.Day, p.Generation, amount, amount)
+	b.addMoney(m, p.Day, p.Generation, -amount, amount)
 	if m.OpenEntry.Day != p.Day || m.OpenEntry.Generation != p.Generation {
 		b.switchEntry(m, p.Day, p.Generation)
 	}

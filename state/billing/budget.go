@@ -45,9 +45,6 @@ func (b *Books) budgetScope(workspace, user string) *budgetScope {
 	p := b.scopes[k]
 	if p == nil {
 		p = newBudgetScope(b.state, workspace, user)
-		if b.scopes == nil {
-			b.scopes = map[[2]string]*budgetScope{}
-		}
 		b.scopes[k] = p
 	}
 	b.latest = p
@@ -57,19 +54,16 @@ func (b *Books) budgetScope(workspace, user string) *budgetScope {
 func newBudgetScope(state State, workspace, user string) *budgetScope {
 	w := state.Workspace(workspace)
 	p := &budgetScope{workspace: w, user: user, budgets: make([]budget, 0, 4)}
-	add := func(b budget) { p.budgets = append(p.budgets, b) }
-	if limit := w.Limits.DailyBudget; limit != nil {
-		add(budget{kind: WorkspaceDaily, code: model.CodeWorkspaceBudget, limit: *limit, level: WorkspaceLevel, workspace: w.ID})
+	add := func(limit *int64, b budget) {
+		if limit != nil {
+			b.limit = *limit
+			p.budgets = append(p.budgets, b)
+		}
 	}
-	if limit := w.Limits.UserDailyBudget; limit != nil {
-		add(budget{kind: UserDaily, code: model.CodeUserBudget, limit: *limit, level: UserLevel, workspace: w.ID, user: user})
-	}
-	if limit := w.Limits.SpendingLimit; limit != nil {
-		add(budget{kind: SpendingLimit, code: model.CodeSpendingLimit, limit: *limit, workspace: w.ID, isLifetime: true})
-	}
-	if limit := state.Cluster().Limits.DailyBudget; limit != nil {
-		add(budget{kind: ClusterDaily, code: model.CodeSpendingLimit, limit: *limit, level: ClusterLevel})
-	}
+	add(w.Limits.DailyBudget, budget{kind: WorkspaceDaily, code: model.CodeWorkspaceBudget, level: WorkspaceLevel, workspace: w.ID})
+	add(w.Limits.UserDailyBudget, budget{kind: UserDaily, code: model.CodeUserBudget, level: UserLevel, workspace: w.ID, user: user})
+	add(w.Limits.SpendingLimit, budget{kind: SpendingLimit, code: model.CodeSpendingLimit, workspace: w.ID, isLifetime: true})
+	add(state.Cluster().Limits.DailyBudget, budget{kind: ClusterDaily, code: model.CodeSpendingLimit, level: ClusterLevel})
 	return p
 }
 
@@ -109,8 +103,6 @@ func (l *budget) used(b *Books, day model.Day) (spent, reserved int64) {
 	s := b.openTotals(l.level, l.workspace, l.user, day)
 	return s.Spent, s.Reserved
 }
-
-func (l *budget) isExhausted(b *Books, day model.Day) bool { return l.left(b, day) <= 0 }
 
 // affordableUntil returns the end of the part of a span that the budget pays, in ms of the
 // run's lifetime.
@@ -158,7 +150,7 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 	first := span{rate: rate, to: minGrantMS, startedAtMS: b.at.UnixMilli()}
 	for i := range scope.budgets {
 		l := &scope.budgets[i]
-		if l.isExhausted(b, model.DayOf(b.at)) || q.Rate > 0 && l.affordableUntil(b, first) < minGrantMS {
+		if l.left(b, model.DayOf(b.at)) <= 0 || q.Rate > 0 && l.affordableUntil(b, first) < minGrantMS {
 			return l.denial(b, scope.workspace, rate, minGrantMS)
 		}
 	}
@@ -209,7 +201,7 @@ func (l *budget) title(w *model.Workspace) string {
 }
 
 func (l *budget) remedy(w *model.Workspace, day model.Day) string {
-	resets := "wait until " + (day + 1).Start().Format("2006-01-02 15:04 UTC")
+	resets := "wait until " + (day + 1).Start().Format(model.TimeLayout)
 	switch l.kind {
 	case SpendingLimit:
 		return "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + " --spending-limit"

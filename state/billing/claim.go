@@ -14,7 +14,7 @@ type Claim struct {
 // SetClaim limits what the budgets pay in this entry.
 func (b *Books) SetClaim(c Claim) { b.claim = c }
 
-// left returns how much more money may be reserved.
+// left returns how much more money the budget can reserve on a day, in micro-USD.
 func (l *budget) left(b *Books, day model.Day) int64 {
 	spent, reserved := l.used(b, day)
 	left := l.limit - spent - reserved
@@ -24,6 +24,7 @@ func (l *budget) left(b *Books, day model.Day) int64 {
 	return left
 }
 
+// isHalved reports whether the claim of this entry gets only half of what is left of the budget.
 func (l *budget) isHalved(b *Books) bool {
 	switch l.kind {
 	case UserDaily:
@@ -45,14 +46,6 @@ func (l *budget) claimed(b *Books, day model.Day) int64 {
 		return b.openTotals(ClusterLevel, "", "", day).External
 	}
 	return b.openTotals(UserLevel, b.claim.Workspace, b.claim.User, day).External
-}
-
-// external returns an amount of an external run, and 0 for other runs.
-func (m *Meter) external(amount int64) int64 {
-	if m.Kind == model.KindExternal {
-		return amount
-	}
-	return 0
 }
 
 // leftForStep returns the highest estimated cost of a new step. The cost of a step may be above its

@@ -41,7 +41,7 @@ type Usage struct {
 	Model            string `cbor:"10,keyasint,omitempty"`
 	PromptTokens     int64  `cbor:"11,keyasint,omitempty"`
 	CompletionTokens int64  `cbor:"12,keyasint,omitempty"`
-	// For GPUs that runs held in vain. IdleSpent is a part of Spent.
+	// For idle and broken GPUs. IdleSpent is a part of Spent.
 	IdleGPUMS   int64 `cbor:"13,keyasint,omitempty"`
 	IdleSpent   int64 `cbor:"14,keyasint,omitempty"`
 	BrokenGPUMS int64 `cbor:"15,keyasint,omitempty"`
@@ -113,39 +113,28 @@ func (b *Books) switchEntry(m *Meter, day model.Day, generation uint64) {
 	Ledger.Delete(b.out, old)
 }
 
-// postEntry writes the open entry of a run to the ledger.
+// postEntry moves the open entry of a run from the meter to the ledger.
 func (b *Books) postEntry(m *Meter) {
 	if m.hasOpenEntry() {
 		e := m.LedgerEntry()
 		e.Final = true
 		Ledger.Put(b.out, e)
 		b.addUsage(m.openEntryUsage(), 1)
+		m.OpenEntry = OpenEntry{}
 	}
 }
 
 // addUsage adds to the usage of a day, or subtracts with the sign -1.
 func (b *Books) addUsage(u *Usage, sign int64) {
-	k := string(u.key())
-	sum := b.usage[k]
-	if sum == nil {
-		sum = &Usage{Workspace: u.Workspace, Day: u.Day, User: u.User, Project: u.Project, GPUType: u.GPUType, Model: u.Model}
-		if row := UsageSums.Get(b.state, "id", u.key()); row != nil {
-			*sum = *row
-		}
-		if b.usage == nil {
-			b.usage = map[string]*Usage{}
-		}
-		b.usage[k] = sum
-	}
-	sum.add(u, sign)
+	empty := Usage{Workspace: u.Workspace, Day: u.Day, User: u.User, Project: u.Project, GPUType: u.GPUType, Model: u.Model}
+	openRow(b, b.usage, string(u.key()), UsageSums, empty).add(u, sign)
 }
 
 // closeEntries posts the last time entry of a run, makes the entries of steps final, and returns
 // the sum of all entries.
 func (b *Books) closeEntries(m *Meter) (cost int64) {
 	b.postEntry(m)
-	m.OpenEntry = OpenEntry{}
-	for _, e := range slices.Collect(Ledger.Scan(b.state, "id", m.Run)) {
+	for e := range Ledger.Scan(b.state, "id", m.Run) {
 		cost += e.Amount
 		if !e.Final {
 			n := *e
@@ -159,7 +148,7 @@ func (b *Books) closeEntries(m *Meter) (cost int64) {
 // DeleteEntries deletes the ledger entries of a run that history forgets. The usage and the
 // account keep the sums.
 func (b *Books) DeleteEntries(run string) {
-	for _, e := range slices.Collect(Ledger.Scan(b.state, "id", run)) {
+	for e := range Ledger.Scan(b.state, "id", run) {
 		b.openAccount(e.Workspace).FoldedSpent += e.Amount
 		Ledger.Delete(b.out, e)
 	}
@@ -184,7 +173,7 @@ func (b *Books) activeMeters(workspace string) iter.Seq[*Meter] {
 func (b *Books) Ledger(workspace string, since, until model.Day) iter.Seq[*model.LedgerEntry] {
 	isWithin := func(d model.Day) bool { return (since == 0 || d >= since) && (until == 0 || d <= until) }
 	return func(yield func(*model.LedgerEntry) bool) {
-		for e := range Ledger.Scan(b.state, "day", prefix(workspace)...) {
+		for e := range Ledger.Scan(b.state, "day", workspacePrefix(workspace)...) {
 			if isWithin(e.Day) && !yield(e) {
 				return
 			}
@@ -202,8 +191,8 @@ func (b *Books) RunLedger(run string) iter.Seq[*model.LedgerEntry] {
 	return Ledger.Scan(b.state, "id", run)
 }
 
-// prefix returns the key prefix of a workspace's rows; empty: of all rows.
-func prefix(workspace string) []any {
+// workspacePrefix returns the key prefix of a workspace's rows; empty: of all rows.
+func workspacePrefix(workspace string) []any {
 	if workspace == "" {
 		return nil
 	}
@@ -241,8 +230,11 @@ func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 			}
 		}
 	} else {
-		for u := range b.dailyUsage(q.Workspace) {
+		for u := range UsageSums.Scan(b.state, "id", workspacePrefix(q.Workspace)...) {
 			add(u)
+		}
+		for m := range memdb.Filter(b.activeMeters(q.Workspace), (*Meter).hasOpenEntry) {
+			add(m.openEntryUsage())
 		}
 	}
 	rows := make([]model.UsageRow, 0, len(groups))
@@ -250,22 +242,6 @@ func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 		rows = append(rows, *groups[k])
 	}
 	return rows
-}
-
-// dailyUsage returns the sums of all days, and the open entries of active runs.
-func (b *Books) dailyUsage(workspace string) iter.Seq[*Usage] {
-	return func(yield func(*Usage) bool) {
-		for u := range UsageSums.Scan(b.state, "id", prefix(workspace)...) {
-			if !yield(u) {
-				return
-			}
-		}
-		for m := range b.activeMeters(workspace) {
-			if m.hasOpenEntry() && !yield(m.openEntryUsage()) {
-				return
-			}
-		}
-	}
 }
 
 // newUsageRow returns an empty row for the dimensions of a query, and a key that sorts the row.

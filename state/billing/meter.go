@@ -88,7 +88,13 @@ func NewMeter(run *model.Run, inst *model.Instance, q Quote) *Meter {
 func (m *Meter) Spent() int64 { return m.Cost(0, m.ChargedMS) + m.StepCost }
 
 // Reserved returns the reserved but uncharged money, in micro-USD.
-func (m *Meter) Reserved() int64 { return m.Cost(m.ChargedMS, m.GrantedMS) + m.reservedForSteps() }
+func (m *Meter) Reserved() int64 {
+	sum := m.Cost(m.ChargedMS, m.GrantedMS)
+	for _, s := range m.Steps {
+		sum += s.Reserved
+	}
+	return sum
+}
 
 // Cost returns the price of a part of the lifetime, in micro-USD.
 func (m *Meter) Cost(from, to int64) int64 { return model.Cost(m.Rate, to) - model.Cost(m.Rate, from) }
@@ -104,8 +110,7 @@ func (m *Meter) MinGrantMS() int64 {
 	return shortest
 }
 
-// nextGrantEnd returns until when a run of some age would get time if no budget limited the
-// grant.
+// nextGrantEnd returns the lifetime at which the next grant would end if no budget limited the grant.
 func (m *Meter) nextGrantEnd(lifetime int64) int64 {
 	grant := model.DefaultLeaseDuration.Milliseconds()
 	if m.FailoverMS > 0 {
@@ -153,7 +158,7 @@ func (b *Books) reserve(m *Meter, s span) {
 	generation := b.budgetScope(m.Workspace, m.User).generation()
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
-		b.addReserved(m, day, generation, m.Cost(from, end))
+		b.addMoney(m, day, generation, m.Cost(from, end), 0)
 		if n := len(all); n > 0 && all[n-1].Day == day && all[n-1].Generation == generation {
 			all[n-1].EndMS = end
 		} else {
@@ -168,7 +173,7 @@ func (b *Books) reserve(m *Meter, s span) {
 func (b *Books) release(m *Meter) {
 	from := m.ChargedMS
 	for _, p := range m.Reservations {
-		b.addReserved(m, p.Day, p.Generation, -m.Cost(from, p.EndMS))
+		b.addMoney(m, p.Day, p.Generation, -m.Cost(from, p.EndMS), 0)
 		from = p.EndMS
 	}
 	m.Reservations, m.GrantedMS = nil, m.ChargedMS
@@ -218,7 +223,9 @@ func (b *Books) Close(run *model.Run, lifetime int64) {
 	b.chargeLifetime(&m, lifetime)
 	run.UnpaidMS = max(0, lifetime-m.GrantedMS)
 	b.release(&m)
-	b.releaseSteps(&m)
+	for _, s := range m.Steps {
+		b.addMoney(&m, s.Day, s.Generation, -s.Reserved, 0)
+	}
 	run.Cost, run.ChargedMS = b.closeEntries(&m), m.ChargedMS
 	run.Unused, run.BrokenReason = m.UnusedTime(), m.ExplainBrokenTime()
 	run.Warning = nil
@@ -233,18 +240,16 @@ func (b *Books) Redate(old *Meter) {
 	if latest := b.at.Add(millis(m.Lease.GrantedMS)); m.Lease.PaidUntil.After(latest) {
 		m.Lease.PaidUntil = latest
 	}
-	if m.OpenEntry.Day <= today && (len(m.Reservations) == 0 || m.Reservations[0].Day <= today) {
-		if !m.Lease.PaidUntil.Equal(old.Lease.PaidUntil) {
-			Meters.Put(b.out, &m)
-		}
-		return
-	}
+	hasFutureDay := m.OpenEntry.Day > today || len(m.Reservations) > 0 && m.Reservations[0].Day > today
 	if m.OpenEntry.Day > today {
 		b.postEntry(&m)
-		m.OpenEntry = OpenEntry{}
 	}
-	b.reserveAgain(&m)
-	Meters.Put(b.out, &m)
+	if hasFutureDay {
+		b.reserveAgain(&m)
+	}
+	if hasFutureDay || !m.Lease.PaidUntil.Equal(old.Lease.PaidUntil) {
+		Meters.Put(b.out, &m)
+	}
 }
 
 // Adopt starts the lifetime of a run whose container has run for some ms before. The node's
@@ -260,7 +265,7 @@ func (b *Books) Adopt(run string, age int64) {
 // The guards may enforce ends that were granted by log entries which are lost, so no lease
 // expires before a guard has confirmed the new end.
 func (b *Books) ResetDeadlines() {
-	for _, old := range slices.Collect(Meters.All(b.state)) {
+	for old := range Meters.All(b.state) {
 		if old.Node != "" {
 			m := *old
 			m.DeadlineConfirmed, m.MayHaveLaterDeadline, m.LeaseIndex = false, true, b.index

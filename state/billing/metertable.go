@@ -64,7 +64,6 @@ func (t MeterTable) All(from memdb.Reader) iter.Seq[*Meter] {
 	return slices.Values(all)
 }
 
-// Put writes a meter.
 func (t MeterTable) Put(to memdb.ReadWriter, m *Meter) {
 	p := t.page(to, meterPageOf(m.Run))
 	at, found := p.find(m.Run)
@@ -83,7 +82,6 @@ func (t MeterTable) Delete(from memdb.ReadWriter, run string) {
 	}
 }
 
-// RowCount returns the number of meters.
 func (t MeterTable) RowCount(txn *memdb.Txn) (n uint64) {
 	for p := range t.Scan(txn, "id") {
 		n += uint64(len(p.meters))

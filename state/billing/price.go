@@ -1,6 +1,7 @@
 package billing
 
 import (
+	"cmp"
 	"strings"
 
 	"berth/gpu"
@@ -24,26 +25,15 @@ const (
 
 // HasPrices reports whether anything has a price above 0.
 func HasPrices(in memdb.Reader) bool {
-	for p := range Prices.Scan(in, "id") {
-		if p.Amount > 0 {
-			return true
-		}
-	}
-	for p := range ModelPrices.Scan(in, "id") {
-		if p.Input+p.Output > 0 {
-			return true
-		}
-	}
-	return false
+	return memdb.Count(Prices.Scan(in, "id"), func(p *model.Price) bool { return p.Amount > 0 }) > 0 ||
+		memdb.Count(ModelPrices.Scan(in, "id"), func(p *model.ModelPrice) bool { return p.Input+p.Output > 0 }) > 0
 }
 
 // findPrice returns the price of an hour of cores or memory on a node. A price of the node
 // overrides the price of all nodes.
 func findPrice(in memdb.Reader, resource, node string) int64 {
-	for _, where := range []string{node, ""} {
-		if p := Prices.Get(in, "id", resource, where, ""); p != nil {
-			return p.Amount
-		}
+	if p := cmp.Or(Prices.Get(in, "id", resource, node, ""), Prices.Get(in, "id", resource, "", "")); p != nil {
+		return p.Amount
 	}
 	return 0
 }

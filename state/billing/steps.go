@@ -52,7 +52,7 @@ func (b *Books) StartStep(run, id, modelName string, estimate int64) *model.Erro
 	if estimate > 0 {
 		s.ExpiresAt = b.at.Add(model.StepReservation)
 	}
-	b.addReserved(&m, s.Day, s.Generation, s.Reserved)
+	b.addMoney(&m, s.Day, s.Generation, s.Reserved, 0)
 	m.Steps = append(slices.Clip(m.Steps), s)
 	Meters.Put(b.out, &m)
 	return nil
@@ -62,7 +62,7 @@ func (b *Books) StartStep(run, id, modelName string, estimate int64) *model.Erro
 // above the estimate, and then above a budget: the money is already spent. See MaxCost.
 func (b *Books) EndStep(run string, s *Step, used model.StepUsage) {
 	m := *Meters.Get(b.state, run)
-	b.spend(&m, s.Day, s.Day, s.Generation, s.Reserved, used.Cost)
+	b.addMoney(&m, s.Day, s.Generation, -s.Reserved, used.Cost)
 	m.Steps = slices.DeleteFunc(slices.Clone(m.Steps), func(o Step) bool { return o.ID == s.ID })
 	m.StepCost += used.Cost
 	Meters.Put(b.out, &m)
@@ -91,7 +91,7 @@ func (b *Books) ExpireSteps(run string) (next time.Time) {
 		switch {
 		case s.ExpiresAt.IsZero():
 		case !s.ExpiresAt.After(b.at), s.ExpiresAt.After(b.at.Add(model.StepReservation)): // the clock was set back
-			b.addReserved(&m, s.Day, s.Generation, -s.Reserved)
+			b.addMoney(&m, s.Day, s.Generation, -s.Reserved, 0)
 			s.Released, s.Reserved, s.ExpiresAt = s.Reserved, 0, time.Time{}
 		case next.IsZero() || s.ExpiresAt.Before(next):
 			next = s.ExpiresAt
@@ -99,20 +99,4 @@ func (b *Books) ExpireSteps(run string) (next time.Time) {
 	}
 	Meters.Put(b.out, &m)
 	return next
-}
-
-// releaseSteps returns the reserved money of the open steps of a run that ends.
-func (b *Books) releaseSteps(m *Meter) {
-	for _, s := range m.Steps {
-		b.addReserved(m, s.Day, s.Generation, -s.Reserved)
-	}
-	m.Steps = nil
-}
-
-// reservedForSteps returns the reserved money of all open steps.
-func (m *Meter) reservedForSteps() (sum int64) {
-	for i := range m.Steps {
-		sum += m.Steps[i].Reserved
-	}
-	return sum
 }

@@ -31,8 +31,7 @@ func (b *Books) ClusterGauge() *Gauge {
 		return nil
 	}
 	l := budget{kind: ClusterDaily, limit: *limit, level: ClusterLevel}
-	g := l.gauge(b)
-	return &g
+	return new(l.gauge(b))
 }
 
 func (l *budget) gauge(b *Books) Gauge {
@@ -68,18 +67,12 @@ func remaining(limit *int64, used int64) *int64 {
 	if limit == nil {
 		return nil
 	}
-	n := max(0, *limit-used)
-	return &n
+	return new(max(0, *limit-used))
 }
 
 // ExhaustedUsers counts the users who have used up a daily budget of some amount.
-func (b *Books) ExhaustedUsers(workspace string, limit int64) (n int) {
-	for s := range usersWithMoney(b.state, workspace, model.DayOf(b.at)) {
-		if s.Spent+s.Reserved >= limit {
-			n++
-		}
-	}
-	return n
+func (b *Books) ExhaustedUsers(workspace string, limit int64) int {
+	return memdb.Count(usersWithMoney(b.state, workspace, model.DayOf(b.at)), func(s *DailyTotals) bool { return s.Spent+s.Reserved >= limit })
 }
 
 // usersWithMoney returns the totals of a day of all users in a workspace. The search jumps from
@@ -175,7 +168,7 @@ func (l *budget) forecast(b *Books, added int64) time.Time {
 	midnight := (day + 1).Start()
 	spent, reserved := l.used(b, day)
 	left, rate := l.limit-spent-reserved, added
-	for m := range l.meters(b) {
+	for m := range memdb.Filter(b.activeMeters(l.workspace), func(m *Meter) bool { return l.user == "" || l.user == m.User }) {
 		paidUntil := m.Lease.PaidUntil
 		if !l.isLifetime && paidUntil.After(midnight) {
 			paidUntil = midnight
@@ -186,35 +179,20 @@ func (l *budget) forecast(b *Books, added int64) time.Time {
 	if rate == 0 {
 		return time.Time{}
 	}
-	end := b.after(b.at, model.MaxAffordableMS(rate, left))
+	end := forecastAfter(b.at, model.MaxAffordableMS(rate, left))
 	if l.isLifetime || end.Before(midnight) {
 		return end
 	}
 	if perDay := model.MaxAffordableMS(rate, l.limit); perDay < 24*time.Hour.Milliseconds() { // the budget starts again at midnight
-		return b.after(midnight, perDay)
+		return forecastAfter(midnight, perDay)
 	}
 	return time.Time{}
 }
 
-// after returns a time later by a number of milliseconds; zero: after maxForecast.
-func (b *Books) after(from time.Time, ms int64) time.Time {
+// forecastAfter returns a time later by a number of milliseconds; zero: after maxForecast.
+func forecastAfter(from time.Time, ms int64) time.Time {
 	if ms > maxForecast.Milliseconds() {
 		return time.Time{}
 	}
 	return from.Add(millis(ms))
-}
-
-// meters returns the meters of the active runs that a budget pays.
-func (l *budget) meters(b *Books) iter.Seq[*Meter] {
-	return func(yield func(*Meter) bool) {
-		if l.level == ClusterLevel {
-			Meters.All(b.state)(yield)
-			return
-		}
-		for r := range b.state.ActiveRuns(l.workspace) {
-			if m := Meters.Get(b.state, r.ID); m != nil && (l.user == "" || l.user == m.User) && !yield(m) {
-				return
-			}
-		}
-	}
 }
