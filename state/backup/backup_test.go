@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -137,6 +138,7 @@ func TestRestoreBrokenOff(t *testing.T) {
 		"of another cluster": {cluster: other, file: bytes.NewReader(file), want: "which isn't empty: restore it into a new cluster"},
 		"without the key":    {file: bytes.NewReader(file), keys: "k2", want: "sealed with key k1, which /data/secret.key doesn't have"},
 		"cut off":            {file: bytes.NewReader(file[:len(file)-1]), want: "the file ends after"},
+		"longer":             {file: io.MultiReader(bytes.NewReader(file), strings.NewReader("x")), want: "more data than the header says"},
 		"sender gone":        {file: io.MultiReader(bytes.NewReader(file[:len(file)-1]), iotest.ErrReader(io.ErrUnexpectedEOF)), want: "unexpected EOF"},
 		"leader gone": {file: bytes.NewReader(file), want: "no leader", refuse: func(cmd state.Command) error {
 			if _, commits := cmd.(*state.RestoreSnapshot); commits {
@@ -199,13 +201,16 @@ func TestDamagedFile(t *testing.T) {
 			t.Errorf("byte %d flipped: it was accepted", i)
 		}
 	}
+	const negative = fileType + "1\n" + `{"bytes":-1}` + "\n"
 	for name, test := range map[string]struct{ file, want string }{
-		"empty":   {"", "the file is empty"},
-		"foreign": {"PK\x03\x04 some archive", "not a snapshot of berth"},
-		"newer":   {fileType + "2\n{}\n", "use a newer berth"},
-		"cut off": {string(file[:len(file)-7]), "bytes of the state"},
-		"head":    {string(file[:90]), "within the header"},
-		"longer":  {string(file) + "x", "more data than the header says"},
+		"empty":         {"", "the file is empty"},
+		"foreign":       {"PK\x03\x04 some archive", "not a snapshot of berth"},
+		"newer":         {fileType + "2\n{}\n", "use a newer berth"},
+		"cut off":       {string(file[:len(file)-7]), "bytes of the state"},
+		"endless":       {fileType + "1\n" + strings.Repeat("x", maxHeaderLine), "the header has no end"},
+		"negative size": {fmt.Sprintf("%s%x\n", negative, sha256.Sum256([]byte(negative))), "the state is damaged"},
+		"head":          {string(file[:90]), "within the header"},
+		"longer":        {string(file) + "x", "more data than the header says"},
 	} {
 		if _, err := Verify(strings.NewReader(test.file)); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: %v, want %q", name, err, test.want)

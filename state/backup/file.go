@@ -25,7 +25,7 @@ import (
 const (
 	fileType      = "berth cluster snapshot, format "
 	format        = "1"
-	maxHeaderLine = 1 << 20
+	maxHeaderLine = 64 << 10
 )
 
 // File is a snapshot that can be written several times.
@@ -86,7 +86,7 @@ type Reader struct {
 // Open reads and checks the header of a snapshot file. All errors of this package about
 // the content of a file have the code CodeInvalid.
 func Open(r io.Reader) (*Reader, error) {
-	s := &Reader{from: bufio.NewReaderSize(r, 1<<16), hash: sha256.New()}
+	s := &Reader{from: bufio.NewReaderSize(r, maxHeaderLine), hash: sha256.New()}
 	start, _ := s.from.Peek(len(fileType))
 	switch {
 	case len(start) == 0:
@@ -118,48 +118,39 @@ func invalidFile(format string, args ...any) error {
 	return model.Errorf(model.CodeInvalid, "can't use the snapshot file: "+format, args...)
 }
 
-func (s *Reader) readLine() (line []byte, err error) {
-	for len(line) < maxHeaderLine {
-		part, err := s.from.ReadSlice('\n')
-		line = append(line, part...)
-		switch {
-		case err == nil:
-			return line, nil
-		case errors.Is(err, io.EOF):
-			return nil, invalidFile("the file ends within the header: use another copy of the file")
-		case !errors.Is(err, bufio.ErrBufferFull):
-			return nil, fmt.Errorf("read snapshot: %w", err)
-		}
+func (s *Reader) readLine() ([]byte, error) {
+	line, err := s.from.ReadSlice('\n')
+	switch {
+	case errors.Is(err, io.EOF):
+		return nil, invalidFile("the file ends within the header: use another copy of the file")
+	case errors.Is(err, bufio.ErrBufferFull):
+		return nil, invalidFile("the header has no end: use another copy of the file")
+	case err != nil:
+		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
-	return nil, invalidFile("the header has no end: use another copy of the file")
+	return bytes.Clone(line), nil
 }
 
 // Read reads the next bytes of the state.
 func (s *Reader) Read(p []byte) (int, error) {
-	if left := s.Header.Bytes - s.read; int64(len(p)) > left {
-		p = p[:left]
-	}
-	if len(p) == 0 {
+	if s.read >= s.Header.Bytes {
 		return 0, s.verify()
 	}
-	n, err := s.from.Read(p)
+	n, err := s.from.Read(p[:min(int64(len(p)), s.Header.Bytes-s.read)])
 	s.hash.Write(p[:n])
 	s.read += int64(n)
-	if errors.Is(err, io.EOF) && s.read < s.Header.Bytes {
+	switch {
+	case !errors.Is(err, io.EOF):
+		return n, err
+	case s.read < s.Header.Bytes:
 		return n, invalidFile("the file ends after %d of the %d bytes of the state: use another copy of the file", s.read, s.Header.Bytes)
 	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return n, err
+	return n, nil
 }
 
-// verify returns io.EOF if the file is complete and undamaged.
+// verify is called after the last byte of the state, and returns io.EOF if the file is undamaged.
 func (s *Reader) verify() error {
-	switch {
-	case s.read < s.Header.Bytes:
-		return nil // Read was called with an empty buffer
-	case hex.EncodeToString(s.hash.Sum(nil)) != s.Header.SHA256:
+	if hex.EncodeToString(s.hash.Sum(nil)) != s.Header.SHA256 {
 		return invalidFile("the state is damaged (wrong checksum): use another copy of the file, or another snapshot")
 	}
 	if _, err := s.from.Peek(1); err == nil {

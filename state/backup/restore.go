@@ -75,21 +75,14 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 	}
 	saved := state.New()
 	if err := saved.Restore(io.TeeReader(r, to)); err != nil {
-		return nil, publicError(err)
+		if fileErr, ok := errors.AsType[*model.Error](err); ok { // of Reader, or of the cluster
+			return nil, fileErr
+		}
+		return nil, invalidFile("%v", err)
 	}
 	plan := state.PreviewRestore(present, saved.View())
 	plan.Snapshot = h
 	return plan, nil
-}
-
-// publicError returns the *model.Error within an error of Store.Restore, which wraps
-// errors of Reader, or makes one.
-func publicError(err error) error {
-	var known *model.Error
-	if errors.As(err, &known) {
-		return known
-	}
-	return invalidFile("%v", err)
 }
 
 // partSender writes a snapshot's state to the log as a sequence of LoadSnapshot entries.
@@ -97,8 +90,8 @@ type partSender struct {
 	ctx     context.Context
 	cluster Target
 	id      string
-	part    []byte
-	sent    uint64
+	part    []byte // not sent yet
+	sent    uint64 // number of parts
 	sum     hash.Hash
 }
 

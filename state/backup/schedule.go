@@ -10,18 +10,17 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
+	"berth/model"
 	"berth/runtime/durablefile"
 	"berth/state"
 )
 
 const (
-	// A scheduled snapshot is named berth-20260131T235959Z.snapshot.
-	filePrefix, fileSuffix = "berth-", ".snapshot"
-	fileTimeLayout         = "20060102T150405Z"
+	// fileLayout is the name of a scheduled snapshot, as a layout of package time.
+	fileLayout = "berth-20060102T150405Z.snapshot"
 
 	retryInterval = 10 * time.Minute // after a failed attempt
 )
@@ -56,11 +55,9 @@ func NewSchedule(c ScheduleConfig, log *slog.Logger, view func() state.View, ter
 // Run writes snapshots until ctx ends.
 func (s *Schedule) Run(ctx context.Context) error {
 	for s.config.Interval > 0 {
-		pause := time.NewTimer(s.RunOnce(time.Now()))
 		select {
-		case <-pause.C:
+		case <-time.After(s.RunOnce(time.Now())):
 		case <-ctx.Done():
-			pause.Stop()
 			return nil
 		}
 	}
@@ -99,7 +96,7 @@ func (s *Schedule) writeFile(now time.Time) (path string, err error) {
 	if err := os.MkdirAll(s.config.Dir, 0o700); err != nil {
 		return "", err
 	}
-	path = filepath.Join(s.config.Dir, filePrefix+now.UTC().Format(fileTimeLayout)+fileSuffix)
+	path = filepath.Join(s.config.Dir, now.UTC().Format(fileLayout))
 	return path, durablefile.WriteFrom(path, func(w io.Writer) error {
 		out := bufio.NewWriterSize(w, 1<<16)
 		return errors.Join(file.Write(out), out.Flush())
@@ -109,27 +106,19 @@ func (s *Schedule) writeFile(now time.Time) (path string, err error) {
 // listNames returns the names of the scheduled snapshots in the directory, oldest first.
 func (s *Schedule) listNames() ([]string, error) {
 	entries, err := os.ReadDir(s.config.Dir)
-	if err != nil {
-		return nil, err
-	}
 	var names []string
 	for _, e := range entries {
 		if !timeOfFile(e.Name()).IsZero() {
 			names = append(names, e.Name())
 		}
 	}
-	slices.Sort(names)
-	return names, nil
+	return names, err
 }
 
 // timeOfFile returns the time in the name of a scheduled snapshot, and the zero time for
 // any other file.
 func timeOfFile(name string) time.Time {
-	text, hasPrefix := strings.CutPrefix(strings.TrimSuffix(name, fileSuffix), filePrefix)
-	at, err := time.Parse(fileTimeLayout, text)
-	if !hasPrefix || err != nil || !strings.HasSuffix(name, fileSuffix) {
-		return time.Time{}
-	}
+	at, _ := time.Parse(fileLayout, name)
 	return at
 }
 
@@ -141,18 +130,11 @@ func (s *Schedule) prune(now time.Time) error {
 	if err != nil {
 		return err
 	}
-	slices.SortStableFunc(names, func(a, b string) int {
-		isPast := func(name string) bool { return !timeOfFile(name).After(now) }
-		switch {
-		case isPast(a) == isPast(b):
-			return 0
-		case isPast(a):
-			return 1
-		}
-		return -1
-	})
+	if i := slices.IndexFunc(names, func(name string) bool { return timeOfFile(name).After(now) }); i >= 0 {
+		names = slices.Concat(names[i:], names[:i])
+	}
 	old := names[:max(0, len(names)-s.config.MaxFiles)]
-	drafts, err := filepath.Glob(filepath.Join(s.config.Dir, filePrefix+"*"+fileSuffix+".new-*"))
+	drafts, err := filepath.Glob(filepath.Join(s.config.Dir, "berth-*.snapshot.new-*"))
 	errs := []error{err}
 	for _, draft := range drafts {
 		errs = append(errs, os.Remove(draft))
@@ -183,7 +165,7 @@ func (s *Schedule) Warnings() []string {
 	}
 	since := "there is no snapshot yet"
 	if !latest.IsZero() {
-		since = "the latest snapshot is of " + latest.UTC().Format("2006-01-02 15:04 UTC")
+		since = "the latest snapshot is of " + latest.UTC().Format(model.TimeLayout)
 	}
 	return []string{fmt.Sprintf("can't write the scheduled snapshot of the state, %s: %v", since, err)}
 }
