@@ -21,3 +21,19 @@ func TestImpossibleNumberOfSlices(t *testing.T) {
 		t.Error("an impossible number of slices is accepted")
 	}
 }
+
+// No slice is made on a GPU that a run holds, beside an unknown slice, or with an unknown profile.
+func TestRefusedSlices(t *testing.T) {
+	d := &gpu.Device{MIGProfiles: []gpu.MIGProfile{{Name: "1g.10gb", Compute: 1, Instances: 7, Size: 1, Starts: []int{0}}}}
+	layout, _ := NewMIGLayout(d, 0, nil)
+	if _, ok := layout.PlanRemoval("unknown", 0); ok {
+		t.Error("a slice with an unknown profile can be made")
+	}
+	if _, ok := NewMIGLayout(d, 0, []Slice{{Info: &gpu.Info{Profile: "unknown"}}}); ok {
+		t.Error("a slice can be made beside a slice of unknown size")
+	}
+	d.Holders = []gpu.Holder{{Run: "r"}}
+	if _, ok := NewMIGLayout(d, 0, nil); ok {
+		t.Error("a slice can be made on a GPU that a run holds")
+	}
+}
