@@ -16,11 +16,11 @@ type allocation struct {
 	run     *model.Run
 	usage   fit.Capacity // released at the end of the run
 	endsBy  time.Time    // latest end; zero: unknown
-	devices []deviceShare
+	devices []heldDevice
 }
 
-// deviceShare is a number of thousandths of the device with an index.
-type deviceShare struct{ device, milli int }
+// heldDevice is the index of a device, and the thousandths of the device that a run holds.
+type heldDevice struct{ index, milli int }
 
 // maxStartupTime is the assumed time between the placement of a run and the start of its
 // process. Pulling a large image takes minutes, and the max duration counts from the start.
@@ -79,7 +79,7 @@ func allocationsOn(view state.View, h *host) []allocation {
 		for i := range h.node.Devices {
 			for _, holder := range h.node.Devices[i].Holders {
 				if holder.Run == r.ID {
-					x.devices = append(x.devices, deviceShare{i, holder.Milli})
+					x.devices = append(x.devices, heldDevice{i, holder.Milli})
 				}
 			}
 		}
@@ -91,7 +91,7 @@ func allocationsOn(view state.View, h *host) []allocation {
 	return allocations
 }
 
-// clone returns a copy that shares no mutable state with the host.
+// clone returns a copy that can be changed without a change of the host.
 func (h *host) clone() host {
 	c := *h
 	c.devices = slices.Clone(h.devices)
@@ -102,9 +102,9 @@ func (h *host) clone() host {
 // release frees what a run holds.
 func (h *host) release(a *allocation) {
 	h.free = h.free.Plus(a.usage)
-	for _, share := range a.devices {
-		d := &h.devices[share.device]
-		d.heldMilli -= share.milli
+	for _, held := range a.devices {
+		d := &h.devices[held.index]
+		d.heldMilli -= held.milli
 		if a.run.Phase.IsTerminal() {
 			d.status &^= fit.DeviceReleasing
 		}

@@ -91,7 +91,7 @@ func TestRefusedPlacementsDontFillTheLog(t *testing.T) {
 		defer cancel()
 		r, _ := newReplicaWithJobs(t, 1, 1)
 		c := &refusingCluster{r, 0, cancel}
-		l := &scheduler.Loop{Cluster: c, Planner: scheduler.NewPlanner(), Log: slog.New(slog.DiscardHandler)}
+		l := &scheduler.Loop{Cluster: c, Planner: scheduler.NewPlanner(), Log: slog.New(slog.DiscardHandler), Now: time.Now}
 		if err := l.Run(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -137,7 +137,7 @@ func TestEntriesFollowEachOther(t *testing.T) {
 			c := &slowCluster{replica: r, lost: lost}
 			l.Cluster = c
 			began := time.Now()
-			if err := l.RunOnce(t.Context(), r.View(), r.View().At()); lost != (err != nil) {
+			if _, err := l.RunOnce(t.Context(), r.View(), r.View().At()); lost != (err != nil) {
 				t.Errorf("leader lost: %v; the round says %v", lost, err)
 			}
 			if took := time.Since(began); took != time.Second {

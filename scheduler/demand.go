@@ -18,14 +18,13 @@ type demand struct {
 	// acceptsNewSlice is true if the run can wait for a MIG slice that a node makes for it. Gangs and runs with several
 	// slices get existing slices only.
 	acceptsNewSlice bool
-	avoids          avoidance // places where runs have failed, which don't count at present
+	avoids          avoidance // places that the current search skips, because runs have failed there
 }
 
 func newDemand(request *Request) *demand {
 	r := &request.Resources
-	d := &demand{request: request, count: r.GPUCount, milli: gpu.MilliPerDevice, matchCache: map[fit.Hardware]bool{}}
-	if r.GPUShare > 0 && r.GPUShare < gpu.MilliPerDevice {
-		d.milli = r.GPUShare
+	d := &demand{request: request, count: r.GPUCount, milli: r.MilliPerGPU(), matchCache: map[fit.Hardware]bool{}}
+	if r.IsShared() {
 		d.count = max(1, d.count)
 	}
 	d.acceptsNewSlice = d.count == 1 && request.Gang == "" && gpu.NamesMIG(r.GPUType)
@@ -98,7 +97,15 @@ func (d *demand) candidateOn(h *host) candidate {
 	return c
 }
 
-// hasRoomOn reports whether the run can have its share of device i of a host now.
+// fitsOn reports whether the run fits on a host now.
+func (d *demand) fitsOn(h *host) bool { return firstFailedFilter(d.candidateOn(h)) == nil }
+
+// acceptsNode reports whether the run has no volume yet, or has its volume on the host.
+func (d *demand) acceptsNode(h *host) bool {
+	return d.request.Node == "" || d.request.Node == h.node.ID
+}
+
+// hasRoomOn reports whether the run can have device i of a host now.
 func (d *demand) hasRoomOn(h *host, i int) bool {
 	return h.hasRoom(i, d.milli) && (d.avoids == avoidNothing || !d.haveRunsFailedOnGPU(h, i)) && (!h.devices[i].isFaulty || h.node.OnFault.AcceptsFaults(d.request.OnFault))
 }
@@ -117,7 +124,7 @@ func (c *candidate) hasMatchingSlice(i int, mustHaveRoom bool) bool {
 	return false
 }
 
-// idleDevicesNeeded returns how many idle devices a run with shares would take a share of,
+// idleDevicesNeeded returns how many idle devices a run with a GPU share would use,
 // because too few partly held devices have room.
 func (c *candidate) idleDevicesNeeded() int {
 	partlyHeld := 0

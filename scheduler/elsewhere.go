@@ -11,14 +11,14 @@ import (
 	"berth/state/fit"
 )
 
-// avoidance says which places a run leaves alone as long as it fits elsewhere. A place where each program fails at once
+// avoidance says which places a run avoids as long as it fits elsewhere. A place where each program fails at once
 // is always free, so it would otherwise get most runs, and all their retries.
 type avoidance int
 
 const (
 	avoidNothing avoidance = iota
 	avoidGPUs              // GPUs on which earlier runs of the instance have failed; without a retry, also GPUs on which several other runs have failed
-	avoidHosts             // also such hosts
+	avoidHosts             // such GPUs, and hosts on which runs have failed in the same way
 )
 
 // findBest returns the best host and the devices that a run gets there; nil: the run fits on no host. Places where runs
@@ -39,27 +39,27 @@ func findBest(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen
 
 // haveRunsFailed reports whether runs have failed on a host or on some of its devices, so that a run prefers others.
 func (d *demand) haveRunsFailed(h *host, devices []int) bool {
-	return d.haveRunsFailedOn(h) || slices.ContainsFunc(devices, func(i int) bool { return d.haveRunsFailedOnGPU(h, i) })
+	return d.haveRunsFailedOnHost(h) || slices.ContainsFunc(devices, func(i int) bool { return d.haveRunsFailedOnGPU(h, i) })
 }
 
-func (d *demand) haveRunsFailedOn(h *host) bool {
+func (d *demand) haveRunsFailedOnHost(h *host) bool {
 	return h.node.RunsFail && !d.request.HasRetry || d.request.Failed != nil && slices.Contains(d.request.Failed.Nodes, h.node.ID)
 }
 
 func (d *demand) haveRunsFailedOnGPU(h *host, i int) bool {
-	return h.node.Devices[i].RunFailures.AreSuspicious() && !d.request.HasRetry || d.hasFailedOnGPU(h, i)
+	return h.node.Devices[i].RunFailures.AreSuspicious() && !d.request.HasRetry || d.hasInstanceFailedOnGPU(h, i)
 }
 
-// hasFailedOnGPU reports whether an earlier run of the instance has failed on a device of a host, or on a slice of the
+// hasInstanceFailedOnGPU reports whether an earlier run of the instance has failed on a device of a host, or on a slice of the
 // same GPU.
-func (d *demand) hasFailedOnGPU(h *host, i int) bool {
+func (d *demand) hasInstanceFailedOnGPU(h *host, i int) bool {
 	failed, info := d.request.Failed, &h.node.Devices[i].Info
 	return failed != nil && (slices.Contains(failed.Devices, info.UUID) || info.Parent != "" && slices.Contains(failed.Devices, info.Parent))
 }
 
-// checkFailures returns a problem for hosts that the run leaves alone at present.
+// checkFailures returns a problem for hosts that the current search avoids.
 func (d *demand) checkFailures(h *host) fit.Problems {
-	if d.avoids == avoidHosts && d.haveRunsFailedOn(h) {
+	if d.avoids == avoidHosts && d.haveRunsFailedOnHost(h) {
 		return fit.NodeCordoned
 	}
 	return 0
@@ -78,7 +78,7 @@ func (r *round) waitForOtherPlace(d *demand, h *host, chosen []int) *Reason {
 	}
 	for _, i := range chosen {
 		if at := failed.WaitUntil[h.node.Devices[i].UUID]; at.After(until) {
-			where, until = h.node.Devices[i].NameOn(h.node.Name), at
+			where, until = h.deviceName(i), at
 		}
 	}
 	if !until.After(r.now) || !r.fitsElsewhere(d) {
@@ -101,11 +101,11 @@ func (r *round) fitsElsewhere(d *demand) bool {
 			return false
 		}
 		idle := h.withoutRuns()
-		return firstFailedFilter(d.candidateOn(&idle)) == nil
+		return d.fitsOn(&idle)
 	})
 }
 
-// timeUntilRetry returns after which time a run doesn't wait any more for another place than that of its latest failure.
+// timeUntilRetry returns how long a run still waits for another place before it may use the place of its failure.
 func timeUntilRetry(view state.View, run *model.Run, now time.Time) (left time.Duration) {
 	if failed := view.FailedPlaces(run); failed != nil {
 		for _, until := range failed.WaitUntil {

@@ -62,7 +62,7 @@ func (j jobs) play(t *testing.T) (r *replica, got result) {
 		if due := r.View().NextSweepAt(); !due.IsZero() && !due.After(now) {
 			r.apply(model.RoleSystem, "", &state.Sweep{Warns: true, Suspends: true})
 		}
-		if err := l.RunOnce(t.Context(), r.View(), now); err != nil {
+		if _, err := l.RunOnce(t.Context(), r.View(), now); err != nil {
 			t.Fatal(err)
 		}
 		isActive := false

@@ -71,28 +71,41 @@ func explainImpossible(hosts []host, d *demand) *Reason {
 	for i := range hosts {
 		candidates[i] = d.candidateOn(&hosts[i])
 	}
-	for _, f := range []*filter{shareFilter, kindFilter, sharingFilter, cpuFilter, memoryFilter, storageFilter} {
-		able, largest := filterCandidates(f, candidates)
-		if len(able) > 0 {
-			candidates = able
-			continue
-		}
+	for _, f := range []*filter{sharedDirFilter, kindFilter, gpuSharingFilter, cpuFilter, memoryFilter, storageFilter} {
 		switch {
-		case f == shareFilter:
-			return explainMissingShare(hosts, d)
-		case f == sharingFilter:
+		case slices.ContainsFunc(candidates, f.canEverPass):
+			candidates = slices.DeleteFunc(candidates, func(c candidate) bool { return !f.canEverPass(c) })
+		case f == sharedDirFilter:
+			return explainMissingDirs(hosts, d)
+		case f == gpuSharingFilter:
 			return &Reason{Code: CodeSharingOff, Message: fmt.Sprintf("no node with %s allows sharing: ask for whole GPUs, or set [gpu] sharing on a node",
 				kindText(d, 0))}
-		case f != kindFilter:
-			return resourcesImpossible(f, d, largest)
-		case largest == 0:
-			return &Reason{Code: CodeKindAbsent, Message: fmt.Sprintf("no node has %s%s; %s", kindText(d, 0), missingSliceText(hosts, d), inventory(hosts))}
 		default:
-			return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("no node has %d %s, the most on one node is %d; %s",
-				d.count, kindText(d, d.count), largest, inventory(hosts))}
+			return explainCapacity(hosts, d, f, candidates)
 		}
 	}
 	return nil
+}
+
+// explainCapacity returns the reason for a run that needs more of a filter's resource than any candidate has.
+func explainCapacity(hosts []host, d *demand, f *filter, candidates []candidate) *Reason {
+	largest := int64(0)
+	for _, c := range candidates {
+		largest = max(largest, f.capacityOf(c))
+	}
+	switch {
+	case f == kindFilter && largest == 0:
+		return &Reason{Code: CodeKindAbsent, Message: fmt.Sprintf("no node has %s%s; %s", kindText(d, 0), missingSliceText(hosts, d), inventory(hosts))}
+	case f == kindFilter:
+		return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("no node has %d %s, the most on one node is %d; %s",
+			d.count, kindText(d, d.count), largest, inventory(hosts))}
+	}
+	among := ""
+	if d.count > 0 {
+		among = fmt.Sprintf(" with %d %s", d.count, kindText(d, d.count))
+	}
+	return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("no node%s offers %s; the most is %s",
+		among, f.format(f.requested(d)), f.format(largest))}
 }
 
 // missingSliceText says that the requested MIG profile is missing, though the cluster may have
@@ -109,29 +122,6 @@ func missingSliceText(hosts []host, d *demand) string {
 		}
 	}
 	return ": no GPU has a MIG slice of this profile"
-}
-
-// filterCandidates returns the hosts that can ever pass a filter, and the largest capacity of
-// all hosts.
-func filterCandidates(f *filter, candidates []candidate) (able []candidate, largest int64) {
-	able = make([]candidate, 0, len(candidates))
-	for _, c := range candidates {
-		largest = max(largest, f.capacity(c))
-		if f.canEverPass(c) {
-			able = append(able, c)
-		}
-	}
-	return able, largest
-}
-
-func resourcesImpossible(f *filter, d *demand, largest int64) *Reason {
-	text := map[*filter]func(int64) string{cpuFilter: cores, memoryFilter: memory, storageFilter: storage}[f]
-	among := ""
-	if d.count > 0 {
-		among = fmt.Sprintf(" with %d %s", d.count, kindText(d, d.count))
-	}
-	return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("no node%s offers %s; the most is %s",
-		among, text(f.requested(d)), text(largest))}
 }
 
 // inventory lists the cluster's devices by type.
@@ -159,7 +149,7 @@ func inventory(hosts []host) string {
 	}
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(devices)) {
-		parts = append(parts, fmt.Sprintf("%d × %s on %s", devices[name], name, countNodes(nodes[name])))
+		parts = append(parts, fmt.Sprintf("%d × %s on %s", devices[name], name, countOf(nodes[name], "node")))
 	}
 	for _, name := range slices.Sorted(maps.Keys(unusable)) {
 		parts = append(parts, fmt.Sprintf("%d × %s", unusable[name], name))
@@ -173,8 +163,8 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	if d.request.Node == "" {
 		return nil
 	}
-	i := slices.IndexFunc(hosts, func(h host) bool { return h.node.ID == d.request.Node })
-	if i < 0 {
+	i, found := findHost(hosts, d.request.Node)
+	if !found {
 		return &Reason{Code: CodeWaitingForVolume, Message: fmt.Sprintf(
 			"its volume is on node %s, which is not in the cluster; bring the node back, or start with a fresh volume", d.request.Node)}
 	}
@@ -197,7 +187,7 @@ func explainVolume(hosts []host, d *demand) *Reason {
 // explainBusy counts the nodes by what they lack. The code is the code of the node that is
 // closest to fitting: its failed filter is the last in the order of filters.
 func explainBusy(hosts []host, d *demand) *Reason {
-	code, reached := CodeWaitingForNode, -1
+	closest, reached := schedulableFilter, -1
 	filters := append(slices.Clone(filters), reservedFilter)
 	counts := make([]map[string]int, len(filters))
 	largest := make([]int64, len(filters))
@@ -213,7 +203,7 @@ func explainBusy(hosts []host, d *demand) *Reason {
 			largest[at] = max(largest[at], f.available(c))
 		}
 		if at > reached && canEverFit(c) {
-			code, reached = f.code, at
+			closest, reached = f, at
 		}
 	}
 	var parts []string
@@ -222,24 +212,23 @@ func explainBusy(hosts []host, d *demand) *Reason {
 			parts = append(parts, fmt.Sprintf("%d %s%s", counts[at][label], label, maxAvailableText(f, largest[at])))
 		}
 	}
-	return &Reason{Code: code, Message: countNodes(len(hosts)) + ": " + strings.Join(parts, ", ") + detachedText(code, hosts), Summary: summaryOf(code, d)}
+	message := countOf(len(hosts), "node") + ": " + strings.Join(parts, ", ")
+	if closest == storageFilter {
+		message += detachedText(hosts)
+	}
+	return &Reason{Code: closest.code, Message: message, Summary: summaryOf(closest, d)}
 }
 
-// summaryOf says what a run waits for.
-func summaryOf(code Code, d *demand) string {
-	r := &d.request.Resources
-	switch code {
+// summaryOf says what a run waits for if a filter fails.
+func summaryOf(f *filter, d *demand) string {
+	switch f.code {
 	case CodeWaitingForGPU:
 		if !d.wantsWholeDevices() {
 			return fmt.Sprintf("it waits for %d/1000 of %d %s", d.milli, d.count, kindText(d, d.count))
 		}
 		return fmt.Sprintf("it waits for %d free %s on one node", d.count, kindText(d, d.count))
-	case CodeWaitingForCPU:
-		return "it waits for " + cores(r.CPUMilli) + " on one node"
-	case CodeWaitingForMemory:
-		return "it waits for " + memory(r.MemoryMiB) + " on one node"
-	case CodeWaitingForStorage:
-		return "it waits for " + storage(r.StorageMiB) + " on one node"
+	case CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage:
+		return "it waits for " + f.format(f.requested(d)) + " on one node"
 	case CodeWaitingForImage:
 		return "no free node has its image " + d.request.Image.name + ", which was imported: import it on other nodes too (berth image import --node)"
 	case CodeWaitingForTurn:
@@ -256,13 +245,13 @@ func canEverFit(c candidate) bool {
 	return !slices.ContainsFunc(filters, func(f *filter) bool { return !f.canEverPass(c) })
 }
 
-// detachedText says how much storage detached volumes use, if the run waits for storage.
-func detachedText(code Code, hosts []host) string {
+// detachedText says how much storage detached volumes use; empty: none.
+func detachedText(hosts []host) string {
 	sum := int64(0)
 	for i := range hosts {
 		sum += hosts[i].node.DetachedVolumesMiB
 	}
-	if code != CodeWaitingForStorage || sum == 0 {
+	if sum == 0 {
 		return ""
 	}
 	return fmt.Sprintf("; detached volumes have %s, removing them makes room", storage(sum))
@@ -270,25 +259,21 @@ func detachedText(code Code, hosts []host) string {
 
 // maxAvailableText says how much the best of the refused nodes has free.
 func maxAvailableText(f *filter, largest int64) string {
-	switch f {
-	case gpuFilter:
+	switch {
+	case f == gpuFilter:
 		return fmt.Sprintf(" (at most %d)", largest)
-	case cpuFilter:
-		return " (at most " + cores(largest) + ")"
-	case memoryFilter:
-		return " (at most " + memory(largest) + ")"
-	case storageFilter:
-		return " (at most " + storage(largest) + ")"
-	default:
-		return ""
+	case f.format != nil:
+		return " (at most " + f.format(largest) + ")"
 	}
+	return ""
 }
 
-func countNodes(n int) string {
+// countOf writes a number with a noun, such as "1 node" or "2 nodes".
+func countOf(n int, noun string) string {
 	if n == 1 {
-		return "1 node"
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d nodes", n)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // CheckPossible returns why the registered nodes could never run a number of equal runs at the same time; nil: they

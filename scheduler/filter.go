@@ -16,45 +16,62 @@ import (
 	"berth/state/fit"
 )
 
-// filter is one condition that a host must meet for a run. Filters compare amounts, so that a
+// filter is one condition that a host must meet for a run. The filters of resources compare amounts, so that a
 // message can say how much is missing.
 type filter struct {
-	code Code // of runs that wait because of this filter
-	// problems are the problems of a host that fail the filter; 0: the filter compares amounts.
-	problems  fit.Problems
-	requested func(d *demand) int64    // amount that the run needs
-	available func(c candidate) int64  // amount that the host has free now; nil: not an amount
-	capacity  func(c candidate) int64  // amount that the host has when it is idle and takes new runs
-	describe  func(c candidate) string // what is wrong with a host that fails, in words that follow a number of nodes
+	code     Code                     // of runs that wait because of this filter
+	problems fit.Problems             // of a host that fail the filter; 0: the amounts decide, or else isPossible
+	describe func(c candidate) string // what is wrong with a host that fails, in words that follow a number of nodes
+	// isPossible reports whether the host can ever meet a condition that isn't an amount; nil: each host can.
+	isPossible func(c candidate) bool
+
+	// These fields are nil if the condition isn't an amount.
+	requested func(d *demand) int64   // amount that the run needs
+	available func(c candidate) int64 // amount that the host has free now
+	capacity  func(c candidate) int64 // amount that the host has when it is idle and takes new runs
+	format    func(int64) string      // writes an amount with its unit; nil for GPUs
 }
 
 // passes reports whether a host meets the condition now.
 func (f *filter) passes(c candidate) bool {
-	if f.problems != 0 {
+	switch {
+	case f.problems != 0:
 		return c.problems&f.problems == 0
+	case f.available != nil:
+		return f.available(c) >= f.requested(c.demand)
 	}
-	return f.available(c) >= f.requested(c.demand)
+	return f.isPossible(c)
 }
 
 // canEverPass reports whether an idle host would meet the condition.
-func (f *filter) canEverPass(c candidate) bool { return f.capacity(c) >= f.requested(c.demand) }
+func (f *filter) canEverPass(c candidate) bool {
+	if f.capacity != nil {
+		return f.capacityOf(c) >= f.requested(c.demand)
+	}
+	return f.isPossible == nil || f.isPossible(c)
+}
+
+// capacityOf returns the capacity of a host, and no limit before the first report of the
+// host: a new node has 0 cores until then, which must not fail a request for good.
+func (f *filter) capacityOf(c candidate) int64 {
+	if !c.host.node.HasReportedDevices {
+		return math.MaxInt64
+	}
+	return f.capacity(c)
+}
 
 // filters has all filters. A message counts a host under the first filter that fails.
-var filters = []*filter{volumeFilter, schedulableFilter, shareFilter, kindFilter, sharingFilter, gpuFilter, cpuFilter, memoryFilter, storageFilter, imageFilter}
+var filters = []*filter{volumeFilter, schedulableFilter, sharedDirFilter, kindFilter, gpuSharingFilter, gpuFilter, cpuFilter, memoryFilter, storageFilter, imageFilter}
 
 var volumeFilter = &filter{
-	code:      CodeWaitingForVolume,
-	requested: requestedOne,
-	available: volumeMatches,
-	capacity:  volumeMatches,
-	describe:  func(candidate) string { return "without the volume" },
+	code:       CodeWaitingForVolume,
+	isPossible: func(c candidate) bool { return c.demand.acceptsNode(c.host) },
+	describe:   func(candidate) string { return "without the volume" },
 }
 
 var schedulableFilter = &filter{
-	code:      CodeWaitingForNode,
-	problems:  fit.NodeFenced | fit.NodeDraining | fit.NodeCordoned | fit.NodeUnreachable | fit.NodeNotReady,
-	requested: requestedOne,
-	capacity:  func(candidate) int64 { return 1 },
+	code:     CodeWaitingForNode,
+	problems: fit.NodeFenced | fit.NodeDraining | fit.NodeCordoned | fit.NodeUnreachable | fit.NodeNotReady,
 	describe: func(c candidate) string {
 		text := statusText(c.host.node.Status)
 		if c.host.node.Reason != "" && text == statusText(fit.NodeNotReady) {
@@ -69,12 +86,8 @@ var kindFilter = &filter{
 	code:      CodeWaitingForGPU,
 	requested: func(d *demand) int64 { return int64(d.count) },
 	available: func(c candidate) int64 { return int64(c.matching) },
-	capacity: func(c candidate) int64 {
-		if !c.host.node.HasReportedDevices {
-			return math.MaxInt64
-		}
-		return int64(c.matching + c.missing) // the driver may list a missing GPU again, or `berth device forget` removes the GPU
-	},
+	// Missing GPUs count: the driver may list them again, or `berth device forget` removes them.
+	capacity: func(c candidate) int64 { return int64(c.matching + c.missing) },
 	describe: func(c candidate) string {
 		switch {
 		case !c.host.node.HasReportedDevices:
@@ -91,20 +104,17 @@ var kindFilter = &filter{
 	},
 }
 
-// sharingFilter fails for a share of a GPU on hosts where runs can't share GPUs.
-var sharingFilter = &filter{
-	code:      CodeSharingOff,
-	problems:  fit.SharingOff,
-	requested: func(d *demand) int64 { return boolToInt64(!d.wantsWholeDevices()) },
-	capacity: func(c candidate) int64 {
-		return boolToInt64(c.host.node.AllowsSharing || !c.host.node.HasReportedDevices)
-	},
-	describe: func(candidate) string { return "without GPU sharing" },
+// gpuSharingFilter fails for a GPU share on hosts that give runs whole GPUs only.
+var gpuSharingFilter = &filter{
+	code:       CodeSharingOff,
+	problems:   fit.SharingOff,
+	isPossible: func(c candidate) bool { return c.problems&fit.SharingOff == 0 || !c.host.node.HasReportedDevices },
+	describe:   func(candidate) string { return "without GPU sharing" },
 }
 
 var gpuFilter = &filter{
 	code:      CodeWaitingForGPU,
-	requested: func(d *demand) int64 { return int64(d.count) },
+	requested: kindFilter.requested,
 	available: func(c candidate) int64 { return int64(len(c.freeDevices)) },
 	capacity:  kindFilter.capacity,
 	describe: func(c candidate) string {
@@ -120,7 +130,8 @@ var cpuFilter = &filter{
 	problems:  fit.CPU,
 	requested: func(d *demand) int64 { return d.request.Resources.CPUMilli },
 	available: func(c candidate) int64 { return c.host.free.CPUMilli },
-	capacity:  func(c candidate) int64 { return reportedCapacity(c, c.host.node.Total.CPUMilli) },
+	capacity:  func(c candidate) int64 { return c.host.node.Total.CPUMilli },
+	format:    cores,
 	describe:  func(c candidate) string { return "without " + cores(c.demand.request.Resources.CPUMilli) + " free" },
 }
 
@@ -129,7 +140,8 @@ var memoryFilter = &filter{
 	problems:  fit.Memory,
 	requested: func(d *demand) int64 { return d.request.Resources.MemoryMiB },
 	available: func(c candidate) int64 { return c.host.free.MemoryMiB },
-	capacity:  func(c candidate) int64 { return reportedCapacity(c, c.host.node.Total.MemoryMiB) },
+	capacity:  func(c candidate) int64 { return c.host.node.Total.MemoryMiB },
+	format:    memory,
 	describe:  func(c candidate) string { return "without " + memory(c.demand.request.Resources.MemoryMiB) + " free" },
 }
 
@@ -138,10 +150,9 @@ var storageFilter = &filter{
 	problems:  fit.Storage,
 	requested: func(d *demand) int64 { return d.request.Resources.StorageMiB },
 	available: func(c candidate) int64 { return max(0, c.host.free.StorageMiB) + c.demand.existingStorage(c.host) },
-	capacity: func(c candidate) int64 {
-		return reportedCapacity(c, max(c.host.node.Total.StorageMiB, c.demand.existingStorage(c.host)))
-	},
-	describe: func(c candidate) string { return "without " + storage(c.demand.request.Resources.StorageMiB) + " free" },
+	capacity:  func(c candidate) int64 { return max(c.host.node.Total.StorageMiB, c.demand.existingStorage(c.host)) },
+	format:    storage,
+	describe:  func(c candidate) string { return "without " + storage(c.demand.request.Resources.StorageMiB) + " free" },
 }
 
 // reservedFilter is the reason of hosts on which the run would fit if no place were reserved for other
@@ -149,15 +160,6 @@ var storageFilter = &filter{
 var reservedFilter = &filter{
 	code:     CodeWaitingForTurn,
 	describe: func(candidate) string { return "whose free place is reserved for another run" },
-}
-
-// reportedCapacity returns the capacity of a host, and no limit before the first report of the
-// host: a new node has 0 cores until then, which must not fail a request for good.
-func reportedCapacity(c candidate, capacity int64) int64 {
-	if !c.host.node.HasReportedDevices {
-		return math.MaxInt64
-	}
-	return capacity
 }
 
 // firstFailedFilter returns the first filter that fails; nil: the run fits on the host.
@@ -168,20 +170,6 @@ func firstFailedFilter(c candidate) *filter {
 		}
 	}
 	return nil
-}
-
-func requestedOne(*demand) int64 { return 1 }
-
-func boolToInt64(b bool) int64 {
-	if b {
-		return 1
-	}
-	return 0
-}
-
-func volumeMatches(c candidate) int64 {
-	pinned := c.demand.request.Node
-	return boolToInt64(pinned == "" || pinned == c.host.node.ID)
 }
 
 // kindText names the requested kind of GPU, such as "H100 or A100 of ≥ 40960 MiB" or "GPUs". n
@@ -205,34 +193,31 @@ func cores(milli int64) string {
 	if milli == 1000 {
 		return "1 core"
 	}
-	return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64) + " cores"
+	return formatMilli(milli) + " cores"
 }
 
 func memory(mib int64) string { return strconv.FormatInt(mib, 10) + " MiB memory" }
 
 func storage(mib int64) string { return strconv.FormatInt(mib, 10) + " MiB storage" }
 
-// shareFilter fails for hosts that lack a share of the run, or on which a share of the run is unavailable.
-var shareFilter = &filter{
-	code:      CodeWaitingForShare,
-	problems:  fit.ShareMissing | fit.ShareUnavailable,
-	requested: requestedOne,
-	capacity: func(c candidate) int64 {
-		return boolToInt64(c.problems&fit.ShareMissing == 0 || !c.host.node.HasReportedDevices)
-	},
+// sharedDirFilter fails for hosts on which a shared directory of the run (a model.Share) is missing or unavailable.
+var sharedDirFilter = &filter{
+	code:       CodeWaitingForShare,
+	problems:   fit.ShareMissing | fit.ShareUnavailable,
+	isPossible: func(c candidate) bool { return c.problems&fit.ShareMissing == 0 || !c.host.node.HasReportedDevices },
 	describe: func(c candidate) string {
-		problem, share := c.demand.request.Shares.Check(c.host.node.Shares)
+		problem, dir := c.demand.request.Shares.Check(c.host.node.Shares)
 		if problem == fit.ShareMissing {
-			return "without the share " + share.Name
+			return "without the share " + dir.Name
 		}
-		return fmt.Sprintf("whose share %s is unavailable (%s)", share.Name, share.Problem)
+		return fmt.Sprintf("whose share %s is unavailable (%s)", dir.Name, dir.Problem)
 	},
 }
 
-// explainMissingShare returns the reason for a run whose shares aren't together on any host. The message
-// also says on which hosts the workspace can use which shares.
-func explainMissingShare(hosts []host, d *demand) *Reason {
-	places := map[string][]string{} // names of the hosts by share
+// explainMissingDirs returns the reason for a run whose shared directories aren't together on any host. The
+// message also says on which hosts the workspace can use which directories.
+func explainMissingDirs(hosts []host, d *demand) *Reason {
+	places := map[string][]string{} // names of the hosts by shared directory
 	for i := range hosts {
 		for _, s := range d.request.Shares.Allowed(hosts[i].node.Shares) {
 			places[s.Name] = append(places[s.Name], hosts[i].node.Name)
@@ -247,10 +232,10 @@ func explainMissingShare(hosts []host, d *demand) *Reason {
 	return &Reason{Code: CodeShareAbsent, Message: fmt.Sprintf("no node has all shares of the run; %s", placesText(names, places))}
 }
 
-// maxPlaces limits the number of shares, and of nodes with a share, in a message.
+// maxPlaces limits the number of shared directories, and of nodes with a directory, in a message.
 const maxPlaces = 8
 
-// placesText lists the hosts of each named share.
+// placesText lists the hosts of each named shared directory.
 func placesText(names []string, places map[string][]string) string {
 	if len(names) == 0 {
 		return "there are no shares for it"
@@ -271,12 +256,6 @@ func placesText(names []string, places map[string][]string) string {
 	return strings.Join(parts, "; ")
 }
 
-// withShares adds the shares that a run of a workspace needs.
-func (r Request) withShares(w *model.Workspace, mounts []model.ShareMount) Request {
-	r.Shares = fit.SharesOf(w, mounts)
-	return r
-}
-
 // importedImage is the image of a run that only some nodes have or can get, because the image was imported there.
 // The zero value stands for an image that all nodes can get from a registry or from another node.
 type importedImage struct {
@@ -287,19 +266,17 @@ type importedImage struct {
 	isCopyable bool
 }
 
-// withImage returns the request with the image of the run, so that only nodes with this image fit. That applies
-// only if the image was imported for the owner of the instance; empty: the owner isn't known yet.
-func (r Request) withImage(view state.View, workspace, owner string, spec *model.RunSpec) Request {
-	r.ImageDigest = spec.ImageDigest
+// importedImageOf returns the image of a run if the image was imported for the owner of the instance, so that only
+// some nodes can have the image. owner is empty if the owner isn't known yet.
+func importedImageOf(view state.View, workspace, owner string, spec *model.RunSpec) importedImage {
 	if spec.ImageDigest == "" || !state.IsImportedImage(view, spec.ImageDigest, workspace, owner) {
-		return r
+		return importedImage{}
 	}
-	isForMembers := !state.IsImportedImage(view, spec.ImageDigest, "", "")
 	isCopyable := state.CanCopyImage(view, oci.Scope{Workspace: workspace, Owner: owner}, spec)
-	if isForMembers || !isCopyable {
-		r.Image = importedImage{spec.Image, spec.ImageDigest, workspace, isCopyable}
+	if isCopyable && state.IsImportedImage(view, spec.ImageDigest, "", "") { // imported for the whole cluster
+		return importedImage{}
 	}
-	return r
+	return importedImage{spec.Image, spec.ImageDigest, workspace, isCopyable}
 }
 
 // check returns ImageMissing if a node neither has the image nor can get the image. Images of other workspaces
@@ -324,13 +301,13 @@ func (r *Request) hasImage(node *NodeInfo) bool {
 	return r.ImageDigest != "" && slices.ContainsFunc(node.Images, func(i model.NodeImage) bool { return i.Digest == r.ImageDigest })
 }
 
-// maxImageHosts is how many hosts withImage looks at, so that the time of a placement doesn't depend on the size
+// maxImageHosts is how many hosts preferImage looks at, so that the time of a placement doesn't depend on the size
 // of the cluster.
 const maxImageHosts = 64
 
-// withImage returns a host on which the run costs the same as on best, and that has the image of the run;
+// preferImage returns a host on which the run costs the same as on best, and that has the image of the run;
 // otherwise best.
-func (s scoredHosts) withImage(best int, scores *score.Scorer) int {
+func (s scoredHosts) preferImage(best int, scores *score.Scorer) int {
 	if s.demand.request.ImageDigest == "" || s.demand.request.hasImage(s.hosts[best].node) {
 		return best
 	}
@@ -343,11 +320,10 @@ func (s scoredHosts) withImage(best int, scores *score.Scorer) int {
 	return best
 }
 
-// imageFilter fails for hosts without the imported image of the run.
+// imageFilter fails for hosts without the imported image of the run. The run waits, because users can import the
+// image to each node.
 var imageFilter = &filter{
-	code:      CodeWaitingForImage,
-	problems:  fit.ImageMissing,
-	requested: requestedOne,
-	capacity:  func(candidate) int64 { return 1 }, // the run can fit later, because users can import the image to each node
-	describe:  func(c candidate) string { return "without the imported image " + c.demand.request.Image.name },
+	code:     CodeWaitingForImage,
+	problems: fit.ImageMissing,
+	describe: func(c candidate) string { return "without the imported image " + c.demand.request.Image.name },
 }

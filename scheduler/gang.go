@@ -22,14 +22,14 @@ type savedHost struct {
 
 // gangShape is the request of one member and the size of the gang.
 type gangShape struct {
-	each Request
-	size int
+	member Request
+	size   int
 }
 
 // gangFailure says why a gang got no places, and how many members would fit.
 type gangFailure struct {
-	reason *Reason
-	fit    int
+	reason  *Reason
+	fitting int
 }
 
 // placeMember returns the decision for a gang member. The first request of a gang places all
@@ -49,16 +49,15 @@ func (r *round) placeOrReserveGang(group string) []Decision {
 	members := r.view.Gang(group)
 	decisions := make([]Decision, len(members))
 	failure := r.placeGang(members, decisions)
-	if failure.reason == nil {
-		r.countPlaced(members[0].Workspace, members[0].User, &members[0].Resources, len(members))
-		return decisions
+	if failure.reason != nil {
+		for i, m := range members {
+			decisions[i] = Decision{Run: m.ID, Reason: failure.reason}
+		}
+		if failure.fitting == len(members) || failure.reason.Final() || !r.reserveGang(members, decisions, failure.fitting) {
+			return decisions
+		}
 	}
-	for i, m := range members {
-		decisions[i] = Decision{Run: m.ID, Reason: failure.reason}
-	}
-	if failure.fit < len(members) && !failure.reason.Final() && r.reserveGang(members, decisions, failure.fit) {
-		r.countPlaced(members[0].Workspace, members[0].User, &members[0].Resources, len(members))
-	}
+	r.countPlaced(members[0].Workspace, members[0].User, &members[0].Resources, len(members))
 	return decisions
 }
 
@@ -77,20 +76,20 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 	failure := r.placeMembers(members, decisions)
 	switch {
 	case failure.reason == nil:
-	case failure.fit == len(members):
+	case failure.fitting == len(members):
 		r.gangFailures[owned] = failure
-	case shape.each.Node == "": // the request isn't bound to the node of a volume
+	case shape.member.Node == "": // the request isn't bound to the node of a volume
 		r.gangFailures[shape] = failure
 	}
 	return failure
 }
 
-// gangShapes returns the shape of a gang with its workspace and user, and without them.
+// gangShapes returns two keys for round.gangFailures: owned has the workspace and the user of the gang, and shape doesn't.
 func (r *round) gangShapes(members []*model.Run) (owned, shape gangShape) {
 	first := RequestForRun(r.view, members[0])
 	shape = gangShape{first.withoutOwner(), len(members)}
 	owned = shape
-	owned.each.Workspace, owned.each.User = first.Workspace, first.User
+	owned.member.Workspace, owned.member.User = first.Workspace, first.User
 	return owned, shape
 }
 
@@ -98,21 +97,21 @@ func (r *round) gangShapes(members []*model.Run) (owned, shape gangShape) {
 // gang exceeds a limit, it undoes all changes of hosts and returns the reason.
 func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failure gangFailure) {
 	var saved []savedHost
-	for failure.fit < len(members) {
-		request := RequestForRun(r.view, members[failure.fit])
+	for failure.fitting < len(members) {
+		request := RequestForRun(r.view, members[failure.fitting])
 		d := newDemand(&request)
 		h, chosen := findBest(r.hosts, r.scores, d)
 		if h == nil {
-			failure.reason = r.explainGang(d, failure.fit, len(members))
+			failure.reason = r.explainGang(d, failure.fitting, len(members))
 			break
 		}
-		decisions[failure.fit] = newDecision(d, h, chosen)
+		decisions[failure.fitting] = newDecision(d, h, chosen)
 		saved = append(saved, r.saveHost(h))
 		r.allocate(h, d, chosen)
-		failure.fit++
+		failure.fitting++
 	}
 	if failure.reason == nil {
-		failure.reason = r.checkGangAdmission(decisions)
+		failure.reason = r.checkGangAdmission(decisions, false)
 	}
 	if failure.reason == nil {
 		return failure
@@ -147,13 +146,13 @@ func (r *round) checkVolumes(members []*model.Run) *Reason {
 }
 
 // checkGangAdmission returns the limit that a gang would exceed with all its members; nil:
-// there is none.
-func (r *round) checkGangAdmission(all []Decision) *Reason {
+// there is none. isLater is true if the gang gets the places only after a wait.
+func (r *round) checkGangAdmission(all []Decision, isLater bool) *Reason {
 	placements := make([]state.Placement, len(all))
 	for i, d := range all {
 		placements[i] = state.Placement{Run: d.Run, Suggestion: newSuggestion(d)}
 	}
-	if reason, message := r.view.GangRefusal(placements, r.now, false); reason != "" {
+	if reason, message := r.view.GangRefusal(placements, r.now, isLater); reason != "" {
 		return &Reason{Code: Code(reason), Message: message}
 	}
 	return nil
@@ -197,7 +196,7 @@ func (d *demand) maxRunsOn(h *host) int {
 	}
 	runs := int64(math.MaxInt32)
 	for _, f := range []*filter{kindFilter, cpuFilter, memoryFilter, storageFilter} {
-		capacity := min(f.capacity(c), math.MaxInt32)
+		capacity := min(f.capacityOf(c), math.MaxInt32)
 		if f == kindFilter {
 			capacity *= int64(gpu.MilliPerDevice / d.milli)
 		}
@@ -215,7 +214,7 @@ type gangSlot struct {
 	host          int
 	membersOnHost int            // including this slot's member
 	demand        *demand        // sum of all members on the host
-	earliest      *earliestStart // of the sum
+	earliest      *earliestStart // of demand
 }
 
 // missing returns what the members on the host need and the host doesn't have free yet.
@@ -253,13 +252,13 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int)
 		return false
 	}
 	reservations := r.reservationsForSlots(slots)
-	placements := make([]state.Placement, len(slots))
+	expected := make([]Decision, len(slots))
 	for i := range slots {
 		s := &slots[i]
-		placements[i] = state.Placement{Run: members[s.member].ID, Suggestion: newSuggestion(s.expectedDecision(reservationAt(reservations, s.host)))}
+		expected[i] = s.expectedDecision(reservationAt(reservations, s.host))
+		expected[i].Run = members[s.member].ID
 	}
-	if reason, message := r.view.GangRefusal(placements, r.now, true); reason != "" {
-		reason := &Reason{Code: Code(reason), Message: message}
+	if reason := r.checkGangAdmission(expected, true); reason != nil {
 		owned, _ := r.gangShapes(members)
 		r.gangFailures[owned] = gangFailure{reason, len(members)}
 		for i := range decisions {
@@ -281,9 +280,9 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int)
 		r.applyReservation(res)
 	}
 	for i := range slots {
-		s, suggestion := &slots[i], &placements[i].Suggestion
+		s := &slots[i]
 		if res := reservationAt(reservations, s.host); s.earliest == res.earliest && len(s.earliest.victims) > 0 { // the last slot of a host names the victims for all
-			decisions[s.member].Preempt = &Preemption{Victims: s.earliest.victims, Node: suggestion.Node, Devices: suggestion.Devices}
+			decisions[s.member].Preparation = state.Suggestion{Preempt: s.earliest.victims, Node: expected[i].Node, Devices: expected[i].Devices}
 		}
 	}
 	return true
@@ -298,11 +297,7 @@ func (r *round) explainGangReservation(code Code, reservations []*reservation, s
 	if more := len(names) - 4; more > 0 {
 		names = append(names[:4], fmt.Sprintf("%d more", more))
 	}
-	are := "are"
-	if len(names) == 1 {
-		are = "is"
-	}
-	text, end := fmt.Sprintf("%s %s reserved for its gang until all %d members fit", strings.Join(names, ", "), are, size), ""
+	text, end := fmt.Sprintf("%s %s reserved for its gang until all %d members fit", strings.Join(names, ", "), isOrAre(len(names) == 1), size), ""
 	switch e := reservations[0].earliest; {
 	case e.byPreemption:
 		end = "; runs with a lower priority are being stopped for it"
@@ -416,8 +411,7 @@ func earliestSlots(hosts [][]gangSlot, n int) (slots []gangSlot) {
 		return slots[:n]
 	}
 	slices.SortStableFunc(hosts, func(a, b []gangSlot) int {
-		x, y := a[len(a)-1].missing(), b[len(b)-1].missing()
-		return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(x.devices, y.devices), cmp.Compare(x.cpu, y.cpu), cmp.Compare(x.memory, y.memory))
+		return cmp.Or(cmp.Compare(len(b), len(a)), a[len(a)-1].missing().compare(b[len(b)-1].missing()))
 	})
 	slots = slots[:0]
 	for _, onHost := range hosts {

@@ -11,7 +11,7 @@ import (
 	"berth/state/fit"
 )
 
-// host is a node with the changes of the present round.
+// host is a node as a round sees it: node stays unchanged, and the other fields include the places that the round has given.
 type host struct {
 	node        *NodeInfo
 	index       int // in the slice of hosts
@@ -30,7 +30,7 @@ type device struct {
 	status     fit.Problems // from fit.DeviceStatus and fit.SliceStatus, without DeviceFaulty on a host where runs may start on faulty devices
 	isFaulty   bool         // only runs that accept a fault may start on the device
 	heldMilli  int
-	firstRun   string         // id of the first run that holds a share; empty: none
+	firstRun   string         // id of the first run that holds the device; empty: none
 	parent     int            // index of the device that this slice belongs to; -1: not a slice
 	heldSlices int            // number of this device's slices that runs hold
 	getsSlice  bool           // a slice is made on the device for a run of this round
@@ -38,15 +38,6 @@ type device struct {
 }
 
 func (d *device) isUsable() bool { return d.status == 0 }
-
-func newHosts(view ClusterInfo) []host {
-	hosts := make([]host, len(view.Nodes))
-	for i := range view.Nodes {
-		hosts[i] = newHost(&view.Nodes[i])
-	}
-	sortHosts(hosts)
-	return hosts
-}
 
 // sortHosts sorts hosts by node id, so that the order of the input doesn't matter.
 func sortHosts(hosts []host) {
@@ -62,8 +53,23 @@ func findHost(hosts []host, node string) (at int, found bool) {
 }
 
 func newHost(n *NodeInfo) host {
-	h := host{node: n, devices: make([]device, len(n.Devices)), free: n.Total.Minus(n.Used)}
-	h.loadDevices()
+	h := host{node: n, devices: make([]device, len(n.Devices)), free: n.Total.Minus(n.Used), sliceKinds: sliceKindsOf(n.Devices)}
+	for i := range h.devices {
+		d, info := &h.devices[i], &n.Devices[i]
+		*d = device{status: fit.DeviceStatus(info), heldMilli: info.HeldMilli(), parent: -1}
+		if n.OnFault == model.FaultObserve && d.status&fit.DeviceFaulty != 0 {
+			d.status &^= fit.DeviceFaulty
+			d.isFaulty = true
+		}
+		if len(info.Holders) > 0 {
+			d.firstRun = info.Holders[0].Run
+		}
+		h.hasSlices = h.hasSlices || info.Parent != ""
+	}
+	if h.hasSlices {
+		h.loadParents()
+	}
+	h.updateTotals()
 	return h
 }
 
@@ -72,30 +78,6 @@ func (h *host) reset(n *NodeInfo) {
 	at := h.index
 	*h = newHost(n)
 	h.index = at
-}
-
-func (h *host) loadDevices() {
-	for i := range h.devices {
-		info := &h.node.Devices[i]
-		h.devices[i] = device{
-			status:    fit.DeviceStatus(info),
-			heldMilli: info.HeldMilli(),
-			parent:    -1,
-		}
-		if h.node.OnFault == model.FaultObserve && h.devices[i].status&fit.DeviceFaulty != 0 {
-			h.devices[i].status &^= fit.DeviceFaulty
-			h.devices[i].isFaulty = true
-		}
-		if len(info.Holders) > 0 {
-			h.devices[i].firstRun = info.Holders[0].Run
-		}
-		h.hasSlices = h.hasSlices || info.Parent != ""
-	}
-	h.sliceKinds = sliceKindsOf(h.node.Devices)
-	if h.hasSlices {
-		h.loadParents()
-	}
-	h.updateTotals()
 }
 
 // loadParents finds the GPU of each MIG slice.
@@ -124,18 +106,18 @@ func (h *host) hasRoom(i, milli int) bool {
 // check returns what keeps a run off the host, GPUs aside.
 func (h *host) check(d *demand) fit.Problems {
 	n := fit.Node{Status: h.node.Status, SharesGPUs: h.node.AllowsSharing, Free: h.free}
-	shares, _ := d.request.Shares.Check(h.node.Shares)
-	return n.Check(&fit.Run{Adds: d.addsTo(h), GPUMilli: d.milli}) | shares | d.request.Image.check(h.node)
+	sharedDirs, _ := d.request.Shares.Check(h.node.Shares)
+	return n.Check(&fit.Run{Adds: d.addsTo(h), GPUMilli: d.milli}) | sharedDirs | d.request.Image.check(h.node)
 }
 
 // allocate gives devices, CPU, memory and storage to a run.
 func (h *host) allocate(d *demand, chosen []int) {
 	h.free = h.free.Minus(d.addsTo(h))
 	for _, i := range chosen {
-		if parent := h.devices[i].parent; parent >= 0 && h.devices[i].heldMilli == 0 {
-			h.devices[parent].heldSlices++
-		}
 		if h.devices[i].heldMilli == 0 {
+			if parent := h.devices[i].parent; parent >= 0 {
+				h.devices[parent].heldSlices++
+			}
 			h.idleDevices--
 			h.devices[i].firstRun = d.request.Run
 		}
@@ -154,16 +136,9 @@ func boolToInt(b bool) int {
 // hostCache keeps the hosts between two rounds, and reads only changed nodes again. With a
 // thousand nodes, reading all of them took more than half of the time of a start.
 type hostCache struct {
-	mark  state.ChangeCursor // state that the hosts show, except stale hosts
+	mark  state.ChangeCursor // version of the state that the hosts show, except stale hosts
 	hosts []host
-	stale map[string]bool
-}
-
-// invalidate marks a node as stale, so that the next update reads it again.
-func (c *hostCache) invalidate(node string) {
-	if c.stale != nil {
-		c.stale[node] = true
-	}
+	stale map[string]bool // ids of the nodes that the next update reads again
 }
 
 // update brings the hosts to the state of view. view may be older than the view of the last update; the next update

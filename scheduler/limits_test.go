@@ -85,7 +85,7 @@ func TestEntrySize(t *testing.T) {
 
 // A gang can never start if the idle nodes have room for one member too few.
 func TestGangAtTheSizeOfTheCluster(t *testing.T) {
-	hosts := newHosts(ClusterInfo{Nodes: []NodeInfo{newTestNode("a", t4, 2)}})
+	hosts := newHosts(clusterInfo{Nodes: []NodeInfo{newTestNode("a", t4, 2)}})
 	for _, c := range []struct {
 		each model.Resources
 		runs int

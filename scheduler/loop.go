@@ -44,18 +44,15 @@ type Loop struct {
 	Cluster Cluster
 	Planner *Planner
 	Log     *slog.Logger
-	Now     func() time.Time // nil: time.Now
+	Now     func() time.Time
 }
 
 // Run places runs until ctx ends. The end of ctx is no error.
 func (l *Loop) Run(ctx context.Context) error {
-	if l.Now == nil {
-		l.Now = time.Now
-	}
 	var last []state.Placement
 	for repeats := 0; ; {
 		view, now, started := l.Cluster.View(), l.Now(), time.Now()
-		proposed, err := l.runRound(ctx, view, now)
+		proposed, err := l.RunOnce(ctx, view, now)
 		if err != nil {
 			if ctx.Err() != nil {
 				return nil
@@ -101,7 +98,7 @@ var wakeTopics = []state.Topic{
 
 // waitForChange waits until a waiting run may get a place. view is the state of the last round.
 func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time) error {
-	if view.Changed(wakeTopics...) { // saves timeUntilDue a long queue
+	if view.Changed(wakeTopics...) { // avoids timeUntilDue, which reads the whole queue
 		return ctx.Err()
 	}
 	wait := ctx
@@ -114,9 +111,9 @@ func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time
 	return ctx.Err()
 }
 
-// clockTolerance is the wait for the log's clock, if the loop's own clock has reached a time
-// earlier.
-const clockTolerance = time.Second
+// overdueRetryDelay is the pause before the next round if a run is due by the loop's clock, but not yet by the
+// time in the log.
+const overdueRetryDelay = time.Second
 
 // timeUntilDue returns when a waiting run may get a place without any change: at the next
 // delayed restart, after a late or failed order for a MIG slice, or at the end of the UTC day, when
@@ -124,7 +121,7 @@ const clockTolerance = time.Second
 func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 	consider := func(left time.Duration) {
 		if left <= 0 {
-			left = clockTolerance
+			left = overdueRetryDelay
 		}
 		if !ok || left < d {
 			d, ok = left, true
@@ -145,16 +142,10 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 	return d, ok
 }
 
-// RunOnce runs one round: it proposes places for pending runs, and new reasons to wait.
-func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) error {
-	_, err := l.runRound(ctx, view, now)
-	return err
-}
-
-// runRound runs one round and returns its proposals. The first entries are written while later
+// RunOnce runs one round and returns its proposals. The first entries are written while later
 // runs are being placed. Runs that only get a new reason to wait come last, and if any run was
 // placed, they only fill up the last entry.
-func (l *Loop) runRound(ctx context.Context, view state.View, now time.Time) (proposed []state.Placement, err error) {
+func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (proposed []state.Placement, err error) {
 	var reasons []state.Placement
 	addReason := func(run *model.Run, s state.Suggestion) {
 		if len(reasons) < maxRoundReasons && !isKnownReason(run, &s) {

@@ -70,6 +70,12 @@ func (o *sliceOption) withReservations(l gpu.MIGLayout) gpu.MIGLayout {
 	return l
 }
 
+// newOrder returns the decision that the node makes the slice for a run. start is the first memory slice.
+func (o *sliceOption) newOrder(d *demand, start int) Decision {
+	slice := &state.NewSlice{GPU: o.host.node.Devices[o.gpu].UUID, Profile: o.profile.Name, Start: start}
+	return Decision{Run: d.request.Run, Preparation: state.Suggestion{Node: o.host.node.ID, Slice: slice}}
+}
+
 // makeSlice finds a place for a new MIG slice, for a run that fits nowhere now. The run waits until the slice
 // exists. ok is false if the run doesn't accept a new slice, or if no GPU has room; options then has the GPUs that
 // can get room.
@@ -80,7 +86,7 @@ func (r *round) makeSlice(d *demand) (decision Decision, options []sliceOption, 
 	failure := ""
 	for i := range r.hosts {
 		h := &r.hosts[i]
-		if len(h.sliceKinds) == 0 || h.check(d) != 0 || d.request.Node != "" && d.request.Node != h.node.ID {
+		if len(h.sliceKinds) == 0 || h.check(d) != 0 || !d.acceptsNode(h) {
 			continue
 		}
 		for _, kind := range h.sliceKinds {
@@ -88,7 +94,7 @@ func (r *round) makeSlice(d *demand) (decision Decision, options []sliceOption, 
 				continue
 			}
 			parent := &h.node.Devices[kind.gpu]
-			if text := r.explainSliceFailure(parent.SliceOrder, parent.NameOn(h.node.Name)); text != "" {
+			if text := r.explainSliceFailure(parent.SliceOrder, h.deviceName(kind.gpu)); text != "" {
 				failure = text
 			} else if order := parent.SliceOrder; order.IsPending() && order.Profile == kind.profile.Name {
 				return r.awaitSlice(d, h, kind), nil, true
@@ -144,6 +150,8 @@ func compareProfiles(a, b *gpu.MIGProfile) int {
 	return cmp.Or(cmp.Compare(a.Compute, b.Compute), cmp.Compare(a.Size, b.Size), cmp.Compare(a.Name, b.Name))
 }
 
+func (h *host) deviceName(i int) string { return h.node.Devices[i].NameOn(h.node.Name) }
+
 // slicesOf returns the existing slices of a GPU.
 func (h *host) slicesOf(parent int) (existing []fit.Slice) {
 	for i := range h.devices {
@@ -173,19 +181,18 @@ func placeSlice(options []sliceOption, profile string, mix *score.Mix) (on, star
 
 // orderSlice returns the decision to make a slice. If the run would exceed a limit there, no slice is made.
 func (r *round) orderSlice(d *demand, on *sliceOption, start int) Decision {
-	h, profile := on.host, on.profile.Name
-	slice := &NewSlice{h.node.ID, state.NewSlice{GPU: h.node.Devices[on.gpu].UUID, Profile: profile, Start: start}}
-	if denied := r.checkAdmission(&Decision{Run: d.request.Run, Slice: slice}); denied != nil {
-		return Decision{Run: d.request.Run, Reason: denied}
+	h, order := on.host, r.admit(on.newOrder(d, start))
+	if order.Reason != nil {
+		return order
 	}
-	remove, _ := on.layout.PlanRemoval(profile, start)
+	remove, _ := on.layout.PlanRemoval(on.profile.Name, start)
 	for i := range h.devices {
 		if slices.Contains(remove, h.node.Devices[i].UUID) {
 			h.devices[i].status |= fit.DeviceRemoved
 		}
 	}
 	decision := r.awaitSlice(d, h, on.sliceKind)
-	decision.Slice = slice
+	decision.Preparation = order.Preparation
 	return decision
 }
 
@@ -195,16 +202,14 @@ func (r *round) awaitSlice(d *demand, h *host, kind sliceKind) Decision {
 	h.devices[kind.gpu].getsSlice = true
 	r.holdForSlice(d, h)
 	return Decision{Run: d.request.Run, HasReservation: true, Reason: &Reason{Code: CodeWaitingForSlice,
-		Message: fmt.Sprintf("a %s slice is made for the run on %s", kind.profile.Name, h.node.Devices[kind.gpu].NameOn(h.node.Name))}}
+		Message: fmt.Sprintf("a %s slice is made for the run on %s", kind.profile.Name, h.deviceName(kind.gpu))}}
 }
 
 // holdForSlice holds the CPU and memory of a run that waits for a slice on a host.
 func (r *round) holdForSlice(d *demand, h *host) {
 	h.allocate(d, nil)
 	h.updateTotals()
-	h.forecast = nil
-	r.scores.MarkChanged(h.index)
-	r.changedNodes = append(r.changedNodes, h.node.ID)
+	r.markChanged(h)
 }
 
 // slicePlacement is a place on a GPU for a MIG slice that a run waits for.
@@ -223,22 +228,17 @@ func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decisio
 	}
 	best := findNextPlacement(options)
 	h, profile := best.host, best.profile
-	slice := &NewSlice{h.node.ID, state.NewSlice{GPU: h.node.Devices[best.gpu].UUID, Profile: profile.Name, Start: best.start}}
-	if denied := r.checkAdmission(&Decision{Run: d.request.Run, Slice: slice}); denied != nil {
-		return Decision{Run: d.request.Run, Reason: denied}, true
+	if order := r.admit(best.newOrder(d, best.start)); order.Reason != nil {
+		return order, true
 	}
 	r.reservedSlices++
 	place := gpu.MIGSlice{Profile: profile, Start: best.start}
 	h.devices[best.gpu].reserved = append(slices.Clip(h.devices[best.gpu].reserved), place)
-	h.keepUnused(&best.layout, place)
+	h.blockUnusedSlices(&best.layout, place)
 	r.holdForSlice(d, h)
-	noun := "slices"
-	if best.inUse == 1 {
-		noun = "slice"
-	}
 	return Decision{Run: d.request.Run, HasReservation: true, Reason: &Reason{Code: CodeWaitingForGPU,
-		Message: fmt.Sprintf("room for a %s slice is reserved for the run on %s, where %d %s must become free first",
-			profile.Name, h.node.Devices[best.gpu].NameOn(h.node.Name), best.inUse, noun)}}, true
+		Message: fmt.Sprintf("room for a %s slice is reserved for the run on %s, where %s must become free first",
+			profile.Name, h.deviceName(best.gpu), countOf(best.inUse, "slice"))}}, true
 }
 
 // explainReservedRoom returns the reason of a run if only a reservation for another run keeps a slice off a GPU; nil:
@@ -249,7 +249,7 @@ func explainReservedRoom(options []sliceOption) *Reason {
 		used := o.layout.InUse()
 		for range mig.PossiblePlacements(&used, o.profile.Name) {
 			return &Reason{Code: CodeWaitingForTurn, Message: fmt.Sprintf("a %s slice would fit on %s, but the room is reserved for a run before it in the queue",
-				o.profile.Name, o.host.node.Devices[o.gpu].NameOn(o.host.node.Name))}
+				o.profile.Name, o.host.deviceName(o.gpu))}
 		}
 	}
 	return nil
@@ -272,8 +272,8 @@ func findNextPlacement(options []sliceOption) slicePlacement {
 	})
 }
 
-// keepUnused keeps other runs off the unused slices in the way of a reserved placement.
-func (h *host) keepUnused(layout *fit.MIGLayout, place gpu.MIGSlice) {
+// blockUnusedSlices keeps other runs off the unused slices in the way of a reserved placement.
+func (h *host) blockUnusedSlices(layout *fit.MIGLayout, place gpu.MIGSlice) {
 	for _, i := range layout.Conflicts(place) {
 		for j := range h.devices {
 			if h.node.Devices[j].UUID == layout.Slices[i].UUID && h.devices[j].heldMilli == 0 {

@@ -25,7 +25,7 @@ func TestOnlySingleRunsWaitForANewSlice(t *testing.T) {
 		{Request{Resources: gpus(1, "mig-3g.40gb")}, 2, true},
 		{Request{Resources: gpus(1, "a100")}, 1, true},
 	} {
-		reason := explainImpossibleRuns(newHosts(ClusterInfo{Nodes: []NodeInfo{host}}), newDemand(&test.request), test.runs)
+		reason := explainImpossibleRuns(newHosts(clusterInfo{Nodes: []NodeInfo{host}}), newDemand(&test.request), test.runs)
 		if isFinal := reason != nil && reason.Final(); isFinal != test.isFinal {
 			t.Errorf("%d × %+v: %+v", test.runs, test.request.Resources, reason)
 		}
@@ -45,7 +45,7 @@ func TestRunsWaitForTheGPUOfANewSlice(t *testing.T) {
 			n.Devices[0].Unusable, n.Devices[0].MIGProfiles = "MIG is enabled", gputest.A100Profiles()
 			test.change(&n.Devices[0])
 		})
-		hosts, d := newHosts(ClusterInfo{Nodes: []NodeInfo{host}}), newDemand(&Request{Resources: gpus(1, "mig-3g.40gb")})
+		hosts, d := newHosts(clusterInfo{Nodes: []NodeInfo{host}}), newDemand(&Request{Resources: gpus(1, "mig-3g.40gb")})
 		if reason := explainImpossibleRuns(hosts, d, 1); reason != nil {
 			t.Errorf("the run can't wait: %+v", reason)
 		}

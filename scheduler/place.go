@@ -20,23 +20,14 @@ func newDecision(d *demand, on *host, chosen []int) Decision {
 	return out
 }
 
-// allocateBest places a run on the best host; nil: the run fits on no host.
-func allocateBest(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen []int) {
-	if best, chosen = findBest(hosts, scores, d); best != nil {
-		best.allocate(d, chosen)
-		scores.MarkChanged(best.index)
-	}
-	return best, chosen
-}
-
 // findCheapest returns the host on which a run costs later runs least, and the devices that the run gets there; nil: the
 // run fits on no host. While nothing is known of later runs, the host is the best fit.
 func findCheapest(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen []int) {
-	view := scoredHosts{hosts, d}
-	if !scores.Prepare(view) || d.request.Node != "" {
+	scored := scoredHosts{hosts, d}
+	if !scores.Prepare(scored) || d.request.Node != "" {
 		best = bestFit(hosts, d)
-	} else if i := scores.Cheapest(view, &d.request.Resources); i >= 0 {
-		best = &hosts[view.withImage(i, scores)]
+	} else if i := scores.Cheapest(scored, &d.request.Resources); i >= 0 {
+		best = &hosts[scored.preferImage(i, scores)]
 	}
 	if best == nil {
 		return nil, nil
@@ -56,16 +47,14 @@ func (s scoredHosts) Less(a, b int) bool {
 	return bestPossibleRank(&s.hosts[a]).before(bestPossibleRank(&s.hosts[b]))
 }
 
-func (s scoredHosts) Fits(i int) bool {
-	return firstFailedFilter(s.demand.candidateOn(&s.hosts[i])) == nil
-}
+func (s scoredHosts) Fits(i int) bool { return s.demand.fitsOn(&s.hosts[i]) }
 
 func (s scoredHosts) Describe(i int) (score.Host, bool) {
 	h := &s.hosts[i]
 	if h.node.Status != 0 {
 		return score.Host{}, false
 	}
-	out := score.Host{CPUMilli: h.free.CPUMilli, MemoryMiB: h.free.MemoryMiB, SharesGPUs: h.node.AllowsSharing, Devices: make([]score.Device, len(h.devices))}
+	out := score.Host{CPUMilli: h.free.CPUMilli, MemoryMiB: h.free.MemoryMiB, AllowsSharing: h.node.AllowsSharing, Devices: make([]score.Device, len(h.devices))}
 	for i := range h.devices {
 		d := &h.devices[i]
 		out.Devices[i] = score.Device{Info: &h.node.Devices[i], IsUsable: d.isUsable(), HasRoom: h.hasRoom(i, 0), HeldMilli: d.heldMilli}
@@ -94,7 +83,7 @@ func bestFit(hosts []host, d *demand) (best *host) {
 	return best
 }
 
-// rank orders hosts for bestFit: first hosts where a share needs no idle device, then hosts
+// rank orders hosts for bestFit: first hosts where a GPU share needs no idle device, then hosts
 // with the least GPU left, then hosts with the least CPU left, then hosts with the image. So runs
 // without GPUs stay off hosts with free GPUs.
 type rank struct {
@@ -115,7 +104,7 @@ func (r rank) before(o rank) bool {
 	) < 0
 }
 
-// bestPossibleRank returns the rank of a host if the run needs no idle device for a share, and if the host has the
+// bestPossibleRank returns the rank of a host if the run needs no idle device for a GPU share, and if the host has the
 // image.
 func bestPossibleRank(h *host) rank {
 	return rank{freeMilli: h.freeMilli, freeCPU: h.free.CPUMilli, id: h.node.ID}
@@ -139,16 +128,16 @@ func chooseDevices(c candidate) []int {
 	if n == 0 || n == len(c.freeDevices) {
 		return slices.Clone(c.freeDevices)
 	}
-	h := topology.Host{Devices: c.host.node.Devices, Links: c.host.node.Links, Free: c.freeDevices, Held: c.host.heldShare}
+	h := topology.Host{Devices: c.host.node.Devices, Links: c.host.node.Links, Free: c.freeDevices, Held: c.host.holderOf}
 	if c.demand.wantsWholeDevices() {
 		return h.ChooseWhole(n)
 	}
-	return h.ChooseShared(n)
+	return h.ChooseForGPUShare(n)
 }
 
-// heldShare returns the first run that holds a share of a device, and the thousandths that
+// holderOf returns the first run that holds a device, and the thousandths that
 // all runs hold. They are 0 for a device that is broken or not released yet.
-func (h *host) heldShare(i int) (run string, milli int) {
+func (h *host) holderOf(i int) (run string, milli int) {
 	if d := &h.devices[i]; d.isUsable() {
 		return d.firstRun, d.heldMilli
 	}

@@ -58,14 +58,31 @@ func gpus(count int, kind string) model.Resources {
 	return model.Resources{GPUCount: count, GPUType: kind, CPUMilli: 1000, MemoryMiB: 1024, StorageMiB: 1024}
 }
 
+// clusterInfo has the nodes of a test, and the mix of its requests, which may be nil.
+type clusterInfo struct {
+	Nodes []NodeInfo
+	Mix   *score.Mix
+}
+
+func newHosts(view clusterInfo) []host {
+	hosts := make([]host, len(view.Nodes))
+	for i := range view.Nodes {
+		hosts[i] = newHost(&view.Nodes[i])
+	}
+	sortHosts(hosts)
+	return hosts
+}
+
 // placeAll returns one decision for each request, in the same order, without the queue and the limits of a
 // round. Each request gets what the earlier requests left. The order of the nodes doesn't matter.
-func placeAll(view ClusterInfo, requests []Request) []Decision {
+func placeAll(view clusterInfo, requests []Request) []Decision {
 	hosts, scores := newHosts(view), &score.Scorer{Mix: view.Mix}
 	decisions := make([]Decision, len(requests))
 	for i := range requests {
 		d := newDemand(&requests[i])
-		if h, chosen := allocateBest(hosts, scores, d); h != nil {
+		if h, chosen := findBest(hosts, scores, d); h != nil {
+			h.allocate(d, chosen)
+			scores.MarkChanged(h.index)
 			decisions[i] = newDecision(d, h, chosen)
 		} else {
 			decisions[i] = Decision{Run: requests[i].Run, Reason: explain(hosts, d)}
@@ -79,7 +96,7 @@ func place(nodes []NodeInfo, resources ...model.Resources) []Decision {
 	for i, r := range resources {
 		requests = append(requests, Request{Run: fmt.Sprint(i), Resources: r})
 	}
-	return placeAll(ClusterInfo{Nodes: nodes}, requests)
+	return placeAll(clusterInfo{Nodes: nodes}, requests)
 }
 
 const a100, h100, t4 = "NVIDIA A100-SXM4-80GB", "NVIDIA H100 80GB HBM3", "Tesla T4"
@@ -189,7 +206,7 @@ func TestReasons(t *testing.T) {
 		{"volume where it can never run", []NodeInfo{newTestNode("a", t4, 8), newTestNode("b", h100, 8)}, Request{Resources: gpus(2, "h100"), Node: "a"},
 			CodeWaitingForVolume, "its volume is on node a, which can never run it (without H100, even when idle); ask for less, move the volume, or start with a fresh one"},
 	} {
-		got := placeAll(ClusterInfo{Nodes: test.nodes}, []Request{test.request})[0]
+		got := placeAll(clusterInfo{Nodes: test.nodes}, []Request{test.request})[0]
 		if got.Reason == nil {
 			t.Errorf("%s: placed on %s", test.name, got.Node)
 			continue
@@ -334,7 +351,7 @@ func TestHostWithImage(t *testing.T) {
 	nodes := []NodeInfo{newTestNode("a", "A100", 2), newTestNode("b", "A100", 2), withImage(newTestNode("c", "A100", 2)), withImage(newTestNode("d", "A100", 8))}
 	for _, mix := range []*score.Mix{nil, mixOfRequests(gpus(1, ""), gpus(2, ""))} {
 		for digest, want := range map[string]string{"d": "c", "other": "a", "": "a"} {
-			got := placeAll(ClusterInfo{Nodes: nodes, Mix: mix}, []Request{{Resources: gpus(2, ""), ImageDigest: digest}})[0]
+			got := placeAll(clusterInfo{Nodes: nodes, Mix: mix}, []Request{{Resources: gpus(2, ""), ImageDigest: digest}})[0]
 			if got.Node != want {
 				t.Errorf("image %q, mix %t: the run is on %s, want %s", digest, mix != nil, got.Node, want)
 			}
@@ -346,7 +363,7 @@ func TestNodeOf(t *testing.T) {
 	ready := model.Node{ID: "a", Name: "host", Ready: true, Reachable: true,
 		Facts: model.NodeFacts{CPUMilli: 1, MemoryMiB: 2, StorageMiB: 3, GPUSource: "none", Sharing: "timeslice"}}
 	want := NodeInfo{ID: "a", Name: "host", HasReportedDevices: true, AllowsSharing: true, Total: fit.Capacity{CPUMilli: 1, MemoryMiB: 2, StorageMiB: 3}, Used: fit.Capacity{CPUMilli: 1}}
-	if diff := cmp.Diff(want, NewNodeInfo(&ready, nil, fit.Capacity{CPUMilli: 1})); diff != "" {
+	if diff := cmp.Diff(want, newNodeInfo(&ready, nil, fit.Capacity{CPUMilli: 1})); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 	for why, change := range map[string]func(*model.Node){
@@ -358,7 +375,7 @@ func TestNodeOf(t *testing.T) {
 	} {
 		n := ready
 		change(&n)
-		if got := statusText(NewNodeInfo(&n, nil, fit.Capacity{}).Status); got != why {
+		if got := statusText(newNodeInfo(&n, nil, fit.Capacity{}).Status); got != why {
 			t.Errorf("closed because %q, want %q", got, why)
 		}
 	}
@@ -375,7 +392,7 @@ func TestReasonIsFinal(t *testing.T) {
 }
 
 func BenchmarkPlaceOneNode(b *testing.B) {
-	view := ClusterInfo{Nodes: []NodeInfo{nodeWithNVSwitch("a", 8)}}
+	view := clusterInfo{Nodes: []NodeInfo{nodeWithNVSwitch("a", 8)}}
 	for _, count := range []int{0, 1, 4} {
 		requests := []Request{{Run: "r", Resources: gpus(count, "a100")}}
 		b.Run(fmt.Sprintf("gpus=%d", count), func(b *testing.B) {
@@ -387,7 +404,7 @@ func BenchmarkPlaceOneNode(b *testing.B) {
 }
 
 func BenchmarkPlaceThousandNodes(b *testing.B) {
-	var view ClusterInfo
+	var view clusterInfo
 	for i := range 1000 {
 		view.Nodes = append(view.Nodes, nodeWithNVSwitch(fmt.Sprintf("n%04d", i), 8))
 	}

@@ -61,10 +61,7 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 // resetHosts removes the placements and reservations of a round from the cached hosts.
 func (p *Planner) resetHosts(r *round) {
 	for _, node := range r.changedNodes {
-		p.cache.invalidate(node)
-	}
-	for _, res := range r.reservations {
-		p.cache.invalidate(res.unreserved.node.ID)
+		p.cache.stale[node] = true
 	}
 }
 
@@ -82,23 +79,10 @@ func newSuggestion(d Decision) state.Suggestion {
 	if d.Reason == nil {
 		return state.Suggestion{Node: d.Node, Devices: d.Devices}
 	}
-	s := state.Suggestion{Reason: string(d.Reason.Code), Message: cmp.Or(d.Reason.Summary, d.Reason.Message), Impossible: d.Reason.Final(), PlaceReserved: d.HasReservation}
-	if p := d.Preempt; p != nil {
-		s.Node, s.Devices, s.Preempt = p.Node, p.Devices, p.Victims
-	}
-	if d.Slice != nil {
-		s.Node, s.Slice = d.Slice.Node, &d.Slice.NewSlice
-	}
+	s := d.Preparation
+	s.Reason, s.Message = string(d.Reason.Code), cmp.Or(d.Reason.Summary, d.Reason.Message)
+	s.Impossible, s.PlaceReserved = d.Reason.Final(), d.HasReservation
 	return s
-}
-
-// NewClusterInfo returns the state of all nodes.
-func NewClusterInfo(view state.View) ClusterInfo {
-	c := ClusterInfo{Mix: countRequests(view)}
-	for n := range view.Nodes() {
-		c.Nodes = append(c.Nodes, nodeInfoFromState(view, n))
-	}
-	return c
 }
 
 func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
@@ -106,7 +90,7 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 	for d := range view.NodeDevices(n.ID) {
 		devices = append(devices, *d)
 	}
-	node := NewNodeInfo(n, devices, state.UsedCapacity(view, n.ID))
+	node := newNodeInfo(n, devices, state.UsedCapacity(view, n.ID))
 	for v := range view.NodeVolumes(n.ID) {
 		if v.Detached && !v.IsLost() {
 			node.DetachedVolumesMiB += v.PromisedMiB()
@@ -155,9 +139,8 @@ func (p *Planner) DryRun(view state.View, request Request, count int, without []
 	}
 	r := newRound(view, view.At(), hosts, scores)
 	defer p.resetHosts(r)
-	for _, earlier := range requestsAhead(view, queue.Eligible(view, view.At(), nil), request.asRun()) {
-		r.placeNext(&earlier)
-	}
+	run := &model.Run{ID: request.Run, Workspace: request.Workspace, Priority: request.Priority, Resources: request.Resources}
+	r.placeRunsAhead(queue.Eligible(view, view.At(), nil), run)
 	for range count {
 		d := r.place(&request)
 		decisions = append(decisions, d)
@@ -168,15 +151,13 @@ func (p *Planner) DryRun(view state.View, request Request, count int, without []
 	return decisions
 }
 
-// requestsAhead returns the requests that get their places before a run. eligible is the queue;
-// the run itself may be missing there.
-func requestsAhead(view state.View, eligible []*model.Run, run *model.Run) []Request {
-	ahead := queue.Ahead(view, eligible, run)
-	requests := make([]Request, len(ahead))
-	for i, r := range ahead {
-		requests[i] = RequestForRun(view, r)
+// placeRunsAhead places the runs that are before a run in the queue. eligible is the queue; the run itself may be
+// missing there.
+func (r *round) placeRunsAhead(eligible []*model.Run, run *model.Run) {
+	for _, earlier := range queue.Ahead(r.view, eligible, run) {
+		request := RequestForRun(r.view, earlier)
+		r.placeNext(&request)
 	}
-	return requests
 }
 
 // Explain returns where a run would be placed now, or why it waits. A run without an id is a
@@ -194,11 +175,10 @@ func Explain(view state.View, run *model.Run) Decision {
 	if reason != nil {
 		return Decision{Run: run.ID, Reason: reason}
 	}
-	nodes := NewClusterInfo(view)
-	r := newRound(view, view.At(), newHosts(nodes), &score.Scorer{Mix: nodes.Mix})
-	for _, earlier := range requestsAhead(view, eligible, run) {
-		r.placeNext(&earlier)
-	}
+	cache, scores := hostCache{}, &score.Scorer{Mix: countRequests(view)}
+	cache.update(view, scores)
+	r := newRound(view, view.At(), cache.hosts, scores)
+	r.placeRunsAhead(eligible, run)
 	request := RequestForRun(view, run)
 	d := r.place(&request)
 	if d.Reason != nil || view.Workspace(run.Workspace) == nil {
@@ -231,13 +211,16 @@ func NewFleet(nodes []*NodeInfo) *Fleet {
 }
 
 // Place returns the node that a request gets, and the indexes of its devices; nil: the request
-// fits on no node. The caller must add the run to the node. Each request is counted in the mix.
+// fits on no node. The caller must add the run to the node. The mix counts each request.
 func (f *Fleet) Place(request *Request) (on *NodeInfo, devices []int) {
 	f.mix.Add(request.Resources)
-	h, chosen := allocateBest(f.hosts, &f.scores, newDemand(request))
+	d := newDemand(request)
+	h, chosen := findBest(f.hosts, &f.scores, d)
 	if h == nil {
 		return nil, nil
 	}
+	h.allocate(d, chosen)
+	f.scores.MarkChanged(h.index)
 	return h.node, chosen
 }
 
@@ -267,7 +250,7 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 	for request, count := range byRequest {
 		d := newDemand(&request)
 		for i := 0; i < len(p.cache.hosts) && count > 0; i++ {
-			if h := &p.cache.hosts[i]; h.node.Status == 0 && volumeFilter.passes(candidate{host: h, demand: d}) {
+			if h := &p.cache.hosts[i]; h.node.Status == 0 && d.acceptsNode(h) {
 				idle := h.withoutRuns()
 				count -= d.maxRunsOn(&idle)
 			}

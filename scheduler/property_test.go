@@ -174,11 +174,11 @@ func TestPlaceAgainstNaiveRules(t *testing.T) {
 		}
 		mix := drawMix(t, requests)
 		before := clone(nodes)
-		decisions := placeAll(ClusterInfo{Nodes: nodes, Mix: mix}, requests)
+		decisions := placeAll(clusterInfo{Nodes: nodes, Mix: mix}, requests)
 		if diff := cmp.Diff(before, nodes); diff != "" {
 			t.Fatalf("placeAll changed its view (-before +after):\n%s", diff)
 		}
-		if shuffled := placeAll(ClusterInfo{Nodes: shuffle(t, nodes), Mix: mix}, requests); !cmp.Equal(decisions, shuffled) {
+		if shuffled := placeAll(clusterInfo{Nodes: shuffle(t, nodes), Mix: mix}, requests); !cmp.Equal(decisions, shuffled) {
 			t.Fatalf("the order of nodes matters:\n%s", cmp.Diff(decisions, shuffled))
 		}
 		for i := range requests {
@@ -204,7 +204,7 @@ func TestMissingGPUWithASlice(t *testing.T) {
 		{Info: info, Health: gpu.Healthy, Missing: true}, {Info: slice, Health: gpu.Unhealthy},
 	}}
 	request := Request{Run: "run-0", Resources: model.Resources{GPUCount: 2, GPUType: "a100|a100-sxm4-80gb-mig"}}
-	if d := placeAll(ClusterInfo{Nodes: []NodeInfo{n}}, []Request{request}); d[0].Reason == nil || !d[0].Reason.Final() {
+	if d := placeAll(clusterInfo{Nodes: []NodeInfo{n}}, []Request{request}); d[0].Reason == nil || !d[0].Reason.Final() {
 		t.Errorf("a run that needs both: %+v", d[0].Reason)
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 func newLoop(r *replica) *scheduler.Loop {
-	return &scheduler.Loop{Cluster: r, Planner: scheduler.NewPlanner(), Log: slog.New(slog.DiscardHandler)}
+	return &scheduler.Loop{Cluster: r, Planner: scheduler.NewPlanner(), Log: slog.New(slog.DiscardHandler), Now: time.Now}
 }
 
 // jobs creates a workspace that may run one job at a time, with one active and n pending jobs.
@@ -36,7 +36,7 @@ func (r *replica) jobs(n int) {
 
 func runOnce(t testing.TB, l *scheduler.Loop, r *replica) {
 	t.Helper()
-	if err := l.RunOnce(t.Context(), r.View(), r.View().At()); err != nil {
+	if _, err := l.RunOnce(t.Context(), r.View(), r.View().At()); err != nil {
 		t.Fatal(err)
 	}
 }

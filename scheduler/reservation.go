@@ -41,14 +41,18 @@ type earliestStart struct {
 // freeResources is the part of a run's needs that a host has free.
 type freeResources struct{ devices, cpu, memory int64 }
 
+func (f freeResources) compare(o freeResources) int {
+	return cmp.Or(cmp.Compare(f.devices, o.devices), cmp.Compare(f.cpu, o.cpu), cmp.Compare(f.memory, o.memory))
+}
+
 // maxReservations returns how many runs may have a reservation: one for each four hosts, at
-// least 1 and at most 4. A reserved host gets empty, and on average half of it is idle. With a
+// least 1 and at most 4. While a host is reserved, on average half of it stays idle. With a
 // reservation for each waiting run, a long queue would stop the cluster.
 func maxReservations(hosts int) int { return min(4, max(1, hosts/4)) }
 
 // isBetterThan prefers the earlier known start, then fewer and less important victims, then the
-// host that has more free already. Nobody else gets what is free there. So a later round
-// chooses the same host again, or a better one, and the run does start.
+// host that has more free already. No other run gets the free resources of a reserved host. So a later round
+// chooses the same host again, or a better host, and the run starts in the end.
 func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 	if known := !e.start.IsZero(); known != !other.start.IsZero() {
 		return known
@@ -58,9 +62,7 @@ func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 		cmp.Compare(boolToInt(len(e.victims) > 0), boolToInt(len(other.victims) > 0)),
 		cmp.Compare(e.maxVictimPriority, other.maxVictimPriority),
 		cmp.Compare(len(e.victims), len(other.victims)),
-		cmp.Compare(other.free.devices, e.free.devices),
-		cmp.Compare(other.free.cpu, e.free.cpu),
-		cmp.Compare(other.free.memory, e.free.memory),
+		other.free.compare(e.free),
 	) < 0
 }
 
@@ -80,17 +82,14 @@ func (h *host) earliestStartFor(view state.View, now time.Time, d *demand) *earl
 	if !h.isBlockedByRunsOnly(d) {
 		return nil
 	}
-	e := h.startWithoutPreemption(view, d)
-	if preempting := h.startWithPreemption(d, now); preempting != nil {
-		return preempting
-	}
-	return e
+	e := h.startWithoutPreemption(view, d) // also fills h.forecast
+	return cmp.Or(h.startWithPreemption(d, now), e)
 }
 
 // isBlockedByRunsOnly reports whether a run would fit on the host if no other run were there.
 func (h *host) isBlockedByRunsOnly(d *demand) bool {
 	c := d.candidateOn(h)
-	return canEverFit(c) && schedulableFilter.passes(c) && volumeFilter.passes(c) && shareFilter.passes(c)
+	return canEverFit(c) && schedulableFilter.passes(c) && sharedDirFilter.passes(c)
 }
 
 // startWithoutPreemption returns the earliest start after other runs have ended by themselves;
@@ -112,7 +111,7 @@ func (h *host) startWithoutPreemption(view state.View, d *demand) *earliestStart
 // never fits.
 func (h *host) findEarliestStart(d *demand) *earliestStart {
 	later, hasPreempted := h.clone(), false
-	if firstFailedFilter(d.candidateOn(h)) == nil { // true for a gang member that waits for the other members
+	if d.fitsOn(h) { // true for a gang member that waits for the other members
 		e := h.newEarliestStart(&later, d)
 		e.start = time.Unix(0, 0)
 		return e
@@ -121,11 +120,11 @@ func (h *host) findEarliestStart(d *demand) *earliestStart {
 		a := &h.forecast.allocations[i]
 		later.release(a)
 		hasPreempted = hasPreempted || a.run.StopReason == model.ReasonPreempted
-		if firstFailedFilter(d.candidateOn(&later)) != nil {
+		if !d.fitsOn(&later) {
 			continue
 		}
 		e := h.newEarliestStart(&later, d)
-		if a.endsBy.IsZero() { // nobody knows which devices get free, so hold back the devices that are free now
+		if a.endsBy.IsZero() { // it is unknown which devices get free, so hold back the devices that are free now
 			present, expected := h.clone(), e.expected
 			e = h.newEarliestStart(&present, d)
 			e.expected = expected
@@ -179,10 +178,10 @@ func (r *round) findReservation(d *demand) *reservation {
 			continue
 		}
 		e := h.earliestStartFor(r.view, r.now, d)
-		if isFull && e != nil && !e.byPreemption {
+		if e == nil || isFull && !e.byPreemption {
 			continue
 		}
-		if e != nil && (best == nil || e.isBetterThan(best) || !best.isBetterThan(e) && h.node.ID < r.hosts[bestHost].node.ID) {
+		if best == nil || e.isBetterThan(best) {
 			bestHost, best = i, e
 		}
 	}
@@ -210,16 +209,7 @@ func (r *round) applyReservation(res *reservation) {
 	}
 	h.updateTotals()
 	r.hosts[res.hostIndex] = h
-	r.scores.MarkChanged(res.hostIndex)
-}
-
-// allocateBeside updates a reservation after another run got devices or capacity of the same
-// host.
-func (r *round) allocateBeside(res *reservation, d *demand, chosen []int) {
-	before := res.unreserved.free
-	res.unreserved.allocate(d, chosen)
-	res.spare = res.spare.Minus(before.Minus(res.unreserved.free))
-	r.applyReservation(res)
+	r.markChanged(&r.hosts[res.hostIndex])
 }
 
 // backfill finds a reserved place for a run that ends before the reservation starts. If the run
@@ -303,12 +293,12 @@ func (h *host) startWithPreemption(d *demand, now time.Time) *earliestStart {
 			ending = append(ending, a)
 		}
 	}
-	if len(victims) == 0 || !h.fitsWithout(d, ending, victims) {
+	if len(victims) == 0 || !d.fitsOn(h.without(ending, victims)) {
 		return nil
 	}
 	slices.SortStableFunc(victims, compareVictims)
 	for i := 0; i < len(victims); {
-		if fewer := slices.Delete(slices.Clone(victims), i, i+1); h.fitsWithout(d, ending, fewer) {
+		if fewer := slices.Delete(slices.Clone(victims), i, i+1); d.fitsOn(h.without(ending, fewer)) {
 			victims = fewer
 		} else {
 			i++
@@ -317,8 +307,7 @@ func (h *host) startWithPreemption(d *demand, now time.Time) *earliestStart {
 	if len(victims) == 0 { // runs that end anyway make enough room
 		return nil
 	}
-	later := h.without(ending, victims)
-	e := h.newEarliestStart(&later, d)
+	e := h.newEarliestStart(h.without(ending, victims), d)
 	e.start, e.byPreemption, e.maxVictimPriority = now, true, model.MinPriority
 	for _, a := range victims {
 		e.victims, e.maxVictimPriority = append(e.victims, a.run.ID), max(e.maxVictimPriority, a.run.Priority)
@@ -332,16 +321,11 @@ func compareVictims(a, b *allocation) int {
 	return cmp.Or(cmp.Compare(b.run.Priority, a.run.Priority), a.run.Times.Assigned.Compare(b.run.Times.Assigned))
 }
 
-func (h *host) fitsWithout(d *demand, ending, victims []*allocation) bool {
-	later := h.without(ending, victims)
-	return firstFailedFilter(d.candidateOn(&later)) == nil
-}
-
 // without returns the host after the end of some runs.
-func (h *host) without(ending, victims []*allocation) host {
+func (h *host) without(ending, victims []*allocation) *host {
 	later := h.clone()
 	for _, a := range slices.Concat(ending, victims) {
 		later.release(a)
 	}
-	return later
+	return &later
 }

@@ -2,6 +2,7 @@ package scheduler_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -143,8 +144,9 @@ func TestStorageInView(t *testing.T) {
 	if d := r.dryRun(scheduler.NewPlanner(), large); d.Reason == nil || d.Reason.Code != scheduler.CodeWaitingForStorage {
 		t.Errorf("a MiB more than the rest of the disk: %+v", d)
 	}
-	if view := scheduler.NewClusterInfo(r.View()); view.Nodes[0].Used.StorageMiB != 1000 || view.Nodes[0].DetachedVolumesMiB != 1000 {
-		t.Errorf("the node: %+v", view.Nodes[0])
+	const detached = "(at most 639000 MiB storage); detached volumes have 1000 MiB storage"
+	if d := r.dryRun(scheduler.NewPlanner(), large); d.Reason == nil || !strings.Contains(d.Reason.Message, detached) {
+		t.Errorf("the reason %+v lacks %q", d.Reason, detached)
 	}
 }
 

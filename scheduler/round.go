@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"time"
 
 	"berth/model"
@@ -9,30 +10,29 @@ import (
 )
 
 // round places requests one after another, in the order of the queue. For the first requests
-// that don't fit, it reserves a place.
+// that don't fit, the round reserves a place. A round sees one version of the state, and changes only its hosts.
 type round struct {
-	view         state.View
-	now          time.Time
-	hosts        []host
-	scores       *score.Scorer
-	reservations []*reservation
-	// unplaceable has the requests, without owner, that didn't fit. They won't fit later in the
-	// round either, since hosts only fill up.
-	unplaceable map[Request]*Reason
-	// placed has the totals of the runs with a place or a reservation from this round. limitReasons says which runs would
-	// exceed a limit besides those; nil: no limit.
-	placed       map[state.RunScope]state.RunTotals
-	limitReasons map[limitKey]*Reason
-	// deniedRequests has the requests that fit but exceed a limit, with workspace and user.
-	deniedRequests map[Request]*Reason
-	gangDecisions  map[string]Decision // by run; for gangs that had their turn
+	view   state.View
+	now    time.Time
+	hosts  []host // with the places and reservations that the round has given so far
+	scores *score.Scorer
+
+	// What the round has given so far.
+	reservations   []*reservation
+	reservedSlices int                                // number of runs for which room for a MIG slice is reserved
+	placed         map[state.RunScope]state.RunTotals // totals of the runs with a place or a reservation
+	changedNodes   []string                           // ids of the nodes of changed hosts
+	gangDecisions  map[string]Decision                // by run; for gangs that had their turn
+	gangsChecked   int                                // number of gangs for which reservations were tried
+
+	// Caches of refusals. A refused request stays refused during a round, since hosts only fill up.
+	unplaceable    map[Request]*Reason  // requests, without owner, that fit on no host
+	deniedRequests map[Request]*Reason  // requests, with workspace and user, that fit but exceed a limit
+	limitReasons   map[limitKey]*Reason // for runs that exceed a limit together with placed; nil: no limit
 	gangFailures   map[gangShape]gangFailure
-	gangsChecked   int      // number of gangs for which reservations were tried
-	changedNodes   []string // ids of the nodes on which runs of this round got places or wait for a MIG slice
-	reservedSlices int      // number of runs for which room for a MIG slice is reserved
 }
 
-// limitKey has all that decides whether a run would exceed a limit on what active runs hold.
+// limitKey has the properties of a run that decide whether the run exceeds a limit on concurrent runs or GPUs.
 type limitKey struct {
 	workspace, user string
 	gpuMilli        int64
@@ -40,7 +40,8 @@ type limitKey struct {
 
 func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer) *round {
 	return &round{view: view, now: now, hosts: hosts, scores: scores,
-		unplaceable: map[Request]*Reason{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{}, deniedRequests: map[Request]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
+		unplaceable: map[Request]*Reason{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
+		deniedRequests: map[Request]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
 }
 
 // placeNext places the next run of the queue. A run that will exceed a limit as soon as the
@@ -77,6 +78,7 @@ func (r *round) countPlaced(workspace, user string, each *model.Resources, runs 
 	clear(r.limitReasons)
 }
 
+// checkLimits returns a reason if a run would exceed a limit together with the runs that the round has placed.
 func (r *round) checkLimits(request *Request) *Reason {
 	if len(r.placed) == 0 {
 		return nil
@@ -92,6 +94,8 @@ func (r *round) checkLimits(request *Request) *Reason {
 	return reason
 }
 
+// place tries, in this order: a free place, a reserved place that the run leaves in time, a new MIG slice, and a
+// reservation.
 func (r *round) place(request *Request) Decision {
 	if request.Gang != "" {
 		return r.placeMember(request)
@@ -105,21 +109,19 @@ func (r *round) place(request *Request) Decision {
 		if reason := r.waitForOtherPlace(d, h, chosen); reason != nil {
 			return Decision{Run: request.Run, Reason: reason}
 		}
-		decision := newDecision(d, h, chosen)
-		if reason := r.checkAdmission(&decision); reason != nil {
-			return Decision{Run: request.Run, Reason: reason}
+		decision := r.admit(newDecision(d, h, chosen))
+		if decision.Reason == nil {
+			r.allocate(h, d, chosen)
 		}
-		r.allocate(h, d, chosen)
 		return decision
 	}
 	res, chosen, blocking := r.backfill(d)
 	if res != nil {
-		decision := newDecision(d, &res.unreserved, chosen)
-		if reason := r.checkAdmission(&decision); reason != nil {
-			return Decision{Run: request.Run, Reason: reason}
+		decision := r.admit(newDecision(d, &res.unreserved, chosen))
+		if decision.Reason == nil {
+			res.unreserved.allocate(d, chosen)
+			r.applyReservation(res)
 		}
-		res.unreserved.allocate(d, chosen)
-		r.applyReservation(res)
 		return decision
 	}
 	decision, options, ok := r.makeSlice(d)
@@ -158,12 +160,19 @@ func (r *round) explain(d *demand) *Reason {
 // allocate gives devices of a host to a run.
 func (r *round) allocate(h *host, d *demand, chosen []int) {
 	h.allocate(d, chosen)
+	r.markChanged(h)
+	if res := r.reservationOn(h); res != nil {
+		res.unreserved.allocate(d, chosen)
+		res.spare = res.spare.Minus(d.addsTo(h))
+		r.applyReservation(res)
+	}
+}
+
+// markChanged must be called after each change of a host.
+func (r *round) markChanged(h *host) {
 	h.forecast = nil
 	r.changedNodes = append(r.changedNodes, h.node.ID)
 	r.scores.MarkChanged(h.index)
-	if res := r.reservationOn(h); res != nil {
-		r.allocateBeside(res, d, chosen)
-	}
 }
 
 // reserve reserves a place for a run that fits nowhere now. ok is false if no place can be
@@ -174,9 +183,9 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	if res == nil {
 		return decision, false
 	}
-	decision = newDecision(d, &res.unreserved, res.earliest.expected)
-	if denied := r.checkAdmission(&decision); denied != nil {
-		return Decision{Run: decision.Run, Reason: denied}, true
+	decision = r.admit(newDecision(d, &res.unreserved, res.earliest.expected))
+	if decision.Reason != nil {
+		return decision, true
 	}
 	r.reservations = append(r.reservations, res)
 	r.applyReservation(res)
@@ -189,24 +198,21 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	}
 	waiting := Decision{Run: decision.Run, HasReservation: true, Reason: res.reason(d, r.now), Expected: expected}
 	if victims := res.earliest.victims; len(victims) > 0 {
-		waiting.Preempt = &Preemption{Victims: victims, Node: decision.Node, Devices: decision.Devices}
+		waiting.Preparation = state.Suggestion{Preempt: victims, Node: decision.Node, Devices: decision.Devices}
 	}
 	return waiting, true
 }
 
-// checkAdmission returns the limit that a pending run would exceed at a place; nil: there is
-// none. The price of a run depends on the place.
-func (r *round) checkAdmission(d *Decision) *Reason {
+// admit returns a decision unchanged, unless the run would exceed a limit at the place or on the MIG slice of the
+// decision: then the result has only the limit, as its reason. The price of a run depends on the place.
+func (r *round) admit(d Decision) Decision {
 	run := r.view.Run(d.Run)
-	if run == nil {
-		return nil
+	if run == nil { // a dry run
+		return d
 	}
-	s := state.Suggestion{Node: d.Node, Devices: d.Devices}
-	if d.Slice != nil {
-		s.Node, s.Slice = d.Slice.Node, &d.Slice.NewSlice
-	}
+	s := state.Suggestion{Node: cmp.Or(d.Node, d.Preparation.Node), Devices: d.Devices, Slice: d.Preparation.Slice}
 	if denial := r.view.CheckAdmission(run, &s, r.now); denial != nil {
-		return &Reason{Code: Code(denial.Code), Message: denial.Message}
+		return Decision{Run: d.Run, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}
 	}
-	return nil
+	return d
 }

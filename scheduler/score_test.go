@@ -40,7 +40,7 @@ func TestPlacesAreKeptForOthers(t *testing.T) {
 		{"cores without which GPUs stay idle", []NodeInfo{newTestNode("a", a100, 4), withChange(newTestNode("b", a100, 4), func(n *NodeInfo) { n.Total.CPUMilli *= 2 })},
 			mixOfRequests(heavy), model.Resources{CPUMilli: 16000}, "b"},
 	} {
-		got := placeAll(ClusterInfo{Nodes: test.nodes, Mix: test.mix}, []Request{{Resources: test.asks}})[0]
+		got := placeAll(clusterInfo{Nodes: test.nodes, Mix: test.mix}, []Request{{Resources: test.asks}})[0]
 		if got.Node != test.want {
 			t.Errorf("%s: placed on %q, want %q", test.name, got.Node, test.want)
 		}
@@ -58,7 +58,7 @@ func TestFleetRefusesAsPlaceDoes(t *testing.T) {
 	asks := []model.Resources{gpus(1, ""), gpus(4, ""), {GPUCount: 1, GPUShare: 300, CPUMilli: 500}, gpus(1, "t4"), gpus(2, "")}
 	for i := range 30 {
 		r := Request{Run: fmt.Sprint(i), Resources: asks[i%len(asks)]}
-		var view ClusterInfo
+		var view clusterInfo
 		for _, n := range nodes {
 			view.Nodes = append(view.Nodes, *n)
 		}

@@ -42,7 +42,7 @@ func TestPlacementByShares(t *testing.T) {
 			mounts = append(mounts, model.ShareMount{Name: name})
 		}
 		request := Request{Run: "r", Shares: fit.SharesOf(&model.Workspace{ID: "w1", Slug: test.slug}, mounts)}
-		got := placeAll(ClusterInfo{Nodes: test.nodes}, []Request{request})[0]
+		got := placeAll(clusterInfo{Nodes: test.nodes}, []Request{request})[0]
 		if got.Reason == nil {
 			got.Reason = &Reason{}
 		}

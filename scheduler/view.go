@@ -5,17 +5,9 @@ import (
 
 	"berth/gpu"
 	"berth/model"
-	"berth/scheduler/score"
 	"berth/state"
 	"berth/state/fit"
 )
-
-// ClusterInfo has all registered nodes, unreachable ones too, since they decide whether a GPU type
-// exists.
-type ClusterInfo struct {
-	Nodes []NodeInfo
-	Mix   *score.Mix // predicts later requests; nil: unknown
-}
 
 // NodeInfo is the state of a node, as placement needs it.
 type NodeInfo struct {
@@ -23,11 +15,11 @@ type NodeInfo struct {
 	Name string
 	// Status has the problems that keep all new runs off the node ([fit.NodeStatus]).
 	Status fit.Problems
-	Reason string // why the node isn't ready; empty: it is ready
+	Reason string // why the node isn't ready; valid only with fit.NodeNotReady in Status
 	// HasReportedDevices is false until the node has sent its first list of devices. Before
 	// that, no GPU type counts as missing.
 	HasReportedDevices bool
-	// AllowsSharing is true if several runs may share one GPU.
+	// AllowsSharing is true if several runs may use one GPU together, each with a GPU share.
 	AllowsSharing bool
 	// RunsFail is true if several runs in a row have failed on the node.
 	RunsFail bool
@@ -39,7 +31,7 @@ type NodeInfo struct {
 	Used               fit.Capacity // by active runs and by volumes
 	Devices            []gpu.Device
 	Links              []gpu.Link
-	Shares             []model.Share
+	Shares             []model.Share // shared directories of the node
 	Images             []model.NodeImage
 	// RefusesMemberImages is true if images that members have imported can't be copied to the node.
 	RefusesMemberImages bool
@@ -56,9 +48,9 @@ type Request struct {
 	ExistingVolumeMiB int64  // space that the volume takes from the storage of Node already
 	// TimeLimit is the longest time from the placement to the end of the run; 0: unlimited.
 	TimeLimit      time.Duration
-	HasReservation bool   // an earlier round has reserved a place for the run
-	Gang           string // group id of the run's gang; empty: none
-	Shares         fit.Shares
+	HasReservation bool       // an earlier round has reserved a place for the run
+	Gang           string     // group id of the run's gang; empty: none
+	Shares         fit.Shares // shared directories that the run mounts
 	Image          importedImage
 	ImageDigest    string // of equally good hosts, one with this image is chosen
 	OnFault        model.FaultPolicy
@@ -75,9 +67,16 @@ func RequestForRun(view state.View, run *model.Run) Request {
 		owner, hasRetry = inst.Owner, inst.RestartPolicy.AllowsRestart(inst.Kind, run.Restarts)
 	}
 	return Request{
-		Run: run.ID, Workspace: run.Workspace, User: run.User, Priority: run.Priority, Resources: run.Resources, TimeLimit: timeLimit(&run.Spec), HasReservation: run.PlaceReserved, Gang: run.Group, OnFault: run.Spec.OnFault,
-		Failed: view.FailedPlaces(run), HasRetry: hasRetry,
-	}.withVolume(state.VolumeOf(view, run)).withShares(view.Workspace(run.Workspace), run.Spec.Shares).withImage(view, run.Workspace, owner, &run.Spec)
+		Run: run.ID, Workspace: run.Workspace, User: run.User, Priority: run.Priority, Resources: run.Resources,
+		HasReservation: run.PlaceReserved, Gang: run.Group, Failed: view.FailedPlaces(run), HasRetry: hasRetry,
+	}.withSpec(view, &run.Spec, owner).withVolume(state.VolumeOf(view, run))
+}
+
+// withSpec adds what the spec of a run says about its place. owner is the owner of the instance; empty: not known yet.
+func (r Request) withSpec(view state.View, spec *model.RunSpec, owner string) Request {
+	r.TimeLimit, r.OnFault, r.ImageDigest = timeLimit(spec), spec.OnFault, spec.ImageDigest
+	r.Shares, r.Image = fit.SharesOf(view.Workspace(r.Workspace), spec.Shares), importedImageOf(view, r.Workspace, owner, spec)
+	return r
 }
 
 // withoutOwner returns the request without the fields that don't decide where it fits. Requests
@@ -86,11 +85,6 @@ func (r *Request) withoutOwner() Request {
 	l := *r
 	l.Run, l.Workspace, l.User, l.Priority, l.HasReservation, l.Gang, l.ImageDigest, l.Failed, l.HasRetry = "", "", "", 0, false, "", "", nil, false
 	return l
-}
-
-// asRun returns a run for the queue, which orders runs.
-func (r *Request) asRun() *model.Run {
-	return &model.Run{ID: r.Run, Workspace: r.Workspace, Priority: r.Priority, Resources: r.Resources}
 }
 
 // withVolume binds a request to the node of a volume; nil: the run has no volume yet.
@@ -105,9 +99,8 @@ func (r Request) withVolume(v *model.Volume) Request {
 // names a volume that doesn't exist, the state refuses the command later.
 func RequestForNewInstance(view state.View, c *state.CreateInstance) Request {
 	return Request{
-		Run: c.Run, Workspace: c.Workspace, Priority: c.Priority, Resources: c.Resources, TimeLimit: timeLimit(&c.Spec), OnFault: c.Spec.OnFault,
-		HasRetry: c.RestartPolicy.AllowsRestart(c.Kind, 0),
-	}.withVolume(view.Volume(c.Volume)).withShares(view.Workspace(c.Workspace), c.Spec.Shares).withImage(view, c.Workspace, "", &c.Spec)
+		Run: c.Run, Workspace: c.Workspace, Priority: c.Priority, Resources: c.Resources, HasRetry: c.RestartPolicy.AllowsRestart(c.Kind, 0),
+	}.withSpec(view, &c.Spec, "").withVolume(view.Volume(c.Volume))
 }
 
 // Decision is the result for one request: a node with devices, or a reason.
@@ -117,31 +110,18 @@ type Decision struct {
 	Devices        []model.DeviceAllocation
 	Reason         *Reason              // nil: placed
 	HasReservation bool                 // not placed, but a place is reserved
-	Preempt        *Preemption          // runs to stop for the reservation; nil: none
-	Slice          *NewSlice            // MIG slice to make for the run; nil: none
 	Expected       *model.ExpectedPlace // place that a waiting run will probably get; nil: unknown
+	// Preparation is what a node must do before the run fits there: stop other runs, or make a MIG slice. Zero: nothing.
+	Preparation state.Suggestion
 }
 
-// Preemption names runs to stop, and the place that another run gets when they have ended.
-type Preemption struct {
-	Victims []string
-	Node    string
-	Devices []model.DeviceAllocation
-}
-
-// NewSlice is a MIG slice to make on a node.
-type NewSlice struct {
-	Node string
-	state.NewSlice
-}
-
-// NewNodeInfo returns the state of a node. used is what its runs and volumes use.
-func NewNodeInfo(n *model.Node, devices []gpu.Device, used fit.Capacity) NodeInfo {
+// newNodeInfo returns the state of a node. used is what its runs and volumes use.
+func newNodeInfo(n *model.Node, devices []gpu.Device, used fit.Capacity) NodeInfo {
 	return NodeInfo{
 		ID:                  n.ID,
 		Name:                n.Name,
 		Status:              fit.NodeStatus(n),
-		Reason:              notReadyReason(n),
+		Reason:              n.Reason,
 		HasReportedDevices:  n.Facts.GPUSource != "",
 		AllowsSharing:       n.Facts.Sharing != "",
 		RunsFail:            n.RunFailures.AreSuspicious(),
@@ -154,14 +134,6 @@ func NewNodeInfo(n *model.Node, devices []gpu.Device, used fit.Capacity) NodeInf
 		Shares:              n.Shares,
 		Images:              n.Images,
 	}
-}
-
-// notReadyReason returns the reason of a node that isn't ready.
-func notReadyReason(n *model.Node) string {
-	if n.Ready {
-		return ""
-	}
-	return n.Reason
 }
 
 // statusText names the problem that an operator must solve first before a node takes new runs;

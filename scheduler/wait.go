@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"berth/gpu"
 	"berth/model"
 	"berth/scheduler/queue"
 	"berth/state"
@@ -31,7 +30,7 @@ const maxDescribedHosts = 100_000
 // because these numbers change with each start and end of a run. DescribeWait returns "" if the summary is
 // the whole message. nameOf returns "" for runs that the reader may not see.
 func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf func(*model.Run) (name, owner string)) string {
-	if run.Phase != model.PhasePending || !isWaitForResources(Code(run.Reason)) {
+	if run.Phase != model.PhasePending || !slices.Contains(resourceWaits, Code(run.Reason)) {
 		return ""
 	}
 	p.mu.Lock()
@@ -46,7 +45,15 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf func(*mod
 	if h == nil {
 		return ""
 	}
-	parts := d.candidateOn(h).describeShortages(&holders{view: view, nameOf: nameOf})
+	var parts []string
+	c := d.candidateOn(h)
+	for _, f := range c.shortages() {
+		text := c.describeShortage(f)
+		if names := describeHolders(view, c.findHolders(view, f), nameOf); names != "" {
+			text += ": " + names
+		}
+		parts = append(parts, text)
+	}
 	if run.PlaceReserved || run.Group != "" || Code(run.Reason) == CodeWaitingForTurn || len(parts) == 0 {
 		parts = append([]string{run.Message}, parts...)
 	}
@@ -56,13 +63,8 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf func(*mod
 	return strings.Join(parts, "; ")
 }
 
-func isWaitForResources(code Code) bool {
-	switch code {
-	case CodeWaitingForGPU, CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage, CodeWaitingForTurn:
-		return true
-	}
-	return false
-}
+// resourceWaits has the codes of runs that wait for resources.
+var resourceWaits = []Code{CodeWaitingForGPU, CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage, CodeWaitingForTurn}
 
 func newWaitCache(view state.View) waitCache {
 	c := waitCache{index: view.Index(), closest: map[Request]int{}}
@@ -118,7 +120,7 @@ func findClosest(hosts []host, d *demand) int {
 			continue
 		}
 		n, f := len(d.candidateOn(h).shortages()), d.freeResourcesOn(h)
-		if cmp.Or(cmp.Compare(n, missing), cmp.Compare(free.devices, f.devices), cmp.Compare(free.cpu, f.cpu), cmp.Compare(free.memory, f.memory)) < 0 {
+		if cmp.Or(cmp.Compare(n, missing), free.compare(f)) < 0 {
 			closest, missing, free = i, n, f
 		}
 	}
@@ -135,20 +137,6 @@ func (c candidate) shortages() (short []*filter) {
 	return short
 }
 
-// describeShortages returns a sentence for each resource of which the host has too little free, with the
-// runs that use the resource. describeShortages overwrites the runs in holders.
-func (c candidate) describeShortages(holders *holders) (sentences []string) {
-	for _, f := range c.shortages() {
-		text := c.describeShortage(f)
-		c.findHolders(f, holders)
-		if names := holders.String(); names != "" {
-			text += ": " + names
-		}
-		sentences = append(sentences, text)
-	}
-	return sentences
-}
-
 // describeShortage says how much of a filter's resource is free on the host, and how much the run needs.
 func (c candidate) describeShortage(f *filter) string {
 	node, want := c.host.node, &c.demand.request.Resources
@@ -161,27 +149,32 @@ func (c candidate) describeShortage(f *filter) string {
 		return fmt.Sprintf("%s has %d of %s free, and the run needs %d", node.Name, c.host.free.MemoryMiB, memory(node.Total.MemoryMiB), want.MemoryMiB)
 	}
 	return fmt.Sprintf("%s has %d of %s free, and the run needs %d%s", node.Name, f.available(c), storage(node.Total.StorageMiB), want.StorageMiB,
-		detachedText(CodeWaitingForStorage, []host{*c.host}))
+		detachedText([]host{*c.host}))
 }
 
-// findHolders replaces the runs in holders by the runs that use a filter's resource on the host. For storage
-// there are none, because most storage belongs to volumes, which may have no run.
-func (c candidate) findHolders(f *filter, holders *holders) {
-	holders.all = nil
-	switch f {
-	case gpuFilter:
+// findHolders returns the runs that use a filter's resource on the host. For storage there are none, because most
+// storage belongs to volumes, which may have no run.
+func (c candidate) findHolders(view state.View, f *filter) (all holders) {
+	if f == gpuFilter {
 		for i := range c.host.node.Devices {
 			if c.competesForGPUs(i) {
 				for _, holder := range c.host.node.Devices[i].Holders {
-					holders.add(holder.Run, int64(holder.Milli))
+					all.add(holder.Run, int64(holder.Milli))
 				}
 			}
 		}
-	case cpuFilter:
-		holders.addActiveRuns(c.host.node.ID, func(r *model.Resources) int64 { return r.CPUMilli })
-	case memoryFilter:
-		holders.addActiveRuns(c.host.node.ID, func(r *model.Resources) int64 { return 1000 * r.MemoryMiB })
+		return all
 	}
+	for r := range view.NodeRuns(c.host.node.ID) {
+		switch {
+		case !r.Phase.IsActive():
+		case f == cpuFilter:
+			all.add(r.ID, r.Resources.CPUMilli)
+		case f == memoryFilter:
+			all.add(r.ID, 1000*r.Resources.MemoryMiB)
+		}
+	}
+	return all
 }
 
 // competesForGPUs reports whether a run on a device of the host may keep the requested GPUs busy. On a host
@@ -216,11 +209,11 @@ func (c candidate) describeGPUs() string {
 		}
 		return fmt.Sprintf("all %d %s of %s are taken", c.matching, kind, h.node.Name)
 	}
-	share := ""
+	gpuShare := ""
 	if !d.wantsWholeDevices() {
-		share = fmt.Sprintf(" with %d/1000", d.milli)
+		gpuShare = fmt.Sprintf(" with %d/1000", d.milli)
 	}
-	text := fmt.Sprintf("%s has %d of %d %s%s free, and the run needs %d", h.node.Name, free, c.matching, kind, share, d.count)
+	text := fmt.Sprintf("%s has %d of %d %s%s free, and the run needs %d", h.node.Name, free, c.matching, kind, gpuShare, d.count)
 	if broken > 0 {
 		text += fmt.Sprintf(" (%d can't be used now: berth device ls)", broken)
 	}
@@ -229,15 +222,11 @@ func (c candidate) describeGPUs() string {
 
 // formatMilli writes an amount in thousandths as a decimal number.
 func formatMilli(milli int64) string {
-	return strconv.FormatFloat(float64(milli)/gpu.MilliPerDevice, 'f', -1, 64)
+	return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64)
 }
 
 // holders is the list of the runs that use a resource.
-type holders struct {
-	view   state.View
-	nameOf func(*model.Run) (name, owner string)
-	all    []holder
-}
+type holders []holder
 
 // holder is a run that uses an amount of a resource, in thousandths.
 type holder struct {
@@ -248,34 +237,26 @@ type holder struct {
 // maxNamedHolders limits the length of a message.
 const maxNamedHolders = 5
 
-// addActiveRuns adds the active runs on a node.
-func (s *holders) addActiveRuns(node string, amount func(*model.Resources) int64) {
-	for r := range s.view.NodeRuns(node) {
-		if r.Phase.IsActive() {
-			s.add(r.ID, amount(&r.Resources))
-		}
-	}
-}
-
 // add adds an amount that a run uses.
-func (s *holders) add(run string, milli int64) {
-	if i := slices.IndexFunc(s.all, func(h holder) bool { return h.run == run }); i >= 0 {
-		s.all[i].milli += milli
+func (all *holders) add(run string, milli int64) {
+	if i := slices.IndexFunc(*all, func(h holder) bool { return h.run == run }); i >= 0 {
+		(*all)[i].milli += milli
 		return
 	}
-	h := holder{run: run, milli: milli}
-	if r := s.view.Run(run); r != nil {
-		h.name, h.owner = s.nameOf(r)
-	}
-	s.all = append(s.all, h)
+	*all = append(*all, holder{run: run, milli: milli})
 }
 
-// String names the holders with the largest amounts, as in "g8 (root, 7), notebook (anna, 1)".
-func (s *holders) String() string {
-	slices.SortStableFunc(s.all, func(a, b holder) int { return cmp.Or(cmp.Compare(b.milli, a.milli), cmp.Compare(a.name, b.name)) })
+// describeHolders names the holders with the largest amounts, as in "g8 (root, 7), notebook (anna, 1)".
+func describeHolders(view state.View, all holders, nameOf func(*model.Run) (name, owner string)) string {
+	for i := range all {
+		if r := view.Run(all[i].run); r != nil {
+			all[i].name, all[i].owner = nameOf(r)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b holder) int { return cmp.Or(cmp.Compare(b.milli, a.milli), cmp.Compare(a.name, b.name)) })
 	var parts []string
 	more, hidden, hiddenMilli := 0, 0, int64(0)
-	for _, h := range s.all {
+	for _, h := range all {
 		switch {
 		case h.name == "":
 			hidden, hiddenMilli = hidden+1, hiddenMilli+h.milli

@@ -74,14 +74,14 @@ func costOf(g *gpu.MIGLayout, s gpu.MIGSlice, wanted, places map[string]float64)
 	return cost
 }
 
-// requestedProfiles returns the share of the requests that name each profile. If no request names a profile,
-// all profiles have the same share.
+// requestedProfiles returns how frequent the requests for each profile are. If no request names a profile,
+// all profiles are equally frequent.
 func requestedProfiles(gpus []gpu.MIGLayout, mix *score.Mix) map[string]float64 {
 	wanted := map[string]float64{}
-	for request, share := range mix.GPUTypeShares() {
+	for request, frequency := range mix.GPUTypeFrequencies() {
 		for name := range gpu.Alternatives(request) {
 			for word := range strings.SplitSeq(name, "-") {
-				wanted[word] += share
+				wanted[word] += frequency
 			}
 		}
 	}
@@ -90,8 +90,8 @@ func requestedProfiles(gpus []gpu.MIGLayout, mix *score.Mix) map[string]float64 
 		for j := range gpus[i].Profiles {
 			name := gpus[i].Profiles[j].Name
 			all[name] = 1
-			if share := wanted[strings.ToUpper(name)]; share > 0 {
-				named[name] = share
+			if frequency := wanted[strings.ToUpper(name)]; frequency > 0 {
+				named[name] = frequency
 			}
 		}
 	}

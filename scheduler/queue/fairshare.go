@@ -55,7 +55,7 @@ func groupGangs(runs []*model.Run) []*model.Run {
 }
 
 // comparePriority orders runs by priority. Of equal runs, a run with a reservation comes
-// first: otherwise workspaces with a smaller share would take everything that gets free
+// first: otherwise workspaces with a smaller dominant share would take everything that gets free
 // for the reservation, and the run would wait forever.
 func comparePriority(a, b *model.Run) int {
 	if c := cmp.Compare(b.Priority, a.Priority); c != 0 || a.PlaceReserved == b.PlaceReserved {
@@ -68,7 +68,7 @@ func comparePriority(a, b *model.Run) int {
 }
 
 // fairShare gives the next turn to the workspace with the smallest dominant share: its
-// largest share of the cluster's GPUs, cores or memory. Active runs count, and runs ahead
+// largest fraction of the cluster's GPUs, cores or memory. Active runs count, and runs ahead
 // in the queue. fairShare is a [heap.Interface] of the workspaces with waiting runs.
 type fairShare struct {
 	view     state.View
@@ -128,12 +128,12 @@ func (f *fairShare) dominantShareOf(q *workspaceQueue) float64 {
 	if f.capacity == nil {
 		f.capacity = clusterCapacity(f.view)
 	}
-	share := func(used, capacity int64) float64 { return float64(used) / float64(max(capacity, 1)) }
-	return max(share(q.usage.GPUMilli, f.capacity.GPUMilli), share(q.usage.CPUMilli, f.capacity.CPUMilli), share(q.usage.MemoryMiB, f.capacity.MemoryMiB))
+	fraction := func(used, capacity int64) float64 { return float64(used) / float64(max(capacity, 1)) }
+	return max(fraction(q.usage.GPUMilli, f.capacity.GPUMilli), fraction(q.usage.CPUMilli, f.capacity.CPUMilli), fraction(q.usage.MemoryMiB, f.capacity.MemoryMiB))
 }
 
 // clusterCapacity returns what all nodes have together. Nodes that take no new runs count:
-// a drain doesn't change the shares.
+// a drain doesn't change the dominant shares.
 func clusterCapacity(view state.View) *state.ResourceTotals {
 	total := &state.ResourceTotals{}
 	for n := range view.Nodes() {
@@ -154,7 +154,7 @@ func (f *fairShare) Swap(i, j int) { f.heap[i], f.heap[j] = f.heap[j], f.heap[i]
 
 func (f *fairShare) Push(q any) { f.heap = append(f.heap, q.(*workspaceQueue)) }
 
-// Less compares shares first, then the ages of the oldest runs.
+// Less compares dominant shares first, then the ages of the oldest runs.
 func (f *fairShare) Less(i, j int) bool {
 	a, b := f.heap[i], f.heap[j]
 	return cmp.Or(cmp.Compare(a.dominantShare, b.dominantShare), cmp.Compare(a.positions[0], b.positions[0])) < 0

@@ -19,7 +19,7 @@ type hostGroups struct {
 // none, storage aside, and costs the same on each.
 type hostClass struct {
 	summary
-	sharesGPUs bool
+	allowsSharing bool
 	// uniqueHost is the position, from 1, of a host for which the summary doesn't tell which
 	// runs fit: the host is a group of its own. 0 for all other hosts.
 	uniqueHost int
@@ -116,18 +116,18 @@ func (s *Scorer) classOf(hosts Hosts, host int) *hostClass {
 	if !ok {
 		return nil
 	}
-	class := &hostClass{summary: s.summarize(&h), sharesGPUs: h.SharesGPUs}
-	shared := 0
+	class := &hostClass{summary: s.summarize(&h), allowsSharing: h.AllowsSharing}
+	held := 0
 	for i := range h.Devices {
 		d := &h.Devices[i]
 		if d.HeldMilli > 0 {
-			shared++
+			held++
 		}
 		if d.Info.Parent != "" || fit.HardwareOf(&d.Info.Info) != fit.HardwareOf(&h.Devices[0].Info.Info) {
 			class.uniqueHost = host + 1
 		}
 	}
-	if shared > maxSharedDevices || class.kind == maxKinds-1 {
+	if held > maxPartlyFree || class.kind == maxKinds-1 {
 		class.uniqueHost = host + 1
 	}
 	return class
@@ -136,7 +136,7 @@ func (s *Scorer) classOf(hosts Hosts, host int) *hostClass {
 // mayFit reports whether a shape fits on the hosts of a group, storage aside. For a unique
 // host, it is always true.
 func (g *hostGroup) mayFit(p *shape) bool {
-	return g.uniqueHost > 0 || g.fits(p) && (g.sharesGPUs || p.wantsWholeGPUs())
+	return g.uniqueHost > 0 || g.fits(p) && (g.allowsSharing || p.wantsWholeGPUs())
 }
 
 // EqualHosts returns the hosts on which a run costs the same as on the given host, in ascending order. The caller

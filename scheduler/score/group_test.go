@@ -31,7 +31,7 @@ func (f *fakeHosts) Describe(host int) (Host, bool) {
 
 func (f *fakeHosts) Fits(host int) bool {
 	h, r := &f.hosts[host], &f.request
-	if h.isClosed || h.hasNoStorage || r.CPUMilli > h.CPUMilli || r.MemoryMiB > h.MemoryMiB || r.IsShared() && !h.SharesGPUs {
+	if h.isClosed || h.hasNoStorage || r.CPUMilli > h.CPUMilli || r.MemoryMiB > h.MemoryMiB || r.IsShared() && !h.AllowsSharing {
 		return false
 	}
 	free := 0
@@ -45,9 +45,9 @@ func (f *fakeHosts) Fits(host int) bool {
 
 func drawHost(t *rapid.T) (h fakeHost) {
 	h.CPUMilli, h.MemoryMiB = 1000*rapid.Int64Range(0, 8).Draw(t, "cores"), 1024*rapid.Int64Range(0, 8).Draw(t, "memory")
-	h.SharesGPUs = rapid.IntRange(0, 4).Draw(t, "sharing") > 0
+	h.AllowsSharing = rapid.IntRange(0, 4).Draw(t, "sharing") > 0
 	kind := rapid.SampledFrom([]string{"A100", "T4"}).Draw(t, "type")
-	for i := range rapid.IntRange(0, maxSharedDevices+1).Draw(t, "GPUs") {
+	for i := range rapid.IntRange(0, maxPartlyFree+1).Draw(t, "GPUs") {
 		d := Device{Info: &gpu.Device{Info: gpu.Info{UUID: fmt.Sprint(i), Type: kind}}, IsUsable: true, HasRoom: true}
 		switch rapid.IntRange(0, 9).Draw(t, "state") {
 		case 0:

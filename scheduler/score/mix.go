@@ -18,10 +18,10 @@ type Mix struct {
 	entries      []mixEntry
 }
 
-// mixEntry is one kind of request, with its share of all requests.
+// mixEntry is one kind of request, with its frequency.
 type mixEntry struct {
 	resources model.Resources
-	share     float64
+	frequency float64 // among all requests, 0 to 1
 }
 
 const (
@@ -51,14 +51,14 @@ func (m *Mix) Add(r model.Resources) {
 // Total returns the number of requests that count.
 func (m *Mix) Total() int { return m.total }
 
-// GPUTypeShares returns the share of the requests that ask for each GPU type. It is empty
+// GPUTypeFrequencies returns how frequent the requests for each GPU type are, from 0 to 1. It is empty
 // before the mix has seen MinRequests requests.
-func (m *Mix) GPUTypeShares() map[string]float64 {
-	shares := map[string]float64{}
+func (m *Mix) GPUTypeFrequencies() map[string]float64 {
+	frequencies := map[string]float64{}
 	for _, e := range m.entries {
-		shares[e.resources.GPUType] += e.share
+		frequencies[e.resources.GPUType] += e.frequency
 	}
-	return shares
+	return frequencies
 }
 
 func (m *Mix) halve() {

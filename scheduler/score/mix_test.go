@@ -24,7 +24,7 @@ func TestMixForgetsOldRequests(t *testing.T) {
 	for range 2 * maxRequests {
 		m.Add(recent)
 	}
-	if first := m.entries[0]; first.resources != recent || first.share < 0.8 {
+	if first := m.entries[0]; first.resources != recent || first.frequency < 0.8 {
 		t.Errorf("the most frequent request is %+v", first)
 	}
 	if m.total > maxRequests {

@@ -22,12 +22,12 @@ func (s *Scorer) setPrices() {
 		for _, g := range s.groups.all {
 			places += int64(len(g.hosts)) * g.countPlaces(p)
 		}
-		price := scarcity * p.share * p.gpuMilli() / onePlace / math.Pow(float64(places)/onePlace+priceOffset, steepness)
+		price := scarcity * p.frequency * p.gpuMilli() / onePlace / math.Pow(float64(places)/onePlace+priceOffset, steepness)
 		s.multiGPU = append(s.multiGPU, pricedShape{*p, price})
 	}
 }
 
-// setExclusiveDemand computes which share of each kind of device will be needed by runs that
+// setExclusiveDemand computes which fraction of each kind of device will be needed by runs that
 // accept no other kind.
 func (s *Scorer) setExclusiveDemand() {
 	var devices [maxKinds]float64
@@ -40,7 +40,7 @@ func (s *Scorer) setExclusiveDemand() {
 	s.exclusiveDemand = [maxKinds]float64{}
 	for i := range s.shapes {
 		if p := &s.shapes[i]; p.count > 0 {
-			allDemand += p.share * p.gpuMilli()
+			allDemand += p.frequency * p.gpuMilli()
 			s.addExclusiveDemand(p, &devices, allDevices)
 		}
 	}
@@ -65,7 +65,7 @@ func (s *Scorer) addExclusiveDemand(p *shape, devices *[maxKinds]float64, allDev
 	}
 	for kind := range devices {
 		if p.acceptsKind(int16(kind)) {
-			s.exclusiveDemand[kind] += p.share * p.gpuMilli() / accepted
+			s.exclusiveDemand[kind] += p.frequency * p.gpuMilli() / accepted
 		}
 	}
 }

@@ -26,7 +26,7 @@ type Hosts interface {
 // Host is the state of a host that takes new runs.
 type Host struct {
 	CPUMilli, MemoryMiB int64 // free
-	SharesGPUs          bool
+	AllowsSharing       bool
 	Devices             []Device
 }
 
@@ -43,21 +43,25 @@ type Device struct {
 type Scorer struct {
 	Mix *Mix // predicts later requests; nil: unknown
 
-	groups     hostGroups
+	groups hostGroups
+
+	// These fields follow from the mix; loadMix sets them.
 	entries    []mixEntry                    // of Mix, when shapes and arrivals were made
 	shapes     []shape                       // of entries
 	smallest   shape                         // the minimum of each amount, over all shapes with GPUs
 	arrivals   [fillCount][fillLength]uint16 // sequences of shapes that fill a host
-	kinds      map[fit.Hardware]int16
-	samples    []gpu.Device // one device of each kind
-	shapeKinds int          // len(kinds) when shapes was made
+	shapeKinds int                           // len(kinds) when shapes was made
+
+	kinds   map[fit.Hardware]int16 // number of each kind of device that the hosts have had
+	samples []gpu.Device           // one device of each kind
 
 	// Prices change all the time, but are computed only from time to time.
 	priceRound      uint32
 	choices         int               // since prices were computed
 	multiGPU        []pricedShape     // shapes for several GPUs
-	exclusiveDemand [maxKinds]float64 // share of each kind of device that will be needed by runs that accept no other kind
+	exclusiveDemand [maxKinds]float64 // fraction of each kind of device that will be needed by runs that accept no other kind
 
+	// Caches.
 	shapeIDs    map[shape]uint32
 	lastShapeID uint32
 	values      map[summary]float64 // at the prices of priceRound
@@ -196,7 +200,7 @@ func (s *Scorer) waste(h summary) float64 {
 
 func (s *Scorer) unusedAfter(h summary, arrivals *[fillLength]uint16) int {
 	for _, i := range arrivals {
-		if h.cpu < s.smallest.cpu || h.memory < s.smallest.memory || h.idleDevices == 0 && h.sharedFree[0] < s.smallest.milli {
+		if h.cpu < s.smallest.cpu || h.memory < s.smallest.memory || h.idleDevices == 0 && h.partlyFree[0] < s.smallest.milli {
 			break // no shape with GPUs fits any more
 		}
 		if p := &s.shapes[i]; h.fits(p) {
@@ -213,7 +217,7 @@ func (s *Scorer) loadMix() {
 	s.smallest = shape{cpu: math.MaxInt64, memory: math.MaxInt64, milli: gpu.MilliPerDevice}
 	for i := range s.entries {
 		p := s.shapeOf(&s.entries[i].resources)
-		p.share = s.entries[i].share
+		p.frequency = s.entries[i].frequency
 		s.shapes[i] = p
 		if p.count > 0 {
 			s.smallest = shape{cpu: min(s.smallest.cpu, p.cpu), memory: min(s.smallest.memory, p.memory), milli: min(s.smallest.milli, p.milli)}
@@ -230,17 +234,17 @@ func (s *Scorer) loadMix() {
 }
 
 // shapeAt returns the index of the shape at a point between 0 and 1, where each shape has an
-// interval as long as its share.
+// interval as long as its frequency.
 func (s *Scorer) shapeAt(at float64) uint16 {
 	for i := range s.shapes {
-		if at -= s.shapes[i].share; at <= 0 {
+		if at -= s.shapes[i].frequency; at <= 0 {
 			return uint16(i)
 		}
 	}
 	return uint16(len(s.shapes) - 1)
 }
 
-// shapeOf returns the shape of a request, without a share.
+// shapeOf returns the shape of a request, without a frequency.
 func (s *Scorer) shapeOf(r *model.Resources) shape {
 	p := shape{cpu: r.CPUMilli, memory: r.MemoryMiB, count: int16(min(r.GPUCount, math.MaxInt16)), milli: int16(r.MilliPerGPU())}
 	if r.IsShared() {
@@ -254,7 +258,7 @@ func (s *Scorer) shapeOf(r *model.Resources) shape {
 	return p
 }
 
-// kindOf returns the kind of a device. All kinds after maxKinds share the last number.
+// kindOf returns the kind of a device. All kinds after maxKinds get the last number.
 func (s *Scorer) kindOf(info *gpu.Device) int16 {
 	hardware := fit.HardwareOf(&info.Info)
 	kind, known := s.kinds[hardware]

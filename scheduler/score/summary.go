@@ -12,14 +12,14 @@ import (
 type summary struct {
 	cpu, memory int64 // free
 	kind        int16
-	devices     int16                   // usable devices
-	idleDevices int16                   // usable devices that no run holds
-	sharedFree  [maxSharedDevices]int16 // free thousandths of partly held devices, the largest first
+	devices     int16                // usable devices
+	idleDevices int16                // usable devices that no run holds
+	partlyFree  [maxPartlyFree]int16 // free thousandths of partly held devices, the largest first
 }
 
-// maxSharedDevices is the number of partly held devices in a summary. The devices with the
+// maxPartlyFree is the number of partly held devices in a summary. The devices with the
 // least left are ignored.
-const maxSharedDevices = 8
+const maxPartlyFree = 8
 
 // maxKinds is the number of kinds of device that are told apart: one bit of shape.kinds each.
 const maxKinds = bits.UintSize
@@ -29,7 +29,7 @@ type shape struct {
 	cpu, memory  int64
 	count, milli int16   // of GPUs; thousandths of each
 	kinds        uint64  // bit mask of the accepted kinds of device
-	share        float64 // of all requests of the mix
+	frequency    float64 // among all requests of the mix, 0 to 1
 }
 
 func (p *shape) gpuMilli() float64 { return float64(p.count) * float64(p.milli) }
@@ -53,7 +53,7 @@ func (s *Scorer) summarize(h *Host) summary {
 		case d.HeldMilli == 0:
 			out.idleDevices++
 		default:
-			out.addSharedDevice(int16(gpu.MilliPerDevice - d.HeldMilli))
+			out.addPartlyFree(int16(gpu.MilliPerDevice - d.HeldMilli))
 		}
 	}
 	return out
@@ -68,11 +68,11 @@ func (h *summary) fits(p *shape) bool {
 	case p.wantsWholeGPUs() || h.idleDevices >= p.count:
 		return h.idleDevices >= p.count
 	default:
-		return p.count <= maxSharedDevices && h.sharedFree[max(0, p.count-h.idleDevices-1)] >= p.milli
+		return p.count <= maxPartlyFree && h.partlyFree[max(0, p.count-h.idleDevices-1)] >= p.milli
 	}
 }
 
-// allocate takes what a shape asks for. A share comes from the device with the least left
+// allocate takes what a shape asks for. A GPU share comes from the device with the least left
 // that still has enough, as the scheduler chooses it.
 func (h *summary) allocate(p *shape) {
 	h.cpu -= p.cpu
@@ -82,43 +82,43 @@ func (h *summary) allocate(p *shape) {
 		return
 	}
 	for range p.count {
-		h.allocateShare(p.milli)
+		h.allocateGPUShare(p.milli)
 	}
 }
 
-func (h *summary) allocateShare(milli int16) {
+func (h *summary) allocateGPUShare(milli int16) {
 	i := 0
-	for i < maxSharedDevices && h.sharedFree[i] >= milli {
+	for i < maxPartlyFree && h.partlyFree[i] >= milli {
 		i++
 	}
 	if i == 0 {
-		if h.idleDevices > 0 { // otherwise the share comes from an ignored device
+		if h.idleDevices > 0 { // otherwise the GPU share comes from an ignored device
 			h.idleDevices--
-			h.addSharedDevice(gpu.MilliPerDevice - milli)
+			h.addPartlyFree(gpu.MilliPerDevice - milli)
 		}
 		return
 	}
-	left := h.sharedFree[i-1] - milli
-	copy(h.sharedFree[i-1:], h.sharedFree[i:])
-	h.sharedFree[maxSharedDevices-1] = 0
-	h.addSharedDevice(left)
+	left := h.partlyFree[i-1] - milli
+	copy(h.partlyFree[i-1:], h.partlyFree[i:])
+	h.partlyFree[maxPartlyFree-1] = 0
+	h.addPartlyFree(left)
 }
 
-func (h *summary) addSharedDevice(free int16) {
-	i := maxSharedDevices
-	for i > 0 && h.sharedFree[i-1] < free {
+func (h *summary) addPartlyFree(free int16) {
+	i := maxPartlyFree
+	for i > 0 && h.partlyFree[i-1] < free {
 		i--
 	}
-	if i < maxSharedDevices {
-		copy(h.sharedFree[i+1:], h.sharedFree[i:])
-		h.sharedFree[i] = free
+	if i < maxPartlyFree {
+		copy(h.partlyFree[i+1:], h.partlyFree[i:])
+		h.partlyFree[i] = free
 	}
 }
 
 // freeMilli returns the free thousandths of all devices.
 func (h *summary) freeMilli() int {
 	sum := int(h.idleDevices) * gpu.MilliPerDevice
-	for _, milli := range h.sharedFree {
+	for _, milli := range h.partlyFree {
 		sum += int(milli)
 	}
 	return sum
@@ -134,7 +134,7 @@ func (h *summary) countPlaces(p *shape) int64 {
 	if h.fits(p) {
 		n := int64(h.idleDevices) * int64(gpu.MilliPerDevice/p.milli)
 		if !p.wantsWholeGPUs() {
-			for _, free := range h.sharedFree {
+			for _, free := range h.partlyFree {
 				n += int64(free / p.milli)
 			}
 		}

@@ -15,7 +15,7 @@ type Host struct {
 	Devices []gpu.Device
 	Links   []gpu.Link
 	Free    []int // devices that the run can have, in ascending order
-	// Held returns the run that holds a share of a device, and its thousandths. They are
+	// Held returns the first run that holds a device, and the held thousandths. They are
 	// 0 where no run holds the device, or where the device is broken.
 	Held func(device int) (run string, milli int)
 }
@@ -39,10 +39,10 @@ func (h *Host) ChooseWhole(n int) []int {
 	return l.devicesAt(s.best)
 }
 
-// ChooseShared returns the n free devices that a run for shares of GPUs gets, in
+// ChooseForGPUShare returns the n free devices that a run with a GPU share gets, in
 // ascending order: the devices with the least left, then the devices with the worst
 // links.
-func (h *Host) ChooseShared(n int) []int {
+func (h *Host) ChooseForGPUShare(n int) []int {
 	l := newLinks(h, h.Free)
 	positions, held := make([]int, len(h.Free)), make([]int, len(h.Free))
 	for p, device := range h.Free {

@@ -85,7 +85,7 @@ func (c *cluster) Propose(ctx context.Context, cmd state.Command, by state.Calle
 func (c *cluster) placeRuns(ctx context.Context) error {
 	for index := uint64(0); index != c.View().Index(); {
 		index = c.View().Index()
-		if err := c.loop.RunOnce(ctx, c.View(), time.Now()); err != nil {
+		if _, err := c.loop.RunOnce(ctx, c.View(), time.Now()); err != nil {
 			return err
 		}
 	}
