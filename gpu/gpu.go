@@ -5,8 +5,7 @@ package gpu
 
 import "time"
 
-// MilliPerDevice is a whole device. The shares of its holders never exceed this
-// sum.
+// MilliPerDevice is a whole device, in thousandths. The holders of a device never have more together.
 const MilliPerDevice = 1000
 
 // Inventory has all devices of a host and their links.
@@ -131,7 +130,7 @@ type Device struct {
 	RunsFailSince time.Time   `json:"runs_fail_since,omitzero" cbor:"25,keyasint,omitzero" doc:"since when the GPU gets no new runs, because runs failed there that work elsewhere; absent: it gets runs"`
 }
 
-// Holder is a run's share of a device. It ends with a release report of the node, a
+// Holder is a run that has a device, or a GPU share of the device. The hold ends with a release report of the node, a
 // new boot id of the node, or a fence by an operator.
 type Holder struct {
 	Run       string `json:"run" cbor:"1,keyasint"`
@@ -179,7 +178,7 @@ const (
 	Unhealthy Health = "unhealthy"
 )
 
-// HeldMilli returns the sum of all shares.
+// HeldMilli returns the thousandths that all holders have together.
 func (d *Device) HeldMilli() int {
 	sum := 0
 	for _, h := range d.Holders {

@@ -31,23 +31,8 @@ func Alternatives(request string) iter.Seq[string] {
 	}
 }
 
-// MatchType reports whether a device type matches one of the names in a request. An empty request
-// matches every type.
-func MatchType(request, deviceType string) bool {
-	if strings.TrimSpace(request) == "" {
-		return true
-	}
-	for name := range Alternatives(request) {
-		if matchName(name, deviceType) {
-			return true
-		}
-	}
-	return false
-}
-
-// Matches reports whether a device matches a request. In addition to the rules of
-// MatchType, names with MIG match only MIG devices, and all other names match only
-// whole GPUs.
+// Matches reports whether the type of a device matches one of the names in a request. Names with MIG match only
+// MIG devices. All other names match only whole GPUs, and an empty request matches all whole GPUs.
 func Matches(request string, info *Info) bool {
 	isMIG := info.Parent != ""
 	if strings.TrimSpace(request) == "" {

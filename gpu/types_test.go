@@ -29,6 +29,15 @@ func TestTypeName(t *testing.T) {
 	}
 }
 
+// matchType calls Matches for a device with a type. A type with MIG belongs to a MIG device.
+func matchType(request, deviceType string) bool {
+	info := Info{Type: deviceType}
+	if NamesMIG(deviceType) {
+		info.Parent = "GPU-a"
+	}
+	return Matches(request, &info)
+}
+
 func TestMatchType(t *testing.T) {
 	for _, test := range []struct {
 		request, device string
@@ -81,8 +90,8 @@ func TestMatchType(t *testing.T) {
 		{"", "T4", true},
 		{"  ", "T4", true},
 	} {
-		if got := MatchType(test.request, test.device); got != test.want {
-			t.Errorf("MatchType(%q, %q) = %v, want %v", test.request, test.device, got, test.want)
+		if got := matchType(test.request, test.device); got != test.want {
+			t.Errorf("matchType(%q, %q) = %v, want %v", test.request, test.device, got, test.want)
 		}
 	}
 }
@@ -123,8 +132,8 @@ func TestMatchTypeByWholeTokens(t *testing.T) {
 			items = append(items, strings.ToLower(strings.Join(item, rapid.SampledFrom([]string{" ", "-", "_"}).Draw(t, "separator"))))
 		}
 		request := strings.Join(items, "|")
-		if got := MatchType(request, strings.Join(device, "-")); got != want {
-			t.Fatalf("MatchType(%q, %q) = %v, want %v", request, strings.Join(device, "-"), got, want)
+		if got := matchType(request, strings.Join(device, "-")); got != want {
+			t.Fatalf("matchType(%q, %q) = %v, want %v", request, strings.Join(device, "-"), got, want)
 		}
 	})
 }

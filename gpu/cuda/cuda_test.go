@@ -106,7 +106,7 @@ func TestMissingLibrary(t *testing.T) {
 func TestAfter(t *testing.T) {
 	x := uint32(7)
 	for rounds := range uint32(100) {
-		if got := after(rounds).apply(7); got != x {
+		if got := functionOfRounds(rounds).apply(7); got != x {
 			t.Errorf("after %d rounds: %d, want %d", rounds, got, x)
 		}
 		x = oneRound.apply(x)

@@ -38,22 +38,22 @@ DONE:
 }
 `
 
-// step is the function x*factor + increment, modulo 2^32.
-type step struct{ factor, increment uint32 }
+// linearFunction is the function x*factor + increment, modulo 2^32.
+type linearFunction struct{ factor, increment uint32 }
 
-// oneRound is the step that each thread of the kernel computes in each round.
-var oneRound = step{1664525, 1013904223}
+// oneRound is the function that each thread of the kernel computes in each round.
+var oneRound = linearFunction{1664525, 1013904223}
 
-func (s step) apply(x uint32) uint32 { return x*s.factor + s.increment }
+func (s linearFunction) apply(x uint32) uint32 { return x*s.factor + s.increment }
 
 // then returns the function that applies s first and next second.
-func (s step) then(next step) step {
-	return step{s.factor * next.factor, s.increment*next.factor + next.increment}
+func (s linearFunction) then(next linearFunction) linearFunction {
+	return linearFunction{s.factor * next.factor, s.increment*next.factor + next.increment}
 }
 
-// after returns the function that the kernel computes in a number of rounds.
-func after(rounds uint32) step {
-	result, power := step{factor: 1}, oneRound
+// functionOfRounds returns the function that the kernel computes in a number of rounds.
+func functionOfRounds(rounds uint32) linearFunction {
+	result, power := linearFunction{factor: 1}, oneRound
 	for ; rounds > 0; rounds >>= 1 {
 		if rounds&1 == 1 {
 			result = result.then(power)

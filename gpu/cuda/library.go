@@ -48,23 +48,7 @@ import (
 	"unsafe"
 )
 
-// driverError is an error of a function of the driver's library.
-type driverError struct {
-	doing  string
-	code   int
-	name   string // such as CUDA_ERROR_OUT_OF_MEMORY
-	remedy string // empty: unknown
-}
-
-func (e *driverError) Error() string {
-	text := fmt.Sprintf("can't %s: %s (CUDA error %d)", e.doing, e.name, e.code)
-	if e.remedy != "" {
-		text += ": " + e.remedy
-	}
-	return text
-}
-
-// check converts the result of a function of the library.
+// check returns the error for the result of a function of the library, with advice if there is any.
 func check(code C.int, doing string) error {
 	if code == 0 {
 		return nil
@@ -74,7 +58,11 @@ func check(code C.int, doing string) error {
 	if C.cuGetErrorName(code, &text) == 0 && text != nil {
 		name = C.GoString(text)
 	}
-	return &driverError{doing: doing, code: int(code), name: name, remedy: remedies[int(code)]}
+	err := fmt.Errorf("can't %s: %s (CUDA error %d)", doing, name, int(code))
+	if remedy := remedies[int(code)]; remedy != "" {
+		return fmt.Errorf("%w: %s", err, remedy)
+	}
+	return err
 }
 
 // open opens and initialises the library, and returns the number of GPUs.

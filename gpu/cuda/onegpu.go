@@ -2,7 +2,7 @@ package cuda
 
 import (
 	"fmt"
-	goruntime "runtime"
+	"math"
 	"time"
 )
 
@@ -31,8 +31,6 @@ type gpuTest struct {
 // run computes on the GPU for a time, and returns an error if a result is wrong. With a load of 0, run
 // computes once.
 func (t *gpuTest) run(load time.Duration) (r result, err error) {
-	goruntime.LockOSThread() // CUDA has a current device for each thread
-	defer goruntime.UnlockOSThread()
 	if err := t.prepare(load); err != nil {
 		return r, err
 	}
@@ -40,14 +38,14 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 	for i := range t.block {
 		t.block[i] = uint32(i) // #nosec G115 -- less than 2^32 words
 	}
-	if r.ToDevice, err = measure(blockSize, func() error { return t.device.write(0, t.block) }); err != nil {
+	if r.ToDevice, err = measureCopy(func() error { return t.device.write(0, t.block) }); err != nil {
 		return r, err
 	}
 	clear(t.block)
-	if r.FromDevice, err = measure(blockSize, func() error { return t.device.read(0, t.block) }); err != nil {
+	if r.FromDevice, err = measureCopy(func() error { return t.device.read(0, t.block) }); err != nil {
 		return r, err
 	}
-	if err := t.compare(step{factor: 1}, 0, "copied"); err != nil {
+	if err := t.compare(linearFunction{factor: 1}, 0, "copied"); err != nil {
 		return r, err
 	}
 	for offset := blockSize; offset < t.device.size; offset += blockSize { // each block has the same content
@@ -60,8 +58,6 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 
 // readBadAddress causes an error for which the program is responsible, not the GPU.
 func (t *gpuTest) readBadAddress() error {
-	goruntime.LockOSThread() // CUDA has a current device for each thread
-	defer goruntime.UnlockOSThread()
 	if err := t.prepare(0); err != nil {
 		return err
 	}
@@ -102,14 +98,14 @@ func (t *gpuTest) prepare(load time.Duration) error {
 // run.
 func (t *gpuTest) compute(load time.Duration) error {
 	t.begin("computing")
-	expected, rounds, offset := step{factor: 1}, uint32(testRounds), 0
+	expected, rounds, offset := linearFunction{factor: 1}, uint32(testRounds), 0
 	for began := time.Now(); ; {
 		launched := time.Now()
 		if err := t.device.advance(rounds); err != nil {
 			return err
 		}
 		took := time.Since(launched)
-		expected = expected.then(after(rounds))
+		expected = expected.then(functionOfRounds(rounds))
 		if err := t.device.read(offset, t.block); err != nil {
 			return err
 		}
@@ -126,10 +122,10 @@ func (t *gpuTest) compute(load time.Duration) error {
 	}
 }
 
-// compare compares the block with the initial content of the memory after a step.
-func (t *gpuTest) compare(s step, offset int, what string) error {
+// compare compares the block with the result of a function for the initial content of the memory.
+func (t *gpuTest) compare(expected linearFunction, offset int, what string) error {
 	for i, word := range t.block {
-		if want := s.apply(uint32(i)); word != want { // #nosec G115 -- less than 2^32 words
+		if want := expected.apply(uint32(i)); word != want { // #nosec G115 -- less than 2^32 words
 			return fmt.Errorf("the GPU has %s a wrong value: word %d of its memory is %d instead of %d: reset the GPU, and replace the GPU if that happens again",
 				what, offset/wordSize+i, word, want)
 		}
@@ -137,17 +133,15 @@ func (t *gpuTest) compare(s step, offset int, what string) error {
 	return nil
 }
 
-// measure returns the speed of the fastest of some copies in bytes per second.
-func measure(size int64, copyOnce func() error) (int64, error) {
-	fastest := time.Duration(0)
+// measureCopy returns the speed of the fastest of some copies of a block, in bytes per second.
+func measureCopy(copyOnce func() error) (int64, error) {
+	fastest := time.Duration(math.MaxInt64)
 	for range copies {
 		began := time.Now()
 		if err := copyOnce(); err != nil {
 			return 0, err
 		}
-		if took := max(time.Since(began), time.Nanosecond); fastest == 0 || took < fastest {
-			fastest = took
-		}
+		fastest = min(fastest, max(time.Since(began), time.Nanosecond))
 	}
-	return int64(float64(size) / fastest.Seconds()), nil
+	return int64(blockSize / fastest.Seconds()), nil
 }

@@ -1,15 +1,10 @@
 package cuda
 
-import (
-	"fmt"
-	goruntime "runtime"
-)
+import "fmt"
 
 // testPeers copies a block from each GPU to the next one, and returns the speeds of the copies in the order
 // of the GPUs.
 func testPeers(begin func(step string)) ([]int64, error) {
-	goruntime.LockOSThread() // CUDA has a current device for each thread
-	defer goruntime.UnlockOSThread()
 	begin("starting CUDA")
 	count, err := open()
 	if err != nil {
@@ -51,7 +46,7 @@ func (d *device) copyAndCompare(peer *device, block []uint32, seed uint32) (spee
 		return 0, err
 	}
 	d.connect(peer)
-	if speed, err = measure(blockSize, func() error { return d.copyTo(peer) }); err != nil {
+	if speed, err = measureCopy(func() error { return d.copyTo(peer) }); err != nil {
 		return 0, err
 	}
 	clear(block)

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	goruntime "runtime"
 	"strings"
 	"sync"
 	"time"
@@ -178,6 +179,8 @@ func ChildMain(args []string, out io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("the duration of the load: %w", err)
 	}
+	goruntime.LockOSThread() // CUDA has a current device for each thread
+	defer goruntime.UnlockOSThread()
 	write := json.NewEncoder(out)
 	begin := func(step string) { _ = write.Encode(message{Step: step}) } // without a reader, the last message fails too
 	var answer message

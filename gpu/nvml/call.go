@@ -84,7 +84,7 @@ func (d *Driver) request(method string, args any) (*child, json.RawMessage, erro
 		switch {
 		case errors.Is(err, errReplaced):
 			continue
-		case err == nil || errors.Is(err, errClosed) || c.failure() == nil: // c.failure is nil: NVML has returned the error
+		case err == nil || errors.Is(err, errClosed) || c.failure() == nil: // an error without a failure of the child comes from NVML
 			return c, result, err
 		}
 		return c, nil, fmt.Errorf("%w: %w", gpu.ErrUnresponsive, err)
@@ -100,7 +100,7 @@ func (d *Driver) exchange(c *child, method string, args any) (json.RawMessage, e
 	select {
 	case <-c.failed: // the exit status of the process explains more than err
 	case <-time.After(d.cfg.CallTimeout):
-		d.failChild(c, err, nil)
+		d.failChild(c, err, noGPU)
 	}
 	return nil, c.failure()
 }
@@ -110,26 +110,23 @@ func (d *Driver) exchange(c *child, method string, args any) (json.RawMessage, e
 func (d *Driver) awaitAnswer(c *child, method string, p *pendingRequest) (json.RawMessage, error) {
 	for {
 		current := c.stepOf(p)
-		limit := d.limit(method, current.step)
+		limit := d.stepTimeout(method, current.step)
 		if time.Since(current.began) >= limit {
-			d.failChild(c, fmt.Errorf("no answer to %q within %s", method, limit), current.gpus())
+			d.failChild(c, fmt.Errorf("no answer to %q within %s", method, limit), current.GPU)
 			return nil, c.failure()
 		}
-		timer := time.NewTimer(min(d.cfg.CallTimeout, limit-time.Since(current.began))) // the next step may have a shorter limit
 		select {
 		case r := <-p.answer:
-			timer.Stop()
 			return d.recordAnswer(c, r)
 		case <-c.failed:
-			timer.Stop()
 			return nil, c.failure()
-		case <-timer.C:
+		case <-time.After(min(d.cfg.CallTimeout, limit-time.Since(current.began))): // the next step may have a shorter limit
 		}
 	}
 }
 
-// limit returns how long a step of a request may take.
-func (d *Driver) limit(method string, s step) time.Duration {
+// stepTimeout returns how long a step of a request may take.
+func (d *Driver) stepTimeout(method string, s step) time.Duration {
 	switch {
 	case s.IsWaiting: // the request that calls the GPUs has a limit
 		return math.MaxInt64
@@ -157,20 +154,17 @@ func (d *Driver) recordAnswer(c *child, r response) (json.RawMessage, error) {
 	return r.Result, nil
 }
 
-// failChild ends a child that hangs or has crashed. gpus has the indexes of the GPUs that
-// the child was calling: these GPUs have failed, and the next child, which starts at once,
-// doesn't call them.
-func (d *Driver) failChild(c *child, reason error, gpus []int) {
+// failChild ends a child that hangs or has crashed. index is the GPU that the child was calling, or
+// noGPU. This GPU has failed, and the next child, which starts at once, doesn't call the GPU.
+func (d *Driver) failChild(c *child, reason error, index int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if c.failure() != nil {
 		return
 	}
-	if c == d.child && len(gpus) > 0 {
-		for _, index := range gpus {
-			d.cfg.Log.Warn("the driver doesn't answer for a GPU, which isn't used any more", "index", index, "reason", reason, "pid", c.pid())
-			d.devices.fail(index, faults.Unresponsive(index, reason.Error()))
-		}
+	if c == d.child && index != noGPU {
+		d.cfg.Log.Warn("the driver doesn't answer for a GPU, which isn't used any more", "index", index, "reason", reason, "pid", c.pid())
+		d.devices.markFailed(index, faults.Unresponsive(index, reason.Error()))
 		d.replaceChild()
 		return
 	}

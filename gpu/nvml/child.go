@@ -4,34 +4,34 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"regexp"
 	goruntime "runtime"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
 )
 
-// child is a child process as seen by its parent.
+// child is a child process as seen by its parent. A child is started, becomes ready, answers requests, fails (kill), and
+// exits. A child that hangs in the driver may never exit.
 type child struct {
-	cmd           *exec.Cmd
-	stdin, stdout *os.File // the parent's ends of the child's stdin and stdout
-	stderr        stderrTail
+	cmd    *exec.Cmd
+	stdin  io.WriteCloser
+	stderr stderrTail
 
 	ready     chan struct{} // closed after the answer to hello
 	failed    chan struct{} // closed when no more answers will come; see failureReason
-	allRead   chan struct{} // closed after the last message of the child
 	exited    chan struct{} // closed after the exit of the process
-	load      string        // of the driver at the start of the child
-	hasListed bool          // the child has answered methodInventory; guarded by Driver.mu
+	load      string        // result of driverLoad at the start of the child
+	started   time.Time
+	hasListed bool // the child has answered methodInventory; guarded by Driver.mu
 
-	started       time.Time
 	mu            sync.Mutex
 	failureReason error
-	next          uint64
+	lastID        uint64 // of the latest request
 	pending       map[uint64]*pendingRequest
 }
 
@@ -50,91 +50,57 @@ type currentStep struct {
 // stderrDelay is how long descendants of an exited child may keep its stderr open.
 const stderrDelay = time.Second
 
-// gpus returns the index of the called GPU, or nothing.
-func (s currentStep) gpus() []int {
-	if s.GPU == noGPU {
-		return nil
-	}
-	return []int{s.GPU}
-}
-
 // startChild starts a child. ended is called with the reason after its exit.
 func startChild(command []string, ended func(*child, error)) (*child, error) {
 	if len(command) == 0 {
 		return nil, errors.New("no command for the process that calls the GPU driver")
 	}
 	c := &child{
-		ready: make(chan struct{}), failed: make(chan struct{}), allRead: make(chan struct{}), exited: make(chan struct{}),
+		ready: make(chan struct{}), failed: make(chan struct{}), exited: make(chan struct{}),
 		pending: map[uint64]*pendingRequest{}, started: time.Now(),
 	}
 	c.cmd = exec.Command(command[0], command[1:]...) // #nosec G204 -- the command is berthd itself
 	c.cmd.Stderr, c.cmd.WaitDelay = &c.stderr, stderrDelay
 	c.cmd.Env = append(os.Environ(), "GOTRACEBACK=none") // keeps the report of a crash short
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	stdin, err := c.pipes()
-	if err != nil {
-		return nil, fmt.Errorf("create pipes for the process that calls the GPU driver: %w", err)
-	}
 	started := make(chan error, 1)
-	go c.run(stdin, started, ended)
+	go c.run(started, ended)
 	if err := <-started; err != nil {
 		return nil, fmt.Errorf("start the process that calls the GPU driver: %w", err)
 	}
-	go c.read()
 	return c, nil
 }
 
-// pipes creates the pipes and returns the child's stdin.
-func (c *child) pipes() (stdin *os.File, err error) {
-	stdin, c.stdin, err = os.Pipe()
-	if err != nil {
-		return nil, err
-	}
-	out, stdout, err := os.Pipe()
-	if err != nil {
-		return nil, errors.Join(err, stdin.Close(), c.stdin.Close())
-	}
-	c.stdout, c.cmd.Stdin, c.cmd.Stdout = out, stdin, stdout
-	return stdin, nil
-}
-
-// run starts the process and waits for its exit. run keeps its OS thread, because
+// run starts the process, reads its messages, and waits for its exit. run keeps its OS thread, because
 // Pdeathsig is sent when the thread that forked the process ends.
-func (c *child) run(stdin *os.File, started chan<- error, ended func(*child, error)) {
+func (c *child) run(started chan<- error, ended func(*child, error)) {
 	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
-	err := c.cmd.Start()
-	stdin.Close()
-	c.cmd.Stdout.(*os.File).Close()
+	stdout, err := c.cmd.StdoutPipe()
+	if err == nil {
+		c.stdin, err = c.cmd.StdinPipe()
+	}
+	if err == nil {
+		err = c.cmd.Start()
+	}
+	started <- err
 	if err != nil {
-		c.stdin.Close()
-		c.stdout.Close()
-		started <- err
 		return
 	}
-	started <- nil
-	_ = c.cmd.Wait() // the state of the process has the result
-	<-c.allRead      // the last reported step names the GPU that caused the exit
+	for messages := json.NewDecoder(stdout); ; { // up to the last step, which names the GPU that caused the exit
+		var r response
+		if messages.Decode(&r) != nil {
+			break
+		}
+		c.handle(r)
+	}
+	_ = c.cmd.Process.Kill() // a child without stdout is useless
+	_ = c.cmd.Wait()         // the state of the process has the result
 	ended(c, fmt.Errorf("the process that calls the GPU driver ended (%s)%s", c.cmd.ProcessState, c.stderr.summary()))
 	close(c.exited)
 }
 
 func (c *child) pid() int { return c.cmd.Process.Pid }
-
-// read passes answers to their callers until the child closes its stdout.
-func (c *child) read() {
-	defer close(c.allRead)
-	for answers := json.NewDecoder(c.stdout); ; {
-		var r response
-		if answers.Decode(&r) != nil {
-			break
-		}
-		c.handle(r)
-	}
-	// A child without stdout is useless. run records the reason of its exit.
-	_ = c.cmd.Process.Kill()
-	c.stdout.Close()
-}
 
 // handle stores the new step of a request, or passes the answer to the caller.
 func (c *child) handle(r response) {
@@ -157,16 +123,16 @@ func (c *child) stepOf(p *pendingRequest) currentStep {
 	return p.current
 }
 
-// calledGPUs returns the indexes of the GPUs that the child is calling.
-func (c *child) calledGPUs() (indexes []int) {
+// calledGPU returns the index of the GPU that the child is calling, or noGPU. The child calls one GPU at a time.
+func (c *child) calledGPU() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.pending {
-		if index := p.current.GPU; index != noGPU && !slices.Contains(indexes, index) {
-			indexes = append(indexes, index)
+		if p.current.GPU != noGPU {
+			return p.current.GPU
 		}
 	}
-	return indexes
+	return noGPU
 }
 
 // send sends a request.
@@ -181,35 +147,26 @@ func (c *child) send(method string, args any) (*pendingRequest, error) {
 	if c.failureReason != nil {
 		return nil, c.failureReason
 	}
-	c.next++
-	c.pending[c.next] = p
-	if err := json.NewEncoder(c.stdin).Encode(request{ID: c.next, Method: method, Args: raw}); err != nil {
-		delete(c.pending, c.next)
+	c.lastID++
+	c.pending[c.lastID] = p
+	if err := json.NewEncoder(c.stdin).Encode(request{ID: c.lastID, Method: method, Args: raw}); err != nil {
+		delete(c.pending, c.lastID)
 		return nil, fmt.Errorf("write to the process that calls the GPU driver: %w", err)
 	}
 	return p, nil
 }
 
-// markFailed records why the child can't be used any more. markFailed returns false
-// if it already had failed.
-func (c *child) markFailed(reason error) (first bool) {
+// kill records the first reason why the child can't be used any more, and sends SIGKILL. kill doesn't wait: a process
+// that hangs in the driver may never exit.
+func (c *child) kill(reason error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.failureReason != nil {
-		return false
+	if c.failureReason == nil {
+		c.failureReason = reason
+		close(c.failed)
+		_ = c.stdin.Close() // closed already if the process has exited
 	}
-	c.failureReason = reason
-	close(c.failed)
-	c.stdin.Close()
-	return true
-}
-
-// kill sends SIGKILL but doesn't wait: a process that hangs in the driver may never
-// exit.
-func (c *child) kill(reason error) (first bool) {
-	first = c.markFailed(reason)
 	_ = c.cmd.Process.Kill()
-	return first
 }
 
 func (c *child) failure() error {
@@ -218,30 +175,22 @@ func (c *child) failure() error {
 	return c.failureReason
 }
 
-// stderrTail keeps the first and the last bytes that the child writes to stderr.
-type stderrTail struct {
-	mu          sync.Mutex
-	first, last []byte
-}
+// stderrTail keeps the first and the last bytes that the child writes to stderr. They are read only after
+// exec.Cmd.Wait, which waits for the last write.
+type stderrTail struct{ first, last []byte }
 
 const maxStderr = 1024
 
 // Write never fails.
 func (c *stderrTail) Write(p []byte) (int, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.first = append(c.first, p[:min(len(p), maxStderr-len(c.first))]...)
 	c.last = append(c.last, p...)
-	if n := len(c.last); n > maxStderr {
-		c.last = append([]byte(nil), c.last[n-maxStderr:]...)
-	}
+	c.last = c.last[max(0, len(c.last)-maxStderr):]
 	return len(p), nil
 }
 
 // summary returns the most useful line after a colon, or "".
 func (c *stderrTail) summary() string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	for line := range strings.Lines(string(c.first)) {
 		if crashLine.MatchString(line) {
 			return ": " + strings.TrimSpace(line)

@@ -19,7 +19,7 @@ func (d *Driver) currentChild() (*child, error) {
 	if d.child != nil && d.child.load != load {
 		// The child still has the library of the old driver. GPUs may work with the new one.
 		d.cfg.Log.Info("the GPU driver was loaded again", "driver", Detect(d.cfg.Root).Version)
-		d.devices.restart()
+		d.devices.noteDriverReload()
 		d.replaceChild()
 	}
 	if d.child != nil {
@@ -60,14 +60,14 @@ func (d *Driver) initChild(c *child, set settings) error {
 	case err == nil:
 		close(c.ready)
 	case c.failure() == nil: // NVML must be loaded again in a new process
-		d.failChild(c, err, nil)
+		d.failChild(c, err, noGPU)
 	}
 	return err
 }
 
 // childEnded is called after the exit of a child.
 func (d *Driver) childEnded(c *child, reason error) {
-	d.failChild(c, reason, c.calledGPUs())
+	d.failChild(c, reason, c.calledGPU())
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.processes, c)

@@ -1,7 +1,6 @@
 package nvml
 
 import (
-	"bufio"
 	"fmt"
 	"os"
 	"path"
@@ -19,8 +18,8 @@ import (
 const nvidiaMajor = 195
 
 // deviceNode returns the device node of a single GPU.
-func deviceNode(info gpu.Info) gpu.DeviceNode {
-	return gpu.DeviceNode{Path: fmt.Sprintf("/dev/nvidia%d", info.Minor), Major: nvidiaMajor, Minor: info.Minor}
+func deviceNode(minor int64) gpu.DeviceNode {
+	return gpu.DeviceNode{Path: fmt.Sprintf("/dev/nvidia%d", minor), Major: nvidiaMajor, Minor: minor}
 }
 
 // sharedNodes are needed for every GPU. The kernel assigns the numbers of
@@ -47,12 +46,14 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	for _, name := range sharedNodes {
 		c.addNode(name)
 	}
-	if own := deviceNode(info); !c.addNode(own.Path) {
+	if own := deviceNode(info.Minor); !c.addNode(own.Path) {
 		c.Nodes = append(c.Nodes, own)
 	}
 	if info.Parent != "" {
 		for _, file := range mig.capabilities(info.Minor) {
-			c.addCapability(file)
+			if node, ok := capabilityNode(c.root, file); ok && !c.addNode(node.Path) && node.Major != 0 {
+				c.Nodes = append(c.Nodes, node) // the host lacks the node
+			}
 		}
 	}
 	if d.cfg.Graphics {
@@ -84,51 +85,36 @@ func instanceCapability(minor int64, instance int) string {
 	return fmt.Sprintf("proc/driver/nvidia/capabilities/gpu%d/mig/gi%d/access", minor, instance)
 }
 
-func capabilityNode(minor int64) string { return fmt.Sprintf("/dev/nvidia-caps/nvidia-cap%d", minor) }
-
-// addCapability adds the device node of a capability file. If the host lacks the
-// node, the major number comes from /proc/devices.
-func (c *containerDevice) addCapability(file string) {
-	minor, ok := capabilityValue(filepath.Join(c.root, file), "DeviceFileMinor")
-	if !ok {
-		return
-	}
-	name := capabilityNode(minor)
-	if c.addNode(name) {
-		return
-	}
-	if major, ok := majorOf(c.root, "nvidia-caps"); ok {
-		c.Nodes = append(c.Nodes, gpu.DeviceNode{Path: name, Major: major, Minor: minor})
-	}
+// capabilityNode returns the device node of a capability file in /proc. ok is false if the driver has no such file.
+// The major number is 0 if /proc/devices doesn't list it.
+func capabilityNode(root, file string) (node gpu.DeviceNode, ok bool) {
+	numbers, _ := readNumbers(filepath.Join(root, file))
+	minor, ok := numbers["DeviceFileMinor"]
+	return gpu.DeviceNode{Path: fmt.Sprintf("/dev/nvidia-caps/nvidia-cap%d", minor), Major: majorOf(root, "nvidia-caps"), Minor: minor}, ok
 }
 
-// capabilityValue reads the number in a line such as "DeviceFileMinor: N".
-func capabilityValue(file, name string) (int64, bool) {
+// readNumbers returns the numbers in the lines of a file of the driver, such as "DeviceFileMinor: 12", by name. After an
+// error, the map is empty.
+func readNumbers(file string) (map[string]int64, error) {
 	text, err := os.ReadFile(file)
-	if err != nil {
-		return 0, false
-	}
+	numbers := map[string]int64{}
 	for line := range strings.Lines(string(text)) {
-		if value, ok := strings.CutPrefix(line, name+":"); ok {
-			number, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
-			return number, err == nil
+		name, value, _ := strings.Cut(line, ":")
+		if n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64); err == nil {
+			numbers[name] = n
 		}
 	}
-	return 0, false
+	return numbers, err
 }
 
-// majorOf returns the major number of a character device driver.
-func majorOf(root, driver string) (int64, bool) {
-	f, err := os.Open(filepath.Join(root, "proc/devices"))
-	if err != nil {
-		return 0, false
-	}
-	defer f.Close()
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		if number, ok := strings.CutSuffix(lines.Text(), " "+driver); ok {
-			major, err := strconv.ParseInt(strings.TrimSpace(number), 10, 64)
-			return major, err == nil
+// majorOf returns the major number of a character device driver; 0: the driver isn't loaded.
+func majorOf(root, driver string) int64 {
+	text, _ := os.ReadFile(filepath.Join(root, "proc/devices"))
+	for line := range strings.Lines(string(text)) {
+		if fields := strings.Fields(line); len(fields) == 2 && fields[1] == driver {
+			major, _ := strconv.ParseInt(fields[0], 10, 64)
+			return major
 		}
 	}
-	return 0, false
+	return 0
 }

@@ -24,20 +24,24 @@ type device struct {
 
 const mib = 1 << 20
 
-// knownDevices returns the devices of the latest list; nil: there is none yet.
-func (s *server) knownDevices() []*device {
-	s.devicesMu.Lock()
-	defer s.devicesMu.Unlock()
-	return s.devices
-}
-
 // listOnce returns the devices of the latest list, or lists the devices.
 func (s *server) listOnce(p *progress) ([]*device, error) {
-	if devices := s.knownDevices(); devices != nil {
-		return devices, nil
+	if devices := s.devices.Load(); devices != nil {
+		return *devices, nil
 	}
 	list, err := s.list(p)
 	return list.devices, err
+}
+
+// readEachDevice returns the results of read for all devices of the latest list.
+func readEachDevice[T any](s *server, p *progress, read func(*device) []T) ([]T, error) {
+	devices, err := s.listOnce(p)
+	all := []T{}
+	for _, d := range devices {
+		p.beginGPUCall(d.gpu, false)
+		all = append(all, read(d)...)
+	}
+	return all, err
 }
 
 // deviceList has the devices that the child may call.
@@ -54,12 +58,12 @@ func (s *server) list(p *progress) (deviceList, error) {
 	if ret != nvml.SUCCESS {
 		return deviceList{}, fmt.Errorf("count the GPUs: %s", ret.Error())
 	}
-	l := deviceList{devices: []*device{}, count: count, failed: map[int]failure{}}
+	l := deviceList{count: count, failed: map[int]failure{}}
 	for i := range count {
 		if !s.settings.includes(i) {
 			continue
 		}
-		p.call(i, true)
+		p.beginGPUCall(i, true)
 		d, ret := s.readDevice(i)
 		if ret != nvml.SUCCESS {
 			l.failed[i] = failure{IsLost: isLost(ret), Error: ret.Error()}
@@ -68,10 +72,8 @@ func (s *server) list(p *progress) (deviceList, error) {
 		l.devices = append(l.devices, d)
 		l.devices = append(l.devices, s.migDevicesOf(d)...)
 	}
-	p.done()
-	s.devicesMu.Lock()
-	defer s.devicesMu.Unlock()
-	s.devices = l.devices
+	p.endGPUCalls()
+	s.devices.Store(&l.devices)
 	return l, nil
 }
 
@@ -98,7 +100,7 @@ func (s *server) readDevice(index int) (*device, nvml.Return) {
 			d.info.Minor = int64(minor)
 		}
 	}
-	if s.lib.has("nvmlDeviceGetPciInfo_v3", "nvmlDeviceGetPciInfo_v2", "nvmlDeviceGetPciInfo") {
+	if s.lib.hasAny("nvmlDeviceGetPciInfo_v3", "nvmlDeviceGetPciInfo_v2", "nvmlDeviceGetPciInfo") {
 		if pci, ret := handle.GetPciInfo(); ret == nvml.SUCCESS {
 			d.info.PCIBusID = pciAddress(pci)
 		}

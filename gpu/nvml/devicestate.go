@@ -14,8 +14,8 @@ import (
 // devices is what a Driver knows about the GPUs and MIG devices of the host. Driver.mu
 // guards all fields.
 type devices struct {
-	latest   inventoryReply
-	isListed bool // latest is set
+	latest   inventoryReply // the child's latest list, without the GPUs that don't answer
+	isListed bool           // latest is set
 	knownDevices
 	saved []byte // the content of Config.KnownFile
 	// driverFault is the reason why the driver can't list the devices; empty: it can.
@@ -33,9 +33,9 @@ type failedGPU struct {
 	process   *child // of the latest probe
 }
 
-// fail stores that a GPU doesn't answer. A GPU keeps its first fault, so that the
+// markFailed stores that a GPU doesn't answer. A GPU keeps its first fault, so that the
 // message doesn't change while the GPU is probed.
-func (s *devices) fail(index int, fault gpu.Fault) {
+func (s *devices) markFailed(index int, fault gpu.Fault) {
 	f := s.failed[index]
 	if f == nil {
 		f = &failedGPU{}
@@ -47,8 +47,8 @@ func (s *devices) fail(index int, fault gpu.Fault) {
 	}
 }
 
-// recover stores that a GPU answers again.
-func (s *devices) recover(index int) {
+// markRecovered stores that a GPU answers again.
+func (s *devices) markRecovered(index int) {
 	s.failed[index].fault = gpu.Fault{}
 	s.addEvents(gpu.EventRecovered, index)
 }
@@ -56,9 +56,9 @@ func (s *devices) recover(index int) {
 // forgetFailures makes the next child call all GPUs.
 func (s *devices) forgetFailures() { s.driverFault, s.failed = "", map[int]*failedGPU{} }
 
-// restart is called after the driver was loaded again. GPUs that the next list doesn't have
+// noteDriverReload is called after the driver was loaded again. GPUs that the next list doesn't have
 // are then forgotten, because a GPU can leave the host while the driver isn't loaded.
-func (s *devices) restart() {
+func (s *devices) noteDriverReload() {
 	s.forgetFailures()
 	s.seen = map[string]bool{}
 }
@@ -73,7 +73,7 @@ func (s *devices) failedIndexes() (indexes []int) {
 }
 
 func (s *devices) addEvents(kind gpu.EventKind, index int) {
-	for _, info := range s.known {
+	for _, info := range s.Known {
 		if s.indexOf(&info) == index {
 			s.events = append(s.events, gpu.Event{UUID: info.UUID, Kind: kind, At: time.Now()})
 		}
@@ -88,9 +88,9 @@ func (s *devices) takeEvents() []gpu.Event {
 
 // indexOf returns the index of a device's GPU.
 func (s *devices) indexOf(info *gpu.Info) int {
-	for i := range s.known {
-		if s.known[i].UUID == info.Parent {
-			return s.known[i].Index
+	for i := range s.Known {
+		if s.Known[i].UUID == info.Parent {
+			return s.Known[i].Index
 		}
 	}
 	return info.Index
@@ -107,10 +107,10 @@ func (s *devices) update(reply *inventoryReply) (renumbered bool) {
 	}
 	s.latest, s.isListed, s.driverFault = *reply, true, ""
 	for index, f := range reply.Failed {
-		s.fail(index, f.fault(index))
+		s.markFailed(index, f.fault(index))
 	}
 	known := slices.Clone(reply.Inventory.Devices)
-	for _, info := range s.known {
+	for _, info := range s.Known {
 		if !containsDevice(known, info.UUID) && s.mayBeInstalled(&info) {
 			known = append(known, info)
 		}
@@ -119,17 +119,17 @@ func (s *devices) update(reply *inventoryReply) (renumbered bool) {
 		s.seen[info.UUID] = true
 	}
 	sliceable := slices.Clone(reply.Inventory.Sliceable)
-	for _, g := range s.sliceable { // runs wait for the slices of a GPU that doesn't answer at the moment
+	for _, g := range s.Sliceable { // runs wait for the slices of a GPU that doesn't answer at the moment
 		if !containsDevice(reply.Inventory.Devices, g.UUID) && containsDevice(known, g.UUID) {
 			sliceable = append(sliceable, g)
 		}
 	}
-	s.known, s.sliceable = known, sliceable
+	s.Known, s.Sliceable = known, sliceable
 	order := map[string]int{}
 	for i := range known {
 		order[known[i].UUID] = s.indexOf(&known[i])
 	}
-	slices.SortStableFunc(s.known, func(a, b gpu.Info) int { return cmp.Compare(order[a.UUID], order[b.UUID]) })
+	slices.SortStableFunc(s.Known, func(a, b gpu.Info) int { return cmp.Compare(order[a.UUID], order[b.UUID]) })
 	return false
 }
 
@@ -151,22 +151,22 @@ func containsDevice(list []gpu.Info, uuid string) bool {
 func (s *devices) inventory(driverVersion string) gpu.Inventory {
 	inventory := s.latest.Inventory
 	inventory.Source, inventory.DriverVersion = "nvml", cmp.Or(inventory.DriverVersion, driverVersion)
-	inventory.Devices, inventory.Links = append([]gpu.Info{}, s.known...), slices.Clone(inventory.Links)
-	inventory.Sliceable = slices.Clone(s.sliceable)
-	for i := range s.known {
-		if fault := s.faultOf(&s.known[i]); fault != (gpu.Fault{}) {
+	inventory.Devices, inventory.Links = append([]gpu.Info{}, s.Known...), slices.Clone(inventory.Links)
+	inventory.Sliceable = slices.Clone(s.Sliceable)
+	for i := range s.Known {
+		if fault := s.faultOf(&s.Known[i]); fault != (gpu.Fault{}) {
 			if inventory.Faults == nil {
 				inventory.Faults = map[string]gpu.Fault{}
 			}
-			inventory.Faults[s.known[i].UUID] = fault
+			inventory.Faults[s.Known[i].UUID] = fault
 		}
 	}
 	for _, index := range s.failedIndexes() {
-		if !slices.ContainsFunc(s.known, func(info gpu.Info) bool { return info.Parent == "" && info.Index == index }) {
+		if !slices.ContainsFunc(s.Known, func(info gpu.Info) bool { return info.Parent == "" && info.Index == index }) {
 			inventory.AddMessage(fmt.Sprintf("GPU %d: %s", index, s.failed[index].fault.Message))
 		}
 	}
-	if len(s.known) == 0 {
+	if len(s.Known) == 0 {
 		inventory.AddMessage(cmp.Or(s.driverFault, "the NVIDIA driver lists no device"))
 	}
 	return inventory

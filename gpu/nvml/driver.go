@@ -13,6 +13,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -79,9 +81,9 @@ type Driver struct {
 	mu        sync.Mutex
 	child     *child          // nil: not running
 	processes map[*child]bool // the running child, the children of probes, and ended children that haven't exited
-	starts    uint64
-	backoff   time.Duration
-	nextStart time.Time // end of the back-off
+	starts    uint64          // number of children so far, without probes
+	backoff   time.Duration   // latest delay before a restart
+	nextStart time.Time       // end of the back-off
 	status    gpu.DriverStatus
 	listing   chan struct{} // closed at the end of the current inventory; nil: none is running
 	devices   devices
@@ -123,11 +125,9 @@ func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
 	if err != nil {
 		return gpu.Inventory{}, err
 	}
-	timeout := time.NewTimer(d.cfg.CallTimeout)
-	defer timeout.Stop()
 	select {
 	case <-listed:
-	case <-timeout.C:
+	case <-time.After(d.cfg.CallTimeout):
 	case <-d.closed:
 		return gpu.Inventory{}, errClosed
 	case <-ctx.Done():
@@ -258,10 +258,7 @@ func (d *Driver) Close() error {
 	if !d.isClosed() {
 		close(d.closed)
 	}
-	var processes []*child
-	for c := range d.processes {
-		processes = append(processes, c)
-	}
+	processes := slices.Collect(maps.Keys(d.processes))
 	d.mu.Unlock()
 	for _, c := range processes {
 		c.kill(errClosed)

@@ -43,7 +43,7 @@ func (d *Driver) waitEvents(ctx context.Context) ([]gpu.Event, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for index, f := range reply.Failed {
-		d.devices.fail(index, f.fault(index))
+		d.devices.markFailed(index, f.fault(index))
 	}
 	return append(reply.Events, d.devices.takeEvents()...), err
 }

@@ -36,9 +36,8 @@ func (k fixedVersion) SystemGetDriverVersion() (string, nvml.Return) { return k.
 // as found by NVIDIA's container toolkit. Hooks and sockets are excluded. problem
 // says why CUDA can't work in containers, and what to do; empty: CUDA works.
 func discoverFiles(root, version string) (files []gpu.DriverFile, problem string) {
-	found, _ := findFiles(root, version) // without libraries the error adds nothing to problem
 	taken := map[string]bool{}
-	for _, f := range found {
+	for _, f := range findFiles(root, version) {
 		for _, m := range containerMounts(f) {
 			if !taken[m.Target] {
 				taken[m.Target] = true
@@ -76,9 +75,8 @@ func missingCUDA(root, version string) string {
 	return fmt.Sprintf("libcuda.so.%s isn't installed, so CUDA can't work: install the driver's CUDA library (Debian: libcuda1)", version)
 }
 
-type foundFile struct{ host, container string }
-
-func findFiles(root, version string) ([]foundFile, error) {
+// findFiles returns the files that nvcdi finds, and none after an error: missingCUDA gives better advice than nvcdi.
+func findFiles(root, version string) (found []gpu.DriverFile) {
 	quiet := logrus.New()
 	quiet.SetLevel(logrus.ErrorLevel)
 	lib, err := nvcdi.New(
@@ -90,34 +88,32 @@ func findFiles(root, version string) ([]foundFile, error) {
 		nvcdi.WithLogger(quiet),
 	)
 	if err != nil {
-		return nil, err
+		return nil
 	}
 	edits, err := lib.GetCommonEdits()
 	if err != nil {
-		return nil, err
+		return nil
 	}
-	var found []foundFile
 	for _, m := range edits.Mounts {
-		found = append(found, foundFile{m.HostPath, m.ContainerPath})
+		found = append(found, gpu.DriverFile{Source: m.HostPath, Target: m.ContainerPath})
 	}
-	return found, nil
+	return found
 }
 
 // containerMounts returns the mounts of a file. A library is mounted under its
 // soname, because the container's loader cache doesn't know it.
-func containerMounts(f foundFile) []gpu.DriverFile {
-	name := path.Base(f.container)
-	if !strings.Contains(name, ".so.") {
-		return []gpu.DriverFile{{Source: f.host, Target: f.container}}
+func containerMounts(f gpu.DriverFile) []gpu.DriverFile {
+	if !strings.Contains(path.Base(f.Target), ".so.") {
+		return []gpu.DriverFile{f}
 	}
-	soname, ok := sonameOf(f.host)
+	soname, ok := sonameOf(f.Source)
 	if !ok {
 		return nil
 	}
-	mounts := []gpu.DriverFile{{Source: f.host, Target: path.Join(gpu.DriverLibDir, soname)}}
+	mounts := []gpu.DriverFile{{Source: f.Source, Target: path.Join(gpu.DriverLibDir, soname)}}
 	if plain, _, _ := strings.Cut(soname, ".so."); plain == "libcuda" {
 		// Some programs open libcuda.so without a version.
-		mounts = append(mounts, gpu.DriverFile{Source: f.host, Target: path.Join(gpu.DriverLibDir, "libcuda.so")})
+		mounts = append(mounts, gpu.DriverFile{Source: f.Source, Target: path.Join(gpu.DriverLibDir, "libcuda.so")})
 	}
 	return mounts
 }

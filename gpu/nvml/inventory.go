@@ -30,7 +30,7 @@ func (s *server) inventory(p *progress) (inventoryReply, error) {
 		}
 	}
 	reply.Inventory.Links = s.links(list.devices, p)
-	p.done()
+	p.endGPUCalls()
 	reply.Files, reply.CUDAProblem = discoverFiles(s.settings.Root, reply.Inventory.DriverVersion)
 	return reply, nil
 }
@@ -44,15 +44,12 @@ func (s *server) driverVersion() string {
 }
 
 func (s *server) cudaVersion() string {
-	var version int
-	var ret nvml.Return
+	version, ret := 0, nvml.ERROR_FUNCTION_NOT_FOUND
 	switch {
 	case s.lib.has("nvmlSystemGetCudaDriverVersion_v2"):
 		version, ret = s.lib.SystemGetCudaDriverVersion_v2()
 	case s.lib.has("nvmlSystemGetCudaDriverVersion"):
 		version, ret = s.lib.SystemGetCudaDriverVersion()
-	default:
-		return ""
 	}
 	if ret != nvml.SUCCESS {
 		return ""

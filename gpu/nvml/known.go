@@ -8,22 +8,16 @@ import (
 	"berth/gpu"
 )
 
-// knownDevices has all devices of the host, including devices that don't answer.
+// knownDevices has all devices of the host, including devices that don't answer. It is the content of Config.KnownFile.
 type knownDevices struct {
-	known     []gpu.Info
-	sliceable []gpu.SliceableGPU // the GPUs on which the host makes MIG slices
-}
-
-// knownFile is the content of Config.KnownFile.
-type knownFile struct {
-	Devices   []gpu.Info         `json:"devices"`
-	Sliceable []gpu.SliceableGPU `json:"sliceable,omitempty"`
+	Known     []gpu.Info         `json:"devices"`
+	Sliceable []gpu.SliceableGPU `json:"sliceable,omitempty"` // the GPUs on which the host makes MIG slices
 }
 
 // readKnown returns the devices that saveKnown has written before a restart, or no devices if there
 // is no valid file.
 func readKnown(cfg *Config) knownDevices {
-	var file knownFile
+	var file knownDevices
 	text, err := os.ReadFile(cfg.KnownFile)
 	if err != nil || json.Unmarshal(text, &file) != nil {
 		return knownDevices{}
@@ -31,17 +25,17 @@ func readKnown(cfg *Config) knownDevices {
 	if !cfg.MakeSlices {
 		file.Sliceable = nil
 	}
-	return knownDevices{file.Devices, file.Sliceable}
+	return file
 }
 
-// saveKnown writes the known devices to the file if they have changed. The caller holds
-// mu.
+// saveKnown writes the known devices to the file if they have changed. The caller holds mu, so
+// saveKnown doesn't wait for the disk: readKnown ignores a file that a power failure has damaged.
 func (d *Driver) saveKnown() {
 	path := d.cfg.KnownFile
 	if path == "" {
 		return
 	}
-	text, err := json.Marshal(knownFile{d.devices.known, d.devices.sliceable})
+	text, err := json.Marshal(d.devices.knownDevices)
 	if bytes.Equal(text, d.devices.saved) {
 		return
 	}

@@ -2,9 +2,8 @@ package nvml
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"sync"
+	"slices"
 
 	"github.com/NVIDIA/go-nvml/pkg/dl"
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
@@ -15,11 +14,7 @@ const defaultLibrary = "libnvidia-ml.so.1"
 
 // library is the loaded NVML. A call to a function that an old driver lacks ends the
 // process with exit code 127, so callers first check with the method has.
-type library struct {
-	nvml.Interface
-	mu      sync.Mutex
-	symbols map[string]bool
-}
+type library struct{ nvml.Interface }
 
 // openLibrary loads and initializes NVML. After an error the process must be
 // restarted, because the loader never reloads a library of the same name.
@@ -37,7 +32,7 @@ func openLibrary(path string) (*library, error) {
 	if file.Lookup("nvmlInit_v2") != nil && file.Lookup("nvmlInit") != nil {
 		return nil, fmt.Errorf("%s isn't NVML: nvmlInit is missing", path)
 	}
-	l := &library{Interface: nvml.New(nvml.WithLibraryPath(path)), symbols: map[string]bool{}}
+	l := &library{nvml.New(nvml.WithLibraryPath(path))}
 	if ret := l.Init(); ret != nvml.SUCCESS {
 		return nil, initError(ret)
 	}
@@ -59,25 +54,15 @@ func initError(ret nvml.Return) error {
 	}
 }
 
-// has reports whether NVML has one of the symbols. go-nvml calls the newest version
-// of a function that exists.
-func (l *library) has(symbols ...string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, symbol := range symbols {
-		known, ok := l.symbols[symbol]
-		if !ok {
-			known = l.Extensions().LookupSymbol(symbol) == nil
-			l.symbols[symbol] = known
-		}
-		if known {
-			return true
-		}
-	}
-	return false
-}
+// has reports whether NVML has a function.
+func (l *library) has(symbol string) bool { return l.Extensions().LookupSymbol(symbol) == nil }
 
-var errNotOpen = errors.New("the driver's library isn't open")
+// hasAny reports whether NVML has one of the versions of a function. go-nvml calls the newest version that exists.
+func (l *library) hasAny(symbols ...string) bool { return slices.ContainsFunc(symbols, l.has) }
+
+func (l *library) hasAll(symbols ...string) bool {
+	return !slices.ContainsFunc(symbols, func(symbol string) bool { return !l.has(symbol) })
+}
 
 // isLost reports whether a call failed because the driver has lost the device.
 func isLost(ret nvml.Return) bool {

@@ -19,11 +19,11 @@ func (s *server) links(devices []*device, p *progress) (links []gpu.Link) {
 	}
 	counts := make([]nvlinkCounts, len(gpus))
 	for i, d := range gpus {
-		p.call(d.gpu, false)
+		p.beginGPUCall(d.gpu, false)
 		counts[i] = s.nvlinksOf(d)
 	}
 	for i, a := range gpus {
-		p.call(a.gpu, false)
+		p.beginGPUCall(a.gpu, false)
 		for j := i + 1; j < len(gpus); j++ {
 			b := gpus[j]
 			links = append(links, gpu.Link{
@@ -49,7 +49,7 @@ func (counts nvlinkCounts) linksTo(other nvlinkCounts, address string) int {
 
 func (s *server) nvlinksOf(d *device) nvlinkCounts {
 	counts := nvlinkCounts{direct: map[string]int{}}
-	if !s.lib.has("nvmlDeviceGetNvLinkState") || !s.lib.has("nvmlDeviceGetNvLinkRemotePciInfo_v2", "nvmlDeviceGetNvLinkRemotePciInfo") {
+	if !s.lib.has("nvmlDeviceGetNvLinkState") || !s.lib.hasAny("nvmlDeviceGetNvLinkRemotePciInfo_v2", "nvmlDeviceGetNvLinkRemotePciInfo") {
 		return counts
 	}
 	for link := range nvml.NVLINK_MAX_LINKS {
@@ -79,21 +79,16 @@ func (s *server) pcieLink(a, b *device) gpu.PCIeLink {
 		return gpu.LinkSystem
 	}
 	level, ret := a.GetTopologyCommonAncestor(b.Device)
-	if ret != nvml.SUCCESS {
-		return gpu.LinkSystem
+	if link, ok := pcieLinks[level]; ok && ret == nvml.SUCCESS {
+		return link
 	}
-	switch level {
-	case nvml.TOPOLOGY_INTERNAL:
-		return gpu.LinkBoard
-	case nvml.TOPOLOGY_SINGLE:
-		return gpu.LinkSwitch
-	case nvml.TOPOLOGY_MULTIPLE:
-		return gpu.LinkMultiSwitch
-	case nvml.TOPOLOGY_HOSTBRIDGE:
-		return gpu.LinkHostBridge
-	case nvml.TOPOLOGY_NODE:
-		return gpu.LinkCPU
-	default:
-		return gpu.LinkSystem
-	}
+	return gpu.LinkSystem
+}
+
+var pcieLinks = map[nvml.GpuTopologyLevel]gpu.PCIeLink{
+	nvml.TOPOLOGY_INTERNAL:   gpu.LinkBoard,
+	nvml.TOPOLOGY_SINGLE:     gpu.LinkSwitch,
+	nvml.TOPOLOGY_MULTIPLE:   gpu.LinkMultiSwitch,
+	nvml.TOPOLOGY_HOSTBRIDGE: gpu.LinkHostBridge,
+	nvml.TOPOLOGY_NODE:       gpu.LinkCPU,
 }

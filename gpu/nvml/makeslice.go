@@ -44,21 +44,21 @@ type migProfile struct {
 
 // makeSlice removes and makes GPU instances with their compute instance. An earlier call may have been
 // interrupted at any point.
-func (s *server) makeSlice(args makeSliceArgs, p *progress) (struct{}, error) {
+func (s *server) makeSlice(args makeSliceArgs, p *progress) error {
 	devices, err := s.listOnce(p)
 	if err != nil {
-		return struct{}{}, err
+		return err
 	}
 	i := slices.IndexFunc(devices, func(d *device) bool { return d.info.UUID == args.GPU && d.sliceable != nil })
 	if i < 0 {
-		return struct{}{}, errors.New("the GPU doesn't answer, or its MIG mode is off")
+		return errors.New("the GPU doesn't answer, or its MIG mode is off")
 	}
 	parent := devices[i]
-	p.call(parent.gpu, true)
-	made := s.makeSliceOn(parent, devices, args, p)
-	p.done()
+	p.beginGPUCall(parent.gpu, true)
+	makeErr := s.makeSliceOn(parent, devices, args, p)
+	p.endGPUCalls()
 	_, err = s.list(p) // the handles of removed devices are invalid
-	return struct{}{}, errors.Join(made, err)
+	return errors.Join(makeErr, err)
 }
 
 func (s *server) makeSliceOn(parent *device, devices []*device, args makeSliceArgs, p *progress) error {
@@ -82,12 +82,12 @@ func (s *server) makeSliceOn(parent *device, devices []*device, args makeSliceAr
 		if !isRemoved && len(g.compute) > 0 {
 			continue // an instance without compute instances is what an interrupted call has left
 		}
-		p.call(parent.gpu, true) // the time limit is for one instance
+		p.beginGPUCall(parent.gpu, true) // the time limit is for one instance
 		if err := g.destroy(); err != nil {
 			return fmt.Errorf("remove the slice at %d: %w", g.info.Placement.Start, err)
 		}
 	}
-	p.call(parent.gpu, true)
+	p.beginGPUCall(parent.gpu, true)
 	return s.createInstance(parent, wanted, args.Start)
 }
 
@@ -146,11 +146,9 @@ func instancesOf(parent *device, profiles []migProfile) (found []gpuInstance) {
 			continue
 		}
 		for _, instance := range list {
-			info, ret := instance.GetInfo()
-			if ret != nvml.SUCCESS {
-				continue
+			if info, ret := instance.GetInfo(); ret == nvml.SUCCESS {
+				found = append(found, gpuInstance{instance, info, computeInstancesOf(instance)})
 			}
-			found = append(found, gpuInstance{instance, info, computeInstancesOf(instance)})
 		}
 	}
 	return found
@@ -180,7 +178,7 @@ var migSymbols = []string{
 // migProfilesOf returns the profiles of a GPU in MIG mode; nil: this process makes no slices, or the driver is
 // too old.
 func (s *server) migProfilesOf(d *device) (profiles []migProfile) {
-	if !s.settings.MakeSlices || slices.ContainsFunc(migSymbols, func(symbol string) bool { return !s.lib.has(symbol) }) {
+	if !s.settings.MakeSlices || !s.lib.hasAll(migSymbols...) {
 		return nil
 	}
 	for kind := range nvml.GPU_INSTANCE_PROFILE_COUNT {

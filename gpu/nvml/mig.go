@@ -32,14 +32,14 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 			d.sliceable.Profiles = append(d.sliceable.Profiles, p.MIGProfile)
 		}
 	}
-	if s.lib.has("nvmlDeviceGetMaxMigDeviceCount") && s.lib.has("nvmlDeviceGetMigDeviceHandleByIndex") {
+	if s.lib.hasAll("nvmlDeviceGetMaxMigDeviceCount", "nvmlDeviceGetMigDeviceHandleByIndex") {
 		count, _ := d.GetMaxMigDeviceCount()
 		for i := range count {
 			handle, ret := d.GetMigDeviceHandleByIndex(i)
 			if ret != nvml.SUCCESS {
 				continue // no MIG device at this index
 			}
-			if device, ok := s.readMIGDevice(d, handle, i); ok {
+			if device := s.readMIGDevice(d, handle, i); device != nil {
 				found = append(found, device)
 			}
 		}
@@ -57,40 +57,38 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 	return found
 }
 
-func (s *server) readMIGDevice(parent *device, handle nvml.Device, index int) (*device, bool) {
-	info := parent.info
-	info.Index, info.Parent, info.Unusable = index, parent.info.UUID, ""
-	var ret nvml.Return
-	if info.UUID, ret = handle.GetUUID(); ret != nvml.SUCCESS {
-		return nil, false
+// readMIGDevice reads the description of a MIG device; nil: the description is incomplete.
+func (s *server) readMIGDevice(parent *device, handle nvml.Device, index int) *device {
+	uuid, ret := handle.GetUUID()
+	if ret != nvml.SUCCESS {
+		return nil
 	}
 	memory, ret := handle.GetMemoryInfo()
 	if ret != nvml.SUCCESS {
-		return nil, false
+		return nil
 	}
-	info.MemoryMiB = int64(memory.Total / mib) // #nosec G115 -- bytes of a memory
-	if info.Profile = s.migProfile(handle); info.Profile == "" {
-		return nil, false
+	info := parent.info.NewSlice(&gpu.MIGProfile{Name: s.migProfile(handle), MemoryMiB: int64(memory.Total / mib)}) // #nosec G115 -- bytes of a memory
+	if info.Profile == "" {
+		return nil
 	}
-	info.Model = parent.info.Model + " MIG " + info.Profile
-	info.Type = gpu.TypeName(info.Model)
+	info.UUID, info.Index = uuid, index
 	d := &device{Device: handle, gpu: parent.gpu, info: info}
-	if s.lib.has("nvmlDeviceGetGpuInstanceId") && s.lib.has("nvmlDeviceGetComputeInstanceId") {
+	if s.lib.hasAll("nvmlDeviceGetGpuInstanceId", "nvmlDeviceGetComputeInstanceId") {
 		d.mig.GPUInstance, _ = handle.GetGpuInstanceId()
 		d.mig.ComputeInstance, _ = handle.GetComputeInstanceId()
 	}
 	if parent.sliceable != nil {
 		instance, ret := parent.GetGpuInstanceById(d.mig.GPUInstance)
 		if ret != nvml.SUCCESS {
-			return nil, false
+			return nil
 		}
 		place, ret := instance.GetInfo()
 		if ret != nvml.SUCCESS {
-			return nil, false
+			return nil
 		}
 		d.info.MIGStart = int(place.Placement.Start)
 	}
-	return d, true
+	return d
 }
 
 // migNamePattern matches the end of a MIG device's name, such as "NVIDIA
@@ -105,7 +103,7 @@ func (s *server) migProfile(handle nvml.Device) string {
 			return found[1]
 		}
 	}
-	if !s.lib.has("nvmlDeviceGetAttributes_v2", "nvmlDeviceGetAttributes") {
+	if !s.lib.hasAny("nvmlDeviceGetAttributes_v2", "nvmlDeviceGetAttributes") {
 		return ""
 	}
 	a, ret := handle.GetAttributes()

@@ -73,7 +73,7 @@ func (d *Driver) probe(c *child, index int) {
 		return
 	}
 	d.cfg.Log.Info("the driver answers again for a GPU", "index", index)
-	d.devices.recover(index)
+	d.devices.markRecovered(index)
 	d.replaceChild()
 }
 

@@ -8,34 +8,27 @@ import (
 	"berth/gpu"
 )
 
-// processes lists the compute and graphics processes. GPUs with MIG enabled are
-// skipped in favour of their MIG devices.
-func (s *server) processes(report *progress) ([]gpu.Process, error) {
-	devices, err := s.listOnce(report)
-	if err != nil {
-		return nil, err
+// processesOf lists the compute and graphics processes of a device. The processes of a GPU in MIG mode are listed for
+// its MIG devices only.
+func (s *server) processesOf(d *device) (processes []gpu.Process) {
+	if d.migEnabled {
+		return nil
 	}
-	processes := []gpu.Process{}
-	for _, d := range devices {
-		if d.migEnabled {
-			continue
+	seen := map[uint32]int{} // index in processes, by PID
+	for _, p := range s.readProcesses(d) {
+		i, ok := seen[p.Pid]
+		if !ok {
+			i = len(processes)
+			seen[p.Pid] = i
+			processes = append(processes, gpu.Process{UUID: d.info.UUID, PID: int(p.Pid)})
 		}
-		report.call(d.gpu, false)
-		seen := map[uint32]int{}
-		for _, p := range s.processesOf(d) {
-			i, ok := seen[p.Pid]
-			if !ok {
-				i = len(processes)
-				seen[p.Pid] = i
-				processes = append(processes, gpu.Process{UUID: d.info.UUID, PID: int(p.Pid)})
-			}
-			processes[i].UsedMiB = max(processes[i].UsedMiB, usedMiB(p.UsedGpuMemory))
-		}
+		processes[i].UsedMiB = max(processes[i].UsedMiB, usedMiB(p.UsedGpuMemory))
 	}
-	return processes, nil
+	return processes
 }
 
-func (s *server) processesOf(d *device) (found []nvml.ProcessInfo) {
+// readProcesses returns the lists of all kinds of processes. A process may be in several lists.
+func (s *server) readProcesses(d *device) (found []nvml.ProcessInfo) {
 	for _, kind := range []struct {
 		symbol string
 		read   func() ([]nvml.ProcessInfo, nvml.Return)
@@ -44,7 +37,7 @@ func (s *server) processesOf(d *device) (found []nvml.ProcessInfo) {
 		{"nvmlDeviceGetGraphicsRunningProcesses", d.GetGraphicsRunningProcesses},
 		{"nvmlDeviceGetMPSComputeRunningProcesses", d.GetMPSComputeRunningProcesses},
 	} {
-		if !s.lib.has(kind.symbol+"_v3", kind.symbol+"_v2", kind.symbol) {
+		if !s.lib.hasAny(kind.symbol+"_v3", kind.symbol+"_v2", kind.symbol) {
 			continue
 		}
 		if list, ret := kind.read(); ret == nvml.SUCCESS {

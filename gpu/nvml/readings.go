@@ -40,21 +40,12 @@ var metricReaders = []metricReader{
 		v.set(gpu.MemoryUtilization, float64(u.Memory)*percent, ret)
 		return ret
 	}},
-	{"nvmlDeviceGetTemperature", func(d nvml.Device, v values) nvml.Return {
-		t, ret := d.GetTemperature(nvml.TEMPERATURE_GPU)
-		v.set(gpu.Temperature, float64(t), ret)
-		return ret
-	}},
+	readValue("nvmlDeviceGetTemperature", withArgument(nvml.Device.GetTemperature, nvml.TEMPERATURE_GPU), gpu.Temperature, 1),
 	readValue("nvmlDeviceGetPowerUsage", nvml.Device.GetPowerUsage, gpu.Power, milli),
 	readValue("nvmlDeviceGetEnforcedPowerLimit", nvml.Device.GetEnforcedPowerLimit, gpu.PowerLimit, milli),
 	readValue("nvmlDeviceGetTotalEnergyConsumption", nvml.Device.GetTotalEnergyConsumption, gpu.Energy, milli),
-	{"nvmlDeviceGetClockInfo", func(d nvml.Device, v values) nvml.Return {
-		sm, ret := d.GetClockInfo(nvml.CLOCK_SM)
-		v.set(gpu.SMClock, float64(sm)*megahertz, ret)
-		memory, ret := d.GetClockInfo(nvml.CLOCK_MEM)
-		v.set(gpu.MemoryClock, float64(memory)*megahertz, ret)
-		return ret
-	}},
+	readValue("nvmlDeviceGetClockInfo", withArgument(nvml.Device.GetClockInfo, nvml.CLOCK_SM), gpu.SMClock, megahertz),
+	readValue("nvmlDeviceGetClockInfo", withArgument(nvml.Device.GetClockInfo, nvml.CLOCK_MEM), gpu.MemoryClock, megahertz),
 	readValue("nvmlDeviceGetFanSpeed", nvml.Device.GetFanSpeed, gpu.FanSpeed, percent),
 	{"nvmlDeviceGetTotalEccErrors", func(d nvml.Device, v values) nvml.Return {
 		corrected, ret := d.GetTotalEccErrors(nvml.MEMORY_ERROR_TYPE_CORRECTED, nvml.VOLATILE_ECC)
@@ -71,16 +62,8 @@ var metricReaders = []metricReader{
 		return ret
 	}},
 	readValue("nvmlDeviceGetPcieReplayCounter", nvml.Device.GetPcieReplayCounter, gpu.PCIeReplays, 1),
-	{"nvmlDeviceGetPcieThroughput", func(d nvml.Device, v values) nvml.Return {
-		tx, ret := d.GetPcieThroughput(nvml.PCIE_UTIL_TX_BYTES)
-		v.set(gpu.PCIeTX, float64(tx)*kilobyte, ret)
-		if ret != nvml.SUCCESS {
-			return ret
-		}
-		rx, ret := d.GetPcieThroughput(nvml.PCIE_UTIL_RX_BYTES)
-		v.set(gpu.PCIeRX, float64(rx)*kilobyte, ret)
-		return ret
-	}},
+	readValue("nvmlDeviceGetPcieThroughput", withArgument(nvml.Device.GetPcieThroughput, nvml.PCIE_UTIL_TX_BYTES), gpu.PCIeTX, kilobyte),
+	readValue("nvmlDeviceGetPcieThroughput", withArgument(nvml.Device.GetPcieThroughput, nvml.PCIE_UTIL_RX_BYTES), gpu.PCIeRX, kilobyte),
 	{"nvmlDeviceGetFieldValues", readFields},
 }
 
@@ -93,55 +76,39 @@ func readValue[T int | uint32 | uint64](symbol string, read func(nvml.Device) (T
 	}}
 }
 
-// readings reads all devices. readings skips a device that is lost meanwhile.
-func (s *server) readings(p *progress) ([]gpu.Reading, error) {
-	devices, err := s.listOnce(p)
-	if err != nil {
-		return nil, err
-	}
-	readings := []gpu.Reading{}
-	for _, d := range devices {
-		p.call(d.gpu, false)
-		v, ok := s.readDeviceValues(d)
-		if !ok {
-			continue
-		}
-		readings = append(readings, gpu.Reading{UUID: d.info.UUID, At: time.Now(), Values: v})
-	}
-	return readings, nil
+// withArgument returns a function of NVML with a fixed argument, such as the kind of a clock.
+func withArgument[A any](read func(nvml.Device, A) (uint32, nvml.Return), argument A) func(nvml.Device) (uint32, nvml.Return) {
+	return func(d nvml.Device) (uint32, nvml.Return) { return read(d, argument) }
 }
 
-// usedMemory reads only the memory in use on each device, because some of the other values take 20 ms each.
-func (s *server) usedMemory(p *progress) ([]gpu.MemoryUse, error) {
-	devices, err := s.listOnce(p)
-	if err != nil {
-		return nil, err
+// usedMemoryOf reads only the memory in use on a device, because some of the other values take 20 ms each. The result is
+// empty after an error.
+func (s *server) usedMemoryOf(d *device) []gpu.MemoryUse {
+	v := values{}
+	if s.readMemory(d, v) != nvml.SUCCESS {
+		return nil
 	}
-	uses := []gpu.MemoryUse{}
-	for _, d := range devices {
-		p.call(d.gpu, false)
-		if v := (values{}); s.readMemory(d, v) == nvml.SUCCESS {
-			uses = append(uses, gpu.MemoryUse{UUID: d.info.UUID, UsedMiB: int64(v[gpu.MemoryUsed]) / mib})
-		}
-	}
-	return uses, nil
+	return []gpu.MemoryUse{{UUID: d.info.UUID, UsedMiB: int64(v[gpu.MemoryUsed]) / mib}}
 }
 
-func (s *server) readDeviceValues(d *device) (values, bool) {
+// readingOf reads all values of a device. The result is empty if the device is lost or has no values.
+func (s *server) readingOf(d *device) []gpu.Reading {
 	v := values{}
 	if ret := s.readMemory(d, v); ret != nvml.SUCCESS && ret != nvml.ERROR_NOT_SUPPORTED {
-		return nil, false
+		return nil
 	}
-	if d.info.Parent != "" {
-		return v, len(v) > 0
-	}
-	for _, p := range metricReaders {
-		if s.lib.has(p.symbol) && isLost(p.read(d.Device, v)) {
-			return nil, false
+	if d.info.Parent == "" { // a MIG device has only its memory
+		for _, r := range metricReaders {
+			if s.lib.has(r.symbol) && isLost(r.read(d.Device, v)) {
+				return nil
+			}
 		}
+		s.readThrottling(d, v)
 	}
-	s.readThrottling(d, v)
-	return v, len(v) > 0
+	if len(v) == 0 {
+		return nil
+	}
+	return []gpu.Reading{{UUID: d.info.UUID, At: time.Now(), Values: v}}
 }
 
 // readMemory prefers GetMemoryInfo_v2, which doesn't count the driver's reserved

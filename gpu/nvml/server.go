@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -40,12 +41,11 @@ type server struct {
 	outMu sync.Mutex
 	out   io.Writer
 
-	lib      *library
+	lib      *library // set by hello; after an error of hello, the parent sends no other request
 	settings settings
 
-	gpuMu     sync.Mutex // held by the request that calls GPUs; see progress
-	devicesMu sync.Mutex
-	devices   []*device // nil: not listed yet
+	gpuMu   sync.Mutex                // held by the request that calls GPUs; see progress
+	devices atomic.Pointer[[]*device] // of the latest list; nil: not listed yet
 
 	watched watchedDevices
 }
@@ -58,8 +58,8 @@ type progress struct {
 	isCalling bool   // the request holds server.gpuMu
 }
 
-// call must be called before the request calls a GPU.
-func (p *progress) call(gpu int, isWaking bool) {
+// beginGPUCall waits until no other request calls GPUs, and tells the parent which GPU this request calls next.
+func (p *progress) beginGPUCall(gpu int, isWaking bool) {
 	if !p.isCalling && !p.server.gpuMu.TryLock() {
 		p.send(step{GPU: noGPU, IsWaiting: true})
 		p.server.gpuMu.Lock()
@@ -68,8 +68,8 @@ func (p *progress) call(gpu int, isWaking bool) {
 	p.send(step{GPU: gpu, IsWaking: isWaking})
 }
 
-// done must be called when the request calls no more GPUs.
-func (p *progress) done() {
+// endGPUCalls tells the parent that the request calls no GPU any more, and lets other requests call GPUs.
+func (p *progress) endGPUCalls() {
 	if p.isCalling {
 		p.isCalling = false
 		p.send(step{GPU: noGPU})
@@ -103,7 +103,7 @@ func (s *server) answer(r request) {
 	answer := response{ID: r.ID}
 	p := &progress{server: s, id: r.ID}
 	result, err := s.dispatch(r, p)
-	p.done()
+	p.endGPUCalls()
 	if err == nil {
 		answer.Result, err = json.Marshal(result)
 	}
@@ -123,24 +123,21 @@ func (s *server) send(answer response) {
 }
 
 func (s *server) dispatch(r request, p *progress) (any, error) {
-	if r.Method != methodHello && s.lib == nil {
-		return nil, errNotOpen
-	}
 	switch r.Method {
 	case methodHello:
 		return decodeArgs(r, s.hello)
 	case methodInventory:
 		return s.inventory(p)
 	case methodReadings:
-		return s.readings(p)
+		return readEachDevice(s, p, s.readingOf)
 	case methodProcesses:
-		return s.processes(p)
+		return readEachDevice(s, p, s.processesOf)
 	case methodMemory:
-		return s.usedMemory(p)
+		return readEachDevice(s, p, s.usedMemoryOf)
 	case methodWatch:
 		return decodeArgs(r, func(args watchArgs) (watchReply, error) { return s.watch(args, p), nil })
 	case methodMakeSlice:
-		return decodeArgs(r, func(args makeSliceArgs) (struct{}, error) { return s.makeSlice(args, p) })
+		return decodeArgs(r, func(args makeSliceArgs) (struct{}, error) { return struct{}{}, s.makeSlice(args, p) })
 	default:
 		return nil, fmt.Errorf("method %q is unknown", r.Method)
 	}

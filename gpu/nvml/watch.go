@@ -29,7 +29,7 @@ func (s *server) watch(args watchArgs, p *progress) watchReply {
 		if d.info.Parent != "" {
 			continue
 		}
-		p.call(d.gpu, false)
+		p.beginGPUCall(d.gpu, false)
 		if _, ret := d.GetMemoryInfo(); isLost(ret) {
 			reply.Failed[d.gpu] = failure{IsLost: true, Error: ret.Error()}
 		}
@@ -44,7 +44,7 @@ func (s *server) collectEvents(devices []*device, wait time.Duration, p *progres
 	if set == nil {
 		return nil
 	}
-	p.done()
+	p.endGPUCalls()
 	for {
 		data, ret := set.Wait(uint32(wait.Milliseconds())) // #nosec G115 -- of the order of a second
 		if ret != nvml.SUCCESS {
@@ -62,12 +62,8 @@ const watchedEvents = nvml.EventTypeXidCriticalError | nvml.EventTypeSingleBitEc
 // eventSet returns the NVML event set with all devices, or nil if the driver
 // doesn't support events.
 func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
-	for _, symbol := range []string{"nvmlEventSetCreate", "nvmlEventSetFree", "nvmlDeviceRegisterEvents", "nvmlDeviceGetSupportedEventTypes"} {
-		if !s.lib.has(symbol) {
-			return nil
-		}
-	}
-	if !s.lib.has("nvmlEventSetWait_v2", "nvmlEventSetWait") {
+	if !s.lib.hasAll("nvmlEventSetCreate", "nvmlEventSetFree", "nvmlDeviceRegisterEvents", "nvmlDeviceGetSupportedEventTypes") ||
+		!s.lib.hasAny("nvmlEventSetWait_v2", "nvmlEventSetWait") {
 		return nil
 	}
 	w := &s.watched
@@ -82,7 +78,7 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 		if d.info.Parent != "" || w.registered[d.info.UUID] {
 			continue
 		}
-		p.call(d.gpu, false)
+		p.beginGPUCall(d.gpu, false)
 		supported, ret := d.GetSupportedEventTypes()
 		if ret != nvml.SUCCESS || supported&watchedEvents == 0 || d.RegisterEvents(supported&watchedEvents, w.events) == nvml.SUCCESS {
 			w.registered[d.info.UUID] = true

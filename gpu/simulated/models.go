@@ -2,6 +2,7 @@ package simulated
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -76,8 +77,8 @@ func Parse(s string) (Simulation, error) {
 	if !ok || name == "" {
 		return Simulation{}, fmt.Errorf("simulated GPUs %q: want MODEL:COUNT, such as %s:8", s, models[0].Type())
 	}
-	model, ok := modelOf(name)
-	if !ok {
+	at := slices.IndexFunc(models, func(m Model) bool { return gpu.Matches(name, &gpu.Info{Type: m.Type()}) })
+	if at < 0 {
 		return Simulation{}, fmt.Errorf("simulated GPUs %q: no model %q; known are %s",
 			s, name, strings.Join(Types(), ", "))
 	}
@@ -86,14 +87,5 @@ func Parse(s string) (Simulation, error) {
 		return Simulation{}, fmt.Errorf("simulated GPUs %q: the count must be a whole number from 1 to %d, not %q",
 			s, MaxCount, number)
 	}
-	return Simulation{Model: model, Count: count}, nil
-}
-
-func modelOf(name string) (Model, bool) {
-	for _, m := range models {
-		if gpu.MatchType(name, m.Type()) {
-			return m, true
-		}
-	}
-	return Model{}, false
+	return Simulation{Model: models[at], Count: count}, nil
 }

@@ -121,16 +121,13 @@ func pciBusID(node string, index int) string {
 }
 
 func simulatedNVLinks(model Model, i, j int) int {
-	if i/perBoard != j/perBoard {
+	switch {
+	case i/perBoard != j/perBoard:
 		return 0
-	}
-	switch model.NVLinkTopology {
-	case NVSwitch:
-		return model.NVLinks
-	case HybridCubeMesh:
+	case model.NVLinkTopology == HybridCubeMesh:
 		return cubeMesh[i%perBoard][j%perBoard]
 	default:
-		return 0
+		return model.NVLinks
 	}
 }
 
