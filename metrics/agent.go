@@ -56,17 +56,17 @@ var (
 )
 
 // readGuard returns no error: a guard that doesn't answer is a valid reading.
-func (m *Metrics) readGuard(ctx context.Context) (guardStatus, error) {
+func (m *Metrics) readGuard(ctx context.Context) (*guardStatus, error) {
 	g, err := m.Guard(ctx)
-	return guardStatus{Guard: g, isUp: err == nil}, nil
+	return &guardStatus{Guard: g, isUp: err == nil}, nil
 }
 
 // collectGuard sends nothing before the guard was asked for the first time.
 func (m *Metrics) collectGuard(ch chan<- prometheus.Metric) {
-	if m.guard.age() > staleAfter*m.ReadInterval {
+	g := m.guard.get(maxReadingAge)
+	if g == nil {
 		return
 	}
-	g := m.guard.get(staleAfter * m.ReadInterval)
 	guardUp.send(ch, boolValue(g.isUp))
 	if g.isUp {
 		guardEntries.send(ch, float64(g.Entries))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
 // apiCounters counts requests to the API.
@@ -20,21 +21,18 @@ type apiCounters struct {
 // waits for a leader or for an image takes much longer.
 var requestBuckets = []float64{.001, .005, .02, .1, .5, 2, 10, 60}
 
-func newAPICounters() *apiCounters {
+func newAPICounters(registry prometheus.Registerer) *apiCounters {
+	register := promauto.With(registry)
 	return &apiCounters{
-		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "berth_api_requests_total",
+		requests: register.NewCounterVec(prometheus.CounterOpts{Name: "berth_api_requests_total",
 			Help: "Answered requests, by route, method and class of the status."}, []string{"route", "method", "code"}),
-		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "berth_api_request_duration_seconds",
+		duration: register.NewHistogramVec(prometheus.HistogramOpts{Name: "berth_api_request_duration_seconds",
 			Help: "Time to answer, without streams and long polls.", Buckets: requestBuckets}, []string{"method"}),
-		inFlight: prometheus.NewGauge(prometheus.GaugeOpts{Name: "berth_api_requests_in_flight",
+		inFlight: register.NewGauge(prometheus.GaugeOpts{Name: "berth_api_requests_in_flight",
 			Help: "Requests without an answer yet, without streams and long polls."}),
-		streams: prometheus.NewGauge(prometheus.GaugeOpts{Name: "berth_api_open_streams",
+		streams: register.NewGauge(prometheus.GaugeOpts{Name: "berth_api_open_streams",
 			Help: "Open streams and long polls."}),
 	}
-}
-
-func (c *apiCounters) collectors() []prometheus.Collector {
-	return []prometheus.Collector{c.requests, c.duration, c.inFlight, c.streams}
 }
 
 var methods = []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions}

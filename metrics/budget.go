@@ -1,8 +1,6 @@
 package metrics
 
 import (
-	"time"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"berth/model"
@@ -29,14 +27,8 @@ const microUSD = 1e6
 
 func usd(micro int64) float64 { return float64(micro) / microUSD }
 
-func (m *Metrics) collectBudgets(ch chan<- prometheus.Metric) {
-	view, now := m.View(), time.Now()
-	cluster := view.Cluster()
-	if !m.isLeader() || cluster == nil {
-		return
-	}
-	killSwitch.send(ch, boolValue(cluster.KillSwitch), "cluster", "")
-	money := view.Money(now)
+func sendBudgets(ch chan<- prometheus.Metric, view state.View, money state.Money) {
+	killSwitch.send(ch, boolValue(view.Cluster().KillSwitch), "cluster", "")
 	if b := money.ClusterGauge(); b != nil {
 		sendBudget(ch, "", b)
 	}

@@ -308,8 +308,8 @@ func TestMidnight(t *testing.T) {
 	})
 }
 
-// A guard that doesn't answer is shown as down and delays no scrape. Without a guard there are
-// no metrics of a guard.
+// A guard that doesn't answer is shown as down and delays no scrape. Before the first question there
+// are no metrics of the guard.
 func TestGuard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := config(newWorld(t), "node-1", &reader{Fake: gputest.New("Tesla T4", 1)})

@@ -1,8 +1,6 @@
 package metrics
 
 import (
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,6 +8,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state"
+	"berth/state/fit"
 )
 
 var (
@@ -38,7 +37,7 @@ var phases = []model.Phase{
 
 var kinds = []model.RunKind{model.KindInteractive, model.KindJob, model.KindExternal}
 
-// collectCluster runs on the leader only: other servers may have an older state.
+// collectCluster sends the metrics of the whole cluster, on the leader only: other servers may have an older state.
 func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	if !m.isLeader() {
 		return
@@ -46,6 +45,12 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	view := m.View()
 	sendDevices(ch, view, sendNodes(ch, view))
 	sendRuns(ch, view)
+	if view.Cluster() != nil {
+		money := view.Money(time.Now())
+		sendBudgets(ch, view, money)
+		sendLeases(ch, money)
+		sendHistory(ch, view, m.History())
+	}
 }
 
 // sendNodes also returns which nodes accept new runs.
@@ -68,7 +73,7 @@ func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 		if !n.FencedAt.IsZero() {
 			nodeFenced.send(ch, 1, n.ID)
 		}
-		accepting[n.ID] = n.Ready && n.Reachable && !n.Cordoned && !n.Draining && n.FencedAt.IsZero()
+		accepting[n.ID] = fit.NodeStatus(n) == 0
 	}
 	for name, number := range status {
 		nodeCount.send(ch, float64(number), name)
@@ -110,16 +115,13 @@ func sendDevices(ch chan<- prometheus.Metric, view state.View, accepting map[str
 }
 
 func sendRuns(ch chan<- prometheus.Metric, view state.View) {
-	counts := map[model.RunKind]map[model.Phase]int{}
+	counts := map[[2]string]int{} // by kind and phase
 	for r := range view.AllRuns() {
-		if counts[r.Kind] == nil {
-			counts[r.Kind] = map[model.Phase]int{}
-		}
-		counts[r.Kind][r.Phase]++
+		counts[[2]string{string(r.Kind), string(r.Phase)}]++
 	}
 	for _, k := range kinds {
 		for _, p := range phases {
-			runsByPhase.send(ch, float64(counts[k][p]), string(k), string(p))
+			runsByPhase.send(ch, float64(counts[[2]string{string(k), string(p)}]), string(k), string(p))
 		}
 	}
 	byReason, byWorkspace := map[string]int{}, map[string]int{}
@@ -131,19 +133,12 @@ func sendRuns(ch chan<- prometheus.Metric, view state.View) {
 			oldest = r.Times.Created
 		}
 	}
-	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
-		runsPendingByReason.send(ch, float64(byReason[reason]), reason)
+	for reason, n := range byReason {
+		runsPendingByReason.send(ch, float64(n), reason)
 	}
-	since := 0.0
-	if !oldest.IsZero() {
-		since = float64(oldest.UnixMilli()) / 1000
-	}
-	runsOldestPending.send(ch, since)
+	runsOldestPending.send(ch, unixSeconds(oldest))
 	for w := range view.Workspaces("") {
-		n := 0
-		for range view.ActiveRuns(w.ID) {
-			n++
-		}
+		n := state.CountRuns(view, state.RunScope{Workspace: w.ID}, state.RunsActive).Runs
 		if n == 0 && !w.DeletedAt.IsZero() {
 			continue
 		}

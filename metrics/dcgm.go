@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -25,7 +26,7 @@ func (n DCGMNames) IsValid() bool { return n == "" || n == DCGM48 || n == DCGM49
 // dashboards for the old names use either.
 var (
 	dcgmLabels    = []string{"gpu", "UUID", "pci_bus_id", "device", "modelName", "hostname"}
-	dcgmOldLabels = append(dcgmLabels[:len(dcgmLabels):len(dcgmLabels)], "Hostname")
+	dcgmOldLabels = slices.Concat(dcgmLabels, []string{"Hostname"})
 )
 
 // dcgmFamily shows a quantity under a name of dcgm-exporter. A reading divided by unit is the value.
@@ -85,7 +86,7 @@ func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 		return
 	}
 	view := m.View()
-	for _, r := range m.readings.get(staleAfter * m.ReadInterval) {
+	for _, r := range m.readings.get(maxReadingAge) {
 		d := view.Device(r.UUID)
 		if d == nil || d.Parent != "" {
 			continue // dcgm-exporter has other labels for MIG slices
@@ -93,7 +94,7 @@ func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 		index := strconv.Itoa(d.Index)
 		labels := []string{index, d.UUID, d.PCIBusID, "nvidia" + index, d.Model, m.Host}
 		if m.DCGM != DCGM49 {
-			m.sendDCGM(ch, dcgmOldFamilies, &r, append(labels[:len(labels):len(labels)], m.Host))
+			m.sendDCGM(ch, dcgmOldFamilies, &r, slices.Concat(labels, []string{m.Host}))
 		}
 		if m.DCGM != DCGM48 {
 			m.sendDCGM(ch, dcgmNewFamilies, &r, labels)

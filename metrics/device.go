@@ -33,7 +33,7 @@ func (m *Metrics) collectDevices(ch chan<- prometheus.Metric) {
 		deviceHeldRatio.send(ch, float64(d.HeldMilli())/gpu.MilliPerDevice, d.UUID)
 		deviceBlocked.send(ch, boolValue(d.Blocked != ""), d.UUID)
 	}
-	for _, r := range m.readings.get(staleAfter * m.ReadInterval) {
+	for _, r := range m.readings.get(maxReadingAge) {
 		collectReading(ch, r)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"berth/gpu"
 )
@@ -18,11 +19,7 @@ var (
 // collectDriver reads the status of earlier calls and doesn't call the driver.
 func (m *Metrics) collectDriver(ch chan<- prometheus.Metric) {
 	s := m.GPU.Status()
-	last := 0.0
-	if !s.LastSuccess.IsZero() {
-		last = float64(s.LastSuccess.UnixMilli()) / 1000
-	}
-	driverLastSuccess.send(ch, last)
+	driverLastSuccess.send(ch, unixSeconds(s.LastSuccess))
 	driverUnresponsive.send(ch, boolValue(s.Unresponsive))
 	driverRestarts.send(ch, float64(s.Restarts))
 }
@@ -40,8 +37,8 @@ type driverEvents struct {
 	last map[string]float64 // code of the latest error of each device
 }
 
-func newDriverEvents() *driverEvents {
-	return &driverEvents{last: map[string]float64{}, events: prometheus.NewCounterVec(prometheus.CounterOpts{
+func newDriverEvents(registry prometheus.Registerer) *driverEvents {
+	return &driverEvents{last: map[string]float64{}, events: promauto.With(registry).NewCounterVec(prometheus.CounterOpts{
 		Name: "berth_device_events_total",
 		Help: "Events of the device that the driver has reported since the daemon started, by kind.",
 	}, []string{"device", "kind"})}

@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"regexp"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -37,6 +38,14 @@ func boolValue(b bool) float64 {
 		return 1
 	}
 	return 0
+}
+
+// unixSeconds returns the value of a timestamp metric; 0 for the zero time.
+func unixSeconds(t time.Time) float64 {
+	if t.IsZero() {
+		return 0
+	}
+	return float64(t.UnixMilli()) / 1000
 }
 
 func milliToCores(milli int64) float64 { return float64(milli) / 1000 }

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"berth/state"
 )
 
 // History is the status of the deletion of old runs (docs/operator-guide.md, history).
@@ -18,16 +20,12 @@ var (
 	historyFailed    = gauge("history_failed", "Whether the last export of ended runs failed, which keeps them in the state: 1 or 0; sent by the leader.")
 )
 
-func (m *Metrics) collectHistory(ch chan<- prometheus.Metric) {
-	if !m.isLeader() || m.View().Cluster() == nil || m.History == nil {
-		return
-	}
-	h := m.History()
+func sendHistory(ch chan<- prometheus.Metric, view state.View, h History) {
 	historyRetention.send(ch, h.Retention.Seconds())
 	historyFailed.send(ch, boolValue(h.Failed))
 	oldest := 0.0
-	for r := range m.View().FoldableRuns(time.Now()) {
-		oldest = float64(r.Times.Ended.UnixMilli()) / 1000
+	for r := range view.FoldableRuns(time.Now()) {
+		oldest = unixSeconds(r.Times.Ended)
 		break
 	}
 	historyOldest.send(ch, oldest)

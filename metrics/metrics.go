@@ -29,26 +29,24 @@ type Config struct {
 	Node    string // id of this host's node
 	View    func() state.View
 	// Ready is closed once View has all entries that were committed before this daemon
-	// started. Earlier events aren't counted. nil: View has all of them.
-	Ready        <-chan struct{}
-	Raft         func() Raft
-	Agent        func() Agent
-	GPU          gpu.Driver
-	RunReadings  func() []model.RunReading             // of this host; nil: none
-	Disks        func(context.Context) ([]Disk, error) // nil: no disks
-	Guard        func(context.Context) (Guard, error)  // nil: no guard; an error: the guard doesn't answer
-	History      func() History                        // nil: no history
-	Snapshots    func() Snapshots                      // nil: no snapshots
-	ReadInterval time.Duration                         // of Readings, Disks and Guard; 0: 10 s
-	DCGM         DCGMNames                             // names of dcgm-exporter that readings have too
-	Host         string                                // name of this host, for DCGM only
+	// started. Earlier events aren't counted.
+	Ready       <-chan struct{}
+	Raft        func() Raft
+	Agent       func() Agent
+	GPU         gpu.Driver
+	RunReadings func() []model.RunReading // of this host
+	Disks       func(context.Context) ([]Disk, error)
+	Guard       func(context.Context) (Guard, error) // an error: the guard doesn't answer
+	History     func() History
+	Snapshots   func() Snapshots
+	DCGM        DCGMNames // names of dcgm-exporter that readings have too
+	Host        string    // name of this host, for DCGM only
 }
 
 const (
-	defaultReadInterval = 10 * time.Second
-	readTimeout         = 5 * time.Second
-	// staleAfter is the number of read intervals after which a reading isn't shown any more.
-	staleAfter = 3
+	readInterval  = 10 * time.Second // of Readings, Disks and Guard
+	readTimeout   = 5 * time.Second
+	maxReadingAge = 3 * readInterval // an older reading isn't shown
 	// eventInterval is the time between two counts of new events. The state must not drop
 	// its oldest events within this time.
 	eventInterval = time.Second
@@ -63,7 +61,7 @@ type Metrics struct {
 	handler      http.Handler
 	readings     cachedReading[[]gpu.Reading]
 	disks        cachedReading[[]Disk]
-	guard        cachedReading[guardStatus]
+	guard        cachedReading[*guardStatus]
 	runs         *runCounters
 	api          *apiCounters
 	driverEvents *driverEvents
@@ -71,21 +69,13 @@ type Metrics struct {
 
 // New registers all metrics. Readings of devices, disks and the guard need Run.
 func New(c Config) *Metrics {
-	if c.ReadInterval == 0 {
-		c.ReadInterval = defaultReadInterval
-	}
-	m := &Metrics{Config: c, runs: newRunCounters(), api: newAPICounters(), driverEvents: newDriverEvents()}
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(
-		collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		m.driverEvents.events,
-	)
-	registry.MustRegister(m.api.collectors()...)
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m := &Metrics{Config: c, runs: newRunCounters(), api: newAPICounters(registry), driverEvents: newDriverEvents(registry)}
 	for _, collect := range []collector{
 		func(ch chan<- prometheus.Metric) { buildInfo.send(ch, 1, m.Version) },
 		m.collectRaft, m.collectAgent, m.collectGuard, m.collectDriver, m.driverEvents.collectErrors, m.collectDevices, m.collectDCGM,
-		m.collectRuns, m.collectRunLoad, m.collectNode, m.collectCluster, m.collectBudgets, m.collectLeases, m.collectHistory, m.collectSnapshots,
+		m.collectRuns, m.collectRunLoad, m.collectNode, m.collectCluster, m.collectSnapshots,
 	} {
 		registry.MustRegister(collect)
 	}
@@ -104,21 +94,15 @@ func (m *Metrics) Handler() http.Handler { return m.handler }
 // scrape shows the latest readings and never waits for a driver or a disk.
 func (m *Metrics) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
-	loops.Go(func() { m.readings.refresh(ctx, m.ReadInterval, m.GPU.Readings) })
-	if m.Disks != nil {
-		loops.Go(func() { m.disks.refresh(ctx, m.ReadInterval, m.Disks) })
-	}
-	if m.Guard != nil {
-		loops.Go(func() { m.guard.refresh(ctx, m.ReadInterval, m.readGuard) })
-	}
+	loops.Go(func() { m.readings.refresh(ctx, readInterval, m.GPU.Readings) })
+	loops.Go(func() { m.disks.refresh(ctx, readInterval, m.Disks) })
+	loops.Go(func() { m.guard.refresh(ctx, readInterval, m.readGuard) })
 	loops.Go(func() {
-		if m.Ready != nil {
-			select {
-			case <-m.Ready:
-			case <-ctx.Done():
-			}
+		select {
+		case <-m.Ready:
+			runEvery(ctx, eventInterval, func() { m.runs.countNewEvents(m) })
+		case <-ctx.Done():
 		}
-		runEvery(ctx, eventInterval, func() { m.runs.countNewEvents(m) })
 	})
 	loops.Wait()
 	return nil
@@ -167,7 +151,7 @@ func (c *cachedReading[T]) age() time.Duration {
 func (c *cachedReading[T]) get(maxAge time.Duration) (value T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.readAt.IsZero() || time.Since(c.readAt) > maxAge {
+	if time.Since(c.readAt) > maxAge {
 		return value
 	}
 	return c.value

@@ -3,7 +3,6 @@ package metrics
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"berth/model"
 	"berth/state"
 )
 
@@ -34,7 +33,7 @@ var (
 )
 
 func (m *Metrics) collectNode(ch chan<- prometheus.Metric) {
-	for _, d := range m.disks.get(staleAfter * m.ReadInterval) {
+	for _, d := range m.disks.get(maxReadingAge) {
 		diskSize.send(ch, float64(d.Size), m.Node, d.Name)
 		diskFree.send(ch, float64(d.Free), m.Node, d.Name)
 	}
@@ -49,20 +48,14 @@ func (m *Metrics) collectNode(ch chan<- prometheus.Metric) {
 	nodeCordoned.send(ch, boolValue(n.Cordoned), n.ID)
 	nodeDraining.send(ch, boolValue(n.Draining), n.ID)
 	nodeWeakIsolation.send(ch, boolValue(f.Weakness != ""), n.ID)
-	nodeLastReport.send(ch, float64(n.UpdatedAt.UnixMilli())/1000, n.ID)
-	var used model.Resources
-	for r := range view.NodeRuns(n.ID) {
-		if r.Phase.IsActive() {
-			used.CPUMilli += r.Resources.CPUMilli
-			used.MemoryMiB += r.Resources.MemoryMiB
-		}
-	}
+	nodeLastReport.send(ch, unixSeconds(n.UpdatedAt), n.ID)
+	used := state.UsedCapacity(view, n.ID)
 	nodeCPUAllocatable.send(ch, milliToCores(f.CPUMilli), n.ID)
 	nodeCPUAllocated.send(ch, milliToCores(used.CPUMilli), n.ID)
 	nodeMemoryAllocatable.send(ch, mibToBytes(f.MemoryMiB), n.ID)
 	nodeMemoryAllocated.send(ch, mibToBytes(used.MemoryMiB), n.ID)
 	nodeStorageAllocatable.send(ch, mibToBytes(f.StorageMiB), n.ID)
-	nodeStorageAllocated.send(ch, mibToBytes(state.UsedCapacity(view, n.ID).StorageMiB), n.ID)
+	nodeStorageAllocated.send(ch, mibToBytes(used.StorageMiB), n.ID)
 	size := map[string]int64{} // several names may have one content
 	for _, image := range n.Images {
 		size[image.Digest] = image.Size

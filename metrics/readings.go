@@ -6,24 +6,14 @@ import (
 	"berth/gpu"
 )
 
-// The families of readings.
+// The families with several series for each device.
 var (
-	deviceUtilization       = deviceFamily(gauge, "utilization_ratio", "Share of the time in which the compute units had work, 0 to 1.")
-	deviceMemoryUtilization = deviceFamily(gauge, "memory_utilization_ratio", "Share of the time in which the memory was read or written, 0 to 1.")
-	deviceMemory            = deviceFamily(gauge, "memory_bytes", "Memory of the device, by use.", "use")
-	deviceTemperature       = deviceFamily(gauge, "temperature_celsius", "Temperature, by sensor.", "sensor")
-	devicePower             = deviceFamily(gauge, "power_watts", "Power consumption.")
-	devicePowerLimit        = deviceFamily(gauge, "power_limit_watts", "Limit of the power consumption.")
-	deviceEnergy            = deviceFamily(counter, "energy_joules_total", "Energy consumption since the driver was loaded.")
-	deviceClock             = deviceFamily(gauge, "clock_hertz", "Clock frequency.", "clock")
-	deviceFanSpeed          = deviceFamily(gauge, "fan_speed_ratio", "Fan speed, 0 to 1.")
-	deviceECCErrors         = deviceFamily(counter, "ecc_errors_total", "Memory errors since the driver was loaded.", "kind")
-	deviceRemappedRows      = deviceFamily(gauge, "remapped_rows", "Memory rows that were replaced permanently.")
-	deviceRowRemapPending   = deviceFamily(gauge, "row_remap_pending", "Whether memory rows will be replaced at the next reset: 1 or 0.")
-	deviceRowRemapFailed    = deviceFamily(gauge, "row_remap_failed", "Whether the replacement of a memory row failed: 1 or 0.")
-	devicePCIeReplays       = deviceFamily(counter, "pcie_replays_total", "PCIe packets that were sent again since the driver was loaded.")
-	devicePCIeTraffic       = deviceFamily(gauge, "pcie_bytes_per_second", "PCIe traffic, as seen from the device.", "direction")
-	deviceThrottled         = deviceFamily(gauge, "throttled", "Whether this reason reduces the clock frequencies: 1 or 0.", "reason")
+	deviceMemory      = deviceFamily(gauge, "memory_bytes", "Memory of the device, by use.", "use")
+	deviceTemperature = deviceFamily(gauge, "temperature_celsius", "Temperature, by sensor.", "sensor")
+	deviceClock       = deviceFamily(gauge, "clock_hertz", "Clock frequency.", "clock")
+	deviceECCErrors   = deviceFamily(counter, "ecc_errors_total", "Memory errors since the driver was loaded.", "kind")
+	devicePCIeTraffic = deviceFamily(gauge, "pcie_bytes_per_second", "PCIe traffic, as seen from the device.", "direction")
+	deviceThrottled   = deviceFamily(gauge, "throttled", "Whether this reason reduces the clock frequencies: 1 or 0.", "reason")
 )
 
 func deviceFamily(kind func(name, help string, labels ...string) family, name, help string, labels ...string) family {
@@ -37,24 +27,24 @@ var quantityFamilies = []struct {
 	family   family
 	label    string
 }{
-	{gpu.Utilization, deviceUtilization, ""},
-	{gpu.MemoryUtilization, deviceMemoryUtilization, ""},
+	{gpu.Utilization, deviceFamily(gauge, "utilization_ratio", "Share of the time in which the compute units had work, 0 to 1."), ""},
+	{gpu.MemoryUtilization, deviceFamily(gauge, "memory_utilization_ratio", "Share of the time in which the memory was read or written, 0 to 1."), ""},
 	{gpu.MemoryUsed, deviceMemory, "used"},
 	{gpu.MemoryFree, deviceMemory, "free"},
 	{gpu.Temperature, deviceTemperature, "gpu"},
 	{gpu.MemoryTemperature, deviceTemperature, "memory"},
-	{gpu.Power, devicePower, ""},
-	{gpu.PowerLimit, devicePowerLimit, ""},
-	{gpu.Energy, deviceEnergy, ""},
+	{gpu.Power, deviceFamily(gauge, "power_watts", "Power consumption."), ""},
+	{gpu.PowerLimit, deviceFamily(gauge, "power_limit_watts", "Limit of the power consumption."), ""},
+	{gpu.Energy, deviceFamily(counter, "energy_joules_total", "Energy consumption since the driver was loaded."), ""},
 	{gpu.SMClock, deviceClock, "sm"},
 	{gpu.MemoryClock, deviceClock, "memory"},
-	{gpu.FanSpeed, deviceFanSpeed, ""},
+	{gpu.FanSpeed, deviceFamily(gauge, "fan_speed_ratio", "Fan speed, 0 to 1."), ""},
 	{gpu.ECCCorrected, deviceECCErrors, "corrected"},
 	{gpu.ECCUncorrected, deviceECCErrors, "uncorrected"},
-	{gpu.RemappedRows, deviceRemappedRows, ""},
-	{gpu.RemapPending, deviceRowRemapPending, ""},
-	{gpu.RemapFailed, deviceRowRemapFailed, ""},
-	{gpu.PCIeReplays, devicePCIeReplays, ""},
+	{gpu.RemappedRows, deviceFamily(gauge, "remapped_rows", "Memory rows that were replaced permanently."), ""},
+	{gpu.RemapPending, deviceFamily(gauge, "row_remap_pending", "Whether memory rows will be replaced at the next reset: 1 or 0."), ""},
+	{gpu.RemapFailed, deviceFamily(gauge, "row_remap_failed", "Whether the replacement of a memory row failed: 1 or 0."), ""},
+	{gpu.PCIeReplays, deviceFamily(counter, "pcie_replays_total", "PCIe packets that were sent again since the driver was loaded."), ""},
 	{gpu.PCIeTX, devicePCIeTraffic, "tx"},
 	{gpu.PCIeRX, devicePCIeTraffic, "rx"},
 	{gpu.RecoveryAction, deviceRecoveryAction, ""},

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"berth/model"
 	"berth/state"
@@ -21,7 +22,9 @@ type runCounters struct {
 	starts, ends                     *prometheus.CounterVec
 	restarts, evictions              prometheus.Counter
 	pendingTime, pullTime, startTime prometheus.Histogram
-	leases                           leaseCounters
+	deniedRenewals                   *prometheus.CounterVec
+	expiredLeases, unpaidTime        prometheus.Counter
+	registry                         *prometheus.Registry // has all of these, so that collectRuns can send them after the count
 
 	mu        sync.Mutex
 	lastEvent string // id; empty: no event was read yet
@@ -34,22 +37,27 @@ var startBuckets = []float64{.05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300, 1800}
 var waitBuckets = []float64{.01, .1, 1, 10, 60, 300, 900, 3600, 4 * 3600, 12 * 3600, 24 * 3600}
 
 func newRunCounters() *runCounters {
+	registry := prometheus.NewRegistry()
+	register := promauto.With(registry)
+	counterOpts := func(name, help string) prometheus.CounterOpts {
+		return prometheus.CounterOpts{Name: "berth_" + name, Help: help + "; counted by the leader."}
+	}
 	histogram := func(name, help string, buckets []float64) prometheus.Histogram {
-		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: "berth_run_" + name, Help: help, Buckets: buckets})
+		return register.NewHistogram(prometheus.HistogramOpts{Name: "berth_" + name, Help: help + "; counted by the leader.", Buckets: buckets})
 	}
 	c := &runCounters{
-		starts: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "berth_run_starts_total",
-			Help: "Runs that reached the phase running; counted by the leader."}, []string{"kind"}),
-		ends: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "berth_run_ends_total",
-			Help: "Runs that ended, by phase and reason; counted by the leader."}, []string{"phase", "reason"}),
-		restarts: prometheus.NewCounter(prometheus.CounterOpts{Name: "berth_run_restarts_total",
-			Help: "Runs that a restart policy has created; counted by the leader."}),
-		evictions: prometheus.NewCounter(prometheus.CounterOpts{Name: "berth_run_evictions_total",
-			Help: "Runs that were stopped to start again elsewhere because a GPU was broken; counted by the leader."}),
-		pendingTime: histogram("pending_seconds", "Time from a run's creation to its placement; counted by the leader.", waitBuckets),
-		pullTime:    histogram("pull_seconds", "Time to pull a run's image, where a pull was needed; counted by the leader.", startBuckets),
-		startTime:   histogram("start_seconds", "Time from a run's placement to the phase running; counted by the leader.", startBuckets),
-		leases:      newLeaseCounters(),
+		starts:      register.NewCounterVec(counterOpts("run_starts_total", "Runs that reached the phase running"), []string{"kind"}),
+		ends:        register.NewCounterVec(counterOpts("run_ends_total", "Runs that ended, by phase and reason"), []string{"phase", "reason"}),
+		restarts:    register.NewCounter(counterOpts("run_restarts_total", "Runs that a restart policy has created")),
+		evictions:   register.NewCounter(counterOpts("run_evictions_total", "Runs that were stopped to start again elsewhere because a GPU was broken")),
+		pendingTime: histogram("run_pending_seconds", "Time from a run's creation to its placement", waitBuckets),
+		pullTime:    histogram("run_pull_seconds", "Time to pull a run's image, where a pull was needed", startBuckets),
+		startTime:   histogram("run_start_seconds", "Time from a run's placement to the phase running", startBuckets),
+		deniedRenewals: register.NewCounterVec(
+			counterOpts("lease_renewals_denied_total", "Runs whose lease wasn't renewed, by the budget that couldn't pay"), []string{"code"}),
+		expiredLeases: register.NewCounter(counterOpts("leases_expired_total", "Runs that ended because their lease did")),
+		unpaidTime:    register.NewCounter(counterOpts("unpaid_seconds_total", "Time that ended runs have lived beyond their paid time")),
+		registry:      registry,
 	}
 	for _, k := range kinds {
 		c.starts.WithLabelValues(string(k))
@@ -57,31 +65,23 @@ func newRunCounters() *runCounters {
 	return c
 }
 
-func (c *runCounters) collectors() []prometheus.Collector {
-	return append(c.leases.collectors(), c.starts, c.ends, c.restarts, c.evictions, c.pendingTime, c.pullTime, c.startTime)
-}
-
 // collectRuns counts new events before it sends the counts.
 func (m *Metrics) collectRuns(ch chan<- prometheus.Metric) {
 	m.runs.countNewEvents(m)
-	for _, counter := range m.runs.collectors() {
-		counter.Collect(ch)
-	}
+	m.runs.registry.Collect(ch)
 }
 
-// countNewEvents counts the events since the last call. The first call counts none.
+// countNewEvents counts the events since the last call. The first call after m.Ready is closed counts none.
 func (c *runCounters) countNewEvents(m *Metrics) {
 	select {
 	case <-m.Ready:
 	default:
-		if m.Ready != nil {
-			return
-		}
+		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	view, isLeader := m.View(), m.isLeader()
-	if c.lastEvent == "" || eventIndex(c.lastEvent) > view.Index() { // the second: the state was restored
+	if c.lastEvent == "" || eventIndex(c.lastEvent) > view.Index() { // after a restore, the state may be older than the event
 		c.lastEvent = fmt.Sprintf("%d.%d", view.Index(), math.MaxUint32)
 		return
 	}
@@ -113,8 +113,8 @@ func (c *runCounters) countEvent(view state.View, e *model.Event) {
 		return
 	}
 	switch phase := model.Phase(name); {
-	case name == "ends_soon":
-		c.leases.countWarning(e)
+	case name == "ends_soon" && model.Code(e.Reason).IsAdmission(): // a budget has caused the warning
+		c.deniedRenewals.WithLabelValues(e.Reason).Inc()
 	case name == "stop_requested" && e.Reason == model.ReasonGPUFailed:
 		c.evictions.Inc()
 	case phase == model.PhasePending && run.Restarts > 0:
@@ -127,7 +127,8 @@ func (c *runCounters) countEvent(view state.View, e *model.Event) {
 		observeDuration(c.pullTime, run.Times.Pulling, run.Times.Starting)
 	case phase.IsTerminal():
 		c.ends.WithLabelValues(name, reasonCode(e.Reason)).Inc()
-		c.leases.countEnd(run, phase, e.Reason)
+		c.unpaidTime.Add(float64(run.UnpaidMS) / 1000)
+		c.expiredLeases.Add(boolValue(isLeaseEnd(phase, e.Reason)))
 	}
 }
 

@@ -19,13 +19,7 @@ var (
 )
 
 func (m *Metrics) collectSnapshots(ch chan<- prometheus.Metric) {
-	if m.Snapshots == nil {
-		return
-	}
-	s, latest := m.Snapshots(), 0.0
-	if !s.Latest.IsZero() {
-		latest = float64(s.Latest.Unix())
-	}
-	savedSnapshotTime.send(ch, latest)
+	s := m.Snapshots()
+	savedSnapshotTime.send(ch, unixSeconds(s.Latest.Truncate(time.Second)))
 	savedSnapshotFailed.send(ch, boolValue(s.Failed))
 }

@@ -146,8 +146,10 @@ func fullReading(uuid string) gpu.Reading {
 
 // config returns the configuration of the leader on node n.
 func config(w *world, n string, r gpu.Driver) metrics.Config {
+	ready := make(chan struct{})
+	close(ready)
 	return metrics.Config{
-		Version: "1.2.3", Node: n, View: func() state.View { return w.store.View() }, GPU: r, Host: "host",
+		Ready: ready, Version: "1.2.3", Node: n, View: func() state.View { return w.store.View() }, GPU: r, Host: "host",
 		Raft: func() metrics.Raft {
 			return metrics.Raft{Leader: true, HasLeader: true, Term: 2, TermsLed: 1, CommitIndex: 9, AppliedIndex: 8, SnapshotIndex: 5}
 		},

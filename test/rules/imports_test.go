@@ -83,7 +83,7 @@ var importMap = map[string][]string{
 	"state/backup":          {"runtime/durablefile", "model", "state"},
 	"cluster/connlimit":     {},
 	"api/sshgateway":        {"model", "runtime/process", "cluster/connlimit"},
-	"metrics":               {"model", "gpu", "state", "state/billing", "cluster/connlimit"},
+	"metrics":               {"model", "gpu", "state", "state/billing", "state/fit", "cluster/connlimit"},
 	"api/access":            {"model", "state", "cluster/connlimit", "api", "api/server"}, // api and api/server only in tests
 	"api":                   {"api/access", "model", "state", "cluster/stream"},
 	"api/images":            {"api", "model", "runtime/oci", "state", "cluster/stream"},
