@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"context"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"berth/gpu"
+	"berth/model"
 )
 
 func TestReasonCode(t *testing.T) {
@@ -77,5 +81,42 @@ func TestObserveDuration(t *testing.T) {
 	families, err := registry.Gather()
 	if err != nil || families[0].GetMetric()[0].GetHistogram().GetSampleCount() != 1 {
 		t.Errorf("%v, %v", families, err)
+	}
+}
+
+func TestHealthyDevices(t *testing.T) {
+	for _, d := range []gpu.Device{{Health: gpu.Unhealthy}, {Health: gpu.Healthy, Missing: true}, {Health: gpu.Healthy, RunsFailSince: time.Unix(1, 0)}} {
+		if isHealthy(&d) {
+			t.Errorf("%+v is healthy", d)
+		}
+	}
+}
+
+func TestEndsOfLeases(t *testing.T) {
+	for _, code := range []model.Code{model.CodeWorkspaceBudget, model.CodeUserBudget, model.CodeSpendingLimit} {
+		if !isLeaseEnd(model.PhaseStopped, string(code)) || isLeaseEnd(model.PhaseFailed, string(code)) {
+			t.Errorf("%s ends the lease of a stopped run only", code)
+		}
+	}
+}
+
+func TestValidDCGMNames(t *testing.T) {
+	for names, want := range map[DCGMNames]bool{"": true, DCGM48: true, DCGM49: true, DCGMBoth: true, "5": false} {
+		if names.IsValid() != want {
+			t.Errorf("%q: %v", names, !want)
+		}
+	}
+}
+
+func TestWarningWithoutTLS(t *testing.T) {
+	for address, warns := range map[string]bool{"127.0.0.1:0": false, "0.0.0.0:0": true} {
+		var log strings.Builder
+		s, err := Listen(ServerConfig{Address: address, Log: slog.New(slog.NewTextHandler(&log, nil))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Close(); err != nil || strings.Contains(log.String(), "token=false") != warns {
+			t.Errorf("%s: %v, log %q", address, err, log.String())
+		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"berth/model"
 	"berth/scheduler/score"
 	"berth/state"
 	"berth/state/fit"
@@ -106,8 +105,8 @@ func (r *round) fitsElsewhere(d *demand) bool {
 }
 
 // timeUntilRetry returns how long a run still waits for another place before it may use the place of its failure.
-func timeUntilRetry(view state.View, run *model.Run, now time.Time) (left time.Duration) {
-	if failed := view.FailedPlaces(run); failed != nil {
+func timeUntilRetry(failed *state.FailedPlaces, now time.Time) (left time.Duration) {
+	if failed != nil {
 		for _, until := range failed.WaitUntil {
 			if until.After(now) && (left == 0 || until.Sub(now) < left) {
 				left = until.Sub(now)

@@ -132,7 +132,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 		case r.Reason == model.ReasonRestartBackoff:
 			consider(r.NotBefore.Sub(now))
 		case r.Reason == string(CodeWaitingForOtherPlace):
-			consider(timeUntilRetry(view, r, now))
+			consider(timeUntilRetry(view.FailedPlaces(r), now))
 		case r.Reason == string(CodeWaitingForSlice):
 			consider(sliceTimeout)
 		case model.Code(r.Reason).IsAdmission():

@@ -233,3 +233,33 @@ func TestPlannerLearnsFromTheState(t *testing.T) {
 		t.Errorf("it suggests %q", got)
 	}
 }
+
+func TestPlannerForgetsARemovedNode(t *testing.T) {
+	r, p := newReplica(t, 1), scheduler.NewPlanner()
+	r.apply(model.RoleNode, "node-2", &state.Report{Report: model.Report{ // the last server can't be removed
+		Node: "node-2", Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Facts: &model.NodeFacts{Name: "host-2", BootID: "boot", GPUSource: "none"},
+	}})
+	if d := r.dryRun(p, resourcesWithGPUs(1)); d.Node != node {
+		t.Fatalf("%+v", d.Reason)
+	}
+	r.apply(model.RoleSystem, "", &state.SetReachable{Node: node})
+	if res := r.apply(model.RoleClusterAdmin, "root", &state.RemoveNode{Node: node}); res.Err != nil {
+		t.Fatal(res.Err)
+	}
+	if d := r.dryRun(p, resourcesWithGPUs(1)); d.Reason == nil || d.Reason.Code != scheduler.CodeKindAbsent {
+		t.Errorf("%+v", d)
+	}
+}
+
+// A new run that fits is explained by the limit that it would exceed.
+func TestExplainChecksTheLimitsOfANewRun(t *testing.T) {
+	r := newReplica(t, 2)
+	r.apply(model.RoleClusterAdmin, "root", &state.UpdateWorkspace{ID: "ws", Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1))}})
+	r.start("first", 1, &state.Suggestion{Node: node, Devices: []model.DeviceAllocation{{UUID: "GPU-0", Milli: 1000}}})
+	for workspace, isDenied := range map[string]bool{"ws": true, "": false} {
+		d := scheduler.Explain(r.View(), &model.Run{Workspace: workspace, Resources: resourcesWithGPUs(1)})
+		if (d.Reason != nil) != isDenied || isDenied && model.Code(d.Reason.Code) != model.CodeConcurrency {
+			t.Errorf("workspace %q: %+v", workspace, d.Reason)
+		}
+	}
+}

@@ -42,7 +42,7 @@ func (d *Driver) call(ctx context.Context, slot chan struct{}, method string, ar
 	}()
 	select {
 	case o := <-answered:
-		if o.err != nil || len(o.result) == 0 {
+		if o.err != nil {
 			return o.err
 		}
 		return json.Unmarshal(o.result, reply)

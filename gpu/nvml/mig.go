@@ -67,7 +67,8 @@ func (s *server) readMIGDevice(parent *device, handle nvml.Device, index int) *d
 	if ret != nvml.SUCCESS {
 		return nil
 	}
-	info := parent.info.NewSlice(&gpu.MIGProfile{Name: s.migProfile(handle), MemoryMiB: int64(memory.Total / mib)}) // #nosec G115 -- bytes of a memory
+	memoryMiB := int64(memory.Total / mib) // #nosec G115 -- bytes of a memory
+	info := parent.info.NewSlice(&gpu.MIGProfile{Name: s.migProfile(handle), MemoryMiB: memoryMiB})
 	if info.Profile == "" {
 		return nil
 	}

@@ -127,7 +127,7 @@ func (h *summary) freeMilli() int {
 // onePlace is the unit of countPlaces: room for one run.
 const onePlace = 1 << 10
 
-// countPlaces returns how many runs of a shape fit side by side, times onePlace. A host with n
+// countPlaces returns how many runs of a shape for several GPUs fit side by side, times onePlace. A host with n
 // free GPUs too few for one run counts as 1/2ⁿ of a place, so that it is worth something to let
 // the host get empty.
 func (h *summary) countPlaces(p *shape) int64 {
@@ -147,7 +147,7 @@ func (h *summary) countPlaces(p *shape) int64 {
 		}
 		return n * onePlace
 	}
-	if p.count < 2 || h.devices < p.count || !p.acceptsKind(h.kind) {
+	if h.devices < p.count || !p.acceptsKind(h.kind) {
 		return 0
 	}
 	missing := float64(max(0, p.count-h.idleDevices))
