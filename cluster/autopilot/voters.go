@@ -121,18 +121,18 @@ func compareRank(a, b Server) int {
 
 // chooseVoters returns the ids of the future voters. ranked is sorted by compareRank.
 func chooseVoters(ranked []Server, stabilizationTime time.Duration) map[string]bool {
-	var able []string
+	var candidates []string
 	for _, s := range ranked {
 		if s.Address != "" && s.RaftAddress != "" && (s.IsVoter && s.SilentFor < deadAfter || s.HealthyFor >= stabilizationTime) {
-			able = append(able, s.ID)
+			candidates = append(candidates, s.ID)
 		}
 	}
-	n := min(len(able), MaxVoters)
+	n := min(len(candidates), MaxVoters)
 	if n%2 == 0 && n > 0 {
 		n--
 	}
 	chosen := map[string]bool{}
-	for _, id := range able[:n] {
+	for _, id := range candidates[:n] {
 		chosen[id] = true
 	}
 	return chosen

@@ -140,15 +140,11 @@ func FromContext(ctx context.Context) *Conn {
 
 // connOf finds the Conn below the TLS layer.
 func connOf(conn net.Conn) *Conn {
-	for conn != nil {
-		if c, ok := conn.(*Conn); ok {
-			return c
-		}
-		outer, ok := conn.(interface{ NetConn() net.Conn })
-		if !ok {
-			return nil
-		}
-		conn = outer.NetConn()
+	switch conn := conn.(type) {
+	case *Conn:
+		return conn
+	case interface{ NetConn() net.Conn }:
+		return connOf(conn.NetConn())
 	}
 	return nil
 }

@@ -18,11 +18,11 @@ const (
 	// anonymousTimeout is how long an anonymous client may take for the first request, and for the body and
 	// the answer of each request.
 	anonymousTimeout = 30 * time.Second
-	// clientShare says which part of the connections one client may have: a quarter. An anonymous client is all
-	// that connects from one address.
-	clientShare = 4
+	// clientDivisor limits one client to a quarter of the connections. All anonymous connections from one address
+	// count as one client.
+	clientDivisor = 4
 	// MaxPerAddress is the largest number of anonymous connections from one address.
-	MaxPerAddress = maxAnonymous / clientShare
+	MaxPerAddress = maxAnonymous / clientDivisor
 )
 
 // Limiter counts the connections of a port. Each connection begins as an anonymous connection, until SetClient. If
@@ -95,7 +95,7 @@ func (l *Limiter) move(c *Conn, to *pool, clients ...string) bool {
 	return ok
 }
 
-// exchange is move without closing the connection whose place was taken.
+// exchange is move, but returns the replaced connection instead of closing it.
 func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -108,7 +108,7 @@ func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn,
 	}
 	needed := c.weight()
 	if c.pool == to && slices.Equal(c.clients, clients) {
-		needed = 0 // the connection has its places already
+		needed = 0 // the pool counts the connection already
 	}
 	if replaced, ok = to.makeRoom(clients, needed); !ok {
 		return nil, false
@@ -130,7 +130,7 @@ type pool struct {
 	max     int            // 0: no limit
 	conns   list.List      // of *Conn, the longest unused first
 	size    int            // sum of the weights of conns
-	clients map[string]int // the same for each client
+	clients map[string]int // sum of the weights of the connections of each client, by name
 }
 
 func newPool(most int) pool { return pool{max: most, clients: map[string]int{}} }
@@ -148,7 +148,7 @@ func (p *pool) count(clients []string, number int) {
 // makeRoom makes room for a number of new connections of a client. replaced is the idle connection that must be closed
 // for the new connections; nil: there was room. ok is false if all connections of the pool, or all of the client, are busy.
 func (p *pool) makeRoom(clients []string, needed int) (replaced *Conn, ok bool) {
-	full, most := "", p.max/clientShare // each name may have half as much as the name before
+	full, most := "", p.max/clientDivisor // each name may have half as much as the name before
 	for _, client := range clients {
 		if p.clients[client]+needed > max(1, most) {
 			full = client

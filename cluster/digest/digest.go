@@ -38,7 +38,7 @@ type Digester struct {
 	minInterval time.Duration
 	log         *slog.Logger
 	tasks       sync.WaitGroup
-	stopped     chan struct{}
+	stopped     atomic.Bool
 	enabled     atomic.Bool
 
 	lastEntry int64 // time of the latest entry in ns; used only by IsDue
@@ -51,7 +51,7 @@ type Digester struct {
 
 // NewDigester returns a disabled Digester: a single server has no state to compare with.
 func NewDigester(minInterval time.Duration, log *slog.Logger) *Digester {
-	return &Digester{minInterval: minInterval, interval: minInterval, log: log, stopped: make(chan struct{})}
+	return &Digester{minInterval: minInterval, interval: minInterval, log: log}
 }
 
 // Enable makes the Digester compute digests from the next entry on.
@@ -59,7 +59,7 @@ func (d *Digester) Enable() { d.enabled.Store(true) }
 
 // Stop cancels the present digest. No entry may be applied any more.
 func (d *Digester) Stop() {
-	close(d.stopped)
+	d.stopped.Store(true)
 	d.Wait()
 }
 
@@ -73,9 +73,6 @@ func (d *Digester) IsDue(entryTime time.Time) bool {
 		return false
 	}
 	before, now := d.lastEntry, entryTime.UnixNano()
-	if now == before {
-		return false
-	}
 	d.lastEntry = now
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -94,7 +91,7 @@ func (d *Digester) Start(s *state.Store) {
 func (d *Digester) compute(snapshot *state.Snapshot, index uint64) {
 	start := time.Now()
 	sum := sha256.New()
-	err := snapshot.Write(stoppableWriter{sum, d.stopped})
+	err := snapshot.Write(stoppableWriter{sum, &d.stopped})
 	took := time.Since(start)
 	if err != nil && !errors.Is(err, errStopped) {
 		d.log.Error("can't compute the digest of the state", "index", index, "error", err)
@@ -126,19 +123,17 @@ func (d *Digester) Latest() []Digest {
 
 var errStopped = errors.New("the server stops")
 
-// stoppableWriter fails once stopped is closed.
+// stoppableWriter fails once stopped is true.
 type stoppableWriter struct {
 	io.Writer
-	stopped <-chan struct{}
+	stopped *atomic.Bool
 }
 
 func (w stoppableWriter) Write(p []byte) (int, error) {
-	select {
-	case <-w.stopped:
+	if w.stopped.Load() {
 		return 0, errStopped
-	default:
-		return w.Writer.Write(p)
 	}
+	return w.Writer.Write(p)
 }
 
 // Difference is an index with different states on the servers. The zero value means that all

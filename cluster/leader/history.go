@@ -46,10 +46,6 @@ type history struct {
 	exportErr atomic.Pointer[error] // of the last export in this term; nil: the export worked
 }
 
-func newHistory(c HistoryConfig, log *slog.Logger) *history {
-	return &history{HistoryConfig: c, log: log}
-}
-
 // Run works until ctx ends, which is no error.
 func (h *history) Run(ctx context.Context, cluster proposer) error {
 	defer h.exportErr.Store(nil) // from now on the next leader reports its exports

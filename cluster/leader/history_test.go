@@ -33,7 +33,7 @@ type testHistory struct {
 func newTestHistory(t *testing.T, export string) *testHistory {
 	p := &testHistory{testState: newTestState(t), clock: time.Now().Add(time.Second)}
 	p.testState.clock = func() time.Time { p.clock = p.clock.Add(time.Millisecond); return p.clock }
-	p.history = newHistory(HistoryConfig{Retention: 2 * 24 * time.Hour, LedgerExport: export}, slog.New(slog.DiscardHandler))
+	p.history = &history{HistoryConfig: HistoryConfig{Retention: 2 * 24 * time.Hour, LedgerExport: export}, log: slog.New(slog.DiscardHandler)}
 	return p
 }
 

@@ -4,6 +4,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,7 @@ type Cluster interface {
 	ProposeAsync(ctx context.Context, cmd state.Command, by state.Caller) (applied func() error, err error)
 }
 
-// Config has the settings of a Leader. All fields are needed, but for Templates.
+// Config has the settings of a Leader. All fields except Templates are required.
 type Config struct {
 	Log        *slog.Logger
 	NewCluster state.InitCluster // the first entry of a new cluster; empty ids are generated
@@ -57,7 +58,7 @@ func New(c Config) *Leader {
 		log:    c.Log.With("component", "leader"), leaseLog: c.Log.With("component", "lease"),
 		heartbeats: newHeartbeatTable(c.Boottime),
 		planner:    scheduler.NewPlanner(),
-		history:    newHistory(c.History, c.Log.With("component", "history")),
+		history:    &history{HistoryConfig: c.History, log: c.Log.With("component", "history")},
 	}
 }
 
@@ -117,9 +118,6 @@ func repeat(ctx context.Context, step func() error) error {
 }
 
 func sleep(ctx context.Context, d time.Duration) {
-	if d <= 0 {
-		return
-	}
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():
@@ -131,9 +129,7 @@ func sleep(ctx context.Context, d time.Duration) {
 func (l *Leader) prepareState(ctx context.Context, t *term) error {
 	if t.View().Cluster() == nil {
 		first := l.NewCluster
-		if first.ID == "" {
-			first.ID = uuid.NewString()
-		}
+		first.ID = cmp.Or(first.ID, uuid.NewString())
 		ensureID(&first.Workspace)
 		if err := t.Propose(ctx, &first); err != nil {
 			return fmt.Errorf("create the cluster: %w", err)

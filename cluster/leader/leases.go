@@ -2,7 +2,6 @@ package leader
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -94,16 +93,16 @@ func (m *leaseManager) RunOnce(ctx context.Context, now time.Duration) (next tim
 }
 
 // updateReachability proposes SetReachable for each node whose reachability has changed. A node
-// is silent since its latest heartbeat, but not longer than this term lasts.
+// is silent since its latest heartbeat, or since the beginning of this term if that is later.
 func (m *leaseManager) updateReachability(ctx context.Context, now time.Duration) (next time.Duration, err error) {
 	next = noTimeout
 	for node := range m.cluster.View().Nodes() {
-		lastSign := m.startedAt
+		silentSince := m.startedAt
 		latest, known := m.heartbeats.latest(node)
 		if known {
-			lastSign = max(lastSign, latest.receivedAt)
+			silentSince = max(silentSince, latest.receivedAt)
 		}
-		silent := now - lastSign
+		silent := now - silentSince
 		reachable := node.Reachable && silent < unreachableAfter || known && now-latest.receivedAt < unreachableAfter
 		if reachable {
 			next = min(next, unreachableAfter-silent)
@@ -124,8 +123,7 @@ func (m *leaseManager) updateReachability(ctx context.Context, now time.Duration
 // the state, and the next pass reads the state again.
 func (m *leaseManager) propose(ctx context.Context, cmd state.Command) error {
 	err := m.cluster.Propose(ctx, cmd)
-	var refusal *model.Error
-	if !errors.As(err, &refusal) || refusal.Code == model.CodeUnavailable || refusal.Code == model.CodeInternal {
+	if code := model.CodeOf(err); err == nil || code == model.CodeUnavailable || code == model.CodeInternal {
 		return err
 	}
 	m.log.Warn("the state refused a command of the lease manager", "command", fmt.Sprintf("%T", cmd), "error", err)

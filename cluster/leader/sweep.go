@@ -31,11 +31,11 @@ func (s *sweeper) Run(ctx context.Context) error {
 }
 
 // RunOnce proposes what is due by a view, and returns the time until more is due;
-// negative: nothing becomes due unless the state changes.
+// noTimeout: nothing becomes due unless the state changes.
 func (s *sweeper) RunOnce(ctx context.Context, view state.View) (next time.Duration, err error) {
 	due, now := view.NextSweepAt(), s.cluster.Now()
 	if due.IsZero() {
-		return -1, nil
+		return noTimeout, nil
 	}
 	if due.After(now) {
 		return due.Sub(now), nil
@@ -46,14 +46,10 @@ func (s *sweeper) RunOnce(ctx context.Context, view state.View) (next time.Durat
 	return sweepRetry, nil
 }
 
-// waitForChange waits for a change of a topic since the view, but no longer than the timeout. A
-// negative timeout is none.
+// waitForChange waits for a change of a topic since the view, but no longer than the timeout.
 func waitForChange(ctx context.Context, view state.View, timeout time.Duration, topics ...state.Topic) {
-	if timeout >= 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
-		defer cancel()
-	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 	_ = view.Wait(ctx, topics...) // the next pass finds out what has changed
 }
 
@@ -79,7 +75,7 @@ func (e *evictor) Run(ctx context.Context) error {
 	})
 }
 
-// RunOnce proposes the evictions that are due by a view, and returns the time until more are due; negative: none
+// RunOnce proposes the evictions that are due by a view, and returns the time until more are due; noTimeout: none
 // becomes due unless the state changes.
 func (e *evictor) RunOnce(ctx context.Context, view state.View) (next time.Duration, err error) {
 	now := e.cluster.Now()
@@ -91,7 +87,7 @@ func (e *evictor) RunOnce(ctx context.Context, view state.View) (next time.Durat
 		return evictionRetry, nil
 	}
 	if plan.Waiting == 0 {
-		return -1, nil
+		return noTimeout, nil
 	}
 	return max(evictionRetry, plan.Next.Sub(now)), nil
 }

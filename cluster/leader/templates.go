@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -36,12 +37,9 @@ func readTemplates(files fs.FS) ([]model.Template, error) {
 	}
 	var templates []model.Template
 	for _, name := range names {
-		text, err := fs.ReadFile(files, name)
-		if err != nil {
-			return nil, fmt.Errorf("read the built-in template %s: %w", name, err)
-		}
 		var t model.Template
-		if err := json.Unmarshal(text, &t); err != nil {
+		text, err := fs.ReadFile(files, name)
+		if err = cmp.Or(err, json.Unmarshal(text, &t)); err != nil {
 			return nil, fmt.Errorf("read the built-in template %s: %w", name, err)
 		}
 		if err := t.Validate(); err != nil {

@@ -1,9 +1,7 @@
 package link
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -130,9 +128,9 @@ func (a *agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error 
 func (a *agent) upload(ctx context.Context, path string, query url.Values, from io.Reader, out any) error {
 	body := &errorRecorder{from: from}
 	defer body.closed.Store(true)
-	res, err := post(ctx, a.http, path+"?"+query.Encode(), "application/octet-stream", body)
-	if failed := body.failure(); failed != nil && err != nil && ctx.Err() == nil {
-		return failed
+	res, err := post(ctx, a.http, path+"?"+query.Encode(), bytesType, body)
+	if failed := body.err.Load(); failed != nil && err != nil && ctx.Err() == nil {
+		return *failed
 	}
 	if err != nil {
 		return err
@@ -141,8 +139,10 @@ func (a *agent) upload(ctx context.Context, path string, query url.Values, from 
 	return readAnswer(ctx, res, path, maxAgentBytes, out)
 }
 
-func (a *agent) call(ctx context.Context, path string, in, out any) error {
-	return CallNode(ctx, a.http, path, in, out)
+// ask is CallNode with the answer as its result.
+func ask[Out any](ctx context.Context, a *agent, path string, in any) (out Out, err error) {
+	err = CallNode(ctx, a.http, path, in, &out)
+	return out, err
 }
 
 // errorRecorder stores the first error of a reader except io.EOF, so that errors of reading and of writing can
@@ -164,15 +164,8 @@ func (r *errorRecorder) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (r *errorRecorder) failure() error {
-	if err := r.err.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
 func (a *agent) PullImage(ctx context.Context, image model.ImageSource, progress func(oci.PullProgress)) (model.NodeImage, error) {
-	res, err := a.post(ctx, pathPull, toWire(image))
+	res, err := postJSON(ctx, a.http, pathPull, toWire(image))
 	if err != nil {
 		return model.NodeImage{}, err
 	}
@@ -184,6 +177,7 @@ func (a *agent) PullImage(ctx context.Context, image model.ImageSource, progress
 	return *pulled, nil
 }
 
+// streamError converts the error of a broken or canceled stream into ErrBroken. what names the request.
 func streamError(ctx context.Context, err error, what string) error {
 	if err == nil || ctx.Err() == nil && !errors.Is(err, stream.ErrBroken) {
 		return err
@@ -191,13 +185,12 @@ func streamError(ctx context.Context, err error, what string) error {
 	return newUnavailable(ErrBroken, rootCause(ctx, err), what)
 }
 
-func (a *agent) ResolveImage(ctx context.Context, image model.ImageSource) (digest string, err error) {
-	err = a.call(ctx, pathResolve, toWire(image), &digest)
-	return digest, err
+func (a *agent) ResolveImage(ctx context.Context, image model.ImageSource) (string, error) {
+	return ask[string](ctx, a, pathResolve, toWire(image))
 }
 
 func (a *agent) RemoveImage(ctx context.Context, reference string) error {
-	return a.call(ctx, pathRemove, reference, nil)
+	return CallNode(ctx, a.http, pathRemove, reference, nil)
 }
 
 // pullingTimeout limits a request whose answer is only shown to people.
@@ -206,40 +199,32 @@ const pullingTimeout = 2 * time.Second
 func (a *agent) Pulling(run string) (oci.PullProgress, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), pullingTimeout)
 	defer cancel()
-	var answer pullingAnswer
-	if err := a.call(ctx, pathPulling, run, &answer); err != nil {
-		return oci.PullProgress{}, false
-	}
-	return answer.Progress, answer.Pulling
+	answer, err := ask[pullingAnswer](ctx, a, pathPulling, run)
+	return answer.Progress, answer.Pulling && err == nil
 }
 
-func (a *agent) VerifyGPUs(ctx context.Context, request model.VerifyNodeRequest) (results []model.DeviceVerification, err error) {
-	err = a.call(ctx, pathVerify, request, &results)
-	return results, err
+func (a *agent) VerifyGPUs(ctx context.Context, request model.VerifyNodeRequest) ([]model.DeviceVerification, error) {
+	return ask[[]model.DeviceVerification](ctx, a, pathVerify, request)
 }
 
-func (a *agent) Readings(ctx context.Context) (readings []gpu.Reading, err error) {
-	err = a.call(ctx, pathReadings, empty{}, &readings)
-	return readings, err
+func (a *agent) Readings(ctx context.Context) ([]gpu.Reading, error) {
+	return ask[[]gpu.Reading](ctx, a, pathReadings, empty{})
 }
 
-func (a *agent) RunReadings(ctx context.Context) (readings []model.RunReading, err error) {
-	err = a.call(ctx, pathRunReadings, empty{}, &readings)
-	return readings, err
+func (a *agent) RunReadings(ctx context.Context) ([]model.RunReading, error) {
+	return ask[[]model.RunReading](ctx, a, pathRunReadings, empty{})
 }
 
-func (a *agent) ReadingHistory(ctx context.Context, id string) (history model.ReadingHistory, err error) {
-	err = a.call(ctx, pathHistory, id, &history)
-	return history, err
+func (a *agent) ReadingHistory(ctx context.Context, id string) (model.ReadingHistory, error) {
+	return ask[model.ReadingHistory](ctx, a, pathHistory, id)
 }
 
 func (a *agent) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
 	return a.download(ctx, pathLogs, logsRequest{run, spec}, w)
 }
 
-func (a *agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (id string, err error) {
-	err = a.call(ctx, pathOpenDisk, diskRequest{disk, toWire(disk.Image)}, &id)
-	return id, err
+func (a *agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (string, error) {
+	return ask[string](ctx, a, pathOpenDisk, diskRequest{disk, toWire(disk.Image)})
 }
 
 func (a *agent) StoreUpload(ctx context.Context, prefix string, archive io.Reader) (u model.Upload, err error) {
@@ -247,9 +232,8 @@ func (a *agent) StoreUpload(ctx context.Context, prefix string, archive io.Reade
 	return u, err
 }
 
-func (a *agent) ReadUpload(ctx context.Context, id string, offset int64) (data []byte, err error) {
-	err = a.call(ctx, pathReadUpload, uploadRequest{id, offset}, &data)
-	return data, err
+func (a *agent) ReadUpload(ctx context.Context, id string, offset int64) ([]byte, error) {
+	return ask[[]byte](ctx, a, pathReadUpload, uploadRequest{id, offset})
 }
 
 func (a *agent) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (part oci.BlobPart, err error) {
@@ -262,29 +246,17 @@ func (a *agent) CopyFrom(ctx context.Context, run, path string, w io.Writer) err
 }
 
 func (a *agent) ListFiles(ctx context.Context, run, path string) (*listing.Listing, error) {
-	l := new(listing.Listing)
-	if err := a.call(ctx, pathList, pathRequest{run, path}, l); err != nil {
-		return nil, err
-	}
-	return l, nil
+	l, err := ask[listing.Listing](ctx, a, pathList, pathRequest{run, path})
+	return &l, err
 }
 
 func (a *agent) download(ctx context.Context, path string, in any, w io.Writer) error {
-	res, err := a.post(ctx, path, in)
+	res, err := postJSON(ctx, a.http, path, in)
 	if err != nil {
 		return err
 	}
 	defer res.Body.Close()
 	return streamError(ctx, stream.CopyBody(w, res), "read the answer to "+path)
-}
-
-// post sends a request whose answer has more than one value.
-func (a *agent) post(ctx context.Context, path string, in any) (*http.Response, error) {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return nil, fmt.Errorf("ask for %s: %w", path, err)
-	}
-	return post(ctx, a.http, path, jsonType, bytes.NewReader(body))
 }
 
 func (a *agent) Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
@@ -320,8 +292,8 @@ func (a *agent) openStream(ctx context.Context, to stream.Target) (*websocket.Co
 	return ws, nil
 }
 
-// webSocketHeaders are the only headers that ServeStream passes on in both directions. Others from a hostile node could
-// change what a browser does.
+// webSocketHeaders are the only headers that ServeStream passes on in both directions. Other headers from a hostile
+// node could change what a browser does.
 var webSocketHeaders = []string{"Connection", "Upgrade", "Sec-Websocket-Key", "Sec-Websocket-Version", "Sec-Websocket-Accept"}
 
 func copyWebSocketHeaders(to, from http.Header) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"net/url"
 	"strconv"
 	"time"
 
@@ -18,10 +19,11 @@ import (
 // ServeAgent answers the requests of Agent on paths below /agent/. The caller must make sure
 // that only servers can send requests.
 func ServeAgent(agent model.NodeService) http.Handler {
-	a := agentHandler{agent}
 	mux := http.NewServeMux()
-	mux.HandleFunc(pathImport, a.importImage)
-	mux.HandleFunc(pathPull, a.pull)
+	mux.Handle(pathImport, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) ([]model.NodeImage, error) {
+		return agent.ImportImage(ctx, archive, q.Get("name"))
+	}))
+	mux.Handle(pathPull, handleDownload(func(ctx context.Context, in imageSource, w io.Writer) error { return pull(ctx, agent, in.source(), w) }))
 	mux.Handle(pathResolve, Handle(func(ctx context.Context, in imageSource) (string, error) { return agent.ResolveImage(ctx, in.source()) }))
 	mux.Handle(pathRemove, Handle(func(ctx context.Context, reference string) (empty, error) {
 		return empty{}, agent.RemoveImage(ctx, reference)
@@ -42,93 +44,79 @@ func ServeAgent(agent model.NodeService) http.Handler {
 		in.Disk.Image = in.Image.source()
 		return agent.OpenDisk(ctx, in.Disk)
 	}))
-	mux.HandleFunc(pathStoreUpload, func(w http.ResponseWriter, r *http.Request) {
-		upload(w, r, func(body io.Reader) (model.Upload, error) {
-			return agent.StoreUpload(r.Context(), r.URL.Query().Get("prefix"), body)
-		})
-	})
+	mux.Handle(pathStoreUpload, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) (model.Upload, error) {
+		return agent.StoreUpload(ctx, q.Get("prefix"), archive)
+	}))
 	mux.Handle(pathReadUpload, Handle(func(ctx context.Context, in uploadRequest) ([]byte, error) {
 		return agent.ReadUpload(ctx, in.ID, in.Offset)
 	}))
 	mux.Handle(pathBlob, Handle(func(ctx context.Context, in blobRequest) (oci.BlobPart, error) {
 		return agent.ReadBlob(ctx, in.Blob, in.Offset)
 	}))
-	mux.HandleFunc(pathStream, a.stream)
-	mux.HandleFunc(pathLogs, func(w http.ResponseWriter, r *http.Request) {
-		var in logsRequest
-		download(w, r, &in, func(ctx context.Context, w io.Writer) error {
-			return agent.Logs(ctx, in.Run, in.LogSpec, w)
-		})
-	})
-	mux.HandleFunc(pathCopyFrom, func(w http.ResponseWriter, r *http.Request) {
-		var in pathRequest
-		download(w, r, &in, func(ctx context.Context, w io.Writer) error { return agent.CopyFrom(ctx, in.Run, in.Path, w) })
-	})
+	mux.HandleFunc(pathStream, func(w http.ResponseWriter, r *http.Request) { serveStream(w, r, agent) })
+	mux.Handle(pathLogs, handleDownload(func(ctx context.Context, in logsRequest, w io.Writer) error {
+		return agent.Logs(ctx, in.Run, in.LogSpec, w)
+	}))
+	mux.Handle(pathCopyFrom, handleDownload(func(ctx context.Context, in pathRequest, w io.Writer) error {
+		return agent.CopyFrom(ctx, in.Run, in.Path, w)
+	}))
 	mux.Handle(pathList, Handle(func(ctx context.Context, in pathRequest) (*listing.Listing, error) {
 		return agent.ListFiles(ctx, in.Run, in.Path)
 	}))
-	mux.HandleFunc(pathCopyTo, func(w http.ResponseWriter, r *http.Request) {
-		q := r.URL.Query()
-		upload(w, r, func(body io.Reader) (empty, error) {
-			return empty{}, agent.CopyTo(r.Context(), q.Get("run"), q.Get("dir"), body)
-		})
-	})
+	mux.Handle(pathCopyTo, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) (empty, error) {
+		return empty{}, agent.CopyTo(ctx, q.Get("run"), q.Get("dir"), archive)
+	}))
 	return mux
 }
 
-type agentHandler struct{ agent model.NodeService }
-
-func (a agentHandler) importImage(w http.ResponseWriter, r *http.Request) {
-	upload(w, r, func(body io.Reader) ([]model.NodeImage, error) {
-		return a.agent.ImportImage(r.Context(), body, r.URL.Query().Get("name"))
-	})
-}
-
-// upload answers a request whose body is bytes.
-func upload[Out any](w http.ResponseWriter, r *http.Request, take func(io.Reader) (Out, error)) {
-	// Without full duplex, a refusal would wait for the rest of the body. HTTP/1 always
-	// supports full duplex.
-	_ = http.NewResponseController(w).EnableFullDuplex()
-	out, err := take(r.Body)
-	writeAnswer(w, r, out, err)
-}
-
-// download answers with the bytes that work writes.
-func download(w http.ResponseWriter, r *http.Request, in any, work func(context.Context, io.Writer) error) {
-	if err := readRequest(w, r, in); err != nil {
-		writeError(w, err)
-		return
-	}
-	d := &stream.Response{Writer: w, ContentType: "application/octet-stream"}
-	// A write may be blocked when the reader is gone. SetWriteDeadline fails if the connection is closed.
-	defer context.AfterFunc(r.Context(), func() { _ = http.NewResponseController(w).SetWriteDeadline(time.Now()) })()
-	if err := work(r.Context(), d); !d.End(model.ErrorOf(err)) {
-		writeError(w, err)
+// handleUpload is Handle for a request with its arguments in the URL, and with bytes as its body.
+func handleUpload[Out any](f func(context.Context, url.Values, io.Reader) (Out, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		// Without full duplex, a refusal would wait for the rest of the body. HTTP/1 always
+		// supports full duplex.
+		_ = http.NewResponseController(w).EnableFullDuplex()
+		out, err := f(r.Context(), r.URL.Query(), r.Body)
+		writeAnswer(w, r, out, err)
 	}
 }
 
-func (a agentHandler) pull(w http.ResponseWriter, r *http.Request) {
-	var in imageSource
-	download(w, r, &in, func(ctx context.Context, w io.Writer) error {
-		lines := json.NewEncoder(w)
-		image, err := a.agent.PullImage(ctx, in.source(), func(p oci.PullProgress) {
-			_ = lines.Encode(model.PullEvent{Progress: &p}) // if the client is gone, the request ends
-		})
-		if err != nil {
-			return err
+// handleDownload is Handle for an answer with the bytes that f writes.
+func handleDownload[In any](f func(context.Context, In, io.Writer) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var in In
+		if err := readRequest(w, r, &in); err != nil {
+			writeError(w, err)
+			return
 		}
-		return lines.Encode(model.PullEvent{Image: &image})
-	})
+		answer := &stream.Response{Writer: w, ContentType: bytesType}
+		// A write may be blocked when the reader is gone. SetWriteDeadline fails if the connection is closed.
+		defer context.AfterFunc(r.Context(), func() { _ = http.NewResponseController(w).SetWriteDeadline(time.Now()) })()
+		if err := f(r.Context(), in, answer); !answer.End(model.ErrorOf(err)) {
+			writeError(w, err)
+		}
+	}
 }
 
-// stream answers the requests of Exec, Dial and ServeStream.
-func (a agentHandler) stream(w http.ResponseWriter, r *http.Request) {
+// pull pulls an image, and writes the events for stream.ReadPull.
+func pull(ctx context.Context, agent model.NodeService, source model.ImageSource, w io.Writer) error {
+	lines := json.NewEncoder(w)
+	image, err := agent.PullImage(ctx, source, func(p oci.PullProgress) {
+		_ = lines.Encode(model.PullEvent{Progress: &p}) // if the client is gone, the request ends
+	})
+	if err != nil {
+		return err
+	}
+	return lines.Encode(model.PullEvent{Image: &image})
+}
+
+// serveStream answers the requests of Exec, Dial and ServeStream.
+func serveStream(w http.ResponseWriter, r *http.Request, agent model.NodeService) {
 	q := r.URL.Query()
 	port, err := strconv.Atoi(q.Get("port"))
 	if err != nil {
 		err = model.Errorf(model.CodeMalformed, "%q is no port", q.Get("port"))
 	} else {
-		err = stream.Serve(w, r, a.agent, stream.Target{Run: q.Get("run"), Port: port})
+		err = stream.Serve(w, r, agent, stream.Target{Run: q.Get("run"), Port: port})
 	}
 	if err != nil {
 		writeError(w, err)

@@ -21,6 +21,7 @@ import (
 const (
 	peerURL   = "http://peer"
 	jsonType  = "application/json"
+	bytesType = "application/octet-stream"
 	errorType = "application/vnd.berth.error+json" // a model.Error, and never the answer of another program
 )
 
@@ -37,11 +38,7 @@ func CallNode(ctx context.Context, c *http.Client, path string, in, out any) err
 }
 
 func call(ctx context.Context, c *http.Client, path string, maxBytes int64, in, out any) error {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return fmt.Errorf("ask for %s: %w", path, err)
-	}
-	res, err := post(ctx, c, path, jsonType, bytes.NewReader(body))
+	res, err := postJSON(ctx, c, path, in)
 	if err != nil {
 		return err
 	}
@@ -54,17 +51,23 @@ func readAnswer(ctx context.Context, res *http.Response, path string, maxBytes i
 	if err != nil {
 		return newUnavailable(ErrBroken, rootCause(ctx, err), "read the answer to "+path)
 	}
-	if out == nil {
-		return nil
-	}
-	decode := func() error { return json.Unmarshal(text, out) }
 	if binary, ok := out.(encoding.BinaryUnmarshaler); ok {
-		decode = func() error { return binary.UnmarshalBinary(text) }
+		err = binary.UnmarshalBinary(text)
+	} else if out != nil {
+		err = json.Unmarshal(text, out)
 	}
-	if err := decode(); err != nil {
+	if err != nil {
 		return fmt.Errorf("read the answer to %s: %w", path, err)
 	}
 	return nil
+}
+
+func postJSON(ctx context.Context, c *http.Client, path string, in any) (*http.Response, error) {
+	body, err := json.Marshal(in)
+	if err != nil {
+		return nil, fmt.Errorf("ask for %s: %w", path, err)
+	}
+	return post(ctx, c, path, jsonType, bytes.NewReader(body))
 }
 
 // post sends a request. It returns a response only after a success.
@@ -114,8 +117,7 @@ func rootCause(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	var u *url.Error
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*url.Error](err); ok {
 		return u.Err
 	}
 	return err
@@ -166,7 +168,7 @@ func writeAnswer(w http.ResponseWriter, r *http.Request, out any, err error) {
 	}
 	kind, encode := jsonType, func() ([]byte, error) { return json.Marshal(out) }
 	if binary, ok := out.(encoding.BinaryMarshaler); ok {
-		kind, encode = "application/octet-stream", binary.MarshalBinary
+		kind, encode = bytesType, binary.MarshalBinary
 	}
 	text, err := encode()
 	if err != nil {
@@ -193,8 +195,7 @@ func readRequest(w http.ResponseWriter, r *http.Request, in any) error {
 }
 
 func bodyError(err error) error {
-	var limit *http.MaxBytesError
-	if errors.As(err, &limit) {
+	if limit, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return model.Errorf(model.CodeMalformed, "the request has more than %d bytes", limit.Limit)
 	}
 	return model.Errorf(model.CodeMalformed, "the request is incomplete: %v", err)

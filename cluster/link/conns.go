@@ -1,13 +1,16 @@
 package link
 
 import (
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"berth/cluster/trust"
 )
 
+// nodeConns has the open connections of nodes to a port.
 type nodeConns struct {
 	mu     sync.Mutex
 	open   map[*nodeConn]bool
@@ -18,9 +21,9 @@ type nodeConn struct {
 	net.Conn
 	peer peerInfo
 	all  *nodeConns
-	// places has an element for each open stream of a worker, in all its connections together; nil:
+	// streamSlots has an element for each open stream of a worker, in all its connections together; nil:
 	// the number of streams isn't limited.
-	places chan struct{}
+	streamSlots chan struct{}
 }
 
 // Limits for one worker. Each stream can fill 256 KiB of this server's memory, and more within maxGrownWindows.
@@ -44,9 +47,9 @@ func (n *nodeConns) add(c net.Conn, info peerInfo) *nodeConn {
 		case len(others) >= maxWorkerConns:
 			return nil
 		case len(others) > 0:
-			conn.places = others[0].places
+			conn.streamSlots = others[0].streamSlots
 		default:
-			conn.places = make(chan struct{}, maxWorkerStreams)
+			conn.streamSlots = make(chan struct{}, maxWorkerStreams)
 		}
 	}
 	if n.open == nil {
@@ -76,10 +79,7 @@ func (c *nodeConn) Close() error {
 // closeUnless closes the connections of all peers for which mayStay returns false.
 func (n *nodeConns) closeUnless(mayStay func(peerInfo) bool) {
 	n.mu.Lock()
-	open := make([]*nodeConn, 0, len(n.open))
-	for conn := range n.open {
-		open = append(open, conn)
-	}
+	open := slices.Collect(maps.Keys(n.open))
 	n.mu.Unlock()
 	for _, conn := range open {
 		if !mayStay(conn.peer) {
@@ -111,13 +111,11 @@ func NewConnQueue(addr net.Addr) *ConnQueue {
 // put gives a connection to the caller of Accept. It returns false if nobody calls Accept in
 // time.
 func (q *ConnQueue) put(c net.Conn) bool {
-	timeout := time.NewTimer(handshakeTimeout)
-	defer timeout.Stop()
 	select {
 	case q.conns <- c:
 		return true
 	case <-q.closed:
-	case <-timeout.C:
+	case <-time.After(handshakeTimeout):
 	}
 	return false
 }

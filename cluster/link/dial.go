@@ -24,41 +24,27 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interv
 // Dial opens a session to the server at an address. node is the expected node id; empty: any
 // server. ctx limits only the time until the session is open.
 func Dial(ctx context.Context, address, node string, c Config) (*Session, error) {
-	c, err := c.withDefaults()
-	if err != nil {
-		return nil, err
-	}
 	conn, info, err := c.dial(ctx, address, node, protocolNode, "")
 	if err != nil {
 		return nil, err
 	}
-	return newSession(conn, info, c, true)
+	return newSession(conn, info, c.withDefaults(), true)
 }
 
 // DialRaft opens a connection to Raft on the server at an address. The address can begin with the id of the server in
 // Raft and @. Then the server refuses the connection if it has another id.
 func DialRaft(ctx context.Context, address string, c Config) (net.Conn, error) {
-	c, err := c.withDefaults()
-	if err != nil {
-		return nil, err
-	}
 	raftID, hostPort, found := strings.Cut(address, "@")
 	if !found {
 		raftID, hostPort = "", address
 	}
 	conn, _, err := c.dial(ctx, hostPort, "", protocolRaft, raftID)
-	if err != nil {
-		return nil, err
-	}
-	return conn, nil
+	return conn, err
 }
 
 // dial connects to a server. raftID is sent as the server name of TLS.
 func (c Config) dial(ctx context.Context, address, node, protocol, raftID string) (net.Conn, peerInfo, error) {
 	own := c.Identity()
-	if own == nil {
-		return nil, peerInfo{}, errNoIdentity
-	}
 	var info peerInfo
 	var otherGroup error
 	conn, err := dialTLS(ctx, address, &tls.Config{
@@ -85,26 +71,23 @@ func (c Config) dial(ctx context.Context, address, node, protocol, raftID string
 		greeting := readGreeting(conn)
 		return cmp.Or(otherGroup, greeting)
 	})
-	if err != nil {
-		return nil, peerInfo{}, fmt.Errorf("connect to the server at %s: %w", address, err)
-	}
-	return conn, info, nil
+	return conn, info, err
 }
 
-// dialTLS connects to an address. It calls then after the handshake, still within the timeout.
-func dialTLS(ctx context.Context, address string, config *tls.Config, then func(net.Conn) error) (net.Conn, error) {
+// dialTLS connects to a server. afterHandshake is called within the timeout of the handshake.
+func dialTLS(ctx context.Context, address string, config *tls.Config, afterHandshake func(net.Conn) error) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	raw, err := (&net.Dialer{KeepAliveConfig: keepAlive}).DialContext(ctx, "tcp", address)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("connect to the server at %s: %w", address, err)
 	}
 	stream.PrepareSocket(raw)
 	conn := tls.Client(raw, config)
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	err = conn.HandshakeContext(ctx)
 	if err == nil {
-		err = then(conn)
+		err = afterHandshake(conn)
 	}
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
@@ -114,7 +97,7 @@ func dialTLS(ctx context.Context, address string, config *tls.Config, then func(
 		if ctx.Err() != nil {
 			err = fmt.Errorf("%w (%w)", context.Cause(ctx), err)
 		}
-		return nil, err
+		return nil, fmt.Errorf("connect to the server at %s: %w", address, err)
 	}
 	return conn, nil
 }
@@ -134,11 +117,7 @@ func JoinClient(address, authorityHash string, own *trust.Identity) *http.Client
 	return &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true, // the port answers one request per connection
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			conn, err := dialTLS(ctx, address, config, func(net.Conn) error { return nil })
-			if err != nil {
-				return nil, fmt.Errorf("connect to the server at %s: %w", address, err)
-			}
-			return conn, nil
+			return dialTLS(ctx, address, config, func(net.Conn) error { return nil })
 		},
 	}}
 }

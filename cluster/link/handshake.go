@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
@@ -17,8 +18,7 @@ import (
 	"berth/model"
 )
 
-var errNoIdentity = errors.New("this node has no certificate: it belongs to no cluster yet")
-
+// peerInfo is what the certificate of a peer says.
 type peerInfo struct {
 	peer    trust.Peer
 	key     crypto.PublicKey
@@ -77,9 +77,6 @@ func (c Config) serverTLS() *tls.Config {
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			own := c.Identity()
-			if own == nil {
-				return nil, errNoIdentity
-			}
 			if !slices.ContainsFunc(hello.SupportedProtos, isNodeProtocol) && c.WebCertificate != nil {
 				return c.webConfig(hello, own)
 			}
@@ -109,10 +106,7 @@ func (c Config) webConfig(hello *tls.ClientHelloInfo, own *trust.Identity) (*tls
 	if err != nil {
 		return nil, fmt.Errorf("the certificate for programs: %w", err)
 	}
-	if certificate == nil {
-		nodeCertificate := certificateOf(own)
-		certificate = &nodeCertificate
-	}
+	certificate = cmp.Or(certificate, new(certificateOf(own)))
 	return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}, NextProtos: webProtocols}, nil
 }
 
@@ -157,11 +151,10 @@ func readGreeting(conn net.Conn) error {
 
 // toRefusal converts the reason of a refusal into the form for the refused node.
 func toRefusal(err error) *model.Error {
-	var e *model.Error
-	switch {
-	case errors.As(err, &e):
+	if e, ok := errors.AsType[*model.Error](err); ok {
 		return e
-	case errors.Is(err, ErrNotMember), errors.Is(err, ErrOtherGroup):
+	}
+	if errors.Is(err, ErrNotMember) || errors.Is(err, ErrOtherGroup) {
 		return model.Errorf(model.CodeDenied, "%v", err)
 	}
 	return model.Errorf(model.CodeUnauthorized, "%v", err)

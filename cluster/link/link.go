@@ -5,6 +5,7 @@
 package link
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"log/slog"
@@ -31,14 +32,14 @@ const (
 	maxJoinBytes       = 64 << 10         // of a request to join
 	maxJSONBytes       = 64 << 20         // of any other request or answer
 	maxAgentBytes      = 4 << 20          // of an answer of an agent, which may be a worker's
-	maxErrorBytes      = 64 << 10         // of an error, and of a message about a pull
+	maxErrorBytes      = 64 << 10         // of an error
 	defaultPeerTimeout = 5 * time.Second  // see Config.PeerTimeout
 )
 
-// Config configures connections, both for the node that dials and for the node that listens.
+// Config configures connections, both for the node that dials and for the node that listens. Identity and
+// Admit are required.
 type Config struct {
-	// Identity returns the present identity of this node for each handshake. Without an
-	// identity (nil) the node can't connect.
+	// Identity returns the present identity of this node for each handshake.
 	Identity func() *trust.Identity
 	// Admit returns nil if the peer with this key is a member now. Both nodes of a connection
 	// call Admit. A refused peer gets a *model.Error unchanged, and any other error as
@@ -63,21 +64,10 @@ type Config struct {
 	PeerTimeout time.Duration
 }
 
-func (c Config) withDefaults() (Config, error) {
-	if c.Identity == nil || c.Admit == nil {
-		return c, errors.New("connections between nodes need an Identity and an Admit")
-	}
-	if c.Raft == nil {
-		c.Raft = NewConnQueue(nil)
-		_ = c.Raft.Close() // never fails
-	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
-	if c.PeerTimeout == 0 {
-		c.PeerTimeout = defaultPeerTimeout
-	}
-	return c, nil
+func (c Config) withDefaults() Config {
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	c.PeerTimeout = cmp.Or(c.PeerTimeout, defaultPeerTimeout)
+	return c
 }
 
 // Errors of a connection attempt. The package trust has the errors about certificates.

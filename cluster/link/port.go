@@ -36,10 +36,7 @@ type Port struct {
 
 // Listen opens the port. Connections are accepted by Run.
 func Listen(address string, c Config) (*Port, error) {
-	c, err := c.withDefaults()
-	if err != nil {
-		return nil, err
-	}
+	c = c.withDefaults()
 	l, err := (&net.ListenConfig{KeepAliveConfig: keepAlive}).Listen(context.Background(), "tcp", address)
 	if err != nil {
 		return nil, fmt.Errorf("open the cluster's port: %w", err)
@@ -73,33 +70,11 @@ const acceptPause = 100 * time.Millisecond
 // most 64 KiB. Run calls session for each new session in a new goroutine; session must return
 // once Session.Done is closed.
 func (p *Port) Run(ctx context.Context, join http.Handler, session func(*Session)) error {
-	if join == nil || session == nil {
-		return errors.New("Port.Run needs a handler for joins and a function for sessions")
-	}
 	defer context.AfterFunc(ctx, func() { p.listener.Close() })()
 	joining := &handlerGroup{next: join}
 	server := p.joinServer(ctx, joining)
 	p.tasks.Go(func() { _ = server.Serve(p.joins) }) // returns when the queue is closed
-	var err error
-	for {
-		conn, acceptErr := p.listener.Accept()
-		if acceptErr == nil {
-			p.tasks.Go(func() { p.handleConn(ctx, conn, session) })
-			continue
-		}
-		if ctx.Err() != nil {
-			break
-		}
-		if errors.Is(acceptErr, net.ErrClosed) {
-			err = fmt.Errorf("answer at the cluster's port: %w", acceptErr)
-			break
-		}
-		p.c.Log.Warn("can't accept a connection on the cluster's port", "error", acceptErr)
-		select {
-		case <-ctx.Done():
-		case <-time.After(acceptPause):
-		}
-	}
+	err := p.acceptAll(ctx, session)
 	p.Close()      //nolint:errcheck // closed already
 	server.Close() //nolint:errcheck // its listener is closed already
 	p.limiter.Close()
@@ -107,6 +82,23 @@ func (p *Port) Run(ctx context.Context, join http.Handler, session func(*Session
 	joining.close()
 	p.tasks.Wait()
 	return err
+}
+
+// acceptAll accepts connections until ctx ends, which is no error, or until the port is closed.
+func (p *Port) acceptAll(ctx context.Context, session func(*Session)) error {
+	for {
+		switch conn, err := p.listener.Accept(); {
+		case err == nil:
+			p.tasks.Go(func() { p.handleConn(ctx, conn, session) })
+		case ctx.Err() != nil:
+			return nil
+		case errors.Is(err, net.ErrClosed):
+			return fmt.Errorf("answer at the cluster's port: %w", err)
+		default:
+			p.c.Log.Warn("can't accept a connection on the cluster's port", "error", err)
+			time.Sleep(acceptPause)
+		}
+	}
 }
 
 // handleConn makes the handshake and gives the connection to the part that serves its protocol.
@@ -138,7 +130,7 @@ func (p *Port) handleConn(ctx context.Context, raw net.Conn, session func(*Sessi
 		_ = counted.Close()
 		level := slog.LevelInfo
 		if errors.Is(err, trust.ErrUnknownAuthority) {
-			level = slog.LevelDebug // any stranger can cause such lines
+			level = slog.LevelDebug // anybody can cause such lines
 		}
 		p.c.Log.Log(ctx, level, "a node was refused at the cluster's port", "from", raw.RemoteAddr(), "error", err)
 		return
@@ -157,7 +149,7 @@ func (p *Port) serveNode(conn *tls.Conn, protocol string, info peerInfo, session
 		return
 	}
 	if protocol == protocolRaft {
-		if !p.c.Raft.put(member) {
+		if p.c.Raft == nil || !p.c.Raft.put(member) {
 			_ = member.Close() // Raft accepts no connections
 		}
 		return
@@ -167,17 +159,13 @@ func (p *Port) serveNode(conn *tls.Conn, protocol string, info peerInfo, session
 		p.c.Log.Warn("can't start a session", "peer", info.peer.Node, "error", err)
 		return
 	}
-	s.places = member.places
+	s.streamSlots = member.streamSlots
 	session(s)
 }
 
 // admit accepts or refuses a node, and tells the node.
 func (p *Port) admit(conn *tls.Conn, protocol string) (peerInfo, error) {
-	own := p.c.Identity()
-	if own == nil {
-		return peerInfo{}, errNoIdentity
-	}
-	info, err := p.c.authenticate(conn.ConnectionState().PeerCertificates, own)
+	info, err := p.c.authenticate(conn.ConnectionState().PeerCertificates, p.c.Identity())
 	switch {
 	case err != nil:
 	case protocol == protocolRaft && info.expired:
@@ -202,7 +190,7 @@ func (p *Port) admit(conn *tls.Conn, protocol string) (peerInfo, error) {
 // joinConn hides the protocol of a connection from http.Server, which only knows protocols of HTTP.
 type joinConn struct{ *tls.Conn }
 
-// joinServer answers one request per connection. The connection counts as a stranger's until the
+// joinServer answers one request per connection. The connection counts as anonymous until the
 // complete request has arrived.
 func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 	server := &http.Server{

@@ -76,7 +76,6 @@ func TestWhoMayConnect(t *testing.T) {
 		{"to a server whose clock is ahead", session, early, "", c.node(trust.Worker, "w2", 0), trust.ErrNotYetValid, "", "check the clock"},
 		{"from a node whose clock is ahead", session, server, "", c.node(trust.Worker, "w2", -3*time.Hour), ErrRefused, model.CodeUnauthorized, "check the clock"},
 		{"to another cluster", session, other, "", c.node(trust.Worker, "w2", 0), trust.ErrUnknownAuthority, "", ""},
-		{"without a certificate", session, server, "", Config{Identity: func() *trust.Identity { return nil }, Admit: c.admit}, errNoIdentity, "", ""},
 	}
 	for _, test := range cases {
 		t.Run(test.name, func(t *testing.T) {

@@ -22,12 +22,12 @@ import (
 // time. All methods are safe for concurrent use.
 type Session struct {
 	peerInfo
-	conn      *timeoutConn
-	mux       *yamux.Session
-	transport *http.Transport
-	log       *slog.Logger
-	pings     sync.WaitGroup
-	places    chan struct{} // see nodeConn
+	conn        *timeoutConn
+	mux         *yamux.Session
+	transport   *http.Transport
+	log         *slog.Logger
+	pings       sync.WaitGroup
+	streamSlots chan struct{} // see nodeConn
 }
 
 // Limits for the streams of a session; each request uses a stream.
@@ -125,13 +125,11 @@ func (w *timeoutConn) closeWith(reason error) error {
 
 // runPings sends pings until done is closed, so that the peer's timeoutConn doesn't fail.
 func runPings(done <-chan struct{}, interval time.Duration, ping func()) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
+	for tick := time.Tick(interval); ; {
 		select {
 		case <-done:
 			return
-		case <-tick.C:
+		case <-tick:
 			ping()
 		}
 	}
@@ -188,7 +186,7 @@ func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 		// There are no other timeouts: the peer is a member, and closing an idle stream could break
 		// a request on its way.
 	}
-	err := server.Serve(&streamListener{s: s, ctx: requests, places: s.places})
+	err := server.Serve(&streamListener{s: s, ctx: requests, streamSlots: s.streamSlots})
 	if ctx.Err() != nil {
 		err = nil
 	} else {

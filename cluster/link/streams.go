@@ -136,27 +136,27 @@ func (m *streamMemory) Done() {
 
 // streamListener returns the streams that the peer opens.
 type streamListener struct {
-	s      *Session
-	ctx    context.Context
-	places chan struct{} // see nodeConn
+	s           *Session
+	ctx         context.Context
+	streamSlots chan struct{} // see nodeConn
 }
 
 func (l *streamListener) Accept() (net.Conn, error) {
-	leave := func() {}
-	if l.places != nil {
+	freeSlot := func() {}
+	if l.streamSlots != nil {
 		select {
-		case l.places <- struct{}{}:
-			leave = func() { <-l.places }
+		case l.streamSlots <- struct{}{}:
+			freeSlot = func() { <-l.streamSlots }
 		case <-l.s.Done():
 		case <-l.ctx.Done():
 		}
 	}
 	stream, err := l.accept()
 	if err != nil {
-		leave()
+		freeSlot()
 		return nil, fmt.Errorf("wait for a request: %w", err) // after a bare timeout error, http.Server would call Accept again
 	}
-	stream.onEnd = leave // not earlier: a peer that never closes its streams could fill the memory
+	stream.onEnd = freeSlot // not earlier: a peer that never closes its streams could fill the memory
 	return stream, nil
 }
 

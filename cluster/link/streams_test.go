@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// openStream returns both ends of a stream of a new session. Bytes arrive after the delay. places is the
+// openStream returns both ends of a stream of a new session. Bytes arrive after the delay. streamSlots is the
 // limit of the listener, which may be nil.
-func openStream(t *testing.T, delay time.Duration, places chan struct{}) (near, far net.Conn, l *streamListener) {
+func openStream(t *testing.T, delay time.Duration, streamSlots chan struct{}) (near, far net.Conn, l *streamListener) {
 	t.Helper()
 	here, there := net.Pipe()
 	config := Config{PeerTimeout: defaultPeerTimeout, Log: slog.New(slog.DiscardHandler)}
@@ -33,7 +33,7 @@ func openStream(t *testing.T, delay time.Duration, places chan struct{}) (near, 
 	if near, err = client.open(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	l = &streamListener{s: server, ctx: context.Background(), places: places}
+	l = &streamListener{s: server, ctx: context.Background(), streamSlots: streamSlots}
 	if far, err = l.Accept(); err != nil {
 		t.Fatal(err)
 	}
@@ -108,14 +108,14 @@ func TestHalfClosedStreamCounts(t *testing.T) {
 			if err := step.side.Close(); err != nil {
 				t.Fatal(err)
 			}
-			if synctest.Wait(); len(l.places) != step.want {
-				t.Errorf("%d streams count, want %d", len(l.places), step.want)
+			if synctest.Wait(); len(l.streamSlots) != step.want {
+				t.Errorf("%d streams count, want %d", len(l.streamSlots), step.want)
 			}
 		}
 		go func() { _, _ = l.Accept() }()
 		synctest.Wait()
 		l.s.Close()
-		if synctest.Wait(); len(l.places) != 0 {
+		if synctest.Wait(); len(l.streamSlots) != 0 {
 			t.Error("a stream counts that the worker never opened: the next sessions of the worker have the same limit")
 		}
 	})

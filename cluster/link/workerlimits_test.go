@@ -17,14 +17,14 @@ func TestWorkerConnsLimit(t *testing.T) {
 	}
 	var last *nodeConn
 	for range maxWorkerConns {
-		if server := add(trust.Server); server.places != nil {
+		if server := add(trust.Server); server.streamSlots != nil {
 			t.Error("the streams of a server are limited")
 		}
 		previous := last
 		if last = add(trust.Worker); last == nil {
 			t.Fatal("a worker is refused too early")
 		}
-		if cap(last.places) != maxWorkerStreams || previous != nil && last.places != previous.places {
+		if cap(last.streamSlots) != maxWorkerStreams || previous != nil && last.streamSlots != previous.streamSlots {
 			t.Error("the connections of a worker don't share one limit for streams")
 		}
 	}
@@ -51,7 +51,7 @@ func TestWorkerStreamsLimit(t *testing.T) {
 		defer stream.Close()
 		streams = append(streams, stream)
 	}
-	l := &streamListener{s: ours, ctx: t.Context(), places: make(chan struct{}, 1)}
+	l := &streamListener{s: ours, ctx: t.Context(), streamSlots: make(chan struct{}, 1)}
 	first, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)

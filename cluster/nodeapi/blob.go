@@ -25,7 +25,7 @@ type blobSource struct {
 type neededImage struct {
 	owner  oci.Scope
 	spec   *model.RunSpec // with the name and the digest of the image
-	before []*model.Node  // nodes that are getting the image too, and that this node may wait for
+	before []*model.Node  // nodes that began to get the image before this node, so that this node may wait for them
 }
 
 // ReadBlob returns a part of a blob of an image, from another node that has the image or is getting the
@@ -38,7 +38,7 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 	if err != nil {
 		return oci.BlobPart{}, err
 	}
-	needsRegistry := !isOpenImage(view, image)
+	needsRegistry := !isUsableWithoutRegistry(view, image)
 	sources := s.blobSources(view, image)
 	if n := request.Source; n > 0 {
 		sources = sources[min(n-1, len(sources)):min(n, len(sources))]
@@ -89,7 +89,7 @@ func (s *Server) openPass(view state.View, sealed *model.SealedSecret) (*neededI
 
 // readFrom returns the first part that a node can send.
 func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Blob, offset int64) (oci.BlobPart, error) {
-	isLater := false
+	mayComeLater := false
 	for _, source := range sources {
 		agent, err := s.cluster.Node(source.node)
 		if err != nil {
@@ -103,19 +103,19 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 			return part, nil
 		case part.IsSkipped:
 		case err == nil, source.isGetting, model.CodeOf(err) == model.CodeUnavailable: // Unavailable: the node is sending other parts
-			isLater = true
+			mayComeLater = true
 		}
 	}
-	if isLater {
+	if mayComeLater {
 		return oci.BlobPart{}, nil
 	}
 	return oci.BlobPart{}, model.Errorf(model.CodeNotFound, "no other node can send a part of image %.80q", blob.Image)
 }
 
-// isOpenImage reports whether a node may use an image without the permission of a registry: because the
+// isUsableWithoutRegistry reports whether a node may use an image without the permission of a registry: because the
 // image was imported for the owner, or because another program has stored the image on a server. Reports of
 // workers don't count.
-func isOpenImage(view state.View, image *neededImage) bool {
+func isUsableWithoutRegistry(view state.View, image *neededImage) bool {
 	digest := image.spec.ImageDigest
 	if state.IsImportedImage(view, digest, image.owner.Workspace, image.owner.Owner) {
 		return true
@@ -131,8 +131,8 @@ func isOpenImage(view state.View, image *neededImage) bool {
 }
 
 // blobSources returns other reachable nodes that have an image, and then nodes that are getting the image.
-// Of these, only nodes count whose runs were placed before the runs of this node. So no nodes wait for each
-// other, and one node at a time asks the registry for all.
+// A node that is getting the image counts only if its run was placed before the runs of this node. So no nodes
+// wait for each other, and one node at a time asks the registry.
 func (s *Server) blobSources(view state.View, image *neededImage) (sources []blobSource) {
 	var complete []*model.Node
 	for n := range state.ImageSources(view, image.owner, image.spec) {

@@ -29,11 +29,11 @@ type ReportLimiter struct {
 	nodes map[string]*reportQuota
 }
 
+// reportQuota has the limits of one node.
 type reportQuota struct {
 	// These channels have an element for each request that is being handled.
-	beats, assignments, uploads, blobs chan struct{}
+	reports, beats, assignments, uploads, blobs chan struct{}
 
-	turn        chan struct{} // has an element during a report
 	reportBytes *rate.Limiter
 }
 
@@ -44,7 +44,7 @@ func (l *ReportLimiter) quotaOf(node string) *reportQuota {
 		l.nodes = map[string]*reportQuota{}
 	}
 	if l.nodes[node] == nil {
-		l.nodes[node] = &reportQuota{turn: make(chan struct{}, 1), reportBytes: rate.NewLimiter(reportBytesPerSecond, maxReportBytes), beats: make(chan struct{}, maxHeartbeats),
+		l.nodes[node] = &reportQuota{reports: make(chan struct{}, 1), reportBytes: rate.NewLimiter(reportBytesPerSecond, maxReportBytes), beats: make(chan struct{}, maxHeartbeats),
 			assignments: make(chan struct{}, maxAssignments), uploads: make(chan struct{}, maxUploadReads), blobs: make(chan struct{}, maxBlobReads)}
 	}
 	return l.nodes[node]
@@ -54,25 +54,15 @@ func (l *ReportLimiter) quotaOf(node string) *reportQuota {
 // the memory. The body is read after the delay. A body that is too large is refused at once.
 func (l *ReportLimiter) limit(node string, next http.Handler) http.Handler {
 	q := l.quotaOf(node)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case q.turn <- struct{}{}:
-			defer func() { <-q.turn }()
-		case <-r.Context().Done():
-			return
-		}
+	return limitOpen(q.reports, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		bytes := r.ContentLength
-		switch {
-		case bytes < 0: // unknown
+		if bytes < 0 { // unknown
 			bytes = maxReportBytes
-		case bytes > maxReportBytes:
-			next.ServeHTTP(w, r)
-			return
 		}
-		if q.reportBytes.WaitN(r.Context(), int(max(bytes, minReportBytes))) == nil {
+		if bytes > maxReportBytes || q.reportBytes.WaitN(r.Context(), int(max(bytes, minReportBytes))) == nil {
 			next.ServeHTTP(w, r)
 		}
-	})
+	}))
 }
 
 // limitOpen limits how many requests are handled at a time to the capacity of slots, so that a node that

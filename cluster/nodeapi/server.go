@@ -41,10 +41,9 @@ type Server struct {
 	node    string
 	log     *slog.Logger
 
-	mu      sync.Mutex
-	sent    model.AssignmentView // the latest view, without Upsert and Removed
-	sentAny bool
-	runs    sentRuns
+	mu   sync.Mutex
+	sent model.AssignmentView // the latest view, without Upsert and Removed
+	runs sentRuns             // nil: no view was sent yet
 }
 
 // sentRuns has the runs of the last view by id, with the SSH keys of their owners. Rows never change,
@@ -62,16 +61,16 @@ func New(cluster Cluster, node string, log *slog.Logger) *Server {
 func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.AssignmentView, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	complete := !s.sentAny || after != s.sent.At
+	complete := s.runs == nil || after != s.sent.At
 	for {
 		view := s.cluster.View()
 		if view.Cluster() != nil {
-			out, runs, err := s.assignments(ctx, view, complete || view.Epoch().Incarnation != after.Incarnation)
+			out, runs, err := s.buildView(ctx, view, complete || view.Epoch().Incarnation != after.Incarnation)
 			if err != nil {
 				return model.AssignmentView{}, err
 			}
 			if s.hasChanges(&out) {
-				s.sent, s.sentAny, s.runs = out, true, runs
+				s.sent, s.runs = out, runs
 				s.sent.Upsert, s.sent.Removed = nil, nil // the assignments hold secrets
 				return out, nil
 			}
@@ -89,7 +88,8 @@ func (s *Server) hasChanges(v *model.AssignmentView) bool {
 	return v.Snapshot || len(v.Upsert) > 0 || len(v.Removed) > 0 || !reflect.DeepEqual(v.NodeOrders, s.sent.NodeOrders)
 }
 
-func (s *Server) assignments(ctx context.Context, view state.View, complete bool) (model.AssignmentView, sentRuns, error) {
+// buildView returns the assignments of the node, or only their changes since the last view, and all runs of the node.
+func (s *Server) buildView(ctx context.Context, view state.View, complete bool) (model.AssignmentView, sentRuns, error) {
 	out := model.AssignmentView{Cluster: view.Cluster().ID, At: view.Epoch(), Snapshot: complete,
 		NodeOrders: view.NodeOrders(s.node)}
 	runs := sentRuns{}
@@ -223,7 +223,7 @@ func (s *Server) openLogin(a *model.Assignment, view state.View) error {
 // failRun ends a run with missing or unreadable secrets. The owner of the run sees why.
 func (s *Server) failRun(ctx context.Context, run *model.Run, why error) error {
 	reason, message := "secret_unreadable", why.Error()
-	if missing := (*model.Error)(nil); errors.As(why, &missing) {
+	if missing, ok := errors.AsType[*model.Error](why); ok {
 		reason, message = "secret_missing", missing.Message
 	} else {
 		s.log.Error("can't decrypt the secrets of a run", "run", run.ID, "error", why)

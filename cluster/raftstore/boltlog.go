@@ -46,7 +46,7 @@ func boltOptions() *bbolt.Options {
 
 // openBoltLog opens the log at a path. A missing log is created. A damaged log gives ErrUntrusted and isn't changed.
 func openBoltLog(path string) (*boltLog, error) {
-	if info, err := os.Stat(path); errors.Is(err, os.ErrNotExist) || err == nil && info.Size() == 0 { // checkOwner refuses a lost log
+	if isMissingOrEmpty(path) { // checkOwner refuses a lost log
 		if err := createBoltLog(path); err != nil {
 			return nil, fmt.Errorf("create the Raft log: %w", err)
 		}
@@ -221,8 +221,7 @@ func reserve(fd int, size int64) error {
 
 // withoutPath removes the path from an error of a file, because callers add the path.
 func withoutPath(err error) error {
-	var withPath *fs.PathError
-	if errors.As(err, &withPath) {
+	if withPath, ok := errors.AsType[*fs.PathError](err); ok {
 		return withPath.Err
 	}
 	return err

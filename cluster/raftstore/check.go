@@ -94,12 +94,15 @@ func checkOwner(dir, id string) error {
 	if owner := strings.TrimSpace(string(text)); owner != id {
 		return fmt.Errorf("the Raft log in %s belongs to node %s, this is node %s: restore the file node-id; or, if the log is from before berthd rejoin, run berthd rejoin again", dir, owner, id)
 	}
-	path := filepath.Join(dir, logFile)
-	info, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+	if path := filepath.Join(dir, logFile); isMissingOrEmpty(path) {
 		return Untrusted(fmt.Errorf("the Raft log %s is missing or empty, but this node had one", path))
 	}
-	return err
+	return nil
+}
+
+func isMissingOrEmpty(path string) bool {
+	info, err := os.Stat(path)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0
 }
 
 // Owner returns the id in Raft of the server whose log is in the folder; empty: unknown.

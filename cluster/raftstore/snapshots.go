@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -39,12 +38,17 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	if err != nil {
 		return nil, err
 	}
-	sink, err := s.createSink(func() (raft.SnapshotSink, error) {
-		return s.FileSnapshotStore.Create(version, index, term, servers, serversIndex, transport)
-	})
+	s.mu.Lock()
+	file, err := s.FileSnapshotStore.Create(version, index, term, servers, serversIndex, transport)
+	if err == nil {
+		s.writing[file.ID()] = true
+	}
+	s.removeIncomplete()
+	s.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
+	sink := snapshotSink{file, s}
 	if _, err := sink.Write(header); err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
@@ -76,9 +80,6 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 // check reads all snapshots and returns the index of the newest; 0: there is no snapshot.
 func (s *snapshotStore) check() (uint64, error) {
 	folders, err := os.ReadDir(s.dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
-	}
 	if err != nil {
 		return 0, err
 	}
@@ -126,18 +127,6 @@ const incompleteSuffix = ".tmp"
 type snapshotSink struct {
 	raft.SnapshotSink
 	store *snapshotStore
-}
-
-func (s *snapshotStore) createSink(create func() (raft.SnapshotSink, error)) (raft.SnapshotSink, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	sink, err := create()
-	if err != nil {
-		s.removeIncomplete()
-		return nil, err
-	}
-	s.writing[sink.ID()] = true
-	return snapshotSink{sink, s}, nil
 }
 
 func (s snapshotSink) Close() error {

@@ -54,11 +54,10 @@ func Open(dir, nodeID string, logger hclog.Logger, fatal FatalError) (*Store, er
 	if err := errors.Join(os.MkdirAll(dir, 0o700), durablefile.SyncFolder(filepath.Dir(dir))); err != nil {
 		return nil, fmt.Errorf("create the folder of the Raft log: %w", err)
 	}
-	path := filepath.Join(dir, logFile)
 	if err := checkOwner(dir, nodeID); err != nil {
 		return nil, err
 	}
-	log, err := openBoltLog(path)
+	log, err := openBoltLog(filepath.Join(dir, logFile))
 	if err != nil {
 		return nil, err
 	}
@@ -76,9 +75,7 @@ func New(dir string, log LogStore, logger hclog.Logger, fatal FatalError) (*Stor
 	if err := s.checkHistory(); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
-	s.snapshots.mu.Lock()
-	defer s.snapshots.mu.Unlock()
-	s.snapshots.removeIncomplete()
+	s.snapshots.removeIncomplete() // no other goroutine has the store yet
 	return s, nil
 }
 

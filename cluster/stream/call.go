@@ -8,9 +8,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"sync"
+	"sync/atomic"
 
 	"github.com/coder/websocket"
+	"golang.org/x/sync/errgroup"
 
 	"berth/model"
 	"berth/runtime/process"
@@ -59,7 +60,7 @@ func Exec(ctx context.Context, ws *websocket.Conn, spec process.ExecSpec, stream
 		_ = ws.CloseNow() // the connection is broken
 		return 0, sessionError(ctx, fmt.Errorf("%w: %w", ErrBroken, err))
 	}
-	end := &exitNote{}
+	end := &receivedEnd{}
 	s := New(ws, Config{Receive: []Channel{Stdout, Stderr}, Send: []Channel{Stdin}, OnFrame: end.onFrame})
 	defer s.Close()
 	defer context.AfterFunc(ctx, s.Abort)()
@@ -69,7 +70,13 @@ func Exec(ctx context.Context, ws *websocket.Conn, spec process.ExecSpec, stream
 		s.Abort()
 		return 0, sessionError(ctx, err)
 	}
-	return end.result(ctx, s)
+	if end.Load() == nil {
+		return 0, sessionError(ctx, s.Err())
+	}
+	if err := end.err(); err != nil {
+		return 0, err
+	}
+	return end.Load().Code, nil
 }
 
 func sendInput(s *Session, stdin io.Reader) {
@@ -95,56 +102,39 @@ func sendSizes(s *Session, sizes <-chan process.TerminalSize) {
 }
 
 func receiveOutput(s *Session, streams process.ExecStreams) error {
-	var copies sync.WaitGroup
-	errs := make([]error, 2)
-	for i, out := range []struct {
-		channel Channel
-		w       io.Writer
-	}{{Stdout, streams.Stdout}, {Stderr, streams.Stderr}} {
-		if out.w == nil {
-			out.w = io.Discard
-		}
-		copies.Go(func() {
-			if _, errs[i] = io.Copy(out.w, s.Reader(out.channel)); errs[i] != nil {
-				s.Interrupt(errs[i]) // a process with unread output would hang
+	var copies errgroup.Group
+	for channel, w := range map[Channel]io.Writer{Stdout: streams.Stdout, Stderr: streams.Stderr} {
+		copies.Go(func() error {
+			_, err := io.Copy(cmp.Or(w, io.Discard), s.Reader(channel))
+			if err != nil {
+				s.Interrupt(err) // a process with unread output would hang
 			}
+			return err
 		})
 	}
-	copies.Wait()
-	return cmp.Or(errs...)
+	return copies.Wait()
 }
 
-// exitNote holds the End frame of the peer.
-type exitNote struct {
-	mu     sync.Mutex
-	status *End
-	err    error
-}
+// receivedEnd holds the End frame of the peer; nil: the frame hasn't come.
+type receivedEnd struct{ atomic.Pointer[End] }
 
-func (e *exitNote) onFrame(c Channel, content []byte) {
+func (e *receivedEnd) onFrame(c Channel, content []byte) {
 	if c != Ended {
 		return
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.status = &End{}
-	e.err = json.Unmarshal(content, e.status)
+	var end End
+	if err := json.Unmarshal(content, &end); err != nil {
+		end.Error = model.Errorf(model.CodeInternal, "read the result: %v", err)
+	}
+	e.Store(&end)
 }
 
-// result returns the exit code, or the reason why there is none. All readers of the session
-// must be at their ends.
-func (e *exitNote) result(ctx context.Context, s *Session) (int, error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	switch {
-	case e.err != nil:
-		return 0, fmt.Errorf("read the result: %w", e.err)
-	case e.status == nil:
-		return 0, sessionError(ctx, s.Err())
-	case e.status.Error != nil:
-		return 0, e.status.Error
+// err returns the error of the peer; nil: the peer has ended without an error, or hasn't ended.
+func (e *receivedEnd) err() error {
+	if end := e.Load(); end != nil && end.Error != nil {
+		return end.Error
 	}
-	return e.status.Code, nil
+	return nil
 }
 
 func sessionError(ctx context.Context, err error) error {
@@ -170,14 +160,14 @@ type connection struct {
 	io.Writer
 	session *Session
 	reader  io.Reader
-	end     exitNote
+	end     receivedEnd
 }
 
 // Read returns io.EOF only if the peer has ended without an error.
 func (c *connection) Read(p []byte) (int, error) {
 	n, err := c.reader.Read(p)
 	if errors.Is(err, io.EOF) {
-		err = cmp.Or(c.endError(), err)
+		err = cmp.Or(c.end.err(), err)
 	}
 	return n, err
 }
@@ -185,20 +175,10 @@ func (c *connection) Read(p []byte) (int, error) {
 // WriteTo and ReadFrom are for io.Copy, which is faster with them.
 func (c *connection) WriteTo(w io.Writer) (int64, error) {
 	n, err := io.Copy(w, c.reader)
-	return n, cmp.Or(err, c.endError())
+	return n, cmp.Or(err, c.end.err())
 }
 
 func (c *connection) ReadFrom(r io.Reader) (int64, error) { return io.Copy(c.Writer, r) }
-
-// endError returns the error of the peer; nil: the peer has ended without an error, or hasn't ended.
-func (c *connection) endError() error {
-	c.end.mu.Lock()
-	defer c.end.mu.Unlock()
-	if c.end.status == nil || c.end.status.Error == nil {
-		return nil
-	}
-	return c.end.status.Error
-}
 
 func (c *connection) CloseWrite() error { return c.session.CloseWrite() }
 

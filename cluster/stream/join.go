@@ -47,8 +47,9 @@ func Join(ctx context.Context, client net.Conn, fromClient io.Reader, node io.Re
 		err = model.Errorf(model.CodeUnavailable, "the connection to the node broke")
 	}
 	end()
-	content, _ := json.Marshal(End{Error: errorFor(ctx, err)})                                                              // strings only
-	last := appendFrame(appendFrame(nil, finalBinary, append([]byte{byte(Ended)}, content...)), finalClose, []byte{3, 232}) // 1000: a normal end
+	content, _ := json.Marshal(End{Error: errorFor(ctx, err)}) // strings only
+	last := appendFrame(nil, finalBinary, append([]byte{byte(Ended)}, content...))
+	last = appendFrame(last, finalClose, []byte{3, 232}) // status 1000: a normal end
 	if _, err := client.Write(last); err == nil {
 		receiving.Wait()
 	}

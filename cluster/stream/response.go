@@ -24,15 +24,15 @@ type Response struct {
 	Writer      http.ResponseWriter
 	ContentType string
 
-	mu             sync.Mutex
-	hasBegun, over bool
+	mu                 sync.Mutex
+	hasBegun, hasEnded bool
 }
 
 // Begin sends the header without waiting for the first byte.
 func (r *Response) Begin() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.over {
+	if !r.hasEnded {
 		r.begin()
 		_ = r.flush() // the next write returns the error
 	}
@@ -70,7 +70,7 @@ func (r *Response) Write(p []byte) (int, error) {
 func (r *Response) End(err *model.Error) (isAnswered bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.over = true
+	r.hasEnded = true
 	if err != nil && !r.hasBegun {
 		return false
 	}

@@ -137,43 +137,31 @@ func onResize(resize chan process.TerminalSize, c Channel, content []byte) {
 	if c != Resize || json.Unmarshal(content, &size) != nil {
 		return
 	}
-	for {
-		select {
-		case resize <- size:
-			return
-		default:
-		}
-		select {
-		case <-resize:
-		default:
-		}
+	select {
+	case <-resize:
+	default:
 	}
+	resize <- size // never blocks: only the goroutine that reads the frames sends
 }
 
 func copyBoth(ctx context.Context, conn model.Stream, s *Session) error {
 	var both errgroup.Group
-	broken := func(err error) error {
+	abortOnError := func(err error) error {
 		if err != nil {
 			_ = conn.Close() // ends the copy in the other direction
 			s.Interrupt(err)
 		}
 		return err
 	}
-	defer context.AfterFunc(ctx, func() { _ = broken(context.Cause(ctx)) })()
-	both.Go(func() error {
-		_, err := io.Copy(conn, s.Reader(Data))
-		if err == nil {
-			err = conn.CloseWrite()
+	defer context.AfterFunc(ctx, func() { _ = abortOnError(context.Cause(ctx)) })()
+	copyAll := func(to io.Writer, from io.Reader, closeWrite func() error) error {
+		if _, err := io.Copy(to, from); err != nil {
+			return abortOnError(err)
 		}
-		return broken(err)
-	})
-	both.Go(func() error {
-		_, err := io.Copy(s.Writer(Data), conn)
-		if err == nil {
-			err = s.CloseWrite()
-		}
-		return broken(err)
-	})
+		return abortOnError(closeWrite())
+	}
+	both.Go(func() error { return copyAll(conn, s.Reader(Data), conn.CloseWrite) })
+	both.Go(func() error { return copyAll(s.Writer(Data), conn, s.CloseWrite) })
 	if err := both.Wait(); err != nil {
 		return fmt.Errorf("%w: %w", ErrBroken, err)
 	}

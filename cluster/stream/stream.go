@@ -5,6 +5,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -95,15 +96,10 @@ func New(ws *websocket.Conn, c Config) *Session {
 	for _, channel := range c.Send {
 		s.sending[channel] = newSendWindow()
 	}
-	if c.PingInterval == 0 {
-		c.PingInterval = 30 * time.Second
-	}
-	if c.PongTimeout == 0 {
-		c.PongTimeout = c.PingInterval
-	}
+	interval := cmp.Or(c.PingInterval, 30*time.Second)
 	ws.SetReadLimit(maxMessage)
 	s.tasks.Go(s.readFrames)
-	s.tasks.Go(func() { s.runPings(c.PingInterval, c.PongTimeout) })
+	s.tasks.Go(func() { s.runPings(interval, cmp.Or(c.PongTimeout, interval)) })
 	return s
 }
 
@@ -183,8 +179,8 @@ func (s *Session) readFrame(kind websocket.MessageType, message io.Reader) error
 		return fmt.Errorf("read the channel of a frame: %w", err)
 	}
 	c := Channel(channel[0])
-	if inbox := s.receiving[c]; inbox != nil {
-		return inbox.fill(message)
+	if window := s.receiving[c]; window != nil {
+		return window.fill(message)
 	}
 	content, err := io.ReadAll(message)
 	if err != nil {
@@ -224,13 +220,11 @@ func (s *Session) handleWindowUpdate(content []byte) error {
 // runPings sends pings, so that proxies keep the connection open, and ends the session if the
 // peer doesn't answer.
 func (s *Session) runPings(interval, timeout time.Duration) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
+	for tick := time.Tick(interval); ; {
 		select {
 		case <-s.ended:
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		err := s.ws.Ping(ctx)
@@ -277,12 +271,12 @@ func (s *Session) Writer(c Channel) io.Writer { return &writer{s, c, s.sending[c
 type writer struct {
 	s       *Session
 	channel Channel
-	credit  *sendWindow
+	window  *sendWindow
 }
 
 func (w *writer) Write(p []byte) (written int, err error) {
 	for len(p) > 0 {
-		n, err := w.credit.reserve(min(len(p), maxFrame))
+		n, err := w.window.reserve(min(len(p), maxFrame))
 		if err == nil {
 			err = w.s.Send(w.channel, p[:n])
 		}
@@ -300,12 +294,12 @@ func (w *writer) ReadFrom(r io.Reader) (sent int64, err error) {
 	defer blockPool.Put(frame)
 	frame[0] = byte(w.channel)
 	for {
-		reserved, err := w.credit.reserve(maxFrame)
+		reserved, err := w.window.reserve(maxFrame)
 		if err != nil {
 			return sent, err
 		}
 		n, readErr := r.Read(frame[1 : 1+reserved])
-		w.credit.add(reserved - n)
+		w.window.add(reserved - n)
 		if n > 0 {
 			if err := w.s.sendFrame(frame[:1+n]); err != nil {
 				return sent, err
@@ -328,14 +322,14 @@ func (s *Session) Reader(c Channel) io.Reader { return &reader{s, c, s.receiving
 type reader struct {
 	s       *Session
 	channel Channel
-	inbox   *receiveWindow
+	window  *receiveWindow
 }
 
 func (r *reader) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
-	unread, err := r.inbox.next()
+	unread, err := r.window.next()
 	n := copy(p, unread)
 	r.advance(n)
 	return n, err
@@ -344,7 +338,7 @@ func (r *reader) Read(p []byte) (int, error) {
 // WriteTo writes all bytes to w. io.Copy calls WriteTo, which copies fewer bytes in memory than Read.
 func (r *reader) WriteTo(w io.Writer) (written int64, err error) {
 	for {
-		unread, err := r.inbox.next()
+		unread, err := r.window.next()
 		if errors.Is(err, io.EOF) {
 			return written, nil
 		}
@@ -361,7 +355,7 @@ func (r *reader) WriteTo(w io.Writer) (written int64, err error) {
 }
 
 func (r *reader) advance(n int) {
-	if credit := r.inbox.advance(n); credit > 0 {
+	if credit := r.window.advance(n); credit > 0 {
 		// After an error the peer is gone and doesn't wait for the update.
 		_ = r.s.Send(WindowUpdate, binary.BigEndian.AppendUint32([]byte{byte(r.channel)}, uint32(credit))) // #nosec G115 -- at most MaxWindow
 	}

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"sync"
@@ -103,18 +104,15 @@ func (w *receiveWindow) freeBlocks() {
 	w.blocks, w.end = nil, 0
 }
 
-// next waits for bytes and returns the first of them, until the call of advance.
+// next waits for unread bytes and returns those in the first block. The slice is valid until the call of advance.
 func (w *receiveWindow) next() ([]byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for w.unread == 0 && !w.ended {
 		w.wake.Wait()
 	}
-	switch {
-	case w.unread == 0 && w.err != nil:
-		return nil, w.err
-	case w.unread == 0:
-		return nil, io.EOF
+	if w.unread == 0 {
+		return nil, cmp.Or(w.err, io.EOF)
 	}
 	if w.begin == blockSize { // fill was using the block when its last byte was read
 		w.freeBlocks()
@@ -199,13 +197,8 @@ func (w *sendWindow) add(n int) {
 }
 
 func (w *sendWindow) close(err error) {
-	if err == nil {
-		err = io.ErrClosedPipe
-	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.end == nil {
-		w.end = err
-	}
+	w.end = cmp.Or(w.end, err, io.ErrClosedPipe)
 	w.wake.Broadcast()
 }
