@@ -27,9 +27,9 @@ const (
 	pathRejoin = "/rejoin"
 )
 
-// joinRequest is a host's request to join the cluster. Before, the host has checked the
+// joinRequest is a host's request to join the cluster. Before the request, the host has checked the
 // server's certificate against the token, and has proved that it has the private key of its own
-// certificate (link.JoiningHost). A host that joins again sends only Version and Now.
+// certificate (link.JoiningHost). For berthd rejoin, a host sends only Version and Now.
 type joinRequest struct {
 	Token   string    `json:"token"` // id
 	Secret  string    `json:"secret"`
@@ -84,13 +84,21 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 	if _, err := c.Propose(ctx, admit, state.Caller{Role: model.RoleSystem}); err != nil {
 		return joinAnswer{}, err
 	}
-	out := joinAnswer{Cluster: view.Cluster().Name, Servers: c.knownServers(), Chain: chain}
 	level := slog.LevelInfo
 	if in.Role == trust.Server {
-		out.Keys, level = c.keys.FileContent(), slog.LevelWarn // a stranger could read all secrets
+		level = slog.LevelWarn // a stranger could read all secrets
 	}
 	c.log.Log(ctx, level, "a host has joined the cluster", "name", in.Name, "role", in.Role, "from", admit.From, "token", in.Token)
-	return out, nil
+	return c.newJoinAnswer(view, in.Role, chain), nil
+}
+
+// newJoinAnswer returns the answer for an admitted host. Only servers get the keys.
+func (c *Cluster) newJoinAnswer(view state.View, role string, chain []byte) joinAnswer {
+	out := joinAnswer{Cluster: view.Cluster().Name, Servers: c.knownServers(), Chain: chain}
+	if role == trust.Server {
+		out.Keys = c.FileContent()
+	}
+	return out
 }
 
 // check refuses hosts with an old binary or a wrong clock.
@@ -182,9 +190,8 @@ func (c *Cluster) registerServer(ctx context.Context) error {
 	return err
 }
 
-// announceWhenReady waits until this server has caught up with the log, and then registers its
-// address.
-func (c *Cluster) announceWhenReady() {
+// registerWhenReady waits until this server has caught up with the log, and then registers its address.
+func (c *Cluster) registerWhenReady() {
 	for {
 		if _, err := c.Consistent(c.ctx); err == nil {
 			break
@@ -200,10 +207,7 @@ func (c *Cluster) announceWhenReady() {
 			return
 		}
 		c.log.Warn("can't write this server's address to the state; retrying", "error", err)
-		select {
-		case <-time.After(registrationPause):
-		case <-c.ctx.Done():
-		}
+		sleep(c.ctx, registrationPause)
 	}
 }
 
@@ -216,11 +220,10 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 	if err != nil && !errors.Is(err, trust.ErrExpired) {
 		return joinAnswer{}, model.Errorf(model.CodeDenied, "%v", err)
 	}
-	keyHash := trust.KeyHash(certificate.PublicKey)
-	if err := c.checkMember(peer, keyHash); err != nil {
+	if err := c.checkMember(peer, trust.KeyHash(certificate.PublicKey)); err != nil {
 		return joinAnswer{}, err
 	}
-	if c.network.mesh.answers(ctx, peer.Node) {
+	if c.network.mesh.isAnswering(ctx, peer.Node) {
 		return joinAnswer{}, model.Errorf(model.CodeConflict, "berthd runs as %s and is connected to the cluster: stop berthd first. If berthd is stopped on this host, "+
 			"another host has a copy of its disk", nameOf(c.View(), peer.Node))
 	}
@@ -234,15 +237,12 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 	if err := in.check(view.Cluster().Version, c.cfg.Now()); err != nil {
 		return joinAnswer{}, err
 	}
-	out := joinAnswer{Cluster: view.Cluster().Name, Servers: c.knownServers()}
-	if out.Chain, err = c.network.authority.Issue(certificate.PublicKey, peer, c.cfg.Now()); err != nil {
+	chain, err := c.network.authority.Issue(certificate.PublicKey, peer, c.cfg.Now())
+	if err != nil {
 		return joinAnswer{}, err
 	}
-	if peer.Role == trust.Server {
-		out.Keys = c.keys.FileContent()
-	}
 	c.log.Info("a host rejoins the cluster", "peer", peer)
-	return out, nil
+	return c.newJoinAnswer(view, peer.Role, chain), nil
 }
 
 // errNoMajority says that a server can't rejoin, and what an operator can do.

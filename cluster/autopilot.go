@@ -43,8 +43,7 @@ func (c *Cluster) runAutopilot(ctx context.Context) {
 	a := &autopilotLoop{c: c, startedAt: time.Now(), health: map[string]*serverHealth{}}
 	c.autopilot.Store(a)
 	defer c.autopilot.Store(nil)
-	tick := time.NewTicker(c.cfg.Timers.AutopilotInterval)
-	defer tick.Stop()
+	tick := time.Tick(c.cfg.Timers.AutopilotInterval)
 	for {
 		a.pollServers(ctx)
 		a.compareStates(ctx)
@@ -54,10 +53,8 @@ func (c *Cluster) runAutopilot(ctx context.Context) {
 		if err := a.step(ctx); err != nil && ctx.Err() == nil {
 			c.log.Warn("can't change the servers of the cluster; retrying", "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !waitFor(ctx, nil, tick) {
 			return
-		case <-tick.C:
 		}
 	}
 }
@@ -106,12 +103,8 @@ func (a *autopilotLoop) raftID(node string, configured map[string]raft.Server) r
 }
 
 // servers returns all servers in the state or in Raft's configuration, sorted by id.
-func (a *autopilotLoop) servers() ([]autopilot.Server, error) {
-	configuration := a.c.raft.GetConfiguration()
-	if err := configuration.Error(); err != nil {
-		return nil, fmt.Errorf("read who votes: %w", err)
-	}
-	all := a.findServers(configuration)
+func (a *autopilotLoop) servers() []autopilot.Server {
+	all := a.findServers()
 	now := time.Now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -131,12 +124,13 @@ func (a *autopilotLoop) servers() ([]autopilot.Server, error) {
 		}
 		out = append(out, *s)
 	}
-	return out, nil
+	return out
 }
 
 // findServers returns all servers in the state or in Raft's configuration by their id in Raft, without their
 // health.
-func (a *autopilotLoop) findServers(configuration raft.ConfigurationFuture) map[raft.ServerID]*autopilot.Server {
+func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
+	configuration := configurationOf(a.c.raft)
 	all, configured := map[raft.ServerID]*autopilot.Server{}, latestServers(configuration)
 	for n := range a.c.View().Nodes() {
 		if n.Role == trust.Server {
@@ -144,7 +138,7 @@ func (a *autopilotLoop) findServers(configuration raft.ConfigurationFuture) map[
 			all[id] = &autopilot.Server{ID: string(id), Address: n.Address}
 		}
 	}
-	for _, member := range configuration.Configuration().Servers {
+	for _, member := range configuration.Servers {
 		s := all[member.ID]
 		if s == nil {
 			s = &autopilot.Server{ID: string(member.ID)}
@@ -161,10 +155,7 @@ func (a *autopilotLoop) findServers(configuration raft.ConfigurationFuture) map[
 // step makes the next change to the servers: another leader if this server's clock is wrong,
 // a change of Raft's configuration, or a newer version of the state.
 func (a *autopilotLoop) step(ctx context.Context) error {
-	all, err := a.servers()
-	if err != nil {
-		return err
-	}
+	all := a.servers()
 	if better, found := autopilot.FindBetterLeader(all); found {
 		a.c.log.Error("this server's clock is wrong: another server becomes the leader", "next", better.ID)
 		if err := a.c.raft.LeadershipTransferToServer(raft.ServerID(better.ID), raft.ServerAddress(better.RaftAddress)).Error(); err != nil {
@@ -182,39 +173,35 @@ func (a *autopilotLoop) step(ctx context.Context) error {
 			return err
 		}
 	}
-	isVoter := slices.ContainsFunc(all, func(s autopilot.Server) bool { return s.ID == next.ID && s.IsVoter })
-	if err := a.change(next, isVoter).Error(); err != nil {
+	if err := a.change(next).Error(); err != nil {
 		return fmt.Errorf("%s, server %s: %w", next.Kind, next.ID, err)
 	}
 	return nil
 }
 
-func (a *autopilotLoop) change(next autopilot.Change, isVoter bool) raft.Future {
+func (a *autopilotLoop) change(next autopilot.Change) raft.Future {
 	id, address := raft.ServerID(next.ID), raft.ServerAddress(next.Address)
-	switch {
-	case next.Kind == autopilot.Remove:
+	switch next.Kind {
+	case autopilot.Remove:
 		return a.c.raft.RemoveServer(id, 0, serverTimeout)
-	case next.Kind == autopilot.Demote:
+	case autopilot.Demote:
 		return a.c.raft.DemoteVoter(id, 0, serverTimeout)
-	case next.Kind == autopilot.Promote, next.Kind == autopilot.UpdateAddress && isVoter:
+	case autopilot.Promote:
 		return a.c.raft.AddVoter(id, address, 0, serverTimeout)
 	}
-	return a.c.raft.AddNonvoter(id, address, 0, serverTimeout)
+	return a.c.raft.AddNonvoter(id, address, 0, serverTimeout) // for a known server, also a voter, Raft changes only the address
 }
 
 func (a *autopilotLoop) raiseVersion(ctx context.Context, all []autopilot.Server) error {
-	view := a.c.View()
-	if view.Cluster() == nil || view.Cluster().Version >= state.Version {
-		return nil
-	}
-	supported := a.supportedVersion(all)
-	if supported <= view.Cluster().Version {
+	cluster, supported := a.c.View().Cluster(), a.supportedVersion(all)
+	if cluster == nil || supported <= cluster.Version {
 		return nil
 	}
 	_, err := a.c.Propose(ctx, &state.RaiseVersion{To: supported}, state.Caller{Role: model.RoleSystem})
 	return err
 }
 
+// supportedVersion returns the newest version of the state that all servers support; 0: a server hasn't reported yet.
 func (a *autopilotLoop) supportedVersion(all []autopilot.Server) uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -252,10 +239,7 @@ func (c *Cluster) Members(ctx context.Context) ([]model.Server, error) {
 	if a == nil {
 		return nil, model.Errorf(model.CodeUnavailable, "%s", c.ExplainNoLeader())
 	}
-	all, err := a.servers()
-	if err != nil {
-		return nil, err
-	}
+	all := a.servers()
 	out := make([]model.Server, 0, len(all))
 	for i := range all {
 		if !all[i].IsReplaced {
@@ -339,8 +323,8 @@ func (h *serverHealth) update(r serverReport, lastIndex, term uint64, now time.T
 	h.report, h.lastContact, h.divergedAt = r, now, 0
 }
 
-// describe sets the fields of s that depend on the server's health. The durations are at
-// least 1 ns, because 0 has another meaning there.
+// describe sets the fields of s that depend on the server's health. HealthyFor is at least 1 ns for a healthy
+// server, because 0 means that the server isn't healthy.
 func (h *serverHealth) describe(s *autopilot.Server, lastIndex uint64, now time.Time) {
 	s.DivergedAt, s.ClockOffset = h.divergedAt, h.clockOffset
 	if silence := now.Sub(h.lastContact); silence > maxSilence {
@@ -350,7 +334,5 @@ func (h *serverHealth) describe(s *autopilot.Server, lastIndex uint64, now time.
 	if !h.healthySince.IsZero() {
 		s.HealthyFor = now.Sub(h.healthySince) + 1
 	}
-	if lastIndex > h.report.LastIndex {
-		s.MissingEntries = lastIndex - h.report.LastIndex
-	}
+	s.MissingEntries = lastIndex - min(h.report.LastIndex, lastIndex)
 }

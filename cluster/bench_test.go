@@ -71,7 +71,7 @@ func BenchmarkBareRaft(b *testing.B) {
 	}
 	for _, writers := range benchWriters {
 		b.Run(fmt.Sprintf("state/%d", writers), func(b *testing.B) {
-			benchBareRaft(b, writers, newFSM(state.New(), newFatalError(), digest.NewDigester(10*time.Second, nil)))
+			benchBareRaft(b, writers, &fsm{store: state.New(), fatal: newFatalError(), digests: digest.NewDigester(10*time.Second, nil)})
 		})
 	}
 }

@@ -26,38 +26,42 @@ import (
 	"berth/state"
 )
 
-// Cluster is one server of the cluster. The methods may be called by any goroutine.
+// Cluster is one server of the cluster. Open reads the files, opens the port and starts Raft. Run starts the leader's
+// work in each term in which this server leads. Close ends everything. The methods may be called by any goroutine.
 type Cluster struct {
 	*lifecycle
-	cfg Config
-	log *slog.Logger
+	cfg      Config
+	log      *slog.Logger
+	openedAt time.Time
+	shutdown func() error // calls closeAll once
 
-	raft       *raft.Raft
-	raftID     raft.ServerID // of this server
-	transport  raft.Transport
-	stores     *raftstore.Store
-	fsm        *fsm
-	leaderCh   chan bool // true when this server becomes the leader, false when it loses leadership
-	keys       *keyring.Keyring
-	membership *savedMembership
-	network    *network
-
+	// Open reads these fields from the data directory.
+	*keyring.Keyring
+	membership   *savedMembership
+	stores       *raftstore.Store
+	raftID       raft.ServerID     // of this server
 	raftGroup    model.RaftGroup   // never changes while berthd runs
 	savedServers map[string]string // addresses of the other servers at the start, by node id
-	refusals     refusals
 
-	leader *leaderClient
+	// The port opens before Raft runs.
+	network  *network
+	refusals refusals
+	reports  nodeapi.ReportLimiter
+
+	// Raft, and the parts that use Raft.
+	raft      *raft.Raft
+	transport raft.Transport
+	fsm       *fsm
+	leaderCh  chan bool // true when this server becomes the leader, false when it loses leadership
+	leader    *leaderClient
 	*proposer
 	*reader
 
-	reports   nodeapi.ReportLimiter
+	// These fields change after Open.
 	agent     atomic.Pointer[model.NodeService] // of this host; nil: not started yet
-	api       atomic.Pointer[http.Handler]
-	autopilot atomic.Pointer[autopilotLoop] // nil: this server doesn't lead
-	openedAt  time.Time
+	api       atomic.Pointer[http.Handler]      // nil: not started yet
+	autopilot atomic.Pointer[autopilotLoop]     // nil: this server doesn't lead
 	termsLed  atomic.Uint64
-
-	shutdown func() error
 }
 
 // Open reads the newest snapshot and the log from cfg.Dir and starts Raft. In an empty
@@ -70,7 +74,7 @@ func Open(cfg Config) (*Cluster, error) {
 	cfg = cfg.withDefaults()
 	c := &Cluster{lifecycle: newLifecycle(), cfg: cfg, log: cfg.Log, openedAt: cfg.Now(), leaderCh: make(chan bool, 8)}
 	c.shutdown = sync.OnceValue(c.closeAll)
-	c.fsm = newFSM(cfg.Store, c.fatal, digest.NewDigester(cfg.Timers.DigestInterval, c.log))
+	c.fsm = &fsm{store: cfg.Store, fatal: c.fatal, digests: digest.NewDigester(cfg.Timers.DigestInterval, c.log)}
 	var err error
 	if c.membership, err = openMembership(cfg.Dir); err != nil {
 		return nil, err
@@ -88,9 +92,7 @@ func Open(cfg Config) (*Cluster, error) {
 	if c.membership.get().InQuorum {
 		c.fsm.digests.Enable()
 	}
-	if c.network, err = c.newNetwork(); err != nil {
-		return nil, errors.Join(err, c.stores.Close())
-	}
+	c.network = c.newNetwork()
 	err = c.network.open()
 	if err == nil {
 		err = c.contactServers()
@@ -104,7 +106,7 @@ func Open(cfg Config) (*Cluster, error) {
 	c.stopWithoutMembership()
 	close(c.started)
 	c.tasks.Go(c.watchLeader)
-	c.tasks.Go(c.announceWhenReady)
+	c.tasks.Go(c.registerWhenReady)
 	c.tasks.Go(c.announceCommits)
 	if cfg.Listen != "" {
 		c.tasks.Go(func() { c.network.mesh.renewIdentity(c.ctx, &c.network.identity, cfg.Now, c.network.renewIdentity) })
@@ -118,14 +120,14 @@ func Open(cfg Config) (*Cluster, error) {
 func (c *Cluster) openKeys() (err error) {
 	const advice = "run berthd rejoin, which gets the file from another server of the cluster"
 	path, m := filepath.Join(c.cfg.Dir, keysFile), c.membership.get()
-	if !m.Joined && !m.InQuorum {
-		c.keys, err = keyring.Open(path)
+	if m.IsAlone() {
+		c.Keyring, err = keyring.Open(path)
 		return err
 	}
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s is gone: %s", path, advice)
 	}
-	if c.keys, err = keyring.Open(path); err != nil {
+	if c.Keyring, err = keyring.Open(path); err != nil {
 		return fmt.Errorf("%w, or %s", err, advice)
 	}
 	return nil
@@ -164,12 +166,11 @@ func (c *Cluster) startRaft() error {
 			return err
 		}
 	}
-	err := raftstore.RecoverFaults(func() (err error) {
+	err := raftstore.RecoverFaults(func() error {
 		if !joined { // otherwise the configuration comes from the cluster
-			err = c.stores.Bootstrap(conf, c.transport)
-		}
-		if err != nil {
-			return err
+			if err := c.stores.Bootstrap(conf, c.transport); err != nil {
+				return err
+			}
 		}
 		latest, err := raft.NewLogCache(maxBatch, c.stores) // followers need the entries of the latest write
 		if err == nil {
@@ -193,7 +194,7 @@ func (c *Cluster) startRaft() error {
 }
 
 func (c *Cluster) newRaftTransport() raft.Transport {
-	t := limitedTransport{nil, c.checkDisk, c.cfg.Timers.TransportTimeout, c.cfg.Timers.Election}
+	t := limitedTransport{checkDisk: c.checkDisk, pipeline: c.cfg.Timers.TransportTimeout, transfer: c.cfg.Timers.Election}
 	switch {
 	case c.cfg.simulated != nil:
 		t.fullTransport = c.cfg.simulated.transport
@@ -248,14 +249,8 @@ const fatalWait = time.Second
 // waitUnlessFatal waits for work with requests to Raft. After a fatal error Raft may never
 // answer: its main goroutine may have ended, or Raft leads on without a readable log.
 func (c *Cluster) waitUnlessFatal(done <-chan struct{}) {
-	select {
-	case <-done:
-		return
-	case <-c.fatal.Done():
-	}
-	select {
-	case <-done:
-	case <-time.After(fatalWait):
+	if !waitFor(c.fatal, done, nil) {
+		waitFor(context.Background(), done, time.After(fatalWait))
 	}
 }
 
@@ -282,18 +277,6 @@ func (c *Cluster) closeAll() error {
 // this server doesn't lead or has just started.
 func (c *Cluster) View() state.View { return c.fsm.view() }
 
-// Seal encrypts a secret for the log.
-func (c *Cluster) Seal(s model.Secret) (model.SealedSecret, error) { return c.keys.Seal(s) }
-
-// Open decrypts a secret. An error names the key and its file, never the secret.
-func (c *Cluster) Open(s model.SealedSecret) (model.Secret, error) { return c.keys.Open(s) }
-
 // SessionKey returns the key that protects the sessions of browsers, 32 bytes. All servers have the
 // same key.
-func (c *Cluster) SessionKey() []byte { return c.keys.DeriveKey("browser sessions") }
-
-// Missing returns which of the key ids this server lacks, and the path of the file with the
-// keys.
-func (c *Cluster) Missing(keys []string) (missing []string, file string) {
-	return c.keys.Missing(keys)
-}
+func (c *Cluster) SessionKey() []byte { return c.DeriveKey("browser sessions") }

@@ -23,18 +23,18 @@ func TestLeadsWithinASecond(t *testing.T) {
 		began := time.Now()
 		c := startUnready(t, Config{Dir: t.TempDir(), Name: "host-1"})
 		before := c.Status()
-		if before.Ready || before.Role != "follower" || before.Name != "host-1" {
+		if c.isReady() || before.Role != "follower" {
 			t.Errorf("before the election: %+v", before)
 		}
 		<-c.Ready()
 		if took := time.Since(began); took >= time.Second {
 			t.Errorf("the first leader came after %s", took)
 		}
-		if s := c.Status(); s.Role != "leader" || s.Leader != testNode || !s.Ready || s.Term == 0 || s.SinceLeader != 0 {
+		if s := c.Status(); s.Role != "leader" || s.Leader != testNode || !c.isReady() || s.Term == 0 || s.SinceLeader != 0 {
 			t.Errorf("after the election: %+v", s)
 		}
 		c.stop()
-		if s := c.Status(); s.Role != "stopped" || s.Ready {
+		if s := c.Status(); s.Role != "shutdown" {
 			t.Errorf("after the end: %+v", s)
 		}
 	})

@@ -27,7 +27,7 @@ func (c *Cluster) announceCommits() {
 				c.tasks.Go(func() { c.announceCommitsTo(node) })
 			}
 		}
-		c.waitFor(applied)
+		waitFor(c.ctx, applied, nil)
 	}
 }
 
@@ -36,7 +36,7 @@ func (c *Cluster) announceCommitsTo(node string) {
 		applied := c.fsm.applied.Changed()
 		index := c.raft.CommitIndex()
 		if index == announced || c.raft.State() != raft.Leader {
-			c.waitFor(applied)
+			waitFor(c.ctx, applied, nil)
 			continue
 		}
 		time.Sleep(quietTime)
@@ -50,13 +50,6 @@ func (c *Cluster) announceCommitsTo(node string) {
 	}
 }
 
-func (c *Cluster) waitFor(event <-chan struct{}) {
-	select {
-	case <-event:
-	case <-c.ctx.Done():
-	}
-}
-
 // sendCommitIndex tells a waiting server at once that its entry is committed. Raft itself tells
 // followers with the next entry, or 50 to 100 ms later. The message is a normal message of Raft
 // and keeps Raft's rules: this server leads in the term of the message, and a follower with a
@@ -67,20 +60,15 @@ func (c *Cluster) sendCommitIndex(ctx context.Context, node string) {
 	if c.raft.State() != raft.Leader || c.stores.GetLog(index, &entry) != nil {
 		return
 	}
-	to, self := latestServers(c.raft.GetConfiguration())[node], c.transport.EncodePeer(c.raftID, c.transport.LocalAddr())
+	to, self := latestServers(configurationOf(c.raft))[node], c.transport.EncodePeer(c.raftID, c.transport.LocalAddr())
 	for c.raft.State() == raft.Leader && c.raft.CurrentTerm() == term {
 		var answer raft.AppendEntriesResponse
 		err := c.transport.AppendEntries(to.ID, to.Address, &raft.AppendEntriesRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.raftID), Addr: self},
 			Term:      term, PrevLogEntry: index, PrevLogTerm: entry.Term, LeaderCommitIndex: index,
 		}, &answer)
-		if err != nil || answer.Success {
+		if err != nil || answer.Success || !sleep(ctx, commitIndexPause) { // without success, the follower lacks the entry
 			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(commitIndexPause): // the follower hasn't received the entry yet
 		}
 	}
 }

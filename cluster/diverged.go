@@ -83,12 +83,5 @@ func (c *Cluster) handleDiverged(_ context.Context, majority digest.Digest) (str
 // too: the server needs a new log (Rejoin).
 func (c *Cluster) stopDiverged(majority digest.Digest) {
 	reason := fmt.Sprintf("the state of this server differs from that of most servers at index %d (their digest is %.16s)", majority.Index, majority.Sum)
-	err := c.membership.update(func(m *Membership) bool {
-		m.Diverged = reason
-		return true
-	})
-	if err != nil {
-		c.log.Error("can't save that this server must not start again", "error", err)
-	}
-	c.fatal.Set(c.membership.withAdvice(raftstore.Untrusted(fmt.Errorf("%s, so it stops", reason))))
+	c.stopForGood(c.membership.withAdvice(raftstore.Untrusted(fmt.Errorf("%s, so it stops", reason))), func(m *Membership) { m.Diverged = reason })
 }

@@ -23,10 +23,6 @@ type fsm struct {
 	digests *digest.Digester
 }
 
-func newFSM(store *state.Store, fatal *fatalError, digests *digest.Digester) *fsm {
-	return &fsm{store: store, fatal: fatal, digests: digests}
-}
-
 func (f *fsm) view() state.View { return f.store.View() }
 
 func (f *fsm) waitIndex(ctx context.Context, index uint64, stopping <-chan struct{}) error {

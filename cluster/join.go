@@ -50,47 +50,76 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	if err != nil {
 		return JoinResult{}, err
 	}
-	wasMember := trust.AuthorityHash(identity.Authority()) == token.Authority
 	var answer joinAnswer
 	if err := link.Call(ctx, link.JoinClient(j.Server, token.Authority, identity), pathJoin, request, &answer); err != nil {
 		return JoinResult{}, fmt.Errorf("join the cluster at %s: %w", j.Server, err)
 	}
-	if identity, err = trust.NewIdentity(identity.Key(), answer.Chain); err != nil {
+	wasMember := trust.AuthorityHash(identity.Authority()) == token.Authority // then the old log is gone, or it would have been refused
+	files, err := j.newMemberFiles(identity, &answer, wasMember)
+	if err != nil {
 		return JoinResult{}, fmt.Errorf("join the cluster at %s: %w", j.Server, err)
 	}
 	out := JoinResult{Cluster: answer.Cluster, Role: token.Role}
 	if out.MovedTo, err = moveOldCluster(j.Dir); err != nil {
 		return out, err
 	}
-	if token.Role == trust.Server {
-		err = durablefile.Write(filepath.Join(j.Dir, keysFile), answer.Keys)
+	if err := runSteps(files.writeSteps()); err != nil {
+		return out, err
 	}
-	if err == nil {
-		err = identity.Save(filepath.Join(j.Dir, identityFile))
-	}
-	if err == nil {
-		err = saveNodeID(j.Dir, request.Node)
-	}
-	// The membership is written last: with the membership, the daemon starts as a member.
-	m := newMembership(identity, request.Address, &answer)
-	if wasMember && token.Role == trust.Server { // the old log is gone, or it would have been refused
-		m.RaftID = newRaftID(request.Node)
-	}
-	if err == nil {
-		m.RaftGroup, err = trust.RaftGroupOf(identity.Certificate())
-	}
-	if err == nil {
-		err = m.save(j.Dir)
-	}
-	if err == nil {
-		err = os.RemoveAll(filepath.Join(j.Dir, joiningFolder))
-	}
-	return out, err
+	return out, os.RemoveAll(filepath.Join(j.Dir, joiningFolder))
 }
 
-// newMembership returns the membership of a host that a server has admitted. address is that of the host's own port.
-func newMembership(i *trust.Identity, address string, answer *joinAnswer) Membership {
-	return Membership{Role: i.Peer().Role, Joined: true, Address: address, Servers: answer.Servers}
+// memberFiles has the content of the new files of a host that a server has admitted.
+type memberFiles struct {
+	dir        string
+	identity   *trust.Identity
+	keys       []byte // content of secret.key; empty on a worker
+	membership Membership
+	movedTo    string // folder with the old files, after the first of rejoinSteps
+}
+
+// newMemberFiles combines the key of the host with the answer of a server. A server that was a member of the cluster
+// before gets a new id in Raft.
+func (j *JoinConfig) newMemberFiles(old *trust.Identity, answer *joinAnswer, wasMember bool) (*memberFiles, error) {
+	identity, err := trust.NewIdentity(old.Key(), answer.Chain)
+	if err != nil {
+		return nil, err
+	}
+	peer := identity.Peer()
+	m := Membership{Role: peer.Role, Joined: true, Servers: answer.Servers}
+	if wasMember && peer.Role == trust.Server {
+		m.RaftID = newRaftID(peer.Node)
+	}
+	if m.Address, err = j.address(peer.Role); err != nil {
+		return nil, err
+	}
+	m.RaftGroup, err = trust.RaftGroupOf(identity.Certificate())
+	return &memberFiles{dir: j.Dir, identity: identity, keys: answer.Keys, membership: m}, err
+}
+
+// writeSteps returns the steps that write the files. The membership is last: with the membership, berthd starts as
+// a member.
+func (f *memberFiles) writeSteps() []func() error {
+	return []func() error{
+		func() error {
+			if len(f.keys) == 0 {
+				return nil
+			}
+			return durablefile.Write(filepath.Join(f.dir, keysFile), f.keys)
+		},
+		func() error { return f.identity.Save(filepath.Join(f.dir, identityFile)) },
+		func() error { return saveNodeID(f.dir, f.identity.Peer().Node) },
+		func() error { return f.membership.save(f.dir) },
+	}
+}
+
+func runSteps(steps []func() error) error {
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // identityDir returns the directory with the id and the key for the join.
@@ -143,7 +172,7 @@ func (j *JoinConfig) address(role string) (string, error) {
 func loadJoiningIdentity(dir, node string) (*trust.Identity, error) {
 	path := filepath.Join(dir, identityFile)
 	old, err := trust.LoadIdentity(path)
-	if err == nil || !errors.Is(err, fs.ErrNotExist) {
+	if !errors.Is(err, fs.ErrNotExist) {
 		return old, err
 	}
 	authority, err := trust.NewAuthority(time.Now())
@@ -160,15 +189,15 @@ func loadJoiningIdentity(dir, node string) (*trust.Identity, error) {
 // moveOldCluster moves the files of this host's own cluster to a new folder and returns the
 // folder; empty: there were no files.
 func moveOldCluster(dir string) (string, error) {
-	old, err := newOldFiles(dir, "before-join-")
+	to, err := NewOldFilesDir(dir, "join")
 	if err == nil {
-		err = errors.Join(old.moveAway(raftFolder), old.moveAway(keysFile))
+		err = errors.Join(moveAway(dir, raftFolder, to), moveAway(dir, keysFile, to))
 	}
 	if err != nil {
 		return "", fmt.Errorf("move this host's own cluster out of the way: %w", err)
 	}
-	if os.Remove(old.movedTo) == nil { // the folder is empty
+	if os.Remove(to) == nil { // the folder is empty
 		return "", nil
 	}
-	return old.movedTo, nil
+	return to, nil
 }

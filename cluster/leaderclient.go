@@ -14,6 +14,7 @@ import (
 	"berth/state"
 )
 
+// leaderClient finds the leader, and sends requests to the leader if it is another server.
 type leaderClient struct {
 	nodeID string
 	raft   *raft.Raft
@@ -47,9 +48,7 @@ func (l *leaderClient) call(ctx context.Context, r route, path string, in, out a
 	defer cancel()
 	go func() {
 		for now := l.route(); now.leader == "" || now.leader == r.leader; now = l.route() {
-			select {
-			case <-now.changed:
-			case <-calling.Done():
+			if !waitFor(calling, now.changed, nil) {
 				return
 			}
 		}
@@ -62,7 +61,7 @@ func (l *leaderClient) call(ctx context.Context, r route, path string, in, out a
 	return err
 }
 
-// watchLeader notifies the goroutines with an old route to the leader.
+// watchLeader closes route.changed of all routes when the leader changes.
 func (c *Cluster) watchLeader() {
 	changes := make(chan raft.Observation, 16)
 	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
@@ -123,7 +122,7 @@ func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command,
 		return outcome{err: fmt.Errorf("%w: %s", raft.ErrLeadershipLost, out.Lost)}, nil
 	}
 	// The client should see its own write on this server. If the disk of this server hangs, the client gets the
-	// result without that.
+	// result before this server has applied the entry.
 	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	if err := p.fsm.waitIndex(waiting, out.Result.Index, p.stopping); err != nil && (ctx.Err() != nil || waiting.Err() == nil) {
@@ -132,8 +131,8 @@ func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command,
 	return outcome{result: out.Result}, nil
 }
 
-// handle proposes a command that another server has sent with forward.
-func (p *proposer) handle(ctx context.Context, in proposedEntry) (proposedOutcome, error) {
+// handleForwarded proposes a command that another server has sent with forward.
+func (p *proposer) handleForwarded(ctx context.Context, in proposedEntry) (proposedOutcome, error) {
 	cmd, caller, err := state.Decode(in.Entry)
 	if err != nil {
 		return proposedOutcome{}, err
@@ -165,8 +164,8 @@ func (p *proposer) handle(ctx context.Context, in proposedEntry) (proposedOutcom
 // within model.HeartbeatInterval, Heartbeat returns CodeUnavailable. Then a worker sends the heartbeat to another
 // server: without heartbeats the leader doesn't renew the leases of the worker's runs.
 func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
-	timeout := time.NewTimer(model.HeartbeatInterval)
-	defer timeout.Stop()
+	waiting, cancel := context.WithTimeout(ctx, model.HeartbeatInterval)
+	defer cancel()
 	for {
 		r := c.leader.route()
 		if r.client != nil {
@@ -175,11 +174,7 @@ func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) erro
 		if c.leader.isLeader(&r) {
 			return c.recordHeartbeat(heartbeat)
 		}
-		select {
-		case <-r.changed:
-		case <-timeout.C:
-			return errNoHeartbeat()
-		case <-ctx.Done():
+		if !waitFor(waiting, r.changed, nil) {
 			return errNoHeartbeat()
 		}
 	}

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"berth/model"
 	"berth/state"
 )
@@ -44,15 +42,12 @@ func (v voterContact) explain(silent string) string {
 }
 
 func (c *Cluster) voterContact() (v voterContact) {
-	configuration := c.raft.GetConfiguration()
+	configuration := configurationOf(c.raft)
 	latest := latestServers(configuration)
-	for _, s := range configuration.Configuration().Servers {
-		if s.Suffrage != raft.Voter {
-			continue
-		}
+	for _, voter := range votersOf(configuration) {
 		v.voters++
-		switch id := NodeOf(s.ID); {
-		case latest[id].ID != s.ID: // the node has lost the log with this vote, and gets another vote soon
+		switch id := NodeOf(voter); {
+		case latest[id].ID != voter: // the node has lost the log with this vote, and gets another vote soon
 		case id == c.cfg.NodeID, c.network.mesh.client(id) != nil:
 			v.reached++
 		default:
@@ -99,12 +94,7 @@ func (c *Cluster) replaceEndedLeader(node string) {
 		_, leader := c.raft.LeaderWithID()
 		return NodeOf(leader) == node
 	}
-	if !isExpectedToLead() {
-		return
-	}
-	select {
-	case <-time.After(time.Until(c.raft.LastContact().Add(silence))):
-	case <-c.ctx.Done():
+	if !isExpectedToLead() || !sleep(c.ctx, time.Until(c.raft.LastContact().Add(silence))) {
 		return
 	}
 	if !isExpectedToLead() || time.Since(c.raft.LastContact()) < silence {

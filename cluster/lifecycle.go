@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"sync"
+	"time"
 
 	"berth/model"
 )
@@ -64,7 +65,7 @@ func errStopping() error {
 	return model.Errorf(model.CodeUnavailable, "this server is stopping, nothing was done: try again")
 }
 
-// fatalError is the first error after which the daemon must end. Its context ends with the error.
+// fatalError is the first error after which the daemon must end. The context ends when the error is set.
 type fatalError struct {
 	context.Context
 	set context.CancelCauseFunc
@@ -106,3 +107,16 @@ func (n *notifier) Notify() {
 		n.changed = nil
 	}
 }
+
+// waitFor waits for an event or a timeout; either may be nil. The result is false if ctx has ended.
+func waitFor(ctx context.Context, event <-chan struct{}, timeout <-chan time.Time) bool {
+	select {
+	case <-event:
+	case <-timeout:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// sleep waits for a duration. The result is false if ctx has ended.
+func sleep(ctx context.Context, d time.Duration) bool { return waitFor(ctx, nil, time.After(d)) }

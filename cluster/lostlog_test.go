@@ -56,9 +56,8 @@ func TestConnectionError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := membership.update(func(m *Membership) bool {
+	if err := membership.update(func(m *Membership) {
 		m.Servers = []nodeapi.ServerAddress{{Node: "s1"}, {Node: "s2"}, {Node: "s3"}}
-		return true
 	}); err != nil {
 		t.Fatal(err)
 	}

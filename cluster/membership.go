@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"sync"
 
@@ -27,6 +28,7 @@ const (
 	membershipFile = "cluster.json"
 	identityFile   = "node.pem"
 	keysFile       = "secret.key"
+	nodeIDFile     = "node-id"
 )
 
 // Membership is what a host knows of its cluster before it has a connection. A host without
@@ -48,6 +50,9 @@ type Membership struct {
 	RaftGroup model.RaftGroup `json:"raft_group,omitzero"`
 	Successor successor       `json:"successor,omitzero"` // if a recovery has replaced the group, this server must never start again
 }
+
+// IsAlone reports whether the host has neither joined a cluster nor shared its log with other servers.
+func (m Membership) IsAlone() bool { return !m.Joined && !m.InQuorum }
 
 // LoadMembership reads the membership of the host with a data directory.
 func LoadMembership(dir string) (Membership, error) {
@@ -105,12 +110,14 @@ func (s *savedMembership) get() Membership {
 	return s.value
 }
 
-// update changes the membership and writes the file if change returns true. After an error
-// the change holds, and the next update writes it.
-func (s *savedMembership) update(change func(*Membership) (changed bool)) error {
+// update changes the membership, and writes the file if the membership differs afterwards. change must not modify the
+// elements of slices. After an error the change holds, and the next update writes the file.
+func (s *savedMembership) update(change func(*Membership)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !change(&s.value) && !s.unsaved {
+	before := s.value
+	change(&s.value)
+	if reflect.DeepEqual(s.value, before) && !s.unsaved {
 		return nil
 	}
 	err := s.value.save(s.dir)
@@ -130,11 +137,10 @@ func rejoinAdvice(host, server string) string {
 
 // withAdvice adds advice for the operator to an error about damaged or lost files.
 func (s *savedMembership) withAdvice(err error) error {
-	m := s.get()
 	if !errors.Is(err, raftstore.ErrUntrusted) {
 		return err
 	}
-	if !m.Joined && !m.InQuorum {
+	if s.get().IsAlone() {
 		return fmt.Errorf("%w: %s", err, restoreAdvice)
 	}
 	return fmt.Errorf("%w. The other servers have the state of the cluster: run berthd rejoin on this host. The host keeps its volumes, and its containers go on. "+
@@ -159,7 +165,7 @@ func (s *savedMembership) checkUsable() error {
 // stopWithoutMembership stops a server that has lost cluster.json, but not its log with the addresses of other servers.
 // The port would stay closed, so that no leader could reach this server.
 func (c *Cluster) stopWithoutMembership() {
-	if m := c.membership.get(); c.cfg.Listen == "" || m.Joined || m.InQuorum {
+	if c.cfg.Listen == "" || !c.membership.get().IsAlone() {
 		return
 	}
 	for node, address := range c.configuredServers() {
@@ -173,14 +179,16 @@ func (c *Cluster) stopWithoutMembership() {
 // log.
 func (c *Cluster) markInQuorum() error {
 	c.fsm.digests.Enable()
-	return c.membership.update(func(m *Membership) bool {
-		changed := !m.InQuorum
-		m.InQuorum = true
-		return changed
-	})
+	return c.membership.update(func(m *Membership) { m.InQuorum = true })
 }
 
-const nodeIDFile = "node-id"
+// stopForGood stops this server with an error. forbidStart changes the membership so that the server can't start again.
+func (c *Cluster) stopForGood(reason error, forbidStart func(*Membership)) {
+	if err := c.membership.update(forbidStart); err != nil {
+		c.log.Error("can't save that this server must not start again", "error", err)
+	}
+	c.fatal.Set(reason)
+}
 
 func saveNodeID(dir, id string) error {
 	return durablefile.Write(filepath.Join(dir, nodeIDFile), []byte(id+"\n"))
@@ -192,11 +200,8 @@ func LoadNodeID(dir string) (string, error) {
 	path := filepath.Join(dir, nodeIDFile)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		id, err := uuid.NewV7()
-		if err != nil {
-			return "", fmt.Errorf("make a node id: %w", err)
-		}
-		return id.String(), saveNodeID(dir, id.String())
+		id := uuid.Must(uuid.NewV7()).String() // crypto/rand never fails
+		return id, saveNodeID(dir, id)
 	}
 	if err != nil {
 		return "", fmt.Errorf("read the node id: %w", err)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -27,10 +26,9 @@ type mesh struct {
 	handlerFor func(*link.Session) http.Handler // answers requests in a session
 	notifier   *notifier                        // notified when a session begins or ends, or the leader may have changed
 	// process is a random id of this process. If two processes have the same node identity but different
-	// ids, one runs on a copy of the other's disk. onDuplicate is called if the other process was connected
-	// first.
+	// ids, one process runs on a copy of the other's disk.
 	process     string
-	onDuplicate func(error)
+	onDuplicate func(error)       // called if another process with this node's identity was connected first
 	onRefused   func(node string) // called when a server refuses a connection, because berthd doesn't run there; may be nil
 
 	mu    sync.Mutex
@@ -41,6 +39,7 @@ type mesh struct {
 	tasks      sync.WaitGroup
 }
 
+// peerConn is a session with a node.
 type peerConn struct {
 	client  *http.Client
 	agent   model.NodeService
@@ -128,11 +127,8 @@ func (m *mesh) renewIdentity(ctx context.Context, identity *atomic.Pointer[trust
 		} else if ctx.Err() == nil {
 			m.log.Warn("can't renew this host's certificate; retrying", "ends", identity.Load().NotAfter(), "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !waitFor(ctx, changed, time.After(renewalInterval)) {
 			return
-		case <-changed:
-		case <-time.After(renewalInterval):
 		}
 	}
 }
@@ -184,21 +180,14 @@ func (m *mesh) maintain(ctx context.Context, servers func() map[string]string) {
 				delete(dialers, node)
 			}
 		}
-		for _, node := range slices.Sorted(maps.Keys(addresses)) {
+		for node, address := range addresses {
 			if _, ok := dialers[node]; !ok {
 				dialerCtx, cancel := context.WithCancel(ctx)
-				dialers[node] = dialer{addresses[node], cancel}
-				m.tasks.Go(func() { m.maintainSession(dialerCtx, node, addresses[node]) })
+				dialers[node] = dialer{address, cancel}
+				m.tasks.Go(func() { m.maintainSession(dialerCtx, node, address) })
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-changed:
-		case <-time.After(recheckInterval):
-		}
-	}
-	for _, d := range dialers {
-		d.cancel()
+		waitFor(ctx, changed, time.After(recheckInterval))
 	}
 }
 
@@ -215,11 +204,8 @@ func (m *mesh) maintainSession(ctx context.Context, node, address string) {
 		}
 		if err == nil {
 			pause, logged = minDialPause, ""
-			m.tasks.Go(func() { m.serve(ctx, s) }) // it waits for requests that don't end with the session, for example when a disk hangs
-			select {
-			case <-ctx.Done():
-			case <-s.Done():
-			}
+			m.tasks.Go(func() { m.serve(ctx, s) }) // serve waits for requests that don't end with the session, for example when a disk hangs
+			waitFor(ctx, s.Done(), nil)
 		} else if text := err.Error(); text != logged && ctx.Err() == nil {
 			logged = text
 			m.log.Warn("can't connect to a server; retrying", "server", node, "address", address, "error", err)
@@ -227,10 +213,7 @@ func (m *mesh) maintainSession(ctx context.Context, node, address string) {
 		if errors.Is(err, syscall.ECONNREFUSED) && m.onRefused != nil {
 			m.onRefused(node)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		sleep(ctx, pause)
 		pause = min(2*pause, maxDialPause)
 	}
 }
@@ -260,12 +243,10 @@ func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next
 		}))
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case <-checked:
-			next.ServeHTTP(w, r)
-		case <-r.Context().Done():
+		if !waitFor(r.Context(), checked, nil) {
 			panic(http.ErrAbortHandler)
 		}
+		next.ServeHTTP(w, r)
 	})
 	return mux
 }
@@ -289,8 +270,8 @@ func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, added *peerConn
 	return err == nil && other != process
 }
 
-// answers reports whether a process with the identity of a node answers in a session.
-func (m *mesh) answers(ctx context.Context, node string) bool {
+// isAnswering reports whether a process with the identity of a node answers in a session.
+func (m *mesh) isAnswering(ctx context.Context, node string) bool {
 	conn := m.newest(node)
 	if conn == nil {
 		return false

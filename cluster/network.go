@@ -34,12 +34,8 @@ type network struct {
 	address string     // of the port, as hosts dial it; empty: the port is closed
 }
 
-func (c *Cluster) newNetwork() (*network, error) {
-	authority, err := c.keys.Authority().WithRaftGroup(c.raftGroup)
-	if err != nil {
-		return nil, err
-	}
-	n := &network{lifecycle: c.lifecycle, cfg: c.cfg, authority: authority, membership: c.membership,
+func (c *Cluster) newNetwork() *network {
+	n := &network{lifecycle: c.lifecycle, cfg: c.cfg, authority: c.Authority().WithRaftGroup(c.raftGroup), membership: c.membership,
 		joinHandler: c.whenStarted(c.joinHandler())}
 	config := link.Config{
 		Identity: n.identity.Load, Admit: c.checkMember, CheckRaftGroup: c.checkRaftGroup, RaftID: string(c.raftID),
@@ -48,7 +44,7 @@ func (c *Cluster) newNetwork() (*network, error) {
 	}
 	n.mesh = &mesh{link: config, log: c.log, notifier: &notifier{}, process: rand.Text(), onDuplicate: c.fatal.Set, onRefused: c.replaceEndedLeader,
 		handlerFor: func(s *link.Session) http.Handler { return c.whenStarted(c.peerHandler(s)) }}
-	return n, nil
+	return n
 }
 
 // open prepares the server's certificate, and opens the port if the port was open before the
@@ -79,11 +75,7 @@ func (n *network) openPort() error {
 	}
 	address, err := AdvertiseAddress(n.cfg.Advertise, port.Addr())
 	if err == nil {
-		err = n.membership.update(func(m *Membership) bool {
-			changed := m.Address != address
-			m.Address = address
-			return changed
-		})
+		err = n.membership.update(func(m *Membership) { m.Address = address })
 	}
 	if err != nil {
 		return errors.Join(err, port.Close())
@@ -112,13 +104,6 @@ func (n *network) close() (err error) {
 	return err
 }
 
-// ownAddress returns the advertised address of the port; empty: the port is closed.
-func (n *network) ownAddress() string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.address
-}
-
 func (n *network) openedPort() *link.Port {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -127,14 +112,7 @@ func (n *network) openedPort() *link.Port {
 
 // disconnectRemovedNodes closes the connections of nodes after their removal from the cluster.
 func (n *network) disconnectRemovedNodes() {
-	tick := time.NewTicker(recheckInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for sleep(n.ctx, recheckInterval) {
 		if port := n.openedPort(); port != nil {
 			port.DisconnectRemoved()
 		}
@@ -189,7 +167,7 @@ func issueIdentity(authority *trust.Authority, old *trust.Identity, peer trust.P
 // address, else the address that the port listens on, else this host's address on its default
 // route.
 func AdvertiseAddress(configured string, listener net.Addr) (string, error) {
-	_, port, err := net.SplitHostPort(listener.String())
+	host, port, err := net.SplitHostPort(listener.String())
 	if err != nil {
 		return "", fmt.Errorf("address of the port: %w", err)
 	}
@@ -199,7 +177,7 @@ func AdvertiseAddress(configured string, listener net.Addr) (string, error) {
 		}
 		return net.JoinHostPort(configured, port), nil
 	}
-	if host, _, _ := net.SplitHostPort(listener.String()); host != "" && !net.ParseIP(host).IsUnspecified() {
+	if host != "" && !net.ParseIP(host).IsUnspecified() {
 		return listener.String(), nil
 	}
 	// Connecting a UDP socket chooses a route and sends nothing.
@@ -208,20 +186,24 @@ func AdvertiseAddress(configured string, listener net.Addr) (string, error) {
 		return "", fmt.Errorf("this host's address is unknown, because there is no route to other networks: set tls_advertise: %w", err)
 	}
 	defer conn.Close()
-	host, _, _ := net.SplitHostPort(conn.LocalAddr().String())
+	host, _, _ = net.SplitHostPort(conn.LocalAddr().String())
 	return net.JoinHostPort(host, port), nil
 }
 
 // SSHHostKey returns the host key of the cluster's SSH gateway, which is the same on all servers.
 func (c *Cluster) SSHHostKey() ed25519.PrivateKey {
-	return ed25519.NewKeyFromSeed(c.keys.DeriveKey("ssh host key"))
+	return ed25519.NewKeyFromSeed(c.DeriveKey("ssh host key"))
 }
 
 // AuthorityHash returns the fingerprint of the cluster's certificate authority.
-func (c *Cluster) AuthorityHash() string { return c.keys.Authority().Hash() }
+func (c *Cluster) AuthorityHash() string { return c.Authority().Hash() }
 
 // Address returns the advertised address of this server's port; empty: the port is closed.
-func (c *Cluster) Address() string { return c.network.ownAddress() }
+func (c *Cluster) Address() string {
+	c.network.mu.Lock()
+	defer c.network.mu.Unlock()
+	return c.network.address
+}
 
 // WebListener returns the connections of programs with HTTP over TLS, see
 // Config.WebCertificate; nil: disabled.

@@ -441,7 +441,7 @@ func TestWorker(t *testing.T) {
 		t.Errorf("after a start: %+v", got)
 	}
 	for _, c := range all { // the worker asks any server for the files that are on the third one
-		w.setNextServer(c.cfg.NodeID)
+		w.nextServer.Store(c.cfg.NodeID)
 		if data, err := w.ReadUpload(ctx, "run-i-1", 80); string(data) != cmd.Spec.Upload.ID[80:] || err != nil {
 			t.Errorf("uploaded files by %s: %q, %v", c.cfg.Name, data, err)
 		}
@@ -474,7 +474,7 @@ func TestWorkerWithExpiredCertificate(t *testing.T) {
 	}
 	w.SetAgent(nil)
 	old := w.identity.Load()
-	expired, err := issueIdentity(server.keys.Authority(), old, old.Peer(), time.Now().Add(-25*time.Hour+time.Minute)) // the authority has existed for an hour
+	expired, err := issueIdentity(server.Authority(), old, old.Peer(), time.Now().Add(-25*time.Hour+time.Minute)) // the authority has existed for an hour
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -77,7 +77,7 @@ func (c *Cluster) serveAPI(w http.ResponseWriter, r *http.Request) {
 // handleServers registers the handlers for requests that only servers may send.
 func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
 	mux.Handle(pathPropose, link.Handle(func(ctx context.Context, in proposedEntry) (proposedOutcome, error) {
-		out, err := c.handle(ctx, in)
+		out, err := c.handleForwarded(ctx, in)
 		if out.Result.Index > 0 {
 			c.sendCommitIndex(ctx, node)
 		}
@@ -96,7 +96,7 @@ func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
 	mux.Handle(pathStatus, link.Handle(func(context.Context, struct{}) (serverReport, error) { return c.report(), nil }))
 	mux.Handle(pathMembers, link.Handle(func(ctx context.Context, _ struct{}) ([]model.Server, error) { return c.Members(ctx) }))
 	mux.Handle(pathDiverged, link.Handle(c.handleDiverged))
-	mux.Handle("/agent/", http.HandlerFunc(c.serveLocalAgent))
+	mux.HandleFunc("/agent/", c.serveLocalAgent)
 }
 
 // serveLocalAgent lets servers use the agent of this host.
@@ -118,16 +118,9 @@ const maxLeaderSilence = 3 * time.Second
 func (c *Cluster) untilLeaderLost(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		tick := time.NewTicker(time.Second)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-				if s := c.Status(); s.SinceLeader > maxLeaderSilence {
-					cancel(model.Errorf(model.CodeUnavailable, "this server has had no contact with a leader for %s", s.SinceLeader.Round(time.Second)))
-				}
+		for sleep(ctx, time.Second) {
+			if s := c.Status(); s.SinceLeader > maxLeaderSilence {
+				cancel(model.Errorf(model.CodeUnavailable, "this server has had no contact with a leader for %s", s.SinceLeader.Round(time.Second)))
 			}
 		}
 	}()

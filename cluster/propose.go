@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,10 +14,10 @@ import (
 	"berth/state"
 )
 
+// leaderTimeout is how long a request waits for a leader, or for this server to catch up with the leader.
 const leaderTimeout = 5 * time.Second
 
-// retryPause limits how often a request asks a leader in the moment before its successor is
-// known.
+// retryPause is the pause between two attempts of a request while the next leader isn't known yet.
 const retryPause = 10 * time.Millisecond
 
 // proposer brings commands into the log, here or through the leader.
@@ -64,17 +63,12 @@ func newProposal(cmd state.Command, caller state.Caller) *proposal {
 // may be applied twice without harm.
 func (p *proposer) Propose(ctx context.Context, cmd state.Command, caller state.Caller) (state.Result, error) {
 	if caller.RequestID == "" && caller.Role != model.RoleNode && caller.Role != model.RoleSystem {
-		id, err := uuid.NewV7()
-		if err != nil {
-			return state.Result{}, fmt.Errorf("make a request id: %w", err)
-		}
-		caller.RequestID = id.String()
+		caller.RequestID = uuid.Must(uuid.NewV7()).String() // crypto/rand never fails
 	}
-	timeout := time.NewTimer(leaderTimeout)
-	defer timeout.Stop()
+	timeout := time.After(leaderTimeout)
 	var lost error // from an earlier attempt with an unknown outcome
 	for {
-		out, err := p.attempt(ctx, cmd, caller, timeout.C)
+		out, err := p.attempt(ctx, cmd, caller, timeout)
 		if err == nil {
 			if !wasRejected(out.err) && !isOutcomeLost(out.err) {
 				return toResult(out, caller)
@@ -82,7 +76,7 @@ func (p *proposer) Propose(ctx context.Context, cmd state.Command, caller state.
 			if isOutcomeLost(out.err) {
 				lost = out.err
 			}
-			err = p.pauseBeforeRetry(ctx, timeout.C)
+			err = p.pauseBeforeRetry(ctx, timeout)
 		}
 		if err != nil {
 			if lost != nil {
@@ -286,12 +280,8 @@ func (p *proposal) wait() outcome {
 	if err := p.future.Error(); err != nil {
 		return outcome{err: err}
 	}
-	switch r := p.future.Response().(type) {
-	case state.Result:
-		return outcome{result: r}
-	case error:
-		return outcome{err: r}
-	default:
-		return outcome{err: fmt.Errorf("applying gave a %T", r)}
+	if err, failed := p.future.Response().(error); failed {
+		return outcome{err: err}
 	}
+	return outcome{result: p.future.Response().(state.Result)} // see fsm.ApplyBatch
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"time"
 
@@ -24,46 +25,44 @@ type successor struct {
 	Reason string          `json:"reason,omitempty"` // why this server must never start again, and what to do; berth doctor shows it
 }
 
-// raftHistory is what the files of a server say about its Raft group before Raft runs.
+// raftHistory is the end of the log in the files of a server, before Raft runs.
 type raftHistory struct {
-	isEmpty bool            // there is neither a snapshot nor a log
-	group   model.RaftGroup // of the latest recovery
-	servers raft.Configuration
+	index, term   uint64 // of the last entry; 0: there is neither a snapshot nor a log
+	configuration raft.Configuration
 }
 
-// readRaftHistory reads the newest snapshot and the configurations in the log.
-func (c *Cluster) readRaftHistory() (h raftHistory, err error) {
-	snapshots, err := c.stores.Snapshots().List()
+// readRaftHistory passes the newest snapshot to restore, and then each later command of the log to apply.
+func readRaftHistory(stores *raftstore.Store, restore func(io.Reader) error, apply func(*raft.Log) error) (h raftHistory, err error) {
+	snapshots, err := stores.Snapshots().List()
 	if err != nil {
 		return h, err
 	}
-	index := uint64(0)
 	if len(snapshots) > 0 {
-		meta, file, err := c.stores.Snapshots().Open(snapshots[0].ID)
+		meta, file, err := stores.Snapshots().Open(snapshots[0].ID)
 		if err != nil {
-			return h, err
+			return h, fmt.Errorf("the newest snapshot: %w", err)
 		}
 		defer file.Close()
-		if h.group, err = state.ReadRaftGroup(file); err != nil {
+		if err := restore(file); err != nil {
 			return h, raftstore.Untrusted(err)
 		}
-		index, h.servers = meta.Index, meta.Configuration
+		h = raftHistory{meta.Index, meta.Term, meta.Configuration}
 	}
-	last, err := c.stores.LastIndex()
-	if err != nil {
-		return h, err
-	}
-	h.isEmpty = max(index, last) == 0
-	for i := index + 1; i <= last; i++ {
+	last, err := stores.LastIndex()
+	for err == nil && h.index < last {
 		var entry raft.Log
-		if err := c.stores.GetLog(i, &entry); err != nil {
-			return h, fmt.Errorf("entry %d: %w", i, err)
+		if err := stores.GetLog(h.index+1, &entry); err != nil {
+			return h, fmt.Errorf("entry %d: %w", h.index+1, err)
 		}
-		if entry.Type == raft.LogConfiguration {
-			h.servers = raft.DecodeConfiguration(entry.Data)
+		switch entry.Type {
+		case raft.LogCommand:
+			err = apply(&entry)
+		case raft.LogConfiguration:
+			h.configuration = raft.DecodeConfiguration(entry.Data)
 		}
+		h.index, h.term = entry.Index, entry.Term
 	}
-	return h, nil
+	return h, err
 }
 
 // latestRaftGroup returns the group of a server. A recovery writes the next group into the snapshot with the recovered
@@ -77,25 +76,24 @@ func (m *Membership) latestRaftGroup(recovered model.RaftGroup) model.RaftGroup 
 
 // openRaftGroup finds the Raft group of this server, and chooses a group for a new cluster.
 func (c *Cluster) openRaftGroup() error {
-	h, err := c.readRaftHistory()
+	var recovered model.RaftGroup
+	h, err := readRaftHistory(c.stores, func(snapshot io.Reader) (err error) {
+		recovered, err = state.ReadRaftGroup(snapshot)
+		return err
+	}, func(*raft.Log) error { return nil })
 	if err != nil {
 		return err
 	}
-	err = c.membership.update(func(m *Membership) bool {
-		c.raftGroup = m.latestRaftGroup(h.group)
-		if h.isEmpty && !m.Joined {
+	c.savedServers = addressesOf(h.configuration, c.cfg.NodeID)
+	return c.membership.update(func(m *Membership) {
+		c.raftGroup = m.latestRaftGroup(recovered)
+		if h.index == 0 && !m.Joined {
 			c.raftGroup = model.RaftGroup{ID: rand.Text()}
 			m.RaftGroup = c.raftGroup
-			return true
-		}
-		wasRecovered := m.Successor.Reason != "" && !m.Successor.Group.HasReplaced(c.raftGroup) // this server was recovered after it had stopped for good
-		if wasRecovered {
+		} else if !m.Successor.Group.HasReplaced(c.raftGroup) { // a server that has stopped for good may start after its own recovery
 			m.Successor = successor{}
 		}
-		return wasRecovered
 	})
-	c.savedServers = addressesOf(h.servers, c.cfg.NodeID)
-	return err
 }
 
 // contactServers connects to all other servers before Raft runs. If one of them belongs to a newer Raft group,
@@ -124,10 +122,17 @@ func (c *Cluster) contactServer(ctx context.Context, id string) {
 	if sim := c.cfg.simulated; sim != nil {
 		sim.contact(ctx, c, id)
 	} else if c.cfg.Listen != "" {
-		if conn, err := link.DialRaft(ctx, c.savedServers[id], c.network.mesh.link); err == nil {
-			_ = conn.Close()
-		}
+		_ = tryHandshake(ctx, c.savedServers[id], c.network.mesh.link) // a server that is off can't tell of a recovery
 	}
+}
+
+// tryHandshake connects to Raft on another server, and closes the connection.
+func tryHandshake(ctx context.Context, address string, config link.Config) error {
+	conn, err := link.DialRaft(ctx, address, config)
+	if err == nil {
+		_ = conn.Close()
+	}
+	return err
 }
 
 // checkRaftGroup compares the Raft group of a node with the group of this server. Only nodes of the same group may
@@ -162,14 +167,8 @@ func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 	}
 	next := successor{Group: group, Reason: "this server has data from before the latest berthd recover, so it has stopped for good: " +
 		rejoinAdvice(cmp.Or(c.cfg.Name, "this host"), c.addressOf(peer.Node))}
-	if err := c.membership.update(func(m *Membership) bool {
-		m.Successor = next
-		return true
-	}); err != nil {
-		c.log.Error("can't save that this server must not start again", "error", err)
-	}
 	err := errors.New(next.Reason)
-	c.fatal.Set(err)
+	c.stopForGood(err, func(m *Membership) { m.Successor = next })
 	return err
 }
 

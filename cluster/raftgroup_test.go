@@ -22,11 +22,7 @@ import (
 // listenAs opens a port with the certificate of a server in a Raft group, and returns its address.
 func listenAs(t *testing.T, authority *trust.Authority, node string, group model.RaftGroup) string {
 	t.Helper()
-	authority, err := authority.WithRaftGroup(group)
-	if err != nil {
-		t.Fatal(err)
-	}
-	identity, err := issueIdentity(authority, nil, trust.Peer{Node: node, Role: trust.Server}, time.Now())
+	identity, err := issueIdentity(authority.WithRaftGroup(group), nil, trust.Peer{Node: node, Role: trust.Server}, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +61,7 @@ func TestWorkerLeavesOldServers(t *testing.T) {
 	defer func() { cancel(); <-ended }()
 	eventually(t, "a session with the old server", func() bool { return w.mesh.client(old.cfg.NodeID) != nil })
 
-	address := listenAs(t, old.keys.Authority(), "recovered", old.raftGroup.Successor("next"))
+	address := listenAs(t, old.Authority(), "recovered", old.raftGroup.Successor("next"))
 	w.updateServers(append(w.membership.get().Servers, nodeapi.ServerAddress{Node: "recovered", Address: address}))
 	eventually(t, "the old server is refused", func() bool {
 		err := w.mesh.dialError(old.cfg.NodeID)
@@ -145,13 +141,10 @@ func TestForgedRecovery(t *testing.T) {
 	c := startFirstServer(t)
 	address := c.invite(trust.Worker, 1).Address
 	authority, err := trust.NewAuthority(time.Now())
-	if err == nil {
-		authority, err = authority.WithRaftGroup(c.raftGroup.Successor("forged"))
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	forged, err := issueIdentity(authority, nil, trust.Peer{Node: "attacker", Role: trust.Server}, time.Now())
+	forged, err := issueIdentity(authority.WithRaftGroup(c.raftGroup.Successor("forged")), nil, trust.Peer{Node: "attacker", Role: trust.Server}, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}

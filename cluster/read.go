@@ -52,12 +52,10 @@ func (r *reader) Current(ctx context.Context) state.View {
 	ctx, cancel := context.WithTimeout(ctx, currentTimeout)
 	defer cancel()
 	for r.isUnsettledLeader(&route) {
-		select {
-		case <-route.changed:
-			route = r.leader.route()
-		case <-ctx.Done():
+		if !waitFor(ctx, route.changed, nil) {
 			return r.fsm.view()
 		}
+		route = r.leader.route()
 	}
 	if route.client != nil {
 		_ = r.catchUp(ctx, route, &r.indexQueries) // after an error the view may be old: Status says how old
@@ -71,15 +69,14 @@ func (r *reader) isUnsettledLeader(route *route) bool {
 	return route.leader == r.leader.nodeID && r.settledTerm.Load() != r.raft.CurrentTerm()
 }
 
-// waitForReplay waits after a start until the state holds everything committed before: no
-// reader has ever seen a state in between. Without a leader, nobody knows where the committed
+// waitForReplay waits after a start until the state holds everything committed before the start, so that
+// no reader sees an older state than before the start. Without a leader, nobody knows where the committed
 // entries end, so waitForReplay gives up after leaderTimeout.
 func (r *reader) waitForReplay(ctx context.Context) {
 	if r.isReady() {
 		return
 	}
-	timeout := time.NewTimer(leaderTimeout)
-	defer timeout.Stop()
+	timeout := time.After(leaderTimeout)
 	for {
 		route := r.leader.route()
 		if route.leader == "" && r.now().Sub(r.openedAt) > leaderTimeout {
@@ -89,7 +86,7 @@ func (r *reader) waitForReplay(ctx context.Context) {
 		case <-r.ready:
 			return
 		case <-route.changed:
-		case <-timeout.C:
+		case <-timeout:
 			return
 		case <-ctx.Done():
 			return
@@ -102,15 +99,14 @@ func (r *reader) waitForReplay(ctx context.Context) {
 // Consistent returns a view with everything acknowledged before the call. The leader proves its
 // leadership after the call. Without a leader Consistent waits up to 5 s.
 func (r *reader) Consistent(ctx context.Context) (state.View, error) {
-	timeout := time.NewTimer(leaderTimeout)
-	defer timeout.Stop()
+	timeout := time.After(leaderTimeout)
 	for {
 		route := r.leader.route()
 		var err error
 		if route.client != nil {
 			err = r.catchUp(ctx, route, &r.verifiedIndexQueries)
 		} else {
-			err = r.waitVerified(ctx, route.changed, timeout.C)
+			err = r.waitVerified(ctx, route.changed, timeout)
 		}
 		if err == nil {
 			return r.fsm.view(), nil
@@ -118,7 +114,7 @@ func (r *reader) Consistent(ctx context.Context) (state.View, error) {
 		if !errors.Is(err, errLeaderChanged) && !wasRejected(err) && !errors.Is(err, raft.ErrLeadershipLost) {
 			return state.View{}, err
 		}
-		if err := r.pauseBeforeRetry(ctx, timeout.C); err != nil {
+		if err := r.pauseBeforeRetry(ctx, timeout); err != nil {
 			return state.View{}, err
 		}
 	}
@@ -180,17 +176,7 @@ func (r *reader) serve(ctx context.Context, term uint64) {
 // call, and so could verify a leader after a pause or a network failure, although the cluster
 // has a new leader.
 func (r *reader) verifyLeadership() error {
-	configuration := r.raft.GetConfiguration()
-	if err := configuration.Error(); err != nil {
-		return err
-	}
-	voters := 0
-	for _, s := range configuration.Configuration().Servers {
-		if s.Suffrage == raft.Voter {
-			voters++
-		}
-	}
-	if voters > 1 {
+	if len(votersOf(configurationOf(r.raft))) > 1 {
 		return r.raft.Barrier(0).Error()
 	}
 	return r.raft.VerifyLeader().Error()

@@ -73,11 +73,6 @@ func OpenRecovery(dir, nodeID string, log *slog.Logger) (_ *Recovery, err error)
 	if r.raftGroup = m.latestRaftGroup(r.View.Cluster().RaftGroup); m.Successor.Group.HasReplaced(r.raftGroup) {
 		r.Replaced = m.Successor.Reason
 	}
-	for _, s := range r.configuration.Servers {
-		if s.Suffrage == raft.Voter {
-			r.Voters = append(r.Voters, s.ID)
-		}
-	}
 	return r, nil
 }
 
@@ -86,46 +81,15 @@ func (r *Recovery) Close() error { return r.stores.Close() }
 
 // load applies the newest snapshot and all later log entries.
 func (r *Recovery) load() error {
-	if err := r.readSnapshot(); err != nil {
+	h, err := readRaftHistory(r.stores, r.store.Restore, func(entry *raft.Log) error {
+		_, err := r.store.ApplyInTerm(entry.Index, entry.Term, entry.Data)
 		return err
-	}
-	last, err := r.stores.LastIndex()
-	if err != nil {
-		return err
-	}
-	for i := r.Index + 1; i <= last; i++ {
-		var entry raft.Log
-		if err := r.stores.GetLog(i, &entry); err != nil {
-			return fmt.Errorf("entry %d: %w", i, err)
-		}
-		switch entry.Type {
-		case raft.LogCommand:
-			if _, err := r.store.ApplyInTerm(entry.Index, entry.Term, entry.Data); err != nil {
-				return err
-			}
-		case raft.LogConfiguration:
-			r.configuration = raft.DecodeConfiguration(entry.Data)
-		}
-		r.Index, r.Term = entry.Index, entry.Term
-	}
-	if r.store.View().Cluster() == nil {
+	})
+	if err == nil && r.store.View().Cluster() == nil {
 		return errors.New("the log contains no cluster")
 	}
-	return nil
-}
-
-func (r *Recovery) readSnapshot() error {
-	all, err := r.stores.Snapshots().List()
-	if err != nil || len(all) == 0 {
-		return err
-	}
-	meta, file, err := r.stores.Snapshots().Open(all[0].ID)
-	if err != nil {
-		return fmt.Errorf("its newest snapshot: %w", err)
-	}
-	defer file.Close()
-	r.Index, r.Term, r.configuration = meta.Index, meta.Term, meta.Configuration
-	return r.store.Restore(file)
+	r.Index, r.Term, r.Voters, r.configuration = h.index, h.term, votersOf(h.configuration), h.configuration
+	return err
 }
 
 // IsOnlyVoter reports whether this server is the only voter. Then the cluster has lost
@@ -193,11 +157,7 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	authority, err := keys.Authority().WithRaftGroup(r.raftGroup)
-	if err != nil {
-		return err
-	}
-	self, err := issueIdentity(authority, nil, trust.Peer{Node: r.NodeID, Role: trust.Server}, time.Now())
+	self, err := issueIdentity(keys.Authority().WithRaftGroup(r.raftGroup), nil, trust.Peer{Node: r.NodeID, Role: trust.Server}, time.Now())
 	if err != nil {
 		return err
 	}
@@ -209,11 +169,7 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 	running := map[string]bool{}
 	for id, address := range others {
 		contacts.Go(func() {
-			conn, err := link.DialRaft(ctx, address, config)
-			if err == nil {
-				_ = conn.Close()
-			}
-			if err == nil || errors.Is(err, link.ErrRefused) {
+			if err := tryHandshake(ctx, address, config); err == nil || errors.Is(err, link.ErrRefused) {
 				mu.Lock()
 				defer mu.Unlock()
 				running[fmt.Sprintf("%s (%s)", nameOf(r.View, id), address)] = true

@@ -16,7 +16,6 @@ import (
 	"berth/cluster/nodeapi"
 	"berth/cluster/raftstore"
 	"berth/cluster/trust"
-	"berth/runtime/durablefile"
 	"berth/state"
 )
 
@@ -36,16 +35,14 @@ func Rejoin(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	if err != nil {
 		return JoinResult{}, err
 	}
-	r, err := j.prepareRejoin(identity, &answer)
+	files, err := j.newMemberFiles(identity, &answer, true)
 	if err != nil {
-		return JoinResult{}, err
+		return JoinResult{}, fmt.Errorf("rejoin the cluster: %w", err)
 	}
-	for _, step := range r.steps() {
-		if err := step(); err != nil {
-			return JoinResult{}, fmt.Errorf("rejoin the cluster: %w: repeat the command", err)
-		}
+	if err := runSteps(files.rejoinSteps()); err != nil {
+		return JoinResult{}, fmt.Errorf("rejoin the cluster: %w: repeat the command", err)
 	}
-	return JoinResult{Cluster: answer.Cluster, Role: r.identity.Peer().Role, MovedTo: r.movedTo}, nil
+	return JoinResult{Cluster: answer.Cluster, Role: files.membership.Role, MovedTo: files.movedTo}, nil
 }
 
 // nodeIdentity loads the certificate and the key of this node. If the file is damaged or lost, a server can issue a new
@@ -72,7 +69,8 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 	return issueIdentity(ring.Authority(), nil, trust.Peer{Node: node, Role: trust.Server}, time.Now())
 }
 
-// askToRejoin asks one server after another. If none agrees, the answer of a server says more than a failed connection.
+// askToRejoin asks one server after another. If no server agrees, the error is the refusal of a server rather than a
+// failed connection.
 func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) (answer joinAnswer, err error) {
 	servers := []nodeapi.ServerAddress{{Address: j.Server}}
 	if j.Server == "" {
@@ -96,90 +94,51 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 	return answer, err
 }
 
-// rejoining has the new files of a host that rejoins its cluster.
-type rejoining struct {
-	dir        string
-	identity   *trust.Identity
-	keys       []byte // content of secret.key; empty on a worker
-	membership Membership
-	oldFiles   // set by the first step
-}
-
-func (j *JoinConfig) prepareRejoin(old *trust.Identity, answer *joinAnswer) (*rejoining, error) {
-	identity, err := trust.NewIdentity(old.Key(), answer.Chain)
-	if err != nil {
-		return nil, fmt.Errorf("rejoin the cluster: %w", err)
-	}
-	peer := identity.Peer()
-	address, err := j.address(peer.Role)
-	if err != nil {
-		return nil, err
-	}
-	r := &rejoining{dir: j.Dir, identity: identity, keys: answer.Keys, membership: newMembership(identity, address, answer)}
-	if r.membership.RaftGroup, err = trust.RaftGroupOf(identity.Certificate()); err != nil {
-		return nil, err
-	}
-	if peer.Role == trust.Server {
-		r.membership.RaftID = newRaftID(peer.Node)
-	}
-	return r, nil
-}
-
-// steps returns the changes of the data directory in order. Between the second and the last step, berthd refuses to
-// start.
-func (r *rejoining) steps() []func() error {
-	path := func(name string) string { return filepath.Join(r.dir, name) }
-	return []func() error{
-		r.copyMembership,
+// rejoinSteps returns the changes of the data directory in order. Between the second and the last step, berthd refuses
+// to start.
+func (f *memberFiles) rejoinSteps() []func() error {
+	return append([]func() error{
+		f.copyMembership,
 		func() error {
-			begun := r.membership
+			begun := f.membership
 			begun.Diverged = "berthd rejoin was interrupted"
-			return begun.save(r.dir)
+			return begun.save(f.dir)
 		},
-		func() error { return r.moveAway(raftFolder) },
+		func() error { return moveAway(f.dir, raftFolder, f.movedTo) },
 		func() error {
-			if old, err := os.ReadFile(path(keysFile)); err == nil && bytes.Equal(old, r.keys) {
+			if old, err := os.ReadFile(filepath.Join(f.dir, keysFile)); err == nil && bytes.Equal(old, f.keys) {
 				return nil
 			}
-			return r.moveAway(keysFile)
+			return moveAway(f.dir, keysFile, f.movedTo)
 		},
-		func() error {
-			if len(r.keys) == 0 {
-				return nil
-			}
-			return durablefile.Write(path(keysFile), r.keys)
-		},
-		func() error { return r.identity.Save(path(identityFile)) },
-		func() error { return saveNodeID(r.dir, r.identity.Peer().Node) },
-		func() error { return r.membership.save(r.dir) },
-	}
+	}, f.writeSteps()...)
 }
 
-// copyMembership keeps a copy of cluster.json with the other old files.
-func (r *rejoining) copyMembership() (err error) {
-	if r.oldFiles, err = newOldFiles(r.dir, "before-rejoin-"); err != nil {
+// copyMembership creates the folder for the old files, and keeps a copy of cluster.json there.
+func (f *memberFiles) copyMembership() (err error) {
+	if f.movedTo, err = NewOldFilesDir(f.dir, "rejoin"); err != nil {
 		return err
 	}
-	err = os.Link(filepath.Join(r.dir, membershipFile), filepath.Join(r.movedTo, membershipFile))
+	err = os.Link(filepath.Join(f.dir, membershipFile), filepath.Join(f.movedTo, membershipFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
 }
 
-// oldFiles moves files from a data directory to a new folder there.
-type oldFiles struct{ from, movedTo string }
+// OldFilesPrefix begins the names of the folders from NewOldFilesDir.
+const OldFilesPrefix = "before-"
 
-func newOldFiles(dir, prefix string) (oldFiles, error) {
-	to, err := os.MkdirTemp(dir, prefix+time.Now().UTC().Format("20060102T150405Z-"))
-	return oldFiles{dir, to}, err
+// NewOldFilesDir creates a folder in a data directory for the files from before a command of berthd, such as join.
+func NewOldFilesDir(dir, command string) (string, error) {
+	return os.MkdirTemp(dir, OldFilesPrefix+command+time.Now().UTC().Format("-20060102T150405Z-"))
 }
 
-// moveAway moves a file or a folder to the other old files. If the folder is on a disk of its own, its content moves to
-// a folder there.
-func (o oldFiles) moveAway(name string) error {
-	path := filepath.Join(o.from, name)
-	switch err := os.Rename(path, filepath.Join(o.movedTo, name)); {
+// moveAway moves a file or a folder of a data directory to oldDir. A folder on a disk of its own can't move: its
+// content moves to a new folder on that disk.
+func moveAway(dir, name, oldDir string) error {
+	path := filepath.Join(dir, name)
+	switch err := os.Rename(path, filepath.Join(oldDir, name)); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case !errors.Is(err, syscall.EBUSY):
@@ -189,7 +148,7 @@ func (o oldFiles) moveAway(name string) error {
 	if err != nil {
 		return err
 	}
-	to := filepath.Join(path, filepath.Base(o.movedTo))
+	to := filepath.Join(path, filepath.Base(oldDir))
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
 	}

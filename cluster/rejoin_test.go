@@ -223,11 +223,11 @@ func TestInterruptedRejoin(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, err := j.prepareRejoin(identity, &answer)
+		r, err := j.newMemberFiles(identity, &answer, true)
 		if err != nil {
 			t.Fatal(err)
 		}
-		steps := r.steps()
+		steps := r.rejoinSteps()
 		if done == len(steps) {
 			break
 		}

@@ -69,7 +69,7 @@ func TestWorkerRenewsAfterClockStep(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := &Worker{dir: t.TempDir(), log: slog.New(slog.DiscardHandler), mesh: &mesh{notifier: &notifier{}, log: slog.New(slog.DiscardHandler)}, membership: membership, now: clock.now}
+		w := &Worker{dir: t.TempDir(), log: slog.New(slog.DiscardHandler), mesh: &mesh{notifier: &notifier{}, log: slog.New(slog.DiscardHandler)}, membership: membership}
 		w.identity.Store(identity)
 		w.updateServers([]nodeapi.ServerAddress{{Node: testNode}})
 		server := link.Handle(func(context.Context, struct{}) (certificateAnswer, error) {
@@ -82,7 +82,7 @@ func TestWorkerRenewsAfterClockStep(t *testing.T) {
 			return answer.Result(), nil
 		})}})
 		ctx, cancel := context.WithCancel(t.Context())
-		go w.mesh.renewIdentity(ctx, &w.identity, w.now, w.renewIdentity)
+		go w.mesh.renewIdentity(ctx, &w.identity, clock.now, w.renewIdentity)
 		testRenewal(t, authority, clock, &w.identity)
 		cancel()
 	})

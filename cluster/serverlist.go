@@ -32,15 +32,10 @@ func (c *Cluster) otherServers() map[string]string {
 // serversToDial is otherServers. It also saves the addresses, because Rejoin can't read them from a damaged log.
 func (c *Cluster) serversToDial() map[string]string {
 	all := c.otherServers()
-	err := c.membership.update(func(m *Membership) bool {
-		servers := sortedAddresses(all)
-		changed := len(servers) > 0 && !slices.Equal(servers, m.Servers)
-		if changed {
-			m.Servers = servers
-		}
-		return changed
-	})
-	if err != nil {
+	if len(all) == 0 {
+		return all
+	}
+	if err := c.membership.update(func(m *Membership) { m.Servers = sortedAddresses(all) }); err != nil {
 		c.log.Warn("can't save the addresses of the other servers; retrying", "error", err)
 	}
 	return all
@@ -49,10 +44,19 @@ func (c *Cluster) serversToDial() map[string]string {
 // configuredServers returns the addresses of the servers in Raft's configuration by node id.
 // Unlike otherServers it doesn't read all nodes of the state.
 func (c *Cluster) configuredServers() map[string]string {
-	if configuration := c.raft.GetConfiguration(); configuration.Error() == nil {
-		return addressesOf(configuration.Configuration(), "")
+	return addressesOf(configurationOf(c.raft), "")
+}
+
+// configurationOf returns Raft's latest configuration. GetConfiguration neither waits nor fails.
+func configurationOf(r *raft.Raft) raft.Configuration { return r.GetConfiguration().Configuration() }
+
+func votersOf(configuration raft.Configuration) (voters []raft.ServerID) {
+	for _, s := range configuration.Servers {
+		if s.Suffrage == raft.Voter {
+			voters = append(voters, s.ID)
+		}
 	}
-	return map[string]string{}
+	return voters
 }
 
 // addressesOf returns the addresses of all servers in Raft's configuration except one, by node id.
@@ -110,12 +114,10 @@ func (m *Membership) raftID(dir, node string) raft.ServerID {
 
 // latestServers returns the servers in Raft's configuration by node id. A node may have more than one:
 // then only the last belongs to its present log.
-func latestServers(configuration raft.ConfigurationFuture) map[string]raft.Server {
+func latestServers(configuration raft.Configuration) map[string]raft.Server {
 	latest := map[string]raft.Server{}
-	if configuration.Error() == nil {
-		for _, s := range configuration.Configuration().Servers {
-			latest[NodeOf(s.ID)] = s
-		}
+	for _, s := range configuration.Servers {
+		latest[NodeOf(s.ID)] = s
 	}
 	return latest
 }

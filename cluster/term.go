@@ -96,13 +96,8 @@ func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 func (c *Cluster) applyEarlierEntries(ctx context.Context) error {
 	for {
 		err := c.raft.Barrier(0).Error()
-		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || !sleep(ctx, retryPause) {
 			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(retryPause):
 		}
 	}
 }
@@ -125,10 +120,8 @@ func (c *Cluster) runLeaderWork(ctx context.Context, term uint64) {
 			return
 		}
 		c.log.Warn("no other server can lead; retrying the leader's work", "after", pause)
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 	}
 }
@@ -158,9 +151,9 @@ func (t termClock) forCommand(cmd state.Command) termClock {
 }
 
 const (
-	stepInterval = time.Minute // between comparisons with the wall clock
-	minStep      = time.Minute
-	stepPatience = 5 // number of comparisons: a clock that is wrong for a moment, or a leader with a wrong clock, has no effect
+	stepInterval      = time.Minute // between comparisons with the wall clock
+	minStep           = time.Minute
+	stepConfirmations = 5 // number of comparisons, so that a clock that is wrong for a moment, or a leader with a wrong clock, has no effect
 )
 
 // waitForStep waits until the wall clock has been ahead of the term's clock for five minutes, and returns
@@ -171,13 +164,11 @@ func (t termClock) waitForStep(ctx context.Context) time.Duration {
 		step := t.wall().Sub(t.entryTime())
 		if step < minStep {
 			ahead = 0
-		} else if ahead == stepPatience {
+		} else if ahead == stepConfirmations {
 			return step
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, stepInterval) {
 			return 0
-		case <-time.After(stepInterval):
 		}
 	}
 }

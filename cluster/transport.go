@@ -20,10 +20,9 @@ type fullTransport interface {
 	raft.WithClose
 }
 
-// limitedTransport is Raft's transport without the waits of raft 1.7.3 that can make a cluster useless. It is silent
-// while the disk of this server hangs, so that another server leads: otherwise a leader that waits for its disk would
-// still send heartbeats, and a follower that does would still answer heartbeats. The cluster would accept no entries
-// until the disk works again.
+// limitedTransport is Raft's transport with timeouts where raft 1.7.3 could wait forever. While the disk of this server
+// hangs, the transport neither sends nor answers heartbeats, so that another server becomes the leader. Raft itself
+// continues with heartbeats, and the cluster would accept no entries until the disk works again.
 type limitedTransport struct {
 	fullTransport
 	checkDisk func() error  // returns an error while the disk hangs
@@ -104,33 +103,33 @@ func (c *Cluster) checkDisk() error {
 // address says for whom a message is. So a server with a new id would answer a request for the vote of its old id.
 type idTransport struct{ *raft.NetworkTransport }
 
-// addressOf returns the address of a server with its id, for link.DialRaft.
-func addressOf(id raft.ServerID, address raft.ServerAddress) raft.ServerAddress {
+// withRaftID returns the address of a server with its id, for link.DialRaft.
+func withRaftID(id raft.ServerID, address raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(id) + "@" + address
 }
 
 func (t idTransport) AppendEntriesPipeline(id raft.ServerID, address raft.ServerAddress) (raft.AppendPipeline, error) {
-	return t.NetworkTransport.AppendEntriesPipeline(id, addressOf(id, address))
+	return t.NetworkTransport.AppendEntriesPipeline(id, withRaftID(id, address))
 }
 
 func (t idTransport) AppendEntries(id raft.ServerID, address raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
-	return t.NetworkTransport.AppendEntries(id, addressOf(id, address), in, out)
+	return t.NetworkTransport.AppendEntries(id, withRaftID(id, address), in, out)
 }
 
 func (t idTransport) RequestVote(id raft.ServerID, address raft.ServerAddress, in *raft.RequestVoteRequest, out *raft.RequestVoteResponse) error {
-	return t.NetworkTransport.RequestVote(id, addressOf(id, address), in, out)
+	return t.NetworkTransport.RequestVote(id, withRaftID(id, address), in, out)
 }
 
 func (t idTransport) RequestPreVote(id raft.ServerID, address raft.ServerAddress, in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse) error {
-	return t.NetworkTransport.RequestPreVote(id, addressOf(id, address), in, out)
+	return t.NetworkTransport.RequestPreVote(id, withRaftID(id, address), in, out)
 }
 
 func (t idTransport) InstallSnapshot(id raft.ServerID, address raft.ServerAddress, in *raft.InstallSnapshotRequest, out *raft.InstallSnapshotResponse, data io.Reader) error {
-	return t.NetworkTransport.InstallSnapshot(id, addressOf(id, address), in, out, data)
+	return t.NetworkTransport.InstallSnapshot(id, withRaftID(id, address), in, out, data)
 }
 
 func (t idTransport) TimeoutNow(id raft.ServerID, address raft.ServerAddress, in *raft.TimeoutNowRequest, out *raft.TimeoutNowResponse) error {
-	return t.NetworkTransport.TimeoutNow(id, addressOf(id, address), in, out)
+	return t.NetworkTransport.TimeoutNow(id, withRaftID(id, address), in, out)
 }
 
 // streamLayer carries Raft's connections over the cluster's port. Its address is the name of this server in Raft's

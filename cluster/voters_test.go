@@ -71,7 +71,7 @@ func leader(t *testing.T, among []*testServer) *testServer {
 	t.Helper()
 	for range 1000 {
 		for _, c := range among {
-			if c.Status().Role == "leader" && c.Status().Ready {
+			if c.Status().Role == "leader" && c.isReady() {
 				return c
 			}
 		}

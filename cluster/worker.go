@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,15 +30,12 @@ type Worker struct {
 	agent      http.Handler
 	membership *savedMembership
 	fatal      *fatalError
-	now        func() time.Time
-
-	mu         sync.Mutex
-	nextServer string // id of the server that the next request tries first
+	nextServer atomic.Value // node id of the server that the next request tries first
 }
 
 // OpenWorker prepares a host with the role worker. The host must have joined the cluster.
 func OpenWorker(dir string, log *slog.Logger) (*Worker, error) {
-	w := &Worker{dir: dir, log: log, fatal: newFatalError(), now: time.Now}
+	w := &Worker{dir: dir, log: log, fatal: newFatalError()}
 	w.Client = nodeapi.NewClient(w.callServer, w.updateServers)
 	var err error
 	if w.membership, err = openMembership(dir); err != nil {
@@ -72,10 +68,7 @@ func (w *Worker) checkRaftGroup(server trust.Peer, group model.RaftGroup) error 
 		return model.Errorf(model.CodeDenied, "%s has data from before the latest berthd recover", server)
 	case group.HasReplaced(known):
 		w.log.Warn("the cluster was recovered: this host leaves the servers with the old data", "recovered", server)
-		if err := w.membership.update(func(m *Membership) bool {
-			m.RaftGroup = group
-			return true
-		}); err != nil {
+		if err := w.membership.update(func(m *Membership) { m.RaftGroup = group }); err != nil {
 			w.log.Error("can't save which servers have the present data", "error", err)
 		}
 		w.mesh.disconnect()
@@ -91,17 +84,9 @@ func (w *Worker) SetAgent(agent model.NodeService) { w.agent = link.ServeAgent(a
 func (w *Worker) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var tasks sync.WaitGroup
-	tasks.Go(func() {
-		select {
-		case <-w.fatal.Done():
-			cancel()
-		case <-ctx.Done():
-		}
-	})
-	tasks.Go(func() { w.mesh.maintain(ctx, w.serverAddresses) })
-	tasks.Go(func() { w.mesh.renewIdentity(ctx, &w.identity, w.now, w.renewIdentity) })
-	tasks.Wait()
+	defer context.AfterFunc(w.fatal, cancel)()
+	w.mesh.tasks.Go(func() { w.mesh.renewIdentity(ctx, &w.identity, time.Now, w.renewIdentity) })
+	w.mesh.maintain(ctx, w.serverAddresses)
 	w.mesh.tasks.Wait()
 	return w.fatal.Get()
 }
@@ -118,11 +103,7 @@ func (w *Worker) updateServers(servers []nodeapi.ServerAddress) {
 	if len(servers) == 0 || slices.Equal(servers, w.membership.get().Servers) {
 		return
 	}
-	err := w.membership.update(func(m *Membership) bool {
-		m.Servers = servers
-		return true
-	})
-	if err != nil {
+	if err := w.membership.update(func(m *Membership) { m.Servers = servers }); err != nil {
 		w.log.Error("can't save the addresses of the servers", "error", err)
 	}
 	w.mesh.notifier.Notify()
@@ -140,30 +121,22 @@ func (w *Worker) callServer(ctx context.Context, path string, in, out any) error
 			continue
 		}
 		if err = link.Call(ctx, client, path, in, out); err == nil || model.CodeOf(err) != model.CodeUnavailable {
-			w.setNextServer(id)
+			w.nextServer.Store(id)
 			return err
 		}
 		if ctx.Err() != nil { // this server has used up the time
-			w.setNextServer(order[(i+1)%len(order)])
+			w.nextServer.Store(order[(i+1)%len(order)])
 			break
 		}
 	}
 	return err
 }
 
-func (w *Worker) setNextServer(id string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.nextServer = id
-}
-
 // serverOrder returns the ids of all servers in the order in which a request tries them.
-func (w *Worker) serverOrder() []string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	var ids []string
+func (w *Worker) serverOrder() (ids []string) {
+	next := w.nextServer.Load()
 	for _, s := range w.membership.get().Servers {
-		if s.Node == w.nextServer {
+		if s.Node == next {
 			ids = slices.Insert(ids, 0, s.Node)
 		} else {
 			ids = append(ids, s.Node)
@@ -174,13 +147,7 @@ func (w *Worker) serverOrder() []string {
 
 // ConnectedServers returns the ids of the servers with which this host has a session.
 func (w *Worker) ConnectedServers() []string {
-	var ids []string
-	for _, id := range w.serverOrder() {
-		if w.mesh.client(id) != nil {
-			ids = append(ids, id)
-		}
-	}
-	return ids
+	return slices.DeleteFunc(w.serverOrder(), func(id string) bool { return w.mesh.client(id) == nil })
 }
 
 // ConnectionError returns why this host has no session with a server; nil: it has a session, or the first attempts

@@ -21,9 +21,8 @@ func TestWorkerLeavesSilentServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := membership.update(func(m *Membership) bool {
+	if err := membership.update(func(m *Membership) {
 		m.Servers = []nodeapi.ServerAddress{{Node: "silent"}, {Node: "s2"}}
-		return true
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -49,20 +49,12 @@ const sealingKeyLen = 32
 // Open reads the file with the keys. If there is no file, Open creates a new key and a new
 // authority. Only the owner may have access to the file.
 func Open(path string) (*Keyring, error) {
-	info, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		if err := create(path); err != nil {
 			return nil, err
 		}
-		info, err = os.Stat(path)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("open the keys for secrets: %w", err)
-	}
-	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return nil, fmt.Errorf("other users can read the keys in %s (mode %04o): run chmod 600 on the file, and replace all secrets of the cluster", path, mode)
-	}
-	content, err := os.ReadFile(path)
+	content, err := trust.ReadKeyFile(path, "replace all secrets of the cluster")
 	if err != nil {
 		return nil, fmt.Errorf("open the keys for secrets: %w", err)
 	}
@@ -71,11 +63,17 @@ func Open(path string) (*Keyring, error) {
 	if json.Unmarshal(content, &file) != nil || len(file.Keys) == 0 {
 		return nil, fmt.Errorf("%s contains no keys: restore a copy of the file", path)
 	}
-	k, err := newKeyring(path, file.Keys)
-	if err != nil {
-		return nil, err
+	k := &Keyring{path: path, content: content, keys: map[string]cipher.AEAD{}}
+	for _, key := range file.Keys {
+		block, err := aes.NewCipher(key.Key)
+		if err != nil || len(key.Key) != sealingKeyLen {
+			return nil, fmt.Errorf("key %s in %s has %d bytes instead of %d: restore a copy of the file", key.ID, path, len(key.Key), sealingKeyLen)
+		}
+		if k.keys[key.ID], err = cipher.NewGCM(block); err != nil {
+			return nil, fmt.Errorf("key %s in %s: %w", key.ID, path, err)
+		}
+		k.sealingID, k.sealing = key.ID, key.Key
 	}
-	k.content = content
 	if k.authority, err = trust.ParseAuthority([]byte(file.Authority)); err != nil {
 		return nil, fmt.Errorf("%s: %w: restore a copy of the file", path, err)
 	}
@@ -94,24 +92,6 @@ func create(path string) error {
 		return fmt.Errorf("create a key for secrets: %w", err)
 	}
 	return durablefile.Write(path, append(text, '\n'))
-}
-
-func newKeyring(path string, keys []sealingKey) (*Keyring, error) {
-	k := &Keyring{path: path, keys: map[string]cipher.AEAD{}}
-	for _, key := range keys {
-		if len(key.Key) != sealingKeyLen {
-			return nil, fmt.Errorf("key %s in %s has %d bytes instead of %d: restore a copy of the file", key.ID, path, len(key.Key), sealingKeyLen)
-		}
-		block, err := aes.NewCipher(key.Key)
-		if err != nil {
-			return nil, fmt.Errorf("key %s in %s: %w", key.ID, path, err)
-		}
-		if k.keys[key.ID], err = cipher.NewGCM(block); err != nil {
-			return nil, fmt.Errorf("key %s in %s: %w", key.ID, path, err)
-		}
-		k.sealingID, k.sealing = key.ID, key.Key
-	}
-	return k, nil
 }
 
 // Authority returns the cluster's certificate authority.

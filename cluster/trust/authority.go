@@ -25,12 +25,11 @@ import (
 	"berth/model"
 )
 
-// Validity of certificates. A certificate is valid from clockMargin before its creation,
-// because the clocks of hosts differ.
+// Validity of certificates.
 const (
 	authorityYears = 20
 	nodeValidity   = 24 * time.Hour
-	clockMargin    = time.Hour
+	backdating     = time.Hour // a certificate is valid from this time before its creation, because the clocks of hosts differ
 )
 
 const (
@@ -43,7 +42,7 @@ const (
 type Authority struct {
 	certificate *x509.Certificate
 	key         *ecdsa.PrivateKey
-	extensions  []pkix.Extension // of issued certificates, see WithRaftGroup
+	raftGroup   model.RaftGroup // in issued certificates, see WithRaftGroup
 }
 
 // NewAuthority creates the authority of a new cluster. Its certificate is limited to node ids,
@@ -57,7 +56,7 @@ func NewAuthority(now time.Time) (*Authority, error) {
 	_, everyIPv6, _ := net.ParseCIDR("::/0")
 	template := &x509.Certificate{
 		Subject:                     pkix.Name{CommonName: "berth cluster"},
-		NotBefore:                   now.Add(-clockMargin),
+		NotBefore:                   now.Add(-backdating),
 		NotAfter:                    now.AddDate(authorityYears, 0, 0),
 		IsCA:                        true,
 		BasicConstraintsValid:       true,
@@ -116,31 +115,37 @@ func hash(b []byte) string {
 
 // Issue returns a new certificate for a node's key, valid for 24 h, and the authority's
 // certificate, as PEM.
-func (a *Authority) Issue(key crypto.PublicKey, who Peer, now time.Time) (chain []byte, err error) {
-	uri, err := who.uri()
+func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain []byte, err error) {
+	uri, err := peer.uri()
 	if err != nil {
 		return nil, err
 	}
 	if public, ok := key.(*ecdsa.PublicKey); !ok || public.Curve != elliptic.P256() {
-		return nil, fmt.Errorf("a certificate for %s: its key must be ECDSA on P-256, not %T", who, key)
+		return nil, fmt.Errorf("a certificate for %s: its key must be ECDSA on P-256, not %T", peer, key)
 	}
 	end := now.Add(nodeValidity)
 	if end.After(a.certificate.NotAfter) {
 		end = a.certificate.NotAfter
 	}
 	template := &x509.Certificate{
-		Subject:               pkix.Name{CommonName: who.Node},
-		NotBefore:             now.Add(-clockMargin),
+		Subject:               pkix.Name{CommonName: peer.Node},
+		NotBefore:             now.Add(-backdating),
 		NotAfter:              end,
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		URIs:                  []*url.URL{uri},
-		ExtraExtensions:       a.extensions,
+	}
+	if a.raftGroup.ID != "" {
+		value, err := asn1.Marshal(a.raftGroup)
+		if err != nil {
+			return nil, fmt.Errorf("encode the Raft group for certificates: %w", err)
+		}
+		template.ExtraExtensions = []pkix.Extension{{Id: raftGroupExtension, Value: value}}
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.certificate, key, a.key)
 	if err != nil {
-		return nil, fmt.Errorf("make a certificate for %s: %w", who, err)
+		return nil, fmt.Errorf("make a certificate for %s: %w", peer, err)
 	}
 	return append(certificatePEM(der), certificatePEM(a.certificate.Raw)...), nil
 }
@@ -193,33 +198,19 @@ var raftGroupExtension = asn1.ObjectIdentifier{2, 25, 1408193307}
 // WithRaftGroup returns the same authority for the nodes of a Raft group: the certificates contain the group. So two
 // nodes compare their groups in the TLS handshake, before any message, and a node can't claim a group of which no
 // server has told it.
-func (a *Authority) WithRaftGroup(group model.RaftGroup) (*Authority, error) {
-	other := *a
-	other.extensions = nil
-	if group.ID != "" {
-		value, err := asn1.Marshal(group)
-		if err != nil {
-			return nil, fmt.Errorf("encode the Raft group for certificates: %w", err)
-		}
-		other.extensions = []pkix.Extension{{Id: raftGroupExtension, Value: value}}
-	}
-	return &other, nil
+func (a *Authority) WithRaftGroup(group model.RaftGroup) *Authority {
+	return &Authority{a.certificate, a.key, group}
 }
 
 // HasRaftGroupOf reports whether a certificate has the same Raft group as the certificates that the authority issues.
 func (a *Authority) HasRaftGroupOf(certificate *x509.Certificate) bool {
-	i := slices.IndexFunc(certificate.Extensions, isRaftGroup)
-	if i < 0 || len(a.extensions) == 0 {
-		return i < 0 && len(a.extensions) == 0
-	}
-	return bytes.Equal(certificate.Extensions[i].Value, a.extensions[0].Value)
+	group, err := RaftGroupOf(certificate)
+	return err == nil && group.ID == a.raftGroup.ID // ids are random
 }
-
-func isRaftGroup(e pkix.Extension) bool { return e.Id.Equal(raftGroupExtension) }
 
 // RaftGroupOf returns the Raft group in a certificate of a node. Certificates of older versions have the zero group.
 func RaftGroupOf(certificate *x509.Certificate) (group model.RaftGroup, err error) {
-	i := slices.IndexFunc(certificate.Extensions, isRaftGroup)
+	i := slices.IndexFunc(certificate.Extensions, func(e pkix.Extension) bool { return e.Id.Equal(raftGroupExtension) })
 	if i < 0 {
 		return group, nil
 	}

@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"time"
 
@@ -75,29 +74,24 @@ func (i *Identity) NotAfter() time.Time { return i.leaf.NotAfter }
 // IsDue reports whether the certificate should be renewed: after half of its validity, or if its validity
 // begins in the future, because the clock was ahead.
 func (i *Identity) IsDue(now time.Time) bool {
-	issued := i.leaf.NotBefore.Add(clockMargin)
+	issued := i.leaf.NotBefore.Add(backdating)
 	return now.Before(i.leaf.NotBefore) || !now.Before(issued.Add(i.leaf.NotAfter.Sub(issued)/2))
 }
 
-// maxIdentityBytes limits the size of the file; an identity needs much less.
-const maxIdentityBytes = 64 << 10
+// ReadKeyFile reads a file with private keys, to which only its owner may have access. afterLeak says what to do if
+// somebody else has read the keys.
+func ReadKeyFile(path, afterLeak string) ([]byte, error) {
+	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o077 != 0 {
+		return nil, fmt.Errorf("other users can read %s (mode %04o): run chmod 600 on the file; if somebody may have read it, also %s",
+			path, info.Mode().Perm(), afterLeak)
+	}
+	return os.ReadFile(path)
+}
 
 // LoadIdentity reads the file from Save, or returns fs.ErrNotExist. Errors never contain the
 // key.
 func LoadIdentity(path string) (*Identity, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("read this node's identity: %w", err)
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return nil, fmt.Errorf("read this node's identity: %w", err)
-	}
-	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return nil, fmt.Errorf("other users can read %s (mode %04o): run chmod 600 on the file; if somebody may have read it, also replace the key of the node (berth node reset-key)", path, mode)
-	}
-	text, err := io.ReadAll(io.LimitReader(f, maxIdentityBytes))
+	text, err := ReadKeyFile(path, "replace the key of the node (berth node reset-key)")
 	if err != nil {
 		return nil, fmt.Errorf("read this node's identity: %w", err)
 	}

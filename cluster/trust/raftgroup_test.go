@@ -17,10 +17,7 @@ func TestRaftGroupInCertificates(t *testing.T) {
 	first := model.RaftGroup{ID: "first"}
 	groups := []model.RaftGroup{{}, first, first.Successor("second"), model.RaftGroup{}.Successor("third")}
 	for i, group := range groups {
-		authority, err := plain.WithRaftGroup(group)
-		if err != nil {
-			t.Fatal(err)
-		}
+		authority := plain.WithRaftGroup(group)
 		key, err := NewKey()
 		if err != nil {
 			t.Fatal(err)
@@ -37,9 +34,8 @@ func TestRaftGroupInCertificates(t *testing.T) {
 			t.Errorf("the certificate has the group %v, %v, want %v", got, err, group)
 		}
 		for j, other := range groups {
-			a, err := plain.WithRaftGroup(other)
-			if err != nil || a.HasRaftGroupOf(identity.Certificate()) != (i == j) {
-				t.Errorf("the certificate has the group %v, compared with %v: %v", group, other, err)
+			if plain.WithRaftGroup(other).HasRaftGroupOf(identity.Certificate()) != (i == j) {
+				t.Errorf("the certificate has the group %v, compared with %v", group, other)
 			}
 		}
 	}

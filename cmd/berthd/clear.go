@@ -10,12 +10,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"berth/agent"
 	"berth/agent/guard"
+	"berth/cluster"
 	"berth/runtime"
 	"berth/runtime/containerd"
 )
@@ -34,9 +34,8 @@ Then the host is like a new one, and can join a cluster as a new node. The volum
 volumes/images of that folder, as files with a file system (mount -o loop FILE DIRECTORY).`,
 		Example: "  berthd clear\n  berthd clear --move-files",
 	}
-	load := configFlags(cmd)
 	move := cmd.Flags().Bool("move-files", false, "also move all files, so that the host can become a new node")
-	cmd.RunE = runStopped(load, func(cmd *cobra.Command, config Config) error {
+	return withConfig(cmd, whileStopped(func(cmd *cobra.Command, config Config) error {
 		if err := clearHost(cmd.Context(), config, newLog(config, cmd.ErrOrStderr())); err != nil || !*move {
 			return err
 		}
@@ -46,12 +45,8 @@ volumes/images of that folder, as files with a file system (mount -o loop FILE D
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "All files are in %s now. Delete them when nobody needs the volumes there.\n", to)
 		return nil
-	})
-	return cmd
+	}))
 }
-
-// movedPrefix begins the names of the folders to which berthd has moved old files.
-const movedPrefix = "before-"
 
 // moveFiles moves the content of the data directory to a new folder there, and returns the folder. The lock and the
 // folders with older files stay.
@@ -60,11 +55,11 @@ func moveFiles(dir string) (to string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("data directory: %w", err)
 	}
-	if to, err = os.MkdirTemp(dir, movedPrefix+"clear-"+time.Now().UTC().Format("20060102T150405Z-")); err != nil {
+	if to, err = cluster.NewOldFilesDir(dir, "clear"); err != nil {
 		return "", fmt.Errorf("data directory: %w", err)
 	}
 	for _, f := range files {
-		if f.Name() == lockFile || strings.HasPrefix(f.Name(), movedPrefix) {
+		if f.Name() == lockFile || strings.HasPrefix(f.Name(), cluster.OldFilesPrefix) {
 			continue
 		}
 		if err := os.Rename(filepath.Join(dir, f.Name()), filepath.Join(to, f.Name())); err != nil {
@@ -110,8 +105,8 @@ func clearContainers(ctx context.Context, c Config, log *slog.Logger) error {
 	if choice.Own {
 		return containerd.Clear(ctx, containerd.OwnDir(c.DataDir), choice.CgroupParent)
 	}
-	cluster, err := lastClusterID(c)
-	if err != nil || cluster == "" {
+	clusterID, err := lastClusterID(c)
+	if err != nil || clusterID == "" {
 		return err
 	}
 	host, err := openRuntime(ctx, c, log)
@@ -122,7 +117,7 @@ func clearContainers(ctx context.Context, c Config, log *slog.Logger) error {
 	list, err := host.List(ctx)
 	errs := []error{err}
 	for _, container := range list {
-		if container.Labels[agent.ClusterLabel] == cluster { // another data directory may use the same containerd
+		if container.Labels[agent.ClusterLabel] == clusterID { // another data directory may use the same containerd
 			errs = append(errs, host.Kill(ctx, container.ID), host.Delete(ctx, container.ID))
 		}
 	}
@@ -148,10 +143,8 @@ func lastClusterID(c Config) (string, error) {
 // containerdCommand manages berth's own containerd, a process that outlives berthd.
 func containerdCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "containerd", Short: "Manage the containerd that berthd has started itself"}
-	stop := &cobra.Command{
-		Use: "stop", Short: "Stop berth's own containerd; containers go on", Args: cobra.NoArgs,
-	}
-	stop.RunE = runStopped(configFlags(stop), func(cmd *cobra.Command, config Config) error {
+	stop := &cobra.Command{Use: "stop", Short: "Stop berth's own containerd; containers go on", Args: cobra.NoArgs}
+	withConfig(stop, whileStopped(func(cmd *cobra.Command, config Config) error {
 		choice, err := containerd.ReadChoice(config.DataDir)
 		if err != nil {
 			return err
@@ -165,7 +158,7 @@ func containerdCommand() *cobra.Command {
 			return nil
 		}
 		return containerd.Stop(cmd.Context(), containerd.OwnDir(config.DataDir))
-	})
+	}))
 	cmd.AddCommand(stop)
 	return cmd
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 
 	"berth/agent"
 	"berth/api"
@@ -23,9 +24,19 @@ import (
 // clusterNode is this host as a server, which has the state, or as a worker, which asks the
 // servers.
 type clusterNode struct {
-	server    *cluster.Cluster // nil on a worker
-	worker    *cluster.Worker  // nil on a server
-	emptyView state.View       // the empty state of a worker
+	server *cluster.Cluster // nil on a worker
+	worker *cluster.Worker  // nil on a server
+
+	serverOrWorker
+	view        func() state.View   // of an empty state on a worker
+	ready       <-chan struct{}     // closed once the view has all entries that were committed before the start
+	agentClient agent.ClusterClient // for this host's agent
+}
+
+// serverOrWorker has the methods that cluster.Cluster and cluster.Worker share.
+type serverOrWorker interface {
+	Run(context.Context) error
+	SetAgent(model.NodeService)
 }
 
 // openClusterNode opens the host as a server or as a worker, by its stored membership.
@@ -37,78 +48,23 @@ func (p *components) openClusterNode() error {
 	if err != nil {
 		return err
 	}
-	if m.Role == trust.Worker {
-		if p.config.TLS.API {
-			p.log.Warn("tls.api has no effect on a worker: only servers serve the API to other hosts")
-		}
-		p.cluster.emptyView, p.snapshots = state.New().View(), &backup.Schedule{} // a worker has no state to save
-		p.cluster.worker, err = cluster.OpenWorker(p.config.DataDir, componentLog(p.log, "cluster"))
-		return err
+	if m.Role == trust.Server {
+		return p.openServer()
 	}
-	p.cluster.server, err = p.openCluster()
+	if p.config.TLS.API {
+		p.log.Warn("tls.api has no effect on a worker: only servers serve the API to other hosts")
+	}
+	w, err := cluster.OpenWorker(p.config.DataDir, componentLog(p.log, "cluster"))
+	ready := make(chan struct{})
+	close(ready)
+	p.cluster = clusterNode{worker: w, serverOrWorker: w, view: state.New().View, ready: ready, agentClient: w}
+	p.snapshots = &backup.Schedule{} // a worker has no state to save
 	return err
-}
-
-func (m *clusterNode) Run(ctx context.Context) error {
-	if m.worker != nil {
-		return m.worker.Run(ctx)
-	}
-	return m.server.Run(ctx)
-}
-
-func (m *clusterNode) close() error {
-	if m.server != nil {
-		return m.server.Close()
-	}
-	return nil
-}
-
-func (m *clusterNode) view() state.View {
-	if m.worker != nil {
-		return m.emptyView
-	}
-	return m.server.View()
 }
 
 // isOnlyHost reports whether the cluster has no other host. The view of a worker is empty, and a worker always has
 // a server.
-func (m *clusterNode) isOnlyHost() bool {
-	hosts := 0
-	for range m.view().Nodes() {
-		hosts++
-	}
-	return hosts == 1
-}
-
-// ready is closed once the view has all entries that were committed before the start.
-func (m *clusterNode) ready() <-chan struct{} {
-	if m.worker != nil {
-		return closedChannel
-	}
-	return m.server.Ready()
-}
-
-var closedChannel = func() chan struct{} {
-	c := make(chan struct{})
-	close(c)
-	return c
-}()
-
-// agentCluster returns the server for this host's agent.
-func (m *clusterNode) agentCluster(node string) agent.ClusterClient {
-	if m.worker != nil {
-		return m.worker
-	}
-	return m.server.AgentServer(node)
-}
-
-func (m *clusterNode) setAgent(a model.NodeService) {
-	if m.worker != nil {
-		m.worker.SetAgent(a)
-		return
-	}
-	m.server.SetAgent(a)
-}
+func (m *clusterNode) isOnlyHost() bool { return len(slices.Collect(m.view().Nodes())) == 1 }
 
 func (m *clusterNode) raftMetrics(node string) metrics.Raft {
 	if m.worker != nil {

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"berth/cluster"
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
@@ -20,7 +19,7 @@ func TestIsOnlyHost(t *testing.T) {
 			node := []string{"n1", "n2"}[hosts-1]
 			s.MustPropose(t, &state.Report{Report: model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Facts: &model.NodeFacts{Name: node}}}, statetest.Node(node), now)
 		}
-		m := clusterNode{worker: &cluster.Worker{}, emptyView: s.View()}
+		m := clusterNode{view: s.View}
 		if m.isOnlyHost() != want {
 			t.Errorf("with %d hosts: %t", hosts, !want)
 		}

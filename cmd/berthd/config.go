@@ -294,13 +294,13 @@ func (c *Config) validate() error {
 		}
 		*p = abs
 	}
-	if p := c.Containerd.CgroupParent; !filepath.IsAbs(p) || filepath.Clean(p) != p || p == "/" {
+	if p := c.Containerd.CgroupParent; !isBelowRoot(p) {
 		return fmt.Errorf("config: containerd.cgroup_parent %q: want a path below the root of the cgroups, such as /berth", p)
 	}
 	if n := c.Containerd.Namespace; !containerdNamespace.MatchString(n) {
 		return fmt.Errorf("config: containerd.namespace %q: want letters and digits, with single . _ - between them", n)
 	}
-	if err := errors.Join(validateListen(c.HTTPListen), validateListenPort("tls_listen", c.TLSListen), validateListenPort("ssh_listen", c.SSHListen)); err != nil {
+	if err := errors.Join(validateHTTPListen(c.HTTPListen), validateListenPort("tls_listen", c.TLSListen), validateListenPort("ssh_listen", c.SSHListen)); err != nil {
 		return err
 	}
 	if c.SimulateGPUs != "" {
@@ -327,13 +327,13 @@ func (c *Config) validate() error {
 			return errors.New("config: [node] and [reserve] sizes can't be negative")
 		}
 	}
-	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.Auth.validate(), c.GPU.validate(), c.Network.validate(), c.Images.validate(), c.Logs.validate(), c.History.validate(), c.Snapshots.validate(), c.Metrics.validate(), validateRegistries(c.Registries), c.validateShares())
+	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.Auth.validate(), c.GPU.validate(), c.Network.validate(), c.Images.validate(),
+		c.Logs.validate(), c.History.validate(), c.Snapshots.validate(), c.Metrics.validate(), validateRegistries(c.Registries), c.validateShares())
 }
 
-func (c *Config) registries() []registry.Config {
-	var all []registry.Config
+func (c *Config) registries() (all []registry.Config) {
 	for _, r := range c.Registries {
-		all = append(all, registry.Config{Host: r.Host, Mirrors: r.Mirrors, PlainHTTP: r.PlainHTTP, CAFile: r.CAFile})
+		all = append(all, registry.Config(r))
 	}
 	return all
 }

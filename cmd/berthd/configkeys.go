@@ -22,27 +22,23 @@ func (k configKey) env() string {
 	return "BERTH_" + strings.ToUpper(strings.ReplaceAll(k.path, ".", "_"))
 }
 
-func (k configKey) set(text string) error {
-	switch k.value.Kind() {
-	case reflect.String:
-		k.value.SetString(text)
-		return nil
-	case reflect.Slice: // strings, separated by commas
-		k.value.Set(reflect.ValueOf(splitList(text)))
-		return nil
-	case reflect.Bool:
-		on, err := strconv.ParseBool(text)
-		if err != nil {
+func (k configKey) set(text string) (err error) {
+	switch field := k.value.Addr().Interface().(type) {
+	case *string:
+		*field = text
+	case *[]string:
+		*field = splitList(text)
+	case *bool:
+		if *field, err = strconv.ParseBool(text); err != nil {
 			return fmt.Errorf("%q is neither true nor false", text)
 		}
-		k.value.SetBool(on)
-		return nil
+	case *int64:
+		if *field, err = strconv.ParseInt(text, 10, 64); err != nil {
+			return fmt.Errorf("%q is not a whole number", text)
+		}
+	default:
+		return fmt.Errorf("the key has the unsupported type %s", k.value.Type())
 	}
-	n, err := strconv.ParseInt(text, 10, 64)
-	if err != nil {
-		return fmt.Errorf("%q is not a whole number", text)
-	}
-	k.value.SetInt(n)
 	return nil
 }
 
@@ -68,19 +64,14 @@ func splitList(text string) []string {
 // have several times.
 func configKeys(c *Config) []configKey { return structKeys(reflect.ValueOf(c).Elem(), "") }
 
-func structKeys(v reflect.Value, prefix string) []configKey {
-	var keys []configKey
-	for i := range v.NumField() {
-		f := v.Type().Field(i)
+func structKeys(v reflect.Value, prefix string) (keys []configKey) {
+	for f, value := range v.Fields() {
 		path := prefix + f.Tag.Get("toml")
 		if f.Type.Kind() == reflect.Struct {
-			keys = append(keys, structKeys(v.Field(i), path+".")...)
-			continue
+			keys = append(keys, structKeys(value, path+".")...)
+		} else if f.Type.Kind() != reflect.Slice || f.Type.Elem().Kind() != reflect.Struct {
+			keys = append(keys, configKey{path: path, help: f.Tag.Get("help"), value: value})
 		}
-		if f.Type.Kind() == reflect.Slice && f.Type.Elem().Kind() == reflect.Struct {
-			continue
-		}
-		keys = append(keys, configKey{path: path, help: f.Tag.Get("help"), value: v.Field(i)})
 	}
 	return keys
 }

@@ -24,29 +24,24 @@ func lockDataDir(dir string) (unlock func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
+		err = os.WriteFile(path, fmt.Appendf(nil, "%d\n", os.Getpid()), 0o600)
+	}
+	if err == nil {
+		return func() { _ = f.Close() }, nil
+	}
+	_ = f.Close()
+	if errors.Is(err, syscall.EWOULDBLOCK) {
 		holder, _ := os.ReadFile(path) // #nosec G304 -- as above
-		_ = f.Close()
-		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return nil, fmt.Errorf("data directory %s is in use by another berthd (pid %s): stop that one, or give this one its own --data-dir",
-				dir, strings.TrimSpace(string(holder)))
-		}
-		return nil, fmt.Errorf("lock %s: %w", path, err)
+		return nil, fmt.Errorf("data directory %s is in use by another berthd (pid %s): stop that one, or give this one its own --data-dir",
+			dir, strings.TrimSpace(string(holder)))
 	}
-	if err := writePid(f); err != nil {
-		_ = f.Close()
-		return nil, fmt.Errorf("lock %s: %w", path, err)
-	}
-	return func() { _ = f.Close() }, nil
+	return nil, fmt.Errorf("lock %s: %w", path, err)
 }
 
-// runStopped returns the function of a command that needs the data directory, so berthd must not run.
-func runStopped(load func() (Config, error), run func(*cobra.Command, Config) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, _ []string) error {
-		config, err := load()
-		if err != nil {
-			return err
-		}
+// whileStopped returns a function that calls run with the lock of the data directory, so berthd must not run.
+func whileStopped(run runFunc) runFunc {
+	return func(cmd *cobra.Command, config Config) error {
 		unlock, err := lockDataDir(config.DataDir)
 		if err != nil {
 			return fmt.Errorf("stop berthd first: %w", err)
@@ -71,12 +66,4 @@ func makePrivateDirs(c Config) error {
 		}
 	}
 	return nil
-}
-
-func writePid(f *os.File) error {
-	if err := f.Truncate(0); err != nil {
-		return err
-	}
-	_, err := f.WriteAt(fmt.Appendf(nil, "%d\n", os.Getpid()), 0)
-	return err
 }

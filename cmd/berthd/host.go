@@ -1,10 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	goruntime "runtime"
 	"strings"
 	"time"
@@ -90,18 +90,12 @@ func hostFacts(c Config) (model.NodeFacts, error) {
 }
 
 func nodeName(c Config) string {
-	if c.Name != "" {
-		return c.Name
-	}
-	name, err := os.Hostname()
-	if err != nil || name == "" {
-		return "localhost"
-	}
-	return name
+	host, _ := os.Hostname() // empty after an error
+	return cmp.Or(c.Name, host, "localhost")
 }
 
 func bootID() (string, error) {
-	raw, err := os.ReadFile(filepath.Join("/proc/sys/kernel/random", "boot_id"))
+	raw, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return "", fmt.Errorf("boot id: %w", err)
 	}

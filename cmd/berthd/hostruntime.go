@@ -17,8 +17,8 @@ import (
 	"berth/runtime/volume"
 )
 
-// openGPUs returns the driver of this host's GPUs. Simulated GPUs beside a real driver are refused: users would take them
-// for the host's.
+// openGPUs returns the driver of this host's GPUs. Simulated GPUs beside a real driver are refused, because users would
+// think that the GPUs are real.
 func (p *components) openGPUs() (gpu.Driver, error) {
 	c := p.config
 	if c.SimulateGPUs == "" {

@@ -18,7 +18,6 @@ import (
 	"berth/cluster"
 	"berth/cluster/trust"
 	"berth/cmd/berth/input"
-	"berth/model"
 	"berth/state"
 )
 
@@ -44,19 +43,12 @@ The host loses its own cluster, which must have no instances and no volumes.`,
 		return cmp.Or(checkCommandLine(cmd), cobra.ExactArgs(1)(cmd, args))
 	}
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return cmp.Or(checkCommandLine(cmd), err) })
-	load := configFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		config, err := load()
+	return withConfig(cmd, func(cmd *cobra.Command, config Config) error {
+		token, err := readJoinToken(cmd, cmd.Flags().Arg(0), tokenFile)
 		if err != nil {
 			return err
 		}
-		token, err := readJoinToken(cmd, args[0], tokenFile)
-		if err != nil {
-			return err
-		}
-		joined, err := joinHost(cmd.Context(), config, args[0], token, func() error {
-			return checkOwnClusterEmpty(cmd.Context(), config, newLog(config, cmd.ErrOrStderr()))
-		}, cluster.Join)
+		joined, err := joinHost(cmd, config, token)
 		if err != nil {
 			return err
 		}
@@ -65,8 +57,7 @@ The host loses its own cluster, which must have no instances and no volumes.`,
 			fmt.Fprintf(cmd.OutOrStdout(), "The data of its old cluster is in %s and can be deleted.\n", joined.MovedTo)
 		}
 		return nil
-	}
-	return cmd
+	})
 }
 
 // checkCommandLine refuses a join token anywhere on the command line. Other users may have read the token already.
@@ -93,10 +84,10 @@ func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 	return token, err
 }
 
-// joinHost calls cluster.Join or cluster.Rejoin while berthd doesn't use the data directory.
-func joinHost(ctx context.Context, c Config, address, token string, check func() error,
-	join func(context.Context, cluster.JoinConfig) (cluster.JoinResult, error)) (joined cluster.JoinResult, err error) {
-	resume, err := pauseUnit(ctx, c)
+// joinHost calls cluster.Join, or without a token cluster.Rejoin, while berthd doesn't use the data directory. The
+// argument of the command is the address of a server.
+func joinHost(cmd *cobra.Command, c Config, token string) (joined cluster.JoinResult, err error) {
+	resume, err := pauseUnit(cmd.Context(), c)
 	if err != nil {
 		return joined, err
 	}
@@ -106,37 +97,36 @@ func joinHost(ctx context.Context, c Config, address, token string, check func()
 		return joined, fmt.Errorf("stop berthd first: %w", err)
 	}
 	defer unlock()
-	if err := check(); err != nil {
-		return joined, err
+	join := cluster.Rejoin
+	if token != "" {
+		if err := checkOwnClusterEmpty(cmd.Context(), c, newLog(c, cmd.ErrOrStderr())); err != nil {
+			return joined, err
+		}
+		join = cluster.Join
 	}
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), joinTimeout)
 	defer cancel()
 	return join(ctx, cluster.JoinConfig{
-		Dir: c.DataDir, Server: address, Token: token, Name: nodeName(c), Listen: c.TLSListen, Advertise: c.TLSAdvertise,
+		Dir: c.DataDir, Server: cmd.Flags().Arg(0), Token: token, Name: nodeName(c), Listen: c.TLSListen, Advertise: c.TLSAdvertise,
 	})
 }
 
 // pauseUnit stops the package's berthd if it runs with this data directory. resume starts
 // berthd again.
 func pauseUnit(ctx context.Context, c Config) (resume func() error, err error) {
-	nothing := func() error { return nil }
-	if _, err := os.Stat("/run/systemd/system"); err != nil || c.DataDir != defaultConfig().DataDir {
-		return nothing, nil //nolint:nilerr // without systemd there is no unit
+	if _, err := os.Stat("/run/systemd/system"); err != nil || c.DataDir != defaultConfig().DataDir || !isUnitRunning(ctx) {
+		return func() error { return nil }, nil //nolint:nilerr // without systemd there is no unit
 	}
-	if !isUnitRunning(ctx) {
-		return nothing, nil
+	// berthd must start again even if the user has canceled the attempt.
+	return func() error { return controlUnit(context.WithoutCancel(ctx), "start") }, controlUnit(ctx, "stop")
+}
+
+// controlUnit starts or stops the units of berthd.
+func controlUnit(ctx context.Context, verb string) error {
+	if out, err := exec.CommandContext(ctx, "systemctl", verb, "berthd.socket", "berthd.service").CombinedOutput(); err != nil {
+		return fmt.Errorf("%s berthd: %w: %s", verb, err, out)
 	}
-	if out, err := exec.CommandContext(ctx, "systemctl", "stop", "berthd.socket", "berthd.service").CombinedOutput(); err != nil {
-		return nothing, fmt.Errorf("stop berthd: %w: %s", err, out)
-	}
-	return func() error {
-		// berthd must start again even if the user has canceled the attempt.
-		out, err := exec.CommandContext(context.WithoutCancel(ctx), "systemctl", "start", "berthd.socket", "berthd.service").CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("start berthd again: %w: %s", err, out)
-		}
-		return nil
-	}, nil
+	return nil
 }
 
 // isUnitRunning reports whether the unit of berthd has a process. A unit that is still starting uses the data
@@ -156,7 +146,7 @@ func checkOwnClusterEmpty(ctx context.Context, c Config, log *slog.Logger) error
 	if _, err := os.Stat(filepath.Join(c.DataDir, "node.pem")); m.Joined && errors.Is(err, os.ErrNotExist) {
 		return nil // the host joins again as the same node: see berth node reset-key
 	}
-	if m.Joined || m.InQuorum {
+	if !m.IsAlone() {
 		return fmt.Errorf("this host is already in a cluster with other hosts. If it has lost files of berthd, run berthd rejoin: it keeps its volumes. "+
 			"For another cluster, move its instances away and run berth node remove %s in the old cluster. Then stop berthd here, run berthd clear --move-files, start berthd, and join again", nodeName(c))
 	}
@@ -174,47 +164,25 @@ func checkOwnClusterEmpty(ctx context.Context, c Config, log *slog.Logger) error
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	ended := make(chan error, 1)
 	go func() { ended <- own.Run(ctx) }()
-	isReady := false
 	select {
 	case <-own.Ready():
-		isReady = true
+		if contents := describeContents(own.View()); contents != "" {
+			err = fmt.Errorf("this host's own cluster has %s, which would be lost: delete them first", contents)
+		}
 	case <-ctx.Done():
+		err = errors.New("this host's own cluster doesn't start, perhaps because it has other servers: use another data directory")
 	}
-	contents := describeContents(own.View())
 	cancel()
-	if err := <-ended; err != nil {
-		return err
-	}
-	if !isReady {
-		return errors.New("this host's own cluster doesn't start, perhaps because it has other servers: use another data directory")
-	}
-	if contents != "" {
-		return fmt.Errorf("this host's own cluster has %s, which would be lost: delete them first", contents)
-	}
-	return nil
+	return cmp.Or(<-ended, err)
 }
 
 // describeContents returns what users would miss of a cluster; empty: nothing.
 func describeContents(view state.View) string {
-	instances, volumes, nodes := 0, 0, 0
-	for w := range view.Workspaces("") {
-		for i := range view.Instances(w.ID, "") {
-			if i.Desired != model.DesiredDeleted {
-				instances++
-			}
-		}
-		for range view.Volumes(w.ID, "") {
-			volumes++
-		}
-	}
-	for range view.Nodes() {
-		nodes++
-	}
-	switch {
-	case nodes > 1:
-		return fmt.Sprintf("%d other nodes", nodes-1)
-	case instances+volumes > 0:
-		return fmt.Sprintf("%d instances and %d volumes", instances, volumes)
+	switch counts := view.Contents(); {
+	case counts.Nodes > 1:
+		return fmt.Sprintf("%d other nodes", counts.Nodes-1)
+	case counts.Instances+counts.Volumes > 0:
+		return fmt.Sprintf("%d instances and %d volumes", counts.Instances, counts.Volumes)
 	}
 	return ""
 }
@@ -234,19 +202,13 @@ acknowledged. If berthd runs as a systemd unit, it is stopped and started again;
 berthd first and start it afterwards.`,
 		Example: "  berthd rejoin\n  berthd rejoin 10.0.0.1:7181",
 	}
-	load := configFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		config, err := load()
-		if err != nil {
-			return err
-		}
-		joined, err := joinHost(cmd.Context(), config, strings.Join(args, ""), "", func() error { return nil }, cluster.Rejoin)
+	return withConfig(cmd, func(cmd *cobra.Command, config Config) error {
+		joined, err := joinHost(cmd, config, "")
 		if err != nil {
 			return err
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "This host is a %s of cluster %s again, with its id, volumes and containers.\n"+
 			"Its old files are in %s and can be deleted when berthd works again.\n", joined.Role, joined.Cluster, joined.MovedTo)
 		return nil
-	}
-	return cmd
+	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"path/filepath"
@@ -98,22 +97,15 @@ func listenMetrics(c MetricsConfig, log *slog.Logger) (*metrics.Server, error) {
 	return metrics.Listen(config)
 }
 
+// close closes all listeners. Some of them may be closed already.
 func (l *listeners) close() {
-	open := []io.Closer{}
-	if l.control != nil {
-		open = append(open, l.control)
-	}
-	for _, p := range l.public {
-		open = append(open, p)
-	}
-	if l.ssh != nil {
-		open = append(open, l.ssh)
+	for _, listener := range append(l.public, l.control, l.ssh) {
+		if listener != nil {
+			_ = listener.Close()
+		}
 	}
 	if l.metrics != nil {
-		open = append(open, l.metrics)
-	}
-	for _, c := range open {
-		_ = c.Close()
+		_ = l.metrics.Close()
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
+	"github.com/spf13/pflag"
 
 	"berth/runtime"
 	"berth/runtime/advisory"
@@ -48,7 +49,8 @@ func command(stdout, stderr io.Writer) *cobra.Command {
 	}
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.AddCommand(runCommand(), joinCommand(), configCommand(), containerdCommand(), clearCommand(), recoverCommand(), rejoinCommand(), versionCommand(), manCommand(), nvmlChildCommand(), verifyGPUsCommand(), verifyChildCommand())
+	root.AddCommand(runCommand(), joinCommand(), configCommand(), containerdCommand(), clearCommand(), recoverCommand(), rejoinCommand(),
+		versionCommand(), manCommand(), nvmlChildCommand(), verifyGPUsCommand(), verifyChildCommand())
 	return root
 }
 
@@ -79,33 +81,20 @@ func runCommand() *cobra.Command {
 		Example: "  berthd run --config /etc/berth/berthd.toml\n" +
 			"  berthd run --data-dir ./data --socket ./berth.sock --simulate-gpus A100-SXM4-80GB:8",
 	}
-	load := configFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		config, err := load()
-		if err != nil {
-			return err
-		}
+	return withConfig(cmd, func(cmd *cobra.Command, config Config) error {
 		return serve(cmd.Context(), config, newLog(config, cmd.ErrOrStderr()))
-	}
-	return cmd
+	})
 }
 
 func configCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "config", Short: "Check the configuration"}
-	check := &cobra.Command{
-		Use: "check", Short: "Check the configuration and print its values", Args: cobra.NoArgs,
-	}
-	load := configFlags(check)
-	check.RunE = func(cmd *cobra.Command, _ []string) error {
-		config, err := load()
-		if err != nil {
-			return err
-		}
+	check := &cobra.Command{Use: "check", Short: "Check the configuration and print its values", Args: cobra.NoArgs}
+	withConfig(check, func(cmd *cobra.Command, config Config) error {
 		for _, k := range configKeys(&config) {
 			cmd.Printf("%s = %v\n", k.path, k)
 		}
 		return nil
-	}
+	})
 	keys := &cobra.Command{
 		Use: "keys", Short: "List all keys with flag, environment variable and default", Args: cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) { listKeys(cmd.OutOrStdout()) },
@@ -114,28 +103,29 @@ func configCommand() *cobra.Command {
 	return cmd
 }
 
-// configFlags adds --config and a flag for each key. The returned function loads the
-// configuration; call it after the flags have been parsed.
-func configFlags(cmd *cobra.Command) func() (Config, error) {
-	defaults := defaultConfig()
+// runFunc is the work of a command that has a configuration.
+type runFunc func(*cobra.Command, Config) error
+
+// withConfig adds --config and a flag for each key to a command. The command loads the configuration and calls run.
+func withConfig(cmd *cobra.Command, run runFunc) *cobra.Command {
 	path := cmd.Flags().String("config", defaultConfigFile, "configuration file (TOML)")
-	for _, k := range configKeys(&defaults) {
+	for _, k := range configKeys(new(defaultConfig())) {
 		cmd.Flags().String(k.flag(), k.String(), k.help)
 	}
-	return func() (Config, error) {
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		flags := map[string]string{}
-		for _, k := range configKeys(&defaults) {
-			if f := cmd.Flags().Lookup(k.flag()); f.Changed {
-				flags[k.flag()] = f.Value.String()
-			}
+		cmd.Flags().Visit(func(f *pflag.Flag) { flags[f.Name] = f.Value.String() })
+		config, err := loadConfig(*path, cmd.Flags().Changed("config"), os.LookupEnv, flags)
+		if err != nil {
+			return err
 		}
-		return loadConfig(*path, cmd.Flags().Changed("config"), os.LookupEnv, flags)
+		return run(cmd, config)
 	}
+	return cmd
 }
 
 func listKeys(w io.Writer) {
-	c := defaultConfig()
-	for _, k := range configKeys(&c) {
+	for _, k := range configKeys(new(defaultConfig())) {
 		fmt.Fprintf(w, "%s (default %q)\n    --%s  %s\n    %s\n", k.path, k.String(), k.flag(), k.env(), k.help)
 	}
 }

@@ -15,7 +15,7 @@ import (
 func (p *components) metricsConfig() metrics.Config {
 	return metrics.Config{
 		Version: version, Node: p.node, Host: nodeName(p.config), DCGM: metrics.DCGMNames(p.config.Metrics.DCGM),
-		View: p.cluster.view, Ready: p.cluster.ready(), GPU: p.gpus, Disks: p.diskMetrics,
+		View: p.cluster.view, Ready: p.cluster.ready, GPU: p.gpus, Disks: p.diskMetrics,
 		History: p.historyMetrics, Snapshots: p.snapshotMetrics, Guard: p.guardMetrics,
 		RunReadings: func() []model.RunReading {
 			readings, _ := p.agent.RunReadings(context.Background()) // from the agent's memory, which can't fail

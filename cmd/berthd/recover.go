@@ -1,16 +1,15 @@
 package main
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
-	"io"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"berth/cluster"
+	"berth/cmd/berth/input"
 	"berth/model"
 )
 
@@ -31,9 +30,8 @@ If a majority can still be started, start those servers instead: nothing is lost
 The command refuses while berthd answers on another server of the cluster.`,
 		Example: "  berthd recover\n  berthd recover --data-dir /var/lib/berth --yes",
 	}
-	load := configFlags(cmd)
 	yes := cmd.Flags().BoolP("yes", "y", false, "don't ask for confirmation")
-	cmd.RunE = runStopped(load, func(cmd *cobra.Command, config Config) (err error) {
+	return withConfig(cmd, whileStopped(func(cmd *cobra.Command, config Config) (err error) {
 		r, err := cluster.OpenRecovery(config.DataDir, "", newLog(config, cmd.ErrOrStderr()))
 		if err != nil {
 			return err
@@ -49,7 +47,8 @@ The command refuses while berthd answers on another server of the cluster.`,
 		if err := r.CheckOthersStopped(cmd.Context()); err != nil {
 			return err
 		}
-		if !*yes && !confirm(cmd.InOrStdin(), out) {
+		console := input.Console{Stdin: cmd.InOrStdin(), Stderr: out, Interrupted: cmd.Context().Done()}
+		if !*yes && console.Confirm("Continue with this server alone?") != nil {
 			return errors.New("not confirmed, nothing was changed; use --yes to skip the question")
 		}
 		if err := r.Recover(time.Now()); err != nil {
@@ -57,27 +56,25 @@ The command refuses while berthd answers on another server of the cluster.`,
 		}
 		fmt.Fprintln(out, "This server is now the only one of its cluster: start berthd.")
 		return nil
-	})
-	return cmd
+	}))
 }
 
 func describeRecovery(r *cluster.Recovery, dir string) []string {
-	is, has := r.View.Cluster(), r.View.Contents()
+	info, counts := r.View.Cluster(), r.View.Contents()
 	lines := []string{
-		fmt.Sprintf("%s has cluster %s (%s), incarnation %d, up to entry %d of term %d, of %s:", dir, is.Name, is.ID, is.Incarnation, r.Index, r.Term,
+		fmt.Sprintf("%s has cluster %s (%s), incarnation %d, up to entry %d of term %d, of %s:", dir, info.Name, info.ID, info.Incarnation, r.Index, r.Term,
 			r.View.At().Format("2006-01-02 15:04:05 UTC")),
-		fmt.Sprintf("  workspaces %d, instances %d, live runs %d, nodes %d, volumes %d, spent %s", has.Workspaces, has.Instances, has.LiveRuns, has.Nodes,
-			has.Volumes, model.FormatUSD(has.SpentMicroUSD)),
+		fmt.Sprintf("  workspaces %d, instances %d, live runs %d, nodes %d, volumes %d, spent %s", counts.Workspaces, counts.Instances, counts.LiveRuns, counts.Nodes,
+			counts.Volumes, model.FormatUSD(counts.SpentMicroUSD)),
 		fmt.Sprintf("Voters of the cluster, of which it needs %d:", len(r.Voters)/2+1),
 	}
-	mine := false
 	for _, id := range r.Voters {
 		name := "unknown name"
 		if n := r.View.Node(cluster.NodeOf(id)); n != nil {
 			name = n.Name
 		}
 		if id == r.RaftID {
-			name, mine = name+", this server", true
+			name += ", this server"
 		}
 		lines = append(lines, fmt.Sprintf("  %s (%s)", id, name))
 	}
@@ -87,7 +84,7 @@ func describeRecovery(r *cluster.Recovery, dir string) []string {
 	if r.Replaced != "" {
 		lines = append(lines, "THE CLUSTER WAS RECOVERED ALREADY. Continue only if the recovered server is lost too: "+r.Replaced)
 	}
-	if !mine {
+	if !slices.Contains(r.Voters, r.RaftID) {
 		lines = append(lines, "THIS SERVER IS NO VOTER: its state may be old. Recover from a voter if one is left.")
 	}
 	return append(lines,
@@ -97,11 +94,4 @@ func describeRecovery(r *cluster.Recovery, dir string) []string {
 		"  - the data of the other servers becomes useless: to bring one of them back, run berthd rejoin there",
 		"  - containers go on; containers of lost runs stay in quarantine",
 	)
-}
-
-func confirm(in io.Reader, out io.Writer) bool {
-	fmt.Fprint(out, "Continue with this server alone? [y/N] ")
-	answer, _ := bufio.NewReader(in).ReadString('\n') // an error means no
-	answer = strings.ToLower(strings.TrimSpace(answer))
-	return answer == "y" || answer == "yes"
 }

@@ -34,16 +34,15 @@ func serve(ctx context.Context, c Config, log *slog.Logger) (err error) {
 	if err != nil {
 		return err
 	}
+	defer l.close()
 	if err := makePrivateDirs(c); err != nil {
-		l.close()
 		return err
 	}
-	p, err := wire(ctx, c, log)
-	if err != nil {
-		l.close()
-		return err
-	}
+	p := &components{config: c, log: log}
 	defer func() { err = errors.Join(err, p.close()) }()
+	if err := p.open(ctx); err != nil {
+		return err
+	}
 	log.Info("berthd runs", "version", version, "node", p.node, "data_dir", c.DataDir, "socket", l.control.Addr().String(),
 		"pid", os.Getpid())
 	err = p.run(ctx, l)
@@ -109,32 +108,24 @@ func (p *components) runServices(ctx context.Context, l *listeners) error {
 // whenReady delays a service until this server has read the state back from its log.
 func (p *components) whenReady(service func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
-		if !p.waitUntilReady(ctx) {
+		select {
+		case <-p.cluster.ready:
+		case <-ctx.Done():
 			return nil
+		}
+		for view := p.cluster.view(); p.cluster.server != nil && view.Cluster() == nil; view = p.cluster.view() {
+			if view.Wait(ctx, state.TopicWorkspaces) != nil {
+				return nil // ctx has ended
+			}
 		}
 		return service(ctx)
 	}
 }
 
-// waitUntilReady returns false when ctx ends first.
-func (p *components) waitUntilReady(ctx context.Context) bool {
-	select {
-	case <-p.cluster.ready():
-	case <-ctx.Done():
-		return false
-	}
-	for view := p.cluster.view(); p.cluster.server != nil && view.Cluster() == nil; view = p.cluster.view() {
-		if view.Wait(ctx, state.TopicWorkspaces) != nil {
-			return false
-		}
-	}
-	return true
-}
-
 // notifySystemd reports to systemd when the daemon is ready and when it stops.
 func (p *components) notifySystemd(ctx context.Context) error {
 	select {
-	case <-p.cluster.ready():
+	case <-p.cluster.ready:
 		sdNotify(p.log, daemon.SdNotifyReady)
 	case <-ctx.Done():
 	}
@@ -146,7 +137,7 @@ func (p *components) notifySystemd(ctx context.Context) error {
 
 // checkAlive returns an error if the daemon can't do its work any more.
 func (p *components) checkAlive(ctx context.Context) error {
-	if c := p.cluster.server; c != nil && c.Status().Role == "stopped" {
+	if c := p.cluster.server; c != nil && c.Status().Role == "shutdown" {
 		return errors.New("raft has stopped")
 	}
 	return ctx.Err()

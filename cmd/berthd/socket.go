@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -34,15 +35,7 @@ func listenControl(path string) (net.Listener, error) {
 			return u, nil
 		}
 	}
-	l, err := listenUnix(path)
-	if err != nil {
-		return nil, fmt.Errorf("control socket %s: %w", path, err)
-	}
-	if err := allowControlGroup(path); err != nil {
-		_ = l.Close()
-		return nil, fmt.Errorf("control socket: %w", err)
-	}
-	return l, nil
+	return listenUnix("control socket", path, allowControlGroup)
 }
 
 // listenAPISocket returns the API socket, which is beside the control socket. Every user of this
@@ -50,29 +43,24 @@ func listenControl(path string) (net.Listener, error) {
 // that nobody else can collect keys there while berthd is stopped.
 func listenAPISocket(control string) (net.Listener, error) {
 	path := filepath.Join(filepath.Dir(control), "api.sock")
-	l, err := listenUnix(path)
-	if err != nil {
-		return nil, fmt.Errorf("API socket %s: %w", path, err)
-	}
-	if err := os.Chmod(path, 0o666); err != nil { // #nosec G302 -- callers need an API key
-		_ = l.Close()
-		return nil, fmt.Errorf("API socket: %w", err)
-	}
-	return l, nil
+	return listenUnix("API socket", path, func(path string) error { return os.Chmod(path, 0o666) }) // #nosec G302 -- callers need an API key
 }
 
-// listenUnix creates a socket that only its owner can use.
-func listenUnix(path string) (net.Listener, error) {
-	if err := removeStaleSocket(path); err != nil {
-		return nil, err
+// listenUnix creates a socket that only its owner can use, and then calls allowUsers. name is for errors.
+func listenUnix(name, path string, allowUsers func(path string) error) (net.Listener, error) {
+	if err := errors.Join(removeStaleSocket(path), makeSocketDir(filepath.Dir(path))); err != nil {
+		return nil, fmt.Errorf("%s %s: %w", name, path, err)
 	}
-	if err := makeSocketDir(filepath.Dir(path)); err != nil {
-		return nil, err
+	old := syscall.Umask(0o177) // other users must not connect between bind and chmod
+	l, err := net.Listen("unix", path)
+	syscall.Umask(old)
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w", name, path, err)
 	}
-	// Other users must not connect between bind and chmod.
-	old := syscall.Umask(0o177)
-	defer syscall.Umask(old)
-	return net.Listen("unix", path)
+	if err := allowUsers(path); err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", name, err), l.Close())
+	}
+	return l, nil
 }
 
 // makeSocketDir creates the directory of the sockets. All users can reach the sockets, but can't
@@ -154,15 +142,12 @@ func readSocketPeer(conn net.Conn) (socketPeer, error) {
 	var cred *unix.Ucred
 	var groups []uint32
 	var credErr error
-	if err := raw.Control(func(fd uintptr) {
-		if cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); credErr == nil {
-			groups = peerGroups(int(fd))
-		}
-	}); err != nil {
+	err = raw.Control(func(fd uintptr) {
+		cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
+		groups = peerGroups(int(fd))
+	})
+	if err := cmp.Or(err, credErr); err != nil {
 		return socketPeer{}, fmt.Errorf("peer: %w", err)
-	}
-	if credErr != nil {
-		return socketPeer{}, fmt.Errorf("peer: %w", credErr)
 	}
 	gid, exists := controlGroupID()
 	inGroup := exists && (int(cred.Gid) == gid || slices.Contains(groups, uint32(gid))) // #nosec G115 -- a gid

@@ -27,9 +27,7 @@ func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Conte
 	if err != nil || timeout == 0 {
 		return nil //nolint:nilerr // an invalid WATCHDOG_USEC means no watchdog
 	}
-	tick := time.NewTicker(timeout / 3)
-	defer tick.Stop()
-	for {
+	for tick := time.Tick(timeout / 3); ; {
 		bounded, cancel := context.WithTimeout(ctx, timeout/3)
 		err := check(bounded)
 		cancel()
@@ -41,7 +39,7 @@ func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Conte
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }

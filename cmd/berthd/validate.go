@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -9,12 +8,13 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/moby/sys/user"
 
 	"berth/cluster/leader"
 	"berth/gpu/nvml"
@@ -25,9 +25,9 @@ import (
 	"berth/state/backup"
 )
 
-// validateListen accepts loopback addresses only, because HTTP without TLS must not leave the
+// validateHTTPListen accepts loopback addresses only, because HTTP without TLS must not leave the
 // host.
-func validateListen(address string) error {
+func validateHTTPListen(address string) error {
 	if address == "" {
 		return nil
 	}
@@ -66,13 +66,12 @@ func (c *Config) validateAPIAccess() error {
 }
 
 func (a *AuthConfig) validate() error {
-	u, err := url.Parse(a.Issuer)
 	switch {
 	case !a.isEnabled():
 		if a.ClientID+a.Audience+a.WorkspaceClaim+a.RoleClaim+a.AdminRole != "" {
 			return errors.New("config: [auth] needs issuer, such as https://login.lab, or jwks_file")
 		}
-	case a.Issuer != "" && (err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http"):
+	case a.Issuer != "" && !isHTTPURL(a.Issuer):
 		return fmt.Errorf("config: auth.issuer %q: want a URL, such as https://login.lab/realms/gpu", a.Issuer)
 	case a.Audience == "":
 		return errors.New("config: auth.audience is empty: set it to berth's client id, or tokens for any other program of the provider would be accepted")
@@ -86,6 +85,16 @@ func (a *AuthConfig) validate() error {
 		return errors.New("config: auth.admin_role needs auth.role_claim: set the claim that has the role")
 	}
 	return nil
+}
+
+func isHTTPURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http")
+}
+
+// isBelowRoot reports whether a path is absolute, clean, and not the root itself.
+func isBelowRoot(path string) bool {
+	return filepath.IsAbs(path) && filepath.Clean(path) == path && path != "/"
 }
 
 // isEnabled reports whether the API accepts tokens of an identity provider.
@@ -241,7 +250,7 @@ func validateRegistries(registries []RegistryConfig) error {
 		}
 		seen[host] = true
 		for _, mirror := range r.Mirrors {
-			if u, err := url.Parse(mirror); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+			if !isHTTPURL(mirror) {
 				return fmt.Errorf("config: [[registry]] %s: mirror %q: want a URL, such as https://mirror.lab:5000", r.Host, mirror)
 			}
 		}
@@ -273,30 +282,16 @@ func (c *IsolationConfig) validate() error {
 // host: processes of that user could then act on files and processes of containers. Entries of the
 // user berth are allowed.
 func checkOverlap(path string, ids containerd.IDRange) error {
-	file, err := os.Open(path) // #nosec G304 -- see subordinateIDs
+	entries, err := user.ParseSubIDFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	lines := bufio.NewScanner(file)
-	for lines.Scan() { // user:first:count
-		fields := strings.Split(lines.Text(), ":")
-		if len(fields) != 3 || fields[0] == "berth" {
-			continue
-		}
-		first, err := strconv.ParseInt(fields[1], 10, 64)
-		count, countErr := strconv.ParseInt(fields[2], 10, 64)
-		if err != nil || countErr != nil {
-			continue
-		}
-		if first <= ids.Last && first+count-1 >= ids.First {
-			return fmt.Errorf("%s gives %d-%d to user %s: choose a range that no user has", path, first, first+count-1, fields[0])
+	for _, e := range entries {
+		if last := e.SubID + e.Count - 1; e.Name != "berth" && e.SubID <= ids.Last && last >= ids.First {
+			return fmt.Errorf("%s gives %d-%d to user %s: choose a range that no user has", path, e.SubID, last, e.Name)
 		}
 	}
-	return lines.Err()
+	return err
 }
 
 // ShareConfig is a directory of this host that the containers of several instances can use.
@@ -319,7 +314,7 @@ func (c *Config) validateShares() error {
 			return fmt.Errorf("config: [[share]] name %q: want a name that no other [[share]] has, of a-z, 0-9 and hyphens, such as imagenet", s.Name)
 		}
 		seen[s.Name] = true
-		if !filepath.IsAbs(s.Path) || filepath.Clean(s.Path) != s.Path || s.Path == "/" {
+		if !isBelowRoot(s.Path) {
 			return fmt.Errorf("config: [[share]] %s: path %q: want the absolute path of a directory, such as /srv/imagenet", s.Name, s.Path)
 		}
 		for _, own := range []string{c.DataDir, c.RunDir} {

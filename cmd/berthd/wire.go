@@ -23,6 +23,7 @@ import (
 	"berth/state/backup"
 )
 
+// components are the parts of a running daemon, in the order in which open creates them.
 type components struct {
 	config    Config
 	log       *slog.Logger
@@ -41,16 +42,7 @@ type components struct {
 	api       *server.API
 }
 
-// wire opens and connects all components; none of them runs yet. After an error nothing stays
-// open.
-func wire(ctx context.Context, c Config, log *slog.Logger) (*components, error) {
-	p := &components{config: c, log: log}
-	if err := p.open(ctx); err != nil {
-		return nil, errors.Join(err, p.close())
-	}
-	return p, nil
-}
-
+// open opens and connects all components; none of them runs yet. The caller calls close, also after an error.
 func (p *components) open(ctx context.Context) (err error) {
 	if p.node, err = cluster.LoadNodeID(p.config.DataDir); err != nil {
 		return err
@@ -93,28 +85,28 @@ func componentLog(log *slog.Logger, name string) *slog.Logger { return log.With(
 // shorten its log while the disk is full, because a snapshot must be written first.
 const raftLogSpace = 64 << 20
 
-func (p *components) openCluster() (*cluster.Cluster, error) {
+func (p *components) openServer() error {
 	web, err := webCertificate(p.config)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	p.leader = leader.New(leader.Config{
 		Log: p.log, Templates: packaging.Templates(), History: p.config.History.leaderConfig(),
 		NewCluster: state.InitCluster{Name: p.config.Cluster.Name}, Now: wallClock, Boottime: boottime,
 	})
-	var c *cluster.Cluster // c is set before Cluster.Run calls RunLeader
-	c, err = cluster.Open(cluster.Config{
+	c, err := cluster.Open(cluster.Config{
 		Dir: p.config.DataDir, NodeID: p.node, Name: nodeName(p.config), Store: state.New(),
 		Log: componentLog(p.log, "cluster"), Prepare: p.leader.Prepare, OnHeartbeat: p.leader.RecordHeartbeat,
-		RunLeader: func(ctx context.Context, term uint64) error { return p.leader.Run(ctx, c, term) },
+		RunLeader: func(ctx context.Context, term uint64) error { return p.leader.Run(ctx, p.cluster.server, term) },
 		Listen:    p.config.TLSListen, Advertise: p.config.TLSAdvertise, Version: version,
 		WebCertificate: web, MaxConnections: int(p.config.Limits.Connections),
 		LogSpace: raftLogSpace, Now: wallClock, RaftMultiplier: int(p.config.Cluster.RaftMultiplier),
 	})
 	if err == nil {
+		p.cluster = clusterNode{server: c, serverOrWorker: c, view: c.View, ready: c.Ready(), agentClient: c.AgentServer(p.node)}
 		p.snapshots = backup.NewSchedule(p.config.snapshotSchedule(), componentLog(p.log, "snapshots"), c.View, func() uint64 { return c.Status().Term })
 	}
-	return c, err
+	return err
 }
 
 func (p *components) newAgent(facts model.NodeFacts) error {
@@ -136,7 +128,7 @@ func (p *components) newAgent(facts model.NodeFacts) error {
 		return err
 	}
 	p.agent, err = agent.New(agent.Config{
-		Node: p.node, BootID: facts.BootID, Dir: p.config.DataDir, Cluster: p.cluster.agentCluster(p.node),
+		Node: p.node, BootID: facts.BootID, Dir: p.config.DataDir, Cluster: p.cluster.agentClient,
 		Runtime: p.runtime, Volumes: p.volumes, Networks: p.network, Guard: p.guard.Client,
 		Devices: devices.Config{
 			GPU: p.metrics.ObserveDriver(p.gpus), Tolerate: c.GPU.Tolerate,
@@ -150,14 +142,17 @@ func (p *components) newAgent(facts model.NodeFacts) error {
 		Log: componentLog(p.log, "agent"), Crash: crashPoint(),
 	})
 	if err == nil {
-		p.cluster.setAgent(p.agent)
+		p.cluster.SetAgent(p.agent)
 	}
 	return err
 }
 
 // close closes the components in the opposite order of their opening.
 func (p *components) close() error {
-	errs := []error{p.cluster.close()}
+	var errs []error
+	if p.cluster.server != nil {
+		errs = append(errs, p.cluster.server.Close())
+	}
 	if p.volumes != nil {
 		errs = append(errs, p.volumes.Close())
 	}
