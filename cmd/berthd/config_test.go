@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"berth/model"
+	"berth/runtime/containerd"
 )
 
 func load(t *testing.T, file string, env, flags map[string]string) (Config, error) {
@@ -246,5 +247,35 @@ read_only = false
 	want := []model.Share{{Name: "imagenet", Path: "/srv/imagenet", ReadOnly: true, Workspaces: []string{"vision"}}, {Name: "scratch", Path: "/srv/scratch"}}
 	if diff := cmp.Diff(want, c.shares()); err != nil || diff != "" {
 		t.Errorf("%v\n%s", err, diff)
+	}
+}
+
+// The ids for containers must not have a single id in common with the ids of another user.
+func TestOverlapWithSubordinateIDs(t *testing.T) {
+	path, ids := filepath.Join(t.TempDir(), "subuid"), containerd.IDRange{First: 1000, Last: 1999}
+	if err := checkOverlap(path, ids); err != nil {
+		t.Errorf("without the file: %v", err)
+	}
+	for line, overlaps := range map[string]bool{
+		"anna:900:100": false, "anna:900:101": true, "anna:1999:5": true, "anna:2000:5": false,
+		"berth:1000:1000": false, "anna:1000": false, "anna:x:5000": false,
+	} {
+		writeTestFile(t, path, "ben:1:2\n"+line+"\n")
+		if err := checkOverlap(path, ids); (err != nil) != overlaps {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+}
+
+func TestURLsAndPaths(t *testing.T) {
+	for text, want := range map[string]bool{"https://a.lab": true, "http://a.lab": true, "ftp://a.lab": false, "https:///a": false, "https://a b": false} {
+		if isHTTPURL(text) != want {
+			t.Errorf("%s is a URL: %t", text, !want)
+		}
+	}
+	for path, want := range map[string]bool{"/a": true, "a": false, "/a/../b": false, "/": false} {
+		if isBelowRoot(path) != want {
+			t.Errorf("%s is below the root: %t", path, !want)
+		}
 	}
 }

@@ -27,6 +27,7 @@ func TestDescribeContents(t *testing.T) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
+	check("") // the host has stopped before the first entry
 	s.MustPropose(t, &state.InitCluster{ID: "c", Name: "test", Workspace: "ws"}, state.Caller{Role: model.RoleSystem}, now)
 	report("n1")
 	check("")

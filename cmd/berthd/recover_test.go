@@ -2,8 +2,10 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -117,5 +119,30 @@ func TestRecoverRefuses(t *testing.T) {
 	}
 	if code, out := runRecover(t, "", dir, "--yes"); code == 0 || !strings.Contains(out, "is damaged and wasn't changed") {
 		t.Errorf("a damaged log: %d %s", code, out)
+	}
+}
+
+// interruptingReader interrupts the command at the first Read, and then waits like a terminal.
+type interruptingReader struct {
+	interrupt func()
+	io.Reader
+}
+
+func (r interruptingReader) Read(p []byte) (int, error) {
+	r.interrupt()
+	return r.Reader.Read(p)
+}
+
+// Ctrl-C ends the question, although berthd catches the signal.
+func TestRecoverIsInterrupted(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	terminal, keyboard := io.Pipe()
+	defer keyboard.Close()
+	cmd := command(io.Discard, io.Discard)
+	cmd.SetIn(interruptingReader{interrupt, terminal})
+	cmd.SetArgs([]string{"recover", "--config", "/dev/null", "--data-dir", newServerDir(t, otherNode)})
+	if err := cmd.ExecuteContext(ctx); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
+		t.Errorf("the command ends with %v", err)
 	}
 }
