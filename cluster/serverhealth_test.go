@@ -18,6 +18,7 @@ func TestServerHealth(t *testing.T) {
 	}{
 		"still healthy":         {healthy, maxSilence, start},
 		"silent in between":     {healthy, maxSilence + 1, start.Add(maxSilence + 1)},
+		"with a new log":        {serverReport{LastIndex: lastIndex, Term: term, RaftID: "new"}, 1, start.Add(1)},
 		"one entry too few":     {serverReport{LastIndex: lastIndex - maxLag - 1, Term: term}, 1, time.Time{}},
 		"in an earlier term":    {serverReport{LastIndex: lastIndex, Term: term - 1}, 1, time.Time{}},
 		"ahead in another term": {serverReport{LastIndex: lastIndex, Term: term + 1}, 1, time.Time{}},

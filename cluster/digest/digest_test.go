@@ -101,3 +101,18 @@ func BenchmarkIsDue(b *testing.B) {
 		d.IsDue(store.View().At())
 	}
 }
+
+// Of several differences, FindDifference prefers a difference with a majority, and then the newest.
+func TestPreferredDifference(t *testing.T) {
+	digests := map[string][]Digest{
+		"a": {{1, "x"}, {2, "x"}, {3, "x"}, {4, "x"}}, "b": {{1, "x"}, {2, "x"}, {3, "y"}, {4, "y"}}, "c": {{1, "y"}, {2, "y"}},
+	}
+	for range 100 { // the order of a map is random
+		if d := FindDifference(digests, 3); d.Index != 2 {
+			t.Fatalf("with a majority: %+v", d)
+		}
+		if d := FindDifference(digests, 5); d.Index != 4 {
+			t.Fatalf("without a majority: %+v", d)
+		}
+	}
+}

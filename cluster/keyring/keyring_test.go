@@ -129,3 +129,10 @@ func TestDeriveKey(t *testing.T) {
 		t.Error("another purpose or another cluster has the same key")
 	}
 }
+
+func TestMissing(t *testing.T) {
+	k := openTest(t, filepath.Join(t.TempDir(), "secret.key"))
+	if missing, _ := k.Missing([]string{k.sealingID, "other"}); len(missing) != 1 || missing[0] != "other" {
+		t.Errorf("missing are %v", missing)
+	}
+}

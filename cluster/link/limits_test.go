@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -54,5 +55,29 @@ func TestGreetingLimit(t *testing.T) {
 			t.Errorf("a message of %d bytes gave %.80v", c.size, err)
 		}
 		far.Close()
+	}
+}
+
+func TestLongestGreeting(t *testing.T) {
+	for size, isRead := range map[int]bool{maxGreeting: true, maxGreeting + 1: false} {
+		near, far := net.Pipe()
+		go func() {
+			_, _ = far.Write(append([]byte{byte(size >> 8), byte(size)}, "{}"+strings.Repeat(" ", size-2)...))
+		}()
+		if err := readGreeting(near); errors.Is(err, ErrRefused) != isRead {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+		near.Close()
+	}
+}
+
+// Only a complete error of berthd is passed on as the error of the peer.
+func TestReadError(t *testing.T) {
+	denied := `{"code":"` + string(model.CodeDenied) + `"`
+	for body, want := range map[string]model.Code{denied + "}": model.CodeDenied, denied + `,"message":1}`: model.CodeInternal, "{}": model.CodeInternal} {
+		res := &http.Response{Header: http.Header{"Content-Type": {errorType}}, Body: io.NopCloser(strings.NewReader(body))}
+		if err := readError(res, "/"); model.CodeOf(err) != want {
+			t.Errorf("%s: %v", body, err)
+		}
 	}
 }

@@ -291,3 +291,36 @@ func (c *fakeCluster) join(node string) {
 		c.t.Fatal(err)
 	}
 }
+
+// A part without bytes is an answer only at the end of a blob. Otherwise the node asks again, or asks the registry.
+func TestPartsWithoutBytes(t *testing.T) {
+	c := newCluster(t, 1)
+	c.join("node-2")
+	for name, test := range map[string]struct {
+		offset   int64
+		part     oci.BlobPart
+		err      error
+		wantSize int64
+		wantCode model.Code
+	}{
+		"the end":        {offset: 5, part: oci.BlobPart{Size: 5}, wantSize: 5},
+		"before the end": {offset: 4, part: oci.BlobPart{Size: 5}},
+		"an empty blob":  {part: oci.BlobPart{IsSkipped: true}, wantCode: model.CodeNotFound},
+		"a busy node":    {err: model.Errorf(model.CodeUnavailable, "busy")},
+		"no such blob":   {err: model.Errorf(model.CodeNotFound, "none"), wantCode: model.CodeNotFound},
+	} {
+		c.blobs = map[string]blobFunc{"node-2": func(context.Context) (oci.BlobPart, error) { return test.part, test.err }}
+		part, err := c.server(testNode).readFrom(t.Context(), []blobSource{{node: "node-2"}}, oci.Blob{}, test.offset)
+		if part.Size != test.wantSize || model.CodeOf(err) != test.wantCode {
+			t.Errorf("%s: %+v, %v", name, part, err)
+		}
+	}
+}
+
+func TestEndedRunGivesNoImage(t *testing.T) {
+	c := newCluster(t, 1)
+	c.start(testNode, createInstance("inst-0", nil), admin)
+	c.report("run-inst-0", model.PhaseFailed)
+	_, err := c.server(testNode).findNeededImage(c.View(), &model.BlobRequest{Run: "run-inst-0"})
+	wantCode(t, err, model.CodeNotFound)
+}

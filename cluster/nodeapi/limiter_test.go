@@ -104,3 +104,19 @@ func TestRequestLimits(t *testing.T) {
 		all.Wait()
 	})
 }
+
+// A report without a length counts as the largest report, and an empty report as the smallest.
+func TestReportWithoutLength(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l ReportLimiter
+		began := time.Now()
+		for _, length := range []int64{-1, 0} {
+			r := httptest.NewRequest(http.MethodPost, "/", nil)
+			r.ContentLength = length
+			l.limit("n1", http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), r)
+		}
+		if took, want := time.Since(began), time.Second*minReportBytes/reportBytesPerSecond; took != want {
+			t.Errorf("the reports waited %s, not %s", took, want)
+		}
+	})
+}

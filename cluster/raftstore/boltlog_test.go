@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -87,5 +88,42 @@ func TestChangesOfLog(t *testing.T) {
 		if term, err := s.GetUint64(termKey); err != nil || term != 3 {
 			t.Errorf("the term is %d: %v", term, err)
 		}
+	}
+}
+
+// A log with entries needs term and vote with their checksum.
+func TestDamagedTermAndVote(t *testing.T) {
+	for name, sealed := range map[string][]byte{"missing": nil, "too short": []byte("{}"), "a wrong checksum": []byte("{}1234")} {
+		path := filepath.Join(t.TempDir(), logFile)
+		l, err := openBoltLog(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if sealed != nil {
+			err = l.BoltStore.Set(valuesKey, sealed)
+		}
+		if err := errors.Join(err, l.StoreLogs(testEntries(1, 1)), l.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := openBoltLog(path); !errors.Is(err, ErrUntrusted) || !strings.Contains(err.Error(), "term and vote") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// The end of one snapshot doesn't remove another snapshot that is being written.
+func TestTwoSnapshotsAtATime(t *testing.T) {
+	s := openTestStore(t, t.TempDir())
+	_, transport := raft.NewInmemTransport("")
+	first, err1 := s.Snapshots().Create(1, 1, 1, raft.Configuration{}, 1, transport)
+	second, err2 := s.Snapshots().Create(1, 2, 1, raft.Configuration{}, 1, transport)
+	if err := errors.Join(err1, err2); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(second.Cancel(), first.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if newest, err := s.snapshots.check(); err != nil || newest != 1 {
+		t.Errorf("the newest snapshot ends at %d: %v", newest, err)
 	}
 }

@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"berth/model"
+	"berth/runtime/process"
 )
 
 // TestFramesOfANode checks which frames of a node a client gets, also if the bytes come one by one.
@@ -40,5 +43,46 @@ func TestFramesOfANode(t *testing.T) {
 	f := &frameFollower{}
 	if err := f.copy(new(bytes.Buffer), strings.NewReader(frame(finalBinary, 5, 4))); err != nil || !f.isMidFrame() || f.isClosed {
 		t.Errorf("an incomplete frame: %+v, %v", f, err)
+	}
+}
+
+// The length of a frame has another form from 126 bytes on. A frame is incomplete until its last byte.
+func TestAppendFrame(t *testing.T) {
+	for size, wantHeader := range map[int]int{125: 2, 126: 4} {
+		frame := appendFrame(nil, finalBinary, make([]byte, size))
+		if header, content := frameSizes(frame); header != wantHeader || content != size {
+			t.Errorf("%d bytes: a header of %d bytes says %d", size, header, content)
+		}
+		var f frameFollower
+		for i := range frame {
+			if err := f.follow(frame[i : i+1]); err != nil || f.isMidFrame() != (i < len(frame)-1) {
+				t.Fatalf("%d bytes, after byte %d: incomplete %t, %v", size, i, f.isMidFrame(), err)
+			}
+		}
+	}
+}
+
+func TestReceivedEnd(t *testing.T) {
+	for content, want := range map[string]model.Code{`{"code":3}`: "", `{"error":{"code":"` + string(model.CodeDenied) + `"}}`: model.CodeDenied, `{`: model.CodeInternal} {
+		var end receivedEnd
+		if end.onFrame(Resize, []byte(content)); end.Load() != nil || end.err() != nil {
+			t.Errorf("%s on another channel is an end", content)
+		}
+		if end.onFrame(Ended, []byte(content)); end.Load() == nil || model.CodeOf(end.err()) != want {
+			t.Errorf("%s: %v", content, end.err())
+		}
+	}
+}
+
+// A process gets only the newest valid size of its terminal.
+func TestOnResize(t *testing.T) {
+	resize := make(chan process.TerminalSize, 1)
+	onResize(resize, Ended, []byte("{}"))
+	if onResize(resize, Resize, []byte("{")); len(resize) > 0 {
+		t.Error("an invalid frame is a size")
+	}
+	onResize(resize, Resize, []byte("{}"))
+	if onResize(resize, Resize, []byte("{}")); len(resize) != 1 {
+		t.Error("the size is missing")
 	}
 }

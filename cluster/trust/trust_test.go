@@ -1,16 +1,20 @@
 package trust
 
 import (
+	"bytes"
 	"crypto/ecdsa"
+	"crypto/ed25519"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/pem"
 	"errors"
 	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -224,5 +228,33 @@ func TestIdentityIsOfItsKey(t *testing.T) {
 	}
 	if KeyHash(key.Public()) == KeyHash(other.Public()) || len(KeyHash(key.Public())) != 64 || KeyHash(nil) != "" {
 		t.Error("KeyHash doesn't tell keys apart")
+	}
+}
+
+// A file with an authority or an identity has exactly its parts.
+func TestPartsOfPEM(t *testing.T) {
+	a := authority(t)
+	certificate, key := certificatePEM(a.certificate.Raw), keyPEM(a.key)
+	otherCurve, err := ecdsa.GenerateKey(elliptic.P384(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, otherKind, _ := ed25519.GenerateKey(nil)
+	der, _ := x509.MarshalPKCS8PrivateKey(otherKind)
+	for name, text := range map[string][]byte{
+		"two keys":      slices.Concat(key, key),
+		"another curve": keyPEM(otherCurve),
+		"another kind":  pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der}),
+		"another type":  bytes.ReplaceAll(key, []byte(keyBlock), []byte("OTHER")),
+	} {
+		if _, _, err := parsePEM(text); err == nil {
+			t.Errorf("%s: no error", name)
+		}
+	}
+	if _, err := ParseAuthority(slices.Concat(certificate, certificate, key)); err == nil {
+		t.Error("an authority with two certificates was accepted")
+	}
+	if _, err := NewIdentity(a.key, certificate); err == nil {
+		t.Error("an identity with one certificate was accepted")
 	}
 }

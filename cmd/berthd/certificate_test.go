@@ -28,6 +28,11 @@ func TestCertificateWarnings(t *testing.T) {
 	check(now.Add(-2*maxExpiryNotice), "")
 	check(now, cert+" expires at ")
 	check(now.Add(2*time.Hour), cert+" expired at ")
+	end := all[0].loaded.Leaf.NotAfter
+	check(end.Add(-maxExpiryNotice), "")
+	check(end.Add(1-maxExpiryNotice), " expires at ")
+	check(end.Add(-1), " expires at ")
+	check(end, " expired at ")
 	writeTestFile(t, cert, "no certificate")
 	check(now, "can't use the present files of the certificate "+cert)
 }

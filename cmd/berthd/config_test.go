@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -124,8 +125,22 @@ func TestConfigLimits(t *testing.T) {
 		{"reserve-memory-mib", []string{"0"}, []string{"-1"}},
 		{"reserve-storage-mib", []string{"0"}, []string{"-1"}},
 		{"network-subnet", []string{"10.0.0.0/28"}, []string{"10.0.0.0/29", "fd00::/28"}},
-		{"network-bridge", []string{"b", "123456789012345"}, []string{"", "1234567890123456"}},
+		{"network-bridge", []string{"b", "123456789012345"}, []string{"", "1234567890123456", "a/b"}},
 		{"network-port-range", []string{"1024-1024", "1024-65535"}, []string{"1023-2000", "2000-65536", "2001-2000"}},
+		{"images-workspace-gib", []string{"0"}, []string{"-1"}},
+		{"logs-max-mib", []string{"1"}, []string{"0"}},
+		{"data-dir", []string{"/a"}, []string{""}},
+		{"socket", []string{"/a"}, []string{""}},
+		{"log-format", []string{"text", "json"}, []string{"xml"}},
+		{"http-listen", []string{"", "[::1]:80"}, []string{"10.0.0.1:80"}},
+		{"tls-listen", []string{"", ":80"}, []string{"80"}},
+		{"containerd-cgroup-parent", []string{"/a"}, []string{"/", "a"}},
+		{"gpu-tolerate", []string{"Xorg,, sway"}, []string{"bin/Xorg"}},
+		{"history-export", []string{"/a"}, []string{"a"}},
+		{"history-audit-export", []string{"/a"}, []string{"a"}},
+		{"snapshots-dir", []string{"/a"}, []string{"a"}},
+		{"metrics-tls-cert", []string{""}, []string{"/a"}},
+		{"metrics-tls-key", []string{""}, []string{"/a"}},
 		{"images-max-gib", []string{"1"}, []string{"0"}},
 		{"images-low-water-percent", []string{"1", "84"}, []string{"0", "85"}},
 		{"images-high-water-percent", []string{"76", "100"}, []string{"75", "101"}},
@@ -276,6 +291,51 @@ func TestURLsAndPaths(t *testing.T) {
 	for path, want := range map[string]bool{"/a": true, "a": false, "/a/../b": false, "/": false} {
 		if isBelowRoot(path) != want {
 			t.Errorf("%s is below the root: %t", path, !want)
+		}
+	}
+}
+
+// Keys that depend on each other are accepted together, and lists are accepted at their limits.
+func TestConfigCombinations(t *testing.T) {
+	const auth = "[auth]\nissuer = 'https://login.lab'\naudience = 'berth'\n"
+	shares := func(n int) (text string) {
+		for i := range n {
+			text += fmt.Sprintf("[[share]]\nname = 's%d'\npath = '/srv/a'\n", i)
+		}
+		return text
+	}
+	workspaces := func(n int) string { return shares(1) + "workspaces = [" + strings.Repeat("'w',", n) + "]" }
+	for file, isValid := range map[string]bool{
+		auth: true,
+		auth + "admin_role = 'a'\nrole_claim = 'r'":                             true,
+		"[tls]\napi = true\ncertificate = '/c'\nkey = '/k'\ndomain = 'gpu.lab'": true,
+		"[metrics]\nlisten = '0.0.0.0:1'\ntls_cert = '/c'\ntls_key = '/k'":      true,
+		"[history]\nexport = '/a'\naudit_export = '/a'":                         false,
+		"[gpu]\ntolerate = ['']":                                                false,
+		shares(model.MaxShares):                                                 true,
+		shares(model.MaxShares + 1):                                             false,
+		workspaces(model.MaxShareWorkspaces):                                    true,
+		workspaces(model.MaxShareWorkspaces + 1):                                false,
+	} {
+		if _, err := load(t, file, nil, nil); (err == nil) != isValid {
+			t.Errorf("%.200q: %v", file, err)
+		}
+	}
+}
+
+func TestPublicURL(t *testing.T) {
+	for _, test := range [][3]string{{":443", "", "https://gpu.lab"}, {":7181", "", "https://gpu.lab:7181"}, {":7181", "host:443", "https://gpu.lab"}} {
+		c := Config{TLSListen: test[0], TLSAdvertise: test[1], TLS: TLSConfig{Domain: "gpu.lab"}}
+		if got := c.publicURL().String(); got != test[2] || c.localURL() != nil {
+			t.Errorf("%v: %s", test, got)
+		}
+	}
+}
+
+func TestOtherLoopback(t *testing.T) {
+	for address, want := range map[string]string{"127.0.0.1:80": "[::1]:80", "127.0.0.1:0": "", "127.0.0.2:80": ""} {
+		if got := otherLoopback(address); got != want {
+			t.Errorf("%s: %q, want %q", address, got, want)
 		}
 	}
 }

@@ -71,3 +71,25 @@ func TestTokenOnTheCommandLine(t *testing.T) {
 		}
 	}
 }
+
+// A host in a cluster with other hosts may join only after its key was reset.
+func TestMemberMayNotJoin(t *testing.T) {
+	for _, test := range []struct {
+		membership      string
+		hasKey, mayJoin bool
+	}{
+		{`{"role":"server"}`, true, true},
+		{`{"role":"server","counted":true}`, false, false},
+		{`{"role":"worker","joined":true}`, true, false},
+		{`{"role":"worker","joined":true}`, false, true},
+	} {
+		dir := t.TempDir()
+		writeTestFile(t, filepath.Join(dir, "cluster.json"), test.membership)
+		if test.hasKey {
+			writeTestFile(t, filepath.Join(dir, "node.pem"), "key")
+		}
+		if err := checkOwnClusterEmpty(t.Context(), Config{DataDir: dir}, nil); (err == nil) != test.mayJoin {
+			t.Errorf("%+v: %v", test, err)
+		}
+	}
+}
