@@ -44,8 +44,11 @@ func (l *ReportLimiter) quotaOf(node string) *reportQuota {
 		l.nodes = map[string]*reportQuota{}
 	}
 	if l.nodes[node] == nil {
-		l.nodes[node] = &reportQuota{reports: make(chan struct{}, 1), reportBytes: rate.NewLimiter(reportBytesPerSecond, maxReportBytes), beats: make(chan struct{}, maxHeartbeats),
-			assignments: make(chan struct{}, maxAssignments), uploads: make(chan struct{}, maxUploadReads), blobs: make(chan struct{}, maxBlobReads)}
+		l.nodes[node] = &reportQuota{
+			reports: make(chan struct{}, 1), beats: make(chan struct{}, maxHeartbeats), assignments: make(chan struct{}, maxAssignments),
+			uploads: make(chan struct{}, maxUploadReads), blobs: make(chan struct{}, maxBlobReads),
+			reportBytes: rate.NewLimiter(reportBytesPerSecond, maxReportBytes),
+		}
 	}
 	return l.nodes[node]
 }

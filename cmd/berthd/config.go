@@ -300,7 +300,8 @@ func (c *Config) validate() error {
 	if n := c.Containerd.Namespace; !containerdNamespace.MatchString(n) {
 		return fmt.Errorf("config: containerd.namespace %q: want letters and digits, with single . _ - between them", n)
 	}
-	if err := errors.Join(validateHTTPListen(c.HTTPListen), validateListenPort("tls_listen", c.TLSListen), validateListenPort("ssh_listen", c.SSHListen)); err != nil {
+	if err := errors.Join(validateHTTPListen(c.HTTPListen), validateListenPort("tls_listen", c.TLSListen),
+		validateListenPort("ssh_listen", c.SSHListen)); err != nil {
 		return err
 	}
 	if c.SimulateGPUs != "" {
@@ -327,8 +328,9 @@ func (c *Config) validate() error {
 			return errors.New("config: [node] and [reserve] sizes can't be negative")
 		}
 	}
-	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.Auth.validate(), c.GPU.validate(), c.Network.validate(), c.Images.validate(),
-		c.Logs.validate(), c.History.validate(), c.Snapshots.validate(), c.Metrics.validate(), validateRegistries(c.Registries), c.validateShares())
+	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.Auth.validate(), c.GPU.validate(), c.Network.validate(),
+		c.Images.validate(), c.Logs.validate(), c.History.validate(), c.Snapshots.validate(), c.Metrics.validate(),
+		validateRegistries(c.Registries), c.validateShares())
 }
 
 func (c *Config) registries() (all []registry.Config) {
