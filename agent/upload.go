@@ -12,8 +12,8 @@ import (
 )
 
 // StoreUpload implements model.NodeService.
-func (a *Agent) StoreUpload(ctx context.Context, prefix string, archive io.Reader) (model.Upload, error) {
-	id, size, err := a.uploads.Add(ctx, prefix, archive)
+func (a *Agent) StoreUpload(ctx context.Context, uploader string, archive io.Reader) (model.Upload, error) {
+	id, size, err := a.uploads.Add(ctx, uploader, archive)
 	return model.Upload{ID: id, Size: size, Node: a.cfg.Node}, err
 }
 

@@ -432,7 +432,7 @@ func TestWorker(t *testing.T) {
 		view <- v
 	}()
 	cmd := createInstance("i-1", map[string]model.SealedSecret{"TOKEN": sealed})
-	cmd.Spec.Upload = &model.Upload{ID: model.UploadPrefix("w", "w", "u") + strings.Repeat("0", 64), Node: all[2].cfg.NodeID}
+	cmd.Spec.Upload = &model.Upload{ID: model.UploaderID("w", "w", "u") + strings.Repeat("0", 64), Node: all[2].cfg.NodeID}
 	all[2].SetAgent(uploadAgent{})
 	all[1].propose(cmd, admin)
 	all[1].propose(statetest.PlaceRun(cmd.Run, state.Suggestion{Node: node}), system)

@@ -30,8 +30,8 @@ type NodeService interface {
 	// is in progress.
 	Pulling(run string) (oci.PullProgress, bool)
 
-	// StoreUpload stores the archive of a user's upload on the node. prefix comes from UploadPrefix.
-	StoreUpload(ctx context.Context, prefix string, archive io.Reader) (Upload, error)
+	// StoreUpload stores the archive of a user's upload on the node. uploader comes from UploaderID.
+	StoreUpload(ctx context.Context, uploader string, archive io.Reader) (Upload, error)
 	// ReadUpload returns at most MaxUploadChunk bytes of an archive from an offset on, and nothing at the
 	// end of the archive.
 	ReadUpload(ctx context.Context, id string, offset int64) ([]byte, error)

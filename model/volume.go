@@ -103,21 +103,21 @@ type Upload struct {
 	Node string `json:"node" cbor:"3,keyasint" doc:"id of the server that stores the archive"`
 }
 
-// UploadPrefix returns the beginning of the ids of a user's uploads in a workspace. Only this user can use
-// uploads with the prefix. limitOwner is the result of state.View.LimitOwner for the workspace.
-func UploadPrefix(limitOwner, workspace, user string) string {
+// UploaderID identifies a user in a workspace. The ids of the user's uploads begin with this text, and only this user
+// can use these uploads. limitOwner is the result of state.View.LimitOwner for the workspace.
+func UploaderID(limitOwner, workspace, user string) string {
 	group, own := sha256.Sum256([]byte(limitOwner)), sha256.Sum256([]byte(workspace+"\x00"+user))
 	return hex.EncodeToString(group[:4]) + hex.EncodeToString(own[:8]) + "-"
 }
 
-// UploadGroup returns the beginning of the ids of all uploads that share MaxUploadsTogether with a prefix.
-func UploadGroup(prefix string) string { return prefix[:min(len(prefix), 8)] }
+// UploadGroup returns the first part of an UploaderID. All uploaders of a group share MaxUploadsTogether.
+func UploadGroup(uploader string) string { return uploader[:min(len(uploader), 8)] }
 
-// IsUploadID reports whether a text can be the id of an upload: the prefix of its user, and the SHA-256 of
+// IsUploadID reports whether a text can be the id of an upload: an UploaderID, and the SHA-256 of
 // the archive.
 func IsUploadID(id string) bool {
-	prefix, digest, _ := strings.Cut(id, "-")
-	return len(prefix) == 24 && len(digest) == 64 && strings.Trim(prefix+digest, "0123456789abcdef") == ""
+	uploader, digest, _ := strings.Cut(id, "-")
+	return len(uploader) == 24 && len(digest) == 64 && strings.Trim(uploader+digest, "0123456789abcdef") == ""
 }
 
 // Validate checks the fields. A nil upload is valid.

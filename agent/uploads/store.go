@@ -40,7 +40,7 @@ const (
 // Store stores archives in one directory. All methods are safe for concurrent use and return API errors.
 type Store struct {
 	dir   string
-	users sync.Map // prefix → *semaphore.Weighted, held during an upload
+	users sync.Map // uploader → *semaphore.Weighted, held during an upload
 }
 
 // Open returns the store in a directory, which it creates, and deletes unfinished archives.
@@ -55,33 +55,33 @@ func Open(dir string) (*Store, error) {
 	return &Store{dir: dir}, err
 }
 
-// Add stores an archive. Its id consists of prefix and the checksum of the archive, so that a repeated
-// upload needs no more space. A user's uploads are stored one after another.
-func (s *Store) Add(ctx context.Context, prefix string, archive io.Reader) (id string, size int64, err error) {
-	stored, _ := s.users.LoadOrStore(prefix, semaphore.NewWeighted(1))
+// Add stores an archive. uploader comes from model.UploaderID. The id of the archive consists of uploader and the
+// checksum, so that a repeated upload needs no more space. A user's uploads are stored one after another.
+func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id string, size int64, err error) {
+	stored, _ := s.users.LoadOrStore(uploader, semaphore.NewWeighted(1))
 	slot := stored.(*semaphore.Weighted)
 	if slot.Acquire(ctx, 1) != nil {
 		return "", 0, context.Cause(ctx)
 	}
 	defer slot.Release(1)
-	used, err := s.usedBy(prefix)
+	used, err := s.usedBy(uploader)
 	if err != nil {
 		return "", 0, storeError(err)
 	}
-	name := filepath.Join(s.dir, unfinishedPrefix+prefix+rand.Text())
+	name := filepath.Join(s.dir, unfinishedPrefix+uploader+rand.Text())
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return "", 0, storeError(err)
 	}
 	defer os.Remove(name) //nolint:errcheck // after the rename there is nothing to remove
 	sum := sha256.New()
-	size, err = s.copyArchive(io.MultiWriter(file, sum), archive, model.UploadGroup(prefix), model.MaxUploadsOfUser-used)
+	size, err = s.copyArchive(io.MultiWriter(file, sum), archive, model.UploadGroup(uploader), model.MaxUploadsOfUser-used)
 	if err = errors.Join(err, file.Close()); err != nil {
 		return "", 0, storeError(err)
 	}
-	id = prefix + hex.EncodeToString(sum.Sum(nil))
+	id = uploader + hex.EncodeToString(sum.Sum(nil))
 	if !model.IsUploadID(id) {
-		return "", 0, model.InvalidField("prefix", "%.80q is invalid", prefix)
+		return "", 0, model.InvalidField("uploader", "%.80q is invalid", uploader)
 	}
 	return id, size, storeError(os.Rename(name, filepath.Join(s.dir, id)))
 }
@@ -125,12 +125,12 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 	}
 }
 
-// usedBy returns the size of all archives whose ids begin with a prefix. Small archives count as minSize, so
-// that their number is limited too.
-func (s *Store) usedBy(prefix string) (used int64, err error) {
+// usedBy returns the size of all archives whose ids begin with owner, which is an uploader or a group of uploaders.
+// Small archives count as minSize, so that their number is limited too.
+func (s *Store) usedBy(owner string) (used int64, err error) {
 	entries, err := os.ReadDir(s.dir)
 	for _, entry := range entries {
-		if info, err := entry.Info(); err == nil && strings.HasPrefix(strings.TrimPrefix(entry.Name(), unfinishedPrefix), prefix) {
+		if info, err := entry.Info(); err == nil && strings.HasPrefix(strings.TrimPrefix(entry.Name(), unfinishedPrefix), owner) {
 			used += max(info.Size(), minSize)
 		}
 	}

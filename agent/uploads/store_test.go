@@ -27,7 +27,7 @@ func openStore(t *testing.T) (*Store, string) {
 
 func TestStore(t *testing.T) {
 	s, dir := openStore(t)
-	anna, ben := model.UploadPrefix("w", "w", "anna"), model.UploadPrefix("w", "w", "ben")
+	anna, ben := model.UploaderID("w", "w", "anna"), model.UploaderID("w", "w", "ben")
 	content := strings.Repeat("0123456789abcdef", model.MaxUploadChunk/16+5)
 	var ids []string
 	for _, prefix := range []string{anna, anna, ben} {
@@ -83,7 +83,7 @@ func TestStore(t *testing.T) {
 // TestUploadsAreLimited checks that a user can't fill the disk of a server.
 func TestUploadsAreLimited(t *testing.T) {
 	s, dir := openStore(t)
-	prefix := model.UploadPrefix("w", "w", "anna")
+	prefix := model.UploaderID("w", "w", "anna")
 	big, err := os.Create(filepath.Join(dir, prefix+"big"))
 	if err != nil {
 		t.Fatal(err)
@@ -122,15 +122,15 @@ func TestUploadsOfManyWorkspaces(t *testing.T) {
 	s, dir := openStore(t)
 	const eve = "all workspaces of user eve"
 	for i := range model.MaxUploadsTogether/model.MaxUploadsOfUser + 1 {
-		name := filepath.Join(dir, model.UploadPrefix(eve, fmt.Sprint("w", i), "eve")+"big")
+		name := filepath.Join(dir, model.UploaderID(eve, fmt.Sprint("w", i), "eve")+"big")
 		if err := errors.Join(os.WriteFile(name, nil, 0o600), os.Truncate(name, model.MaxUploadsOfUser)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, _, err := s.Add(t.Context(), model.UploadPrefix(eve, "another", "eve"), strings.NewReader("a")); model.CodeOf(err) != model.CodeConflict {
+	if _, _, err := s.Add(t.Context(), model.UploaderID(eve, "another", "eve"), strings.NewReader("a")); model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("from another workspace: %v", err)
 	}
-	if _, _, err := s.Add(t.Context(), model.UploadPrefix("workspace default", "w", "anna"), strings.NewReader("a")); err != nil {
+	if _, _, err := s.Add(t.Context(), model.UploaderID("workspace default", "w", "anna"), strings.NewReader("a")); err != nil {
 		t.Errorf("another user: %v", err)
 	}
 }

@@ -42,7 +42,7 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 	if _, err := io.ReadFull(body, start); err != nil || string(start) != gzipMagic {
 		return nil, model.Errorf(model.CodeInvalid, "the uploaded files must be a tar archive compressed with gzip")
 	}
-	stored, err := agent.StoreUpload(ctx, model.UploadPrefix(v.LimitOwner(w.ID), w.ID, v.Caller.User),
+	stored, err := agent.StoreUpload(ctx, model.UploaderID(v.LimitOwner(w.ID), w.ID, v.Caller.User),
 		io.MultiReader(strings.NewReader(gzipMagic), body))
 	if err != nil && ctx.Err() == nil {
 		body.DiscardRest()
@@ -53,7 +53,7 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 // addUpload adds the uploaded files and the working directory to the spec of a new instance. The caller must
 // have uploaded the files.
 func addUpload(ctx context.Context, v *api.View, spec *model.RunSpec, w *model.Workspace, b *model.CreateInstanceRequest) error {
-	if b.Upload != nil && !strings.HasPrefix(b.Upload.ID, model.UploadPrefix(v.LimitOwner(w.ID), w.ID, v.Caller.User)) {
+	if b.Upload != nil && !strings.HasPrefix(b.Upload.ID, model.UploaderID(v.LimitOwner(w.ID), w.ID, v.Caller.User)) {
 		return model.InvalidField("upload.id", "you have uploaded no such files in workspace %s", w.Slug)
 	}
 	spec.Upload = b.Upload

@@ -24,7 +24,7 @@ func TestUploadsBelongToTheirUser(t *testing.T) {
 		return fmt.Sprintf(`{"name":"nb","template":{"name":"demo"},"work_dir":%q,"upload":{"id":%q,"size_bytes":9,"node":%q}}`, workDir, stored.ID, stored.Node)
 	}
 	wantProblem(t, r.requestAs(eve, "POST", "instances", body("train")), 422, model.CodeInvalid, "you have uploaded no such files")
-	invented := strings.ReplaceAll(body("train"), stored.ID, model.UploadPrefix("workspace default", r.View().DefaultWorkspace().ID, "anna")+strings.Repeat("f", 64))
+	invented := strings.ReplaceAll(body("train"), stored.ID, model.UploaderID("workspace default", r.View().DefaultWorkspace().ID, "anna")+strings.Repeat("f", 64))
 	wantProblem(t, r.requestAs(anna, "POST", "instances", invented), 404, model.CodeNotFound, "the uploaded files don't exist any more")
 	for _, dir := range []string{"/etc", "..", "a/../../b", strings.Repeat("x", model.MaxText)} {
 		wantProblem(t, r.requestAs(anna, "POST", "instances", body(dir)), 422, model.CodeInvalid, "work_dir")

@@ -227,8 +227,8 @@ func (a *agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (string, er
 	return ask[string](ctx, a, pathOpenDisk, diskRequest{disk, toWire(disk.Image)})
 }
 
-func (a *agent) StoreUpload(ctx context.Context, prefix string, archive io.Reader) (u model.Upload, err error) {
-	err = a.upload(ctx, pathStoreUpload, url.Values{"prefix": {prefix}}, archive, &u)
+func (a *agent) StoreUpload(ctx context.Context, uploader string, archive io.Reader) (u model.Upload, err error) {
+	err = a.upload(ctx, pathStoreUpload, url.Values{"uploader": {uploader}}, archive, &u)
 	return u, err
 }
 

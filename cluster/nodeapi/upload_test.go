@@ -30,7 +30,7 @@ func (c *fakeCluster) Node(id string) (model.NodeService, error) {
 // needed until the files are on the volume of the instance.
 func TestUploads(t *testing.T) {
 	c := newCluster(t, 1)
-	upload := &model.Upload{ID: model.UploadPrefix("default", "ws-default", "alice") + strings.Repeat("0", 64), Size: 1, Node: testNode}
+	upload := &model.Upload{ID: model.UploaderID("default", "ws-default", "alice") + strings.Repeat("0", 64), Size: 1, Node: testNode}
 	cmd := createInstance("inst-0", nil)
 	cmd.Spec.Upload, cmd.Spec.VolumePath, cmd.Spec.WorkDir, cmd.Resources.StorageMiB = upload, "/data", "/data/train", 64
 	c.start(testNode, cmd, admin)
@@ -62,7 +62,7 @@ func TestUploads(t *testing.T) {
 func TestUploadAfterAFailedStart(t *testing.T) {
 	c := newCluster(t, 1)
 	cmd := createInstance("inst-0", nil)
-	cmd.Spec.Upload = &model.Upload{ID: model.UploadPrefix("default", "ws-default", "alice") + strings.Repeat("0", 64), Size: 1, Node: testNode}
+	cmd.Spec.Upload = &model.Upload{ID: model.UploaderID("default", "ws-default", "alice") + strings.Repeat("0", 64), Size: 1, Node: testNode}
 	cmd.Spec.VolumePath, cmd.Resources.StorageMiB = "/data", 64
 	c.start(testNode, cmd, admin)
 	exitCode := 1
