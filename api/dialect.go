@@ -1,7 +1,7 @@
 package api
 
 import (
-	"context"
+	"cmp"
 	"encoding/json"
 	"maps"
 	"net/http"
@@ -63,9 +63,7 @@ func matchesPath(path, prefix string) bool {
 func (s *Service) ServeDialect(mux *http.ServeMux, d *Dialect) error {
 	r := s.newRouter(mux, d.Title, func(c *huma.Config) {
 		c.AllowAdditionalPropertiesByDefault = true // clients of other products send more fields
-		c.Transformers = []huma.Transformer{transformError}
 		c.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", d.schemaName)
-		aliasOptionalTypes(c.Components.Schemas)
 	})
 	r.UseMiddleware(func(ctx huma.Context, next func(huma.Context)) { next(&errorContext{humaContext: ctx}) })
 	r.OpenAPI().OnAddOperation = append(r.OpenAPI().OnAddOperation, d.describeError)
@@ -105,30 +103,16 @@ func (d *Dialect) describeError(api *huma.OpenAPI, op *huma.Operation) {
 // DocumentPath returns the path of the OpenAPI document.
 func (d *Dialect) DocumentPath() string { return "/openapi/" + d.Name + ".json" }
 
-// errorResponseOf returns a problem in the form of the request's dialect.
-func errorResponseOf(ctx context.Context, p *Problem) *ErrorResponse {
-	req := RequestOf(ctx)
-	p.RequestID, p.Instance = req.ID, req.Path
-	r := req.Dialect.ErrorResponse(req.Dialect.withFieldNames(p))
-	if r.Header == nil {
-		r.Header = p.GetHeaders()
-	}
-	return r
-}
-
-func (d *Dialect) withFieldNames(p *Problem) *Problem {
-	if d.FieldNames == nil {
-		return p
-	}
-	n := *p
-	n.Detail, n.Fields = d.FieldNames.Replace(p.Detail), nil
-	for field, rule := range p.Fields {
-		if n.Fields == nil {
-			n.Fields = map[string]string{}
+// withFieldNames returns a problem with the dialect's names of fields.
+func (d *Dialect) withFieldNames(p Problem) *Problem {
+	if d.FieldNames != nil {
+		fields := map[string]string{}
+		for field, rule := range p.Fields {
+			fields[d.FieldNames.Replace(field)] = rule
 		}
-		n.Fields[d.FieldNames.Replace(field)] = rule
+		p.Detail, p.Fields = d.FieldNames.Replace(p.Detail), fields
 	}
-	return &n
+	return &p
 }
 
 // ErrorResponse is a dialect's response to a request that failed.
@@ -149,37 +133,10 @@ func (r *ErrorResponse) GetStatus() int { return r.Status }
 func (r *ErrorResponse) GetHeaders() http.Header { return r.Header }
 
 // ContentType implements huma.ContentTypeFilter.
-func (r *ErrorResponse) ContentType(string) string {
-	if r.MediaType == "" {
-		return "application/json"
-	}
-	return r.MediaType
-}
+func (r *ErrorResponse) ContentType(string) string { return cmp.Or(r.MediaType, "application/json") }
 
 // MarshalJSON writes only the body.
 func (r *ErrorResponse) MarshalJSON() ([]byte, error) { return json.Marshal(r.Body) }
-
-func (r *ErrorResponse) write(w http.ResponseWriter) {
-	maps.Copy(w.Header(), r.Header)
-	w.Header().Set("Content-Type", r.ContentType(""))
-	w.WriteHeader(r.Status)
-	_ = json.NewEncoder(w).Encode(r) // fails only when the client is gone
-}
-
-// transformError turns huma's own errors, such as failed validation, into the error
-// response of the request's dialect.
-func transformError(ctx huma.Context, _ string, body any) (any, error) {
-	m, ok := body.(*huma.ErrorModel)
-	if !ok {
-		return body, nil
-	}
-	r := errorResponseOf(ctx.Context(), problemOfHumaError(m))
-	ctx.SetHeader("Content-Type", r.ContentType(""))
-	if c, ok := ctx.(*errorContext); ok {
-		c.errorStatus = r.Status
-	}
-	return r, nil
-}
 
 type humaContext = huma.Context
 

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 )
@@ -49,4 +50,13 @@ func plainInteger(token []byte) []byte {
 		return token
 	}
 	return strconv.AppendInt(nil, int64(x), 10)
+}
+
+// NilIfZero returns nil for the zero value, which JSON then shows as null or leaves out.
+func NilIfZero[T comparable](value T) *T {
+	var zero T
+	if t, isTime := any(value).(time.Time); value == zero || isTime && t.IsZero() {
+		return nil
+	}
+	return &value
 }

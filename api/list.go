@@ -16,6 +16,12 @@ type Paging struct {
 	Cursor string `query:"cursor" doc:"next_cursor of the previous page"`
 }
 
+// NodePaging selects a page of a list of objects on nodes.
+type NodePaging struct {
+	Paging
+	Node string `query:"node" doc:"id or host name"`
+}
+
 // Page is the body of a response with one page of a list.
 type Page[T any] struct {
 	Items      []*T   `json:"items"`

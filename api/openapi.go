@@ -15,11 +15,7 @@ import (
 
 // ServeNative registers the native API and its OpenAPI document.
 func (s *Service) ServeNative(mux *http.ServeMux, register func(*Router)) error {
-	r := s.newRouter(mux, "berth", func(c *huma.Config) {
-		c.RejectUnknownQueryParameters = true
-		c.Transformers = []huma.Transformer{problemTransformer}
-		aliasOptionalTypes(c.Components.Schemas)
-	})
+	r := s.newRouter(mux, "berth", func(c *huma.Config) { c.RejectUnknownQueryParameters = true })
 	r.basePath = BasePath
 	register(r)
 	schemas := r.OpenAPI().Components.Schemas
@@ -35,7 +31,9 @@ func (s *Service) newRouter(mux *http.ServeMux, title string, configure func(*hu
 	c.CreateHooks, c.SchemasPath, c.DocsPath, c.OpenAPIPath = nil, "", "", ""
 	c.FieldsOptionalByDefault = true
 	c.Formats = formats
+	c.Transformers = []huma.Transformer{transformError}
 	configure(&c)
+	aliasOptionalTypes(c.Components.Schemas)
 	return &Router{API: humago.New(mux, c), service: s}
 }
 
@@ -63,8 +61,8 @@ func aliasOptionalTypes(schemas huma.Registry) {
 	alias(reflect.TypeFor[model.Optional[time.Time]](), reflect.TypeFor[*time.Time]())
 }
 
-// describeOptions adds to the request for an instance what programs for people need of each option. The form of the page is
-// built from this document.
+// describeOptions adds to the request for an instance the flag and the unit of each option. The web page builds its form
+// from this document.
 func describeOptions(schemas huma.Registry) {
 	for _, layer := range []any{&model.CreateInstanceRequest{}, &model.RestartRequest{}, &model.ResourceRequest{}} {
 		s := schemas.Schema(reflect.TypeOf(layer).Elem(), false, "")
@@ -81,8 +79,8 @@ func describeOptions(schemas huma.Registry) {
 	}
 }
 
-// describeLimits adds to the requests what programs for people need of each limit, and removes limits that a request can't
-// change. The page is built from this document.
+// describeLimits adds to the requests the title and the flag of each limit, and removes limits that a request can't
+// change. The web page builds its forms from this document.
 func describeLimits(schemas huma.Registry) {
 	for _, request := range []struct {
 		body reflect.Type

@@ -1,8 +1,10 @@
 package api
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"math"
 	"net/http"
 	"regexp"
@@ -34,9 +36,6 @@ const problemType = "application/problem+json"
 // statusOf returns the HTTP status of a code in the native API. Dialects start from this status
 // and may change it.
 func statusOf(code model.Code) int {
-	if code.IsImpossible() {
-		return http.StatusConflict // another cluster could run it
-	}
 	switch code {
 	case model.CodeInvalid, model.CodeIdempotencyKeyReused, model.CodeCostTooHigh:
 		return http.StatusUnprocessableEntity
@@ -54,10 +53,10 @@ func statusOf(code model.Code) int {
 		return http.StatusTooManyRequests
 	case model.CodeVersionMismatch:
 		return http.StatusPreconditionFailed
-	case model.CodeExists, model.CodeConflict,
-		model.CodeWorkspaceArchived, model.CodeKillSwitch, model.CodeUserBlocked,
-		model.CodeWorkspaceBudget, model.CodeUserBudget, model.CodeSpendingLimit,
-		model.CodeMonthlyRuns, model.CodeConcurrency, model.CodeMissingPrice:
+	case model.CodeExists, model.CodeConflict:
+		return http.StatusConflict
+	}
+	if code.IsAdmission() || code.IsImpossible() { // the request itself is valid: it could succeed later, or in another cluster
 		return http.StatusConflict
 	}
 	return http.StatusInternalServerError
@@ -65,8 +64,7 @@ func statusOf(code model.Code) int {
 
 // ProblemOf converts any error to a problem.
 func ProblemOf(err error) *Problem {
-	var p *Problem
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*Problem](err); ok {
 		return p
 	}
 	e := model.ErrorOf(err)
@@ -76,16 +74,6 @@ func ProblemOf(err error) *Problem {
 // NewProblem returns a problem with a status that no code has by itself.
 func NewProblem(status int, code model.Code, detail string, fields map[string]string) *Problem {
 	return &Problem{Type: "about:blank", Title: http.StatusText(status), Status: status, Detail: detail, Code: code, Fields: fields}
-}
-
-// ErrorOf converts an error for the last part of a stream, when the HTTP status has already
-// been sent.
-func ErrorOf(err error) *model.Error {
-	if err == nil {
-		return nil
-	}
-	p := ProblemOf(err)
-	return &model.Error{Code: p.Code, Message: p.Detail, Fields: p.Fields}
 }
 
 // Error implements error, so that handlers can return a Problem.
@@ -105,16 +93,39 @@ func (p *Problem) GetHeaders() http.Header {
 // ContentType implements huma.ContentTypeFilter.
 func (*Problem) ContentType(string) string { return problemType }
 
-// problemTransformer converts huma's own errors, such as failed validation, to problems and
-// adds the request id to all problems.
-func problemTransformer(ctx huma.Context, _ string, v any) (any, error) {
-	if m, ok := v.(*huma.ErrorModel); ok {
-		v = problemOfHumaError(m)
+// errorBody is an error in the format of the native API (*Problem) or of a dialect (*ErrorResponse).
+type errorBody interface {
+	huma.StatusError
+	huma.HeadersError
+	huma.ContentTypeFilter
+}
+
+// errorBodyOf returns an error in the format of the request's API.
+func errorBodyOf(ctx context.Context, err error) errorBody {
+	p, req := ProblemOf(err), RequestOf(ctx)
+	p.RequestID, p.Instance = req.ID, req.Path
+	if req.Dialect == nil {
+		return p
 	}
-	if p, ok := v.(*Problem); ok {
-		p.RequestID = RequestOf(ctx.Context()).ID
+	r := req.Dialect.ErrorResponse(req.Dialect.withFieldNames(*p))
+	if r.Header == nil {
+		r.Header = p.GetHeaders()
 	}
-	return v, nil
+	return r
+}
+
+// transformError turns huma's own errors, such as failed validation, into the format of the request's API.
+func transformError(ctx huma.Context, _ string, body any) (any, error) {
+	m, ok := body.(*huma.ErrorModel)
+	if !ok {
+		return body, nil
+	}
+	e := errorBodyOf(ctx.Context(), problemOfHumaError(m))
+	ctx.SetHeader("Content-Type", e.ContentType(""))
+	if c, ok := ctx.(*errorContext); ok {
+		c.errorStatus = e.GetStatus()
+	}
+	return e, nil
 }
 
 func problemOfHumaError(m *huma.ErrorModel) *Problem {
@@ -125,7 +136,7 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 	case m.Status >= http.StatusInternalServerError:
 		code = model.CodeInternal
 	}
-	p := NewProblem(m.Status, code, m.Detail, nil)
+	p := NewProblem(m.Status, code, m.Detail, map[string]string{})
 	p.Details = m.Errors
 	var sentences []string
 	for _, e := range m.Errors {
@@ -133,9 +144,6 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 		field, rule := strings.TrimPrefix(e.Location, "body."), ruleText(e)
 		if named, _ := splitTypeError(e.Message); named != "" {
 			field = named
-		}
-		if p.Fields == nil {
-			p.Fields = map[string]string{}
 		}
 		p.Fields[field] = rule
 		sentences = append(sentences, field+": "+rule)
@@ -153,18 +161,18 @@ func ruleText(e *huma.ErrorDetail) string {
 	text, bound, _ := strings.Cut(e.Message, "= ")
 	switch {
 	case isNumber && e.Message == validation.MsgExpectedInteger:
-		return e.Message + ", not " + formatNumber(value)
+		return e.Message + ", not " + FormatNumber(value)
 	case isNumber && strings.HasPrefix(e.Message, "expected number"):
 		if limit, err := strconv.ParseFloat(bound, 64); err == nil {
-			return text + "= " + formatNumber(limit) + ", not " + formatNumber(value)
+			return text + "= " + FormatNumber(limit) + ", not " + FormatNumber(value)
 		}
 	}
 	_, rule := splitTypeError(e.Message)
 	return rule
 }
 
-// formatNumber writes a number without an exponent.
-func formatNumber(x float64) string {
+// FormatNumber writes a number without an exponent.
+func FormatNumber(x float64) string {
 	if x == math.Trunc(x) {
 		return strconv.FormatFloat(x, 'f', 0, 64)
 	}
@@ -173,18 +181,11 @@ func formatNumber(x float64) string {
 
 // WriteError responds to a request that no operation of huma handles.
 func WriteError(w http.ResponseWriter, r *http.Request, err error) {
-	p, req := ProblemOf(err), RequestOf(r.Context())
-	p.RequestID, p.Instance = req.ID, req.Path
-	for name, values := range p.GetHeaders() {
-		w.Header()[name] = values
-	}
-	if req.Dialect != nil {
-		req.Dialect.ErrorResponse(p).write(w)
-		return
-	}
-	w.Header().Set("Content-Type", problemType)
-	w.WriteHeader(p.Status)
-	_ = json.NewEncoder(w).Encode(p) // fails only when the client is gone
+	e := errorBodyOf(r.Context(), err)
+	maps.Copy(w.Header(), e.GetHeaders())
+	w.Header().Set("Content-Type", e.ContentType(""))
+	w.WriteHeader(e.GetStatus())
+	_ = json.NewEncoder(w).Encode(e) // fails only when the client is gone
 }
 
 // typeError matches the message of a *json.UnmarshalTypeError, which names types of Go. The submatches are

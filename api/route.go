@@ -30,17 +30,15 @@ type Scope struct {
 // Ref returns the id or slug of the workspace; empty: the request names none.
 func (s *Scope) Ref() string { return cmp.Or(s.Workspace, s.WorkspaceHeader) }
 
-// Target is an object in the path of a request.
-type Target struct {
-	ID string `path:"id" doc:"id or name"`
-}
-
 // Meta contains the headers that describe the state behind a response.
 type Meta struct {
 	Index uint64 `header:"X-Berth-Index" doc:"log index of the state behind the response"`
 	Age   string `header:"X-Berth-Age-Ms" doc:"maximum age of the state in ms; only with consistency=stale"`
 	ETag  string `header:"ETag" doc:"modify index of the object"`
 }
+
+// Response is a response that has only a body.
+type Response[T any] struct{ Body T }
 
 type objectResponse[T any] struct {
 	Meta
@@ -126,22 +124,14 @@ func withView[I, O any](s *Service, handle func(context.Context, *View, *I) (*O,
 		}
 		v, err := s.view(ctx, options)
 		if err != nil {
-			return nil, responseError(ctx, err)
+			return nil, errorBodyOf(ctx, err)
 		}
 		out, err := handle(ctx, v, in)
 		if err != nil {
-			return nil, responseError(ctx, err)
+			return nil, errorBodyOf(ctx, err)
 		}
 		return out, nil
 	}
-}
-
-// responseError returns an error in the format of the request's API.
-func responseError(ctx context.Context, err error) error {
-	if RequestOf(ctx).Dialect == nil {
-		return ProblemOf(err)
-	}
-	return errorResponseOf(ctx, ProblemOf(err))
 }
 
 // ReturnCreated makes an operation respond with status 201.

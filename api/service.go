@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -34,7 +35,7 @@ func NewService(c Config) (*Service, error) {
 	if c.Cluster == nil && (c.WorkerStatus == nil || c.ServerTransport == nil) || c.Log == nil || c.Explain == nil || c.DryRun == nil || c.NodeID == "" || c.Version == "" {
 		return nil, errors.New("api: Config needs Cluster, Version, NodeID, Log, Explain and DryRun")
 	}
-	s := &Service{Config: c, cursorKey: make([]byte, 32), streamedBodies: map[string]bool{}}
+	s := &Service{Config: c, cursorKey: []byte(rand.Text()), streamedBodies: map[string]bool{}}
 	if s.CanMove == nil {
 		s.CanMove = func(state.View, *model.Run) bool { return true }
 	}
@@ -45,12 +46,8 @@ func NewService(c Config) (*Service, error) {
 		s.Observe = func(string, string, bool) func(int) { return func(int) {} }
 	}
 	s.Shutdown, s.StartShutdown = context.WithCancel(context.Background())
-	_, _ = rand.Read(s.cursorKey) // never fails
 	return s, nil
 }
-
-// View returns the state as the caller of a request may see it.
-func (s *Service) View(ctx context.Context) (*View, error) { return s.view(ctx, ReadOptions{}) }
 
 func (s *Service) view(ctx context.Context, options ReadOptions) (*View, error) {
 	caller, err := access.PrincipalOf(ctx)
@@ -73,10 +70,8 @@ func (s *Service) view(ctx context.Context, options ReadOptions) (*View, error) 
 		}
 	}
 	if v.Cluster() == nil {
-		if problem := s.Cluster.Status().LeaderProblem; problem != "" {
-			return nil, model.Errorf(model.CodeUnavailable, "%s", problem)
-		}
-		return nil, model.Errorf(model.CodeUnavailable, "the cluster is being created: try again")
+		problem := cmp.Or(s.Cluster.Status().LeaderProblem, "the cluster is being created: try again")
+		return nil, model.Errorf(model.CodeUnavailable, "%s", problem)
 	}
 	return v, nil
 }
@@ -95,10 +90,10 @@ func (v *View) Propose(ctx context.Context, cmd state.Command) (state.Result, er
 func (v *View) Refresh() { v.View, v.verify = v.Service.Cluster.View(), nil }
 
 // WithShutdown returns a context that also ends when the server shuts down, and when the caller
-// loses the right to read the instance or volume with the id owned. An empty id means that the request
+// loses the right to read the instance or volume with the id objectID. An empty id means that the request
 // concerns no single object.
-func (s *Service) WithShutdown(ctx context.Context, owned string) (context.Context, context.CancelFunc) {
-	return s.Gate.WithRights(ctx, func(v state.View, caller access.Principal) bool { return mayRead(v, caller, owned) })
+func (s *Service) WithShutdown(ctx context.Context, objectID string) (context.Context, context.CancelFunc) {
+	return s.Gate.WithRights(ctx, func(v state.View, caller access.Principal) bool { return mayRead(v, caller, objectID) })
 }
 
 // ShutdownError replaces an error during shutdown, when the error is only a consequence of the
@@ -110,22 +105,22 @@ func (s *Service) ShutdownError(err error) error {
 	return err
 }
 
-// mayRead reports whether the caller may read the instance or volume with the id owned. The result is true
+// mayRead reports whether the caller may read the instance or volume with an id. The result is true
 // if no such object exists.
-func mayRead(v state.View, caller access.Principal, owned string) bool {
-	if inst := v.Instance(owned); inst != nil {
+func mayRead(v state.View, caller access.Principal, objectID string) bool {
+	if inst := v.Instance(objectID); inst != nil {
 		return v.CheckOwner(caller.StateCaller(), inst) == nil
 	}
-	volume := v.Volume(owned) // exists longer than its instance
+	volume := v.Volume(objectID) // exists longer than its instance
 	return volume == nil || v.CheckOwner(caller.StateCaller(), volume) == nil
 }
 
 // IsStreamed reports whether the handler of a route reads the request's body itself. The pattern is that of http.ServeMux.
 func (s *Service) IsStreamed(pattern string) bool { return s.streamedBodies[pattern] }
 
-// Acquire waits until fewer than most requests hold a name. release must be called at the end of the work.
-func (s *Service) Acquire(ctx context.Context, name string, most int) (release func(), err error) {
-	stored, _ := s.slots.LoadOrStore(name, make(chan struct{}, most))
+// Acquire waits until fewer than limit requests hold the semaphore with a name. release must be called at the end of the work.
+func (s *Service) Acquire(ctx context.Context, name string, limit int) (release func(), err error) {
+	stored, _ := s.slots.LoadOrStore(name, make(chan struct{}, limit))
 	slots := stored.(chan struct{})
 	select {
 	case slots <- struct{}{}:

@@ -50,24 +50,24 @@ const headerDelay = 200 * time.Millisecond
 // shutdownWriteTimeout limits writes to slow clients during shutdown.
 const shutdownWriteTimeout = 2 * time.Second
 
-// Stream answers a request with the output of write. owned is the id of the instance or volume
+// Stream answers a request with the output of write. objectID is the id of the instance or volume
 // whose contents are sent; empty: none. A slow client, such as a pager, has no deadline. The context of write ends when the
 // client disconnects or the server shuts down. With mayBeSilent, the header is sent after headerDelay
 // even without output.
-func (s *Service) Stream(ctx context.Context, raw *RawConnection, contentType, owned string, mayBeSilent bool,
+func (s *Service) Stream(ctx context.Context, raw *RawConnection, contentType, objectID string, mayBeSilent bool,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
-	d := &stream.Response{Writer: raw.w, ContentType: contentType}
-	ctx, cancel := s.WithShutdown(ctx, owned)
+	response := &stream.Response{Writer: raw.w, ContentType: contentType}
+	ctx, cancel := s.WithShutdown(ctx, objectID)
 	defer cancel()
 	defer context.AfterFunc(s.Shutdown, func() {
 		// A client that doesn't read would delay the shutdown.
-		_ = http.NewResponseController(d.Writer).SetWriteDeadline(time.Now().Add(shutdownWriteTimeout))
+		_ = http.NewResponseController(response.Writer).SetWriteDeadline(time.Now().Add(shutdownWriteTimeout))
 	})()
 	if mayBeSilent {
-		defer time.AfterFunc(headerDelay, d.Begin).Stop()
+		defer time.AfterFunc(headerDelay, response.Begin).Stop()
 	}
-	err := s.ShutdownError(write(ctx, d))
-	if !d.End(ErrorOf(err)) {
+	err := s.ShutdownError(write(ctx, response))
+	if !response.End(model.ErrorOf(err)) {
 		return nil, err
 	}
 	if err != nil && RequestOf(ctx).IsFromBrowser {
@@ -117,11 +117,11 @@ const minUploadRate = 64 << 10
 
 // Upload reads a request body and fails after uploadIdleTimeout without data.
 type Upload struct {
-	from      io.Reader
-	control   *http.ResponseController
-	IsHurried bool          // minUploadRate applies
-	waited    time.Duration // for data of the client
-	received  int64         // bytes
+	from       io.Reader
+	control    *http.ResponseController
+	HasMinRate bool          // minUploadRate applies
+	waited     time.Duration // for data of the client
+	received   int64         // bytes
 }
 
 // Upload returns the streamed body of a request.
@@ -141,7 +141,7 @@ func (raw *RawConnection) CheckArchive() error {
 }
 
 func (u *Upload) checkRate() error {
-	if u.IsHurried && u.waited > time.Minute && u.received < int64(u.waited.Seconds())*minUploadRate {
+	if u.HasMinRate && u.waited > time.Minute && u.received < int64(u.waited.Seconds())*minUploadRate {
 		return model.Errorf(model.CodeUnavailable, "the archive is sent too slowly, less than %d KiB a second: try again over a faster connection, or ask a cluster admin to import it", minUploadRate>>10)
 	}
 	return nil

@@ -24,7 +24,7 @@ func (r *slowReader) Read(p []byte) (int, error) {
 func TestSlowUploads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := &slowReader{}
-		archive := &Upload{from: client, control: http.NewResponseController(httptest.NewRecorder()), IsHurried: true}
+		archive := &Upload{from: client, control: http.NewResponseController(httptest.NewRecorder()), HasMinRate: true}
 		if _, err := io.Copy(io.Discard, archive); model.CodeOf(err) != model.CodeUnavailable || client.sent > 100 {
 			t.Errorf("after %d s: %v", client.sent, err)
 		}

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/subtle"
 	"net"
@@ -60,16 +61,15 @@ func credential(h http.Header) string {
 	if scheme, text, ok := strings.Cut(h.Get("Authorization"), " "); ok && strings.EqualFold(scheme, "Bearer") {
 		return strings.TrimSpace(text)
 	}
-	if h.Get("Authorization") != "" {
-		return h.Get("Authorization") // an unknown scheme, which authenticateCredential refuses
-	}
-	return h.Get("X-Api-Key")
+	return cmp.Or(h.Get("Authorization"), h.Get("X-Api-Key")) // authenticateCredential refuses an unknown scheme
 }
+
+func isAPIKey(text string) bool { return strings.HasPrefix(text, "berth_") }
 
 // authenticateCredential returns the owner of an API key or token, and the session that a browser
 // can get for this credential.
 func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, session, error) {
-	if g.config.TokenVerifier != nil && isToken(text) {
+	if g.config.TokenVerifier != nil && !isAPIKey(text) {
 		return g.authenticateToken(r.Context(), text)
 	}
 	k, err := g.validKey(r, text)

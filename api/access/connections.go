@@ -9,7 +9,7 @@ import (
 
 // identifyCaller tells the limiter of connections who has sent a request. It returns
 // CodeTooManyRequests if the caller already waits for too many answers. Before this call,
-// the connection counts as a stranger's, so it can't replace the connection of a known caller. The
+// the connection counts as that of an unknown caller, so it can't replace the connection of a known caller. The
 // connections of cluster admins aren't limited.
 func (g *Gate) identifyCaller(r *http.Request) error {
 	caller, ok := r.Context().Value(principalKey{}).(Principal)
@@ -24,9 +24,9 @@ func (g *Gate) identifyCaller(r *http.Request) error {
 	return model.Errorf(model.CodeTooManyRequests, "%s has too many open connections to this server, or all callers together have: close some, or raise limits.connections on this server", caller.User)
 }
 
-// limitNames returns whose limits for requests and connections a caller uses: the user, or the
-// workspace and the user in it, if the API key is limited to a workspace. An admin of the workspace
-// can create such keys in the name of any user, who must not pay for that elsewhere.
+// limitNames returns the names under which the requests and connections of a caller are counted: the user, or, for an API key
+// of one workspace, the workspace and the user in this workspace. An admin of the workspace can create such keys in the name
+// of any user, and these keys must not use up the user's limits in other workspaces.
 func (g *Gate) limitNames(caller Principal) []string {
 	user := "user " + caller.User
 	if caller.Workspace == "" {

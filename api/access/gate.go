@@ -82,13 +82,13 @@ type Gate struct {
 	workspaceLimiter rateLimiter
 }
 
-// New starts nothing.
+// New returns a gate. The caller runs Gate.Run.
 func New(c Config, api API) (*Gate, error) {
 	c.LocalURL, c.PublicURL = cmp.Or(c.LocalURL, &url.URL{}), cmp.Or(c.PublicURL, &url.URL{})
 	g := &Gate{
 		config: c, api: api, codes: loginCodes{startedAt: api.Now(), used: map[string]time.Time{}},
-		rateLimiter: rateLimiter{perSecond: c.RequestsPerSecond}, userLimiter: rateLimiter{perSecond: userShare * c.RequestsPerSecond},
-		workspaceLimiter: rateLimiter{perSecond: workspaceShare * c.RequestsPerSecond},
+		rateLimiter: rateLimiter{perSecond: c.RequestsPerSecond}, userLimiter: rateLimiter{perSecond: userRateFactor * c.RequestsPerSecond},
+		workspaceLimiter: rateLimiter{perSecond: workspaceRateFactor * c.RequestsPerSecond},
 	}
 	g.pageTransport = g.newPageTransport()
 	if api.Cluster == nil {

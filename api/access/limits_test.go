@@ -70,7 +70,7 @@ func TestRateOfAUser(t *testing.T) {
 			allowed++
 		}
 	}
-	if want := 10 * userShare; allowed != want {
+	if want := 10 * userRateFactor; allowed != want {
 		t.Errorf("ten keys may send %d requests at once, want %d", allowed, want)
 	}
 	now = now.Add(time.Hour)
@@ -99,7 +99,7 @@ func TestRateOfAWorkspace(t *testing.T) {
 			allowed++
 		}
 	}
-	if want := 10 * workspaceShare; allowed != want {
+	if want := 10 * workspaceRateFactor; allowed != want {
 		t.Errorf("%d requests in the names of many users, want %d", allowed, want)
 	}
 	own := request("user1", "")

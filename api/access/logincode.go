@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// codeTime is how long a one-time code is valid.
-	codeTime    = time.Minute
-	codePurpose = "login code"
+	// codeLifetime is how long a one-time code is valid.
+	codeLifetime = time.Minute
+	codePurpose  = "login code"
 )
 
 // loginCode is the content of a one-time code, with which a browser gets a session.
@@ -47,7 +47,7 @@ func (l *loginCodes) use(c *loginCode, now time.Time) bool {
 
 // NewLoginCode returns a one-time code, which signs a browser in with the rights of the caller.
 func (g *Gate) NewLoginCode(ctx context.Context) (*model.LoginCode, error) {
-	s, err := sessionOf(ctx)
+	_, s, err := sessionOf(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (g *Gate) NewLoginCode(ctx context.Context) (*model.LoginCode, error) {
 
 func (g *Gate) newCode(from session) loginCode {
 	now := g.api.Now()
-	return loginCode{Session: from.limitTime(now), ID: rand.Text(), IssuedAt: now, ExpiresAt: now.Add(codeTime)}
+	return loginCode{Session: from.limitTime(now), ID: rand.Text(), IssuedAt: now, ExpiresAt: now.Add(codeLifetime)}
 }
 
 // redeemCode returns the session in a one-time code for a purpose.

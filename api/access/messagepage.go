@@ -3,7 +3,6 @@ package access
 import (
 	"html/template"
 	"net/http"
-	"net/url"
 )
 
 // message is a small page for people who open the address of an instance.
@@ -36,11 +35,8 @@ func writePage(w http.ResponseWriter, status int, m message) {
 	_ = messagePage.Execute(w, m) // fails only when the client is gone
 }
 
-// urlQuery returns an encoded query of pairs of name and value.
-func urlQuery(pairs ...string) string {
-	query := url.Values{}
-	for i := 0; i < len(pairs); i += 2 {
-		query.Set(pairs[i], pairs[i+1])
-	}
-	return query.Encode()
+// redirect sends a redirect that no cache may store.
+func redirect(w http.ResponseWriter, r *http.Request, to string) {
+	w.Header().Set("Cache-Control", "no-store")
+	http.Redirect(w, r, to, http.StatusFound)
 }

@@ -60,7 +60,7 @@ func (g *Gate) startProviderLogin(w http.ResponseWriter, r *http.Request) {
 		g.api.WriteError(w, r, err)
 		return
 	}
-	setFlowCookie(w, r, g.sealer.seal(flowPurpose, flow), int(flowTime/time.Second))
+	setCookie(w, r, loginCookie, g.sealer.seal(flowPurpose, flow), flowTime)
 	http.Redirect(w, r, address, http.StatusFound)
 }
 
@@ -71,29 +71,27 @@ func (g *Gate) finishProviderLogin(w http.ResponseWriter, r *http.Request) {
 		g.api.WriteError(w, r, err)
 		return
 	}
-	setFlowCookie(w, r, "", -1)
+	setCookie(w, r, loginCookie, "", -time.Second)
 	g.startSession(w, r, s)
-	w.Header().Set("Cache-Control", "no-store")
-	http.Redirect(w, r, flow.To, http.StatusFound)
+	redirect(w, r, flow.To)
 }
 
 func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err error) {
 	query := r.URL.Query()
-	cookie, err := r.Cookie(flowCookieName(r))
-	isOpen := err == nil && g.sealer.open(flowPurpose, cookie.Value, &flow) && flow.ExpiresAt.After(g.api.Now())
+	isOpen := g.openCookie(r, loginCookie, flowPurpose, &flow) && flow.ExpiresAt.After(g.api.Now())
 	switch {
 	case !isOpen || subtle.ConstantTimeCompare([]byte(flow.State), []byte(query.Get("state"))) != 1:
 		return flow, s, model.Errorf(model.CodeUnauthorized, "this sign-in wasn't started in this browser, or took longer than %s: sign in again at %s%s", flowTime, originOf(r), uiPath)
 	case query.Get("code") == "":
 		return flow, s, model.Errorf(model.CodeUnauthorized, "%s refuses the sign-in: %.100q %.300q", g.config.LoginProvider.Host(), query.Get("error"), query.Get("error_description"))
 	}
-	who, err := g.config.LoginProvider.FinishLogin(r.Context(), flow.LoginFlow, query.Get("code"))
+	claims, err := g.config.LoginProvider.FinishLogin(r.Context(), flow.LoginFlow, query.Get("code"))
 	if err != nil {
 		return flow, s, err
 	}
 	// The token's expiry limits how long the token itself is accepted, often some minutes. The session
 	// lasts as long as any other.
-	s.Principal, err = g.callerOf(r.Context(), who)
+	s.Principal, err = g.callerOf(r.Context(), claims)
 	return flow, s, err
 }
 
@@ -102,21 +100,9 @@ func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err er
 func returnPath(to string) string {
 	file, _, _ := strings.Cut(to, "?")
 	file, _, _ = strings.Cut(file, "#")
-	isPlain := strings.IndexFunc(to, func(c rune) bool { return c <= ' ' || c == '\\' || c == 0x7f }) < 0
-	if !isPlain || !strings.HasPrefix(file, uiPath) || file != uiPath && path.Clean(file) != strings.TrimSuffix(file, "/") {
+	isPlain := localPath(to) == to && !strings.Contains(to, " ")
+	if !isPlain || !strings.HasPrefix(file, uiPath) || path.Clean(file) != strings.TrimSuffix(file, "/") {
 		return uiPath
 	}
 	return to
-}
-
-func flowCookieName(r *http.Request) string {
-	return strings.Replace(cookieName(r), "session", "login", 1)
-}
-
-// setFlowCookie sets the cookie that connects the callback with the browser. The provider's page causes
-// the callback, so this cookie must be SameSite=Lax.
-func setFlowCookie(w http.ResponseWriter, r *http.Request, value string, seconds int) {
-	http.SetCookie(w, &http.Cookie{
-		Name: flowCookieName(r), Value: value, Path: "/", MaxAge: seconds, HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteLaxMode,
-	})
 }

@@ -2,8 +2,8 @@ package access
 
 import (
 	"net/http"
+	"net/url"
 	"strings"
-	"time"
 
 	"berth/cluster/connlimit"
 	"berth/model"
@@ -22,14 +22,9 @@ const (
 	pageLoginPath = reservedPath + "login"
 )
 
-func pageCookieName(r *http.Request) string {
-	return strings.Replace(cookieName(r), "session", "page", 1)
-}
-
-// readPageSession returns the session in the page's cookie.
-func (g *Gate) readPageSession(r *http.Request, n pageName) (s session, ok bool) {
-	cookie, err := r.Cookie(pageCookieName(r))
-	return s, err == nil && g.sealer.open(pageCookieName(r)+" "+n.label, cookie.Value, &s) && s.ExpiresAt.After(g.api.Now())
+// pagePurpose returns the purpose of the encryption of a page's cookie, which is valid only for this page.
+func pagePurpose(r *http.Request, n pageName) string {
+	return cookieName(r, pageCookie) + " " + n.label
 }
 
 // errNoLogin means that a request for a page has no valid login.
@@ -37,17 +32,16 @@ var errNoLogin = model.Errorf(model.CodeUnauthorized, "this page needs a login: 
 
 // findVisitor returns the caller of a request for an instance's page, with the caller's present rights.
 func (g *Gate) findVisitor(r *http.Request, n pageName, inst *model.Instance) (Principal, session, error) {
-	if text := credential(r.Header); strings.HasPrefix(text, "berth_") {
+	if text := credential(r.Header); isAPIKey(text) {
 		return g.authenticateCredential(r, text)
 	}
-	s, ok := g.readPageSession(r, n)
-	if !ok || inst == nil {
+	s := session{isFromCookie: true}
+	if inst == nil || !g.openCookie(r, pageCookie, pagePurpose(r, n), &s) || !s.ExpiresAt.After(g.api.Now()) {
 		return Principal{}, session{}, errNoLogin
 	}
 	if !isSameOrigin(r) && !isNavigation(r) { // the page of another instance could act in the visitor's name
 		return Principal{}, session{}, errCrossOrigin
 	}
-	s.isFromCookie = true
 	caller, err := g.callerOfSession(r, s)
 	if err != nil {
 		return caller, session{}, errNoLogin
@@ -81,7 +75,7 @@ func mayUsePage(v state.View, caller Principal, inst *model.Instance) bool {
 // instance is the same as for an instance that the caller may not open.
 func (g *Gate) admitVisitor(r *http.Request, n pageName, inst *model.Instance) (*http.Request, error) {
 	if inst != nil && inst.Spec.Page == model.PagePublic {
-		// All public pages share the connections of one caller, so that their visitors leave the others to users.
+		// All public pages share the connections of one caller, so that connections remain for users.
 		if !connlimit.FromContext(r.Context()).SetClient("visitors of public pages", "visitors of instance "+inst.ID) {
 			return r, model.Errorf(model.CodeTooManyRequests, "this page has too many visitors: try again later")
 		}
@@ -119,7 +113,7 @@ func (g *Gate) openPage(w http.ResponseWriter, r *http.Request) {
 		writePage(w, http.StatusOK, message{Title: "Opening " + n.instance, Next: openPath + "?" + query.Encode()})
 		return
 	}
-	s, err := sessionOf(r.Context())
+	caller, s, err := sessionOf(r.Context())
 	if err != nil && g.config.Page != nil {
 		g.config.Page.ServeHTTP(w, r)
 		return
@@ -128,7 +122,6 @@ func (g *Gate) openPage(w http.ResponseWriter, r *http.Request) {
 		g.api.WriteError(w, r, err)
 		return
 	}
-	caller, _ := PrincipalOf(r.Context()) // sessionOf has checked the caller
 	v := g.api.Cluster.View()
 	inst, port := n.find(v)
 	if inst == nil || !mayVisit(v, caller, inst) {
@@ -136,9 +129,8 @@ func (g *Gate) openPage(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	label := idLabel(inst, port)
-	next := "?" + urlQuery("code", g.sealer.seal(codePurpose+" "+label, g.newCode(s)), "to", query.Get("to"))
-	w.Header().Set("Cache-Control", "no-store")
-	http.Redirect(w, r, g.pageOrigin(r, label)+pageLoginPath+next, http.StatusFound)
+	login := url.Values{"code": {g.sealer.seal(codePurpose+" "+label, g.newCode(s))}, "to": {query.Get("to")}}
+	redirect(w, r, g.pageOrigin(r, label)+pageLoginPath+"?"+login.Encode())
 }
 
 // finishPageLogin sets the cookie of a page for a one-time code.
@@ -156,10 +148,7 @@ func (g *Gate) finishPageLogin(w http.ResponseWriter, r *http.Request, n pageNam
 	if inst == nil || !mayVisit(v, caller, inst) {
 		return errNoPage
 	}
-	http.SetCookie(w, &http.Cookie{
-		Name: pageCookieName(r), Value: g.sealer.seal(pageCookieName(r)+" "+n.label, s), Path: "/",
-		MaxAge: int(s.ExpiresAt.Sub(g.api.Now()) / time.Second), HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteLaxMode,
-	})
+	setCookie(w, r, pageCookie, g.sealer.seal(pagePurpose(r, n), s), s.ExpiresAt.Sub(g.api.Now()))
 	to := localPath(r.URL.Query().Get("to"))
 	if to == "/" && mayUsePage(v, caller, inst) {
 		start, err := g.api.StartPath(v, caller, inst, port)
@@ -168,15 +157,14 @@ func (g *Gate) finishPageLogin(w http.ResponseWriter, r *http.Request, n pageNam
 		}
 		to = localPath(start) // a path such as //HOST in a template would send the secrets to another host
 	}
-	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Referrer-Policy", "no-referrer")
-	http.Redirect(w, r, to, http.StatusFound)
+	redirect(w, r, to)
 	return nil
 }
 
 // localPath returns "/" for an address that isn't a path on the same host.
 func localPath(to string) string {
-	isPlain := strings.IndexFunc(to, func(c rune) bool { return c < ' ' || c == '\\' || c == 0x7f }) < 0
+	isPlain := !strings.ContainsFunc(to, func(c rune) bool { return c < ' ' || c == '\\' || c == 0x7f })
 	if !isPlain || !strings.HasPrefix(to, "/") || strings.HasPrefix(to, "//") || strings.HasPrefix(to, reservedPath) {
 		return "/"
 	}

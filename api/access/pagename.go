@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -63,11 +64,10 @@ func (g *Gate) pageNameOf(r *http.Request) (pageName, bool) {
 	if !ok || domain == "" {
 		return pageName{}, false
 	}
-	n, isValid := parsePageName(label)
-	if !isValid {
-		return pageName{label: label}, true // leads to no instance
+	if n, isValid := parsePageName(label); isValid {
+		return n, true
 	}
-	return n, true
+	return pageName{label: label}, true // leads to no instance
 }
 
 // pageOrigin returns the address of a page for the browser that has sent a request to berth itself.
@@ -83,10 +83,7 @@ func (g *Gate) ownOrigin(r *http.Request) string {
 	if r.TLS != nil {
 		return "https://" + g.config.PublicURL.Hostname() + portSuffix(r)
 	}
-	host := g.config.LocalURL.Hostname()
-	if host == "" { // the browser uses a socket through ssh -L
-		host = "127.0.0.1"
-	}
+	host := cmp.Or(g.config.LocalURL.Hostname(), "127.0.0.1") // without LocalURL, the browser uses a socket through ssh -L
 	return "http://" + strings.TrimSuffix(net.JoinHostPort(host, ""), ":") + portSuffix(r)
 }
 
@@ -114,11 +111,10 @@ func (n pageName) find(v state.View) (*model.Instance, *model.Port) {
 	if inst == nil || inst.Status == model.StatusDeleted {
 		return nil, nil
 	}
-	port := pagePort(inst, n.port)
-	if port == nil {
-		return nil, nil
+	if port := pagePort(inst, n.port); port != nil {
+		return inst, port
 	}
-	return inst, port
+	return nil, nil
 }
 
 // pagePort returns the HTTP port with a number or name; without either, the first HTTP port. A number counts more

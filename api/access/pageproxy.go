@@ -58,12 +58,12 @@ func (g *Gate) servePage(w http.ResponseWriter, r *http.Request, n pageName) err
 		}
 		return err
 	}
-	if isRootWorker(r) {
+	if isRootServiceWorker(r) {
 		return model.Errorf(model.CodeDenied, "a service worker for the whole page isn't allowed, because it would also control later instances with this name")
 	}
 	ctx, stop := g.WithRights(r.Context(), func(v state.View, caller Principal) bool {
-		now := v.Instance(inst.ID)
-		return now != nil && mayVisit(v, caller, now)
+		current := v.Instance(inst.ID)
+		return current != nil && mayVisit(v, caller, current)
 	})
 	defer stop()
 	// Without full duplex, Go reads a whole upload before the client sees an early error.
@@ -72,9 +72,9 @@ func (g *Gate) servePage(w http.ResponseWriter, r *http.Request, n pageName) err
 	return nil
 }
 
-// isRootWorker reports whether a browser loads a service worker that would control all paths of the page,
+// isRootServiceWorker reports whether a browser loads a service worker that would control all paths of the page,
 // also the login.
-func isRootWorker(r *http.Request) bool {
+func isRootServiceWorker(r *http.Request) bool {
 	return r.Header.Get("Service-Worker") != "" && strings.LastIndex(r.URL.Path, "/") == 0
 }
 
@@ -85,8 +85,7 @@ func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n pageName,
 	case r.Method != http.MethodGet || !strings.Contains(r.Header.Get("Accept"), "text/html"):
 		g.api.WriteError(w, r, err)
 	case errors.Is(err, errNoLogin):
-		w.Header().Set("Cache-Control", "no-store")
-		http.Redirect(w, r, g.ownOrigin(r)+openPath+"?"+urlQuery("page", n.label, "to", r.URL.RequestURI()), http.StatusFound)
+		redirect(w, r, g.ownOrigin(r)+openPath+"?"+url.Values{"page": {n.label}, "to": {r.URL.RequestURI()}}.Encode())
 	default:
 		m := message{Title: "This page isn't available", Text: model.ErrorOf(err).Message, Link: g.ownOrigin(r) + uiPath}
 		if status == http.StatusServiceUnavailable || status == http.StatusConflict { // the browser tries again, because the instance may start
@@ -99,10 +98,10 @@ func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n pageName,
 // pageProxy returns the proxy to a port of a run. The run's id is the host name for the transport, so
 // different runs never share connections.
 func (g *Gate) pageProxy(run *model.Run, port *model.Port) http.Handler {
-	target := &url.URL{Scheme: strings.ToLower(port.Protocol), Host: net.JoinHostPort(run.ID, port.Number)}
 	return &httputil.ReverseProxy{
 		Rewrite: func(p *httputil.ProxyRequest) {
-			p.Out.URL.Scheme, p.Out.URL.Host, p.Out.URL.RawQuery = target.Scheme, target.Host, p.In.URL.RawQuery
+			p.Out.URL.Scheme, p.Out.URL.Host = strings.ToLower(port.Protocol), net.JoinHostPort(run.ID, port.Number)
+			p.Out.URL.RawQuery = p.In.URL.RawQuery
 			p.SetXForwarded()
 			removeCredentials(p.Out.Header)
 		},
@@ -110,8 +109,7 @@ func (g *Gate) pageProxy(run *model.Run, port *model.Port) http.Handler {
 		FlushInterval:  -1, // events are sent at once
 		ModifyResponse: func(res *http.Response) error { cleanPageResponse(res.Header); return nil },
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			var known *model.Error
-			if !errors.As(err, &known) {
+			if _, isKnown := errors.AsType[*model.Error](err); !isKnown {
 				err = model.Errorf(model.CodeUnavailable, "port %s of the instance doesn't answer: %v", port.Number, err)
 			}
 			g.refuseVisitor(w, r, pageName{}, err)
@@ -181,10 +179,10 @@ func removeCredentials(h http.Header) {
 	if len(others) > 0 {
 		h.Set("Cookie", strings.TrimSpace(strings.Join(others, ";")))
 	}
-	if strings.HasPrefix(credential(h), "berth_") {
+	if isAPIKey(credential(h)) {
 		h.Del("Authorization")
 	}
-	if strings.HasPrefix(h.Get("X-Api-Key"), "berth_") {
+	if isAPIKey(h.Get("X-Api-Key")) {
 		h.Del("X-Api-Key")
 	}
 }

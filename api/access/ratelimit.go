@@ -55,10 +55,10 @@ func (r *rateLimiter) limiterOf(caller string, now time.Time) *rate.Limiter {
 }
 
 const (
-	// userShare is the rate of all API keys of a user together, as a multiple of the rate of one key.
-	userShare = 4
-	// workspaceShare is the same for all keys that are limited to one workspace.
-	workspaceShare = 4 * userShare
+	// userRateFactor is the rate of all API keys of a user together, as a multiple of the rate of one key.
+	userRateFactor = 4
+	// workspaceRateFactor is the same for all keys that are limited to one workspace.
+	workspaceRateFactor = 4 * userRateFactor
 	// bytesPerRequest is how many bytes of a body count as one further request, since bodies fill
 	// the log of the cluster.
 	bytesPerRequest = 16 << 10

@@ -59,6 +59,6 @@ func (g *Gate) cancelAt(ctx context.Context, at time.Time, cancel context.Cancel
 }
 
 // isSameKey reports whether an API key is still valid, with the same secret.
-func isSameKey(old, now *model.Key) bool {
-	return old != nil && now != nil && now.RevokedAt.IsZero() && now.Hash == old.Hash
+func isSameKey(old, current *model.Key) bool {
+	return old != nil && current != nil && current.RevokedAt.IsZero() && current.Hash == old.Hash
 }

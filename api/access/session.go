@@ -33,27 +33,40 @@ func withCredential(ctx context.Context, caller Principal, s session) context.Co
 	return context.WithValue(WithPrincipal(ctx, caller), sessionKey{}, s)
 }
 
-// sessionOf returns the session that a browser can get from the caller of a request.
-func sessionOf(ctx context.Context) (session, error) {
+// sessionOf returns the caller of a request, and the session that a browser can get from the caller.
+func sessionOf(ctx context.Context) (Principal, session, error) {
 	caller, err := PrincipalOf(ctx)
 	if err != nil {
-		return session{}, err
+		return Principal{}, session{}, err
 	}
 	if s, ok := ctx.Value(sessionKey{}).(session); ok {
-		return s, nil
+		return caller, s, nil
 	}
-	return session{Principal: caller}, nil
+	return caller, session{Principal: caller}, nil
 }
 
-// cookieName returns the name of the session cookie, which is also the purpose of its encryption.
+// The kinds of berth's cookies.
+const (
+	sessionCookie = "session" // a session at berth itself
+	loginCookie   = "login"   // a sign-in at the identity provider that hasn't ended yet
+	pageCookie    = "page"    // a session at the page of an instance
+)
+
+// cookieName returns the name of a cookie. The names of sessions are also the purposes of their encryption.
 // Browsers send the cookies of a host name to all its ports, so without TLS, a program at another port can read
 // the cookie. The TLS port therefore doesn't accept this cookie, but has a cookie with another name. The prefix
 // __Host- keeps other host names from setting the cookie.
-func cookieName(r *http.Request) string {
+func cookieName(r *http.Request, kind string) string {
 	if r.TLS != nil {
-		return "__Host-berth_session"
+		return "__Host-berth_" + kind
 	}
-	return "berth_session"
+	return "berth_" + kind
+}
+
+// openCookie reports whether a request has a cookie that was encrypted for a purpose, and reads the content into v.
+func (g *Gate) openCookie(r *http.Request, kind, purpose string, v any) bool {
+	cookie, err := r.Cookie(cookieName(r, kind))
+	return err == nil && g.sealer.open(purpose, cookie.Value, v)
 }
 
 // usesSession reports whether a request has a session cookie that counts. The cookie is valid only for the
@@ -63,7 +76,7 @@ func usesSession(r *http.Request) bool {
 }
 
 func hasSession(r *http.Request) bool {
-	_, err := r.Cookie(cookieName(r))
+	_, err := r.Cookie(cookieName(r, sessionCookie))
 	return err == nil
 }
 
@@ -72,15 +85,13 @@ func (g *Gate) authenticateSession(r *http.Request) (Principal, session, error) 
 	if !isSameOrigin(r) || !isOwnHost(r) {
 		return Principal{}, session{}, errCrossOrigin
 	}
-	cookie, err := r.Cookie(cookieName(r))
-	var s session
-	if err != nil || !g.sealer.open(cookieName(r), cookie.Value, &s) {
+	s := session{isFromCookie: true}
+	if !g.openCookie(r, sessionCookie, cookieName(r, sessionCookie), &s) {
 		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "the session isn't valid any more: sign in again")
 	}
 	if !s.ExpiresAt.After(g.api.Now()) {
 		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "the session has expired: sign in again")
 	}
-	s.isFromCookie = true
 	caller, err := g.callerOfSession(r, s)
 	return caller, s, err
 }
@@ -105,13 +116,18 @@ func (s session) limitTime(now time.Time) session {
 // startSession sets the session cookie.
 func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, s session) session {
 	s = s.limitTime(g.api.Now())
-	setSessionCookie(w, r, g.sealer.seal(cookieName(r), s), int(s.ExpiresAt.Sub(g.api.Now())/time.Second))
+	setCookie(w, r, sessionCookie, g.sealer.seal(cookieName(r, sessionCookie), s), s.ExpiresAt.Sub(g.api.Now()))
 	return s
 }
 
-// setSessionCookie sets the cookie for a number of seconds; a negative number deletes the cookie.
-func setSessionCookie(w http.ResponseWriter, r *http.Request, value string, seconds int) {
+// setCookie sets a cookie. A lifetime of -time.Second deletes the cookie.
+func setCookie(w http.ResponseWriter, r *http.Request, kind, value string, lifetime time.Duration) {
+	sameSite := http.SameSiteLaxMode // other sites lead to the pages of instances, and back from the identity provider
+	if kind == sessionCookie {
+		sameSite = http.SameSiteStrictMode
+	}
 	http.SetCookie(w, &http.Cookie{
-		Name: cookieName(r), Value: value, Path: "/", MaxAge: seconds, HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,
+		Name: cookieName(r, kind), Value: value, Path: "/", MaxAge: int(lifetime / time.Second),
+		HttpOnly: true, Secure: r.TLS != nil, SameSite: sameSite,
 	})
 }

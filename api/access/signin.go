@@ -61,31 +61,22 @@ const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self' 'uns
 
 func withPageHeaders(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		for name, value := range map[string]string{
-			"Content-Security-Policy":      pagePolicy,
-			"X-Content-Type-Options":       "nosniff",
-			"Referrer-Policy":              "no-referrer",
-			"Cross-Origin-Opener-Policy":   "same-origin",
-			"Cross-Origin-Resource-Policy": "same-origin",
-		} {
-			w.Header().Set(name, value)
-		}
+		w.Header().Set("Content-Security-Policy", pagePolicy)
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		w.Header().Set("Referrer-Policy", "no-referrer")
+		w.Header().Set("Cross-Origin-Opener-Policy", "same-origin")
+		w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.ServeHTTP(w, r)
 	})
 }
 
 func (g *Gate) getSession(w http.ResponseWriter, r *http.Request) {
-	s, err := sessionOf(r.Context())
-	if err != nil {
-		info := g.describeSession(Principal{}, session{})
-		if hasSession(r) {
-			info.Problem = model.ErrorOf(err).Message
-		}
-		writeSession(w, info)
-		return
+	caller, s, err := sessionOf(r.Context())
+	info := g.describeSession(caller, s)
+	if err != nil && hasSession(r) {
+		info.Problem = model.ErrorOf(err).Message
 	}
-	caller, _ := PrincipalOf(r.Context()) // sessionOf has checked the caller
-	writeSession(w, g.describeSession(caller, s))
+	writeSession(w, info)
 }
 
 func (g *Gate) describeSession(caller Principal, s session) sessionInfo {
@@ -152,6 +143,6 @@ func (g *Gate) signOut(w http.ResponseWriter, r *http.Request) {
 		g.api.WriteError(w, r, err)
 		return
 	}
-	setSessionCookie(w, r, "", -1)
+	setCookie(w, r, sessionCookie, "", -time.Second)
 	w.WriteHeader(http.StatusNoContent)
 }

@@ -1,8 +1,8 @@
 package access
 
 import (
+	"cmp"
 	"context"
-	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -29,44 +29,39 @@ type TokenClaims struct {
 // authenticateToken returns the caller behind a token, and the session that a browser can get for
 // the token.
 func (g *Gate) authenticateToken(ctx context.Context, token string) (Principal, session, error) {
-	who, err := g.config.TokenVerifier.Verify(ctx, token)
+	claims, err := g.config.TokenVerifier.Verify(ctx, token)
 	if err != nil {
 		return Principal{}, session{}, err
 	}
-	p, err := g.callerOf(ctx, who)
-	return p, session{Principal: p, ExpiresAt: who.ExpiresAt}, err
+	p, err := g.callerOf(ctx, claims)
+	return p, session{Principal: p, ExpiresAt: claims.ExpiresAt}, err
 }
 
 // callerOf returns the caller whom an identity provider has identified. When the provider names a
 // role, the provider decides the user's role, and callerOf updates the state.
-func (g *Gate) callerOf(ctx context.Context, who TokenClaims) (Principal, error) {
-	p := Principal{User: who.User, Role: model.RoleMember}
+func (g *Gate) callerOf(ctx context.Context, claims TokenClaims) (Principal, error) {
+	p := Principal{User: claims.User, Role: model.RoleMember}
 	switch {
-	case who.Admin:
+	case claims.Admin:
 		p.Role = model.RoleClusterAdmin
 		return p, nil
-	case who.Workspace == "":
+	case claims.Workspace == "":
 		return p, nil
 	}
 	view := g.api.Cluster.Current(ctx)
-	w := view.Workspace(who.Workspace)
-	if w == nil {
-		w = view.WorkspaceBySlug(who.Workspace)
-	}
+	w := cmp.Or(view.Workspace(claims.Workspace), view.WorkspaceBySlug(claims.Workspace))
 	if w == nil || !w.DeletedAt.IsZero() {
-		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %q, which doesn't exist: ask a cluster admin to create it", who.Workspace)
+		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %q, which doesn't exist: ask a cluster admin to create it", claims.Workspace)
 	}
 	p.Workspace = w.ID
-	m := view.Member(w.ID, who.User)
-	if who.Role == "" || m != nil && m.Role == who.Role {
+	m := view.Member(w.ID, claims.User)
+	if claims.Role == "" || m != nil && m.Role == claims.Role {
 		return p, nil
 	}
-	_, err := g.api.Cluster.Propose(ctx, &state.SetMember{Workspace: w.ID, User: who.User, Role: who.Role, New: m == nil || m.Role == ""},
+	_, err := g.api.Cluster.Propose(ctx, &state.SetMember{Workspace: w.ID, User: claims.User, Role: claims.Role, New: m == nil || m.Role == ""},
 		state.Caller{RequestID: uuid.Must(uuid.NewV7()).String(), Principal: "identity provider", Role: model.RoleClusterAdmin})
 	if model.CodeOf(err) == model.CodeExists { // another request has added the member first
 		err = nil
 	}
 	return p, err
 }
-
-func isToken(text string) bool { return !strings.HasPrefix(text, "berth_") }

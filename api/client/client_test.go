@@ -235,7 +235,6 @@ func TestAll(t *testing.T) {
 	asked := 0
 	c := daemon(func(w http.ResponseWriter, r *http.Request) {
 		asked++
-		w.Header().Set("X-Total-Count", "3")
 		pages := map[string]string{
 			"":  `{"items":[{"id":"1"},{"id":"2"}],"next_cursor":"c"}`,
 			"c": `{"items":[{"id":"3"}],"next_cursor":""}`,
@@ -272,7 +271,7 @@ func TestAll(t *testing.T) {
 	if failed != 1 {
 		t.Errorf("%d errors, want one and the end", failed)
 	}
-	if p, err := c.Instances.List(t.Context(), ListOptions{Name: "n"}); err != nil || p.Total != 3 {
+	if p, err := c.Instances.List(t.Context(), ListOptions{Name: "n"}); err != nil || len(p.Items) != 2 || p.NextCursor != "c" {
 		t.Errorf("%+v, %v", p, err)
 	}
 }

@@ -55,9 +55,8 @@ func (r *progressReader) Read(p []byte) (int, error) {
 // RemoveImage removes an image's reference from a node; an empty node is the daemon's host. owner is the
 // user to whom the image belongs; empty: the caller, or else the workspace or the cluster.
 func (c *Client) RemoveImage(ctx context.Context, reference, node, owner string) error {
-	_, err := c.do(ctx, request{method: http.MethodDelete, path: "/images",
+	return c.do(ctx, request{method: http.MethodDelete, path: "/images",
 		query: params{"reference": reference, "owner": owner, "node": node}})
-	return err
 }
 
 // Servers returns the cluster's servers as the leader sees them.
@@ -121,6 +120,5 @@ func (c *Client) ProjectStats(ctx context.Context, ref, project string) (*model.
 
 // RemoveSecret deletes a secret of the caller, or of the whole workspace if shared is true.
 func (c *Client) RemoveSecret(ctx context.Context, ref, name string, shared bool) error {
-	_, err := c.do(ctx, request{method: http.MethodDelete, path: path("workspaces", ref, "secrets", name), query: params{"shared": shared}})
-	return err
+	return c.do(ctx, request{method: http.MethodDelete, path: path("workspaces", ref, "secrets", name), query: params{"shared": shared}})
 }

@@ -6,7 +6,6 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
-	"strconv"
 
 	"berth/model"
 )
@@ -47,7 +46,7 @@ func (c *Client) Orphans(node string) Collection[model.Node] {
 
 // List returns a page of the objects.
 func (c Collection[T]) List(ctx context.Context, o ListOptions) (*Page[T], error) {
-	return list[T](ctx, c.client, path(c.parts...), o)
+	return requestObject[Page[T]](ctx, c.client, request{method: http.MethodGet, path: path(c.parts...), query: o.query()})
 }
 
 func (c Collection[T]) send(ctx context.Context, method string, body any, header http.Header, parts ...string) (*T, error) {
@@ -82,8 +81,7 @@ func (c Collection[T]) Do(ctx context.Context, ref, action string) (*T, error) {
 
 // Delete removes an object.
 func (c Collection[T]) Delete(ctx context.Context, ref string) error {
-	_, err := c.client.do(ctx, request{method: http.MethodDelete, path: path(c.parts...) + path(ref)})
-	return err
+	return c.client.do(ctx, request{method: http.MethodDelete, path: path(c.parts...) + path(ref)})
 }
 
 // ifMatch returns the If-Match header for a modify index, or nil for 0.
@@ -91,7 +89,7 @@ func ifMatch(index uint64) http.Header {
 	if index == 0 {
 		return nil
 	}
-	return http.Header{"If-Match": {fmt.Sprintf("%q", fmt.Sprint(index))}}
+	return http.Header{"If-Match": {fmt.Sprintf(`"%d"`, index)}}
 }
 
 // path joins the escaped parts of a request's path.
@@ -140,7 +138,6 @@ func (o ListOptions) query() params {
 type Page[T any] struct {
 	Items      []T    `json:"items"`
 	NextCursor string `json:"next_cursor"` // empty on the last page
-	Total      int    `json:"-"`           // length of the whole list; -1 if unknown
 }
 
 // All yields the objects of all pages, as in client.All(ctx, c.Instances, options), and
@@ -165,18 +162,4 @@ func All[T any](ctx context.Context, all Collection[T], o ListOptions) iter.Seq2
 			o.Cursor = page.NextCursor
 		}
 	}
-}
-
-func list[T any](ctx context.Context, c *Client, path string, o ListOptions) (*Page[T], error) {
-	page := &Page[T]{Total: -1}
-	header, err := c.do(ctx, request{method: http.MethodGet, path: path, query: o.query(), response: page})
-	if err != nil {
-		return nil, err
-	}
-	if s := header.Get("X-Total-Count"); s != "" {
-		if page.Total, err = strconv.Atoi(s); err != nil {
-			return nil, fmt.Errorf("list %s: X-Total-Count: %w", path, err)
-		}
-	}
-	return page, nil
 }

@@ -2,9 +2,7 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 
@@ -54,8 +52,7 @@ func (c *Client) Files(ctx context.Context, ref, name string) (*listing.Listing,
 
 // CopyTo unpacks a tar archive into a directory of a container. The request is never repeated.
 func (c *Client) CopyTo(ctx context.Context, ref, dir string, archive io.Reader) error {
-	_, err := c.do(ctx, request{method: http.MethodPut, path: path("instances", ref, "files"), query: params{"path": dir}, stream: archive})
-	return err
+	return c.do(ctx, request{method: http.MethodPut, path: path("instances", ref, "files"), query: params{"path": dir}, stream: archive})
 }
 
 // download streams a response to w.
@@ -103,21 +100,10 @@ func (c *Client) PullImage(ctx context.Context, p model.PullImageRequest, progre
 
 // PrefetchImage makes nodes get an image. each is called with the progress and the result of each node.
 func (c *Client) PrefetchImage(ctx context.Context, p model.PrefetchImageRequest, each func(model.PrefetchEvent)) error {
-	res, err := c.send(ctx, request{method: http.MethodPost, path: "/images/prefetch", body: p})
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	for lines := json.NewDecoder(res.Body); ; {
-		var e model.PrefetchEvent
-		if err := lines.Decode(&e); err != nil {
-			if errors.Is(err, io.EOF) {
-				return stream.EndError(res)
-			}
-			return interruptedError(ctx, c, fmt.Errorf("%w: %w", stream.ErrBroken, err))
-		}
+	return requestLines(ctx, c, request{method: http.MethodPost, path: "/images/prefetch", body: p}, func(e model.PrefetchEvent) bool {
 		each(e)
-	}
+		return true
+	})
 }
 
 // Results writes the files that a run has left in $BERTH_RESULTS to w as a tar archive of one directory.

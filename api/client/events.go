@@ -3,6 +3,7 @@ package client
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -42,12 +43,9 @@ func (c *Client) FollowEvents(ctx context.Context, f EventFilter) iter.Seq2[mode
 			if opened {
 				connected = time.Now()
 			}
-			gone := model.CodeOf(err) != model.CodeUnavailable || time.Since(connected) > reconnectTime
-			if err != nil && gone || ctx.Err() != nil || !sleep(ctx, reconnectPause) {
-				if ctx.Err() != nil {
-					err = ctx.Err()
-				}
-				yield(model.Event{}, err)
+			isFinal := model.CodeOf(err) != model.CodeUnavailable || time.Since(connected) > reconnectTime
+			if err != nil && isFinal || ctx.Err() != nil || !sleep(ctx, reconnectPause) {
+				yield(model.Event{}, cmp.Or(ctx.Err(), err))
 				return
 			}
 		}

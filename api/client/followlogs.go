@@ -37,7 +37,7 @@ const logTimeWidth = len("2026-01-31T12:00:00.000Z ")
 type logPosition struct {
 	time  string // of the current line, as in the output
 	line  int    // number of the line among the lines with this time, from 1
-	bytes int    // of the line that came
+	bytes int    // of the line that have arrived
 }
 
 // resumableLog removes the times of lines, and after a new connection also the output that came before.
@@ -45,10 +45,10 @@ type resumableLog struct {
 	w         io.Writer
 	showTimes bool
 
-	at     logPosition
-	resume logPosition // the end of the output that came over earlier connections; no time: all output is new
-	prefix []byte      // the part of the next line's time that came
-	isMid  bool        // the time of the current line came, but not the end of the line
+	at       logPosition
+	resume   logPosition // the end of the output that came over earlier connections; no time: all output is new
+	prefix   []byte      // the part of the next line's time that has arrived
+	isInLine bool        // the time of the current line has arrived, but not the end of the line
 }
 
 // reconnect prepares for output that begins with the first line that has the time of the last line.
@@ -56,13 +56,13 @@ func (l *resumableLog) reconnect() {
 	if l.resume.time == "" {
 		l.resume = l.at
 	}
-	l.at, l.prefix, l.isMid = logPosition{}, nil, false
+	l.at, l.prefix, l.isInLine = logPosition{}, nil, false
 }
 
 func (l *resumableLog) Write(p []byte) (int, error) {
 	var out bytes.Buffer
 	for rest := p; len(rest) > 0; {
-		if !l.isMid {
+		if !l.isInLine {
 			n := min(logTimeWidth-len(l.prefix), len(rest))
 			l.prefix, rest = append(l.prefix, rest[:n]...), rest[n:]
 			if len(l.prefix) == logTimeWidth {
@@ -71,8 +71,8 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 			continue
 		}
 		end := bytes.IndexByte(rest, '\n') + 1
-		l.isMid = end == 0
-		if l.isMid {
+		l.isInLine = end == 0
+		if l.isInLine {
 			end = len(rest)
 		}
 		known := l.knownBytes()
@@ -97,7 +97,7 @@ func (l *resumableLog) beginLine() {
 	if at != l.at.time {
 		l.at = logPosition{time: at}
 	}
-	l.at.line, l.at.bytes, l.isMid = l.at.line+1, 0, true
+	l.at.line, l.at.bytes, l.isInLine = l.at.line+1, 0, true
 	l.prefix = l.prefix[:0]
 }
 

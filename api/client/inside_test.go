@@ -280,7 +280,7 @@ func TestRegistriesAndReadings(t *testing.T) {
 	if _, err := c.InstanceAccess(t.Context(), "nb"); err != nil {
 		t.Error(err)
 	}
-	if volumes, err := c.Volumes.List(t.Context(), ListOptions{}); err != nil || volumes.Total != 0 {
+	if volumes, err := c.Volumes.List(t.Context(), ListOptions{}); err != nil || len(volumes.Items) != 0 {
 		t.Errorf("%+v, %v", volumes, err)
 	}
 	for _, err := range []error{c.Volumes.Delete(t.Context(), "none"), errorOf(c.Volumes.Get(t.Context(), "none")), errorOf(c.KeepVolume(t.Context(), "none", ""))} {

@@ -11,7 +11,7 @@ import (
 
 // StartInstance starts a stopped or failed instance. A running instance is unchanged.
 func (c *Client) StartInstance(ctx context.Context, ref string) (*model.Instance, error) {
-	return c.instanceAction(ctx, ref, "start")
+	return c.Instances.Do(ctx, ref, "start")
 }
 
 // StartOptions say what an instance doesn't keep from its earlier runs.
@@ -28,16 +28,12 @@ func (c *Client) StartInstanceWith(ctx context.Context, ref string, o StartOptio
 
 // StopInstance stops an instance. A stopped instance is unchanged.
 func (c *Client) StopInstance(ctx context.Context, ref string) (*model.Instance, error) {
-	return c.instanceAction(ctx, ref, "stop")
+	return c.Instances.Do(ctx, ref, "stop")
 }
 
 // RestartInstance stops an instance and starts it again.
 func (c *Client) RestartInstance(ctx context.Context, ref string) (*model.Instance, error) {
-	return c.instanceAction(ctx, ref, "restart")
-}
-
-func (c *Client) instanceAction(ctx context.Context, ref, verb string) (*model.Instance, error) {
-	return requestObject[model.Instance](ctx, c, request{method: http.MethodPost, path: path("instances", ref, verb)})
+	return c.Instances.Do(ctx, ref, "restart")
 }
 
 // DeleteInstance deletes an instance. The name can be reused at once; the id stays valid until the
@@ -143,8 +139,7 @@ func (c *Client) KeepInstance(ctx context.Context, ref string, until time.Time) 
 func (c *Client) ExtendInstance(ctx context.Context, ref string, until time.Time) (*model.Instance, error) {
 	body := model.ExtendInstanceRequest{ToBeDeletedAt: model.Optional[time.Time]{Set: true}}
 	if !until.IsZero() {
-		until = until.UTC()
-		body.ToBeDeletedAt.Value = &until
+		body.ToBeDeletedAt.Value = new(until.UTC())
 	}
 	return requestObject[model.Instance](ctx, c, request{method: http.MethodPost, path: path("instances", ref, "extend"), body: body})
 }

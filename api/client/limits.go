@@ -12,7 +12,7 @@ func (c *Client) Cluster(ctx context.Context) (*model.Cluster, error) {
 	return requestObject[model.Cluster](ctx, c, request{method: http.MethodGet, path: "/cluster"})
 }
 
-// UpdateCluster changes the cluster; ifIndex is as for UpdateWorkspace.
+// UpdateCluster changes the cluster; ifIndex is as for Collection.Update.
 func (c *Client) UpdateCluster(ctx context.Context, change model.UpdateClusterRequest, ifIndex uint64) (*model.Cluster, error) {
 	return requestObject[model.Cluster](ctx, c, request{method: http.MethodPatch, path: "/cluster", header: ifMatch(ifIndex), body: change})
 }
@@ -52,7 +52,6 @@ func (c *Client) SetPrice(ctx context.Context, p model.Price) (*model.Price, err
 
 // RemovePrice removes a price from the price book. The amount is ignored.
 func (c *Client) RemovePrice(ctx context.Context, p model.Price) error {
-	_, err := c.do(ctx, request{method: http.MethodDelete, path: "/prices",
+	return c.do(ctx, request{method: http.MethodDelete, path: "/prices",
 		query: params{"resource": p.Resource, "gpu_type": p.GPUType, "node": p.Node}})
-	return err
 }

@@ -19,8 +19,7 @@ func (c *Client) DrainNode(ctx context.Context, ref string, timeout time.Duratio
 // RemoveNode removes a drained or fenced node from the cluster for good. If instances have volumes
 // there, the request fails unless loseVolumes is set.
 func (c *Client) RemoveNode(ctx context.Context, ref string, loseVolumes bool) error {
-	_, err := c.do(ctx, request{method: http.MethodDelete, path: path("nodes", ref), query: params{"lose_volumes": loseVolumes}})
-	return err
+	return c.do(ctx, request{method: http.MethodDelete, path: path("nodes", ref), query: params{"lose_volumes": loseVolumes}})
 }
 
 // WaitDrained waits until a drained node has no runs. progress, if not nil, is called with each

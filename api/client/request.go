@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -10,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"mime"
 	"net/http"
 	"net/url"
@@ -20,6 +22,7 @@ import (
 	"syscall"
 	"time"
 
+	"berth/cluster/stream"
 	"berth/model"
 )
 
@@ -43,7 +46,6 @@ type request struct {
 	header     http.Header
 	body       any
 	stream     io.Reader // streamed body, which can't be sent again
-	response   any       // receives the JSON; nil: the response is ignored
 }
 
 // params are the query parameters of a request. Values that are empty, false, 0 or nil are left out.
@@ -65,36 +67,56 @@ func (p params) String() string {
 
 // requestObject sends a request whose response is one object.
 func requestObject[T any](ctx context.Context, c *Client, r request) (*T, error) {
-	answer := new(T)
-	r.response = answer
-	if _, err := c.do(ctx, r); err != nil {
-		return nil, err
-	}
-	return answer, nil
-}
-
-// do sends a request and decodes the response.
-func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 	res, err := c.send(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	defer res.Body.Close()
-	if r.response == nil || res.StatusCode == http.StatusNoContent {
-		return res.Header, nil
+	answer := new(T)
+	if res.StatusCode == http.StatusNoContent {
+		return answer, nil
 	}
-	if err := json.NewDecoder(io.LimitReader(res.Body, maxResponseBytes)).Decode(r.response); err != nil {
+	if err := json.NewDecoder(io.LimitReader(res.Body, maxResponseBytes)).Decode(answer); err != nil {
 		return nil, fmt.Errorf("read the answer to %s %s: %w", r.method, r.path, err)
 	}
-	return res.Header, nil
+	return answer, nil
+}
+
+// requestLines sends a request whose response has one object per line, and calls handle until handle returns false.
+func requestLines[T any](ctx context.Context, c *Client, r request, handle func(T) bool) error {
+	res, err := c.send(ctx, r)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	for lines := json.NewDecoder(res.Body); ; {
+		var line T
+		switch err := lines.Decode(&line); {
+		case errors.Is(err, io.EOF):
+			return stream.EndError(res)
+		case err != nil:
+			return interruptedError(ctx, c, fmt.Errorf("%w: %w", stream.ErrBroken, err))
+		case !handle(line):
+			return nil
+		}
+	}
+}
+
+// do sends a request and ignores the body of the response.
+func (c *Client) do(ctx context.Context, r request) error {
+	res, err := c.send(ctx, r)
+	if err == nil {
+		res.Body.Close()
+	}
+	return err
 }
 
 // send sends a request, repeats it while the cluster has no leader, and returns a successful
 // response.
 func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
-	body, err := encode(r)
+	body, err := json.Marshal(r.body)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("encode the body of %s %s: %w", r.method, r.path, err)
 	}
 	header := c.buildHeader(ctx, r)
 	for attempt := 1; ; attempt++ {
@@ -114,22 +136,9 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	}
 }
 
-func encode(r request) ([]byte, error) {
-	if r.body == nil {
-		return nil, nil
-	}
-	body, err := json.Marshal(r.body)
-	if err != nil {
-		return nil, fmt.Errorf("encode the body of %s %s: %w", r.method, r.path, err)
-	}
-	return body, nil
-}
-
 func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
-	h := r.header.Clone()
-	if h == nil {
-		h = http.Header{}
-	}
+	h := http.Header{}
+	maps.Copy(h, r.header)
 	if c.options.Token != "" {
 		h.Set("Authorization", "Bearer "+c.options.Token)
 	}
@@ -140,9 +149,7 @@ func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 		h.Set("Content-Type", "application/json")
 	}
 	if r.stream != nil {
-		if h.Get("Content-Type") == "" {
-			h.Set("Content-Type", "application/x-tar")
-		}
+		h.Set("Content-Type", cmp.Or(h.Get("Content-Type"), "application/x-tar"))
 		h.Set("Expect", "100-continue") // the daemon can reject the request before gigabytes are sent
 	}
 	if r.method != http.MethodGet && r.stream == nil {
@@ -157,7 +164,7 @@ func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 
 func (c *Client) sendOnce(ctx context.Context, r request, header http.Header, body []byte) (*http.Response, error) {
 	reader := r.stream
-	if body != nil {
+	if r.body != nil {
 		reader = bytes.NewReader(body)
 	}
 	address := c.base + apiPath + r.path
@@ -181,22 +188,21 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	var u *url.Error
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*url.Error](err); ok {
 		err = u.Err // without the URL, which is made up for a socket
 	}
 	hint := "check systemctl status berthd"
-	var unproved *tls.CertificateVerificationError
+	var unverified *tls.CertificateVerificationError
 	switch {
 	case errors.Is(err, errAuthorityChanged):
 		return model.Errorf(model.CodeUnauthorized,
 			"the certificate of %s is not the expected one: %v. Nothing was sent. If the cluster was reinstalled, run berth login %s again; otherwise this may be an attack", c.options.displayAddress(), err, c.options.displayAddress())
-	case errors.As(err, &unproved) && isOutsideValidity(unproved.Err):
+	case errors.As(err, &unverified) && isOutsideValidity(unverified.Err):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s isn't valid now: %v. If the clock of this host is right, an administrator must renew the certificate on the server; berth status there names the file", c.options.displayAddress(), unproved.Err)
-	case errors.As(err, &unproved):
+			"the certificate of %s isn't valid now: %v. If the clock of this host is right, an administrator must renew the certificate on the server; berth status there names the file", c.options.displayAddress(), unverified.Err)
+	case errors.As(err, &unverified):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s can't be verified: %v: run berth login %s to accept a cluster's own authority, or name an authority with --ca-file", c.options.displayAddress(), unproved.Err, c.options.displayAddress())
+			"the certificate of %s can't be verified: %v: run berth login %s to accept a cluster's own authority, or name an authority with --ca-file", c.options.displayAddress(), unverified.Err, c.options.displayAddress())
 	case c.options.Addr != "":
 		hint = "check the address, and that berthd runs there"
 	case errors.Is(err, os.ErrPermission):
@@ -234,11 +240,10 @@ func retryAfter(res *http.Response) (time.Duration, bool) {
 	return min(time.Duration(seconds)*time.Second, maxRetryPause), true
 }
 
+// sleep returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return true
 	case <-ctx.Done():
 		return false

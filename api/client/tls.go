@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -90,18 +91,14 @@ func FetchAuthority(ctx context.Context, o Options) (hash string, err error) {
 	if err != nil {
 		return "", err
 	}
-	port := u.Port()
-	if port == "" {
-		port = "443"
-	}
 	config.ServerName = u.Hostname()
-	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), port))
+	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443")))
 	if err == nil {
 		return "", conn.Close()
 	}
-	var unproved *tls.CertificateVerificationError
-	if errors.As(err, &unproved) && o.CAFile == "" && o.CAHash == "" {
-		shown := unproved.UnverifiedCertificates
+	var unverified *tls.CertificateVerificationError
+	if errors.As(err, &unverified) && o.CAFile == "" && o.CAHash == "" {
+		shown := unverified.UnverifiedCertificates
 		if own := shown[len(shown)-1]; len(shown) == 2 && isServerCertificate(shown[0]) && verifyPinned(shown, certificateHash(own), "") == nil {
 			return certificateHash(own), nil
 		}

@@ -2,15 +2,10 @@ package client
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
 	"iter"
 	"net/http"
 	"strings"
 
-	"berth/cluster/stream"
 	"berth/model"
 )
 
@@ -38,29 +33,11 @@ func (c *Client) Usage(ctx context.Context, q UsageQuery) (*model.UsageReport, e
 // Ledger yields the ledger entries of one point in time and ignores q.By. It ends after the first
 // error. An interrupted response is an error.
 func (c *Client) Ledger(ctx context.Context, q UsageQuery) iter.Seq2[model.LedgerEntry, error] {
+	q.By = nil
 	return func(yield func(model.LedgerEntry, error) bool) {
-		q.By = nil
-		res, err := c.send(ctx, request{method: http.MethodGet, path: "/ledger", query: q.params()})
-		if err != nil {
+		r := request{method: http.MethodGet, path: "/ledger", query: q.params()}
+		if err := requestLines(ctx, c, r, func(e model.LedgerEntry) bool { return yield(e, nil) }); err != nil {
 			yield(model.LedgerEntry{}, err)
-			return
-		}
-		defer res.Body.Close()
-		for rows := json.NewDecoder(res.Body); ; {
-			var e model.LedgerEntry
-			switch err := rows.Decode(&e); {
-			case errors.Is(err, io.EOF):
-				if reported := stream.EndError(res); reported != nil {
-					yield(model.LedgerEntry{}, reported)
-				}
-				return
-			case err != nil:
-				yield(model.LedgerEntry{}, interruptedError(ctx, c, fmt.Errorf("%w: %w", stream.ErrBroken, err)))
-				return
-			}
-			if !yield(e, nil) {
-				return
-			}
 		}
 	}
 }

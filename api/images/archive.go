@@ -17,7 +17,7 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 	if node.Role == model.NodeServer {
 		return agent.ImportImage(ctx, archive, name)
 	}
-	copied, readImages := readOnTheWay(archive, name)
+	copied, readImages := parseWhileReading(archive, name)
 	stored, err := agent.ImportImage(ctx, copied, name)
 	found, archiveErr := readImages()
 	switch {
@@ -39,10 +39,10 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 	return images, nil
 }
 
-// readOnTheWay returns a reader of the archive that also passes the content to a parser. readImages
+// parseWhileReading returns a reader of the archive that also passes the content to a parser. readImages
 // returns the images after the whole archive has been read. The caller must call readImages, which
 // ends the parser.
-func readOnTheWay(archive io.Reader, name string) (copied io.Reader, readImages func() ([]oci.Image, error)) {
+func parseWhileReading(archive io.Reader, name string) (copied io.Reader, readImages func() ([]oci.Image, error)) {
 	reader, writer := io.Pipe()
 	var found []oci.Image
 	var err error

@@ -5,7 +5,6 @@ package images
 import (
 	"cmp"
 	"context"
-	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -15,11 +14,6 @@ import (
 	"berth/runtime/oci"
 	"berth/state"
 )
-
-type listImagesInput struct {
-	api.Paging
-	Node string `query:"node" doc:"id or host name"`
-}
 
 type importInput struct {
 	api.Scope
@@ -54,31 +48,22 @@ func Register(r *api.Router) {
 	registerRegistries(r)
 }
 
-func listImages(_ context.Context, v *api.View, in *listImagesInput) (*api.PageResponse[model.ImageOnNode], error) {
+func listImages(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[model.ImageOnNode], error) {
 	nodes, err := v.SelectNodes(in.Node)
 	if err != nil {
 		return nil, err
 	}
-	return api.Paginate(v, "images", &in.Paging, imagesOn(v, nodes), imageKey)
+	var rows []*model.ImageOnNode
+	for _, n := range nodes {
+		onNode := Visible(v, n)
+		slices.SortFunc(onNode, func(x, y *model.ImageOnNode) int { return strings.Compare(imageKey(x), imageKey(y)) })
+		rows = append(rows, onNode...)
+	}
+	return api.Paginate(v, "images", &in.Paging, slices.Values(rows), imageKey)
 }
 
 func imageKey(i *model.ImageOnNode) string {
 	return i.Node + " " + i.Reference + " " + i.Workspace + " " + i.Owner
-}
-
-// imagesOn returns the images on some nodes, in the order of imageKey.
-func imagesOn(v *api.View, nodes iter.Seq[*model.Node]) iter.Seq[*model.ImageOnNode] {
-	return func(yield func(*model.ImageOnNode) bool) {
-		for n := range nodes {
-			rows := Visible(v, n)
-			slices.SortFunc(rows, func(x, y *model.ImageOnNode) int { return strings.Compare(imageKey(x), imageKey(y)) })
-			for _, row := range rows {
-				if !yield(row) {
-					return
-				}
-			}
-		}
-	}
 }
 
 // findImageAgent returns a node and its agent. An empty ref means this host.
@@ -111,7 +96,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 		if err := checkOtherWorkspaces(v, node, scope.Workspace); err != nil {
 			return nil, err
 		}
-		body.IsHurried = true
+		body.HasMinRate = true
 		release, err := v.Acquire(ctx, "imports of "+v.Caller.User, maxUserImports)
 		if err != nil {
 			return nil, err

@@ -79,11 +79,7 @@ func prefetchNodes(v *api.View, refs []string) (nodes []*model.Node, err error) 
 		}
 	}
 	if len(refs) == 0 {
-		for n := range v.Nodes() {
-			if n.Ready && n.Reachable && !n.Cordoned && !n.Draining {
-				nodes = append(nodes, n)
-			}
-		}
+		nodes = slices.Collect(api.Filter(v.Nodes(), func(n *model.Node) bool { return n.Ready && n.Reachable && !n.Cordoned && !n.Draining }))
 	}
 	if len(nodes) == 0 {
 		return nil, model.Errorf(model.CodeConflict, "no node accepts runs now: berth node ls shows why")
@@ -108,7 +104,7 @@ func prefetchOn(ctx context.Context, v *api.View, nodes []*model.Node, source mo
 			}
 			image, err := prefetchOnNode(ctx, v, node, nodes[:i], source, owner, write)
 			if err != nil {
-				write(model.PullEvent{Error: api.ErrorOf(v.ShutdownError(err))})
+				write(model.PullEvent{Error: model.ErrorOf(v.ShutdownError(err))})
 				return
 			}
 			write(model.PullEvent{Image: &image})

@@ -51,7 +51,7 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 		case err == nil:
 			return lines.Encode(model.PullEvent{Image: &image})
 		case d.HasBegun():
-			return lines.Encode(model.PullEvent{Error: api.ErrorOf(v.ShutdownError(err))})
+			return lines.Encode(model.PullEvent{Error: model.ErrorOf(v.ShutdownError(err))})
 		}
 		return err
 	})
@@ -71,8 +71,7 @@ func pullAndAwait(ctx context.Context, v *api.View, node *model.Node, agent mode
 		return image, err
 	}
 	image.Reference, image.Digest = source.Reference, source.Digest // whatever the node says
-	err = awaitImages(ctx, v, node.ID, []model.NodeImage{{Digest: image.Digest}})
-	return image, err
+	return image, awaitImages(ctx, v, node.ID, []model.NodeImage{{Digest: image.Digest}})
 }
 
 // Source returns the source of an image, with the stored login of its registry.

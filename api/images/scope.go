@@ -96,16 +96,16 @@ func Visible(v *api.View, n *model.Node) []*model.ImageOnNode {
 	rows := make([]*model.ImageOnNode, 0, len(n.Images))
 	for _, image := range n.Images {
 		row := &model.ImageOnNode{Node: n.ID, NodeName: n.Name, NodeImage: image, Workspace: oci.WorkspaceOf(image.Reference)}
-		if row.Workspace != "" && !v.CanSee(row.Workspace) {
+		if !v.CanSee(row.Workspace) {
 			continue
 		}
+		_, row.Reference = oci.CutScope(image.Reference)
 		if row.Workspace != "" {
 			row.Owner = importerOf(v, row.Workspace, image.Reference)
-		}
-		_, row.Reference = oci.CutScope(image.Reference)
-		if row.Workspace != "" && !v.CanManage(row.Workspace) && !isInScope(scopesOf(row.Workspace, v.Caller.User), image) {
-			row.Digest = ""
-			row.Reference, _, _ = strings.Cut(row.Reference, "@")
+			if !v.CanManage(row.Workspace) && !isInScope(scopesOf(row.Workspace, v.Caller.User), image) {
+				row.Digest = ""
+				row.Reference, _, _ = strings.Cut(row.Reference, "@")
+			}
 		}
 		rows = append(rows, row)
 	}

@@ -15,10 +15,6 @@ type updateClusterInput struct {
 
 type createJoinTokenInput struct{ Body model.CreateJoinTokenRequest }
 
-type revokeTokenInput struct {
-	ID string `path:"id"`
-}
-
 type serverList struct {
 	Servers []model.Server `json:"servers"`
 }
@@ -67,7 +63,7 @@ func listTokens(_ context.Context, v *api.View, in *api.Paging) (*api.PageRespon
 	return api.Paginate(v, "tokens", in, v.Tokens(), func(j *model.JoinToken) string { return j.ID })
 }
 
-func revokeToken(ctx context.Context, v *api.View, in *revokeTokenInput) (*struct{}, error) {
+func revokeToken(ctx context.Context, v *api.View, in *idInput) (*struct{}, error) {
 	_, err := v.Propose(ctx, &state.RevokeToken{ID: in.ID})
 	return nil, err
 }

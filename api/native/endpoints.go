@@ -21,9 +21,8 @@ type accessResponse struct {
 	Body  *model.InstanceEndpoints
 }
 
-func getAccess(ctx context.Context, v *api.View, in *instanceInput) (*accessResponse, error) {
-	inst, err := v.FindOwnInstance(in.ID, in.Ref())
-	if err != nil {
+func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*accessResponse, error) {
+	if err := v.CheckOwner(inst); err != nil {
 		return nil, err
 	}
 	secrets, err := openSecrets(v, inst)
@@ -32,9 +31,9 @@ func getAccess(ctx context.Context, v *api.View, in *instanceInput) (*accessResp
 	}
 	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name, Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: secrets, PageAccess: inst.Spec.Page}
 	if inst.Status == model.StatusRunning {
-		out.Endpoints = append(out.Endpoints, allEndpoints(inst, secrets)...)
-		for i := range out.Endpoints {
-			out.Endpoints[i].Page = v.Gate.PageURL(ctx, v.View, inst, out.Endpoints[i].Name)
+		for _, e := range allEndpoints(inst, secrets) {
+			e.Page = v.Gate.PageURL(ctx, v.View, inst, e.Name)
+			out.Endpoints = append(out.Endpoints, e)
 		}
 	}
 	return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: out}, nil
@@ -58,18 +57,11 @@ func allEndpoints(inst *model.Instance, secrets map[string]string) (all []model.
 	return all
 }
 
-// InstanceEndpoints returns how to reach each port of inst.Access. The URLs contain the
+// InstanceEndpoints returns how to reach each port, first the ports of inst.Access in their order. The URLs contain the
 // secrets that they need, so callers check View.CheckOwner first.
 func InstanceEndpoints(v *api.View, inst *model.Instance) ([]model.Endpoint, error) {
 	secrets, err := openSecrets(v, inst)
-	if err != nil {
-		return nil, err
-	}
-	endpoints := make([]model.Endpoint, 0, len(inst.Access))
-	for _, port := range inst.Access {
-		endpoints = append(endpoints, endpointOf(inst, port, secrets))
-	}
-	return endpoints, nil
+	return allEndpoints(inst, secrets), err
 }
 
 // openSecrets decrypts generated secrets, which nobody has seen yet, and secrets in URLs. All
@@ -114,15 +106,15 @@ func isUsedInURL(inst *model.Instance, variable string) bool {
 }
 
 func endpointOf(inst *model.Instance, i model.AccessInfo, secrets map[string]string) model.Endpoint {
-	w := model.Endpoint{Name: i.Name, Protocol: i.Protocol, Host: i.Host, Port: i.Port}
+	e := model.Endpoint{Name: i.Name, Protocol: i.Protocol, Host: i.Host, Port: i.Port}
 	switch i.Protocol {
 	case "HTTP", "HTTPS":
-		w.Path = model.Expand(pagePath(inst, i), urlEscaped(secrets))
-		w.URL = strings.ToLower(i.Protocol) + "://" + net.JoinHostPort(i.Host, strconv.Itoa(i.Port)) + w.Path
+		e.Path = model.Expand(pagePath(inst, i), urlEscaped(secrets))
+		e.URL = strings.ToLower(i.Protocol) + "://" + net.JoinHostPort(i.Host, strconv.Itoa(i.Port)) + e.Path
 	case "SSH":
-		w.Command = fmt.Sprintf("ssh -p %d %s", i.Port, i.Host)
+		e.Command = fmt.Sprintf("ssh -p %d %s", i.Port, i.Host)
 	}
-	return w
+	return e
 }
 
 // pagePath returns the path that the node has reported for a port, or else the path in the

@@ -40,7 +40,8 @@ func registerEvents(r *api.Router) {
 	api.AddRoute(r, "GET /audit", "list-audit", "List changes and refused changes, latest first. Cluster admins see all of them, other callers those of workspaces that they manage", listAudit)
 }
 
-// heartbeat is the pause between two comments on a quiet event stream.
+// heartbeat is the pause between two comments on a quiet event stream. Clients ignore these lines, which show them and
+// proxies that the stream is alive.
 const heartbeat = 15 * time.Second
 
 func listEvents(_ context.Context, v *api.View, in *listEventsInput) (*api.PageResponse[model.Event], error) {
@@ -102,7 +103,7 @@ func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*hum
 
 // sendEvents sends events until ctx ends or a write fails.
 func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object string) error {
-	if err := s.comment("berth"); err != nil {
+	if err := s.write(": berth\n\n"); err != nil {
 		return err
 	}
 	for ; ; v.Refresh() {
@@ -118,20 +119,16 @@ func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object 
 				}
 			}
 		}
-		if err := s.flush(); err != nil {
+		if err := s.control.Flush(); err != nil {
 			return err
 		}
 		quiet, cancel := context.WithTimeout(ctx, heartbeat)
 		err = v.Wait(quiet, state.TopicEvents)
 		cancel()
-		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case errors.Is(err, context.DeadlineExceeded):
-			if err := s.comment("still here"); err != nil {
-				return err
-			}
-		case err != nil:
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = s.write(": still here\n\n")
+		}
+		if err := cmp.Or(ctx.Err(), err); err != nil {
 			return err
 		}
 	}
@@ -154,23 +151,12 @@ func (s *eventStream) event(e *model.Event) error {
 	return s.write("id: %s\ndata: %s\n\n", e.ID, data)
 }
 
-// comment writes a line that clients ignore. The line shows clients and proxies that the stream
-// is alive.
-func (s *eventStream) comment(text string) error {
-	if err := s.write(": %s\n\n", text); err != nil {
-		return err
-	}
-	return s.flush()
-}
-
 func (s *eventStream) write(format string, args ...any) error {
 	// Connections without deadlines, such as test recorders, return an error here.
 	_ = s.control.SetWriteDeadline(time.Now().Add(writeTimeout))
 	_, err := fmt.Fprintf(s.w, format, args...)
 	return err
 }
-
-func (s *eventStream) flush() error { return s.control.Flush() }
 
 type auditInput struct {
 	api.Paging

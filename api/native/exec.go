@@ -17,8 +17,7 @@ import (
 // ContainerTarget is the instance whose container a request uses. The handlers read and write
 // the connection directly, since huma would keep whole bodies in memory.
 type ContainerTarget struct {
-	api.Target
-	api.Scope
+	InstanceTarget
 	api.RawConnection
 }
 

@@ -35,8 +35,6 @@ func registerFiles(r *api.Router) {
 	api.AddRoute(r, "GET /runs/{id}/results", "get-run-results", "Get the files in $BERTH_RESULTS of a run as a tar archive. The run may have ended, and its instance may be deleted", getResults, api.ReturnStream(api.TarType, api.Binary()))
 }
 
-type listingResponse struct{ Body *listing.Listing }
-
 func copyFrom(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamResponse, error) {
 	files, err := findFiles(ctx, v, in)
 	if err != nil {
@@ -49,7 +47,7 @@ func copyFrom(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamRes
 // of the run.
 func streamFiles(ctx context.Context, v *api.View, conn *api.RawConnection, files *instanceFiles,
 	name string) (*huma.StreamResponse, error) {
-	return v.Stream(ctx, conn, api.TarType, files.owned, false, func(ctx context.Context, w *stream.Response) error {
+	return v.Stream(ctx, conn, api.TarType, files.objectID, false, func(ctx context.Context, w *stream.Response) error {
 		id, err := files.open(ctx)
 		if err != nil {
 			return err
@@ -66,7 +64,7 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := v.WithShutdown(ctx, files.owned)
+	ctx, cancel := v.WithShutdown(ctx, files.objectID)
 	defer cancel()
 	body := in.Upload()
 	id, err := files.open(ctx)
@@ -79,19 +77,19 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	return nil, v.ShutdownError(err)
 }
 
-func listFiles(ctx context.Context, v *api.View, in *filesInput) (*listingResponse, error) {
+func listFiles(ctx context.Context, v *api.View, in *filesInput) (*api.Response[*listing.Listing], error) {
 	files, err := findFiles(ctx, v, in)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := v.WithShutdown(ctx, files.owned)
+	ctx, cancel := v.WithShutdown(ctx, files.objectID)
 	defer cancel()
 	id, err := files.open(ctx)
 	if err != nil {
 		return nil, v.ShutdownError(err)
 	}
 	found, err := files.agent.ListFiles(ctx, id, path.Clean(in.Path))
-	return &listingResponse{found}, v.ShutdownError(err)
+	return &api.Response[*listing.Listing]{Body: found}, v.ShutdownError(err)
 }
 
 // getFile answers with the content of a regular file. The header has the size of the file: if the copy ends
@@ -101,7 +99,7 @@ func getFile(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamResp
 	if err != nil {
 		return nil, err
 	}
-	return v.Stream(ctx, &in.RawConnection, api.BinaryType, files.owned, false, func(ctx context.Context, d *stream.Response) error {
+	return v.Stream(ctx, &in.RawConnection, api.BinaryType, files.objectID, false, func(ctx context.Context, d *stream.Response) error {
 		return files.sendFile(ctx, path.Clean(in.Path), d)
 	})
 }

@@ -10,25 +10,30 @@ import (
 	"berth/state"
 )
 
-// ActionInput is an instance in the path of a request.
-type ActionInput struct {
+// InstanceTarget is an instance in the path of a request.
+type InstanceTarget struct {
 	api.Target
 	api.Scope
 }
 
+// Find returns the instance.
+func (t InstanceTarget) Find(v *api.View) (*model.Instance, error) {
+	return v.FindInstance(t.ID, t.Ref())
+}
+
 type startInput struct {
-	ActionInput
+	InstanceTarget
 	FreshVolume bool `query:"fresh_volume" doc:"start with an empty volume; the present volume is detached and follows its storage policy"`
 	FreshRoot   bool `query:"fresh_root" doc:"start with the files of the image; changes outside of the data directory are set aside"`
 }
 
 type extendInput struct {
-	ActionInput
+	InstanceTarget
 	Body model.ExtendInstanceRequest
 }
 
 type keepInput struct {
-	ActionInput
+	InstanceTarget
 	Body model.KeepInstanceRequest
 }
 
@@ -39,8 +44,8 @@ func registerInstanceActions(r *api.Router) {
 	api.AddObject(r, "POST /instances/{id}/extend", "extend-instance", "Change the time at which an instance is deleted", extendInstance)
 	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance", "Keep an idle instance running until a time", keepInstance)
 	api.AddObject(r, "DELETE /instances/{id}", "delete-instance", "Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteInstance))
-	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance", "Wait until an instance is running, stopped or deleted", waitForInstance)
-	api.AddObject(r, "GET /instances/{id}/explain", "explain-instance", "Explain the status of an instance, and where its pending run would be placed", explainInstance)
+	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance", "Wait until an instance is running, stopped or deleted", api.WithTarget(waitForInstance))
+	api.AddObject(r, "GET /instances/{id}/explain", "explain-instance", "Explain the status of an instance, and where its pending run would be placed", api.WithTarget(explainInstance))
 	api.AddObject(r, "POST /placements:dry-run", "dry-run", "Check whether runs would be placed now", dryRun)
 }
 
@@ -71,7 +76,7 @@ func DeleteInstance(_ context.Context, _ *api.View, inst *model.Instance) (state
 // ChangeInstance proposes a command for the instance with this id. Unlike the native API, it doesn't accept the name of an
 // instance.
 func ChangeInstance(ctx context.Context, v *api.View, id string, command InstanceCommand) (*model.Instance, error) {
-	return changeInstance(ctx, v, &ActionInput{Target: api.Target{ID: id}},
+	return changeInstance(ctx, v, &InstanceTarget{Target: api.Target{ID: id}},
 		func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 			if inst.ID != model.CanonicalID(id) {
 				return nil, model.Errorf(model.CodeNotFound, "there is no instance with the id %q", id)
@@ -81,17 +86,14 @@ func ChangeInstance(ctx context.Context, v *api.View, id string, command Instanc
 }
 
 // onInstance returns a handler that proposes a command for the instance in the path.
-func onInstance(command InstanceCommand) func(context.Context, *api.View, *ActionInput) (*model.Instance, error) {
-	return func(ctx context.Context, v *api.View, in *ActionInput) (*model.Instance, error) {
+func onInstance(command InstanceCommand) func(context.Context, *api.View, *InstanceTarget) (*model.Instance, error) {
+	return func(ctx context.Context, v *api.View, in *InstanceTarget) (*model.Instance, error) {
 		return changeInstance(ctx, v, in, command)
 	}
 }
 
-func changeInstance(ctx context.Context, v *api.View, in *ActionInput, command InstanceCommand) (*model.Instance, error) {
-	// The look-up comes before the check for a replay. When the instance is gone, the look-up
-	// updates the view, and only the updated view may contain the result of an earlier request
-	// with the same key.
-	inst, notFound := v.FindInstance(in.ID, in.Ref())
+func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, command InstanceCommand) (*model.Instance, error) {
+	inst, notFound := in.Find(v) // before the check for a replay: see View.ProposeDeletion
 	if answer, err := replayedInstance(ctx, v, &model.Instance{}); answer != nil || err != nil {
 		return answer, err
 	}
@@ -112,7 +114,7 @@ func changeInstance(ctx context.Context, v *api.View, in *ActionInput, command I
 }
 
 func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Instance, error) {
-	return changeInstance(ctx, v, &in.ActionInput, func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+	return changeInstance(ctx, v, &in.InstanceTarget, func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 		digest, err := images.Repin(ctx, v, inst)
 		return &state.StartInstance{ID: inst.ID, ImageDigest: digest, FreshVolume: in.FreshVolume, FreshRoot: in.FreshRoot}, err
 	})
@@ -127,7 +129,7 @@ func extendInstance(ctx context.Context, v *api.View, in *extendInput) (*model.I
 		}
 		at.Value = &end
 	}
-	return changeInstance(ctx, v, &in.ActionInput, func(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
+	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
 		return &state.ExtendInstance{ID: inst.ID, ToBeDeletedAt: at}, nil
 	})
 }
@@ -137,7 +139,7 @@ func keepInstance(ctx context.Context, v *api.View, in *keepInput) (*model.Insta
 	if err != nil {
 		return nil, err
 	}
-	return changeInstance(ctx, v, &in.ActionInput, func(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
+	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
 		return &state.KeepInstance{ID: inst.ID, Until: until}, nil
 	})
 }

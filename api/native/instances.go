@@ -27,16 +27,15 @@ type listInstancesInput struct {
 }
 
 type instanceInput struct {
-	api.Target
-	api.Scope
+	InstanceTarget
 	api.ReadOptions
 }
 
 func registerInstances(r *api.Router) {
 	api.AddObject(r, "POST /instances", "create-instance", "Create an instance and start it", createInstance, api.ReturnCreated)
 	api.AddRoute(r, "GET /instances", "list-instances", "List the instances of a workspace (* for all workspaces), oldest first", listInstances)
-	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance", getInstance)
-	api.AddRoute(r, "GET /instances/{id}/access", "get-access", "Get the URLs and commands that lead into an instance, with their secrets", getAccess)
+	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance", api.WithTarget(getInstance))
+	api.AddRoute(r, "GET /instances/{id}/access", "get-access", "Get the URLs and commands that lead into an instance, with their secrets", api.WithTarget(getAccess))
 }
 
 func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (*model.Instance, error) {
@@ -124,6 +123,15 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	}, nil
 }
 
+// asInvalidField turns the error about a missing or ambiguous object into an error about the field that names the object. Other
+// errors stay: if the leader can't be reached, the request isn't invalid, and the client may repeat it.
+func asInvalidField(field string, err error) error {
+	if e := model.ErrorOf(err); e.Code == model.CodeNotFound || e.Code == model.CodeConflict {
+		return model.InvalidField(field, "%s", e.Message)
+	}
+	return err
+}
+
 // chooseIdleTimeout sets the idle timeout of the workspace for an interactive instance with GPUs if neither the
 // request nor the template has an idle timeout. A request for an instance without GPUs can't have an idle timeout.
 // The time of the warning before the stop is chosen in the same way.
@@ -196,10 +204,6 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 		func(i *model.Instance) *model.Instance { return PresentInstance(v, i) })
 }
 
-func getInstance(_ context.Context, v *api.View, in *instanceInput) (*model.Instance, error) {
-	inst, err := v.FindInstance(in.ID, in.Ref())
-	if err != nil {
-		return nil, err
-	}
+func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {
 	return presentWithPrice(v, inst), nil
 }

@@ -18,7 +18,8 @@ type createKeyInput struct {
 	Body            model.CreateKeyRequest
 }
 
-type keyInput struct {
+// idInput is the id of an API key or a join token in the path of a request.
+type idInput struct {
 	ID string `path:"id"`
 }
 
@@ -60,7 +61,7 @@ func CreateKey(ctx context.Context, v *api.View, b *model.CreateKeyRequest) (*mo
 	return issueKey(ctx, v, cmd, secret)
 }
 
-func rotateKey(ctx context.Context, v *api.View, in *keyInput) (*model.IssuedKey, error) {
+func rotateKey(ctx context.Context, v *api.View, in *idInput) (*model.IssuedKey, error) {
 	secret := newKeySecret()
 	return issueKey(ctx, v, &state.RotateKey{ID: in.ID, Hash: model.HashKey(secret)}, secret)
 }
@@ -107,7 +108,7 @@ func canSeeKey(v *api.View, k *model.Key) bool {
 	return k.User == v.Caller.User || k.Workspace != "" && v.CanManage(k.Workspace)
 }
 
-func revokeKey(ctx context.Context, v *api.View, in *keyInput) (*struct{}, error) {
+func revokeKey(ctx context.Context, v *api.View, in *idInput) (*struct{}, error) {
 	_, err := v.Propose(ctx, &state.RevokeKey{ID: in.ID})
 	return nil, err
 }
@@ -127,5 +128,5 @@ func RotateCallerKey(ctx context.Context, v *api.View) (*model.IssuedKey, error)
 	if err != nil {
 		return nil, err
 	}
-	return rotateKey(ctx, v, &keyInput{ID: k.ID})
+	return rotateKey(ctx, v, &idInput{ID: k.ID})
 }

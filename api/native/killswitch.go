@@ -3,7 +3,6 @@ package native
 import (
 	"cmp"
 	"context"
-	"iter"
 	"slices"
 
 	"berth/api"
@@ -12,32 +11,24 @@ import (
 )
 
 type killSwitchInput struct {
-	api.Target
+	api.WorkspaceTarget
 	Body model.SetKillSwitchRequest
 }
 
 type clusterKillSwitchInput struct{ Body model.SetKillSwitchRequest }
 
 func registerKillSwitches(r *api.Router) {
-	api.AddObject(r, "GET /workspaces/{id}/kill-switch", "get-kill-switch", "Get a workspace's kill switch, and the runs that the switch would stop now", getKillSwitch)
-	api.AddObject(r, "POST /workspaces/{id}/kill-switch", "set-kill-switch", "Turn a workspace's kill switch on or off. While the switch is on, all runs are stopped and no run starts", setKillSwitch)
+	api.AddObject(r, "GET /workspaces/{id}/kill-switch", "get-kill-switch", "Get a workspace's kill switch, and the runs that the switch would stop now", api.WithTarget(getKillSwitch))
+	api.AddObject(r, "POST /workspaces/{id}/kill-switch", "set-kill-switch", "Turn a workspace's kill switch on or off. While the switch is on, all runs are stopped and no run starts", api.WithTarget(setKillSwitch))
 	api.AddObject(r, "GET /cluster/kill-switch", "get-cluster-kill-switch", "Get the cluster's kill switch, and the runs that the switch would stop now", getClusterKillSwitch)
 	api.AddObject(r, "POST /cluster/kill-switch", "set-cluster-kill-switch", "Turn the cluster's kill switch on or off. While the switch is on, all runs of all workspaces are stopped and no run starts", setClusterKillSwitch)
 }
 
-func getKillSwitch(_ context.Context, v *api.View, in *workspaceInput) (*model.KillSwitch, error) {
-	w, err := v.FindWorkspace(in.ID)
-	if err != nil {
-		return nil, err
-	}
+func getKillSwitch(_ context.Context, v *api.View, w *model.Workspace, _ *workspaceInput) (*model.KillSwitch, error) {
 	return describeKillSwitch(v, w), nil
 }
 
-func setKillSwitch(ctx context.Context, v *api.View, in *killSwitchInput) (*model.KillSwitch, error) {
-	w, err := v.FindWorkspace(in.ID)
-	if err != nil {
-		return nil, err
-	}
+func setKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, in *killSwitchInput) (*model.KillSwitch, error) {
 	return switchRuns(ctx, v, w, in.Body.Active, &state.UpdateWorkspace{ID: w.ID, KillSwitch: &in.Body.Active})
 }
 
@@ -59,8 +50,8 @@ func setClusterKillSwitch(ctx context.Context, v *api.View, in *clusterKillSwitc
 // a workspace, it is the kill switch of the cluster.
 func describeKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 	k := newKillSwitch(v, w)
-	for run := range activeRuns(v, w) {
-		if isWanted(run) || isStoppedBySwitch(run) {
+	for _, run := range activeRuns(v, w) {
+		if isStoppable(run) || isStoppedBySwitch(run) {
 			addStoppedRun(v, k, run)
 		}
 	}
@@ -70,7 +61,7 @@ func describeKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 // switchRuns turns a kill switch on or off, and returns the runs that the switch has just stopped: active runs that are
 // stopping, and runs that have already ended.
 func switchRuns(ctx context.Context, v *api.View, w *model.Workspace, on bool, change state.Command) (*model.KillSwitch, error) {
-	before := slices.Collect(api.Filter(activeRuns(v, w), isWanted))
+	before := slices.Collect(api.Filter(slices.Values(activeRuns(v, w)), isStoppable))
 	if _, err := v.Propose(ctx, change); err != nil {
 		return nil, err
 	}
@@ -81,7 +72,7 @@ func switchRuns(ctx context.Context, v *api.View, w *model.Workspace, on bool, c
 	if !on {
 		return k, nil
 	}
-	for run := range api.Filter(activeRuns(v, w), isStoppedBySwitch) {
+	for run := range api.Filter(slices.Values(activeRuns(v, w)), isStoppedBySwitch) {
 		addStoppedRun(v, k, run)
 	}
 	for _, old := range before {
@@ -101,27 +92,22 @@ func newKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 	return k
 }
 
-// isWanted reports whether a kill switch would stop this run.
-func isWanted(run *model.Run) bool {
+// isStoppable reports whether a kill switch would stop this run.
+func isStoppable(run *model.Run) bool {
 	return run.Phase.IsActive() && run.Desired == model.RunDesiredRunning
 }
 
 func isStoppedBySwitch(run *model.Run) bool { return run.StopReason == model.ReasonKillSwitch }
 
 // activeRuns returns the active runs of a workspace; nil: of all workspaces.
-func activeRuns(v *api.View, w *model.Workspace) iter.Seq[*model.Run] {
+func activeRuns(v *api.View, w *model.Workspace) (runs []*model.Run) {
 	if w != nil {
-		return v.ActiveRuns(w.ID)
+		return slices.Collect(v.ActiveRuns(w.ID))
 	}
-	return func(yield func(*model.Run) bool) {
-		for w := range v.Workspaces("") {
-			for run := range v.ActiveRuns(w.ID) {
-				if !yield(run) {
-					return
-				}
-			}
-		}
+	for w := range v.Workspaces("") {
+		runs = slices.AppendSeq(runs, v.ActiveRuns(w.ID))
 	}
+	return runs
 }
 
 // addStoppedRun adds a run to the response. Runs on unreachable nodes are in a list of their own.

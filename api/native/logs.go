@@ -55,12 +55,12 @@ func previousRun(v *api.View, inst *model.Instance) (*model.Run, error) {
 }
 
 func registerLogs(r *api.Router) {
-	api.AddRoute(r, "GET /instances/{id}/logs", "get-logs", "Get the output of an instance's run, until the retention time is over", getLogs, api.ReturnStream("text/plain; charset=utf-8", &huma.Schema{Type: "string"}))
+	api.AddRoute(r, "GET /instances/{id}/logs", "get-logs", "Get the output of an instance's run, until the retention time is over", api.WithTarget(getLogs), api.ReturnStream("text/plain; charset=utf-8", &huma.Schema{Type: "string"}))
 }
 
 // getLogs returns the output of a run. The run may have ended.
-func getLogs(ctx context.Context, v *api.View, in *logsInput) (*huma.StreamResponse, error) {
-	run, err := findRunWithLogs(v, in)
+func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInput) (*huma.StreamResponse, error) {
+	run, err := findRunWithLogs(v, inst, in)
 	if err != nil {
 		return nil, err
 	}
@@ -73,16 +73,15 @@ func getLogs(ctx context.Context, v *api.View, in *logsInput) (*huma.StreamRespo
 
 // FindRunWithLogs returns the latest run of an instance. It fails when the run has no
 // output, or when the caller may not read the output.
-func FindRunWithLogs(v *api.View, instanceID string) (*model.Run, error) {
-	return findRunWithLogs(v, &logsInput{ContainerTarget: ContainerTarget{Target: api.Target{ID: instanceID}}})
+func FindRunWithLogs(v *api.View, inst *model.Instance) (*model.Run, error) {
+	return findRunWithLogs(v, inst, &logsInput{})
 }
 
-func findRunWithLogs(v *api.View, in *logsInput) (*model.Run, error) {
-	inst, err := v.FindOwnInstance(in.ID, in.Ref())
-	if err != nil {
+func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *model.Run, err error) {
+	if err := v.CheckOwner(inst); err != nil {
 		return nil, err
 	}
-	run := v.Run(cmp.Or(in.Run, inst.Run))
+	run = v.Run(cmp.Or(in.Run, inst.Run))
 	if in.Previous {
 		if run, err = previousRun(v, inst); err != nil {
 			return nil, err

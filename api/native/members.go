@@ -13,17 +13,12 @@ import (
 
 // MemberTarget is a user of a workspace in the path of a request.
 type MemberTarget struct {
-	api.Target
+	api.WorkspaceTarget
 	User string `path:"user" minLength:"1"`
 }
 
-type listMembersInput struct {
-	api.Target
-	api.Paging
-}
-
 type addMemberInput struct {
-	api.Target
+	api.WorkspaceTarget
 	Body model.AddMemberRequest
 }
 
@@ -35,58 +30,42 @@ type changeMemberInput struct {
 func registerMembers(r *api.Router) {
 	api.AddObject(r, "GET /me", "get-me", "Get the caller's name, and the caller's role in each workspace", getIdentity)
 	api.AddRoute(r, "GET /users", "list-users", "List the users with memberships or API keys in the workspaces that you see, in order of name", listUsers)
-	api.AddRoute(r, "GET /workspaces/{id}/members", "list-members", "List the members of a workspace and blocked users, in order of name", listMembers)
-	api.AddObject(r, "POST /workspaces/{id}/members", "add-member", "Add a user to a workspace", addMember, api.ReturnCreated)
-	api.AddObject(r, "PATCH /workspaces/{id}/members/{user}", "change-member", "Change the role of a member", changeMember)
-	api.AddRoute(r, "DELETE /workspaces/{id}/members/{user}", "remove-member", "Remove a user from a workspace. Running instances of the user continue", removeMember)
+	api.AddRoute(r, "GET /workspaces/{id}/members", "list-members", "List the members of a workspace and blocked users, in order of name", api.WithTarget(listMembers))
+	api.AddObject(r, "POST /workspaces/{id}/members", "add-member", "Add a user to a workspace", api.WithTarget(addMember), api.ReturnCreated)
+	api.AddObject(r, "PATCH /workspaces/{id}/members/{user}", "change-member", "Change the role of a member", api.WithTarget(changeMember))
+	api.AddRoute(r, "DELETE /workspaces/{id}/members/{user}", "remove-member", "Remove a user from a workspace. Running instances of the user continue", api.WithTarget(removeMember))
 	api.AddObject(r, "POST /workspaces/{id}/members/{user}/block", "block-user", "Block a user in a workspace: the user can't start new runs. Running instances continue", setBlocked(true))
 	api.AddObject(r, "POST /workspaces/{id}/members/{user}/unblock", "unblock-user", "Allow a blocked user to start runs again", setBlocked(false))
 }
 
-func listMembers(_ context.Context, v *api.View, in *listMembersInput) (*api.PageResponse[model.Member], error) {
-	w, err := v.FindWorkspace(in.ID)
-	if err != nil {
-		return nil, err
-	}
+func listMembers(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.Member], error) {
 	return api.Paginate(v, "members of "+w.ID, &in.Paging, v.Members(w.ID), func(m *model.Member) string { return m.User })
 }
 
-func addMember(ctx context.Context, v *api.View, in *addMemberInput) (*model.Member, error) {
-	return changeUser(ctx, v, in.ID, in.Body.User, func(workspace string) state.Command {
-		return &state.SetMember{Workspace: workspace, User: in.Body.User, Role: cmp.Or(in.Body.Role, model.RoleMember), New: true}
-	})
+func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemberInput) (*model.Member, error) {
+	cmd := &state.SetMember{Workspace: w.ID, User: in.Body.User, Role: cmp.Or(in.Body.Role, model.RoleMember), New: true}
+	return ChangeMember(ctx, v, w, cmd.User, cmd)
 }
 
-func changeMember(ctx context.Context, v *api.View, in *changeMemberInput) (*model.Member, error) {
-	return changeUser(ctx, v, in.ID, in.User, func(workspace string) state.Command {
-		return &state.SetMember{Workspace: workspace, User: in.User, Role: in.Body.Role}
-	})
+func changeMember(ctx context.Context, v *api.View, w *model.Workspace, in *changeMemberInput) (*model.Member, error) {
+	return ChangeMember(ctx, v, w, in.User, &state.SetMember{Workspace: w.ID, User: in.User, Role: in.Body.Role})
 }
 
-// changeUser proposes a command for a user in a workspace. A user who isn't a member any more has no role in the result.
-func changeUser(ctx context.Context, v *api.View, workspaceRef, user string,
-	command func(workspace string) state.Command) (*model.Member, error) {
-	w, err := v.FindWorkspace(workspaceRef)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := v.Propose(ctx, command(w.ID)); err != nil {
-		return nil, err
-	}
-	return cmp.Or(v.Member(w.ID, user), &model.Member{Workspace: w.ID, User: user}), nil
+// ChangeMember proposes a command for a user in a workspace. A user who isn't a member any more has no role in the result.
+func ChangeMember(ctx context.Context, v *api.View, w *model.Workspace, user string, cmd state.Command) (*model.Member, error) {
+	_, err := v.Propose(ctx, cmd)
+	return cmp.Or(v.Member(w.ID, user), &model.Member{Workspace: w.ID, User: user}), err
 }
 
-func removeMember(ctx context.Context, v *api.View, in *MemberTarget) (*struct{}, error) {
-	_, err := changeUser(ctx, v, in.ID, in.User, func(workspace string) state.Command { return &state.RemoveMember{Workspace: workspace, User: in.User} })
+func removeMember(ctx context.Context, v *api.View, w *model.Workspace, in *MemberTarget) (*struct{}, error) {
+	_, err := v.Propose(ctx, &state.RemoveMember{Workspace: w.ID, User: in.User})
 	return nil, err
 }
 
 func setBlocked(isBlocked bool) func(context.Context, *api.View, *MemberTarget) (*model.Member, error) {
-	return func(ctx context.Context, v *api.View, in *MemberTarget) (*model.Member, error) {
-		return changeUser(ctx, v, in.ID, in.User, func(workspace string) state.Command {
-			return &state.BlockUser{Workspace: workspace, User: in.User, Blocked: isBlocked}
-		})
-	}
+	return api.WithTarget(func(ctx context.Context, v *api.View, w *model.Workspace, in *MemberTarget) (*model.Member, error) {
+		return ChangeMember(ctx, v, w, in.User, &state.BlockUser{Workspace: w.ID, User: in.User, Blocked: isBlocked})
+	})
 }
 
 func listUsers(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.User], error) {

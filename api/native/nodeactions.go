@@ -11,27 +11,27 @@ import (
 )
 
 type drainInput struct {
-	api.Target
+	NodeTarget
 	Body model.DrainNodeRequest
 }
 
 type removeNodeInput struct {
-	api.Target
+	NodeTarget
 	LoseVolumes bool `query:"lose_volumes" doc:"remove the node even if volumes with data are there; the data is lost"`
 }
 
-type reapInput struct {
-	api.Target
+type orphanInput struct {
+	NodeTarget
 	Container string `path:"container" doc:"id from the node's list of orphans"`
 }
 
 type verifyInput struct {
-	api.Target
+	NodeTarget
 	Body model.VerifyNodeRequest
 }
 
 type waitNodeInput struct {
-	api.Target
+	NodeTarget
 	Timeout string `query:"timeout" default:"60s" doc:"such as 60s; at most 10m"`
 }
 
@@ -63,48 +63,36 @@ func changeNode(ctx context.Context, v *api.View, ref string, command func(node 
 	if _, err := v.Propose(ctx, command(n.ID)); err != nil {
 		return nil, err
 	}
-	return getNode(ctx, v, &nodeInput{Target: api.Target{ID: n.ID}})
+	return presentNode(v, cmp.Or(v.Node(n.ID), n)), nil // another request may have removed the node meanwhile
 }
 
 // onNode returns a handler that proposes a command for the node in the path.
-func onNode(command func(node string) state.Command) func(context.Context, *api.View, *api.Target) (*model.Node, error) {
-	return func(ctx context.Context, v *api.View, in *api.Target) (*model.Node, error) {
+func onNode(command func(node string) state.Command) func(context.Context, *api.View, *NodeTarget) (*model.Node, error) {
+	return func(ctx context.Context, v *api.View, in *NodeTarget) (*model.Node, error) {
 		return changeNode(ctx, v, in.ID, command)
 	}
 }
 
 func drainNode(ctx context.Context, v *api.View, in *drainInput) (*model.Node, error) {
-	seconds := int64(model.DefaultDrainTimeout.Seconds())
-	if in.Body.DeadlineSeconds != nil {
-		seconds = *in.Body.DeadlineSeconds
-	}
+	seconds := *cmp.Or(in.Body.DeadlineSeconds, new(int64(model.DefaultDrainTimeout.Seconds())))
 	return changeNode(ctx, v, in.ID, func(node string) state.Command { return &state.DrainNode{Node: node, Seconds: seconds} })
 }
 
-func reapOrphan(ctx context.Context, v *api.View, in *reapInput) (*model.Node, error) {
+func reapOrphan(ctx context.Context, v *api.View, in *orphanInput) (*model.Node, error) {
 	return changeNode(ctx, v, in.ID, func(node string) state.Command {
 		return &state.ReapOrphan{Node: node, Container: model.CanonicalID(in.Container)}
 	})
 }
 
-func adoptOrphan(ctx context.Context, v *api.View, in *reapInput) (*model.Node, error) {
+func adoptOrphan(ctx context.Context, v *api.View, in *orphanInput) (*model.Node, error) {
 	return changeNode(ctx, v, in.ID, func(node string) state.Command {
 		return &state.AdoptOrphan{Node: node, Container: model.CanonicalID(in.Container)}
 	})
 }
 
-// removeNode succeeds when an earlier request with the same Idempotency-Key has removed the
-// node.
 func removeNode(ctx context.Context, v *api.View, in *removeNodeInput) (*struct{}, error) {
-	n, notFound := v.FindNode(in.ID) // before the check for a replay: see changeInstance
-	if old, err := v.ReplayedResult(ctx); old != nil || err != nil {
-		return nil, err
-	}
-	if notFound != nil {
-		return nil, notFound
-	}
-	_, err := v.Propose(ctx, &state.RemoveNode{Node: n.ID, LoseVolumes: in.LoseVolumes})
-	return nil, err
+	n, notFound := in.Find(v)
+	return nil, v.ProposeDeletion(ctx, notFound, func() state.Command { return &state.RemoveNode{Node: n.ID, LoseVolumes: in.LoseVolumes} })
 }
 
 // waitForNode is a long poll for a drained node. It returns when the node has no runs, when the

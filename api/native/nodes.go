@@ -11,29 +11,47 @@ import (
 	"berth/state"
 )
 
+// NodeTarget is a node in the path of a request.
+type NodeTarget struct{ api.Target }
+
+// Find returns the node.
+func (t NodeTarget) Find(v *api.View) (*model.Node, error) { return v.FindNode(t.ID) }
+
 type nodeInput struct {
-	api.Target
+	NodeTarget
 	api.ReadOptions
 }
 
 type listDevicesInput struct {
-	api.Paging
-	Node  string `query:"node" doc:"id or host name"`
+	api.NodePaging
 	State string `query:"state" enum:"free,held,releasing,stuck,unavailable"`
 }
 
-type deviceInput struct {
+// DeviceTarget is a GPU in the path of a request.
+type DeviceTarget struct {
 	UUID string `path:"uuid"`
+}
+
+// Find returns the GPU.
+func (t DeviceTarget) Find(v *api.View) (*gpu.Device, error) {
+	if d := v.Device(t.UUID); d != nil {
+		return d, nil
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no GPU %q: berth device ls shows them", t.UUID)
+}
+
+type deviceInput struct {
+	DeviceTarget
 	api.ReadOptions
 }
 
 func registerNodes(r *api.Router) {
 	api.AddRoute(r, "GET /nodes", "list-nodes", "List the nodes in order of id", listNodes)
-	api.AddObject(r, "GET /nodes/{id}", "get-node", "Get a node", getNode)
+	api.AddObject(r, "GET /nodes/{id}", "get-node", "Get a node", api.WithTarget(getNode))
 	api.AddRoute(r, "GET /devices", "list-devices", "List the GPUs in order of UUID", listDevices)
 	api.AddRoute(r, "GET /devices/readings", "list-readings", "List what the GPUs measure now, in order of UUID", listReadings)
-	api.AddObject(r, "GET /devices/{uuid}", "get-device", "Get a GPU", getDevice)
-	api.AddObject(r, "GET /devices/{uuid}/readings", "get-device-readings", "Get what a GPU has measured in the last hour", getDeviceReadings)
+	api.AddObject(r, "GET /devices/{uuid}", "get-device", "Get a GPU", api.WithTarget(getDevice))
+	api.AddObject(r, "GET /devices/{uuid}/readings", "get-device-readings", "Get what a GPU has measured in the last hour", api.WithTarget(getDeviceReadings))
 	api.AddObject(r, "POST /devices/{uuid}/clear", "clear-device", "End the faults of a GPU that the driver has reported as events", clearDevice)
 	api.AddRoute(r, "DELETE /devices/{uuid}", "forget-device", "Remove a GPU that was taken out of its host from the list", forgetDevice)
 }
@@ -64,11 +82,7 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 	return shown
 }
 
-func getNode(_ context.Context, v *api.View, in *nodeInput) (*model.Node, error) {
-	n, err := v.FindNode(in.ID)
-	if err != nil {
-		return nil, err
-	}
+func getNode(_ context.Context, v *api.View, n *model.Node, _ *nodeInput) (*model.Node, error) {
 	return presentNode(v, n), nil
 }
 
@@ -103,33 +117,18 @@ func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 	return &shown
 }
 
-func getDevice(_ context.Context, v *api.View, in *deviceInput) (*gpu.Device, error) {
-	d, err := findDevice(v, in.UUID)
-	if err != nil {
-		return nil, err
-	}
+func getDevice(_ context.Context, v *api.View, d *gpu.Device, _ *deviceInput) (*gpu.Device, error) {
 	return presentDevice(v, d), nil
 }
 
-func findDevice(v *api.View, uuid string) (*gpu.Device, error) {
-	if d := v.Device(uuid); d != nil {
-		return d, nil
-	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no GPU %q: berth device ls shows them", uuid)
-}
-
-type deviceTarget struct {
-	UUID string `path:"uuid"`
-}
-
-func clearDevice(ctx context.Context, v *api.View, in *deviceTarget) (*gpu.Device, error) {
+func clearDevice(ctx context.Context, v *api.View, in *DeviceTarget) (*gpu.Device, error) {
 	if _, err := v.Propose(ctx, &state.ClearDevice{UUID: in.UUID}); err != nil {
 		return nil, err
 	}
-	return getDevice(ctx, v, &deviceInput{UUID: in.UUID})
+	return api.WithTarget(getDevice)(ctx, v, &deviceInput{DeviceTarget: *in})
 }
 
-func forgetDevice(ctx context.Context, v *api.View, in *deviceTarget) (*struct{}, error) {
+func forgetDevice(ctx context.Context, v *api.View, in *DeviceTarget) (*struct{}, error) {
 	_, err := v.Propose(ctx, &state.ForgetDevice{UUID: in.UUID})
 	return nil, err
 }

@@ -14,11 +14,7 @@ type dryRunInput struct {
 	Body            model.PlacementDryRunRequest
 }
 
-func explainInstance(_ context.Context, v *api.View, in *instanceInput) (*model.Explanation, error) {
-	inst, err := v.FindInstance(in.ID, in.Ref())
-	if err != nil {
-		return nil, err
-	}
+func explainInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
 	inst = presentWithPrice(v, inst)
 	why := &model.Explanation{
 		Instance: inst.ID, Name: inst.Name, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
@@ -62,20 +58,20 @@ func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements,
 	if err := run.Resources.Validate(); err != nil {
 		return nil, err
 	}
-	var without []string
+	var excluded []string
 	for _, ref := range in.Body.ExcludedNodes {
 		n, err := v.FindNode(ref)
 		if err != nil {
 			return nil, model.InvalidField("excluded_nodes", "%v", err)
 		}
-		without = append(without, n.ID)
+		excluded = append(excluded, n.ID)
 	}
-	return planPlacement(v, run, v.VisibleWorkspace(in.WorkspaceHeader), max(1, in.Body.Count), without), nil
+	return planPlacement(v, run, v.VisibleWorkspace(in.WorkspaceHeader), max(1, in.Body.Count), excluded), nil
 }
 
 // planPlacement returns where equal runs would be placed now. w pays for the runs; nil: nobody does.
-func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, without []string) *model.Placements {
-	answers := v.DryRun(v.View, run, count, without)
+func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, excluded []string) *model.Placements {
+	answers := v.DryRun(v.View, run, count, excluded)
 	if w != nil {
 		run.Workspace, run.User = w.ID, v.Caller.User
 	}
@@ -87,7 +83,7 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, w
 			p.Denied = denial.Message
 		}
 	}
-	return placements(answers, count)
+	return summarizePlacements(answers, count)
 }
 
 // planInstance answers a request with DryRun.
@@ -122,9 +118,9 @@ func addPrice(v *api.View, run *model.Run, p *model.Placement) {
 	}
 }
 
-// placements summarises the answers of a dry run. The last answer may be a run that fits
+// summarizePlacements sums up the answers of a dry run. The last answer may be a run that fits
 // nowhere.
-func placements(answers []model.Placement, count int) *model.Placements {
+func summarizePlacements(answers []model.Placement, count int) *model.Placements {
 	out := &model.Placements{Placement: answers[len(answers)-1], Count: count, Places: []model.Place{}}
 	for _, p := range answers {
 		if p.Fits {

@@ -33,13 +33,12 @@ func listPrices(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Pric
 func unpricedGPUTypes(v *api.View, prices []model.Price) []string {
 	types := []string{}
 	for d := range v.Devices() {
-		priced := slices.ContainsFunc(prices, func(p model.Price) bool { return isPriceOf(&p, d) })
-		if !priced && !slices.Contains(types, d.Type) {
+		if !slices.ContainsFunc(prices, func(p model.Price) bool { return isPriceOf(&p, d) }) {
 			types = append(types, d.Type)
 		}
 	}
 	slices.Sort(types)
-	return types
+	return slices.Compact(types)
 }
 
 // unusedGPUTypes returns the GPU types of prices that apply to no GPU.
@@ -63,7 +62,7 @@ func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*model.Price
 	if p.Node != "" {
 		n, err := v.FindNode(p.Node)
 		if err != nil {
-			return nil, model.InvalidField("node", "there is no node %q: berth node ls shows them", p.Node)
+			return nil, asInvalidField("node", err)
 		}
 		p.Node = n.ID
 	}

@@ -2,7 +2,6 @@ package native
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"berth/api"
@@ -21,13 +20,8 @@ type projectInput struct {
 	api.ReadOptions
 }
 
-type listProjectsInput struct {
-	api.Target
-	api.Paging
-}
-
 type createProjectInput struct {
-	api.Target
+	api.WorkspaceTarget
 	Body model.CreateProjectRequest
 }
 
@@ -39,12 +33,12 @@ type updateProjectInput struct {
 
 func registerProjects(r *api.Router) {
 	const one = "/workspaces/{id}/projects/{project}"
-	api.AddRoute(r, "GET /workspaces/{id}/projects", "list-projects", "List the projects of a workspace in order of creation", listProjects)
-	api.AddObject(r, "POST /workspaces/{id}/projects", "create-project", "Create a project", createProject, api.ReturnCreated)
-	api.AddObject(r, "GET "+one, "get-project", "Get a project", getProject)
-	api.AddObject(r, "PATCH "+one, "update-project", "Change a project", updateProject)
+	api.AddRoute(r, "GET /workspaces/{id}/projects", "list-projects", "List the projects of a workspace in order of creation", api.WithTarget(listProjects))
+	api.AddObject(r, "POST /workspaces/{id}/projects", "create-project", "Create a project", api.WithTarget(createProject), api.ReturnCreated)
+	api.AddObject(r, "GET "+one, "get-project", "Get a project", api.WithTarget(getProject))
+	api.AddObject(r, "PATCH "+one, "update-project", "Change a project", api.WithTarget(updateProject))
 	api.AddRoute(r, "DELETE "+one, "delete-project", "Delete a project without instances", deleteProject)
-	api.AddObject(r, "GET "+one+"/stats", "get-project-stats", "Count the runs of a project by phase", projectStats)
+	api.AddObject(r, "GET "+one+"/stats", "get-project-stats", "Count the runs of a project by phase", api.WithTarget(projectStats))
 }
 
 // FindProject finds a project of a workspace by its id or title. Several projects may have
@@ -78,87 +72,63 @@ func findProjectID(v *api.View, w *model.Workspace, ref string) (string, error) 
 		return "", nil
 	}
 	p, err := FindProject(v, w, ref)
-	var e *model.Error
-	if errors.As(err, &e) {
-		return "", model.InvalidField("project", "%s", e.Message)
+	if err != nil {
+		return "", asInvalidField("project", err)
 	}
-	return p.ID, err
+	return p.ID, nil
 }
 
-func (in *ProjectTarget) find(v *api.View) (*model.Project, error) {
-	w, err := v.FindWorkspace(in.ID)
+// Find returns the project.
+func (t ProjectTarget) Find(v *api.View) (*model.Project, error) {
+	w, err := v.FindWorkspace(t.ID)
 	if err != nil {
 		return nil, err
 	}
-	return FindProject(v, w, in.Project)
+	return FindProject(v, w, t.Project)
 }
 
-func listProjects(_ context.Context, v *api.View, in *listProjectsInput) (*api.PageResponse[model.Project], error) {
-	w, err := v.FindWorkspace(in.ID)
-	if err != nil {
-		return nil, err
-	}
+func listProjects(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.Project], error) {
 	return api.Paginate(v, "projects of "+w.ID, &in.Paging, v.Projects(w.ID), func(p *model.Project) string { return p.ID })
 }
 
-func createProject(ctx context.Context, v *api.View, in *createProjectInput) (*model.Project, error) {
-	w, err := v.FindWorkspace(in.ID)
-	if err != nil {
-		return nil, err
-	}
+func createProject(ctx context.Context, v *api.View, w *model.Workspace, in *createProjectInput) (*model.Project, error) {
 	b := &in.Body
-	res, err := v.Propose(ctx, &state.CreateProject{
+	return ChangeProject(ctx, v, w.ID, &state.CreateProject{
 		Workspace: w.ID, Title: b.Title, Description: b.Description, Icon: b.Icon, Status: b.Status, Settings: b.Settings,
 		LeadType: b.LeadType, LeadID: b.LeadID,
 	})
+}
+
+// ChangeProject proposes a command that creates or changes a project of a workspace, and returns the project.
+func ChangeProject(ctx context.Context, v *api.View, workspaceID string, cmd state.Command) (*model.Project, error) {
+	res, err := v.Propose(ctx, cmd)
 	if err != nil {
 		return nil, err
 	}
-	return FindProject(v, w, res.Object) // an error if this is a replay, and the project has been deleted since
+	return ProjectTarget{api.Target{ID: workspaceID}, res.Object}.Find(v) // fails if the project has been deleted meanwhile
 }
 
-func getProject(_ context.Context, v *api.View, in *projectInput) (*model.Project, error) {
-	return in.find(v)
+func getProject(_ context.Context, _ *api.View, p *model.Project, _ *projectInput) (*model.Project, error) {
+	return p, nil
 }
 
-func updateProject(ctx context.Context, v *api.View, in *updateProjectInput) (*model.Project, error) {
+func updateProject(ctx context.Context, v *api.View, p *model.Project, in *updateProjectInput) (*model.Project, error) {
 	index, err := api.IfMatch(in.IfMatch)
 	if err != nil {
 		return nil, err
 	}
-	p, err := in.find(v)
-	if err != nil {
-		return nil, err
-	}
 	b := &in.Body
-	_, err = v.Propose(ctx, &state.UpdateProject{
-		ID: p.ID, Title: b.Title, Description: b.Description, Icon: b.Icon, Status: b.Status, Settings: b.Settings, LeadType: b.LeadType, LeadID: b.LeadID, IfIndex: index,
+	return ChangeProject(ctx, v, p.Workspace, &state.UpdateProject{
+		ID: p.ID, Title: b.Title, Description: b.Description, Icon: b.Icon, Status: b.Status, Settings: b.Settings,
+		LeadType: b.LeadType, LeadID: b.LeadID, IfIndex: index,
 	})
-	if err != nil {
-		return nil, err
-	}
-	in.Project = p.ID // the title may have changed
-	return in.find(v)
 }
 
-// deleteProject succeeds when an earlier request with the same Idempotency-Key has deleted the
-// project.
 func deleteProject(ctx context.Context, v *api.View, in *ProjectTarget) (*struct{}, error) {
-	p, notFound := in.find(v) // before the check for a replay: see changeInstance
-	if old, err := v.ReplayedResult(ctx); old != nil || err != nil {
-		return nil, err
-	}
-	if notFound != nil {
-		return nil, notFound
-	}
-	_, err := v.Propose(ctx, &state.DeleteProject{ID: p.ID})
-	return nil, err
+	p, notFound := in.Find(v)
+	return nil, v.ProposeDeletion(ctx, notFound, func() state.Command { return &state.DeleteProject{ID: p.ID} })
 }
 
-func projectStats(_ context.Context, v *api.View, in *projectInput) (*model.ProjectStats, error) {
-	p, err := in.find(v)
-	if err != nil {
-		return nil, err
-	}
+func projectStats(_ context.Context, v *api.View, p *model.Project, _ *projectInput) (*model.ProjectStats, error) {
 	return v.ProjectStats(p), nil
 }

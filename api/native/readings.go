@@ -12,23 +12,18 @@ import (
 	"berth/model"
 )
 
-type listReadingsInput struct {
-	api.Paging
-	Node string `query:"node" doc:"id or host name"`
-}
-
 // readingTimeout limits the wait for a node, whose GPU driver may hang.
 const readingTimeout = 5 * time.Second
 
 // listReadings asks the nodes, since measurements aren't part of the state. Without a node in
 // the query, nodes that don't respond are left out.
-func listReadings(ctx context.Context, v *api.View, in *listReadingsInput) (*api.PageResponse[gpu.Reading], error) {
+func listReadings(ctx context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[gpu.Reading], error) {
 	nodes, err := v.SelectNodes(in.Node)
 	if err != nil {
 		return nil, err
 	}
 	var ids []string
-	for n := range nodes {
+	for _, n := range nodes {
 		ids = append(ids, n.ID)
 	}
 	var readings []*gpu.Reading
@@ -81,11 +76,7 @@ func askNodes[T any](ctx context.Context, v *api.View, nodes []string, timeout t
 }
 
 // getDeviceReadings returns the last hour from the memory of the GPU's node.
-func getDeviceReadings(ctx context.Context, v *api.View, in *deviceInput) (*model.ReadingHistory, error) {
-	d, err := findDevice(v, in.UUID)
-	if err != nil {
-		return nil, err
-	}
+func getDeviceReadings(ctx context.Context, v *api.View, d *gpu.Device, _ *deviceInput) (*model.ReadingHistory, error) {
 	return readingHistory(ctx, v, d.Node, d.UUID)
 }
 
@@ -112,7 +103,7 @@ type runReadingsInput struct {
 
 func registerReadings(r *api.Router) {
 	api.AddObject(r, "GET /runs/readings", "list-run-readings", "List what the running instances of a workspace (* for all workspaces) use now", listRunReadings)
-	api.AddObject(r, "GET /instances/{id}/readings", "get-instance-readings", "Get what the current run of an instance has used in the last hour", getInstanceReadings)
+	api.AddObject(r, "GET /instances/{id}/readings", "get-instance-readings", "Get what the current run of an instance has used in the last hour", api.WithTarget(getInstanceReadings))
 }
 
 // listRunReadings returns all readings at once, so that a page can show them next to its list of
@@ -150,11 +141,7 @@ func hasContainer(run *model.Run) bool {
 type runOnNode struct{ run, node string }
 
 // getInstanceReadings returns the last hour from the memory of the run's node.
-func getInstanceReadings(ctx context.Context, v *api.View, in *instanceInput) (*model.ReadingHistory, error) {
-	inst, err := v.FindInstance(in.ID, in.Ref())
-	if err != nil {
-		return nil, err
-	}
+func getInstanceReadings(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.ReadingHistory, error) {
 	run := v.Run(inst.Run)
 	if !hasContainer(run) {
 		return &model.ReadingHistory{Times: []int64{}, Values: model.ReadingSeries{}}, nil

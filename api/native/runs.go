@@ -19,8 +19,7 @@ type listRunsInput struct {
 }
 
 type instanceRunsInput struct {
-	api.Target
-	api.Scope
+	InstanceTarget
 	api.Paging
 }
 
@@ -32,7 +31,7 @@ type runInput struct {
 func registerRuns(r *api.Router) {
 	api.AddRoute(r, "GET /runs", "list-runs", "List the runs of a workspace (* for all workspaces), oldest first", listRuns)
 	api.AddObject(r, "GET /runs/{id}", "get-run", "Get a run", getRun)
-	api.AddRoute(r, "GET /instances/{id}/runs", "list-instance-runs", "List the runs of an instance, oldest first", listInstanceRuns)
+	api.AddRoute(r, "GET /instances/{id}/runs", "list-instance-runs", "List the runs of an instance, oldest first", api.WithTarget(listInstanceRuns))
 }
 
 func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageResponse[model.Run], error) {
@@ -79,11 +78,7 @@ func getRun(_ context.Context, v *api.View, in *runInput) (*model.Run, error) {
 	return presentRun(v, run), nil
 }
 
-func listInstanceRuns(_ context.Context, v *api.View, in *instanceRunsInput) (*api.PageResponse[model.Run], error) {
-	inst, err := v.FindInstance(in.ID, in.Ref())
-	if err != nil {
-		return nil, err
-	}
+func listInstanceRuns(_ context.Context, v *api.View, inst *model.Instance, in *instanceRunsInput) (*api.PageResponse[model.Run], error) {
 	return paginateRuns(v, "runs of "+inst.ID, &in.Paging, v.InstanceRuns(inst.ID))
 }
 

@@ -8,45 +8,32 @@ import (
 	"berth/state"
 )
 
-type listSecretsInput struct {
-	api.Target
-	api.Paging
-}
-
 type setSecretInput struct {
-	api.Target
+	api.WorkspaceTarget
 	Name string `path:"name"`
 	Body model.SetSecretRequest
 }
 
 type removeSecretInput struct {
-	api.Target
+	api.WorkspaceTarget
 	Name   string `path:"name"`
 	Shared bool   `query:"shared" doc:"delete the secret of the workspace instead of the caller's secret"`
 }
 
 func registerSecrets(r *api.Router) {
-	api.AddRoute(r, "GET /workspaces/{id}/secrets", "list-secrets", "List the secrets of a workspace, then those of the caller, without their values", listSecrets)
-	api.AddObject(r, "PUT /workspaces/{id}/secrets/{name}", "set-secret", "Create or replace a secret. Containers get the value at their next start", setSecret)
-	api.AddRoute(r, "DELETE /workspaces/{id}/secrets/{name}", "remove-secret", "Delete a secret. Instances that need it can't start any more", removeSecret)
+	api.AddRoute(r, "GET /workspaces/{id}/secrets", "list-secrets", "List the secrets of a workspace, then those of the caller, without their values", api.WithTarget(listSecrets))
+	api.AddObject(r, "PUT /workspaces/{id}/secrets/{name}", "set-secret", "Create or replace a secret. Containers get the value at their next start", api.WithTarget(setSecret))
+	api.AddRoute(r, "DELETE /workspaces/{id}/secrets/{name}", "remove-secret", "Delete a secret. Instances that need it can't start any more", api.WithTarget(removeSecret))
 }
 
-func listSecrets(_ context.Context, v *api.View, in *listSecretsInput) (*api.PageResponse[model.NamedSecret], error) {
-	w, err := v.FindWorkspace(in.ID)
-	if err != nil {
-		return nil, err
-	}
+func listSecrets(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.NamedSecret], error) {
 	return api.Paginate(v, "secrets of "+w.ID, &in.Paging, v.Secrets(w.ID, v.Caller.User),
 		func(s *model.NamedSecret) string { return s.Owner + "\x00" + s.Name })
 }
 
 // setSecret encrypts the value. No response and no log entry contains the value in clear.
-func setSecret(ctx context.Context, v *api.View, in *setSecretInput) (*model.NamedSecret, error) {
+func setSecret(ctx context.Context, v *api.View, w *model.Workspace, in *setSecretInput) (*model.NamedSecret, error) {
 	if err := model.ValidateSecretValue(in.Body.Value); err != nil {
-		return nil, err
-	}
-	w, err := v.FindWorkspace(in.ID)
-	if err != nil {
 		return nil, err
 	}
 	sealed, err := v.Service.Cluster.Seal(model.NewSecret(in.Body.Value))
@@ -65,11 +52,7 @@ func setSecret(ctx context.Context, v *api.View, in *setSecretInput) (*model.Nam
 	return answer, nil
 }
 
-func removeSecret(ctx context.Context, v *api.View, in *removeSecretInput) (*struct{}, error) {
-	w, err := v.FindWorkspace(in.ID)
-	if err != nil {
-		return nil, err
-	}
-	_, err = v.Propose(ctx, &state.RemoveSecret{Workspace: w.ID, Name: in.Name, Shared: in.Shared})
+func removeSecret(ctx context.Context, v *api.View, w *model.Workspace, in *removeSecretInput) (*struct{}, error) {
+	_, err := v.Propose(ctx, &state.RemoveSecret{Workspace: w.ID, Name: in.Name, Shared: in.Shared})
 	return nil, err
 }

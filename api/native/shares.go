@@ -2,7 +2,6 @@ package native
 
 import (
 	"context"
-	"iter"
 	"slices"
 	"strings"
 
@@ -14,46 +13,38 @@ func registerShares(r *api.Router) {
 	api.AddRoute(r, "GET /shares", "list-shares", "List the shares on the nodes that the caller's workspaces may use", listShares)
 }
 
-type listSharesInput struct {
-	api.Paging
-	Node string `query:"node" doc:"id or host name"`
-}
-
-func listShares(_ context.Context, v *api.View, in *listSharesInput) (*api.PageResponse[model.ShareOnNode], error) {
+func listShares(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[model.ShareOnNode], error) {
 	nodes, err := v.SelectNodes(in.Node)
 	if err != nil {
 		return nil, err
 	}
-	return api.Paginate(v, "shares", &in.Paging, sharesOn(v, nodes), shareKey)
+	return api.Paginate(v, "shares", &in.Paging, slices.Values(sharesOn(v, nodes)), shareKey)
 }
 
 func shareKey(s *model.ShareOnNode) string { return s.Node + " " + s.Name }
 
 // sharesOn returns the shares on some nodes, in the order of shareKey. Unless the caller is a cluster admin,
 // the result has only the shares that a workspace of the caller may use, without paths.
-func sharesOn(v *api.View, nodes iter.Seq[*model.Node]) iter.Seq[*model.ShareOnNode] {
+func sharesOn(v *api.View, nodes []*model.Node) (shares []*model.ShareOnNode) {
 	workspaces := slices.Collect(v.VisibleWorkspaces())
-	return func(yield func(*model.ShareOnNode) bool) {
-		for n := range nodes {
-			shares := slices.SortedFunc(slices.Values(n.Shares), func(x, y model.Share) int { return strings.Compare(x.Name, y.Name) })
-			for _, s := range shares {
-				if !v.IsClusterAdmin() {
-					if len(s.Workspaces) > 0 && !slices.ContainsFunc(workspaces, s.Allows) {
-						continue
-					}
-					s.Path, s.Workspaces = "", nil
+	for _, n := range nodes {
+		for _, s := range n.Shares {
+			if !v.IsClusterAdmin() {
+				if len(s.Workspaces) > 0 && !slices.ContainsFunc(workspaces, s.Allows) {
+					continue
 				}
-				if !yield(&model.ShareOnNode{Node: n.ID, NodeName: n.Name, Share: s}) {
-					return
-				}
+				s.Path, s.Workspaces = "", nil
 			}
+			shares = append(shares, &model.ShareOnNode{Node: n.ID, NodeName: n.Name, Share: s})
 		}
 	}
+	slices.SortFunc(shares, func(x, y *model.ShareOnNode) int { return strings.Compare(shareKey(x), shareKey(y)) })
+	return shares
 }
 
 // warnAboutShares adds a warning for each share that no run can use.
 func warnAboutShares(v *api.View, s *model.Overview) {
-	for share := range sharesOn(v, v.Nodes()) {
+	for _, share := range sharesOn(v, slices.Collect(v.Nodes())) {
 		if share.Problem != "" {
 			about := model.StatusWarning{Severity: model.SeverityError, Kind: "share", ID: share.Name, Name: share.Name, Command: "berth share ls"}
 			warn(s, about, "share %s of node %s is unavailable: %s", share.Name, share.NodeName, share.Problem)

@@ -14,37 +14,28 @@ import (
 	"berth/state"
 )
 
-type listSSHKeysInput struct {
-	api.Target
-	api.Paging
-}
-
 type addSSHKeyInput struct {
-	api.Target
+	api.WorkspaceTarget
 	Body model.AddSSHKeyRequest
 }
 
 type removeSSHKeyInput struct {
-	api.Target
+	api.WorkspaceTarget
 	Key string `path:"key" doc:"id or name"`
 }
 
 func registerSSHKeys(r *api.Router) {
-	api.AddRoute(r, "GET /workspaces/{id}/ssh-keys", "list-ssh-keys", "List the SSH keys of the caller in a workspace, the oldest first", listSSHKeys)
-	api.AddObject(r, "POST /workspaces/{id}/ssh-keys", "add-ssh-key", "Store an SSH key. It opens the caller's instances in the workspace, also running ones", addSSHKey, api.ReturnCreated)
+	api.AddRoute(r, "GET /workspaces/{id}/ssh-keys", "list-ssh-keys", "List the SSH keys of the caller in a workspace, the oldest first", api.WithTarget(listSSHKeys))
+	api.AddObject(r, "POST /workspaces/{id}/ssh-keys", "add-ssh-key", "Store an SSH key. It opens the caller's instances in the workspace, also running ones", api.WithTarget(addSSHKey), api.ReturnCreated)
 	api.AddRoute(r, "DELETE /workspaces/{id}/ssh-keys/{key}", "remove-ssh-key", "Delete an SSH key, and end its connections through the SSH gateway", removeSSHKey)
 }
 
-func listSSHKeys(_ context.Context, v *api.View, in *listSSHKeysInput) (*api.PageResponse[model.SSHKey], error) {
-	w, err := v.FindWorkspace(in.ID)
-	if err != nil {
-		return nil, err
-	}
+func listSSHKeys(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.SSHKey], error) {
 	return api.Paginate(v, "SSH keys of "+w.ID, &in.Paging, slices.Values(SSHKeys(v, w.ID)), func(k *model.SSHKey) string { return k.ID })
 }
 
-func addSSHKey(ctx context.Context, v *api.View, in *addSSHKeyInput) (*model.SSHKey, error) {
-	return AddSSHKey(ctx, v, in.ID, &in.Body)
+func addSSHKey(ctx context.Context, v *api.View, w *model.Workspace, in *addSSHKeyInput) (*model.SSHKey, error) {
+	return AddSSHKey(ctx, v, w, &in.Body)
 }
 
 func removeSSHKey(ctx context.Context, v *api.View, in *removeSSHKeyInput) (*struct{}, error) {
@@ -62,12 +53,8 @@ func SSHKeys(v *api.View, workspaceID string) (keys []*model.SSHKey) {
 }
 
 // AddSSHKey stores an SSH key of the caller in a workspace.
-func AddSSHKey(ctx context.Context, v *api.View, workspaceRef string, r *model.AddSSHKeyRequest) (*model.SSHKey, error) {
+func AddSSHKey(ctx context.Context, v *api.View, w *model.Workspace, r *model.AddSSHKeyRequest) (*model.SSHKey, error) {
 	key, comment, err := parsePublicKey(r.PublicKey)
-	if err != nil {
-		return nil, err
-	}
-	w, err := v.FindWorkspace(workspaceRef)
 	if err != nil {
 		return nil, err
 	}

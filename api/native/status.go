@@ -3,7 +3,6 @@ package native
 import (
 	"cmp"
 	"context"
-	"iter"
 	"slices"
 	"time"
 
@@ -39,7 +38,7 @@ func getStatus(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Overv
 		shown := v.DescribeNode(n)
 		countNode(s, shown)
 		warnAboutNode(s, shown)
-		warnAboutNewServer(v, s, n, v.Now())
+		warnAboutNewServer(v, s, n)
 		warnAboutDevices(s, n, v.NodeDevices(n.ID))
 	}
 	for d := range v.Devices() {
@@ -49,7 +48,7 @@ func getStatus(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Overv
 	warnAboutShares(v, s)
 	for w := range v.VisibleWorkspaces() {
 		s.Workspaces++
-		warnAboutWorkspace(v, s, w, v.Now())
+		warnAboutWorkspace(v, s, w)
 		for inst := range v.Instances(w.ID, "") {
 			s.Instances[string(inst.Status)]++
 		}
@@ -57,7 +56,7 @@ func getStatus(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Overv
 			s.Runs[string(run.Phase)]++
 		}
 	}
-	s.EndingSoon = endingSoon(v, v.VisibleWorkspaces())
+	s.EndingSoon = endingSoon(v)
 	s.LongestWaiting = longestWaiting(v)
 	warnAboutPrices(v, s)
 	return s, nil
@@ -102,9 +101,9 @@ func longestWaiting(v *api.View) *model.WaitingRun {
 const maxEndings = 20
 
 // endingSoon returns the instances that end soon, the earliest first.
-func endingSoon(v *api.View, workspaces iter.Seq[*model.Workspace]) []model.ExpiringObject {
+func endingSoon(v *api.View) []model.ExpiringObject {
 	var all []model.ExpiringObject
-	for w := range workspaces {
+	for w := range v.VisibleWorkspaces() {
 		for inst := range v.Instances(w.ID, "") {
 			for _, warning := range warnings(v, inst) {
 				all = append(all, model.ExpiringObject{Workspace: w.ID, Instance: inst.ID, Name: inst.Name, Run: inst.Run, Warning: warning})

@@ -55,8 +55,8 @@ const newServerTime = 24 * time.Hour
 
 // warnAboutNewServer tells cluster admins that a server has joined. A stranger with a stolen join token could do that
 // too, and then read all secrets of the cluster.
-func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node, now time.Time) {
-	if n.Role != model.NodeServer || n.JoinedFrom == "" || now.Sub(n.CreatedAt) >= newServerTime || !v.IsClusterAdmin() {
+func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
+	if n.Role != model.NodeServer || n.JoinedFrom == "" || v.Now().Sub(n.CreatedAt) >= newServerTime || !v.IsClusterAdmin() {
 		return
 	}
 	about := model.StatusWarning{Severity: model.SeverityInfo, Kind: "node", ID: n.ID, Name: n.Name, Command: "berth cluster token ls"}
@@ -106,19 +106,19 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 }
 
 // warnAboutWorkspace adds warnings about the kill switch, and about limits without an effect.
-func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace, now time.Time) {
+func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 	about := model.StatusWarning{Severity: model.SeverityWarning, Kind: "workspace", ID: w.ID, Name: w.Slug}
 	if w.KillSwitch && !w.IsArchived() {
 		killSwitch := about
 		killSwitch.Command = "berth workspace kill-switch off " + w.Slug
 		warn(s, killSwitch, "the kill switch of workspace %s is on, so no run starts there. To turn it off: %s", w.Slug, killSwitch.Command)
 	}
-	if n := v.Money(now).Denials(w.ID, model.DayOf(now))[model.CodeCostTooHigh]; n > 0 && v.CanManage(w.ID) {
+	if n := v.Money(v.Now()).Denials(w.ID, model.DayOf(v.Now()))[model.CodeCostTooHigh]; n > 0 && v.CanManage(w.ID) {
 		refused := about
 		refused.Command = "berth events"
 		warn(s, refused, "workspace %s: costs of external runs that were refused today, because they were too high: %d. To see who has reported them: %s", w.Slug, n, refused.Command)
 	}
-	for _, gap := range v.Money(now).LimitGaps(w.ID) {
+	for _, gap := range v.Money(v.Now()).LimitGaps(w.ID) {
 		warn(s, about, "workspace %s: %s", w.Slug, gap)
 	}
 }

@@ -17,10 +17,10 @@ import (
 
 // instanceFiles says where the files of an instance are: in its running container, or on its disk.
 type instanceFiles struct {
-	owned string // id of the instance or volume whose owner may copy the files
-	agent model.NodeService
-	run   string
-	disk  *model.StoredDisk // nil: the container of the run is running
+	objectID string // id of the instance or volume whose owner may copy the files
+	agent    model.NodeService
+	run      string
+	disk     *model.StoredDisk // nil: the container of the run is running
 }
 
 // open returns the id of the container from which the agent copies the files. If the run has no container,
@@ -51,7 +51,7 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 	if err != nil {
 		return nil, err
 	}
-	return &instanceFiles{owned: inst.ID, agent: agent, run: run.ID}, nil
+	return &instanceFiles{objectID: inst.ID, agent: agent, run: run.ID}, nil
 }
 
 // maxStopWait is longer than the usual grace period of a process.
@@ -124,7 +124,7 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run, results
 	if err != nil {
 		return nil, err
 	}
-	return &instanceFiles{owned: volume.ID, agent: agent, run: last.ID, disk: &model.StoredDisk{
+	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID, disk: &model.StoredDisk{
 		Volume: volume.ID, SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, Owner: volume.Owner, LimitOwner: v.LimitOwner(volume.Workspace),
 		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: results,
 	}}, nil
@@ -170,7 +170,7 @@ func findResults(v *api.View, id string) (*instanceFiles, error) {
 		return nil, model.Errorf(model.CodeConflict, "run %s has no results yet, it is %s", run.ID, run.Phase)
 	}
 	agent, err := v.Service.Cluster.Node(run.Node)
-	return &instanceFiles{owned: volume.ID, agent: agent, run: run.ID}, err
+	return &instanceFiles{objectID: volume.ID, agent: agent, run: run.ID}, err
 }
 
 // checkOutputRetained fails when the output of a run was deleted after its retention time.

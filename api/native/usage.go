@@ -34,17 +34,13 @@ type ledgerInput struct {
 }
 
 func registerUsage(r *api.Router) {
-	api.AddObject(r, "GET /workspaces/{id}/usage", "get-workspace-usage", "Get the usage of each limit of a workspace", getWorkspaceUsage)
+	api.AddObject(r, "GET /workspaces/{id}/usage", "get-workspace-usage", "Get the usage of each limit of a workspace", api.WithTarget(getWorkspaceUsage))
 	api.AddObject(r, "GET /usage", "get-usage", "Sum up the ledger of a workspace or of all workspaces", getUsage)
 	api.AddRoute(r, "GET /ledger", "export-ledger", "Export the cost of each run on each day, as one JSON object per line. Entries that aren't final may still rise", exportLedger,
 		api.ReturnStream(api.NDJSON, api.SchemaOf[model.LedgerEntry](r)))
 }
 
-func getWorkspaceUsage(_ context.Context, v *api.View, in *workspaceInput) (*model.WorkspaceUsage, error) {
-	w, err := v.FindWorkspace(in.ID)
-	if err != nil {
-		return nil, err
-	}
+func getWorkspaceUsage(_ context.Context, v *api.View, w *model.Workspace, _ *workspaceInput) (*model.WorkspaceUsage, error) {
 	return v.Money(v.Now()).WorkspaceUsage(w.ID), nil
 }
 
@@ -53,7 +49,7 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 	if err != nil {
 		return nil, err
 	}
-	report := &model.UsageReport{By: []string{}, Items: []model.UsageRow{}}
+	report := &model.UsageReport{By: []string{}, Items: []model.UsageRow{}, Since: api.NilIfZero(q.Since), Until: api.NilIfZero(q.Until)}
 	for _, by := range in.By {
 		if slices.Contains(report.By, by) {
 			return nil, model.InvalidField("by", "%s is named twice", by)
@@ -65,12 +61,6 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 	}
 	q.By = report.By
 	report.Items = append(report.Items, v.Money(v.At()).Usage(q)...)
-	if q.Since != 0 {
-		report.Since = &q.Since
-	}
-	if q.Until != 0 {
-		report.Until = &q.Until
-	}
 	return report, nil
 }
 

@@ -20,6 +20,11 @@ type VolumeTarget struct {
 	api.Scope
 }
 
+// Find returns the volume for a request that changes it: a name selects a detached volume first.
+func (t VolumeTarget) Find(v *api.View) (*model.Volume, error) {
+	return findVolume(v, t.ID, t.Ref(), true)
+}
+
 type volumeInput struct {
 	VolumeTarget
 	api.ReadOptions
@@ -33,8 +38,8 @@ type keepVolumeInput struct {
 func registerVolumes(r *api.Router) {
 	api.AddRoute(r, "GET /volumes", "list-volumes", "List the volumes of a workspace (* for all workspaces), oldest first", listVolumes)
 	api.AddObject(r, "GET /volumes/{id}", "get-volume", "Get a volume", getVolume)
-	api.AddObject(r, "POST /volumes/{id}/keep", "keep-volume", "Keep a detached volume longer than its storage policy says", keepVolume)
-	api.AddRoute(r, "DELETE /volumes/{id}", "remove-volume", "Delete a detached volume. Its id stays valid until the node has deleted the data", removeVolume)
+	api.AddObject(r, "POST /volumes/{id}/keep", "keep-volume", "Keep a detached volume longer than its storage policy says", api.WithTarget(keepVolume))
+	api.AddRoute(r, "DELETE /volumes/{id}", "remove-volume", "Delete a detached volume. Its id stays valid until the node has deleted the data", api.WithTarget(removeVolume))
 }
 
 func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.PageResponse[model.Volume], error) {
@@ -49,23 +54,15 @@ func getVolume(_ context.Context, v *api.View, in *volumeInput) (*model.Volume, 
 	return findVolume(v, in.ID, in.Ref(), false)
 }
 
-func keepVolume(ctx context.Context, v *api.View, in *keepVolumeInput) (*model.Volume, error) {
-	volume, err := findVolume(v, in.ID, in.Ref(), true)
-	if err != nil {
-		return nil, err
-	}
+func keepVolume(ctx context.Context, v *api.View, volume *model.Volume, in *keepVolumeInput) (*model.Volume, error) {
 	if _, err := v.Propose(ctx, &state.KeepVolume{ID: volume.ID, Policy: cmp.Or(in.Body.Policy, "retain")}); err != nil {
 		return nil, err
 	}
 	return findVolume(v, volume.ID, "", false)
 }
 
-func removeVolume(ctx context.Context, v *api.View, in *VolumeTarget) (*struct{}, error) {
-	volume, err := findVolume(v, in.ID, in.Ref(), true)
-	if err != nil {
-		return nil, err
-	}
-	_, err = v.Propose(ctx, &state.RemoveVolume{ID: volume.ID})
+func removeVolume(ctx context.Context, v *api.View, volume *model.Volume, _ *VolumeTarget) (*struct{}, error) {
+	_, err := v.Propose(ctx, &state.RemoveVolume{ID: volume.ID})
 	return nil, err
 }
 
@@ -116,7 +113,7 @@ func findVolumeToAttach(v *api.View, w *model.Workspace, ref string) (id string,
 	}
 	volume, err := findVolume(v, ref, w.ID, true)
 	if err != nil {
-		return "", model.InvalidField("volume", "%s", api.ProblemOf(err).Detail)
+		return "", asInvalidField("volume", err)
 	}
 	return volume.ID, nil
 }

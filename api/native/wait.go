@@ -10,8 +10,7 @@ import (
 )
 
 type waitInput struct {
-	api.Target
-	api.Scope
+	InstanceTarget
 	Phase   string `query:"phase" enum:"running,stopped,deleted" default:"running"`
 	Timeout string `query:"timeout" default:"60s" doc:"such as 60s; at most 10m"`
 	After   uint64 `query:"after" doc:"modify_index of the known version; the response comes as soon as the instance changes"`
@@ -33,16 +32,12 @@ func limitWait(ctx context.Context, v *api.View, timeout string) (context.Contex
 // waitForInstance is a long poll. It returns when the instance has reached the phase, when the
 // instance has changed since in.After, or after the timeout. An instance that can't reach the
 // phase by itself causes CodeConflict.
-func waitForInstance(ctx context.Context, v *api.View, in *waitInput) (*model.Instance, error) {
+func waitForInstance(ctx context.Context, v *api.View, inst *model.Instance, in *waitInput) (*model.Instance, error) {
 	ctx, cancel, err := limitWait(ctx, v, in.Timeout)
 	if err != nil {
 		return nil, err
 	}
 	defer cancel()
-	inst, err := v.FindInstance(in.ID, in.Ref())
-	if err != nil {
-		return nil, err
-	}
 	for {
 		done, err := checkPhase(inst, in.Phase)
 		if err != nil {

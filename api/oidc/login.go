@@ -89,7 +89,7 @@ func (l *Login) FinishLogin(ctx context.Context, f access.LoginFlow, code string
 	case err != nil:
 		return access.TokenClaims{}, err
 	case t.Nonce != f.Nonce:
-		return rejectToken("it belongs to another sign-in")
+		return access.TokenClaims{}, tokenError("it belongs to another sign-in")
 	}
 	return l.verifier.identityOf(t)
 }

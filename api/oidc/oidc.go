@@ -3,6 +3,7 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -36,11 +37,9 @@ type Config struct {
 type Verifier struct {
 	c    Config
 	http *http.Client
+	keys oidc.KeySet // of JWKSFile; nil: the issuer has the keys
 
-	mu   sync.Mutex
-	keys *oidc.IDTokenVerifier // nil: the issuer hasn't responded yet
-
-	// discovery is held during a request to the issuer. Tokens that known keys verify don't wait for the request.
+	// discovery is held during a request to the issuer. Tokens that the keys of JWKSFile verify don't wait for the request.
 	discovery sync.Mutex
 	provider  *oidc.Provider // configuration of the issuer; nil: not read yet
 }
@@ -60,52 +59,30 @@ func New(c Config) (*Verifier, error) {
 	case c.Audience == "":
 		return nil, errors.New("tokens need an audience: otherwise tokens for other programs of the issuer would be accepted")
 	}
-	if c.UserClaim == "" {
-		c.UserClaim = "sub"
-	}
+	c.UserClaim = cmp.Or(c.UserClaim, "sub")
 	v := &Verifier{c: c, http: &http.Client{Timeout: fetchTimeout}}
 	if c.JWKSFile != "" {
 		keys := &fileKeys{path: c.JWKSFile}
 		if _, err := keys.current(); err != nil {
 			return nil, err
 		}
-		v.keys = v.verifier(keys)
+		v.keys = keys
 	}
 	return v, nil
 }
 
-// verifier checks signatures and times. Verify compares issuer and audience itself, since its
+// verifier returns what checks signatures and times. verify compares issuer and audience itself, since its
 // errors say more.
-func (v *Verifier) verifier(keys oidc.KeySet) *oidc.IDTokenVerifier {
-	return oidc.NewVerifier(v.c.Issuer, keys, &oidc.Config{
-		SkipClientIDCheck: true, SkipIssuerCheck: true, SupportedSigningAlgs: algorithms, Now: v.c.Now,
-	})
-}
-
-// issuerKeys returns the known keys, or reads the issuer's configuration to find the keys.
-func (v *Verifier) issuerKeys(ctx context.Context) (*oidc.IDTokenVerifier, error) {
-	v.mu.Lock()
-	keys := v.keys
-	v.mu.Unlock()
-	if keys != nil {
-		return keys, nil
+func (v *Verifier) verifier(ctx context.Context) (*oidc.IDTokenVerifier, error) {
+	config := &oidc.Config{SkipClientIDCheck: true, SkipIssuerCheck: true, SupportedSigningAlgs: algorithms, Now: v.c.Now}
+	if v.keys != nil {
+		return oidc.NewVerifier(v.c.Issuer, v.keys, config), nil
 	}
 	provider, err := v.discover(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var found struct {
-		Keys string `json:"jwks_uri"`
-	}
-	if err := provider.Claims(&found); err != nil {
-		return nil, issuerError(v.c.Issuer, err)
-	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.keys == nil {
-		v.keys = v.verifier(oidc.NewRemoteKeySet(v.clientContext(ctx), found.Keys))
-	}
-	return v.keys, nil
+	return provider.Verifier(config), nil // the provider caches its keys
 }
 
 // discover returns the issuer's configuration, which is read once.
@@ -115,17 +92,12 @@ func (v *Verifier) discover(ctx context.Context) (*oidc.Provider, error) {
 	if v.provider != nil {
 		return v.provider, nil
 	}
-	provider, err := oidc.NewProvider(v.clientContext(ctx), v.c.Issuer)
+	provider, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), v.http), v.c.Issuer)
 	if err != nil {
 		return nil, issuerError(v.c.Issuer, err)
 	}
 	v.provider = provider
 	return provider, nil
-}
-
-// clientContext returns a context for objects that are used after the first request has ended.
-func (v *Verifier) clientContext(ctx context.Context) context.Context {
-	return oidc.ClientContext(context.WithoutCancel(ctx), v.http)
 }
 
 func issuerError(issuer string, err error) error {
@@ -144,11 +116,11 @@ func (v *Verifier) Verify(ctx context.Context, token string) (access.TokenClaims
 
 // verify checks signature, times, issuer and audience of a token.
 func (v *Verifier) verify(ctx context.Context, token, audience string) (*oidc.IDToken, error) {
-	keys, err := v.issuerKeys(ctx)
+	verifier, err := v.verifier(ctx)
 	if err != nil {
 		return nil, err
 	}
-	t, err := keys.Verify(ctx, token)
+	t, err := verifier.Verify(ctx, token)
 	var expired *oidc.TokenExpiredError
 	switch {
 	case errors.As(err, &expired):
@@ -165,54 +137,45 @@ func (v *Verifier) verify(ctx context.Context, token, audience string) (*oidc.ID
 	return t, nil
 }
 
-func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
-	var claims map[string]any
-	if err := t.Claims(&claims); err != nil {
-		return rejectToken("its claims can't be read: %v", err)
-	}
-	who, err := v.identity(claims)
-	who.ExpiresAt = t.Expiry
-	return who, err
-}
-
 func tokenError(format string, args ...any) error {
 	return model.Errorf(model.CodeUnauthorized, "the token is invalid: "+format, args...)
 }
 
-func rejectToken(format string, args ...any) (access.TokenClaims, error) {
-	return access.TokenClaims{}, tokenError(format, args...)
-}
-
-func (v *Verifier) identity(claims map[string]any) (access.TokenClaims, error) {
+// identityOf reads the user and the user's rights from a verified token.
+func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
+	var claims map[string]any
+	if err := t.Claims(&claims); err != nil {
+		return access.TokenClaims{}, tokenError("its claims can't be read: %v", err)
+	}
 	user := claimStrings(claims[v.c.UserClaim])
 	if len(user) != 1 || user[0] == "" {
-		return rejectToken("the claim %s (auth.user_claim), which names the user, is missing", v.c.UserClaim)
+		return access.TokenClaims{}, tokenError("the claim %s (auth.user_claim), which names the user, is missing", v.c.UserClaim)
 	}
 	if verified := claims["email_verified"]; v.c.UserClaim == "email" && (verified == false || verified == "false") { // some providers send a text
-		return rejectToken("the provider hasn't checked the address %s", user[0]) // anyone can enter an unverified address
+		return access.TokenClaims{}, tokenError("the provider hasn't checked the address %s", user[0]) // anyone can enter an unverified address
 	}
-	who := access.TokenClaims{User: user[0]}
+	identity := access.TokenClaims{User: user[0], ExpiresAt: t.Expiry}
 	roles := claimStrings(claims[v.c.RoleClaim])
 	if v.c.AdminRole != "" && slices.Contains(roles, v.c.AdminRole) {
-		who.Admin = true
-		return who, nil
+		identity.Admin = true
+		return identity, nil
 	}
 	if v.c.WorkspaceClaim == "" {
-		return who, nil
+		return identity, nil
 	}
 	// A token without this claim would give access to all workspaces of the user.
 	named := claimStrings(claims[v.c.WorkspaceClaim])
 	if len(named) != 1 || named[0] == "" {
-		return rejectToken("the claim %s (auth.workspace_claim), which names the workspace, is missing", v.c.WorkspaceClaim)
+		return access.TokenClaims{}, tokenError("the claim %s (auth.workspace_claim), which names the workspace, is missing", v.c.WorkspaceClaim)
 	}
-	who.Workspace = named[0]
+	identity.Workspace = named[0]
 	for _, role := range []model.Role{model.RoleOwner, model.RoleAdmin, model.RoleMember} {
 		if slices.Contains(roles, string(role)) {
-			who.Role = role
+			identity.Role = role
 			break
 		}
 	}
-	return who, nil
+	return identity, nil
 }
 
 // claimStrings returns the texts of a claim that is a text or a list.

@@ -49,7 +49,7 @@ func TestTokensDontWaitForSignIns(t *testing.T) {
 		t.Fatal(err)
 	}
 	v.http.Timeout = 0
-	v.keys = v.verifier(&oidc.StaticKeySet{})
+	v.keys = &oidc.StaticKeySet{}
 	login, err := NewLogin(v, LoginConfig{ClientID: "berth"})
 	if err != nil {
 		t.Fatal(err)

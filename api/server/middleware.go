@@ -27,15 +27,15 @@ import (
 const bodyTimeout = 30 * time.Second
 
 // withRequest wraps a mux. The wrapper authenticates the caller, limits the rate and the body,
-// writes the log, and responds with a problem to unknown paths.
-func (a *API) withRequest(mux *http.ServeMux, unknown string) http.Handler {
+// writes the log, and responds to unknown paths with a problem whose message ends in unknownPath.
+func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		req := &api.Request{ID: requestID(r), Method: r.Method, Path: r.URL.EscapedPath(), Dialect: a.DialectOf(r.URL.Path),
 			IsFromBrowser: r.Header.Get("Sec-Fetch-Site") != ""}
 		r = r.WithContext(api.WithRequest(a.Gate.Authenticate(r), req))
 		w.Header().Set("X-Request-Id", req.ID)
-		_, unknownCaller := access.PrincipalOf(r.Context())
-		if unknownCaller != nil && r.ContentLength != 0 && r.ProtoMajor == 1 {
+		_, callerErr := access.PrincipalOf(r.Context())
+		if callerErr != nil && r.ContentLength != 0 && r.ProtoMajor == 1 {
 			w.Header().Set("Connection", "close") // else http.Server would read the body before it answers
 		}
 		recorder := &statusRecorder{ResponseWriter: w}
@@ -53,12 +53,12 @@ func (a *API) withRequest(mux *http.ServeMux, unknown string) http.Handler {
 			req.Dialect != nil && slices.Contains(req.Dialect.Streams, routeOf(pattern))
 		recorder.done = a.Observe(routeOf(pattern), r.Method, isStream)
 		needsCaller := a.Cluster != nil && (req.Dialect != nil || strings.HasPrefix(routeOf(pattern), api.BasePath))
-		if needsCaller && unknownCaller != nil { // the body isn't read, and validation errors aren't shown
-			api.WriteError(recorder, r, unknownCaller)
+		if needsCaller && callerErr != nil { // the body isn't read, and validation errors aren't shown
+			api.WriteError(recorder, r, callerErr)
 			return
 		}
 		if pattern == "" {
-			api.WriteError(recorder, r, unknownRouteProblem(mux, recorder, r, unknown))
+			api.WriteError(recorder, r, unknownRouteProblem(mux, recorder, r, unknownPath))
 			return
 		}
 		if !a.IsStreamed(pattern) {
@@ -154,16 +154,12 @@ func (o *statusRecorder) reportDone() {
 }
 
 func (o *statusRecorder) WriteHeader(status int) {
-	if o.status == 0 {
-		o.status = status
-	}
+	o.status = cmp.Or(o.status, status)
 	o.ResponseWriter.WriteHeader(status)
 }
 
 func (o *statusRecorder) Write(p []byte) (int, error) {
-	if o.status == 0 {
-		o.status = http.StatusOK
-	}
+	o.status = cmp.Or(o.status, http.StatusOK)
 	return o.ResponseWriter.Write(p)
 }
 
@@ -171,14 +167,14 @@ func (o *statusRecorder) Write(p []byte) (int, error) {
 func (o *statusRecorder) Unwrap() http.ResponseWriter { return o.ResponseWriter }
 
 // unknownRouteProblem returns status 405 when the path exists for other methods, otherwise 404.
-func unknownRouteProblem(mux *http.ServeMux, w http.ResponseWriter, r *http.Request, unknown string) *api.Problem {
+func unknownRouteProblem(mux *http.ServeMux, w http.ResponseWriter, r *http.Request, unknownPath string) *api.Problem {
 	probe := &headerRecorder{header: http.Header{}}
 	mux.ServeHTTP(probe, r)
 	if probe.status != http.StatusMethodNotAllowed {
-		if f := api.RequestOf(r.Context()).Dialect; f != nil {
-			unknown = cmp.Or(f.UnknownPath, "there is no such path: GET "+f.DocumentPath()+" lists them")
+		if d := api.RequestOf(r.Context()).Dialect; d != nil {
+			unknownPath = cmp.Or(d.UnknownPath, "there is no such path: GET "+d.DocumentPath()+" lists them")
 		}
-		return api.NewProblem(http.StatusNotFound, model.CodeNotFound, r.URL.Path+": "+unknown, nil)
+		return api.NewProblem(http.StatusNotFound, model.CodeNotFound, r.URL.Path+": "+unknownPath, nil)
 	}
 	allow := probe.header.Get("Allow")
 	w.Header().Set("Allow", allow)
@@ -198,8 +194,7 @@ func (d *headerRecorder) WriteHeader(status int)      { d.status = status }
 // requestID accepts the client's id when the id is short and printable.
 func requestID(r *http.Request) string {
 	header := r.Header.Get("X-Request-Id")
-	isValid := header != "" && len(header) <= 128 && strings.IndexFunc(header, func(c rune) bool { return c <= ' ' || c > '~' }) < 0
-	if isValid {
+	if header != "" && len(header) <= 128 && !strings.ContainsFunc(header, func(c rune) bool { return c <= ' ' || c > '~' }) {
 		return header
 	}
 	return api.NewID()
@@ -242,12 +237,12 @@ func newIdempotencyKey(r *http.Request, body []byte) (*state.IdempotencyKey, err
 	if len(header) > 255 {
 		return nil, model.InvalidField("Idempotency-Key", "%d bytes; at most 255", len(header))
 	}
-	who, err := access.PrincipalOf(r.Context())
+	caller, err := access.PrincipalOf(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	scope := sha256.New()
-	for _, part := range []string{who.User, who.Workspace, r.Method, r.URL.Path, header} {
+	for _, part := range []string{caller.User, caller.Workspace, r.Method, r.URL.Path, header} {
 		// None of the parts can contain a zero byte.
 		_, _ = io.WriteString(scope, part+"\x00")
 	}

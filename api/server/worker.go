@@ -48,28 +48,28 @@ var localPaths = map[string]bool{"/livez": true, "/readyz": true, "/version": tr
 var errNotAPI = errors.New("the server has no API yet, or runs an older version")
 
 // maxForwarded is the largest number of requests that a worker forwards at a time. The session
-// with a server has places for twice as many, so that the worker's own requests never wait.
+// with a server allows twice as many streams, so that the worker's own requests never wait.
 const maxForwarded = 512
 
 // proxyToServer passes requests with an API key from a worker to a server. The worker's own
 // identity isn't passed on: a local user of a worker has no rights in the cluster.
 func (a *API) proxyToServer() http.Handler {
-	places := make(chan struct{}, maxForwarded)
+	slots := make(chan struct{}, maxForwarded)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		req := &api.Request{ID: requestID(r), Dialect: a.DialectOf(r.URL.Path)}
 		ctx, stop := a.WithShutdown(api.WithRequest(r.Context(), req), "")
 		defer stop()
 		select {
-		case places <- struct{}{}:
-			defer func() { <-places }()
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
 		default:
 			w.Header().Set("X-Request-Id", req.ID)
-			api.WriteError(w, r.WithContext(ctx), api.ProblemOf(model.Errorf(model.CodeTooManyRequests,
-				"this worker forwards %d requests to servers already: end some (event streams, logs, port-forwards), or use the address of a server", maxForwarded)))
+			api.WriteError(w, r.WithContext(ctx), model.Errorf(model.CodeTooManyRequests,
+				"this worker forwards %d requests to servers already: end some (event streams, logs, port-forwards), or use the address of a server", maxForwarded))
 			return
 		}
-		caller := connlimit.FromContext(r.Context())
-		caller.SetClient("callers with an API key") // until the server refuses the key
+		conn := connlimit.FromContext(r.Context())
+		conn.SetClient("callers with an API key") // until the server refuses the key
 		a.Streams.Add(1)
 		defer a.Streams.Done()
 		r = r.WithContext(ctx)
@@ -96,7 +96,7 @@ func (a *API) proxyToServer() http.Handler {
 					return errNotAPI
 				}
 				if res.StatusCode == http.StatusUnauthorized || access.IsSignIn(r.URL.Path) {
-					caller.ClearClient()
+					conn.ClearClient()
 				}
 				return nil
 			},

@@ -28,7 +28,7 @@ func newPeer[C ssh.Conn](conn C, channels <-chan ssh.NewChannel, requests <-chan
 }
 
 // join passes all channels and requests on between a client and an instance, until one of the two connections
-// ends. open has a place for each channel that may be open.
+// ends. open is a semaphore that limits the open channels.
 //
 // Requests of the instance without a channel are dropped: no feature needs them, and with hostkeys-00, a
 // program in the container could make the client trust another host key for the gateway.
@@ -166,7 +166,7 @@ func explain(session ssh.Channel, requests <-chan *ssh.Request, why error) {
 // the output of programs in a container.
 func printable(err error) string {
 	text := err.Error()
-	if refusal := (*model.Error)(nil); errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*model.Error](err); ok {
 		text = refusal.Message
 	}
 	return strings.Map(func(r rune) rune {

@@ -33,28 +33,24 @@ type Membership struct {
 	Role             string `json:"compute_role" enum:"admin,member"`
 }
 
-type callerResponse struct{ Body *Caller }
-
 // getCaller returns a Caller of type api_key for the keys that isShown selects. All other callers have the
 // type user, also users with a key for all their workspaces.
-func getCaller(_ context.Context, v *api.View, _ *struct{}) (*callerResponse, error) {
+func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Caller], error) {
 	cluster, caller := v.Cluster(), v.Caller
 	if k := v.Key(caller.Key); k != nil && isShown(k) {
-		out := &Caller{Type: "api_key", Selected: cluster.ID, Key: k.ID, KeyType: string(k.Kind), Mode: "live", Organization: cluster.ID, OrganizationName: cluster.Name,
-			Workspace: model.Optional[string]{Set: true}}
+		out := Caller{Type: "api_key", Selected: cluster.ID, Key: k.ID, KeyType: string(k.Kind), Mode: "live", Organization: cluster.ID, OrganizationName: cluster.Name,
+			Workspace: model.Optional[string]{Set: true, Value: api.NilIfZero(k.Workspace)}}
 		if k.ReadOnly {
 			out.Mode = "test"
 		}
-		if k.Workspace != "" {
-			out.Workspace.Value = &k.Workspace
-		}
-		return &callerResponse{out}, nil
+		return &api.Response[Caller]{Body: out}, nil
 	}
 	m := Membership{Organization: cluster.ID, OrganizationName: cluster.Name, Role: "member"}
-	if caller.Role == model.RoleClusterAdmin {
+	if v.IsClusterAdmin() {
 		m.Role = "admin"
 	}
-	return &callerResponse{&Caller{Type: "user", Selected: cluster.ID, User: caller.User, Active: cluster.ID, Memberships: []Membership{m}}}, nil
+	user := Caller{Type: "user", Selected: cluster.ID, User: caller.User, Active: cluster.ID, Memberships: []Membership{m}}
+	return &api.Response[Caller]{Body: user}, nil
 }
 
 type versionInput struct {
@@ -72,13 +68,11 @@ type Version struct {
 	Install         map[string]string `json:"install" doc:"commands by platform"`
 }
 
-type versionResponse struct{ Body *Version }
-
 // getVersion returns the caller's version as the latest version, because berth doesn't know which versions
 // Boltz has published.
-func getVersion(_ context.Context, _ *api.View, in *versionInput) (*versionResponse, error) {
+func getVersion(_ context.Context, _ *api.View, in *versionInput) (*api.Response[Version], error) {
 	const first = "0.1.0"
-	return &versionResponse{&Version{Latest: cmp.Or(in.Current, first), Minimum: first, Install: map[string]string{
+	return &api.Response[Version]{Body: Version{Latest: cmp.Or(in.Current, first), Minimum: first, Install: map[string]string{
 		"macos_linux": "curl -fsSL https://install.boltz.bio/boltz-api/install.sh | sh",
 		"windows":     "irm https://install.boltz.bio/boltz-api/install.ps1 | iex",
 	}}}, nil

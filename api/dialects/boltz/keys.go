@@ -2,7 +2,6 @@ package boltz
 
 import (
 	"context"
-	"iter"
 	"strings"
 	"time"
 
@@ -33,10 +32,6 @@ type IssuedKey struct {
 	Details *Key   `json:"key_details"`
 }
 
-type keyResponse struct{ Body *Key }
-
-type issuedKeyResponse struct{ Body *IssuedKey }
-
 type createKeyInput struct {
 	Body struct {
 		Name       string   `json:"name" required:"true" minLength:"1"`
@@ -58,25 +53,15 @@ func isShown(k *model.Key) bool { return k.Kind == model.KeyWorkspace || k.Kind 
 
 func keyOf(v *api.View, k *model.Key) *Key {
 	const prefixLength = 12
-	out := &Key{ID: k.ID, Name: k.Name, Type: string(k.Kind), Prefix: model.FormatKey(k.ID, "")[:prefixLength], AllowedIPs: []string{},
-		LiveMode: !k.ReadOnly, IsActive: k.Status(v.Now()) == "valid", CreatedAt: k.CreatedAt,
-		ExpiresAt: timeOrNil(k.ExpiresAt), LastUsedAt: timeOrNil(k.LastUsedAt)}
-	out.AllowedIPs = append(out.AllowedIPs, k.AllowedIPs...)
-	if k.Workspace != "" {
-		out.Workspace = &k.Workspace
+	return &Key{
+		ID: k.ID, Name: k.Name, Type: string(k.Kind), Workspace: api.NilIfZero(k.Workspace), Prefix: model.FormatKey(k.ID, "")[:prefixLength],
+		AllowedIPs: append([]string{}, k.AllowedIPs...), LiveMode: !k.ReadOnly, IsActive: k.Status(v.Now()) == "valid",
+		CreatedAt: k.CreatedAt, ExpiresAt: api.NilIfZero(k.ExpiresAt), LastUsedAt: api.NilIfZero(k.LastUsedAt),
 	}
-	return out
-}
-
-func timeOrNil(t time.Time) *time.Time {
-	if t.IsZero() {
-		return nil
-	}
-	return &t
 }
 
 // createKey creates a service key, since keys of Boltz belong to a workspace and not to a person.
-func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*issuedKeyResponse, error) {
+func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*api.Response[*IssuedKey], error) {
 	b := &in.Body
 	request := &model.CreateKeyRequest{Kind: model.KeyWorkspace, Service: true, Name: b.Name, Workspace: b.Workspace, AllowedIPs: b.AllowedIPs, ReadOnly: b.Mode == "test"}
 	if b.Days != nil {
@@ -86,7 +71,7 @@ func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*issuedKey
 	if err != nil {
 		return nil, err
 	}
-	return &issuedKeyResponse{&IssuedKey{Secret: k.Secret, Details: keyOf(v, &k.Key)}}, nil
+	return &api.Response[*IssuedKey]{Body: &IssuedKey{Secret: k.Secret, Details: keyOf(v, &k.Key)}}, nil
 }
 
 func listKeys(_ context.Context, v *api.View, in *listKeysInput) (*pageResponse[*Key], error) {
@@ -99,22 +84,12 @@ func listKeys(_ context.Context, v *api.View, in *listKeysInput) (*pageResponse[
 		workspace = w.ID
 	}
 	cursor := Cursor{Limit: in.Limit, After: strings.ToLower(in.After), Before: strings.ToLower(in.Before)}
-	return newPage(shownKeys(v, workspace), &cursor, func(k *model.Key) string { return k.ID },
+	keys := api.Filter(native.VisibleKeys(v), func(k *model.Key) bool { return isShown(k) && (workspace == "" || k.Workspace == workspace) })
+	return newPage(keys, &cursor, func(k *model.Key) string { return k.ID },
 		func(k *model.Key) *Key { return keyOf(v, k) }), nil
 }
 
-// shownKeys returns the keys of a workspace; an empty id stands for all workspaces.
-func shownKeys(v *api.View, workspace string) iter.Seq[*model.Key] {
-	return func(yield func(*model.Key) bool) {
-		for k := range native.VisibleKeys(v) {
-			if isShown(k) && (workspace == "" || k.Workspace == workspace) && !yield(k) {
-				return
-			}
-		}
-	}
-}
-
-func revokeKey(ctx context.Context, v *api.View, in *api.Target) (*keyResponse, error) {
+func revokeKey(ctx context.Context, v *api.View, in *api.Target) (*api.Response[*Key], error) {
 	id := strings.ToLower(in.ID)
 	if k := v.Key(id); k != nil && !isShown(k) {
 		return nil, model.Errorf(model.CodeNotFound, "there is no API key %.40q of a workspace or a cluster admin", id)
@@ -122,5 +97,5 @@ func revokeKey(ctx context.Context, v *api.View, in *api.Target) (*keyResponse, 
 	if _, err := v.Propose(ctx, &state.RevokeKey{ID: id}); err != nil {
 		return nil, err
 	}
-	return &keyResponse{keyOf(v, v.Key(id))}, nil
+	return &api.Response[*Key]{Body: keyOf(v, v.Key(id))}, nil
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
+	"berth/api/native"
 	"berth/model"
 	"berth/state"
 )
@@ -47,8 +48,7 @@ func (l *Limit) change(path string) (change model.LimitChanges, err error) {
 		return change, model.InvalidField(path+"limit.amount", "%d is above %d, the most that is counted; %d or more means no limit",
 			amount, model.MaxMoney/microPerMilli, int64(noLimit))
 	}
-	amount *= microPerMilli
-	change.SpendingLimit = model.Optional[int64]{Set: true, Value: &amount}
+	change.SpendingLimit = model.Some(amount * microPerMilli)
 	return change, nil
 }
 
@@ -59,20 +59,14 @@ type Spending struct {
 	Accrued Money  `json:"accrued_usage" doc:"spent since the limit was set"`
 }
 
-type spendingResponse struct {
-	Body model.Optional[Spending]
-}
+type spendingResponse = api.Response[model.Optional[Spending]]
 
 type setLimitInput struct {
-	api.Target
+	api.WorkspaceTarget
 	Body Limit
 }
 
-func getLimit(_ context.Context, v *api.View, in *api.Target) (*spendingResponse, error) {
-	w, err := v.FindWorkspace(in.ID)
-	if err != nil {
-		return nil, err
-	}
+func getLimit(_ context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceTarget) (*spendingResponse, error) {
 	r := &spendingResponse{}
 	if s := v.Money(v.At()).WithSpending(w).Limits.Spending; s != nil {
 		r.Body.Value = &Spending{"lifetime", milliUSD(s.Amount), milliUSD(s.Accrued)}
@@ -80,18 +74,15 @@ func getLimit(_ context.Context, v *api.View, in *api.Target) (*spendingResponse
 	return r, nil
 }
 
-func setLimit(ctx context.Context, v *api.View, in *setLimitInput) (*spendingResponse, error) {
+func setLimit(ctx context.Context, v *api.View, w *model.Workspace, in *setLimitInput) (*spendingResponse, error) {
 	limit, err := in.Body.change("")
 	if err != nil {
 		return nil, err
 	}
-	w, err := changeWorkspace(ctx, v, in.ID, func(id string) state.Command {
-		return &state.UpdateWorkspace{ID: id, Limits: limit}
-	})
-	if err != nil {
+	if w, err = native.ChangeWorkspace(ctx, v, &state.UpdateWorkspace{ID: w.ID, Limits: limit}); err != nil {
 		return nil, err
 	}
-	return getLimit(ctx, v, &api.Target{ID: w.Body.ID})
+	return getLimit(ctx, v, w, nil)
 }
 
 // nullable describes an object that may be null. A plain reference to the object's schema can't

@@ -2,13 +2,13 @@ package boltz
 
 import (
 	"context"
-	"iter"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
 
 	"berth/api"
+	"berth/api/native"
 	"berth/model"
 	"berth/state"
 )
@@ -24,7 +24,7 @@ type Workspace struct {
 	ArchivedAt *time.Time      `json:"archived_at"`
 }
 
-type workspaceResponse struct{ Body *Workspace }
+type workspaceResponse = api.Response[*Workspace]
 
 type createBoltzInput struct {
 	Body struct {
@@ -35,7 +35,7 @@ type createBoltzInput struct {
 }
 
 type updateBoltzInput struct {
-	api.Target
+	api.WorkspaceTarget
 	Body struct {
 		Name      model.Optional[string] `json:"name,omitzero" doc:"null takes the name away"`
 		Retention *model.Retention       `json:"data_retention,omitempty"`
@@ -43,11 +43,8 @@ type updateBoltzInput struct {
 }
 
 func workspaceOf(w *model.Workspace) *Workspace {
-	b := &Workspace{ID: w.ID, Name: w.Name, IsDefault: w.IsDefault, Retention: w.Retention, CreatedAt: w.CreatedAt, UpdatedAt: w.UpdatedAt}
-	if w.IsArchived() {
-		b.ArchivedAt = &w.ArchivedAt
-	}
-	return b
+	return &Workspace{ID: w.ID, Name: w.Name, IsDefault: w.IsDefault, Retention: w.Retention,
+		CreatedAt: w.CreatedAt, UpdatedAt: w.UpdatedAt, ArchivedAt: api.NilIfZero(w.ArchivedAt)}
 }
 
 func createWorkspace(ctx context.Context, v *api.View, in *createBoltzInput) (*workspaceResponse, error) {
@@ -60,42 +57,30 @@ func createWorkspace(ctx context.Context, v *api.View, in *createBoltzInput) (*w
 		}
 		create.With = &state.UpdateWorkspace{Limits: limit}
 	}
-	res, err := v.Propose(ctx, create)
-	if err != nil {
-		return nil, err
-	}
-	return getWorkspace(ctx, v, &api.Target{ID: res.Object})
+	return changeWorkspace(ctx, v, create)
 }
 
-func getWorkspace(_ context.Context, v *api.View, in *api.Target) (*workspaceResponse, error) {
-	w, err := v.FindWorkspace(in.ID)
-	if err != nil {
-		return nil, err
-	}
-	return &workspaceResponse{workspaceOf(w)}, nil
+func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *api.WorkspaceTarget) (*workspaceResponse, error) {
+	return &workspaceResponse{Body: workspaceOf(w)}, nil
 }
 
-func updateWorkspace(ctx context.Context, v *api.View, in *updateBoltzInput) (*workspaceResponse, error) {
+func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updateBoltzInput) (*workspaceResponse, error) {
 	name := in.Body.Name
-	return changeWorkspace(ctx, v, in.ID, func(id string) state.Command {
-		return &state.UpdateWorkspace{ID: id, Name: name.Value, ClearName: name.Set && name.Value == nil, Retention: in.Body.Retention}
+	return changeWorkspace(ctx, v, &state.UpdateWorkspace{
+		ID: w.ID, Name: name.Value, ClearName: name.Set && name.Value == nil, Retention: in.Body.Retention,
 	})
 }
 
-func archiveWorkspace(ctx context.Context, v *api.View, in *api.Target) (*workspaceResponse, error) {
-	return changeWorkspace(ctx, v, in.ID, func(id string) state.Command { return &state.ArchiveWorkspace{ID: id} })
+func archiveWorkspace(ctx context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceTarget) (*workspaceResponse, error) {
+	return changeWorkspace(ctx, v, &state.ArchiveWorkspace{ID: w.ID})
 }
 
-// changeWorkspace proposes a command for a workspace that the caller may see.
-func changeWorkspace(ctx context.Context, v *api.View, ref string, command func(id string) state.Command) (*workspaceResponse, error) {
-	w, err := v.FindWorkspace(ref)
+func changeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*workspaceResponse, error) {
+	w, err := native.ChangeWorkspace(ctx, v, cmd)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := v.Propose(ctx, command(w.ID)); err != nil {
-		return nil, err
-	}
-	return getWorkspace(ctx, v, &api.Target{ID: w.ID})
+	return &workspaceResponse{Body: workspaceOf(w)}, nil
 }
 
 type listInput struct {
@@ -112,20 +97,10 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*pageRespons
 	if cursor.Before, err = parseID("before_id", in.Before); err != nil {
 		return nil, err
 	}
-	rows := withNamePrefix(v.VisibleWorkspaces(), in.Name)
+	rows := api.Filter(v.VisibleWorkspaces(), func(w *model.Workspace) bool {
+		return strings.HasPrefix(strings.ToLower(model.TextOf(w.Name)), strings.ToLower(in.Name))
+	})
 	return newPage(rows, &cursor, func(w *model.Workspace) string { return w.ID }, workspaceOf), nil
-}
-
-func withNamePrefix(rows iter.Seq[*model.Workspace], prefix string) iter.Seq[*model.Workspace] {
-	prefix = strings.ToLower(prefix)
-	return func(yield func(*model.Workspace) bool) {
-		for w := range rows {
-			matches := prefix == "" || w.Name != nil && strings.HasPrefix(strings.ToLower(*w.Name), prefix)
-			if matches && !yield(w) {
-				return
-			}
-		}
-	}
 }
 
 // parseID accepts any UUID, in lower or upper case. The workspace needn't exist, because it may have been

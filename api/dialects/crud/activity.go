@@ -35,7 +35,7 @@ type listActivityInput struct {
 	Paging
 }
 
-func listActivity(_ context.Context, v *api.View, w *model.Workspace, in *listActivityInput) (*response[[]Activity], error) {
+func listActivity(_ context.Context, v *api.View, w *model.Workspace, in *listActivityInput) (*api.Response[[]Activity], error) {
 	convert := func(e *model.Event) Activity {
 		entity, action, _ := strings.Cut(e.Type, ".")
 		a := Activity{
@@ -47,5 +47,5 @@ func listActivity(_ context.Context, v *api.View, w *model.Workspace, in *listAc
 		}
 		return a
 	}
-	return &response[[]Activity]{page(slices.Values(native.WorkspaceEvents(v, w.ID)), in.Paging, convert)}, nil
+	return &api.Response[[]Activity]{Body: page(slices.Values(native.WorkspaceEvents(v, w.ID)), in.Paging, convert)}, nil
 }

@@ -29,23 +29,23 @@ func register(r *api.Router) {
 	const one, members, projects = basePath + "/{workspace_id}", basePath + "/{workspace_id}/members", basePath + "/{workspace_id}/projects"
 	addRoute(r, "POST "+basePath+"/", "create_workspace", "Make a workspace: you become its owner", createWorkspace, api.ReturnCreated)
 	addRoute(r, "GET "+basePath+"/", "list_workspaces", "Workspaces that you are in, in order of creation", listWorkspaces)
-	addRoute(r, "GET "+one, "get_workspace", "One workspace", inWorkspace(getWorkspace))
-	addRoute(r, "PATCH "+one, "update_workspace", "Change a workspace: what is absent or null stays", inWorkspace(updateWorkspace))
+	addRoute(r, "GET "+one, "get_workspace", "One workspace", api.WithTarget(getWorkspace))
+	addRoute(r, "PATCH "+one, "update_workspace", "Change a workspace: what is absent or null stays", api.WithTarget(updateWorkspace))
 	addRoute(r, "DELETE "+one, "delete_workspace", "Delete a workspace in which nothing runs", deleteWorkspace)
 
-	addRoute(r, "GET "+one+"/activity", "list_activity", "What has happened in a workspace, latest first", inWorkspace(listActivity))
+	addRoute(r, "GET "+one+"/activity", "list_activity", "What has happened in a workspace, latest first", api.WithTarget(listActivity))
 
-	addRoute(r, "POST "+members, "add_member", "Let a user into a workspace", inWorkspace(addMember), api.ReturnCreated)
-	addRoute(r, "GET "+members, "list_members", "All members of a workspace", inWorkspace(listMembers))
-	addRoute(r, "PATCH "+members+"/{user_id}", "update_member_role", "Give a member another role", inWorkspace(changeMember))
-	addRoute(r, "DELETE "+members+"/{user_id}", "remove_member", "Take a member out of a workspace", inWorkspace(removeMember))
+	addRoute(r, "POST "+members, "add_member", "Let a user into a workspace", api.WithTarget(addMember), api.ReturnCreated)
+	addRoute(r, "GET "+members, "list_members", "All members of a workspace", api.WithTarget(listMembers))
+	addRoute(r, "PATCH "+members+"/{user_id}", "update_member_role", "Give a member another role", api.WithTarget(changeMember))
+	addRoute(r, "DELETE "+members+"/{user_id}", "remove_member", "Take a member out of a workspace", api.WithTarget(removeMember))
 
-	addRoute(r, "POST "+projects+"/", "create_project", "Make a project", inWorkspace(createProject), api.ReturnCreated)
-	addRoute(r, "GET "+projects+"/", "list_projects", "Projects of a workspace, in order of creation", inWorkspace(listProjects))
-	addRoute(r, "GET "+projects+"/{project_id}", "get_project", "One project", inWorkspace(getProject))
-	addRoute(r, "PATCH "+projects+"/{project_id}", "update_project", "Change a project: what is absent or null stays", inWorkspace(updateProject))
-	addRoute(r, "DELETE "+projects+"/{project_id}", "delete_project", "Delete a project that no instance is in", inWorkspace(deleteProject))
-	addRoute(r, "GET "+projects+"/{project_id}/stats", "get_project_stats", "How many runs a project has, by status", inWorkspace(projectStats))
+	addRoute(r, "POST "+projects+"/", "create_project", "Make a project", api.WithTarget(createProject), api.ReturnCreated)
+	addRoute(r, "GET "+projects+"/", "list_projects", "Projects of a workspace, in order of creation", api.WithTarget(listProjects))
+	addRoute(r, "GET "+projects+"/{project_id}", "get_project", "One project", api.WithTarget(getProject))
+	addRoute(r, "PATCH "+projects+"/{project_id}", "update_project", "Change a project: what is absent or null stays", api.WithTarget(updateProject))
+	addRoute(r, "DELETE "+projects+"/{project_id}", "delete_project", "Delete a project that no instance is in", api.WithTarget(deleteProject))
+	addRoute(r, "GET "+projects+"/{project_id}/stats", "get_project_stats", "How many runs a project has, by status", api.WithTarget(projectStats))
 }
 
 // addRoute registers an operation with and without a slash at the end of its path.
@@ -67,20 +67,10 @@ type WorkspaceTarget struct {
 	Workspace string `path:"workspace_id"`
 }
 
-func (t WorkspaceTarget) workspaceRef() string { return t.Workspace }
-
-// inWorkspace returns a handler that finds the workspace of a request and calls handle. The error is the
-// same for a missing workspace and for a workspace that the caller may not see.
-func inWorkspace[I interface{ workspaceRef() string }, O any](
-	handle func(context.Context, *api.View, *model.Workspace, *I) (*O, error),
-) func(context.Context, *api.View, *I) (*O, error) {
-	return func(ctx context.Context, v *api.View, in *I) (*O, error) {
-		w, err := v.FindWorkspace((*in).workspaceRef())
-		if err != nil {
-			return nil, notMember(err)
-		}
-		return handle(ctx, v, w, in)
-	}
+// Find returns the workspace. The error is the same for a missing workspace and for a workspace that the caller may not see.
+func (t WorkspaceTarget) Find(v *api.View) (*model.Workspace, error) {
+	w, err := v.FindWorkspace(t.Workspace)
+	return w, notMember(err)
 }
 
 // Paging selects a part of a list.

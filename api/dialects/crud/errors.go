@@ -60,8 +60,8 @@ func notMember(err error) error {
 
 // withInput adds the invalid values from the request body to the errors of the state.
 func withInput(ctx context.Context, err error) error {
-	var e *model.Error
-	if !errors.As(err, &e) || e.Code != model.CodeInvalid {
+	e, ok := errors.AsType[*model.Error](err)
+	if !ok || e.Code != model.CodeInvalid {
 		return err
 	}
 	var body map[string]any
@@ -96,7 +96,7 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 }
 
 // rules translates messages of huma to FastAPI's types and messages. huma 2.37 tells which
-// rule is broken only by the text of its messages; testdata/crud.txt has each of them. Where
+// rule is broken only by the text of its messages; testdata/transcripts/crud.txt has each of them. Where
 // msg ends in a blank, the rest of huma's message follows.
 var rules = []struct{ humaPrefix, kind, msg string }{
 	{validation.MsgExpectedString, "string_type", "Input should be a valid string"},

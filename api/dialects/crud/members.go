@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"berth/api"
+	"berth/api/native"
 	"berth/model"
 	"berth/state"
 )
@@ -50,31 +51,27 @@ type changeMemberInput struct {
 	Body MemberChange
 }
 
-func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemberInput) (*response[Member], error) {
-	return setMember(ctx, v, &state.SetMember{Workspace: w.ID, User: in.Body.User, Role: cmp.Or(in.Body.Role, model.RoleMember), New: true})
+func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemberInput) (*api.Response[Member], error) {
+	return setMember(ctx, v, w, &state.SetMember{Workspace: w.ID, User: in.Body.User, Role: cmp.Or(in.Body.Role, model.RoleMember), New: true})
 }
 
-func changeMember(ctx context.Context, v *api.View, w *model.Workspace, in *changeMemberInput) (*response[Member], error) {
-	return setMember(ctx, v, &state.SetMember{Workspace: w.ID, User: in.User, Role: in.Body.Role})
+func changeMember(ctx context.Context, v *api.View, w *model.Workspace, in *changeMemberInput) (*api.Response[Member], error) {
+	return setMember(ctx, v, w, &state.SetMember{Workspace: w.ID, User: in.User, Role: in.Body.Role})
 }
 
-func setMember(ctx context.Context, v *api.View, change *state.SetMember) (*response[Member], error) {
-	if _, err := v.Propose(ctx, change); err != nil {
-		return nil, err
-	}
-	// Another request may have removed the member since.
-	m := cmp.Or(v.Member(change.Workspace, change.User), &model.Member{Workspace: change.Workspace, User: change.User})
-	return &response[Member]{memberOf(m)}, nil
+func setMember(ctx context.Context, v *api.View, w *model.Workspace, cmd *state.SetMember) (*api.Response[Member], error) {
+	m, err := native.ChangeMember(ctx, v, w, cmd.User, cmd)
+	return &api.Response[Member]{Body: memberOf(m)}, err
 }
 
-func listMembers(_ context.Context, v *api.View, w *model.Workspace, _ *WorkspaceTarget) (*response[[]Member], error) {
+func listMembers(_ context.Context, v *api.View, w *model.Workspace, _ *WorkspaceTarget) (*api.Response[[]Member], error) {
 	all := []Member{}
 	for m := range v.Members(w.ID) {
 		if m.Role != "" { // a user without a role is only blocked
 			all = append(all, memberOf(m))
 		}
 	}
-	return &response[[]Member]{all}, nil
+	return &api.Response[[]Member]{Body: all}, nil
 }
 
 func removeMember(ctx context.Context, v *api.View, w *model.Workspace, in *MemberTarget) (*struct{}, error) {

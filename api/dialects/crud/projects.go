@@ -69,60 +69,44 @@ type listProjectsInput struct {
 	Paging
 }
 
-func createProject(ctx context.Context, v *api.View, w *model.Workspace, in *createProjectInput) (*response[Project], error) {
+func createProject(ctx context.Context, v *api.View, w *model.Workspace, in *createProjectInput) (*api.Response[Project], error) {
 	b := &in.Body
-	res, err := v.Propose(ctx, &state.CreateProject{
+	return projectResponse(native.ChangeProject(ctx, v, w.ID, &state.CreateProject{
 		Workspace: w.ID, Title: b.Title, Description: b.Description, Icon: b.Icon, Status: model.TextOf(b.Status), Settings: json.RawMessage(b.Settings),
 		LeadType: b.LeadType, LeadID: b.LeadID,
-	})
+	}))
+}
+
+func projectResponse(p *model.Project, err error) (*api.Response[Project], error) {
 	if err != nil {
 		return nil, err
 	}
-	return projectResponse(ctx, v, w, res.Object)
+	return &api.Response[Project]{Body: projectOf(p)}, nil
 }
 
-func projectResponse(ctx context.Context, v *api.View, w *model.Workspace, id string) (*response[Project], error) {
-	return getProject(ctx, v, w, &ProjectTarget{Project: id})
+func listProjects(_ context.Context, v *api.View, w *model.Workspace, in *listProjectsInput) (*api.Response[[]Project], error) {
+	return &api.Response[[]Project]{Body: page(v.Projects(w.ID), in.Paging, projectOf)}, nil
 }
 
-func listProjects(_ context.Context, v *api.View, w *model.Workspace, in *listProjectsInput) (*response[[]Project], error) {
-	return &response[[]Project]{page(v.Projects(w.ID), in.Paging, projectOf)}, nil
+func getProject(_ context.Context, v *api.View, w *model.Workspace, in *ProjectTarget) (*api.Response[Project], error) {
+	return projectResponse(native.FindProject(v, w, in.Project))
 }
 
-func getProject(_ context.Context, v *api.View, w *model.Workspace, in *ProjectTarget) (*response[Project], error) {
-	p, err := native.FindProject(v, w, in.Project)
-	if err != nil {
-		return nil, err
-	}
-	return &response[Project]{projectOf(p)}, nil
-}
-
-func updateProject(ctx context.Context, v *api.View, w *model.Workspace, in *updateProjectInput) (*response[Project], error) {
+func updateProject(ctx context.Context, v *api.View, w *model.Workspace, in *updateProjectInput) (*api.Response[Project], error) {
 	p, err := native.FindProject(v, w, in.Project)
 	if err != nil {
 		return nil, err
 	}
 	b := &in.Body
-	_, err = v.Propose(ctx, &state.UpdateProject{
+	return projectResponse(native.ChangeProject(ctx, v, w.ID, &state.UpdateProject{
 		ID: p.ID, Title: b.Title, Description: b.Description, Icon: b.Icon, Status: b.Status, Settings: json.RawMessage(b.Settings),
 		LeadType: b.LeadType, LeadID: b.LeadID,
-	})
-	if err != nil {
-		return nil, err
-	}
-	return projectResponse(ctx, v, w, p.ID)
+	}))
 }
 
 func deleteProject(ctx context.Context, v *api.View, w *model.Workspace, in *ProjectTarget) (*struct{}, error) {
 	p, notFound := native.FindProject(v, w, in.Project)
-	if earlier, err := v.ReplayedResult(ctx); earlier != nil || err != nil {
-		return nil, err
-	}
-	if notFound != nil {
-		return nil, notFound
-	}
-	_, err := v.Propose(ctx, &state.DeleteProject{ID: p.ID})
-	return nil, err
+	return nil, v.ProposeDeletion(ctx, notFound, func() state.Command { return &state.DeleteProject{ID: p.ID} })
 }
 
 // ProjectStats counts the runs of a project.
@@ -131,11 +115,10 @@ type ProjectStats struct {
 	ByStatus map[string]int `json:"by_status" doc:"by phase"`
 }
 
-func projectStats(_ context.Context, v *api.View, w *model.Workspace, in *ProjectTarget) (*response[ProjectStats], error) {
+func projectStats(_ context.Context, v *api.View, w *model.Workspace, in *ProjectTarget) (*api.Response[ProjectStats], error) {
 	p, err := native.FindProject(v, w, in.Project)
 	if err != nil {
 		return nil, err
 	}
-	stats := v.ProjectStats(p)
-	return &response[ProjectStats]{ProjectStats{Total: stats.Total, ByStatus: stats.ByStatus}}, nil
+	return &api.Response[ProjectStats]{Body: ProjectStats(*v.ProjectStats(p))}, nil
 }

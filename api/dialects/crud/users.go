@@ -17,7 +17,7 @@ type User struct {
 	CreatedAt time.Time `json:"created_at" doc:"time of the first membership, or else of the cluster"`
 }
 
-func getUser(_ context.Context, v *api.View, _ *struct{}) (*response[User], error) {
+func getUser(_ context.Context, v *api.View, _ *struct{}) (*api.Response[User], error) {
 	name := v.Caller.User
 	u := User{ID: name, Name: name}
 	if strings.Contains(name, "@") {
@@ -31,5 +31,5 @@ func getUser(_ context.Context, v *api.View, _ *struct{}) (*response[User], erro
 	if u.CreatedAt.IsZero() {
 		u.CreatedAt = v.DefaultWorkspace().CreatedAt
 	}
-	return &response[User]{u}, nil
+	return &api.Response[User]{Body: u}, nil
 }

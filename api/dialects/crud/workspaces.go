@@ -10,6 +10,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
+	"berth/api/native"
 	"berth/model"
 	"berth/state"
 )
@@ -50,56 +51,39 @@ type updateInput struct {
 	}
 }
 
-type response[T any] struct{ Body T }
-
-func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*response[Workspace], error) {
+func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*api.Response[Workspace], error) {
 	b := &in.Body
-	res, err := v.Propose(ctx, &state.CreateWorkspace{
+	return changeWorkspace(ctx, v, &state.CreateWorkspace{
 		Name: &b.Name, Slug: model.TextOf(b.Slug), AdjustSlug: true, Description: b.Description, Settings: json.RawMessage(b.Settings),
 	})
+}
+
+func changeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*api.Response[Workspace], error) {
+	w, err := native.ChangeWorkspace(ctx, v, cmd)
 	if err != nil {
 		return nil, err
 	}
-	return workspaceResponse(ctx, v, res.Object)
+	return &api.Response[Workspace]{Body: workspaceOf(w)}, nil
 }
 
-func workspaceResponse(_ context.Context, v *api.View, id string) (*response[Workspace], error) {
-	w, err := v.FindWorkspace(id)
-	if err != nil {
-		return nil, err
-	}
-	return &response[Workspace]{workspaceOf(w)}, nil
+func listWorkspaces(_ context.Context, v *api.View, in *Paging) (*api.Response[[]Workspace], error) {
+	return &api.Response[[]Workspace]{Body: page(v.VisibleWorkspaces(), *in, workspaceOf)}, nil
 }
 
-func listWorkspaces(_ context.Context, v *api.View, in *Paging) (*response[[]Workspace], error) {
-	return &response[[]Workspace]{page(v.VisibleWorkspaces(), *in, workspaceOf)}, nil
+func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *WorkspaceTarget) (*api.Response[Workspace], error) {
+	return &api.Response[Workspace]{Body: workspaceOf(w)}, nil
 }
 
-func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *WorkspaceTarget) (*response[Workspace], error) {
-	return &response[Workspace]{workspaceOf(w)}, nil
-}
-
-func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updateInput) (*response[Workspace], error) {
+func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updateInput) (*api.Response[Workspace], error) {
 	b := &in.Body
-	_, err := v.Propose(ctx, &state.UpdateWorkspace{
+	return changeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID: w.ID, Name: b.Name, Slug: b.Slug, Description: b.Description, Settings: json.RawMessage(b.Settings),
 	})
-	if err != nil {
-		return nil, err
-	}
-	return workspaceResponse(ctx, v, w.ID)
 }
 
 func deleteWorkspace(ctx context.Context, v *api.View, in *WorkspaceTarget) (*struct{}, error) {
-	w, notFound := v.FindWorkspace(in.Workspace)
-	if earlier, err := v.ReplayedResult(ctx); earlier != nil || err != nil {
-		return nil, notMember(err)
-	}
-	if notFound != nil {
-		return nil, notMember(notFound)
-	}
-	_, err := v.Propose(ctx, &state.DeleteWorkspace{ID: w.ID, Idle: true})
-	return nil, notMember(err)
+	w, notFound := in.Find(v)
+	return nil, notMember(v.ProposeDeletion(ctx, notFound, func() state.Command { return &state.DeleteWorkspace{ID: w.ID, Idle: true} }))
 }
 
 // settings is a JSON object of the client. nil stands for an absent value and for null.

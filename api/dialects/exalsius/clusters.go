@@ -21,6 +21,14 @@ type clusterInput struct {
 	ID string `path:"cluster_id"`
 }
 
+// Find fails if the path has another id than that of the cluster.
+func (in clusterInput) Find(v *api.View) (*model.Cluster, error) {
+	if !isCluster(v, in.ID) {
+		return nil, noCluster(in.ID)
+	}
+	return v.Cluster(), nil
+}
+
 // Cluster is berth's cluster. There is exactly one.
 type Cluster struct {
 	ID        string    `json:"id" format:"uuid"`
@@ -110,38 +118,21 @@ func listClusters(_ context.Context, v *api.View, in *clustersInput) (*clusters,
 	return out, nil
 }
 
-// checkID fails if the path has another id than that of the cluster.
-func (in *clusterInput) checkID(v *api.View) error {
-	if isCluster(v, in.ID) {
-		return nil
-	}
-	return noCluster(in.ID)
-}
-
-func getCluster(_ context.Context, v *api.View, in *clusterInput) (*clusterAnswer, error) {
-	if err := in.checkID(v); err != nil {
-		return nil, err
-	}
+func getCluster(_ context.Context, v *api.View, _ *model.Cluster, _ *clusterInput) (*clusterAnswer, error) {
 	out := &clusterAnswer{}
 	out.Body.Cluster = clusterOf(v)
 	return out, nil
 }
 
-func getClusterNodes(_ context.Context, v *api.View, in *clusterInput) (*clusterNodes, error) {
-	if err := in.checkID(v); err != nil {
-		return nil, err
-	}
+func getClusterNodes(_ context.Context, v *api.View, c *model.Cluster, _ *clusterInput) (*clusterNodes, error) {
 	out := &clusterNodes{}
 	b := &out.Body
-	b.ClusterID, b.nodeIDs, b.Nodes = v.Cluster().ID, nodeIDsOf(v), nodesOf(v)
+	b.ClusterID, b.nodeIDs, b.Nodes = c.ID, nodeIDsOf(v), nodesOf(v)
 	b.Total, b.TotalNodes = len(b.Nodes), len(b.Nodes)
 	return out, nil
 }
 
-func getClusterResources(_ context.Context, v *api.View, in *clusterInput) (*clusterResources, error) {
-	if err := in.checkID(v); err != nil {
-		return nil, err
-	}
+func getClusterResources(_ context.Context, v *api.View, _ *model.Cluster, _ *clusterInput) (*clusterResources, error) {
 	out := &clusterResources{}
 	out.Body.Resources = []NodeResources{}
 	for n := range v.Nodes() {

@@ -43,20 +43,20 @@ func register(r *api.Router) {
 	}
 	api.AddRoute(r, "POST /v1/workspaces", "createWorkspace", "Create a workspace, and start it", createWorkspace, api.ReturnCreated, errors)
 	api.AddRoute(r, "GET /v1/workspaces", "listWorkspaces", "List all workspaces, oldest first", listWorkspaces, errors)
-	api.AddRoute(r, "GET "+workspacePath, "describeWorkspace", "Get details of a single workspace", getWorkspace, errors)
+	api.AddRoute(r, "GET "+workspacePath, "describeWorkspace", "Get details of a single workspace", api.WithTarget(getWorkspace), errors)
 	api.AddRoute(r, "DELETE "+workspacePath, "deleteWorkspace", "Delete a workspace", change(native.DeleteInstance), errors)
 	api.AddRoute(r, "POST "+workspacePath+"/start", "startWorkspace", "Start a workspace", change(native.StartInstance), errors)
 	api.AddRoute(r, "POST "+workspacePath+"/stop", "stopWorkspace", "Stop a workspace", change(native.StopInstance), errors)
-	api.AddRoute(r, "GET "+logsPath, "getWorkspaceLogs", "What a workspace writes, as it comes", getLogs, errors,
+	api.AddRoute(r, "GET "+logsPath, "getWorkspaceLogs", "What a workspace writes, as it comes", api.WithTarget(getLogs), errors,
 		api.ReturnContent("one JSON object per line", api.NDJSON, api.SchemaOf[Line](r)))
 	api.AddRoute(r, "GET /v1/management/workspace-templates", "listWorkspaceTemplates", "List all workspace templates", listTemplates, errors)
-	api.AddRoute(r, "GET "+sshKeysPath, "listSshKeys", "List your SSH keys", listSSHKeys, errors)
-	api.AddRoute(r, "POST "+sshKeysPath, "addSshKey", "Add an SSH key, which opens your workspaces", addSSHKey, api.ReturnCreated, errors)
+	api.AddRoute(r, "GET "+sshKeysPath, "listSshKeys", "List your SSH keys", api.WithTarget(listSSHKeys), errors)
+	api.AddRoute(r, "POST "+sshKeysPath, "addSshKey", "Add an SSH key, which opens your workspaces", api.WithTarget(addSSHKey), api.ReturnCreated, errors)
 	api.AddRoute(r, "DELETE /v1/management/ssh-key/{ssh_key_id}", "deleteSshKey", "Delete an SSH key", deleteSSHKey, errors)
 	api.AddRoute(r, "GET /v1/clusters", "listClusters", "List all clusters: there is one", listClusters, errors)
-	api.AddRoute(r, "GET /v1/cluster/{cluster_id}", "describeCluster", "Get details of the cluster", getCluster, errors)
-	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/nodes", "getNodes", "The nodes of the cluster", getClusterNodes, errors)
-	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/resources", "getClusterResources", "What is free and in use on each node", getClusterResources, errors)
+	api.AddRoute(r, "GET /v1/cluster/{cluster_id}", "describeCluster", "Get details of the cluster", api.WithTarget(getCluster), errors)
+	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/nodes", "getNodes", "The nodes of the cluster", api.WithTarget(getClusterNodes), errors)
+	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/resources", "getClusterResources", "What is free and in use on each node", api.WithTarget(getClusterResources), errors)
 	api.AddRoute(r, "GET "+nodesPath, "listNodes", "List all nodes", listNodes, errors)
 	api.AddRoute(r, "GET /v1/node/{node_id}", "describeNode", "Get details of a node", getNode, errors)
 }
@@ -72,10 +72,16 @@ type Problem struct {
 	} `json:"detail"`
 }
 
+// problemKinds has the last part of a problem's type by HTTP status.
+var problemKinds = map[int]string{
+	http.StatusNotFound: "not-found", http.StatusConflict: "conflict", http.StatusUnauthorized: "unauthorized",
+	http.StatusForbidden: "forbidden", http.StatusServiceUnavailable: "unavailable",
+}
+
 // errorResponse returns a Problem with a status that the published document has for the operation: for
 // invalid values 422 in lists of nodes and requests for SSH keys, and 400 in all other operations.
 func errorResponse(p *api.Problem) *api.ErrorResponse {
-	status, kind, text := p.Status, "", p.Detail
+	status, kind, text := p.Status, "bad-request", p.Detail
 	if p.Code == model.CodeInvalid && p.Instance != nodesPath && p.Instance != sshKeysPath {
 		status = http.StatusBadRequest
 	}
@@ -85,20 +91,10 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 	switch {
 	case p.Code.IsAdmission():
 		kind, text = string(p.Code), string(p.Code)+": "+text
-	case status == http.StatusNotFound:
-		kind = "not-found"
-	case status == http.StatusConflict:
-		kind = "conflict"
-	case status == http.StatusUnauthorized:
-		kind = "unauthorized"
-	case status == http.StatusForbidden:
-		kind = "forbidden"
-	case status == http.StatusServiceUnavailable:
-		kind = "unavailable"
+	case problemKinds[status] != "":
+		kind = problemKinds[status]
 	case status >= http.StatusInternalServerError:
 		kind = "server-error"
-	default:
-		kind = "bad-request"
 	}
 	body := Problem{}
 	d := &body.Detail

@@ -30,12 +30,8 @@ type Line struct {
 	Message   string    `json:"log_message"`
 }
 
-func getLogs(ctx context.Context, v *api.View, in *logsInput) (*huma.StreamResponse, error) {
-	inst, err := findInstance(v, in.ID)
-	if err != nil {
-		return nil, err
-	}
-	run, err := native.FindRunWithLogs(v, inst.ID)
+func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInput) (*huma.StreamResponse, error) {
+	run, err := native.FindRunWithLogs(v, inst)
 	if model.CodeOf(err) == model.CodeConflict {
 		err = model.Errorf(model.CodeNotFound, "%s", api.ProblemOf(err).Detail) // the published document has no 409 here
 	}

@@ -56,8 +56,6 @@ type nodeInput struct {
 	ID string `path:"node_id"`
 }
 
-type nodeAnswer struct{ Body Node }
-
 type nodes struct {
 	Total int `header:"X-Total-Count"`
 	Body  struct {
@@ -91,15 +89,13 @@ func (in *nodesInput) sort(all []Node) {
 	}
 }
 
-func getNode(_ context.Context, v *api.View, in *nodeInput) (*nodeAnswer, error) {
+func getNode(_ context.Context, v *api.View, in *nodeInput) (*api.Response[Node], error) {
 	n := v.Node(in.ID)
 	if n == nil {
 		return nil, model.Errorf(model.CodeNotFound, "there is no node with the id %q: GET /v1/nodes lists them", in.ID)
 	}
-	return &nodeAnswer{Body: nodeOf(v, n)}, nil
+	return &api.Response[Node]{Body: nodeOf(v, n)}, nil
 }
-
-const selfManaged = "SELF_MANAGED"
 
 func nodesOf(v *api.View) []Node {
 	all := []Node{}
@@ -115,7 +111,7 @@ func nodeOf(v *api.View, n *model.Node) Node {
 	h := gpuHardware(devices)
 	h.CPUCores, h.MemoryGB, h.StorageGB = int32p(n.Facts.CPUMilli/1000), int32p(n.Facts.MemoryMiB/1024), int32p(n.Facts.StorageMiB/1024)
 	out := Node{
-		ID: n.ID, Type: selfManaged, Hostname: n.Name, Status: "DEPLOYED", ImportTime: n.CreatedAt, Endpoint: n.Address, SSHKey: uuid.Nil.String(),
+		ID: n.ID, Type: "SELF_MANAGED", Hostname: n.Name, Status: "DEPLOYED", ImportTime: n.CreatedAt, Endpoint: n.Address, SSHKey: uuid.Nil.String(),
 		Price: json.Number(strings.TrimSuffix(model.FormatUSD(v.Money(v.At()).NodePrice(n, devices)), " USD")), Hardware: h, Nested: h,
 		Software: Software{NVIDIA: n.Facts.DriverVersion}, System: System{Kernel: n.Facts.Kernel},
 	}
@@ -154,7 +150,6 @@ func gpuHardware(devices []*gpu.Device) Hardware {
 		}
 		memory = min(memory, d.MemoryMiB)
 	}
-	joined := strings.Join(types, "|")
-	h.GPUVendor, h.GPUType, h.GPUMemory = &devices[0].Vendor, &joined, int32p(memory/1024)
+	h.GPUVendor, h.GPUType, h.GPUMemory = &devices[0].Vendor, new(strings.Join(types, "|")), int32p(memory/1024)
 	return h
 }

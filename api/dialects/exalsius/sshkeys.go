@@ -20,10 +20,6 @@ type SSHKey struct {
 	Scope string `json:"scope" enum:"private" doc:"a key opens only the workspaces of its owner"`
 }
 
-type sshKeysInput struct {
-	Workspace string `header:"X-Berth-Workspace"`
-}
-
 type sshKeys struct {
 	Body struct {
 		Keys  []SSHKey `json:"ssh_keys"`
@@ -40,8 +36,8 @@ type newSSHKey struct {
 }
 
 type addSSHKeyInput struct {
-	Workspace string `header:"X-Berth-Workspace"`
-	Body      newSSHKey
+	Organization
+	Body newSSHKey
 }
 
 type addedSSHKey struct {
@@ -51,15 +47,11 @@ type addedSSHKey struct {
 }
 
 type deleteSSHKeyInput struct {
-	Workspace string `header:"X-Berth-Workspace"`
-	ID        string `path:"ssh_key_id"`
+	Organization
+	ID string `path:"ssh_key_id"`
 }
 
-func listSSHKeys(_ context.Context, v *api.View, in *sshKeysInput) (*sshKeys, error) {
-	w, err := v.FindWorkspace(in.Workspace)
-	if err != nil {
-		return nil, err
-	}
+func listSSHKeys(_ context.Context, v *api.View, w *model.Workspace, _ *Organization) (*sshKeys, error) {
 	out := &sshKeys{}
 	out.Body.Keys = []SSHKey{}
 	for _, k := range native.SSHKeys(v, w.ID) {
@@ -69,12 +61,12 @@ func listSSHKeys(_ context.Context, v *api.View, in *sshKeysInput) (*sshKeys, er
 	return out, nil
 }
 
-func addSSHKey(ctx context.Context, v *api.View, in *addSSHKeyInput) (*addedSSHKey, error) {
+func addSSHKey(ctx context.Context, v *api.View, w *model.Workspace, in *addSSHKeyInput) (*addedSSHKey, error) {
 	key, err := publicKeyOf(in.Body.PrivateKey)
 	if err != nil {
 		return nil, err
 	}
-	k, err := native.AddSSHKey(ctx, v, in.Workspace, &model.AddSSHKeyRequest{Name: in.Body.Name, PublicKey: key})
+	k, err := native.AddSSHKey(ctx, v, w, &model.AddSSHKeyRequest{Name: in.Body.Name, PublicKey: key})
 	if err != nil {
 		return nil, err
 	}

@@ -3,12 +3,12 @@ package exalsius
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"berth/api"
 	"berth/model"
 )
 
@@ -133,11 +133,7 @@ func variableText(name string, value any) (string, error) {
 	case bool:
 		return strconv.FormatBool(v), nil
 	case float64:
-		decimals := -1 // as many as needed
-		if v == math.Trunc(v) {
-			decimals = 0
-		}
-		return strconv.FormatFloat(v, 'f', decimals, 64), nil
+		return api.FormatNumber(v), nil
 	}
 	return "", model.InvalidField("template.variables."+name, "must be a text, a number or a truth value")
 }
@@ -148,8 +144,7 @@ func (h *Hardware) request() model.ResourceRequest {
 		GPUMemoryMiB: multiply(h.GPUMemory, 1024), CPUMilli: multiply(h.CPUCores, 1000), MemoryMiB: multiply(h.MemoryGB, 1024), StorageMiB: multiply(h.StorageGB, 1024),
 	}
 	if h.GPUCount != nil {
-		n := int(*h.GPUCount)
-		q.GPUCount = &n
+		q.GPUCount = new(int(*h.GPUCount))
 	}
 	return q
 }
@@ -159,8 +154,7 @@ func multiply(n *int32, factor int64) *int64 {
 	if n == nil {
 		return nil
 	}
-	product := int64(*n) * factor
-	return &product
+	return new(int64(*n) * factor)
 }
 
 func workspaceOf(w *model.Workspace, inst *model.Instance, access []Access) Workspace {
@@ -182,12 +176,7 @@ func requestedHardware(r model.Resources) Hardware {
 	h := Hardware{
 		GPUCount: int32p(int64(r.GPUCount)), CPUCores: int32p(divideUp(r.CPUMilli, 1000)),
 		MemoryGB: int32p(divideUp(r.MemoryMiB, 1024)), StorageGB: int32p(divideUp(r.StorageMiB, 1024)),
-	}
-	if r.GPUVendor != "" {
-		h.GPUVendor = &r.GPUVendor
-	}
-	if r.GPUType != "" {
-		h.GPUType = &r.GPUType
+		GPUVendor: api.NilIfZero(r.GPUVendor), GPUType: api.NilIfZero(r.GPUType),
 	}
 	if r.GPUMemoryMiB > 0 {
 		h.GPUMemory = int32p(divideUp(r.GPUMemoryMiB, 1024))
@@ -199,12 +188,11 @@ func divideUp(n, unit int64) int64 { return (n + unit - 1) / unit }
 
 // int32p returns a pointer to n, which must be an amount of hardware in whole units.
 func int32p(n int64) *int32 {
-	v := int32(n) // #nosec G115 -- Resources.Validate and the size of a node keep n far below 2^31
-	return &v
+	return new(int32(n)) // #nosec G115 -- Resources.Validate and the size of a node keep n far below 2^31
 }
 
 // accessOf returns the ports of an instance. Without knowsSSH, the result has no ports with the protocols
-// SSH and TCP. endpoints has one element for each element of inst.Access; without endpoints, the ports have
+// SSH and TCP. endpoints begins with the ports of inst.Access; without endpoints, the ports have
 // no descriptions.
 func accessOf(inst *model.Instance, knowsSSH bool, endpoints []model.Endpoint) []Access {
 	var all []Access

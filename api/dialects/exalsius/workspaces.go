@@ -14,13 +14,13 @@ import (
 const workspaceHeader = "X-Berth-Workspace"
 
 type createInput struct {
-	Workspace string `header:"X-Berth-Workspace"`
-	Body      New
+	Organization
+	Body New
 }
 
 type listInput struct {
 	Caller
-	Workspace string `header:"X-Berth-Workspace"`
+	Organization
 	ClusterID string `query:"cluster_id" doc:"only what is in this cluster"`
 }
 
@@ -33,6 +33,24 @@ type getInput struct {
 // doesn't select a workspace.
 type Target struct {
 	ID string `path:"workspace_id"`
+}
+
+// Find returns the instance of berth that the path names.
+func (t Target) Find(v *api.View) (*model.Instance, error) {
+	if inst := v.Instance(t.ID); inst != nil && v.CanSee(inst.Workspace) {
+		return inst, nil
+	}
+	return nil, noWorkspace(t.ID)
+}
+
+// Organization is the workspace of berth in which a request works.
+type Organization struct {
+	Workspace string `header:"X-Berth-Workspace"`
+}
+
+// Find returns the workspace of berth.
+func (o Organization) Find(v *api.View) (*model.Workspace, error) {
+	return v.FindWorkspace(o.Workspace)
 }
 
 // named is the response to every change.
@@ -123,11 +141,7 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 	return out, nil
 }
 
-func getWorkspace(_ context.Context, v *api.View, in *getInput) (*one, error) {
-	inst, err := findInstance(v, in.ID)
-	if err != nil {
-		return nil, err
-	}
+func getWorkspace(_ context.Context, v *api.View, inst *model.Instance, in *getInput) (_ *one, err error) {
 	var endpoints []model.Endpoint
 	if v.CheckOwner(inst) == nil {
 		if endpoints, err = native.InstanceEndpoints(v, inst); err != nil {
@@ -138,13 +152,6 @@ func getWorkspace(_ context.Context, v *api.View, in *getInput) (*one, error) {
 	shown := native.PresentInstance(v, inst)
 	out.Body.Workspace = workspaceOf(v.Workspace(inst.Workspace), shown, accessOf(shown, in.knowsSSH(), endpoints))
 	return out, nil
-}
-
-func findInstance(v *api.View, id string) (*model.Instance, error) {
-	if inst := v.Instance(strings.ToLower(id)); inst != nil && v.CanSee(inst.Workspace) {
-		return inst, nil
-	}
-	return nil, noWorkspace(id)
 }
 
 func noWorkspace(id string) error {

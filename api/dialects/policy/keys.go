@@ -18,28 +18,24 @@ type apiKey struct {
 	CreatedAt time.Time `json:"created_at"`
 }
 
-func newAPIKey(k *model.Key) apiKey {
-	out := apiKey{ID: k.ID, Prefix: k.ID, Active: true, CreatedAt: k.CreatedAt}
-	if k.Name != "" {
-		out.Label = &k.Name
+func newAPIKey(k *model.Key, secret *string) *api.Response[apiKey] {
+	return &api.Response[apiKey]{
+		Body: apiKey{ID: k.ID, Prefix: k.ID, Secret: secret, Label: api.NilIfZero(k.Name), Active: true, CreatedAt: k.CreatedAt},
 	}
-	return out
 }
 
-func getKey(_ context.Context, v *api.View, _ *struct{}) (*struct{ Body apiKey }, error) {
+func getKey(_ context.Context, v *api.View, _ *struct{}) (*api.Response[apiKey], error) {
 	k, err := native.CallerKey(v)
 	if err != nil {
 		return nil, err
 	}
-	return &struct{ Body apiKey }{newAPIKey(k)}, nil
+	return newAPIKey(k, nil), nil
 }
 
-func regenerateKey(ctx context.Context, v *api.View, _ *struct{}) (*struct{ Body apiKey }, error) {
+func regenerateKey(ctx context.Context, v *api.View, _ *struct{}) (*api.Response[apiKey], error) {
 	k, err := native.RotateCallerKey(ctx, v)
 	if err != nil {
 		return nil, err
 	}
-	out := newAPIKey(&k.Key)
-	out.Secret = &k.Secret
-	return &struct{ Body apiKey }{out}, nil
+	return newAPIKey(&k.Key, &k.Secret), nil
 }

@@ -4,12 +4,14 @@
 package policy
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"math"
 	"strings"
 
 	"berth/api"
+	"berth/api/native"
 	"berth/model"
 	"berth/state"
 )
@@ -27,16 +29,16 @@ func Dialect() *api.Dialect {
 
 func register(r *api.Router) {
 	describeUSD(r.OpenAPI().Components.Schemas)
-	api.AddRoute(r, "GET /v1/workspace/", "get-workspace", "Get the key's workspace", getWorkspace)
-	api.AddRoute(r, "PATCH /v1/workspace/", "update-workspace", "Change what is named; a budget of null is unlimited", updateWorkspace)
-	api.AddRoute(r, "POST /v1/workspace/kill-switch", "set-kill-switch", "Stop all runs and let none start, or let them start again", setKillSwitch)
-	api.AddRoute(r, "GET /v1/usage/summary", "get-usage-summary", "What was spent, and how many runs there were", getUsage)
-	api.AddRoute(r, "POST /v1/runs/", "start-run", "Ask for permission to run a program. A denial is a response, not an error", startRun, api.ReturnCreated)
-	api.AddRoute(r, "GET /v1/runs/", "list-runs", "List the runs of this API, the latest first", listRuns)
-	api.AddRoute(r, "GET /v1/runs/{id}", "get-run", "Get a run. The request renews the run's lease of a day", getRun)
-	api.AddRoute(r, "POST /v1/runs/{id}/end", "end-run", "Report the end of a run", endRun)
-	api.AddRoute(r, "POST /v1/runs/{id}/steps", "start-step", "Ask for permission for a step, such as a call of a language model. A denial is a response, not an error", startStep, api.ReturnCreated)
-	api.AddRoute(r, "PATCH /v1/runs/{id}/steps/{step_id}", "end-step", "Report the end of a step and what the step has used", endStep)
+	api.AddRoute(r, "GET /v1/workspace/", "get-workspace", "Get the key's workspace", api.WithTarget(getWorkspace))
+	api.AddRoute(r, "PATCH /v1/workspace/", "update-workspace", "Change what is named; a budget of null is unlimited", api.WithTarget(updateWorkspace))
+	api.AddRoute(r, "POST /v1/workspace/kill-switch", "set-kill-switch", "Stop all runs and let none start, or let them start again", api.WithTarget(setKillSwitch))
+	api.AddRoute(r, "GET /v1/usage/summary", "get-usage-summary", "What was spent, and how many runs there were", api.WithTarget(getUsage))
+	api.AddRoute(r, "POST /v1/runs/", "start-run", "Ask for permission to run a program. A denial is a response, not an error", api.WithTarget(startRun), api.ReturnCreated)
+	api.AddRoute(r, "GET /v1/runs/", "list-runs", "List the runs of this API, the latest first", api.WithTarget(listRuns))
+	api.AddRoute(r, "GET /v1/runs/{id}", "get-run", "Get a run. The request renews the run's lease of a day", api.WithTarget(getRun))
+	api.AddRoute(r, "POST /v1/runs/{id}/end", "end-run", "Report the end of a run", api.WithTarget(endRun))
+	api.AddRoute(r, "POST /v1/runs/{id}/steps", "start-step", "Ask for permission for a step, such as a call of a language model. A denial is a response, not an error", api.WithTarget(startStep), api.ReturnCreated)
+	api.AddRoute(r, "PATCH /v1/runs/{id}/steps/{step_id}", "end-step", "Report the end of a step and what the step has used", api.WithTarget(endStep))
 	api.AddRoute(r, "GET /v1/model-pricing/", "list-model-pricing", "List the prices of language models", listPrices)
 	api.AddRoute(r, "PUT /v1/model-pricing/{model}", "set-model-pricing", "Set the price of a language model, or remove it with is_active false. Only for cluster admins", setPrice)
 	api.AddRoute(r, "GET /v1/api-keys/", "get-api-key", "Get the API key of the caller, without its secret", getKey)
@@ -46,6 +48,11 @@ func register(r *api.Router) {
 // KeyWorkspace selects the workspace for keys that are valid in several workspaces.
 type KeyWorkspace struct {
 	Workspace string `header:"X-Berth-Workspace" doc:"id or slug, for a key that is good for several; absent: the default workspace"`
+}
+
+// Find returns the workspace.
+func (k KeyWorkspace) Find(v *api.View) (*model.Workspace, error) {
+	return v.FindWorkspace(k.Workspace)
 }
 
 type answer struct {
@@ -60,20 +67,11 @@ type answer struct {
 	}
 }
 
-func getWorkspace(_ context.Context, v *api.View, in *KeyWorkspace) (*answer, error) {
-	w, err := v.FindWorkspace(in.Workspace)
-	if err != nil {
-		return nil, err
-	}
+func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *KeyWorkspace) (*answer, error) {
 	out := &answer{}
 	b := &out.Body
-	b.ID, b.Name, b.Slug, b.KillSwitch, b.MaxConcurrentRuns = w.ID, w.Slug, w.Slug, w.KillSwitch, math.MaxInt32
-	if limit := w.Limits.MaxConcurrentRuns; limit != nil {
-		b.MaxConcurrentRuns = *limit
-	}
-	if w.Name != nil {
-		b.Name = *w.Name
-	}
+	b.ID, b.Name, b.Slug, b.KillSwitch = w.ID, *cmp.Or(w.Name, &w.Slug), w.Slug, w.KillSwitch
+	b.MaxConcurrentRuns = *cmp.Or(w.Limits.MaxConcurrentRuns, new(int64(math.MaxInt32)))
 	b.DailyBudget.Value, b.UserDailyBudget.Value = (*usd)(w.Limits.DailyBudget), (*usd)(w.Limits.UserDailyBudget)
 	return out, nil
 }
@@ -88,19 +86,21 @@ type updatePolicyInput struct {
 	}
 }
 
-func updateWorkspace(ctx context.Context, v *api.View, in *updatePolicyInput) (*answer, error) {
+func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updatePolicyInput) (*answer, error) {
 	b := &in.Body
-	daily, err := optionalMicroUSD("daily_budget_usd", b.DailyBudget)
+	daily, err := microUSD("daily_budget_usd", b.DailyBudget.Value)
 	if err != nil {
 		return nil, err
 	}
-	user, err := optionalMicroUSD("user_daily_budget_usd", b.UserDailyBudget)
+	user, err := microUSD("user_daily_budget_usd", b.UserDailyBudget.Value)
 	if err != nil {
 		return nil, err
 	}
-	runs := model.Optional[int64]{Set: b.MaxConcurrentRuns != nil, Value: b.MaxConcurrentRuns}
-	return changeWorkspace(ctx, v, in.Workspace, &state.UpdateWorkspace{Name: b.Name,
-		Limits: model.LimitChanges{DailyBudget: daily, UserDailyBudget: user, MaxConcurrentRuns: runs}})
+	return changeWorkspace(ctx, v, &state.UpdateWorkspace{ID: w.ID, Name: b.Name, Limits: model.LimitChanges{
+		DailyBudget:       model.Optional[int64]{Set: b.DailyBudget.Set, Value: daily},
+		UserDailyBudget:   model.Optional[int64]{Set: b.UserDailyBudget.Set, Value: user},
+		MaxConcurrentRuns: model.Optional[int64]{Set: b.MaxConcurrentRuns != nil, Value: b.MaxConcurrentRuns},
+	}})
 }
 
 // KillSwitchChange turns the kill switch on or off.
@@ -113,20 +113,16 @@ type setKillSwitchInput struct {
 	Body KillSwitchChange
 }
 
-func setKillSwitch(ctx context.Context, v *api.View, in *setKillSwitchInput) (*answer, error) {
-	return changeWorkspace(ctx, v, in.Workspace, &state.UpdateWorkspace{KillSwitch: &in.Body.Active})
+func setKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, in *setKillSwitchInput) (*answer, error) {
+	return changeWorkspace(ctx, v, &state.UpdateWorkspace{ID: w.ID, KillSwitch: &in.Body.Active})
 }
 
-func changeWorkspace(ctx context.Context, v *api.View, workspaceRef string, change *state.UpdateWorkspace) (*answer, error) {
-	w, err := v.FindWorkspace(workspaceRef)
+func changeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*answer, error) {
+	w, err := native.ChangeWorkspace(ctx, v, cmd)
 	if err != nil {
 		return nil, err
 	}
-	change.ID = w.ID
-	if _, err := v.Propose(ctx, change); err != nil {
-		return nil, err
-	}
-	return getWorkspace(ctx, v, &KeyWorkspace{w.ID})
+	return getWorkspace(ctx, v, w, nil)
 }
 
 // Error is the body of every error response.

@@ -33,15 +33,15 @@ func newModelPrice(p *model.ModelPrice, isActive bool) modelPrice {
 	return modelPrice{ID: id.String(), Model: p.Model, Input: usdPerToken(p.Input), Output: usdPerToken(p.Output), Active: isActive}
 }
 
-func listPrices(_ context.Context, v *api.View, _ *struct{}) (*struct{ Body []modelPrice }, error) {
+func listPrices(_ context.Context, v *api.View, _ *struct{}) (*api.Response[[]modelPrice], error) {
 	all := []modelPrice{}
 	for _, p := range v.ModelPrices() {
 		all = append(all, newModelPrice(&p, true))
 	}
-	return &struct{ Body []modelPrice }{all}, nil
+	return &api.Response[[]modelPrice]{Body: all}, nil
 }
 
-func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*struct{ Body modelPrice }, error) {
+func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*api.Response[modelPrice], error) {
 	p := &model.ModelPrice{Model: in.Model}
 	for field, amount := range map[string]struct {
 		sent json.Number
@@ -57,10 +57,10 @@ func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*struct{ Bod
 		if _, err := v.Propose(ctx, &state.RemoveModelPrice{Model: p.Model}); err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return nil, err
 		}
-		return &struct{ Body modelPrice }{newModelPrice(p, false)}, nil
+		return &api.Response[modelPrice]{Body: newModelPrice(p, false)}, nil
 	}
 	if _, err := v.Propose(ctx, &state.SetModelPrice{Model: p.Model, Input: p.Input, Output: p.Output}); err != nil {
 		return nil, err
 	}
-	return &struct{ Body modelPrice }{newModelPrice(p, true)}, nil
+	return &api.Response[modelPrice]{Body: newModelPrice(p, true)}, nil
 }

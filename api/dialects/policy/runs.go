@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -64,12 +65,22 @@ type runDetails struct {
 	Tokens    int64      `json:"total_tokens"`
 }
 
-type runInput struct {
+// RunTarget is the run in the path of a request.
+type RunTarget struct {
 	ID string `path:"id"`
 }
 
+// Find returns an external run. Runs with a container get an error with CodeNotFound, because this API doesn't have them.
+func (t RunTarget) Find(v *api.View) (*model.Run, error) {
+	run, err := v.FindRun(t.ID)
+	if err == nil && run.Kind != model.KindExternal {
+		err = model.Errorf(model.CodeNotFound, "run %s is no run of this API: it has a container", t.ID)
+	}
+	return run, err
+}
+
 type endPolicyInput struct {
-	ID   string `path:"id"`
+	RunTarget
 	Body struct {
 		Status string `json:"status" required:"true" enum:"COMPLETED,FAILED"`
 	}
@@ -96,16 +107,12 @@ type runList struct {
 	Body  []runDetails
 }
 
-func startRun(ctx context.Context, v *api.View, in *startPolicyInput) (*runAnswer, error) {
-	w, err := v.FindWorkspace(in.Workspace)
-	if err != nil {
-		return nil, err
-	}
+func startRun(ctx context.Context, v *api.View, w *model.Workspace, in *startPolicyInput) (*runAnswer, error) {
 	res, err := v.Propose(ctx, &state.StartExternal{Workspace: w.ID, User: in.Body.User})
 	if err != nil {
 		return nil, err
 	}
-	run, err := findRun(v, res.Run)
+	run, err := v.FindRun(res.Run)
 	if err != nil {
 		return nil, err
 	}
@@ -115,11 +122,7 @@ func startRun(ctx context.Context, v *api.View, in *startPolicyInput) (*runAnswe
 	return out, nil
 }
 
-func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*runList, error) {
-	w, err := v.FindWorkspace(in.Workspace)
-	if err != nil {
-		return nil, err
-	}
+func listRuns(_ context.Context, v *api.View, w *model.Workspace, in *listRunsInput) (*runList, error) {
 	var found []*model.Run
 	for run := range v.Runs(w.ID, "") {
 		status, _ := statusOf(v, run)
@@ -129,33 +132,23 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*runList, erro
 	}
 	slices.Reverse(found)
 	out := &runList{Total: len(found), Body: []runDetails{}}
-	for _, run := range found[min(in.Offset, len(found)):min(in.Offset+in.Limit, len(found))] {
+	found = found[min(in.Offset, len(found)):]
+	for _, run := range found[:min(in.Limit, len(found))] {
 		out.Body = append(out.Body, detailsOf(v, run))
 	}
 	return out, nil
 }
 
-func getRun(ctx context.Context, v *api.View, in *runInput) (*struct{ Body runDetails }, error) {
-	run, err := findRun(v, in.ID)
-	if err != nil {
-		return nil, err
-	}
+func getRun(ctx context.Context, v *api.View, run *model.Run, _ *RunTarget) (*api.Response[runDetails], error) {
 	if err := renewLease(ctx, v, run); err != nil {
 		return nil, err
 	}
-	if run, err = findRun(v, run.ID); err != nil {
-		return nil, err
-	}
-	return &struct{ Body runDetails }{detailsOf(v, run)}, nil
+	return &api.Response[runDetails]{Body: detailsOf(v, cmp.Or(v.Run(run.ID), run))}, nil
 }
 
 // endRun also succeeds for a run that has already ended, for example because its lease has expired. After an
 // error, Pikarc's client would report the error instead of the result of the program.
-func endRun(ctx context.Context, v *api.View, in *endPolicyInput) (*endAnswer, error) {
-	run, err := findRun(v, in.ID)
-	if err != nil {
-		return nil, err
-	}
+func endRun(ctx context.Context, v *api.View, run *model.Run, in *endPolicyInput) (*endAnswer, error) {
 	phase := model.PhaseSucceeded
 	if in.Body.Status == "FAILED" {
 		phase = model.PhaseFailed
@@ -163,11 +156,9 @@ func endRun(ctx context.Context, v *api.View, in *endPolicyInput) (*endAnswer, e
 	if _, err := v.Propose(ctx, &state.EndExternal{Run: run.ID, Phase: phase}); err != nil && model.CodeOf(err) != model.CodeConflict {
 		return nil, err
 	}
-	if run, err = findRun(v, run.ID); err != nil {
-		return nil, err
-	}
+	run = cmp.Or(v.Run(run.ID), run)
 	out := &endAnswer{}
-	out.Body.ID, out.Body.EndedAt = run.ID, endOf(run)
+	out.Body.ID, out.Body.EndedAt = run.ID, api.NilIfZero(run.Times.Ended)
 	out.Body.Status, _ = statusOf(v, run)
 	return out, nil
 }
@@ -186,29 +177,14 @@ func renewLease(ctx context.Context, v *api.View, run *model.Run) error {
 	return nil
 }
 
-// findRun returns an external run. Runs with a container get an error with CodeNotFound, because this API doesn't have them.
-func findRun(v *api.View, id string) (*model.Run, error) {
-	run, err := v.FindRun(id)
-	if err == nil && run.Kind != model.KindExternal {
-		err = model.Errorf(model.CodeNotFound, "run %s is no run of this API: it has a container", id)
-	}
-	return run, err
-}
-
 func detailsOf(v *api.View, run *model.Run) runDetails {
-	d := runDetails{ID: run.ID, User: run.User, CreatedAt: run.Times.Created, EndedAt: endOf(run), Cost: usd(v.WithMeter(run).Cost)}
+	d := runDetails{ID: run.ID, User: run.User, CreatedAt: run.Times.Created, EndedAt: api.NilIfZero(run.Times.Ended)}
+	d.Cost = usd(v.WithMeter(run).Cost)
 	d.Status, d.Decision = statusOf(v, run)
 	for e := range v.Money(v.At()).RunLedger(run.ID) {
 		d.Tokens += e.PromptTokens + e.CompletionTokens
 	}
 	return d
-}
-
-func endOf(run *model.Run) *time.Time {
-	if run.Times.Ended.IsZero() {
-		return nil
-	}
-	return &run.Times.Ended
 }
 
 func statusOf(v *api.View, run *model.Run) (string, Decision) {

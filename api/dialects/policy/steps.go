@@ -14,7 +14,7 @@ import (
 )
 
 type startStepInput struct {
-	ID   string `path:"id"`
+	RunTarget
 	Body struct {
 		Type     string        `json:"type" required:"true" enum:"INPUT,MODEL_CALL,TOOL_CALL,OUTPUT,REASONING,SYSTEM"`
 		Sequence int           `json:"sequence" required:"true" doc:"isn't stored"`
@@ -37,7 +37,7 @@ type stepAnswer struct {
 }
 
 type endStepInput struct {
-	ID   string `path:"id"`
+	RunTarget
 	Step string `path:"step_id"`
 	Body struct {
 		Status           *string      `json:"status,omitempty" doc:"COMPLETED or FAILED; isn't stored"`
@@ -58,38 +58,25 @@ type endStepAnswer struct {
 	}
 }
 
-func startStep(ctx context.Context, v *api.View, in *startStepInput) (*stepAnswer, error) {
-	run, err := findRun(v, in.ID)
-	if err != nil {
-		return nil, err
-	}
+func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepInput) (*stepAnswer, error) {
 	b := &in.Body
-	estimate, err := optionalAmount("estimated_cost_usd", b.Estimate)
+	estimate, err := microUSD("estimated_cost_usd", b.Estimate)
 	if err != nil {
 		return nil, err
 	}
 	if err := renewLease(ctx, v, run); err != nil {
 		return nil, err
 	}
-	called := b.Type
-	for _, name := range []*string{b.Tool, b.Model} {
-		if name != nil {
-			called = cmp.Or(*name, called)
-		}
-	}
 	out := &stepAnswer{}
 	out.Body.Run, out.Body.Type, out.Body.Sequence = run.ID, b.Type, b.Sequence
 	out.Body.Status, out.Body.Decision = "RUNNING", Decision{Outcome: "ALLOW"}
-	cmd := &state.StartStep{Run: run.ID, Model: called}
-	if estimate != nil {
-		cmd.Estimate = *estimate
-	}
-	res, err := v.Propose(ctx, cmd)
+	called := cmp.Or(model.TextOf(b.Model), model.TextOf(b.Tool), b.Type)
+	res, err := v.Propose(ctx, &state.StartStep{Run: run.ID, Model: called, Estimate: orZero(estimate)})
 	if err == nil {
 		out.Body.ID = res.Object
 		return out, nil
 	}
-	code := stepDenialOf(ctx, v, run.ID, err)
+	code := stepDenialOf(v, run.ID, err)
 	if code == "" {
 		return nil, err
 	}
@@ -100,42 +87,31 @@ func startStep(ctx context.Context, v *api.View, in *startStepInput) (*stepAnswe
 }
 
 // stepDenialOf returns the reason of a denied step, and an empty code for other errors.
-func stepDenialOf(_ context.Context, v *api.View, runID string, err error) model.Code {
+func stepDenialOf(v *api.View, runID string, err error) model.Code {
 	code := model.CodeOf(err)
 	if code.IsAdmission() {
 		return code
 	}
-	if run, findErr := findRun(v, runID); code == model.CodeConflict && findErr == nil && run.Phase.IsTerminal() {
+	if run := v.Run(runID); code == model.CodeConflict && run != nil && run.Phase.IsTerminal() {
 		return codeRunEnded
 	}
 	return ""
 }
 
-func endStep(ctx context.Context, v *api.View, in *endStepInput) (*endStepAnswer, error) {
-	run, err := findRun(v, in.ID)
+func endStep(ctx context.Context, v *api.View, run *model.Run, in *endStepInput) (*endStepAnswer, error) {
+	b := &in.Body
+	reported, err := microUSD("cost_usd", b.Cost)
 	if err != nil {
 		return nil, err
 	}
-	b := &in.Body
-	cmd := &state.EndStep{Run: run.ID, ID: model.CanonicalID(in.Step)}
-	if cmd.Cost, err = optionalAmount("cost_usd", b.Cost); err != nil {
-		return nil, err
-	}
-	if b.PromptTokens != nil {
-		cmd.PromptTokens = *b.PromptTokens
-	}
-	if b.CompletionTokens != nil {
-		cmd.CompletionTokens = *b.CompletionTokens
-	}
+	cmd := &state.EndStep{Run: run.ID, ID: model.CanonicalID(in.Step), Cost: reported,
+		PromptTokens: orZero(b.PromptTokens), CompletionTokens: orZero(b.CompletionTokens)}
 	res, err := v.Propose(ctx, cmd)
 	if err != nil {
 		return nil, err
 	}
 	out := &endStepAnswer{}
-	out.Body.ID, out.Body.Run, out.Body.Status = cmd.ID, run.ID, "COMPLETED"
-	if b.Status != nil {
-		out.Body.Status = *b.Status
-	}
+	out.Body.ID, out.Body.Run, out.Body.Status = cmd.ID, run.ID, *cmp.Or(b.Status, new("COMPLETED"))
 	out.Body.PromptTokens, out.Body.CompletionTokens = b.PromptTokens, b.CompletionTokens
 	if cost := usd(res.Cost); cost > 0 || cmd.Cost != nil {
 		out.Body.Cost.Value = &cost
@@ -143,11 +119,4 @@ func endStep(ctx context.Context, v *api.View, in *endStepInput) (*endStepAnswer
 	return out, nil
 }
 
-// optionalAmount converts an amount in USD that may be absent or null.
-func optionalAmount(field string, n *json.Number) (*int64, error) {
-	if n == nil {
-		return nil, nil
-	}
-	micro, err := microUSD(field, *n)
-	return &micro, err
-}
+func orZero(n *int64) int64 { return *cmp.Or(n, new(int64)) }

@@ -41,30 +41,35 @@ type userSum struct {
 	Runs  int64  `json:"run_count"`
 }
 
-func getUsage(_ context.Context, v *api.View, in *KeyWorkspace) (*usageAnswer, error) {
-	w, err := v.FindWorkspace(in.Workspace)
-	if err != nil {
-		return nil, err
-	}
+func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *KeyWorkspace) (*usageAnswer, error) {
 	usage, out := v.Money(v.Now()).WorkspaceUsage(w.ID), &usageAnswer{}
 	b := &out.Body
 	b.Runs, b.RunsLimit, b.ByUser = usage.MonthlyRuns.Runs, usage.MonthlyRuns.Limit, []userSum{}
 	users, today := map[string]*sum{}, model.DayOf(usage.At)
-	for user, days := range dailySums(v, w.ID, today-29) {
-		users[user] = &sum{}
-		for day, s := range days {
-			b.Month.add(s)
-			users[user].add(s)
-			if day > today-7 {
-				b.Week.add(s)
-			}
-			if day == today {
-				b.Today.add(s)
-			}
+	since := today - 29
+	count := func(user string, day model.Day, s sum) {
+		users[user] = cmp.Or(users[user], &sum{})
+		users[user].add(s)
+		b.Month.add(s)
+		if day > today-7 {
+			b.Week.add(s)
+		}
+		if day == today {
+			b.Today.add(s)
+		}
+	}
+	for _, row := range v.Money(v.At()).Usage(model.UsageQuery{Workspace: w.ID, Since: since, By: []string{"user", "day"}}) {
+		count(row.User, *row.Day, sum{Total: usd(row.Spent), Tokens: row.PromptTokens + row.CompletionTokens})
+	}
+	// The numbers of runs don't come from the ledger, which counts a run on each day on which the run is charged.
+	for run := range v.Runs(w.ID, "") {
+		isRestart := run.Month == 0
+		if day := model.DayOf(cmp.Or(run.Times.Assigned, run.Times.Running)); !isRestart && day >= since {
+			count(run.User, day, sum{Runs: 1})
 		}
 	}
 	b.ByModel = []modelSum{}
-	for _, row := range v.Money(v.At()).Usage(model.UsageQuery{Workspace: w.ID, Since: today - 29, By: []string{"model"}}) {
+	for _, row := range v.Money(v.At()).Usage(model.UsageQuery{Workspace: w.ID, Since: since, By: []string{"model"}}) {
 		if row.Model != "" {
 			b.ByModel = append(b.ByModel, modelSum{row.Model, usd(row.Spent), row.PromptTokens, row.CompletionTokens})
 		}
@@ -75,35 +80,8 @@ func getUsage(_ context.Context, v *api.View, in *KeyWorkspace) (*usageAnswer, e
 	return out, nil
 }
 
-func (s *sum) add(other *sum) {
+func (s *sum) add(other sum) {
 	s.Total += other.Total
 	s.Tokens += other.Tokens
 	s.Runs += other.Runs
-}
-
-// dailySums returns the cost and the number of started runs by user and day. Costs come from the ledger. The
-// numbers come from the runs, because the ledger counts a run on each day on which the run is charged.
-func dailySums(v *api.View, workspaceID string, since model.Day) map[string]map[model.Day]*sum {
-	users := map[string]map[model.Day]*sum{}
-	of := func(user string, day model.Day) *sum {
-		if users[user] == nil {
-			users[user] = map[model.Day]*sum{}
-		}
-		if users[user][day] == nil {
-			users[user][day] = &sum{}
-		}
-		return users[user][day]
-	}
-	for _, row := range v.Money(v.At()).Usage(model.UsageQuery{Workspace: workspaceID, Since: since, By: []string{"user", "day"}}) {
-		s := of(row.User, *row.Day)
-		s.Total += usd(row.Spent)
-		s.Tokens += row.PromptTokens + row.CompletionTokens
-	}
-	for run := range v.Runs(workspaceID, "") {
-		isRestart := run.Month == 0
-		if day := model.DayOf(cmp.Or(run.Times.Assigned, run.Times.Running)); !isRestart && day >= since {
-			of(run.User, day).Runs++
-		}
-	}
-	return users
 }

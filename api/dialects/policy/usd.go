@@ -46,13 +46,16 @@ func describeUSD(schemas huma.Registry) {
 	schemas.RegisterTypeAlias(reflect.TypeFor[model.Optional[json.Number]](), reflect.TypeFor[*float64]())
 }
 
-// microUSD converts a number of USD that isn't negative to micro-USD.
-func microUSD(field string, n json.Number) (int64, error) {
-	micro, ok := scale(n, 6, model.MaxMoney)
-	if !ok {
-		return 0, model.InvalidField(field, "%.40s is above %s, the highest amount; null means unlimited", n, model.FormatUSD(model.MaxMoney))
+// microUSD converts a number of USD that isn't negative to micro-USD. The result is nil for an absent number.
+func microUSD(field string, n *json.Number) (*int64, error) {
+	if n == nil {
+		return nil, nil
 	}
-	return micro, nil
+	micro, ok := scale(*n, 6, model.MaxMoney)
+	if !ok {
+		return nil, model.InvalidField(field, "%.40s is above %s, the highest amount; null means unlimited", *n, model.FormatUSD(model.MaxMoney))
+	}
+	return &micro, nil
 }
 
 // scale returns n × 10^decimals for a number that isn't negative. The result is rounded to the nearest
@@ -76,13 +79,4 @@ func scale(n json.Number, decimals int, most int64) (scaled int64, ok bool) {
 		scaled++
 	}
 	return scaled, scaled <= most
-}
-
-// optionalMicroUSD is microUSD for a field that may be absent or null.
-func optionalMicroUSD(field string, n model.Optional[json.Number]) (model.Optional[int64], error) {
-	if n.Value == nil {
-		return model.Optional[int64]{Set: n.Set}, nil
-	}
-	micro, err := microUSD(field, *n.Value)
-	return model.Optional[int64]{Set: true, Value: &micro}, err
 }

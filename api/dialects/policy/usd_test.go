@@ -24,8 +24,8 @@ func TestUSDIsExact(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, sent := range []string{string(text), strconv.FormatFloat(asFloat, 'g', -1, 64), strconv.FormatFloat(asFloat, 'e', -1, 64)} {
-			if got, err := microUSD("f", json.Number(sent)); err != nil || got != micro {
-				t.Fatalf("%d micro-USD is sent as %s and read as %d, %v", micro, sent, got, err)
+			if got, err := microUSD("f", new(json.Number(sent))); err != nil || *got != micro {
+				t.Fatalf("%d micro-USD is sent as %s and read as %d, %v", micro, sent, orZero(got), err)
 			}
 		}
 	}
@@ -34,9 +34,9 @@ func TestUSDIsExact(t *testing.T) {
 		"110.00000000000001": 110_000_000, "0.30000000000000004": 300_000, "19.999999999999996": 20_000_000, "0.0000015": 2, "0.00000149": 1,
 		"1e-7": 0, "5e-7": 1, "1e-9223372036854775809": 0, "9007199254.7409914": model.MaxMoney, "9007199254.7409915": -1, "9007199254.740992": -1, "1e10": -1, "1e9223372036854775807": -1,
 	} {
-		got, err := microUSD("f", json.Number(text))
-		if refused := model.CodeOf(err) == model.CodeInvalid; refused != (want < 0) || !refused && got != want {
-			t.Errorf("%s: %d, %v, want %d", text, got, err, want)
+		got, err := microUSD("f", new(json.Number(text)))
+		if refused := model.CodeOf(err) == model.CodeInvalid; refused != (want < 0) || !refused && *got != want {
+			t.Errorf("%s: %d, %v, want %d", text, orZero(got), err, want)
 		}
 	}
 }
