@@ -152,3 +152,9 @@ func (r *rig) created(a testResponse) string {
 	}
 	return made.ID
 }
+
+func TestPolicyLargestOffset(t *testing.T) {
+	if runs := decode[[]any](t, newRig(t).request("GET", "/v1/runs/?offset=9223372036854775807", ""), 200); len(runs) != 0 {
+		t.Errorf("runs after the largest offset: %v", runs)
+	}
+}

@@ -1,14 +1,20 @@
 package oidc
 
 import (
+	"context"
+	"crypto/ed25519"
 	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
 
 	"berth/api/access"
 	"berth/model"
@@ -66,5 +72,59 @@ func TestTokensDontWaitForSignIns(t *testing.T) {
 	close(answer)
 	if err := <-ended; model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("the sign-in without an answer: %v", err)
+	}
+}
+
+// Each claim can make a token invalid. The keys of the issuer are fetched once for all tokens.
+func TestClaims(t *testing.T) {
+	public, private, _ := ed25519.GenerateKey(nil)
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.EdDSA, Key: private}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var fetched atomic.Int32
+	mux := http.NewServeMux()
+	issuer := httptest.NewServer(mux)
+	defer issuer.Close()
+	mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":%q}`, issuer.URL, issuer.URL+"/keys")
+	})
+	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
+		fetched.Add(1)
+		_ = json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: public}}})
+	})
+	expiry := time.Unix(1_700_000_000, 0)
+	v, err := New(Config{Issuer: issuer.URL, Audience: "berth", UserClaim: "email", WorkspaceClaim: "team", RoleClaim: "roles", AdminRole: "root",
+		Now: func() time.Time { return expiry.Add(-time.Second) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	member := &access.TokenClaims{User: "ann", Workspace: "lab", ExpiresAt: expiry}
+	for _, c := range []struct {
+		claim string
+		value any
+		want  *access.TokenClaims // nil: the token is invalid
+	}{
+		{"email_verified", true, member}, {"email_verified", false, nil}, {"email_verified", "false", nil},
+		{"email", "", nil}, {"email", []string{"ann", "bob"}, nil}, {"team", "", nil}, {"team", []string{"lab", "other"}, nil},
+		{"iss", "https://other.example", nil}, {"aud", "other", nil}, {"exp", expiry.Unix() - 2, nil},
+		{"roles", "", member}, {"roles", "root", &access.TokenClaims{User: "ann", Admin: true, ExpiresAt: expiry}},
+		{"roles", []string{"member", "owner"}, &access.TokenClaims{User: "ann", Workspace: "lab", Role: model.RoleOwner, ExpiresAt: expiry}},
+	} {
+		claims := map[string]any{"iss": issuer.URL, "aud": "berth", "exp": expiry.Unix(), "email": "ann", "team": "lab"}
+		claims[c.claim] = c.value
+		token, err := jwt.Signed(signer).Claims(claims).Serialize()
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		got, err := v.Verify(ctx, token)
+		cancel()
+		if c.want == nil && model.CodeOf(err) != model.CodeUnauthorized || c.want != nil && (err != nil || got != *c.want) {
+			t.Errorf("%s = %v: %+v, %v", c.claim, c.value, got, err)
+		}
+	}
+	if n := fetched.Load(); n != 1 {
+		t.Errorf("the keys were fetched %d times", n)
 	}
 }

@@ -1,0 +1,132 @@
+package native
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"testing"
+	"time"
+
+	"berth/api"
+	"berth/api/access"
+	"berth/api/apitest"
+	"berth/gpu"
+	"berth/model"
+	"berth/state"
+)
+
+// cutOffCluster is a server that can't reach the leader.
+type cutOffCluster struct {
+	*apitest.Cluster
+	err error
+}
+
+func (cutOffCluster) Status() api.ClusterStatus { return api.ClusterStatus{} }
+
+func (c *cutOffCluster) Consistent(context.Context) (state.View, error) { return c.View(), c.err }
+
+// A missing object in a field makes the request invalid, but only after the leader has confirmed that the object is missing.
+func TestObjectsInFields(t *testing.T) {
+	c, mux := &cutOffCluster{Cluster: apitest.NewCluster(t)}, http.NewServeMux()
+	s, err := api.NewService(api.Config{Cluster: c, Version: "1", NodeID: apitest.NodeID, Log: slog.Default(), Explain: apitest.Explain, DryRun: apitest.DryRun})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.ServeNative(mux, Register); err != nil {
+		t.Fatal(err)
+	}
+	ctx := access.WithPrincipal(t.Context(), access.Principal{User: "root", Role: model.RoleClusterAdmin})
+	for cause, want := range map[error]int{nil: 422, context.Canceled: 503, access.ErrShutdown: 503} {
+		c.err = cause
+		for _, field := range []string{"project", "volume"} {
+			body := `{"name": "nb", "template": {"name": "demo"}, "` + field + `": "nowhere"}`
+			if got := apitest.Request(ctx, mux, "POST", api.BasePath+"/instances", body); got.Status != want {
+				t.Errorf("%s, when the leader answers with %v: %d %s", field, cause, got.Status, got.Body)
+			}
+		}
+	}
+	if err := asInvalidField("project", model.Errorf(model.CodeConflict, "several")); model.CodeOf(err) != model.CodeInvalid {
+		t.Errorf("an ambiguous name: %v", err)
+	}
+}
+
+func TestWhoSeesAKey(t *testing.T) {
+	c := apitest.NewCluster(t)
+	lab, other := c.As(model.RoleClusterAdmin, "boss", &state.CreateWorkspace{Slug: "lab"}).Object, c.View().DefaultWorkspace().ID
+	for i, test := range []struct {
+		user, scope string
+		key         model.Key
+		want        bool
+	}{
+		{"ann", "", model.Key{User: "ann"}, true},
+		{"ann", "", model.Key{User: "bob", Workspace: lab}, false},
+		{"ann", lab, model.Key{User: "ann", Workspace: lab}, true},
+		{"ann", lab, model.Key{User: "ann", Workspace: other}, false},
+		{"ann", lab, model.Key{User: "ann"}, false},
+		{"boss", "", model.Key{User: "bob", Workspace: lab}, true},
+		{"boss", "", model.Key{User: "bob"}, false},
+	} {
+		v := &api.View{View: c.View(), Caller: access.Principal{User: test.user, Role: model.RoleMember, Workspace: test.scope}}
+		if got := canSeeKey(v, &test.key); got != test.want {
+			t.Errorf("case %d: %t", i, got)
+		}
+	}
+}
+
+func TestChooseIdleTimeout(t *testing.T) {
+	w := &model.Workspace{IdleTimeout: 7200, IdleWarn: 600}
+	zero, hour := new(int64(0)), new(int64(3600))
+	for name, c := range map[string]struct {
+		change        func(*model.RunSpec, *model.Template, *model.CreateInstanceRequest)
+		timeout, warn int64 // -1: the request is invalid
+	}{
+		"nothing is set":       {func(*model.RunSpec, *model.Template, *model.CreateInstanceRequest) {}, 7200, 600},
+		"no GPU":               {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.Resources.GPUCount = 0 }, 0, 0},
+		"a job":                {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.Kind = model.KindJob }, 0, 0},
+		"not stoppable":        {func(s *model.RunSpec, _ *model.Template, _ *model.CreateInstanceRequest) { s.Stoppable = false }, 0, 0},
+		"template: never":      {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.IdleTimeout = zero }, 0, 0},
+		"request: never":       {func(_ *model.RunSpec, _ *model.Template, b *model.CreateInstanceRequest) { b.IdleTimeout = zero }, 0, 0},
+		"template: no warning": {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.IdleWarn = zero }, 7200, 0},
+		"never, without a GPU": {func(_ *model.RunSpec, t *model.Template, b *model.CreateInstanceRequest) {
+			t.Resources.GPUCount, b.IdleTimeout, b.IdleWarn = 0, zero, zero
+		}, 0, 0},
+		"a timeout without a GPU": {func(_ *model.RunSpec, t *model.Template, b *model.CreateInstanceRequest) {
+			t.Resources.GPUCount, b.IdleTimeout = 0, hour
+		}, -1, 0},
+		"the longest warning": {func(_ *model.RunSpec, _ *model.Template, b *model.CreateInstanceRequest) {
+			b.IdleWarn = new(int64(7199))
+		}, 7200, 0},
+		"a longer warning": {func(_ *model.RunSpec, _ *model.Template, b *model.CreateInstanceRequest) {
+			b.IdleWarn = new(int64(7200))
+		}, -1, 0},
+	} {
+		spec, request := &model.RunSpec{Stoppable: true}, &model.CreateInstanceRequest{}
+		template := &model.Template{Kind: model.KindInteractive, Resources: model.Resources{GPUCount: 1}}
+		c.change(spec, template, request)
+		err := chooseIdleTimeout(spec, w, template, request)
+		if (err != nil) != (c.timeout < 0) || err == nil && (spec.IdleTimeout != c.timeout || spec.IdleWarn != c.warn) {
+			t.Errorf("%s: timeout %d, warning %d, %v", name, spec.IdleTimeout, spec.IdleWarn, err)
+		}
+	}
+}
+
+func TestPriceOfAGPU(t *testing.T) {
+	d := &gpu.Device{Node: "n1", Info: gpu.Info{Type: "A100"}}
+	for p, want := range map[*model.Price]bool{
+		{Resource: "gpu", GPUType: "*"}: true, {Resource: "gpu", GPUType: "A100", Node: "n1"}: true,
+		{Resource: "cpu", GPUType: "*"}: false, {Resource: "gpu", GPUType: "*", Node: "n2"}: false, {Resource: "gpu", GPUType: "H100"}: false,
+	} {
+		if got := isPriceOf(p, d); got != want {
+			t.Errorf("%+v: %t", p, got)
+		}
+	}
+}
+
+func TestSinceBoundary(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	for since, isValid := range map[string]bool{"0s": true, "-1ns": false, "2026-01-31T12:00:00Z": true, "x": false} {
+		if _, err := (&LogRange{Since: since}).spec(now); (err == nil) != isValid {
+			t.Errorf("since %s: %v", since, err)
+		}
+	}
+}
