@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -29,4 +30,22 @@ func TestSlowUploads(t *testing.T) {
 			t.Errorf("after %d s: %v", client.sent, err)
 		}
 	})
+}
+
+func TestUploadRateBoundary(t *testing.T) {
+	for u, isTooSlow := range map[Upload]bool{
+		{HasMinRate: true, waited: time.Minute}:                                        false,
+		{HasMinRate: true, waited: time.Minute + 1}:                                    true,
+		{HasMinRate: true, waited: 100 * time.Second, received: 100 * minUploadRate}:   false,
+		{HasMinRate: true, waited: 100 * time.Second, received: 100*minUploadRate - 1}: true,
+		{waited: time.Hour}: false,
+	} {
+		if err := u.checkRate(); (err != nil) != isTooSlow {
+			t.Errorf("%+v: %v", u, err)
+		}
+	}
+	broken := &Upload{from: iotest.ErrReader(io.ErrUnexpectedEOF), control: http.NewResponseController(httptest.NewRecorder())}
+	if _, err := io.ReadAll(broken); model.CodeOf(err) != model.CodeMalformed {
+		t.Errorf("an incomplete archive: %v", err)
+	}
 }

@@ -294,3 +294,23 @@ func TestWhoHasARate(t *testing.T) {
 		t.Errorf("a caller on the control socket has the rates %v", rates)
 	}
 }
+
+func TestForgedCallbacks(t *testing.T) {
+	g := newGate(t, 0, new(time.Time))
+	g.config.LoginProvider = annsProvider{}
+	flow := flowCookie{LoginFlow: LoginFlow{State: "s"}, ExpiresAt: time.Unix(1, 0)}
+	for query, purpose := range map[string]string{"state=s&code=c": codePurpose, "state=s&error=denied": flowPurpose} {
+		r := newRequest("GET", "/?"+query, "Cookie", "berth_login="+g.sealer.seal(purpose, flow))
+		if _, _, err := g.readCallback(r); model.CodeOf(err) != model.CodeUnauthorized {
+			t.Errorf("%s with a cookie for %q: %v", query, purpose, err)
+		}
+	}
+	if g.sealer.open("a", g.sealer.seal("a", "a text"), &session{}) {
+		t.Error("a text was read as a session")
+	}
+	if g.IsPage(newRequest("GET", "https://nb./")) {
+		t.Error("a server without a domain has pages on its TLS port")
+	}
+}
+
+func (annsProvider) Host() string { return "provider.example" }

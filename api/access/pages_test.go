@@ -400,3 +400,33 @@ func TestPageLabels(t *testing.T) {
 		}
 	}
 }
+
+// Each step of the login checks the visitor's rights, and each port has a login of its own.
+func TestPageLoginChecksRights(t *testing.T) {
+	p := newPageRig(t, "")
+	wantProblem(t, p.signedIn("bob").send("GET", "/ui/open?page=nb", ""), 404, model.CodeNotFound)
+	wantProblem(t, p.ann.send("GET", "/ui/open?page=none", ""), 404, model.CodeNotFound)
+	wantProblem(t, p.ann.send("GET", "/ui/open?page=nb&again=1", "", navigation...), 403, model.CodeDenied)
+	stranger := &browser{rig: p.rig, url: "http://none.localhost:7180", header: []string{"X-Api-Key", p.key(`{"kind":"admin"}`).Secret}}
+	wantProblem(t, stranger.send("GET", "/", ""), 404, model.CodeNotFound)
+
+	login := p.ann.send("GET", "/ui/open?page=6006--nb", "").Header.Get("Location")
+	if !strings.HasPrefix(login, "http://6006--"+p.nb.ID+".localhost:7180/") {
+		t.Fatalf("the login for the second page is at %s", login)
+	}
+	if inst := p.View().Instance(p.nb.ID); access.PageLabel(p.View(), inst, &inst.Spec.Ports[2]) != "6006--nb" {
+		t.Error("the second page doesn't have its number in its address")
+	}
+	p.As(model.RoleClusterAdmin, admin, &state.RemoveMember{Workspace: p.nb.Workspace, User: "ann"})
+	wantProblem(t, (&browser{rig: p.rig, url: login}).send("GET", "", ""), 404, model.CodeNotFound)
+}
+
+// A response without an end stops when the visitor loses the right to open the page.
+func TestOpenResponsesEndWithTheRights(t *testing.T) {
+	p := newPageRig(t, "")
+	page, _ := p.visit(p.ann, "/")
+	p.request = func(*http.Request) {
+		p.As(model.RoleClusterAdmin, admin, &state.RemoveMember{Workspace: p.nb.Workspace, User: "ann"})
+	}
+	page.send("GET", "/events", "") // returns only if berth ends the request
+}

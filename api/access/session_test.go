@@ -322,3 +322,14 @@ func TestStreamsEndWithTheSession(t *testing.T) {
 		t.Errorf("the stream: %d %s", a.Status, a.Body)
 	}
 }
+
+// Only a code of another user is refused while a browser has a session: a key isn't part of a link.
+func TestSignInAgain(t *testing.T) {
+	b := &browser{rig: newRig(t)}
+	for range 2 {
+		decode[access.SessionInfo](t, b.signIn(`{"code":"`+b.code().Code+`"}`), 200)
+	}
+	if info := b.signInWithKey(b.key(`{"kind":"user","user":"ann"}`).Secret); info.User != "ann" {
+		t.Errorf("signed in: %+v", info)
+	}
+}

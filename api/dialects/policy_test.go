@@ -2,6 +2,7 @@ package dialects_test
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"time"
 
@@ -157,4 +158,22 @@ func TestPolicyLargestOffset(t *testing.T) {
 	if runs := decode[[]any](t, newRig(t).request("GET", "/v1/runs/?offset=9223372036854775807", ""), 200); len(runs) != 0 {
 		t.Errorf("runs after the largest offset: %v", runs)
 	}
+}
+
+func TestPolicyListsAndDenials(t *testing.T) {
+	r := newRig(t)
+	id := r.startExternalRun(`{"user_id":"ann"}`)
+	r.startExternalRun(`{"user_id":"bob"}`)
+	r.request("POST", "cluster/kill-switch", `{"active":true}`)
+	for query, want := range map[string]int{"": 2, "user_id=ann": 1, "limit=1": 1, "offset=1": 1, "offset=2": 0} {
+		if runs := decode[[]any](t, r.request("GET", "/v1/runs/?"+query, ""), 200); len(runs) != want {
+			t.Errorf("%s: %d runs, want %d", query, len(runs), want)
+		}
+	}
+	if step := r.request("POST", "/v1/runs/"+id+"/steps", `{"type":"MODEL_CALL","sequence":1}`); !strings.Contains(string(step.Body), "DENY") {
+		t.Errorf("a step under the cluster's kill switch: %s", step.Body)
+	}
+	const removal = `{"input_cost_per_token":0,"output_cost_per_token":0,"is_active":false}`
+	decode[map[string]any](t, r.request("PUT", "/v1/model-pricing/none", removal), 200)
+	decode[map[string]any](t, r.requestAs(memberPrincipal("ann"), "PUT", "/v1/model-pricing/none", removal), 403)
 }

@@ -92,10 +92,8 @@ func newKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 	return k
 }
 
-// isStoppable reports whether a kill switch would stop this run.
-func isStoppable(run *model.Run) bool {
-	return run.Phase.IsActive() && run.Desired == model.RunDesiredRunning
-}
+// isStoppable reports whether a kill switch would stop an active run.
+func isStoppable(run *model.Run) bool { return run.Desired == model.RunDesiredRunning }
 
 func isStoppedBySwitch(run *model.Run) bool { return run.StopReason == model.ReasonKillSwitch }
 

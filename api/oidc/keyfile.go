@@ -2,7 +2,6 @@ package oidc
 
 import (
 	"context"
-	"crypto"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -64,8 +63,7 @@ func readKeys(path string) (*oidc.StaticKeySet, error) {
 	}
 	keys := &oidc.StaticKeySet{}
 	for _, k := range set.Keys {
-		public, ok := k.Public().Key.(crypto.PublicKey)
-		if ok && public != nil && k.Use != "enc" { // nil: a symmetric key
+		if public := k.Public().Key; public != nil && k.Use != "enc" { // nil: a symmetric key
 			keys.PublicKeys = append(keys.PublicKeys, public)
 		}
 	}

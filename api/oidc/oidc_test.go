@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -126,5 +128,28 @@ func TestClaims(t *testing.T) {
 	}
 	if n := fetched.Load(); n != 1 {
 		t.Errorf("the keys were fetched %d times", n)
+	}
+}
+
+func TestIncompleteConfig(t *testing.T) {
+	for _, c := range []Config{{Audience: "berth"}, {Issuer: "https://issuer.example"}} {
+		if _, err := New(c); err == nil {
+			t.Errorf("%+v is accepted", c)
+		}
+	}
+}
+
+// Symmetric keys and keys for encryption don't verify tokens.
+func TestKeysOfAFile(t *testing.T) {
+	public, _, _ := ed25519.GenerateKey(nil)
+	file := filepath.Join(t.TempDir(), "keys.json")
+	for i, key := range []jose.JSONWebKey{{Key: public}, {Key: public, Use: "enc"}, {Key: []byte("shared")}} {
+		text, _ := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{key}})
+		if err := os.WriteFile(file, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := New(Config{JWKSFile: file, Audience: "berth"}); (err == nil) != (i == 0) {
+			t.Errorf("%s: %v", text, err)
+		}
 	}
 }
