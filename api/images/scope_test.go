@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"berth/api"
-	"berth/api/access"
 	"berth/api/apitest"
 	"berth/model"
 	"berth/runtime/oci"
@@ -15,7 +14,9 @@ import (
 const labImage = "docker.io/lab/train:1"
 
 func viewAs(c *apitest.Cluster, user string, role model.Role) *api.View {
-	return &api.View{View: c.View(), Caller: access.Principal{User: user, Role: role}}
+	v := &api.View{View: c.View()}
+	v.Caller.User, v.Caller.Role = user, role
+	return v
 }
 
 // newLab returns a cluster with a workspace whose owner is boss, and whose members are ann and bob.
