@@ -39,7 +39,6 @@ type Volume struct {
 	SizeMiB int64
 	Mounted bool
 	Path    string // directory at which the volume is or would be mounted
-	UsedMiB int64  // size of its files; 0 unless the volume is mounted
 	DiskMiB int64  // space that the volume occupies on the host's disk
 }
 

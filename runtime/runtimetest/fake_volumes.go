@@ -180,11 +180,7 @@ func (f *FakeVolumes) List(ctx context.Context) ([]runtime.Volume, error) {
 		if err != nil {
 			return nil, err
 		}
-		volume := runtime.Volume{ID: id, SizeMiB: v.sizeMiB, Mounted: v.mounted, Path: f.path(id), DiskMiB: size}
-		if v.mounted {
-			volume.UsedMiB = size
-		}
-		list = append(list, volume)
+		list = append(list, runtime.Volume{ID: id, SizeMiB: v.sizeMiB, Mounted: v.mounted, Path: f.path(id), DiskMiB: size})
 	}
 	slices.SortFunc(list, func(a, b runtime.Volume) int { return strings.Compare(a.ID, b.ID) })
 	return list, nil

@@ -200,12 +200,6 @@ func (s *volumesSuite) list(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if list[0].UsedMiB != 0 {
-		t.Errorf("an unmounted volume has %d MiB in use", list[0].UsedMiB)
-	}
-	if used := list[1].UsedMiB; used < 3 || used > 5 {
-		t.Errorf("a volume with a file of 3 MiB has %d MiB in use", used)
-	}
 	if disk := list[1].DiskMiB; disk < 3 || disk > 17 {
 		t.Errorf("a volume of 16 MiB with a file of 3 MiB takes %d MiB of the disk", disk)
 	}
@@ -323,7 +317,7 @@ func (s *volumesSuite) want(t *testing.T, want ...runtime.Volume) {
 		t.Fatalf("List: %v", err)
 	}
 	for i := range got {
-		got[i].UsedMiB, got[i].DiskMiB = 0, 0
+		got[i].DiskMiB = 0
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("List gives %+v, want %+v", got, want)

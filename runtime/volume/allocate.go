@@ -29,15 +29,15 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 	if missing <= 0 {
 		return nil
 	}
-	var disk unix.Statfs_t
-	if err := unix.Statfs(v.dir, &disk); err != nil {
-		return fmt.Errorf("free space of %s: %w", v.dir, err)
+	free, _, err := diskSpace(v.dir)
+	if err != nil {
+		return err
 	}
-	if free := blocksToMiB(disk.Bavail, disk.Bsize); free-missing < v.reserveMiB {
+	if free/mebibyte-missing < v.reserveMiB {
 		return fmt.Errorf("the volume needs %d MiB more, but the disk of %s has only %d MiB free, and %d MiB must stay free: %w",
-			missing, v.dir, free, v.reserveMiB, runtime.ErrNoSpace)
+			missing, v.dir, free/mebibyte, v.reserveMiB, runtime.ErrNoSpace)
 	}
-	err := unix.Fallocate(int(image.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size)
+	err = unix.Fallocate(int(image.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size)
 	switch {
 	case errors.Is(err, unix.EOPNOTSUPP):
 		v.log.Warn("the host's file system can't reserve space for the volume: containers are frozen when the host's disk is full", "volume", id)

@@ -2,14 +2,11 @@ package volume
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
 	"berth/runtime"
+	"berth/runtime/durablefile"
 )
 
 // createVolume creates the image of a new volume. A crash at any point leaves either a complete
@@ -25,15 +22,12 @@ func (v *Volumes) createVolume(ctx context.Context, spec runtime.VolumeSpec) err
 	defer func() { _ = v.images.RemoveAll(work) }() // removeLeftovers tries again after a failure
 	image := filepath.Join(work, "image")
 	if err := v.buildImage(ctx, work, image, spec); err != nil {
-		if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EFBIG) || toolFailedWith(err, noSpaceText) {
-			return fmt.Errorf("%w: %w", err, runtime.ErrNoSpace)
-		}
-		return err
+		return markNoSpace(err)
 	}
 	if err := v.images.Rename(image, spec.ID+imageSuffix); err != nil {
 		return err
 	}
-	return v.syncImages()
+	return durablefile.SyncFolder(v.images.Name())
 }
 
 func (v *Volumes) buildImage(ctx context.Context, work, image string, spec runtime.VolumeSpec) error {
@@ -74,38 +68,4 @@ func (v *Volumes) mkfs(ctx context.Context, content, image string) error {
 	return runTool(ctx, 0, "mkfs.ext4", "-q", "-F", "-b", "4096", "-m", "0", "-e", "remount-ro",
 		"-E", "root_owner=0:0,discard,lazy_itable_init=1,lazy_journal_init=1",
 		"-d", filepath.Join(dir, content), filepath.Join(dir, image))
-}
-
-// checkFreeSpace returns ErrNoSpace if a volume is larger than the host's disk, or if the disk is
-// nearly full. The volume may be larger than the free space, because reserveSpace checks the free space later.
-func (v *Volumes) checkFreeSpace(sizeMiB int64) error {
-	var disk unix.Statfs_t
-	if err := unix.Statfs(v.dir, &disk); err != nil {
-		return fmt.Errorf("free space of %s: %w", v.dir, err)
-	}
-	total, free := blocksToMiB(disk.Blocks, disk.Bsize), blocksToMiB(disk.Bavail, disk.Bsize)
-	switch {
-	case sizeMiB > total:
-		return fmt.Errorf("the volume needs %d MiB, but the disk of %s has only %d MiB: %w", sizeMiB, v.dir, total, runtime.ErrNoSpace)
-	case free < v.reserveMiB:
-		return fmt.Errorf("the disk of %s has only %d MiB free, and %d MiB must stay free: %w", v.dir, free, v.reserveMiB, runtime.ErrNoSpace)
-	}
-	return nil
-}
-
-// blocksToMiB converts a number of blocks into MiB. The order of the operations prevents an
-// overflow.
-func blocksToMiB(blocks uint64, size int64) int64 {
-	return int64(blocks / (mebibyte / 512) * uint64(size) / 512)
-}
-
-// syncImages flushes the directory of the images, so that created, renamed and deleted images
-// survive a power failure.
-func (v *Volumes) syncImages() error {
-	dir, err := v.images.Open(".")
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return dir.Sync()
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"berth/runtime"
 )
 
 // copyingTypes are the file systems that need more space when a file is overwritten, although the space
@@ -35,10 +37,36 @@ func (v *Volumes) ReservesSpace() (bool, error) {
 }
 
 // FreeSpace returns the free space and the size of the host's disk in bytes.
-func (v *Volumes) FreeSpace() (free, total int64, err error) {
+func (v *Volumes) FreeSpace() (free, total int64, err error) { return diskSpace(v.dir) }
+
+// diskSpace returns the free space and the size of the disk of a directory in bytes.
+func diskSpace(dir string) (free, total int64, err error) {
 	var disk unix.Statfs_t
-	if err := unix.Statfs(v.dir, &disk); err != nil {
-		return 0, 0, fmt.Errorf("free space of %s: %w", v.dir, err)
+	if err := unix.Statfs(dir, &disk); err != nil {
+		return 0, 0, fmt.Errorf("free space of %s: %w", dir, err)
 	}
 	return int64(disk.Bavail) * disk.Bsize, int64(disk.Blocks) * disk.Bsize, nil
+}
+
+// checkFreeSpace returns ErrNoSpace if a volume is larger than the host's disk, or if the disk is
+// nearly full. The volume may be larger than the free space, because reserveSpace checks the free space later.
+func (v *Volumes) checkFreeSpace(sizeMiB int64) error {
+	free, total, err := diskSpace(v.dir)
+	switch {
+	case err != nil:
+		return err
+	case sizeMiB > total/mebibyte:
+		return fmt.Errorf("the volume needs %d MiB, but the disk of %s has only %d MiB: %w", sizeMiB, v.dir, total/mebibyte, runtime.ErrNoSpace)
+	case free/mebibyte < v.reserveMiB:
+		return fmt.Errorf("the disk of %s has only %d MiB free, and %d MiB must stay free: %w", v.dir, free/mebibyte, v.reserveMiB, runtime.ErrNoSpace)
+	}
+	return nil
+}
+
+// markNoSpace adds runtime.ErrNoSpace to an error of the kernel or of e2fsprogs that a too small disk has caused.
+func markNoSpace(err error) error {
+	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EFBIG) || toolFailedWith(err, "No space left on device") {
+		return fmt.Errorf("%w: %w", err, runtime.ErrNoSpace)
+	}
+	return err
 }

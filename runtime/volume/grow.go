@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"os"
 
-	"golang.org/x/sys/unix"
-
 	"berth/runtime"
 )
 
@@ -90,27 +88,17 @@ func (v *Volumes) enlargeImage(id string, image *os.File, sizeMiB int64) (size i
 	if err := v.reserveSpace(id, image, size); err != nil {
 		return 0, err
 	}
-	err = image.Truncate(size)
-	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EFBIG) {
-		return 0, fmt.Errorf("%w: %w", err, runtime.ErrNoSpace)
+	if err := image.Truncate(size); err != nil {
+		return 0, markNoSpace(err)
 	}
-	if err != nil {
-		return 0, err
-	}
-	if err := image.Sync(); err != nil { // the file system must not grow before the size is stored
-		return 0, err
-	}
-	return size, nil
+	return size, image.Sync() // the file system must not grow before the size is stored
 }
 
 // resizeFileSystem grows a file system to the size of its device or image.
 func resizeFileSystem(ctx context.Context, path string) error {
 	err := runTool(ctx, 0, "resize2fs", path)
-	switch {
-	case toolFailedWith(err, "Permission denied to resize"):
+	if toolFailedWith(err, "Permission denied to resize") {
 		return fmt.Errorf("%w: %w", err, errResizeDenied)
-	case toolFailedWith(err, noSpaceText):
-		return fmt.Errorf("%w: %w", err, runtime.ErrNoSpace)
 	}
-	return err
+	return markNoSpace(err)
 }

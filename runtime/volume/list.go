@@ -36,14 +36,18 @@ func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
 		if !isImage || !validID.MatchString(id) {
 			continue
 		}
-		volume, err := v.describeVolume(id, mounted[id])
+		var stat unix.Stat_t
+		err := unix.Stat(filepath.Join(v.images.Name(), entry.Name()), &stat)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // the volume was removed in the meantime
 		}
 		if err != nil {
 			return nil, fmt.Errorf("volume %s: %w", id, err)
 		}
-		list = append(list, volume)
+		list = append(list, runtime.Volume{
+			ID: id, Path: v.mountPath(id), Mounted: mounted[id] != nil,
+			SizeMiB: stat.Size / mebibyte, DiskMiB: (stat.Blocks*sectorSize + mebibyte - 1) / mebibyte,
+		})
 	}
 	slices.SortFunc(list, func(a, b runtime.Volume) int { return strings.Compare(a.ID, b.ID) })
 	return list, nil
@@ -55,9 +59,9 @@ func AvailableMiB(dir string) (int64, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return 0, err
 	}
-	var disk unix.Statfs_t
-	if err := unix.Statfs(dir, &disk); err != nil {
-		return 0, fmt.Errorf("free space of %s: %w", dir, err)
+	free, _, err := diskSpace(dir)
+	if err != nil {
+		return 0, err
 	}
 	images, err := filepath.Glob(filepath.Join(dir, imagesDir, "*"+imageSuffix))
 	if err != nil {
@@ -70,53 +74,12 @@ func AvailableMiB(dir string) (int64, error) {
 			occupied += stat.Blocks * sectorSize
 		}
 	}
-	return blocksToMiB(disk.Bavail, disk.Bsize) + occupied/mebibyte, nil
-}
-
-func (v *Volumes) describeVolume(id string, mounted *mountinfo.Info) (runtime.Volume, error) {
-	volume := runtime.Volume{ID: id, Path: v.mountPath(id), Mounted: mounted != nil}
-	image, err := v.images.OpenFile(id+imageSuffix, os.O_RDONLY, 0)
-	if err != nil {
-		return volume, err
-	}
-	defer image.Close()
-	var stat unix.Stat_t
-	if err := unix.Fstat(int(image.Fd()), &stat); err != nil {
-		return volume, err
-	}
-	volume.SizeMiB = stat.Size / mebibyte
-	volume.DiskMiB = (stat.Blocks*sectorSize + mebibyte - 1) / mebibyte
-	if mounted != nil {
-		volume.UsedMiB, err = usedMiB(volume.Path, mounted)
-	}
-	return volume, err
-}
-
-// usedMiB returns the used space of a mounted file system, or 0 if the file system was unmounted in
-// the meantime.
-func usedMiB(path string, mounted *mountinfo.Info) (int64, error) {
-	dir, err := os.Open(path)
-	if err != nil {
-		return 0, err
-	}
-	defer dir.Close()
-	var stat unix.Stat_t
-	var disk unix.Statfs_t
-	if err := unix.Fstat(int(dir.Fd()), &stat); err != nil {
-		return 0, err
-	}
-	if stat.Dev != unix.Mkdev(uint32(mounted.Major), uint32(mounted.Minor)) {
-		return 0, nil
-	}
-	if err := unix.Fstatfs(int(dir.Fd()), &disk); err != nil {
-		return 0, err
-	}
-	return (int64(disk.Blocks-disk.Bfree)*disk.Bsize + mebibyte - 1) / mebibyte, nil
+	return free/mebibyte + occupied/mebibyte, nil
 }
 
 // findMounts returns the topmost mount of each mounted volume by id.
 func (v *Volumes) findMounts() (map[string]*mountinfo.Info, error) {
-	dir := filepath.Dir(v.mountPath("x"))
+	dir := filepath.Join(v.dir, mountsDir)
 	mounts, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) {
 		return filepath.Dir(m.Mountpoint) != dir, false
 	})

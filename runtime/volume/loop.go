@@ -77,10 +77,7 @@ func configureLoopLegacy(fd, image int, info unix.LoopInfo64) error {
 	}
 	info.Flags = unix.LO_FLAGS_AUTOCLEAR
 	err := unix.IoctlLoopSetStatus64(fd, &info)
-	for range 16 { // EAGAIN: the kernel still writes pages of the device
-		if !errors.Is(err, unix.EAGAIN) {
-			break
-		}
+	for i := 0; i < 16 && errors.Is(err, unix.EAGAIN); i++ { // the kernel still writes pages of the device
 		err = unix.IoctlLoopSetStatus64(fd, &info)
 	}
 	if err != nil {

@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -97,44 +96,5 @@ func TestBadSuperblocks(t *testing.T) {
 		if super, err := readSuperblock(strings.NewReader(text)); err == nil {
 			t.Errorf("%s: readSuperblock returns %+v, want an error", name, super)
 		}
-	}
-}
-
-func TestLocks(t *testing.T) {
-	var l volumeLocks
-	unlock, err := l.lock(t.Context(), "a")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if unlockOther, err := l.lock(t.Context(), "b"); err != nil {
-		t.Errorf("the lock of another volume: %v", err)
-	} else {
-		unlockOther()
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := l.lock(ctx, "a"); !errors.Is(err, context.Canceled) {
-		t.Errorf("lock with a canceled context: %v, want context.Canceled", err)
-	}
-	locked := make(chan struct{})
-	go func() {
-		unlockAgain, err := l.lock(t.Context(), "a")
-		close(locked)
-		if err == nil {
-			unlockAgain()
-		}
-	}()
-	select {
-	case <-locked:
-		t.Error("two calls hold the same lock")
-	default:
-	}
-	unlock()
-	<-locked
-	if unlock, err = l.lock(t.Context(), "a"); err == nil {
-		unlock()
-	}
-	if len(l.byID) != 0 {
-		t.Errorf("%d unused locks are still stored", len(l.byID))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/moby/sys/mountinfo"
@@ -16,21 +17,16 @@ import (
 
 // Mount implements runtime.Volumes.
 func (v *Volumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (string, error) {
-	unlock, err := v.lockVolume(ctx, spec.ID)
-	if err != nil {
+	if err := v.withVolume(ctx, spec.ID, func() error { return v.mount(ctx, spec) }); err != nil {
 		return "", err
-	}
-	defer unlock()
-	if spec.SizeMiB < minSizeMiB {
-		return "", fmt.Errorf("volume %s: the size is %d MiB, but must be at least %d MiB: %w", spec.ID, spec.SizeMiB, minSizeMiB, runtime.ErrInvalid)
-	}
-	if err := v.mount(ctx, spec); err != nil {
-		return "", fmt.Errorf("volume %s: %w", spec.ID, err)
 	}
 	return v.mountPath(spec.ID), nil
 }
 
 func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
+	if spec.SizeMiB < minSizeMiB {
+		return fmt.Errorf("the size is %d MiB, but must be at least %d MiB: %w", spec.SizeMiB, minSizeMiB, runtime.ErrInvalid)
+	}
 	image, isNew, err := v.openImage(ctx, spec)
 	if err != nil {
 		return err
@@ -157,54 +153,44 @@ func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error
 		}
 		return v.mountDevice(id, device)
 	}
-	super, err := readSuperblock(image)
-	repaired := err != nil || super.hasErrors
-	if repaired {
-		if err := v.repair(id, image); err != nil {
-			return nil, err
+	if super, err := readSuperblock(image); err == nil && !super.hasErrors {
+		device, err := v.attachAndMount(id, image)
+		if !isDamageError(err) {
+			return device, err
 		}
+		v.log.Warn("a volume can't be mounted and is repaired now", "volume", id, "error", err)
 	}
-	if device, err = attachLoop(image); err != nil {
+	if err := runE2fsck(image); err != nil {
 		return nil, err
 	}
-	device, err = v.mountDevice(id, device)
-	if !isDamageError(err) {
-		return device, err
-	}
-	if !repaired {
-		v.log.Warn("a volume can't be mounted and is repaired now", "volume", id, "error", err)
-		if err := v.repair(id, image); err != nil {
-			return nil, err
-		}
-		if device, err = attachLoop(image); err != nil {
-			return nil, err
-		}
-		device, err = v.mountDevice(id, device)
-	}
+	v.log.Warn("repaired a volume", "volume", id)
+	device, err = v.attachAndMount(id, image)
 	if isDamageError(err) {
 		return nil, corruptError(image, err)
 	}
 	return device, err
 }
 
-// mountDevice mounts a device and returns the same device. After an error, the device is closed.
-func (v *Volumes) mountDevice(id string, device *loopDevice) (*loopDevice, error) {
-	if err := v.mountExt4(id, device); err != nil {
-		device.Close()
+// attachAndMount mounts an image through a free loop device.
+func (v *Volumes) attachAndMount(id string, image *os.File) (*loopDevice, error) {
+	device, err := attachLoop(image)
+	if err != nil {
 		return nil, err
 	}
-	return device, nil
+	return v.mountDevice(id, device)
 }
 
-func (v *Volumes) mountExt4(id string, device *loopDevice) error {
+// mountDevice mounts a device and returns the same device. After an error, the device is closed.
+func (v *Volumes) mountDevice(id string, device *loopDevice) (*loopDevice, error) {
 	err := unix.Mount(device.Name(), v.mountPath(id), "ext4", unix.MS_NOSUID|unix.MS_NODEV, "errors=remount-ro")
+	if err == nil {
+		return device, nil
+	}
+	device.Close()
 	if errors.Is(err, unix.ENODEV) {
-		return errors.New("the kernel doesn't support ext4: load the kernel module ext4")
+		return nil, errors.New("the kernel doesn't support ext4: load the kernel module ext4")
 	}
-	if err != nil {
-		return fmt.Errorf("mount %s on %s: %w", device.Name(), v.mountPath(id), err)
-	}
-	return nil
+	return nil, &os.PathError{Op: "mount", Path: device.Name() + " on " + v.mountPath(id), Err: err}
 }
 
 // makeMountPoint creates the mount point of a volume. The mount point has no permissions and must
@@ -225,22 +211,11 @@ func (v *Volumes) makeMountPoint(id string) error {
 	return nil
 }
 
-// isDamageError reports whether a mount has failed because the file system is damaged.
+// isDamageError reports whether mountDevice has failed because the file system is damaged. Errors of
+// attachLoop can have the same codes, and don't count.
 func isDamageError(err error) bool {
-	for _, code := range []error{unix.EUCLEAN, unix.EBADMSG, unix.EINVAL, unix.EIO} {
-		if errors.Is(err, code) {
-			return true
-		}
-	}
-	return false
-}
-
-func (v *Volumes) repair(id string, image *os.File) error {
-	err := runE2fsck(image)
-	if err == nil {
-		v.log.Warn("repaired a volume", "volume", id)
-	}
-	return err
+	failed, ok := errors.AsType[*os.PathError](err)
+	return ok && failed.Op == "mount" && slices.Contains([]error{unix.EUCLEAN, unix.EBADMSG, unix.EINVAL, unix.EIO}, failed.Err)
 }
 
 // runE2fsck checks a file system and repairs all damage that e2fsck can repair safely without an
@@ -249,7 +224,7 @@ func (v *Volumes) repair(id string, image *os.File) error {
 func runE2fsck(image *os.File) error {
 	const corrected = 2 // exit codes 1 and 2 mean that all errors were corrected
 	err := runTool(context.Background(), corrected, "e2fsck", "-p", "-f", image.Name())
-	if failed := (*toolError)(nil); errors.As(err, &failed) {
+	if err != nil && !errors.Is(err, errNoTool) {
 		return corruptError(image, err)
 	}
 	return err
@@ -292,10 +267,6 @@ func openMountedDevice(mounted *mountinfo.Info) (*loopDevice, error) {
 // mount table shows this state as "ro" before Linux 6.12, and as "emergency_ro" since Linux 6.15.
 // Linux 6.12 to 6.14 don't show the state, so isReadOnly returns false there.
 func isReadOnly(mounted *mountinfo.Info) bool {
-	for option := range strings.SplitSeq(mounted.VFSOptions, ",") {
-		if option == "ro" || option == "emergency_ro" {
-			return true
-		}
-	}
-	return false
+	options := strings.Split(mounted.VFSOptions, ",")
+	return slices.Contains(options, "ro") || slices.Contains(options, "emergency_ro")
 }

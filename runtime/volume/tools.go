@@ -14,21 +14,20 @@ import (
 // directories.
 var toolDirs = []string{"/usr/sbin", "/sbin"}
 
+var errNoTool = errors.New("isn't on this host: install the package e2fsprogs")
+
 // findTool returns the path of a program of e2fsprogs.
 func findTool(name string) (string, error) {
-	if path, err := exec.LookPath(name); err == nil {
-		return path, nil
-	}
-	for _, dir := range toolDirs {
+	for _, dir := range append([]string{""}, toolDirs...) { // without a directory, LookPath searches PATH
 		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("%s isn't on this host: install the package e2fsprogs", name)
+	return "", fmt.Errorf("%s %w", name, errNoTool)
 }
 
 // runTool runs a program of e2fsprogs. If the exit code is larger than maxSuccessCode, the error
-// is a *toolError with the output of the program.
+// has the output of the program.
 func runTool(ctx context.Context, maxSuccessCode int, name string, args ...string) error {
 	path, err := findTool(name)
 	if err != nil {
@@ -37,35 +36,17 @@ func runTool(ctx context.Context, maxSuccessCode int, name string, args ...strin
 	command := exec.CommandContext(ctx, path, args...)
 	command.Env = append(os.Environ(), "LC_ALL=C") // toolFailedWith needs English messages
 	output, err := command.CombinedOutput()
-	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() > 0 && exit.ExitCode() <= maxSuccessCode {
-		err = nil
+	if code := command.ProcessState.ExitCode(); err == nil || code > 0 && code <= maxSuccessCode {
+		return nil
 	}
-	if err != nil {
-		return &toolError{name: name, output: strings.Join(strings.Fields(string(output)), " "), err: err}
+	if words := strings.Fields(string(output)); len(words) > 0 {
+		return fmt.Errorf("%s: %w: %s", name, err, strings.Join(words, " "))
 	}
-	return nil
+	return fmt.Errorf("%s: %w", name, err)
 }
-
-// toolError reports that a program of e2fsprogs has failed.
-type toolError struct {
-	name, output string
-	err          error
-}
-
-func (e *toolError) Error() string {
-	if e.output == "" {
-		return fmt.Sprintf("%s: %v", e.name, e.err)
-	}
-	return fmt.Sprintf("%s: %v: %s", e.name, e.err, e.output)
-}
-
-func (e *toolError) Unwrap() error { return e.err }
-
-const noSpaceText = "No space left on device"
 
 // toolFailedWith reports whether a program of e2fsprogs has failed with this message. The exit
 // codes of the programs don't tell the reason.
 func toolFailedWith(err error, message string) bool {
-	var failed *toolError
-	return errors.As(err, &failed) && strings.Contains(failed.output, message)
+	return err != nil && strings.Contains(err.Error(), message)
 }

@@ -13,40 +13,24 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
+	"berth/runtime/durablefile"
 )
 
 const (
-	// removeTimeout limits how long Remove waits until no process uses the volume. Two uses end
-	// soon: a starting container has a copy of all mounts until the container has its own root file
-	// system, and List opens the directory of each mounted volume.
+	// removeTimeout limits how long Remove waits until no process uses the volume. A starting container
+	// has a copy of all mounts, but only until the container has its own root file system.
 	removeTimeout = 2 * time.Second
 	pollInterval  = 5 * time.Millisecond
 )
 
 // Unmount implements runtime.Volumes.
 func (v *Volumes) Unmount(ctx context.Context, id string) error {
-	unlock, err := v.lockVolume(ctx, id)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	if err := v.unmount(ctx, id); err != nil {
-		return fmt.Errorf("volume %s: %w", id, err)
-	}
-	return nil
+	return v.withVolume(ctx, id, func() error { return v.unmount(ctx, id) })
 }
 
 // Remove implements runtime.Volumes.
 func (v *Volumes) Remove(ctx context.Context, id string) error {
-	unlock, err := v.lockVolume(ctx, id)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	if err := v.remove(ctx, id); err != nil {
-		return fmt.Errorf("volume %s: %w", id, err)
-	}
-	return nil
+	return v.withVolume(ctx, id, func() error { return v.remove(ctx, id) })
 }
 
 func (v *Volumes) remove(ctx context.Context, id string) error {
@@ -62,7 +46,7 @@ func (v *Volumes) remove(ctx context.Context, id string) error {
 	err := v.images.Remove(id + imageSuffix)
 	if err == nil {
 		v.log.Info("deleted a volume", "volume", id)
-		err = v.syncImages()
+		err = durablefile.SyncFolder(v.images.Name())
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

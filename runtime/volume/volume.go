@@ -23,6 +23,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,7 @@ import (
 	"strings"
 
 	"berth/runtime"
+	"berth/runtime/keylock"
 )
 
 const (
@@ -46,6 +48,7 @@ const (
 	sectorSize        = 512 // unit of unix.Stat_t.Blocks
 
 	imagesDir = "images" // directory of the images, below Config.Dir
+	mountsDir = "mounts" // directory of the mount points, below Config.Dir
 )
 
 // Config configures Volumes. Only Dir is required.
@@ -72,7 +75,7 @@ type Volumes struct {
 	reserveMiB int64
 	thin       bool
 	log        *slog.Logger
-	locks      volumeLocks
+	locks      keylock.Locks // by id
 }
 
 var _ runtime.Volumes = (*Volumes)(nil)
@@ -85,13 +88,7 @@ func New(cfg Config) (*Volumes, error) {
 	if cfg.Dir == "" {
 		return nil, errors.New("volumes: the configuration has no directory")
 	}
-	v := &Volumes{reserveMiB: cfg.ReserveMiB, thin: cfg.Thin, log: cfg.Log}
-	if v.reserveMiB == 0 {
-		v.reserveMiB = defaultReserveMiB
-	}
-	if v.log == nil {
-		v.log = slog.New(slog.DiscardHandler)
-	}
+	v := &Volumes{reserveMiB: cmp.Or(cfg.ReserveMiB, defaultReserveMiB), thin: cfg.Thin, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))}
 	if err := v.openDirs(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("volumes in %s: %w", cfg.Dir, err)
 	}
@@ -107,7 +104,7 @@ func (v *Volumes) Close() error {
 }
 
 func (v *Volumes) openDirs(dir string) error {
-	for _, sub := range []string{imagesDir, "mounts"} {
+	for _, sub := range []string{imagesDir, mountsDir} {
 		if err := os.MkdirAll(filepath.Join(dir, sub), 0o700); err != nil {
 			return err
 		}
@@ -122,7 +119,7 @@ func (v *Volumes) openDirs(dir string) error {
 	if v.images, err = os.OpenRoot(filepath.Join(v.dir, imagesDir)); err != nil {
 		return err
 	}
-	if v.mounts, err = os.OpenRoot(filepath.Join(v.dir, "mounts")); err != nil {
+	if v.mounts, err = os.OpenRoot(filepath.Join(v.dir, mountsDir)); err != nil {
 		return errors.Join(err, v.images.Close())
 	}
 	return nil
@@ -161,13 +158,21 @@ func (v *Volumes) removeLeftovers() error {
 }
 
 // mountPath returns the directory at which a volume is mounted.
-func (v *Volumes) mountPath(id string) string { return filepath.Join(v.dir, "mounts", id) }
+func (v *Volumes) mountPath(id string) string { return filepath.Join(v.dir, mountsDir, id) }
 
-// lockVolume checks an id and waits until no other call works on the same volume.
-func (v *Volumes) lockVolume(ctx context.Context, id string) (unlock func(), err error) {
+// withVolume checks an id, waits until no other call works on the same volume, and calls work.
+func (v *Volumes) withVolume(ctx context.Context, id string, work func() error) error {
 	if !validID.MatchString(id) {
-		return nil, fmt.Errorf("volume id %q: only letters, digits and '-' are allowed, and at most %d characters: %w",
+		return fmt.Errorf("volume id %q: only letters, digits and '-' are allowed, and at most %d characters: %w",
 			id, maxIDLength, runtime.ErrInvalid)
 	}
-	return v.locks.lock(ctx, id)
+	unlock, err := v.locks.Lock(ctx, id)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if err := work(); err != nil {
+		return fmt.Errorf("volume %s: %w", id, err)
+	}
+	return nil
 }

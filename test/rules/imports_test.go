@@ -22,7 +22,7 @@ var importMap = map[string][]string{
 		"runtime/containerd/cgroup", "runtime/containerd/connection", "runtime/containerd/imagestore", "runtime/containerd/registry"},
 	"runtime/containerd/cgroup":     {"runtime"},
 	"runtime/containerd/connection": {"runtime"},
-	"runtime/containerd/imagestore": {"runtime", "runtime/oci", "runtime/containerd/connection", "runtime/containerd/registry"},
+	"runtime/containerd/imagestore": {"runtime", "runtime/keylock", "runtime/oci", "runtime/containerd/connection", "runtime/containerd/registry"},
 	"runtime/containerd/registry":   {"runtime", "runtime/oci"},
 
 	"model":               {"gpu", "runtime/listing", "runtime/oci", "runtime/process"},
@@ -37,7 +37,8 @@ var importMap = map[string][]string{
 	"gpu/gputest":         {"gpu", "gpu/nvml/faults"},
 	"runtime":             {"gpu", "runtime/oci", "runtime/process", "runtime/advisory", "runtime/tenantfiles"},
 	"runtime/network":     {"runtime"},
-	"runtime/volume":      {"runtime"},
+	"runtime/volume":      {"runtime", "runtime/durablefile", "runtime/keylock"},
+	"runtime/keylock":     {},
 	"runtime/runtimetest": {"gpu", "runtime/crilog", "runtime/process", "runtime", "runtime/oci"},
 	"runtime/tenantfiles": {},
 	"packaging":           {},
