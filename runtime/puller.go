@@ -57,7 +57,7 @@ func (e *PullError) Unwrap() error { return e.Kind }
 type ImageSource struct {
 	Reference string    // such as "ghcr.io/lab/train:1" or "busybox" (docker.io/library/busybox:latest)
 	Digest    string    // if set, the image with this digest is pulled and the tag is ignored
-	Scope     oci.Scope // for whom the pulled image counts: for those who may use the import that is copied
+	Scope     oci.Scope // scope of the imported image that the pull copies from another host; zero: the whole cluster
 	Username  string    // login for the registry; empty means anonymous
 	Password  string
 	// StaysUntilUsed is stored with the image; see Image.StaysUntilUsed.

@@ -121,7 +121,8 @@ func (d *openDir) close() {
 }
 
 // Walk calls visit for each file and directory that isn't ignored, with its path below the directory at Path, which
-// must not be a link. With an error, visit gets what can't be read. If visit returns an error, Walk ends with this error.
+// must not be a link. For a file that can't be read, visit gets the error.
+// If visit returns an error, Walk ends with this error.
 func (s *Source) Walk(visit func(below string, entry fs.DirEntry, err error) error) error {
 	return filepath.WalkDir(s.Path, func(file string, entry fs.DirEntry, err error) error {
 		below, relErr := filepath.Rel(s.Path, file)
@@ -183,8 +184,7 @@ const openFlags = os.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK
 
 // withPath gives an error of os.Root the complete path.
 func withPath(err error, file string) error {
-	var inRoot *fs.PathError
-	if errors.As(err, &inRoot) {
+	if inRoot, ok := errors.AsType[*fs.PathError](err); ok {
 		return &fs.PathError{Op: "open", Path: file, Err: inRoot.Err}
 	}
 	return err

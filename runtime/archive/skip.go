@@ -15,11 +15,7 @@ const maxPath = 4095
 // skipReason returns why an entry isn't unpacked, or "".
 func (u *unpacker) skipReason(name string, entry *tar.Header) string {
 	switch entry.Typeflag {
-	case tar.TypeReg, tar.TypeDir, tar.TypeSymlink:
-	case tar.TypeLink, tar.TypeGNUSparse:
-		if !u.Trusted {
-			return "hard links and sparse files aren't copied"
-		}
+	case tar.TypeReg, tar.TypeDir, tar.TypeSymlink, tar.TypeLink, tar.TypeGNUSparse:
 	default:
 		return "only files, directories and links are copied"
 	}
@@ -30,7 +26,7 @@ func (u *unpacker) skipReason(name string, entry *tar.Header) string {
 		return ""
 	case strings.ContainsFunc(name, unicode.IsControl):
 		return "its name has control characters"
-	case isSparse(entry):
+	case entry.Typeflag == tar.TypeLink || entry.Typeflag == tar.TypeGNUSparse || isSparse(entry):
 		// A short archive can have a sparse file that fills the disk.
 		return "hard links and sparse files aren't copied"
 	case entry.Typeflag == tar.TypeSymlink && !isInside(name, entry.Linkname):

@@ -20,46 +20,29 @@ type sparseWriter struct {
 
 func (w *sparseWriter) Write(p []byte) (written int, err error) {
 	for written < len(p) {
-		hole, rest := splitZeros(p[written:], w.offset)
-		w.offset += int64(hole)
-		written += hole
-		if rest == 0 {
-			break
+		n := w.countBlockBytes(p[written:], true)
+		if n == 0 {
+			data := p[written : written+w.countBlockBytes(p[written:], false)]
+			if n, err = w.file.WriteAt(data, w.offset); err != nil {
+				return written + n, err
+			}
+			w.end = w.offset + int64(n)
 		}
-		n, err := w.file.WriteAt(p[written:written+rest], w.offset)
 		w.offset += int64(n)
 		written += n
-		if n > 0 {
-			w.end = w.offset
-		}
-		if err != nil {
-			return written, err
-		}
 	}
 	return written, nil
 }
 
-// splitZeros returns how many bytes at the beginning of p are blocks of zeros, and how many bytes
-// follow before the next block of zeros. offset is the place of p in the file.
-func splitZeros(p []byte, offset int64) (hole, rest int) {
-	isZero := func(from int) (end int, isZero bool) {
-		end = min(len(p), from+blockSize-int((offset+int64(from))%blockSize))
-		return end, bytes.Equal(p[from:end], zeroBlock[:end-from])
-	}
-	for hole < len(p) {
-		end, zero := isZero(hole)
-		if !zero {
+// countBlockBytes returns how many bytes at the beginning of p are in blocks of zeros, or, without areZeros, in
+// blocks with data. The place of p in the file is w.offset.
+func (w *sparseWriter) countBlockBytes(p []byte, areZeros bool) (n int) {
+	for n < len(p) {
+		end := min(len(p), n+blockSize-int((w.offset+int64(n))%blockSize))
+		if bytes.Equal(p[n:end], zeroBlock[:end-n]) != areZeros {
 			break
 		}
-		hole = end
+		n = end
 	}
-	data := hole
-	for data < len(p) {
-		end, zero := isZero(data)
-		if zero {
-			break
-		}
-		data = end
-	}
-	return hole, data - hole
+	return n
 }

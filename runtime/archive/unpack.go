@@ -47,7 +47,7 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 	u := &unpacker{Options: o, root: root, entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize)), buffer: make([]byte, bufferSize)}
 	defer u.closeDir()
 	if o.Name == "" {
-		err = u.addAll()
+		err = u.forEachEntry(u.add)
 	} else {
 		err = u.addCopy()
 	}
@@ -71,32 +71,43 @@ type unpacker struct {
 
 // addCopy unpacks an archive of one file or one directory under the name Name.
 func (u *unpacker) addCopy() error {
-	first, err := u.next()
+	first, err := u.first()
 	if first == nil || err != nil {
 		return err
 	}
-	switch first.Typeflag {
-	case tar.TypeReg:
+	if first.Typeflag == tar.TypeReg {
 		if err := u.add(u.Name, first); err != nil {
 			return err
 		}
-		if more, err := u.next(); more != nil || err != nil {
-			return errors.Join(errors.New("the archive of a single file has other entries, which aren't copied"), err)
-		}
-		return nil
-	case tar.TypeDir:
-		if err := u.makeDir(u.Name, first.FileInfo().Mode()); err != nil {
-			return err
-		}
-	default:
-		return fmt.Errorf("%q is neither a file nor a directory", first.Name)
+		return u.checkEnd()
+	}
+	if err := u.makeDir(u.Name, first.FileInfo().Mode()); err != nil {
+		return err
 	}
 	if u.root, err = u.root.OpenRoot(u.Name); err != nil { // no entry can leave the copy
 		return err
 	}
 	defer func() { _ = u.root.Close() }()
 	u.checked = ""
-	return u.addAll()
+	return u.forEachEntry(u.add)
+}
+
+// first returns the first entry of an archive of one file or one directory, or nil if the archive is empty.
+func (u *unpacker) first() (*tar.Header, error) {
+	first, err := u.next()
+	if first != nil && first.Typeflag != tar.TypeReg && first.Typeflag != tar.TypeDir {
+		return nil, fmt.Errorf("%q is neither a file nor a directory", first.Name)
+	}
+	return first, err
+}
+
+// checkEnd returns an error if the archive of a single file continues after the file.
+func (u *unpacker) checkEnd() error {
+	more, err := u.next()
+	if more != nil {
+		return errors.New("the archive of a single file has other entries, which aren't copied")
+	}
+	return err
 }
 
 // next returns the next entry, or nil at the end of the archive. Global headers aren't entries.
@@ -128,7 +139,8 @@ func (u *unpacker) finalSize(file *tar.Header) int64 {
 	return min(size, file.Size)
 }
 
-func (u *unpacker) addAll() error {
+// forEachEntry calls add for all remaining entries. With Options.Name, add gets the path below the copied directory.
+func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) error {
 	for {
 		entry, err := u.next()
 		if entry == nil || err != nil {
@@ -142,7 +154,7 @@ func (u *unpacker) addAll() error {
 			_, below, _ := strings.Cut(name, "/")
 			name = path.Clean(below)
 		}
-		if err := u.add(name, entry); err != nil {
+		if err := add(name, entry); err != nil {
 			return fmt.Errorf("copy %q: %w", entry.Name, err)
 		}
 	}

@@ -115,8 +115,7 @@ func (l *Listing) addEntries(dir *os.File) error {
 func describe(info fs.FileInfo) File {
 	f := File{Name: info.Name(), Type: typeOf(info), Mode: fmt.Sprintf("%04o", info.Mode().Perm()), ModifiedAt: info.ModTime().UTC()}
 	if f.Type == TypeFile {
-		size := info.Size()
-		f.Size = &size
+		f.Size = new(info.Size())
 	}
 	return f
 }

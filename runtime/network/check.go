@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
-
-	"berth/runtime"
 )
 
 // Check reports whether networks can work on this host, and returns warnings about settings
@@ -14,7 +12,7 @@ import (
 func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 	for _, program := range []string{"nft", "iptables", "iptables-restore"} {
 		if _, err := exec.LookPath(program); err != nil {
-			return nil, fmt.Errorf("%s isn't installed on this host, Debian's packages nftables and iptables have it: %w", program, runtime.ErrUnavailable)
+			return nil, newNotInstalledError(program)
 		}
 	}
 	chains, err := run(ctx, "", "nft", "list", "chains")

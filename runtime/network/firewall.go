@@ -6,11 +6,11 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os/exec"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"text/template"
 
@@ -42,7 +42,7 @@ type rules struct {
 	Subnet                netip.Prefix
 	Reserved, Allow, Deny []netip.Prefix // IPv4 only, because containers have no IPv6
 	DNS                   []netip.Addr   // servers of the containers; allowed even in reserved networks
-	Uplinks, LANKinds     []string       // quoted names and kinds of interfaces that lead to other hosts
+	Uplinks, LANKinds     []string       // names and kinds of interfaces that lead to other hosts
 	Published, Anywhere   []published
 	CountsConnections     bool
 	ConnectionRate        int // new connections of a container per second
@@ -54,12 +54,15 @@ type published struct {
 	Address netip.Addr
 }
 
-func newFirewall(bridge string) *firewall { return &firewall{bridge: bridge} }
-
 // tableName adds a prefix, because the name of a bridge may be a keyword of nft.
 func (f *firewall) tableName() string { return "berth-" + f.bridge }
 
 func (f *firewall) chain() string { return "BERTH-FWD-" + f.bridge }
+
+// tableDeletion returns the commands of nft that delete the table, and also succeed without the table.
+func (f *firewall) tableDeletion() string {
+	return fmt.Sprintf("add table inet %[1]s\ndelete table inet %[1]s\n", f.tableName())
+}
 
 // renderRules returns the nftables rules for the attachments and the present uplinks and DNS servers.
 func (n *Networks) renderRules(ctx context.Context, records map[string]record) (string, error) {
@@ -71,9 +74,11 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 	data := rules{
 		Table: n.firewall.tableName(), Bridge: n.bridge, Subnet: n.subnet,
 		Reserved: onlyIPv4(runtime.ReservedNetworks()), Allow: onlyIPv4(n.allow), Deny: onlyIPv4(n.deny),
-		DNS: servers, Uplinks: quote(names), LANKinds: quote(lanKinds), CountsConnections: n.firewall.countsConnections(ctx), ConnectionRate: connectionRate(),
+		DNS: servers, Uplinks: names, LANKinds: lanKinds,
+		CountsConnections: n.firewall.countsConnections(ctx), ConnectionRate: connectionRate(),
 	}
-	for _, r := range records {
+	for _, id := range slices.Sorted(maps.Keys(records)) { // the same records must give the same text
+		r := records[id]
 		for _, port := range r.Spec.Ports {
 			if p := (published{port, r.Address}); isOnAllAddresses(port) {
 				data.Anywhere = append(data.Anywhere, p)
@@ -82,11 +87,6 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 			}
 		}
 	}
-	for _, ports := range [][]published{data.Published, data.Anywhere} { // maps have no order
-		slices.SortFunc(ports, func(a, b published) int {
-			return strings.Compare(fmt.Sprint(a), fmt.Sprint(b))
-		})
-	}
 	var text strings.Builder
 	err = rulesTemplate.Execute(&text, data)
 	return text.String(), err
@@ -94,13 +94,6 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 
 func onlyIPv4(networks []netip.Prefix) []netip.Prefix {
 	return slices.DeleteFunc(slices.Clone(networks), func(p netip.Prefix) bool { return !p.Addr().Is4() })
-}
-
-func quote(names []string) (quoted []string) {
-	for _, name := range names {
-		quoted = append(quoted, strconv.Quote(name))
-	}
-	return quoted
 }
 
 // countProbe needs the kernel's module nft_connlimit.
@@ -114,8 +107,7 @@ func (f *firewall) countsConnections(ctx context.Context) bool {
 		if ctx.Err() != nil {
 			return false
 		}
-		works := err == nil
-		f.counts = &works
+		f.counts = new(err == nil)
 	}
 	return *f.counts
 }
@@ -135,8 +127,7 @@ func (f *firewall) apply(ctx context.Context, text string) error {
 	}
 	if _, err := run(ctx, text, "nft", "-f", "-"); err != nil {
 		// An existing table may have another structure, from another version of berth.
-		replaceTable := fmt.Sprintf("add table inet %[1]s\ndelete table inet %[1]s\n", f.tableName())
-		if _, retried := run(ctx, replaceTable+text, "nft", "-f", "-"); retried != nil {
+		if _, retried := run(ctx, f.tableDeletion()+text, "nft", "-f", "-"); retried != nil {
 			return fmt.Errorf("set the rules of nftables' table %s: %w", f.tableName(), err)
 		}
 	}
@@ -199,44 +190,43 @@ func (f *firewall) hookForwardChain(ctx context.Context) (missing []string, err 
 	}
 	jump := "-A FORWARD -j " + f.chain()
 	var rules []string
-	jumps, first := 0, false
-	dropped := false
+	jumps, isJumpTooLate := 0, false // too late: a rule drops packets before the jump
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		switch {
 		case strings.HasPrefix(line, "-A "+f.chain()+" "):
 			rules = append(rules, line)
 		case line == jump:
-			first = first || jumps == 0 && !dropped
 			jumps++
-		case strings.HasPrefix(line, "-A FORWARD ") && (strings.Contains(line, "-j DROP") || strings.Contains(line, "-j REJECT")):
-			dropped = true
+		case jumps == 0 && strings.HasPrefix(line, "-A FORWARD ") && (strings.Contains(line, "-j DROP") || strings.Contains(line, "-j REJECT")):
+			isJumpTooLate = true
 		}
 	}
-	if jumps == 1 && first && slices.Equal(rules, f.forwardRules()) {
+	if jumps == 1 && !isJumpTooLate && slices.Equal(rules, f.forwardRules()) {
 		return nil, nil
 	}
-	restore := "*filter\n:" + f.chain() + " - [0:0]\n" + // declaring a chain empties it
-		strings.Repeat("-D FORWARD -j "+f.chain()+"\n", jumps) +
-		strings.Join(f.forwardRules(), "\n") +
-		"\n-I FORWARD 1 -j " + f.chain() + "\nCOMMIT\n"
-	if _, err := run(ctx, restore, "iptables-restore", "-w", "5", "--noflush"); err != nil {
+	if err := f.resetChain(ctx, jumps, append(f.forwardRules(), "-I FORWARD 1 -j "+f.chain())...); err != nil {
 		return nil, fmt.Errorf("set chain %s of iptables: %w", f.chain(), err)
 	}
 	return []string{"iptables chain " + f.chain()}, nil
 }
 
+// resetChain empties berth's iptables chain, deletes the jumps from FORWARD to the chain, and runs more commands
+// of iptables, all in one transaction.
+func (f *firewall) resetChain(ctx context.Context, jumps int, commands ...string) error {
+	input := "*filter\n:" + f.chain() + " - [0:0]\n" + // declaring a chain empties it
+		strings.Repeat("-D FORWARD -j "+f.chain()+"\n", jumps) + strings.Join(commands, "\n") + "\nCOMMIT\n"
+	_, err := run(ctx, input, "iptables-restore", "-w", "5", "--noflush")
+	return err
+}
+
 // removeRules removes all rules of berth.
 func (f *firewall) removeRules(ctx context.Context) error {
 	f.applied, f.listed = "", ""
-	table := fmt.Sprintf("add table inet %[1]s\ndelete table inet %[1]s\n", f.tableName())
-	_, errTable := run(ctx, table, "nft", "-f", "-")
+	_, errTable := run(ctx, f.tableDeletion(), "nft", "-f", "-")
 	text, errChain := run(ctx, "", "iptables", "-w", "5", "-S")
 	if errChain == nil && strings.Contains(text, "-N "+f.chain()+"\n") {
-		jumps := strings.Count(text, "-A FORWARD -j "+f.chain()+"\n")
-		restore := "*filter\n:" + f.chain() + " - [0:0]\n" +
-			strings.Repeat("-D FORWARD -j "+f.chain()+"\n", jumps) + "-X " + f.chain() + "\nCOMMIT\n"
-		_, errChain = run(ctx, restore, "iptables-restore", "-w", "5", "--noflush")
+		errChain = f.resetChain(ctx, strings.Count(text, "-A FORWARD -j "+f.chain()+"\n"), "-X "+f.chain())
 	}
 	if err := errors.Join(errTable, errChain); err != nil {
 		return fmt.Errorf("remove the rules of %s: %w", f.bridge, err)
@@ -253,10 +243,14 @@ func run(ctx context.Context, input, name string, args ...string) (string, error
 	cmd.Stderr = &problem
 	output, err := cmd.Output()
 	if errors.Is(err, exec.ErrNotFound) {
-		return "", fmt.Errorf("%s isn't installed on this host, Debian's packages nftables and iptables have it: %w", name, runtime.ErrUnavailable)
+		return "", newNotInstalledError(name)
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s: %w: %s", name, err, strings.TrimSpace(problem.String()))
 	}
 	return string(output), nil
+}
+
+func newNotInstalledError(program string) error {
+	return fmt.Errorf("%s isn't installed on this host, Debian's packages nftables and iptables have it: %w", program, runtime.ErrUnavailable)
 }

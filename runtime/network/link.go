@@ -36,18 +36,13 @@ func macOf(address netip.Addr) net.HardwareAddr {
 // findLink returns nil if the interface doesn't exist.
 func findLink(name string) (netlink.Link, error) {
 	link, err := netlink.LinkByName(name)
-	if isNotFound(err) {
+	if _, isMissing := errors.AsType[netlink.LinkNotFoundError](err); isMissing {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("interface %s: %w", name, err)
 	}
 	return link, nil
-}
-
-func isNotFound(err error) bool {
-	var notFound netlink.LinkNotFoundError
-	return errors.As(err, &notFound)
 }
 
 // ensureBridge creates the missing parts of the bridge and returns their descriptions.
@@ -70,10 +65,10 @@ func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err er
 	want := netlink.Addr{IPNet: &net.IPNet{IP: n.gateway.AsSlice(), Mask: net.CIDRMask(n.subnet.Bits(), 32)}}
 	has := false
 	for _, address := range addresses {
-		if has = has || address.Equal(want); !address.Equal(want) { // address of an earlier configuration
-			if err := netlink.AddrDel(bridge, &address); err != nil {
-				return nil, nil, fmt.Errorf("remove %s from %s: %w", address.IPNet, n.bridge, err)
-			}
+		if address.Equal(want) {
+			has = true
+		} else if err := netlink.AddrDel(bridge, &address); err != nil { // address of an earlier configuration
+			return nil, nil, fmt.Errorf("remove %s from %s: %w", address.IPNet, n.bridge, err)
 		}
 	}
 	if !has {
@@ -128,10 +123,7 @@ func (n *Networks) checkOwner(link netlink.Link) error {
 
 // uplinkMTU returns the MTU of the interface with the host's default route.
 func uplinkMTU() int {
-	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
-	if err != nil {
-		return usualMTU
-	}
+	routes, _ := netlink.RouteList(nil, netlink.FAMILY_V4) // without routes, the result is usualMTU
 	for _, route := range routes {
 		if route.Dst == nil || route.Dst.IP.IsUnspecified() {
 			if link, err := netlink.LinkByIndex(route.LinkIndex); err == nil {
@@ -153,9 +145,8 @@ func (n *Networks) checkRoutes(bridge int) error {
 		if route.Dst == nil || route.Dst.IP.IsUnspecified() || bridge != 0 && route.LinkIndex == bridge {
 			continue
 		}
-		ones, _ := route.Dst.Mask.Size()
 		address, ok := netip.AddrFromSlice(route.Dst.IP.To4())
-		if !ok || !n.subnet.Overlaps(netip.PrefixFrom(address, ones)) {
+		if !ok || !n.subnet.Overlaps(netip.PrefixFrom(address, prefixLength(route))) {
 			continue
 		}
 		name := fmt.Sprintf("interface %d", route.LinkIndex)
@@ -202,7 +193,7 @@ func (n *Networks) connect(bridge netlink.Link, r record) error {
 // isolated, so its frames reach only the host. The address behind the port is set statically
 // and never learned, so a container can't take over the address of another.
 func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr) error {
-	steps := []error{
+	err := errors.Join(
 		netlink.LinkSetMaster(outer, bridge),
 		netlink.LinkSetIsolated(outer, true),
 		netlink.LinkSetLearning(outer, false),
@@ -212,8 +203,8 @@ func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr
 			State: netlink.NUD_NOARP, HardwareAddr: macOf(address),
 		}),
 		netlink.NeighSet(neighbour(bridge, address)),
-	}
-	if err := errors.Join(steps...); err != nil {
+	)
+	if err != nil {
 		return fmt.Errorf("connect %s to %s: %w", outer.Attrs().Name, n.bridge, err)
 	}
 	return nil
@@ -245,7 +236,7 @@ func (n *Networks) configureInside(address netip.Addr) error {
 	if err != nil {
 		return fmt.Errorf("interface %s: %w", containerInterface, err)
 	}
-	if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: single(address)}); err != nil {
+	if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: hostNetwork(address)}); err != nil {
 		return fmt.Errorf("give %s the address %s: %w", containerInterface, address, err)
 	}
 	if err := netlink.LinkSetUp(link); err != nil {
@@ -253,7 +244,7 @@ func (n *Networks) configureInside(address netip.Addr) error {
 	}
 	index := link.Attrs().Index
 	for _, route := range []netlink.Route{
-		{LinkIndex: index, Dst: single(n.gateway), Scope: netlink.SCOPE_LINK},
+		{LinkIndex: index, Dst: hostNetwork(n.gateway), Scope: netlink.SCOPE_LINK},
 		{LinkIndex: index, Gw: n.gateway.AsSlice()},
 	} {
 		if err := netlink.RouteReplace(&route); err != nil {
@@ -263,7 +254,8 @@ func (n *Networks) configureInside(address netip.Addr) error {
 	return nil
 }
 
-func single(address netip.Addr) *net.IPNet {
+// hostNetwork returns the network that has only this address.
+func hostNetwork(address netip.Addr) *net.IPNet {
 	return &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(32, 32)}
 }
 

@@ -16,28 +16,22 @@ import (
 const ownNetNS = "/proc/thread-self/ns/net"
 
 // onOwnThread runs do on a locked thread and then returns the thread to the network namespace
-// of this process. If that fails, the thread ends with its goroutine.
+// of this process. If the thread can't return, the thread ends with its goroutine.
 func onOwnThread(do func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		goruntime.LockOSThread()
-		restored, err := doAndReturn(do)
-		if restored {
-			goruntime.UnlockOSThread()
+		home, err := os.Open(ownNetNS)
+		if err == nil {
+			err = do()
+			if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil {
+				goruntime.UnlockOSThread()
+			}
+			home.Close()
 		}
 		done <- err
 	}()
 	return <-done
-}
-
-func doAndReturn(do func() error) (restored bool, err error) {
-	home, err := os.Open(ownNetNS)
-	if err != nil {
-		return true, err
-	}
-	defer home.Close()
-	err = do()
-	return unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil, err
 }
 
 // inNetNS runs do in the network namespace at path. Sockets that do opens stay in that
@@ -73,12 +67,8 @@ func makeNetNS(path, sysFS string, prepare func() error) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDONLY, 0o444) // #nosec G304 -- below RunDir, its name is checked
-	if err != nil {
-		return err
-	}
-	if err := file.Close(); err != nil {
-		return err
+	if err := unix.Mknod(path, unix.S_IFREG|0o444, 0); err != nil && !errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("create the mount point %s: %w", path, err)
 	}
 	return onOwnThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {

@@ -5,6 +5,7 @@
 package network
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -58,15 +59,12 @@ func New(cfg Config) (*Networks, error) {
 		return nil, errors.New("network: Dir and RunDir must be set")
 	}
 	n := &Networks{
-		bridge: cfg.Bridge, log: cfg.Log,
+		bridge: cfg.Bridge, firewall: &firewall{bridge: cfg.Bridge}, log: cmp.Or(cfg.Log, slog.Default()),
 		resolvPaths: []string{
 			"/etc/resolv.conf",
 			// The servers that a resolver on this host asks: systemd-resolved, NetworkManager, resolvconf.
 			"/run/systemd/resolve/resolv.conf", "/run/NetworkManager/no-stub-resolv.conf", "/run/dnsmasq/resolv.conf",
 		},
-	}
-	if n.log == nil {
-		n.log = slog.Default()
 	}
 	var err error
 	if n.dir, err = filepath.Abs(cfg.Dir); err != nil {
@@ -97,7 +95,6 @@ func New(cfg Config) (*Networks, error) {
 	if n.allow, err = parseNetworks("allowed", cfg.Allow); err != nil {
 		return nil, err
 	}
-	n.firewall = newFirewall(n.bridge)
 	return n, nil
 }
 

@@ -45,13 +45,13 @@ func checkPort(port runtime.PublishedPort) error {
 	switch {
 	case err != nil || !address.Is4():
 		return fmt.Errorf("address %q for a published port: want an IPv4 address of this host: %w", port.HostIP, runtime.ErrInvalid)
-	case !inRange(port.HostPort) || !inRange(port.Container):
+	case !isValidPort(port.HostPort) || !isValidPort(port.Container):
 		return fmt.Errorf("published port %d to %d: want 1 to 65535: %w", port.HostPort, port.Container, runtime.ErrInvalid)
 	}
 	return nil
 }
 
-func inRange(port int) bool { return port >= 1 && port <= 65535 }
+func isValidPort(port int) bool { return port >= 1 && port <= 65535 }
 
 func collide(a, b runtime.PublishedPort) bool {
 	return a.HostPort == b.HostPort && (a.HostIP == b.HostIP || isOnAllAddresses(a) || isOnAllAddresses(b))

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -50,7 +49,7 @@ func (n *Networks) attachment(r record) runtime.Attachment {
 
 // knownIDs returns the ids of all attachments, including incomplete ones, in order.
 func (n *Networks) knownIDs() ([]string, error) {
-	found := map[string]bool{}
+	var ids []string
 	for _, dir := range []string{n.dir, filepath.Join(n.runDir, "netns")} {
 		entries, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -58,11 +57,12 @@ func (n *Networks) knownIDs() ([]string, error) {
 		}
 		for _, entry := range entries {
 			if checkID(entry.Name()) == nil {
-				found[entry.Name()] = true
+				ids = append(ids, entry.Name())
 			}
 		}
 	}
-	return slices.Sorted(maps.Keys(found)), nil
+	slices.Sort(ids)
+	return slices.Compact(ids), nil
 }
 
 // records reads all complete records. An incomplete record, left by a crash, can only be

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 	"strconv"
 
 	"github.com/vishvananda/netlink"
@@ -32,7 +33,7 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 		return rules, err
 	}
 	links, err := n.reconnect(bridge, records)
-	return append(append(rules, missing...), links...), err
+	return slices.Concat(rules, missing, links), err
 }
 
 // reconnect connects interfaces that are no longer part of the bridge.
@@ -41,12 +42,12 @@ func (n *Networks) reconnect(bridge netlink.Link, records map[string]record) (mi
 	if err != nil {
 		return nil, err
 	}
-	good := map[string]bool{}
+	isConnected := map[string]bool{}
 	for _, link := range links {
-		good[link.Attrs().Name] = isPluggedIn(link, bridge)
+		isConnected[link.Attrs().Name] = isPluggedIn(link, bridge)
 	}
 	for id, r := range records {
-		if good[n.linkName(id)] || !isNetNS(n.nsPath(id)) || !n.isUsable(r.Address) {
+		if isConnected[n.linkName(id)] || !isNetNS(n.nsPath(id)) || !n.isUsable(r.Address) {
 			continue
 		}
 		if err := n.connect(bridge, r); err != nil {

@@ -3,6 +3,7 @@ package oci
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -57,19 +58,19 @@ type Image struct {
 // Read reads the whole archive and returns its images. If name isn't empty, the archive must have
 // exactly one image, which gets this name. If name has a scope, as in Scope.StoredName, all images get
 // the scope; the rest of the name may be empty.
-func (l *Archive) Read(stream io.Reader, name string) ([]Image, error) {
+func (a *Archive) Read(stream io.Reader, name string) ([]Image, error) {
 	scope, name := CutScope(name)
 	plain, closePlain, err := decompress(stream)
 	if err != nil {
 		return nil, err
 	}
 	defer closePlain()
-	if err := l.readFiles(plain); err != nil {
+	if err := a.readFiles(plain); err != nil {
 		return nil, err
 	}
-	readIndex := l.parseIndex
-	if l.documents[ocispec.ImageLayoutFile] == nil && l.documents[dockerManifest] != nil {
-		readIndex = l.convertDockerImages
+	readIndex := a.parseIndex
+	if a.documents[ocispec.ImageLayoutFile] == nil && a.documents[dockerManifest] != nil {
+		readIndex = a.convertDockerImages
 	}
 	index, err := readIndex()
 	if err != nil {
@@ -86,26 +87,26 @@ func (l *Archive) Read(stream io.Reader, name string) ([]Image, error) {
 }
 
 // readFiles reads the whole archive, and stores its blobs.
-func (l *Archive) readFiles(plain io.Reader) error {
-	l.files, l.documents = tar.NewReader(plain), map[string][]byte{}
-	l.blobs, l.links = map[string]ocispec.Descriptor{}, map[string]string{}
+func (a *Archive) readFiles(plain io.Reader) error {
+	a.files, a.documents = tar.NewReader(plain), map[string][]byte{}
+	a.blobs, a.links = map[string]ocispec.Descriptor{}, map[string]string{}
 	for entries := 0; ; entries++ {
-		header, err := l.files.Next()
+		header, err := a.files.Next()
 		if err == io.EOF {
 			break
 		}
 		if err != nil {
-			return fmt.Errorf("%w: the archive isn't a complete tar file: %w", ErrInvalid, err)
+			return NewTarError(err)
 		}
 		if entries == maxEntries {
 			return fmt.Errorf("%w: the archive has more than %d entries", ErrInvalid, maxEntries)
 		}
-		if l.Reserve != nil {
-			if err := l.Reserve(header.Size); err != nil {
+		if a.Reserve != nil {
+			if err := a.Reserve(header.Size); err != nil {
 				return err
 			}
 		}
-		if err := l.readEntry(header); err != nil {
+		if err := a.readEntry(header); err != nil {
 			return err
 		}
 	}
@@ -122,7 +123,7 @@ func (l *Archive) readFiles(plain io.Reader) error {
 
 // readEntry processes an entry of the archive. An entry that doesn't belong to an archive of images is
 // an error.
-func (l *Archive) readEntry(header *tar.Header) error {
+func (a *Archive) readEntry(header *tar.Header) error {
 	name := path.Clean(header.Name)
 	switch {
 	case !filepath.IsLocal(header.Name):
@@ -130,58 +131,67 @@ func (l *Archive) readEntry(header *tar.Header) error {
 	case header.Typeflag == tar.TypeDir:
 		return nil
 	case header.Typeflag == tar.TypeSymlink || header.Typeflag == tar.TypeLink:
-		return l.addLink(header)
+		return a.addLink(header)
 	case header.Typeflag != tar.TypeReg:
 		return fmt.Errorf("%w: %.100q in the archive is neither a file nor a directory", ErrInvalid, header.Name)
 	}
 	if blob := blobPath.FindStringSubmatch(name); blob != nil {
-		return l.storeFile(name, digest.NewDigestFromEncoded(digest.SHA256, blob[1]), header.Size)
+		return a.storeFile(name, digest.NewDigestFromEncoded(digest.SHA256, blob[1]), header.Size)
 	}
 	switch {
 	case name == ocispec.ImageLayoutFile, name == ocispec.ImageIndexFile, name == dockerManifest:
-		return l.readDocument(name, header.Size)
+		return a.readDocument(name, header.Size)
 	case oldDockerFile.MatchString(name):
 		return CheckSize(name, header.Size)
 	case dockerFile.MatchString(name):
-		return l.storeFile(name, "", header.Size)
+		return a.storeFile(name, "", header.Size)
 	}
 	return fmt.Errorf("%w: the archive contains %.100q, which isn't part of an image. An archive of \"docker export\" has only files; use \"docker save\"",
 		ErrInvalid, header.Name)
 }
 
-func (l *Archive) readDocument(name string, size int64) error {
-	if l.documents[name] != nil {
+func (a *Archive) readDocument(name string, size int64) error {
+	if a.documents[name] != nil {
 		return fmt.Errorf("%w: the archive contains %s twice", ErrInvalid, name)
 	}
 	if err := CheckSize(name, size); err != nil {
 		return err
 	}
-	content, err := io.ReadAll(l.files)
+	content, err := io.ReadAll(a.files)
 	if err != nil {
-		return fmt.Errorf("%w: the archive isn't a complete tar file: %w", ErrInvalid, err)
+		return NewTarError(err)
 	}
-	l.documents[name] = content
+	a.documents[name] = content
 	return CheckElements(name, content)
 }
 
 // parseIndex checks the version of the layout and returns the image index.
-func (l *Archive) parseIndex() (*ocispec.Index, error) {
+func (a *Archive) parseIndex() (*ocispec.Index, error) {
 	var version ocispec.ImageLayout
-	if l.documents[ocispec.ImageLayoutFile] == nil {
+	if a.documents[ocispec.ImageLayoutFile] == nil {
 		return nil, fmt.Errorf("%w: the archive has neither %s nor %s, so it contains no image", ErrInvalid, ocispec.ImageLayoutFile, dockerManifest)
 	}
-	if err := json.Unmarshal(l.documents[ocispec.ImageLayoutFile], &version); err != nil {
-		return nil, fmt.Errorf("%w: %s of the archive can't be read: %w", ErrInvalid, ocispec.ImageLayoutFile, err)
+	if err := a.decodeDocument(ocispec.ImageLayoutFile, &version); err != nil {
+		return nil, err
 	}
 	if version.Version != ocispec.ImageLayoutVersion {
 		return nil, fmt.Errorf("%w: the archive is an OCI image layout of version %.100q, not %s",
 			ErrInvalid, version.Version, ocispec.ImageLayoutVersion)
 	}
-	var index ocispec.Index
-	if err := json.Unmarshal(l.documents[ocispec.ImageIndexFile], &index); err != nil {
-		return nil, fmt.Errorf("%w: %s of the archive can't be read: %w", ErrInvalid, ocispec.ImageIndexFile, err)
+	index := &ocispec.Index{}
+	return index, a.decodeDocument(ocispec.ImageIndexFile, index)
+}
+
+func (a *Archive) decodeDocument(name string, value any) error {
+	if err := json.Unmarshal(a.documents[name], value); err != nil {
+		return fmt.Errorf("%w: %s of the archive can't be read: %w", ErrInvalid, name, err)
 	}
-	return &index, nil
+	return nil
+}
+
+// NewTarError returns the error for an archive whose stream has failed with err.
+func NewTarError(err error) error {
+	return fmt.Errorf("%w: the archive isn't a complete tar file: %w", ErrInvalid, err)
 }
 
 // namedImages returns the images of an index with their names: name, or the names in the
@@ -200,10 +210,7 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 	var found []Image
 	taken := map[Reference]bool{}
 	for _, manifest := range index.Manifests {
-		image := Image{Name: name, Target: manifest}
-		if name == "" {
-			image.Name = annotatedName(manifest.Annotations)
-		}
+		image := Image{Name: cmp.Or(name, manifest.Annotations[annotationName], manifest.Annotations[ocispec.AnnotationRefName]), Target: manifest}
 		image.Target.Annotations = nil
 		parsed, err := ParseReference(image.Name)
 		switch {
@@ -228,13 +235,6 @@ func newCountError(count int) error {
 
 // annotationName is the annotation in which containerd and Docker store the complete name.
 const annotationName = "io.containerd.image.name"
-
-func annotatedName(annotations map[string]string) string {
-	if full := annotations[annotationName]; full != "" {
-		return full
-	}
-	return annotations[ocispec.AnnotationRefName]
-}
 
 // CheckSize returns an error if a document is too large to be read.
 func CheckSize(name string, size int64) error {

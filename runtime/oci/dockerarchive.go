@@ -34,36 +34,36 @@ type dockerImage struct {
 
 // storeFile stores a file of the archive as a blob. known is the digest in the name of the file. If known is
 // empty, storeFile computes the digest.
-func (l *Archive) storeFile(name string, known digest.Digest, size int64) error {
-	buffered := bufio.NewReader(l.files)
+func (a *Archive) storeFile(name string, known digest.Digest, size int64) error {
+	buffered := bufio.NewReader(a.files)
 	blob := ocispec.Descriptor{MediaType: layerType(detectCompression(buffered)), Digest: known, Size: size}
 	var content io.Reader = buffered
 	sum := digest.SHA256.Digester()
 	if known == "" {
 		content = io.TeeReader(buffered, sum.Hash())
 	}
-	if err := l.storeBlob(known, size, content); err != nil {
+	if err := a.storeBlob(known, size, content); err != nil {
 		return err
 	}
 	if known == "" {
 		blob.Digest = sum.Digest()
 	}
-	l.blobs[name] = blob
+	a.blobs[name] = blob
 	return nil
 }
 
-func (l *Archive) storeBlob(known digest.Digest, size int64, content io.Reader) error {
-	if l.StoreBlob != nil {
-		return l.StoreBlob(known, size, content)
+func (a *Archive) storeBlob(known digest.Digest, size int64, content io.Reader) error {
+	if a.StoreBlob != nil {
+		return a.StoreBlob(known, size, content)
 	}
 	if _, err := io.Copy(io.Discard, content); err != nil {
-		return fmt.Errorf("%w: the archive isn't a complete tar file: %w", ErrInvalid, err)
+		return NewTarError(err)
 	}
 	return nil
 }
 
 // addLink records a link to a file of the archive.
-func (l *Archive) addLink(header *tar.Header) error {
+func (a *Archive) addLink(header *tar.Header) error {
 	name, target := path.Clean(header.Name), path.Clean(header.Linkname)
 	if header.Typeflag == tar.TypeSymlink {
 		target = path.Join(path.Dir(name), header.Linkname)
@@ -71,7 +71,7 @@ func (l *Archive) addLink(header *tar.Header) error {
 	if !dockerFile.MatchString(name) || !dockerFile.MatchString(target) {
 		return fmt.Errorf("%w: the archive contains the link %.100q; only links between layers are allowed", ErrInvalid, header.Name)
 	}
-	l.links[name] = target
+	a.links[name] = target
 	return nil
 }
 
@@ -87,13 +87,13 @@ const maxLinks = 8
 
 // findBlob returns the file with this name. If several images have the same layer, archives of Docker
 // contain links to the layer. Links lead only to other files of the archive, never to files of the host.
-func (l *Archive) findBlob(name string) (ocispec.Descriptor, error) {
+func (a *Archive) findBlob(name string) (ocispec.Descriptor, error) {
 	at := path.Clean(name)
 	for range maxLinks {
-		if blob, ok := l.blobs[at]; ok {
+		if blob, ok := a.blobs[at]; ok {
 			return blob, nil
 		}
-		target, ok := l.links[at]
+		target, ok := a.links[at]
 		if !ok {
 			break
 		}
@@ -104,17 +104,17 @@ func (l *Archive) findBlob(name string) (ocispec.Descriptor, error) {
 
 // convertDockerImages stores an OCI manifest for each image in manifest.json, and returns an index of
 // the manifests. Repeated imports of an image give the same manifest and digest.
-func (l *Archive) convertDockerImages() (*ocispec.Index, error) {
+func (a *Archive) convertDockerImages() (*ocispec.Index, error) {
 	var images []dockerImage
-	if err := json.Unmarshal(l.documents[dockerManifest], &images); err != nil {
-		return nil, fmt.Errorf("%w: %s of the archive can't be read: %w", ErrInvalid, dockerManifest, err)
+	if err := a.decodeDocument(dockerManifest, &images); err != nil {
+		return nil, err
 	}
 	if len(images) > maxImages {
 		return nil, newCountError(len(images))
 	}
 	index := &ocispec.Index{}
 	for _, image := range images {
-		manifest, err := l.convertDockerImage(image)
+		manifest, err := a.convertDockerImage(image)
 		if err != nil {
 			return nil, err
 		}
@@ -129,15 +129,15 @@ func (l *Archive) convertDockerImages() (*ocispec.Index, error) {
 	return index, nil
 }
 
-func (l *Archive) convertDockerImage(image dockerImage) (ocispec.Descriptor, error) {
-	config, err := l.findBlob(image.Config)
+func (a *Archive) convertDockerImage(image dockerImage) (ocispec.Descriptor, error) {
+	config, err := a.findBlob(image.Config)
 	if err != nil {
 		return config, err
 	}
 	config.MediaType = ocispec.MediaTypeImageConfig
 	manifest := ocispec.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: ocispec.MediaTypeImageManifest, Config: config, Layers: []ocispec.Descriptor{}}
 	for _, name := range image.Layers {
-		layer, err := l.findBlob(name)
+		layer, err := a.findBlob(name)
 		if err != nil {
 			return layer, err
 		}
@@ -148,5 +148,5 @@ func (l *Archive) convertDockerImage(image dockerImage) (ocispec.Descriptor, err
 		return ocispec.Descriptor{}, fmt.Errorf("write the manifest of an image: %w", err)
 	}
 	found := ocispec.Descriptor{MediaType: manifest.MediaType, Digest: digest.FromBytes(document), Size: int64(len(document))}
-	return found, l.storeBlob(found.Digest, found.Size, bytes.NewReader(document))
+	return found, a.storeBlob(found.Digest, found.Size, bytes.NewReader(document))
 }

@@ -106,7 +106,7 @@ func (r Reference) WithDigest(text string) (Reference, error) {
 // String returns the complete reference, such as docker.io/library/busybox:latest.
 func (r Reference) String() string {
 	if r.digest != "" {
-		return r.registry + "/" + r.repository + "@" + r.digest
+		return r.Repository() + "@" + r.digest
 	}
-	return r.registry + "/" + r.repository + ":" + r.tag
+	return r.Repository() + ":" + r.tag
 }

@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// Scope says for whom the name of an image counts. The zero value stands for the whole cluster.
+// Scope says which users may use the name of an image. The zero value stands for the whole cluster.
 type Scope struct {
 	Workspace string // id
-	Owner     string // user in whose instances the name counts; empty: all instances of the workspace
+	Owner     string // only instances of this user may use the name; empty: all instances of the workspace
 }
 
 // scopeEnd ends the scope in the name of a stored image. No valid reference contains it, so no user can
