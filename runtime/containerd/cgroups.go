@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/containerd/containerd/v2/core/containers"
-	"github.com/containerd/errdefs"
 
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
@@ -48,16 +47,8 @@ func (r *Runtime) recordedCgroupPath(record containers.Container) string {
 	if name == "" { // a crash during Create, or a container of another program
 		name = r.newCgroupPath(record.ID)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.cgroupPaths[record.ID] = name
+	r.cgroupPaths.Store(record.ID, name)
 	return name
-}
-
-func (r *Runtime) forgetCgroupPath(id string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.cgroupPaths, id)
 }
 
 // findCgroupPath returns the cgroup of a container. containerd is only asked if this Runtime hasn't
@@ -65,11 +56,11 @@ func (r *Runtime) forgetCgroupPath(id string) {
 // the path of a new container with the same id. If containerd doesn't answer and this cgroup
 // doesn't exist either, the error is runtime.ErrUnavailable.
 func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error) {
-	r.mu.Lock()
-	name := r.cgroupPaths[id]
-	r.mu.Unlock()
-	if name != "" {
-		return name, nil
+	if !validID.MatchString(id) { // the id becomes a part of a path
+		return "", fmt.Errorf("%w: container id %q", runtime.ErrInvalid, id)
+	}
+	if name, ok := r.cgroupPaths.Load(id); ok {
+		return name.(string), nil
 	}
 	bounded, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -77,8 +68,8 @@ func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error)
 	if err == nil {
 		return r.recordedCgroupPath(record), nil
 	}
-	name = r.newCgroupPath(id)
-	if errdefs.IsNotFound(connection.Native(err)) || len(r.cgroups.Dirs(name)) > 0 {
+	name := r.newCgroupPath(id)
+	if connection.IsNotFound(err) || len(r.cgroups.Dirs(name)) > 0 {
 		return name, nil
 	}
 	return "", fmt.Errorf("containerd at %s doesn't answer, and container %s has no cgroup %s; the container may have ended or may have another cgroup; check that containerd runs: %w: %w",
@@ -111,9 +102,6 @@ func (r *Runtime) limitCPU(record containers.Container) error {
 // Freeze implements runtime.Runtime. Freeze doesn't need containerd if this Runtime has created or
 // seen the container.
 func (r *Runtime) Freeze(ctx context.Context, id string, frozen bool) error {
-	if !validID.MatchString(id) {
-		return fmt.Errorf("%w: container id %q", runtime.ErrInvalid, id)
-	}
 	path, err := r.findCgroupPath(ctx, id)
 	if err == nil {
 		err = r.cgroups.Freeze(path, frozen)
@@ -132,9 +120,6 @@ func (r *Runtime) UnwrittenBytes() (int64, error) {
 
 // Usage implements runtime.Runtime.
 func (r *Runtime) Usage(ctx context.Context, id string) (runtime.Usage, error) {
-	if !validID.MatchString(id) {
-		return runtime.Usage{}, fmt.Errorf("%w: container id %q", runtime.ErrInvalid, id)
-	}
 	path, err := r.findCgroupPath(ctx, id)
 	if err != nil {
 		return runtime.Usage{}, fmt.Errorf("measure container %s: %w", id, err)

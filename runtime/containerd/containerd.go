@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/log"
@@ -52,11 +53,11 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	c.Namespace = cmp.Or(c.Namespace, "berth")
+	c.Namespace = cmp.Or(c.Namespace, DefaultNamespace)
 	c.CDIDir = cmp.Or(c.CDIDir, "/run/berth/cdi")
 	c.ExecDir = cmp.Or(c.ExecDir, "/run/berth/exec")
 	c.MountDir = cmp.Or(c.MountDir, "/run/berth/disks")
-	c.CgroupParent = cmp.Or(c.CgroupParent, "/berth")
+	c.CgroupParent = cmp.Or(c.CgroupParent, DefaultCgroupParent)
 	c.UserNamespaces = cmp.Or(c.UserNamespaces, UserNamespacesAuto)
 	return c
 }
@@ -77,9 +78,10 @@ type Runtime struct {
 	isolation
 	namespaces userNamespaces // for mounts with mapped ids
 
-	mu          sync.Mutex
-	details     map[digest.Digest]*imageDetails
-	cgroupPaths map[string]string // cgroups of the known containers, by id
+	cgroupPaths sync.Map // container id → path of the cgroup, for all known containers
+
+	mu      sync.Mutex
+	details map[digest.Digest]*imageDetails
 
 	// closing ends when Close is called. Close waits for the goroutines of background, which may
 	// continue after the call that has started them.
@@ -134,19 +136,16 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 		Store: imagestore.New(imagestore.Config{
 			Client: c, Namespace: cfg.Namespace, Registries: registries, MaxImport: cfg.MaxImport, MaxWorkspaceBytes: cfg.MaxWorkspaceBytes, Log: cfg.Log,
 		}),
-		cfg:         cfg,
-		client:      c,
-		devices:     devices,
-		cgroups:     cgroup.Host(),
-		rlimits:     limits,
-		isolation:   isolation,
-		details:     map[digest.Digest]*imageDetails{},
-		cgroupPaths: map[string]string{},
+		cfg:       cfg,
+		client:    c,
+		devices:   devices,
+		cgroups:   cgroup.Host(),
+		rlimits:   limits,
+		isolation: isolation,
+		details:   map[digest.Digest]*imageDetails{},
 	}
 	r.closing, r.stop = context.WithCancel(context.WithoutCancel(ctx))
-	if len(abandoned) > 0 {
-		r.background.Go(func() { r.endAbandonedExecs(r.closing, abandoned) })
-	}
+	r.background.Go(func() { r.endAbandonedExecs(r.closing, abandoned) })
 	return r, nil
 }
 
@@ -166,4 +165,14 @@ func (r *Runtime) Close() error {
 	r.background.Wait()
 	r.namespaces.close()
 	return r.client.Close()
+}
+
+// sleep waits for the duration. The result is false if ctx has ended before.
+func sleep(ctx context.Context, duration time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(duration):
+		return true
+	}
 }

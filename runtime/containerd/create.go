@@ -1,6 +1,7 @@
 package containerd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,7 +17,6 @@ import (
 	"github.com/containerd/containerd/api/types"
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/images"
-	"github.com/containerd/errdefs"
 	"github.com/containerd/typeurl/v2"
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
@@ -37,7 +37,18 @@ const (
 
 	// shimCleanupTimeout is how long containerd may need to clean up after a dead shim.
 	shimCleanupTimeout = 10 * time.Second
+	// deleteRetryInterval is the time between two attempts to delete an ended process in containerd.
+	deleteRetryInterval = 20 * time.Millisecond
 )
+
+// creation has the values that the steps of Create share.
+type creation struct {
+	spec    runtime.Spec
+	image   images.Image
+	details *imageDetails
+	ids     idMapping // zero: the container has no user namespace
+	record  containers.Container
+}
 
 // Create implements runtime.Runtime. The container record is created first: the record reserves the
 // id, protects the snapshot from containerd's garbage collector, and makes the leftovers of a crash
@@ -49,108 +60,94 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 	if _, err := r.Info(ctx); err != nil {
 		return runtime.Created{}, err
 	}
-	image, details, ids, record, err := r.createRecord(ctx, spec)
-	if err != nil {
+	c := &creation{spec: spec}
+	if err := r.createRecord(ctx, c); err != nil {
 		return runtime.Created{}, err
 	}
-	pid, setAside, err := r.createTask(ctx, spec, record, image, details, ids)
+	pid, setAside, err := r.createTask(ctx, c)
 	if err != nil {
 		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
-		return runtime.Created{}, errors.Join(r.client.WrapError(err, "create container %s", spec.ID), r.removeContainer(cleanup, record))
+		return runtime.Created{}, errors.Join(r.client.WrapError(err, "create container %s", spec.ID), r.removeContainer(cleanup, c.record))
 	}
 	if err := r.cgroups.LimitAllProcesses(r.cfg.CgroupParent, "/proc/sys"); err != nil {
 		r.cfg.Log.Warn("the containers together may use up the processes of this host", "error", err)
 	}
 	return runtime.Created{
-		CgroupPath: r.recordedCgroupPath(record), Pid: int(pid), StopSignal: recordedStopSignal(record), RootSetAside: setAside,
+		CgroupPath: r.recordedCgroupPath(c.record), Pid: int(pid), StopSignal: recordedStopSignal(c.record), RootSetAside: setAside,
 	}, nil
 }
 
 // createRecord finds the image and the ids of a container and creates the container's record. From
 // then on, RemoveImage refuses the image.
-func (r *Runtime) createRecord(ctx context.Context, spec runtime.Spec) (image images.Image, details *imageDetails, ids idMapping, record containers.Container, err error) {
+func (r *Runtime) createRecord(ctx context.Context, c *creation) (err error) {
 	defer r.KeepImages()()
-	if image, details, err = r.findImage(ctx, spec.Image, spec.Digest); err != nil {
-		return image, nil, ids, record, err
+	if c.image, c.details, err = r.findImage(ctx, c.spec.Image, c.spec.Digest); err != nil {
+		return err
 	}
-	ids, release, err := r.reserveIDs(ctx, spec.ID)
-	if err != nil {
-		return image, nil, ids, record, err
+	hasNewIDs := false
+	if r.ids != nil {
+		c.ids, hasNewIDs, err = r.ids.reserve(ctx, c.spec.ID, r.client.ContainerService().List)
 	}
-	record, err = r.newRecord(ctx, spec, details, ids)
 	if err == nil {
-		_, err = r.client.ContainerService().Create(ctx, record)
+		err = r.storeRecord(ctx, c)
 	}
-	if err != nil {
-		release()
-		err = r.client.WrapError(err, "create container %s", spec.ID)
+	if err != nil && hasNewIDs {
+		r.ids.release(c.spec.ID)
 	}
-	return image, details, ids, record, err
+	return r.client.WrapError(err, "create container %s", c.spec.ID)
 }
 
-// reserveIDs returns the ids of a new container. The mapping is zero if containers have no user
-// namespaces. release must be called if the container isn't created.
-func (r *Runtime) reserveIDs(ctx context.Context, id string) (ids idMapping, release func(), err error) {
-	if r.ids == nil {
-		return idMapping{}, func() {}, nil
-	}
-	ids, isNew, err := r.ids.reserve(ctx, id, r.client.ContainerService().List)
+// storeRecord makes the OCI spec and the record of a container, and stores the record in containerd.
+func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
+	oci, err := r.ociSpec(ctx, c.spec, c.details, c.ids)
 	if err != nil {
-		return idMapping{}, nil, r.client.WrapError(err, "create container %s", id)
-	}
-	return ids, func() {
-		if isNew {
-			r.ids.release(id)
-		}
-	}, nil
-}
-
-func (r *Runtime) newRecord(ctx context.Context, spec runtime.Spec, details *imageDetails, ids idMapping) (containers.Container, error) {
-	oci, err := r.ociSpec(ctx, spec, details, ids)
-	if err != nil {
-		return containers.Container{}, err
+		return err
 	}
 	encoded, err := typeurl.MarshalAny(oci)
 	if err != nil {
-		return containers.Container{}, fmt.Errorf("encode the spec of container %s: %w", spec.ID, err)
+		return fmt.Errorf("encode the spec: %w", err)
 	}
 	labels := map[string]string{}
-	maps.Copy(labels, spec.Labels)
-	if ids.isUsed() {
-		labels[idLabel] = strconv.FormatInt(ids.first, 10)
+	maps.Copy(labels, c.spec.Labels)
+	if c.ids.isUsed() {
+		labels[idLabel] = strconv.FormatInt(c.ids.first, 10)
 	}
-	if spec.Limits.CPUMilli > 0 {
-		labels[cpuLabel] = strconv.FormatInt(spec.Limits.CPUMilli, 10)
+	if c.spec.Limits.CPUMilli > 0 {
+		labels[cpuLabel] = strconv.FormatInt(c.spec.Limits.CPUMilli, 10)
 	}
-	if stop := stopSignalOf(details.config); stop != unix.SIGTERM && oci.Process.Args[0] != runtime.HelperPath {
+	if stop := stopSignalOf(c.details.config); stop != unix.SIGTERM && oci.Process.Args[0] != runtime.HelperPath {
 		labels[stopSignalLabel] = strconv.Itoa(int(stop))
 	}
-	return containers.Container{
-		ID:          spec.ID,
+	c.record = containers.Container{
+		ID:          c.spec.ID,
 		Labels:      labels,
-		Image:       spec.Image,
+		Image:       c.spec.Image,
 		Runtime:     containers.RuntimeInfo{Name: runcRuntime},
 		Spec:        encoded,
 		Snapshotter: imagestore.Snapshotter,
-		SnapshotKey: spec.ID,
-	}, nil
+		SnapshotKey: c.spec.ID,
+	}
+	_, err = r.client.ContainerService().Create(ctx, c.record)
+	return err
 }
 
-func (r *Runtime) createTask(ctx context.Context, spec runtime.Spec, record containers.Container, image images.Image, details *imageDetails, ids idMapping) (pid uint32, setAside bool, err error) {
-	output, err := r.logAddress(spec)
+// createTask mounts the files of a container and lets runc create the process, which waits for Start. setAside
+// reports whether changes of an earlier container were set aside.
+func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, setAside bool, err error) {
+	output, err := r.logAddress(c.spec)
 	if err != nil {
 		return 0, false, err
 	}
-	files, setAside, err := r.rootFS(ctx, spec, image, details, ids)
+	files, setAside, err := r.rootFS(ctx, c)
 	if err != nil {
 		return 0, false, err
 	}
-	var oci specs.Spec
-	if err := json.Unmarshal(record.Spec.GetValue(), &oci); err != nil {
+	var oci specs.Spec // as runc will read it
+	if err := json.Unmarshal(c.record.Spec.GetValue(), &oci); err != nil {
 		return 0, false, fmt.Errorf("read the spec of the container: %w", err)
 	}
-	root, unmountRoot, err := r.mountRoot(spec.ID, files)
+	root, unmountRoot, err := r.mountRoot(c.spec.ID, files)
 	if err != nil {
 		return 0, false, err
 	}
@@ -161,13 +158,13 @@ func (r *Runtime) createTask(ctx context.Context, spec runtime.Spec, record cont
 	if err := allowPrograms(root); err != nil {
 		return 0, false, err
 	}
-	unmountShares, err := r.mountShares(ctx, spec, oci.Process.User, ids)
+	unmountShares, err := r.mountShares(ctx, c.spec, oci.Process.User, c.ids)
 	if err != nil {
 		return 0, false, err
 	}
 	defer unmountShares()
 	request := &tasks.CreateTaskRequest{
-		ContainerID: spec.ID, Stdout: output, Stderr: output,
+		ContainerID: c.spec.ID, Stdout: output, Stderr: output,
 		Rootfs: []*types.Mount{{Type: "bind", Source: root, Options: []string{"rbind", "rw"}}},
 	}
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), taskTimeout)
@@ -190,11 +187,7 @@ func (r *Runtime) logAddress(spec runtime.Spec) (string, error) {
 	if err := os.MkdirAll(filepath.Dir(spec.LogPath), 0o750); err != nil {
 		return "", fmt.Errorf("create the directory of the log: %w", err)
 	}
-	limit := spec.Limits.LogBytes
-	if limit <= 0 {
-		limit = defaultLogBytes
-	}
-	target := strconv.FormatInt(limit, 10) + ":" + spec.LogPath
+	target := strconv.FormatInt(cmp.Or(spec.Limits.LogBytes, defaultLogBytes), 10) + ":" + spec.LogPath
 	logger := url.URL{Scheme: "binary", Path: r.cfg.Helper, RawQuery: url.Values{"log": {target}}.Encode()}
 	return logger.String(), nil
 }
@@ -215,21 +208,20 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 	}
 	if record.SnapshotKey != "" {
 		err := r.client.SnapshotService(record.Snapshotter).Remove(ctx, record.SnapshotKey)
-		if err != nil && !errdefs.IsNotFound(connection.Native(err)) {
+		if connection.IgnoreNotFound(err) != nil {
 			return r.client.WrapError(err, "remove the snapshot of container %s", record.ID)
 		}
 	}
 	if err := errors.Join(r.unmapDisk(record.ID), r.cgroups.Remove(path)); err != nil {
 		return err
 	}
-	if err := r.client.SandboxStore().Delete(ctx, record.ID); err != nil && !errdefs.IsNotFound(connection.Native(err)) {
+	if err := r.client.SandboxStore().Delete(ctx, record.ID); connection.IgnoreNotFound(err) != nil {
 		return r.client.WrapError(err, "delete the sandbox record of container %s", record.ID)
 	}
-	err = r.client.ContainerService().Delete(ctx, record.ID)
-	if err != nil && !errdefs.IsNotFound(connection.Native(err)) {
+	if err := r.client.ContainerService().Delete(ctx, record.ID); connection.IgnoreNotFound(err) != nil {
 		return r.client.WrapError(err, "delete container %s", record.ID)
 	}
-	r.forgetCgroupPath(record.ID)
+	r.cgroupPaths.Delete(record.ID)
 	if r.ids != nil {
 		r.ids.release(record.ID)
 	}
@@ -245,16 +237,11 @@ func (r *Runtime) deleteTask(ctx context.Context, id string) (isKnown bool, err 
 		// An error of Wait means that there is no process to wait for.
 		_, _ = service.Wait(ctx, &tasks.WaitRequest{ContainerID: id})
 		_, err := service.Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: id})
-		if err = connection.Native(err); err == nil || errdefs.IsNotFound(err) {
+		if err == nil || connection.IsNotFound(err) {
 			return err == nil, nil
 		}
-		if connection.IsUnavailable(err) || time.Now().After(deadline) {
+		if connection.IsUnavailable(err) || time.Now().After(deadline) || !sleep(ctx, deleteRetryInterval) {
 			return false, err
-		}
-		select {
-		case <-ctx.Done():
-			return false, err
-		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }

@@ -88,11 +88,10 @@ func (r *Runtime) writeDevices(devices []gpu.ContainerDevice) error {
 func containerEdits(device gpu.ContainerDevice) cdispecs.ContainerEdits {
 	var e cdispecs.ContainerEdits
 	for _, node := range device.Nodes {
-		mode := os.FileMode(0o666)
 		e.DeviceNodes = append(e.DeviceNodes, &cdispecs.DeviceNode{
 			Path: node.Path, HostPath: node.Path,
 			Type: "c", Major: node.Major, Minor: node.Minor,
-			FileMode: &mode, Permissions: "rw",
+			FileMode: new(os.FileMode(0o666)), Permissions: "rw",
 		})
 	}
 	for _, file := range device.Files {

@@ -51,10 +51,7 @@ func mergeEnv(lists ...[]string) []string {
 
 // hasDriver reports whether a device has mounted libraries of the GPU driver.
 func hasDriver(mounts []specs.Mount) bool {
-	return slices.ContainsFunc(mounts, func(m specs.Mount) bool {
-		target := path.Clean(m.Destination)
-		return target == gpu.DriverLibDir || strings.HasPrefix(target, gpu.DriverLibDir+"/")
-	})
+	return slices.ContainsFunc(mounts, func(m specs.Mount) bool { return isWithin(path.Clean(m.Destination), gpu.DriverLibDir) })
 }
 
 // addDriverPath puts the directories of the driver's libraries first in LD_LIBRARY_PATH. The result has no

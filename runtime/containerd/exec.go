@@ -11,7 +11,6 @@ import (
 	tasks "github.com/containerd/containerd/api/services/tasks/v1"
 	tasktypes "github.com/containerd/containerd/api/types/task"
 	"github.com/containerd/containerd/v2/core/containers"
-	"github.com/containerd/errdefs"
 	"github.com/containerd/typeurl/v2"
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
@@ -75,18 +74,11 @@ func (r *Runtime) Exec(ctx context.Context, id string, spec process.ExecSpec, st
 // getRunning returns the record of a container. The error is runtime.ErrNotRunning if the process
 // of the container has ended.
 func (r *Runtime) getRunning(ctx context.Context, id string) (containers.Container, error) {
-	record, err := r.client.ContainerService().Get(ctx, id)
-	if err != nil {
-		return record, r.client.WrapError(err, "exec in container %s", id)
+	record, process, err := r.getContainer(ctx, id)
+	if err == nil && process.GetStatus() != tasktypes.Status_RUNNING {
+		err = runtime.ErrNotRunning
 	}
-	response, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: id})
-	if err != nil && !errdefs.IsNotFound(connection.Native(err)) {
-		return record, r.client.WrapError(err, "exec in container %s", id)
-	}
-	if response.GetProcess().GetStatus() != tasktypes.Status_RUNNING {
-		return record, fmt.Errorf("exec in container %s: %w", id, runtime.ErrNotRunning)
-	}
-	return record, nil
+	return record, r.client.WrapError(err, "exec in container %s", id)
 }
 
 // execution is a process that Exec runs in a container.
@@ -128,8 +120,8 @@ func (e *execution) start(ctx context.Context, process *specs.Process) error {
 func (e *execution) explainError(ctx context.Context, err error) error {
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerTimeout)
 	defer cancel()
-	if _, gone := e.r.getRunning(bounded, e.dir.container); errors.Is(gone, runtime.ErrNotFound) || errors.Is(gone, runtime.ErrNotRunning) {
-		return gone
+	if _, stateErr := e.r.getRunning(bounded, e.dir.container); errors.Is(stateErr, runtime.ErrNotFound) || errors.Is(stateErr, runtime.ErrNotRunning) {
+		return stateErr
 	}
 	if reason, ok := parseCommandError(err); ok {
 		return fmt.Errorf("%w: cannot run the command: %s", runtime.ErrInvalid, reason)
@@ -184,32 +176,19 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 
 // wait waits for the end of the process. If ctx ends or containerd fails, wait kills the process.
 func (e *execution) wait(ctx context.Context) (int, error) {
-	detached, stop := context.WithCancel(context.WithoutCancel(ctx))
-	defer stop()
-	type end struct {
-		code int
-		err  error
+	service, request := e.r.client.TaskService(), &tasks.WaitRequest{ContainerID: e.dir.container, ExecID: e.dir.exec}
+	response, err := service.Wait(ctx, request)
+	if err == nil {
+		return int(response.ExitStatus), nil
 	}
-	ended := make(chan end, 1)
-	go func() {
-		response, err := e.r.client.TaskService().Wait(detached, &tasks.WaitRequest{ContainerID: e.dir.container, ExecID: e.dir.exec})
-		ended <- end{int(response.GetExitStatus()), err}
-	}()
-	select {
-	case end := <-ended:
-		if end.err != nil {
-			e.kill(detached)
-			return 0, e.explainError(ctx, end.err)
-		}
-		return end.code, nil
-	case <-ctx.Done():
-		e.kill(detached)
-		select {
-		case <-ended:
-		case <-time.After(killTimeout):
-		}
-		return 0, fmt.Errorf("exec in container %s: %w", e.dir.container, context.Cause(ctx))
+	e.kill(context.WithoutCancel(ctx))
+	if ctx.Err() == nil {
+		return 0, e.explainError(ctx, err)
 	}
+	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
+	defer cancel()
+	_, _ = service.Wait(bounded, request) // until containerd has noticed the end
+	return 0, fmt.Errorf("exec in container %s: %w", e.dir.container, context.Cause(ctx))
 }
 
 // kill ends the process and its children as a terminal does that closes: its process group gets SIGHUP, so programs under
@@ -234,12 +213,8 @@ func (e *execution) kill(ctx context.Context) {
 func (e *execution) isAlive() bool { return slices.Contains(e.r.cgroups.Processes(e.cgroup), e.pid) }
 
 func (e *execution) waitForEnd(ctx context.Context) {
-	for pause := time.Millisecond; e.isAlive(); pause = min(2*pause, 50*time.Millisecond) {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-		}
+	for pause := time.Millisecond; e.isAlive() && sleep(ctx, pause); {
+		pause = min(2*pause, 50*time.Millisecond)
 	}
 }
 
@@ -251,16 +226,15 @@ func (e *execution) cleanUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	defer context.AfterFunc(e.r.closing, cancel)()
+	defer e.dir.unlock()
 	err := e.deleteProcess(ctx)
 	if err == nil {
 		e.pipes.waitForShim(ctx)
-		if err = e.dir.remove(); err == nil {
-			return
-		}
-	} else {
-		e.dir.unlock()
+		err = e.dir.remove()
 	}
-	e.r.cfg.Log.Warn("an ended exec can't be removed completely; the next start of berthd tries again", "container", e.dir.container, "error", err)
+	if err != nil {
+		e.r.cfg.Log.Warn("an ended exec can't be removed completely; the next start of berthd tries again", "container", e.dir.container, "error", err)
+	}
 }
 
 // deleteProcess waits until containerd has noticed the end of the process, and deletes the process
@@ -271,15 +245,8 @@ func (e *execution) deleteProcess(ctx context.Context) error {
 	_, _ = service.CloseIO(ctx, &tasks.CloseIORequest{ContainerID: e.dir.container, ExecID: e.dir.exec, Stdin: true})
 	for {
 		_, err := service.DeleteProcess(ctx, &tasks.DeleteProcessRequest{ContainerID: e.dir.container, ExecID: e.dir.exec})
-		if err = connection.Native(err); err == nil || errdefs.IsNotFound(err) {
-			return nil
-		}
-		if connection.IsUnavailable(err) || ctx.Err() != nil {
+		if err = connection.IgnoreNotFound(err); err == nil || connection.IsUnavailable(err) || !sleep(ctx, deleteRetryInterval) {
 			return e.r.client.WrapError(err, "delete an exec of container %s", e.dir.container)
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }

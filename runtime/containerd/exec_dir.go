@@ -3,13 +3,11 @@ package containerd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"time"
 
 	tasks "github.com/containerd/containerd/api/services/tasks/v1"
-	"github.com/containerd/errdefs"
 	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
 
@@ -29,49 +27,37 @@ type execDir struct {
 // endRetryInterval is the time between two attempts to end an abandoned process.
 const endRetryInterval = time.Second
 
+// makeExecDir returns a new, locked directory. The parent is locked meanwhile: otherwise lockAbandonedExecs could
+// find the directory before its lock is held.
 func makeExecDir(parent, container string) (*execDir, error) {
-	unlock, err := lockParent(parent)
+	parentLock, err := lockDir(parent, 0)
 	if err != nil {
 		return nil, err
 	}
-	defer unlock()
+	defer parentLock.Close()
 	d := &execDir{container: container, exec: uuid.NewString()}
 	d.path = filepath.Join(parent, container+"-"+d.exec)
 	if err := os.Mkdir(d.path, 0o700); err != nil {
 		return nil, err
 	}
-	if err := d.tryLock(); err != nil {
+	if d.lock, err = lockDir(d.path, unix.LOCK_NB); err != nil {
 		return nil, errors.Join(err, os.Remove(d.path))
 	}
 	return d, nil
 }
 
-// lockParent locks the parent of all execDirs. Without this lock, a new directory could count as
-// abandoned before its own lock is held.
-func lockParent(parent string) (unlock func(), err error) {
-	file, err := os.Open(parent)
+// lockDir locks a directory until the result is closed. With the flag unix.LOCK_NB, lockDir doesn't wait for another
+// owner of the lock, and returns unix.EWOULDBLOCK.
+func lockDir(path string, flags int) (*os.File, error) {
+	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(file.Fd()), unix.LOCK_EX); err != nil {
+	if err := unix.Flock(int(file.Fd()), unix.LOCK_EX|flags); err != nil {
 		file.Close()
-		return nil, &os.PathError{Op: "lock", Path: parent, Err: err}
+		return nil, &os.PathError{Op: "lock", Path: path, Err: err}
 	}
-	return func() { file.Close() }, nil
-}
-
-// tryLock locks the directory. The error is unix.EWOULDBLOCK if a berthd serves the process.
-func (d *execDir) tryLock() error {
-	file, err := os.Open(d.path)
-	if err != nil {
-		return err
-	}
-	if err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		file.Close()
-		return &os.PathError{Op: "lock", Path: d.path, Err: err}
-	}
-	d.lock = file
-	return nil
+	return file, nil
 }
 
 // unlock leaves the directory to the next start of berthd.
@@ -88,11 +74,11 @@ func lockAbandonedExecs(parent string) ([]*execDir, error) {
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return nil, err
 	}
-	unlock, err := lockParent(parent)
+	parentLock, err := lockDir(parent, 0)
 	if err != nil {
 		return nil, err
 	}
-	defer unlock()
+	defer parentLock.Close()
 	entries, err := os.ReadDir(parent)
 	if err != nil {
 		return nil, err
@@ -103,7 +89,7 @@ func lockAbandonedExecs(parent string) ([]*execDir, error) {
 		if !ok {
 			continue
 		}
-		switch err := d.tryLock(); {
+		switch d.lock, err = lockDir(d.path, unix.LOCK_NB); {
 		case err == nil:
 			abandoned = append(abandoned, d)
 		case !errors.Is(err, unix.EWOULDBLOCK) && !errors.Is(err, os.ErrNotExist):
@@ -134,13 +120,10 @@ func (r *Runtime) endAbandonedExecs(ctx context.Context, abandoned []*execDir) {
 				break
 			}
 			r.cfg.Log.Debug("a process that a killed berthd has started can't be ended yet; it will be tried again", "container", d.container, "error", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(endRetryInterval):
-				continue
+			if !sleep(ctx, endRetryInterval) {
+				d.unlock()
+				break
 			}
-			d.unlock()
-			break
 		}
 	}
 }
@@ -151,11 +134,8 @@ func (r *Runtime) endAbandonedExec(ctx context.Context, d *execDir) error {
 		return err
 	}
 	response, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: d.container, ExecID: d.exec})
-	if errdefs.IsNotFound(connection.Native(err)) {
-		return nil
-	}
 	if err != nil {
-		return r.client.WrapError(err, "exec in container %s", d.container)
+		return r.client.WrapError(connection.IgnoreNotFound(err), "exec in container %s", d.container)
 	}
 	// The shim may be blocked by a full pipe until the output is read.
 	for _, name := range []string{stdoutName, stderrName} {
@@ -164,11 +144,7 @@ func (r *Runtime) endAbandonedExec(ctx context.Context, d *execDir) error {
 			go discard(output)
 		}
 	}
-	process := response.GetProcess()
-	e := &execution{r: r, dir: d, cgroup: path, pid: int(process.GetPid())}
+	e := &execution{r: r, dir: d, cgroup: path, pid: int(response.GetProcess().GetPid())}
 	e.kill(ctx)
-	if err := e.deleteProcess(ctx); err != nil {
-		return fmt.Errorf("container %s: %w", d.container, err)
-	}
-	return nil
+	return e.deleteProcess(ctx)
 }

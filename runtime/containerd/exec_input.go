@@ -55,29 +55,15 @@ func (e *execution) endTerminalInput(newline bool) {
 
 // closeStdin closes the two writing ends of the input, in the shim and in this process. The shim
 // may open its reading end later than this. Then the shim blocks until a writer opens the pipe.
-// Therefore closeStdin calls unblockShim several times.
+// Therefore closeStdin opens the pipe for writing and closes it again, several times.
 func (e *execution) closeStdin(ctx context.Context) {
 	_, _ = e.r.client.TaskService().CloseIO(ctx, &tasks.CloseIORequest{ContainerID: e.dir.container, ExecID: e.dir.exec, Stdin: true})
 	e.pipes.stdin.Close()
-	for pause := 10 * time.Millisecond; pause < 20*time.Second; pause *= 10 {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-		}
-		e.pipes.unblockShim()
+	for pause := 10 * time.Millisecond; pause < 20*time.Second && sleep(ctx, pause); pause *= 10 {
+		withDescriptor(e.pipes.stdinRead, func(fd uintptr) {
+			if end, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", fd), os.O_WRONLY|unix.O_NONBLOCK, 0); err == nil {
+				end.Close()
+			}
+		})
 	}
-}
-
-// unblockShim opens the input for writing and closes it again.
-func (p *pipes) unblockShim() {
-	raw, err := p.stdinRead.SyscallConn()
-	if err != nil {
-		return
-	}
-	_ = raw.Control(func(fd uintptr) {
-		if end, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", fd), os.O_WRONLY|unix.O_NONBLOCK, 0); err == nil {
-			end.Close()
-		}
-	})
 }

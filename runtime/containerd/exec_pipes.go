@@ -1,6 +1,7 @@
 package containerd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,18 +94,17 @@ func makePipe(dir, name string) (path string, read, write *os.File, err error) {
 		read.Close()
 		return "", nil, nil, err
 	}
-	enlarge(read)
+	// The kernel limits the total capacity of a user's pipes. A small pipe is only slower.
+	withDescriptor(read, func(fd uintptr) { _, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, pipeBuffer) })
 	return path, read, write, nil
 }
 
-// enlarge increases the capacity of a pipe. Errors are ignored, because a small pipe is only
-// slower. The kernel limits the total capacity of a user's pipes.
-func enlarge(pipe *os.File) {
-	raw, err := pipe.SyscallConn()
-	if err != nil {
-		return
+// withDescriptor calls use with the descriptor of a pipe, unless the pipe is closed. Unlike File.Fd, withDescriptor
+// keeps the deadlines of the pipe working.
+func withDescriptor(pipe *os.File, use func(fd uintptr)) {
+	if raw, err := pipe.SyscallConn(); err == nil {
+		_ = raw.Control(use)
 	}
-	_ = raw.Control(func(fd uintptr) { _, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, pipeBuffer) })
 }
 
 // closeOutputWriters closes the writing ends of the outputs in this process. After this, an output
@@ -138,21 +138,15 @@ func (p *pipes) copyOutput(streams process.ExecStreams, fail func(error)) (drain
 	writers := []io.Writer{streams.Stdout, streams.Stderr}
 	var copying sync.WaitGroup
 	copying.Add(len(p.outputs))
-	p.reading.Add(len(p.outputs))
 	for i, output := range p.outputs {
-		writer := writers[i]
-		if writer == nil {
-			writer = io.Discard
-		}
-		go func() {
-			if err := p.copyStream(writer, output); err != nil {
+		p.reading.Go(func() {
+			if err := p.copyStream(cmp.Or(writers[i], io.Discard), output); err != nil {
 				fail(fmt.Errorf("write its output: %w", err))
 				_ = p.copyStream(io.Discard, output)
 			}
 			copying.Done()
 			discard(output)
-			p.reading.Done()
-		}()
+		})
 	}
 	done := make(chan struct{})
 	go func() {
@@ -165,15 +159,8 @@ func (p *pipes) copyOutput(streams process.ExecStreams, fail func(error)) (drain
 // waitForShim waits until the shim has closed its ends of the outputs. If nobody read what the shim is
 // writing, the shim would never close the pipes.
 func (p *pipes) waitForShim(ctx context.Context) {
-	closed := make(chan struct{})
-	go func() {
-		p.reading.Wait() // after ctx, close ends the reads
-		close(closed)
-	}()
-	select {
-	case <-closed:
-	case <-ctx.Done():
-	}
+	defer context.AfterFunc(ctx, p.close)() // ends the reads
+	p.reading.Wait()
 }
 
 // discard reads until the end of the output, or until the file is closed. discard reads slowly, because a
@@ -229,11 +216,7 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 
 // unreadBytes returns the number of bytes in a pipe.
 func unreadBytes(pipe *os.File) (n int) {
-	raw, err := pipe.SyscallConn()
-	if err != nil {
-		return 0
-	}
-	_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.TIOCINQ) })
+	withDescriptor(pipe, func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.TIOCINQ) })
 	return n
 }
 

@@ -3,6 +3,7 @@ package containerd
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -56,7 +57,7 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 	}
 	p := container.Process
 	if p == nil {
-		return nil, fmt.Errorf("the container's spec has no process")
+		return nil, errors.New("the container's spec has no process")
 	}
 	p.Args = spec.Command
 	if p.Capabilities != nil {

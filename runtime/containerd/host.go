@@ -68,10 +68,10 @@ func ReadChoice(dataDir string) (*Choice, error) {
 
 func (c *Choice) write(dataDir string) error {
 	raw, err := json.Marshal(c)
-	if err != nil {
-		return fmt.Errorf("containerd's address: %w", err)
+	if err == nil {
+		err = durablefile.Write(choicePath(dataDir), append(raw, '\n'))
 	}
-	if err := durablefile.Write(choicePath(dataDir), append(raw, '\n')); err != nil {
+	if err != nil {
 		return fmt.Errorf("containerd's address: %w", err)
 	}
 	return nil
@@ -107,7 +107,6 @@ type HostRuntime struct {
 	*Runtime
 	isOwn   bool // berthd starts this containerd, and restarts it when it has ended
 	dataDir string
-	log     *slog.Logger
 }
 
 // OpenHost connects to the containerd of a data directory. The first call for a data directory
@@ -132,7 +131,7 @@ func OpenHost(ctx context.Context, dataDir string, cfg Config) (*HostRuntime, er
 	if err != nil {
 		return nil, err
 	}
-	h := &HostRuntime{Runtime: r, isOwn: choice.Own, dataDir: dataDir, log: cfg.Log}
+	h := &HostRuntime{Runtime: r, isOwn: choice.Own, dataDir: dataDir}
 	if h.isOwn {
 		h.ensureRunning(ctx)
 	}
@@ -161,6 +160,7 @@ func makeChoice(ctx context.Context, choice Choice, dataDir string, log *slog.Lo
 	return &choice, choice.write(dataDir)
 }
 
+// checkSocket returns an error at once if no process listens on a socket.
 func checkSocket(socket string) error {
 	conn, err := net.DialTimeout("unix", socket, time.Second)
 	if err != nil {
@@ -183,17 +183,13 @@ func (h *HostRuntime) Supervise(ctx context.Context) error {
 	if !h.isOwn {
 		return nil
 	}
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
 	for {
 		h.ensureRunning(ctx)
 		if err := rotateLog(OwnDir(h.dataDir)); err != nil {
-			h.log.Warn("the log of berth's own containerd can't be shortened; it will be tried again", "error", err)
+			h.cfg.Log.Warn("the log of berth's own containerd can't be shortened; it will be tried again", "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, checkInterval) {
 			return nil
-		case <-tick.C:
 		}
 	}
 }
@@ -205,7 +201,7 @@ func (h *HostRuntime) ensureRunning(ctx context.Context) {
 	if err == nil || ctx.Err() != nil {
 		return
 	}
-	if _, err := Spawn(ctx, spawnConfig(h.dataDir, h.log)); err != nil && ctx.Err() == nil {
-		h.log.Error("berth's own containerd doesn't start; no container can start until it does", "error", err)
+	if _, err := Spawn(ctx, spawnConfig(h.dataDir, h.cfg.Log)); err != nil && ctx.Err() == nil {
+		h.cfg.Log.Error("berth's own containerd doesn't start; no container can start until it does", "error", err)
 	}
 }

@@ -114,6 +114,7 @@ func copyFromImage(ctx context.Context, root string, m runtime.Mount, owner spec
 	return os.Rename(work, m.Source)
 }
 
+// makeOwned creates a directory of the owner that all users can read.
 func makeOwned(dir string, owner specs.User) error {
 	if err := os.Mkdir(dir, 0o755); err != nil { // #nosec G301 -- a directory for all users of the container
 		return err

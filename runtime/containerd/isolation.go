@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	defaults "github.com/containerd/containerd/v2/contrib/apparmor"
+	"github.com/containerd/containerd/v2/pkg/apparmor"
 	"github.com/containerd/containerd/v2/plugins/snapshots/overlay/overlayutils"
 
 	"berth/runtime"
@@ -34,9 +36,16 @@ type isolation struct {
 	profile  string   // AppArmor profile of containers; empty: none
 }
 
+// profileName is the name of the AppArmor profile of all containers.
+const profileName = "berth-container"
+
 func openIsolation(cfg Config) (i isolation, err error) {
-	if i.profile, err = loadProfile(); err != nil {
-		cfg.Log.Warn("containers run without AppArmor; is the package apparmor installed?", "error", err)
+	if apparmor.HostSupports() {
+		if err := defaults.LoadDefaultProfile(profileName); err != nil {
+			cfg.Log.Warn("containers run without AppArmor; is the package apparmor installed?", "error", err)
+		} else {
+			i.profile = profileName
+		}
 	}
 	i.ids, i.weakness, err = openIDTable(cfg)
 	if err := raiseKernelLimits("/proc/sys"); err != nil {
@@ -47,7 +56,7 @@ func openIsolation(cfg Config) (i isolation, err error) {
 
 // kernelLimits are the least values of kernel settings that limit all programs of the host together. With
 // the usual values, one container could take everything from the others and from the host. The memory
-// limit of each container still limits its use, and for terminals maxTerminals.
+// limit of each container still limits its use, and maxTerminals limits its terminals.
 var kernelLimits = map[string]int64{
 	"fs/inotify/max_user_instances": math.MaxInt32, // of all containers together: they count as root
 	"fs/inotify/max_user_watches":   math.MaxInt32,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -13,7 +14,6 @@ import (
 	tasktypes "github.com/containerd/containerd/api/types/task"
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/sandbox"
-	"github.com/containerd/errdefs"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
@@ -63,14 +63,10 @@ func (r *Runtime) recordStart(ctx context.Context, id string, at time.Time) erro
 // Signal implements runtime.Runtime.
 func (r *Runtime) Signal(ctx context.Context, id string, signal int) error {
 	_, err := r.client.TaskService().Kill(ctx, &tasks.KillRequest{ContainerID: id, Signal: uint32(signal)})
-	if err == nil {
-		return nil
-	}
-	if errdefs.IsNotFound(connection.Native(err)) { // no container, no task, or an ended process
-		if _, err := r.client.ContainerService().Get(ctx, id); err != nil {
-			return r.client.WrapError(err, "signal container %s", id)
+	if connection.IsNotFound(err) { // no container, no task, or an ended process
+		if _, err = r.client.ContainerService().Get(ctx, id); err == nil {
+			err = runtime.ErrNotRunning
 		}
-		return fmt.Errorf("signal container %s: %w", id, runtime.ErrNotRunning)
 	}
 	return r.client.WrapError(err, "signal container %s", id)
 }
@@ -78,9 +74,6 @@ func (r *Runtime) Signal(ctx context.Context, id string, signal int) error {
 // Kill implements runtime.Runtime. Kill doesn't need containerd if this Runtime has created or seen
 // the container.
 func (r *Runtime) Kill(ctx context.Context, id string) error {
-	if !validID.MatchString(id) {
-		return fmt.Errorf("%w: container id %q", runtime.ErrInvalid, id)
-	}
 	path, err := r.findCgroupPath(ctx, id)
 	if err != nil {
 		return fmt.Errorf("kill container %s: %w", id, err)
@@ -96,13 +89,13 @@ func (r *Runtime) Wait(ctx context.Context, id string) (runtime.Exit, error) {
 		path, _ := r.findCgroupPath(ctx, id)
 		return r.describeExit(path, response.ExitStatus, response.ExitedAt.AsTime()), nil
 	}
-	if connection.IsUnavailable(connection.Native(err)) || ctx.Err() != nil {
+	if connection.IsUnavailable(err) || ctx.Err() != nil {
 		return runtime.Exit{}, r.client.WrapError(err, "wait for container %s", id)
 	}
 	// containerd has no task, or the shim that knew the exit code is dead.
-	c, gone := r.Inspect(ctx, id)
-	if gone != nil {
-		return runtime.Exit{}, gone
+	c, inspectErr := r.Inspect(ctx, id)
+	if inspectErr != nil {
+		return runtime.Exit{}, inspectErr
 	}
 	if c.State == runtime.StateRunning {
 		return runtime.Exit{}, r.client.WrapError(err, "wait for container %s", id)
@@ -122,19 +115,12 @@ func (r *Runtime) describeExit(path string, code uint32, at time.Time) runtime.E
 
 // Delete implements runtime.Runtime.
 func (r *Runtime) Delete(ctx context.Context, id string) error {
-	record, err := r.client.ContainerService().Get(ctx, id)
+	record, process, err := r.getContainer(ctx, id)
 	if err != nil {
-		if errdefs.IsNotFound(connection.Native(err)) {
-			return nil
-		}
-		return r.client.WrapError(err, "delete container %s", id)
-	}
-	response, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: id})
-	if err != nil && !errdefs.IsNotFound(connection.Native(err)) {
-		return r.client.WrapError(err, "delete container %s", id)
+		return r.client.WrapError(connection.IgnoreNotFound(err), "delete container %s", id)
 	}
 	// containerd may not have noticed yet that the last process is dead.
-	c := r.describeContainer(record, response.GetProcess())
+	c := r.describeContainer(record, process)
 	if c.State == runtime.StateRunning && len(r.cgroups.Processes(c.CgroupPath)) > 0 {
 		return fmt.Errorf("delete container %s: it runs; stop it first: %w", id, runtime.ErrInUse)
 	}
@@ -143,22 +129,28 @@ func (r *Runtime) Delete(ctx context.Context, id string) error {
 
 // Inspect implements runtime.Runtime.
 func (r *Runtime) Inspect(ctx context.Context, id string) (runtime.Container, error) {
-	record, err := r.client.ContainerService().Get(ctx, id)
+	record, process, err := r.getContainer(ctx, id)
 	if err != nil {
 		return runtime.Container{}, r.client.WrapError(err, "container %s", id)
 	}
-	response, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: id})
-	if err != nil && !errdefs.IsNotFound(connection.Native(err)) {
-		return runtime.Container{}, r.client.WrapError(err, "container %s", id)
+	return r.describeContainer(record, process), nil
+}
+
+// getContainer returns the record of a container and the process of its task. The process is nil if there is no task.
+func (r *Runtime) getContainer(ctx context.Context, id string) (containers.Container, *tasktypes.Process, error) {
+	record, err := r.client.ContainerService().Get(ctx, id)
+	if err != nil {
+		return record, nil, err
 	}
-	return r.describeContainer(record, response.GetProcess()), nil
+	response, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: id})
+	return record, response.GetProcess(), connection.IgnoreNotFound(err)
 }
 
 // List implements runtime.Runtime.
 func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
-	mapped, err := r.mappedDisks()
-	if err != nil {
-		return nil, err
+	mapped, err := os.ReadDir(r.cfg.MountDir)
+	if ignoreNotExist(err) != nil {
+		return nil, fmt.Errorf("list the mounted disks of containers: %w", err)
 	}
 	// The tasks are listed after the records. In the opposite order, a container that is created
 	// between the two calls would look like a container whose task is gone.

@@ -36,7 +36,7 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 			continue
 		}
 		place, err := tenantfiles.Resolve(root, target, used...)
-		if reached := (*tenantfiles.MountError)(nil); errors.As(err, &reached) {
+		if reached, ok := errors.AsType[*tenantfiles.MountError](err); ok {
 			return newMountPointError(target, reached.Mount, reached.Mount)
 		}
 		if err != nil {
@@ -50,7 +50,7 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 		used = append(used, place)
 	}
 	// The files in /proc lead out of the container while runc starts the process.
-	if dir, err := tenantfiles.Resolve(root, spec.Process.Cwd); err != nil || dir == "/proc" || isBelow(dir, "/proc") {
+	if dir, err := tenantfiles.Resolve(root, spec.Process.Cwd); err != nil || isWithin(dir, "/proc") {
 		return fmt.Errorf("%w: the working directory %s can't be used: it must not be in /proc", runtime.ErrInvalid, spec.Process.Cwd)
 	}
 	return nil
@@ -59,7 +59,7 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 // newMountPointError returns the error for a mount on target that would end in place, where the mount on
 // other is in the way.
 func newMountPointError(target, place, other string) error {
-	if place != target && !isBelow(target, place) {
+	if !isWithin(target, place) {
 		target = fmt.Sprintf("%s, which leads to %s in the files of the container", target, place)
 	}
 	return fmt.Errorf("%w: nothing can be mounted on %s, because %s is reserved; choose another path, or start with the files of the image",
@@ -70,3 +70,6 @@ func newMountPointError(target, place, other string) error {
 func isBelow(name, dir string) bool {
 	return name != dir && strings.HasPrefix(name, strings.TrimSuffix(dir, "/")+"/")
 }
+
+// isWithin reports whether a clean path is a directory or is below the directory.
+func isWithin(name, dir string) bool { return name == dir || isBelow(name, dir) }

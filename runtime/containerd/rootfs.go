@@ -4,16 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/containerd/containerd/v2/core/containers"
-	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/core/mount"
 	"github.com/containerd/containerd/v2/core/snapshots"
+	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
@@ -30,39 +29,34 @@ const (
 
 // rootFS prepares the root file system of a container and returns its mount for mountRoot.
 // setAside reports whether changes of an earlier container were set aside.
-func (r *Runtime) rootFS(ctx context.Context, spec runtime.Spec, image images.Image, details *imageDetails, ids idMapping) (files mount.Mount, setAside bool, err error) {
-	snapshotter := r.client.SnapshotService(imagestore.Snapshotter)
-	if spec.Disk == "" {
-		var labels []snapshots.Opt
-		if ids.isUsed() {
-			labels = append(labels, snapshots.WithLabels(ids.snapshotLabels()))
+func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, setAside bool, err error) {
+	spec, parent, snapshotter := c.spec, c.details.parent, r.client.SnapshotService(imagestore.Snapshotter)
+	layers, err := r.CreateSnapshot(ctx, c.image, parent, func() ([]mount.Mount, error) {
+		switch {
+		case spec.Disk != "": // the disk has the writable layer
+			return snapshotter.View(ctx, spec.ID, parent)
+		case c.ids.isUsed():
+			return snapshotter.Prepare(ctx, spec.ID, parent, snapshots.WithLabels(c.ids.snapshotLabels()))
 		}
-		mounts, err := r.CreateSnapshot(ctx, image, details.parent, func() ([]mount.Mount, error) {
-			return snapshotter.Prepare(ctx, spec.ID, details.parent, labels...)
-		})
-		if err != nil {
-			return files, false, err
-		}
-		return mounts[0], false, nil // overlayfs has a single mount
-	}
-	layers, err := r.CreateSnapshot(ctx, image, details.parent, func() ([]mount.Mount, error) {
-		return snapshotter.View(ctx, spec.ID, details.parent)
+		return snapshotter.Prepare(ctx, spec.ID, parent)
 	})
 	if err != nil {
 		return files, false, err
 	}
-	if setAside, err = prepareRootLayer(ctx, spec.Disk, details.parent, spec.Root); err != nil {
+	if spec.Disk == "" {
+		return layers[0], false, nil // overlayfs has a single mount
+	}
+	if setAside, err = prepareRootLayer(ctx, spec.Disk, parent, spec.Root); err != nil {
 		return files, false, fmt.Errorf("prepare the root layer: %w", err)
 	}
-	if err := r.createSources(ctx, spec.Mounts, layers, details); err != nil {
+	if err := r.createSources(ctx, spec.Mounts, layers, c.details); err != nil {
 		return files, false, err
 	}
-	if ids.isUsed() {
-		if err := r.mapDisk(spec.Disk, r.diskPath(spec, ids), ids); err != nil {
-			return files, false, err
-		}
+	disk := r.diskPath(spec, c.ids)
+	if c.ids.isUsed() {
+		err = r.mapDisk(spec.Disk, disk, c.ids)
 	}
-	return overlay(layers, filepath.Join(r.diskPath(spec, ids), runtime.DiskRoot), ids), setAside, nil
+	return overlay(layers, filepath.Join(disk, runtime.DiskRoot), c.ids), setAside, err
 }
 
 // diskPath returns the path at which the mounts of a container find the disk. With a user
@@ -93,36 +87,26 @@ func (r *Runtime) mapDisk(disk, target string, ids idMapping) error {
 }
 
 // unmapDisk removes the mount of mapDisk. A missing mount is not an error.
-func (r *Runtime) unmapDisk(id string) error {
-	path := filepath.Join(r.cfg.MountDir, id)
+func (r *Runtime) unmapDisk(id string) error { return removeMount(filepath.Join(r.cfg.MountDir, id)) }
+
+// removeMount unmounts a directory and deletes the empty directory. A missing mount or directory is not an error.
+func removeMount(path string) error {
 	err := unix.Unmount(path, unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH)
 	if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("unmount %s: %w", path, err)
 	}
-	// RemoveAll could delete the files of the disk.
+	// RemoveAll could delete the mounted files.
 	if err := unix.Rmdir(path); err != nil && !errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("remove %s: %w", path, err)
 	}
 	return nil
 }
 
-// mappedDisks returns the ids of the containers whose disks are mounted by mapDisk.
-func (r *Runtime) mappedDisks() ([]string, error) {
-	entries, err := os.ReadDir(r.cfg.MountDir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("list the mounted disks of containers: %w", err)
-	}
-	ids := make([]string, len(entries))
-	for i, entry := range entries {
-		ids[i] = entry.Name()
-	}
-	return ids, nil
-}
-
-// unmapUnused removes the mounts of containers that another program has deleted. mapped must be
-// read before records, because a new container has a record before its disk is mounted.
-func (r *Runtime) unmapUnused(mapped []string, records []containers.Container) {
-	for _, id := range mapped {
+// unmapUnused removes the mounts of containers that another program has deleted. mapped has the entries of
+// MountDir, and must be read before records, because a new container has a record before its disk is mounted.
+func (r *Runtime) unmapUnused(mapped []os.DirEntry, records []containers.Container) {
+	for _, entry := range mapped {
+		id := entry.Name()
 		if slices.ContainsFunc(records, func(c containers.Container) bool { return c.ID == id }) {
 			continue
 		}
@@ -156,7 +140,7 @@ func prepareRootLayer(ctx context.Context, disk, chain string, policy runtime.Ro
 	current, previous, fresh := filepath.Join(disk, runtime.DiskRoot), filepath.Join(disk, runtime.DiskPreviousRoot), filepath.Join(disk, ".new-root")
 	currentChain, err := os.ReadFile(filepath.Join(current, imageFile)) // #nosec G304 -- containers can't change this file
 	exists := err == nil
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if ignoreNotExist(err) != nil {
 		return false, err
 	}
 	if exists && string(currentChain) == chain && policy == runtime.RootKeep {
@@ -197,11 +181,7 @@ func removeTree(ctx context.Context, path string) error {
 
 func makeRootLayer(dir, chain string) error {
 	for _, name := range []string{"", upperDir, workDir} {
-		path := filepath.Join(dir, name)
-		if err := os.Mkdir(path, 0o755); err != nil { // #nosec G301 -- upper becomes the root directory of the container
-			return err
-		}
-		if err := os.Chmod(path, 0o755); err != nil { // #nosec G302 -- independent of the umask
+		if err := makeOwned(filepath.Join(dir, name), specs.User{}); err != nil { // upper becomes the root directory of the container
 			return err
 		}
 	}

@@ -97,11 +97,8 @@ func mountOf(file *os.File) (*mountinfo.Info, error) {
 		isSame := uint64(m.ID) == stat.Mnt_id // #nosec G115 -- not negative
 		return !isSame, isSame
 	})
-	if err == nil && len(found) == 0 {
-		err = errors.New("it isn't mounted any more")
-	}
-	if err != nil {
-		return nil, err
+	if err != nil || len(found) == 0 {
+		return nil, cmp.Or(err, errors.New("it isn't mounted any more"))
 	}
 	return found[0], nil
 }

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -256,12 +255,7 @@ func isFromServiceManager(variable string) bool {
 // isServing reports whether a containerd answers at the address. If no process listens on the
 // socket, isServing returns at once.
 func isServing(ctx context.Context, address string) bool {
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", address)
-	if err != nil {
-		return false
-	}
-	_ = conn.Close()
-	return waitUntilServing(ctx, address, answerTimeout) == nil
+	return checkSocket(address) == nil && waitUntilServing(ctx, address, answerTimeout) == nil
 }
 
 // waitUntilServing waits until a containerd answers at the address.

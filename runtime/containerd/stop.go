@@ -65,8 +65,8 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 			return fmt.Errorf("stop the shims of containerd in %s: %w", dir, err)
 		}
 	}
-	for bundle, cgroup := range cgroups {
-		if err := clearContainer(ctx, bundle, cgroup); err != nil {
+	for bundle, path := range cgroups {
+		if err := clearContainer(ctx, bundle, path); err != nil {
 			return err
 		}
 	}

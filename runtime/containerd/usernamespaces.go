@@ -32,11 +32,8 @@ func (n *userNamespaces) open(uids, gids string) (*os.File, error) {
 		if file, err = mount.GetUsernsFD(uids, gids); err != nil {
 			return nil, fmt.Errorf("make a user namespace: %w", err)
 		}
-		if len(n.cached) >= maxUserNamespaces {
-			n.closeAll()
-		}
-		if n.cached == nil {
-			n.cached = map[string]*os.File{}
+		if n.cached == nil || len(n.cached) >= maxUserNamespaces {
+			n.reset()
 		}
 		n.cached[key] = file
 	}
@@ -51,13 +48,13 @@ func (n *userNamespaces) open(uids, gids string) (*os.File, error) {
 func (n *userNamespaces) close() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.closeAll()
+	n.reset()
 }
 
-// closeAll closes all user namespaces. The caller holds n.mu.
-func (n *userNamespaces) closeAll() {
-	for key, file := range n.cached {
+// reset closes all user namespaces and makes an empty cache. The caller holds n.mu.
+func (n *userNamespaces) reset() {
+	for _, file := range n.cached {
 		_ = file.Close()
-		delete(n.cached, key)
 	}
+	n.cached = map[string]*os.File{}
 }

@@ -2,7 +2,6 @@
 package cgroup
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/containerd/cgroups/v3"
@@ -31,6 +31,14 @@ func Host() FS {
 	return FS{Root: "/sys/fs/cgroup", Unified: cgroups.Mode() == cgroups.Unified}
 }
 
+// file returns the path of a file of a cgroup. With cgroup v1, the file is below the directory of its controller.
+func (c FS) file(controller, path, name string) string {
+	if c.Unified {
+		return filepath.Join(c.Root, path, name)
+	}
+	return filepath.Join(c.Root, controller, path, name)
+}
+
 // Dirs returns the existing directories of a cgroup.
 func (c FS) Dirs(path string) []string {
 	if c.Unified {
@@ -45,35 +53,33 @@ func (c FS) Dirs(path string) []string {
 	return dirs
 }
 
-// Processes returns the PIDs of all live processes in the cgroup and in its descendants.
-func (c FS) Processes(path string) []int {
-	var pids []int
+// tree returns the directories of a cgroup and of its descendants, each parent before its children.
+func (c FS) tree(path string) (dirs []string) {
 	for _, dir := range c.Dirs(path) {
 		_ = filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error {
 			if err == nil && entry.IsDir() {
-				pids = append(pids, readProcs(filepath.Join(name, "cgroup.procs"))...)
+				dirs = append(dirs, name)
 			}
-			return nil // a removed cgroup has no processes
+			return nil // the cgroup may have been removed meanwhile
 		})
+	}
+	return dirs
+}
+
+// Processes returns the PIDs of all live processes in the cgroup and in its descendants.
+func (c FS) Processes(path string) []int {
+	var pids []int
+	for _, dir := range c.tree(path) {
+		content, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs")) // a removed cgroup has no processes
+		for line := range strings.FieldsSeq(string(content)) {
+			// The PID 0 stands for a process that isn't visible in this PID namespace.
+			if pid, err := strconv.Atoi(line); err == nil && pid > 0 {
+				pids = append(pids, pid)
+			}
+		}
 	}
 	slices.Sort(pids)
 	return slices.Compact(pids)
-}
-
-func readProcs(file string) []int {
-	f, err := os.Open(file)
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	var pids []int
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		// The PID 0 stands for a process that isn't visible in this PID namespace.
-		if pid, err := strconv.Atoi(lines.Text()); err == nil && pid > 0 {
-			pids = append(pids, pid)
-		}
-	}
-	return pids
 }
 
 // Kill sends SIGKILL to all processes of the cgroup until no process is left or ctx ends. When
@@ -118,34 +124,15 @@ func (c FS) killWithFile(path string) bool {
 	return c.Unified && os.WriteFile(filepath.Join(c.Root, path, "cgroup.kill"), []byte("1"), 0) == nil
 }
 
-// OOMKills returns how many processes of the cgroup the kernel has killed because of a lack of
-// memory. The result is 0 if the cgroup doesn't exist.
-func (c FS) OOMKills(path string) int64 {
-	file := filepath.Join(c.Root, "memory", path, "memory.oom_control")
-	if c.Unified {
-		file = filepath.Join(c.Root, path, "memory.events")
-	}
-	return readCounter(file, "oom_kill")
-}
-
 // Remove removes the cgroup and its descendants. The call fails while the cgroup has processes.
 func (c FS) Remove(path string) error {
 	if err := checkNotRoot(path); err != nil {
 		return err
 	}
 	var failures []error
-	for _, dir := range c.Dirs(path) {
-		var tree []string
-		_ = filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error {
-			if err == nil && entry.IsDir() {
-				tree = append(tree, name)
-			}
-			return nil
-		})
-		for _, name := range slices.Backward(tree) {
-			if err := unix.Rmdir(name); err != nil && !errors.Is(err, unix.ENOENT) {
-				failures = append(failures, fmt.Errorf("remove cgroup %s: %w", name, err))
-			}
+	for _, dir := range slices.Backward(c.tree(path)) {
+		if err := unix.Rmdir(dir); err != nil && !errors.Is(err, unix.ENOENT) {
+			failures = append(failures, fmt.Errorf("remove cgroup %s: %w", dir, err))
 		}
 	}
 	return errors.Join(failures...)
@@ -166,4 +153,16 @@ func (c FS) CanLimitSwap() bool {
 	}
 	_, err := os.Stat(filepath.Join(c.Root, "memory", "memory.memsw.limit_in_bytes"))
 	return err == nil
+}
+
+// Freeze stops all processes of the cgroup, or lets them continue. A missing cgroup is not an error.
+func (c FS) Freeze(path string, frozen bool) error {
+	if err := checkNotRoot(path); err != nil || len(c.Dirs(path)) == 0 {
+		return err
+	}
+	name, states := "freezer.state", map[bool]string{true: "FROZEN", false: "THAWED"}
+	if c.Unified {
+		name, states = "cgroup.freeze", map[bool]string{true: "1", false: "0"}
+	}
+	return writeExisting(c.file("freezer", path, name), states[frozen])
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"time"
 )
 
@@ -42,18 +41,18 @@ func (c FS) LimitCPU(path string, milli int64) error {
 // begins with quota and burst. All values are in µs.
 func (c FS) setCFS(path string, quota, period, burst int64) error {
 	type setting struct{ file, value string }
-	dir, burstFile := filepath.Join(c.Root, path), "cpu.max.burst"
+	burstFile := "cpu.max.burst"
 	limits := []setting{{"cpu.max", fmt.Sprintf("%d %d", quota, period)}}
 	if !c.Unified {
-		dir, burstFile = filepath.Join(c.Root, "cpu", path), "cpu.cfs_burst_us"
+		burstFile = "cpu.cfs_burst_us"
 		limits = []setting{{"cpu.cfs_period_us", fmt.Sprint(period)}, {"cpu.cfs_quota_us", fmt.Sprint(quota)}}
 	}
 	for _, limit := range limits {
-		if err := writeExisting(filepath.Join(dir, limit.file), limit.value); err != nil {
+		if err := writeExisting(c.file("cpu", path, limit.file), limit.value); err != nil {
 			return err
 		}
 	}
-	err := writeExisting(filepath.Join(dir, burstFile), fmt.Sprint(burst))
+	err := writeExisting(c.file("cpu", path, burstFile), fmt.Sprint(burst))
 	if errors.Is(err, fs.ErrNotExist) { // an older kernel
 		return nil
 	}

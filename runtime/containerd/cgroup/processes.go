@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 )
 
 // MaxPids is the largest number of processes and threads of Linux.
@@ -17,28 +16,18 @@ const MaxPids = 4 << 20
 func (c FS) LimitAllProcesses(parent, settings string) error {
 	most := int64(MaxPids)
 	for _, name := range []string{"pid_max", "threads-max"} {
-		text, err := os.ReadFile(filepath.Join(settings, "kernel", name)) // #nosec G304 -- a kernel setting
-		if err != nil {
-			return err
-		}
-		n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-		if err != nil {
-			return fmt.Errorf("kernel.%s: %w", name, err)
+		file := filepath.Join(settings, "kernel", name)
+		n := readNumber(file)
+		if n == 0 {
+			return fmt.Errorf("the kernel setting %s can't be read", file)
 		}
 		most = min(most, n)
 	}
-	return os.WriteFile(c.pidsFile(parent, "pids.max"), []byte(strconv.FormatInt(most*3/4, 10)), 0)
+	return os.WriteFile(c.file("pids", parent, "pids.max"), []byte(strconv.FormatInt(most*3/4, 10)), 0)
 }
 
 // RefusedProcesses returns how many processes and threads of the cgroup the kernel hasn't started,
 // because the cgroup had reached its limit.
 func (c FS) RefusedProcesses(path string) int64 {
-	return readCounter(c.pidsFile(path, "pids.events"), "max")
-}
-
-func (c FS) pidsFile(path, name string) string {
-	if c.Unified {
-		return filepath.Join(c.Root, path, name)
-	}
-	return filepath.Join(c.Root, "pids", path, name)
+	return readCounter(c.file("pids", path, "pids.events"), "max")
 }

@@ -1,7 +1,13 @@
 package cgroup
 
 import (
+	"errors"
+	"io/fs"
+	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"berth/runtime"
@@ -31,4 +37,53 @@ func memoryInUse(total, stat string, cacheKeys ...string) int64 {
 		return 0
 	}
 	return max(0, readNumber(total)-cache)
+}
+
+// OOMKills returns how many processes of the cgroup the kernel has killed because of a lack of
+// memory. The result is 0 if the cgroup doesn't exist.
+func (c FS) OOMKills(path string) int64 {
+	file := filepath.Join(c.Root, "memory", path, "memory.oom_control")
+	if c.Unified {
+		file = filepath.Join(c.Root, path, "memory.events")
+	}
+	return readCounter(file, "oom_kill")
+}
+
+// UnwrittenBytes returns how much data the processes of the cgroup have written to files that the kernel hasn't written to
+// the disk yet.
+func (c FS) UnwrittenBytes(path string) (int64, error) {
+	keys := []string{"total_dirty", "total_writeback"}
+	if c.Unified {
+		keys = []string{"file_dirty", "file_writeback"}
+	}
+	sum, err := sumCounters(c.file("memory", path, "memory.stat"), keys...)
+	if errors.Is(err, fs.ErrNotExist) { // there was no container yet
+		return 0, nil
+	}
+	return sum, err
+}
+
+// sumCounters returns the sum of some numbers in a file of a cgroup with a key and a number in each line.
+func sumCounters(file string, keys ...string) (sum int64, err error) {
+	content, err := os.ReadFile(file)
+	for line := range strings.Lines(string(content)) {
+		if key, value, _ := strings.Cut(strings.TrimSpace(line), " "); slices.Contains(keys, key) {
+			number, _ := strconv.ParseInt(value, 10, 64)
+			sum += number
+		}
+	}
+	return sum, err
+}
+
+// readCounter returns the number after key in a file of a cgroup, or 0.
+func readCounter(file, key string) int64 {
+	count, _ := sumCounters(file, key)
+	return count
+}
+
+// readNumber returns the only number in a file, or 0.
+func readNumber(file string) int64 {
+	content, _ := os.ReadFile(file)
+	number, _ := strconv.ParseInt(strings.TrimSpace(string(content)), 10, 64)
+	return number
 }

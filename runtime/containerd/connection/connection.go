@@ -50,34 +50,43 @@ func Open(address string, options ...client.Opt) (*Client, error) {
 
 // WrapError adds a description to an error of containerd and wraps the corresponding error of
 // package runtime, if there is one. The end of the caller's context doesn't become
-// runtime.ErrUnavailable.
+// runtime.ErrUnavailable. If err is nil, the result is nil.
 func (c *Client) WrapError(err error, format string, args ...any) error {
+	if err == nil {
+		return nil
+	}
 	what := fmt.Sprintf(format, args...)
 	err = Native(err)
-	for _, class := range []struct {
-		is    func(error) bool
-		error error
-	}{
-		{errdefs.IsNotFound, runtime.ErrNotFound},
-		{errdefs.IsAlreadyExists, runtime.ErrExists},
-		{errdefs.IsInvalidArgument, runtime.ErrInvalid},
-	} {
-		if class.is(err) {
-			return fmt.Errorf("%s: %w: %w", what, class.error, err)
-		}
-	}
-	if IsDiskFull(err) {
+	switch {
+	case errdefs.IsNotFound(err):
+		return fmt.Errorf("%s: %w: %w", what, runtime.ErrNotFound, err)
+	case errdefs.IsAlreadyExists(err):
+		return fmt.Errorf("%s: %w: %w", what, runtime.ErrExists, err)
+	case errdefs.IsInvalidArgument(err):
+		return fmt.Errorf("%s: %w: %w", what, runtime.ErrInvalid, err)
+	case IsDiskFull(err):
 		return fmt.Errorf("%s: %w: %w", what, runtime.ErrNoSpace, err)
-	}
-	if IsUnavailable(err) {
+	case IsUnavailable(err):
 		return fmt.Errorf("%s: containerd at %s doesn't answer; check that it runs: %w: %w", what, c.address, runtime.ErrUnavailable, err)
 	}
 	return fmt.Errorf("%s: %w", what, err)
 }
 
+// IsNotFound reports whether an error means that containerd doesn't have an object.
+func IsNotFound(err error) bool { return errdefs.IsNotFound(Native(err)) }
+
+// IgnoreNotFound returns nil if IsNotFound is true, and otherwise err.
+func IgnoreNotFound(err error) error {
+	if IsNotFound(err) {
+		return nil
+	}
+	return err
+}
+
 // IsUnavailable reports whether an error means that containerd doesn't answer. The end of the
 // caller's context has another cause and doesn't count.
 func IsUnavailable(err error) bool {
+	err = Native(err)
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return false
 	}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 
+	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
@@ -21,7 +23,7 @@ func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.
 	if err != nil {
 		return oci.BlobPart{}, s.client.WrapError(err, "look for blob %.80q", blob.Digest)
 	}
-	unfinished := s.pulls.find(blob)
+	unfinished := s.findUnfinished(blob)
 	if found.Digest == "" && unfinished != nil {
 		found = unfinished.parts[digest.Digest(blob.Digest)]
 	}
@@ -49,18 +51,26 @@ func (s *Store) findBlob(ctx context.Context, blob oci.Blob) (found ocispec.Desc
 	if err != nil || len(local) == 0 {
 		return found, err
 	}
-	store := s.client.ContentStore()
-	return found, images.Walk(ctx, images.HandlerFunc(func(ctx context.Context, d ocispec.Descriptor) ([]ocispec.Descriptor, error) {
-		if d.Digest.String() == blob.Digest {
-			found = d
+	isDocument := func(mediaType string) bool { return images.IsIndexType(mediaType) || images.IsManifestType(mediaType) }
+	for part := range localParts(ctx, s.client.ContentStore(), local[0], isDocument) {
+		if part.Digest.String() == blob.Digest {
+			return part, nil
 		}
-		if found.Digest != "" {
-			return nil, nil
+	}
+	return found, nil
+}
+
+// localParts yields the target of an image, and the parts of each document for whose media type isRead is true. Each
+// document is read once. Missing documents, such as those for other architectures, have no parts.
+func localParts(ctx context.Context, store content.Provider, image images.Image, isRead func(mediaType string) bool) iter.Seq[ocispec.Descriptor] {
+	return func(yield func(ocispec.Descriptor) bool) {
+		seen := map[digest.Digest]bool{}
+		for queue := []ocispec.Descriptor{image.Target}; len(queue) > 0 && yield(queue[0]); queue = queue[1:] {
+			if d := queue[0]; isRead(d.MediaType) && !seen[d.Digest] {
+				seen[d.Digest] = true
+				children, _ := images.Children(ctx, store, d)
+				queue = append(queue, children...)
+			}
 		}
-		children, err := images.Children(ctx, store, d)
-		if err != nil {
-			return nil, nil //nolint:nilerr // a part for another architecture, which isn't on this host
-		}
-		return children, nil
-	}), local[0].Target)
+	}
 }

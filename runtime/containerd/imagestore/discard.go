@@ -6,9 +6,7 @@ import (
 
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
-	"github.com/containerd/errdefs"
 	"github.com/opencontainers/go-digest"
-	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"berth/runtime/containerd/connection"
 )
@@ -30,7 +28,7 @@ func (s *Store) DiscardLayers(ctx context.Context) error {
 
 // unprotectLayers removes the labels for layers from the manifests that only pulled images have.
 func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
-	s.namesMu.Lock() // see nameImage
+	s.namesMu.Lock() // see nameImages
 	defer s.namesMu.Unlock()
 	store := s.client.ContentStore()
 	found := map[digest.Digest]content.Info{}
@@ -44,11 +42,11 @@ func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	isPulled := map[digest.Digest]bool{}
+	isPulled := map[digest.Digest]bool{} // true: no imported image has the manifest or index
 	for _, image := range stored {
-		for _, manifest := range manifestsOf(ctx, store, image) {
-			before, known := isPulled[manifest]
-			isPulled[manifest] = image.Labels[labelPulled] != "" && (before || !known)
+		for part := range localParts(ctx, store, image, images.IsIndexType) {
+			before, known := isPulled[part.Digest]
+			isPulled[part.Digest] = image.Labels[labelPulled] != "" && (before || !known)
 		}
 	}
 	for name, manifest := range found {
@@ -61,30 +59,10 @@ func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 				labels = append(labels, "labels."+label)
 			}
 		}
-		if _, err := store.Update(ctx, content.Info{Digest: name}, labels...); err != nil && !errdefs.IsNotFound(connection.Native(err)) {
+		if _, err := store.Update(ctx, content.Info{Digest: name}, labels...); connection.IgnoreNotFound(err) != nil {
 			return changed, err
 		}
 		changed = true
 	}
 	return changed, nil
-}
-
-// manifestsOf returns the manifests of an image for all platforms.
-func manifestsOf(ctx context.Context, store content.Provider, image images.Image) (manifests []digest.Digest) {
-	seen := map[digest.Digest]bool{}
-	_ = images.Walk(ctx, images.HandlerFunc(func(ctx context.Context, d ocispec.Descriptor) ([]ocispec.Descriptor, error) {
-		if images.IsManifestType(d.MediaType) {
-			manifests = append(manifests, d.Digest)
-		}
-		if !images.IsIndexType(d.MediaType) || seen[d.Digest] {
-			return nil, nil
-		}
-		seen[d.Digest] = true
-		children, err := images.Children(ctx, store, d)
-		if err != nil {
-			return nil, nil //nolint:nilerr // an index for another platform, which isn't on this host
-		}
-		return children, nil
-	}), image.Target)
-	return manifests
 }

@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"sync"
 	"time"
 
 	"github.com/containerd/containerd/v2/core/leases"
 	"github.com/containerd/containerd/v2/core/snapshots"
-	"github.com/containerd/errdefs"
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
@@ -19,7 +19,7 @@ const (
 	mib               = 1 << 20  // bytes
 	defaultMaxImport  = 64 << 30 // bytes
 	maxKeepFree       = 4 << 30  // bytes
-	minFreeInodes     = 20       // one inode of so many must stay free
+	minFreeInodes     = 20       // 1/minFreeInodes of the inodes must stay free
 	maxFiles          = 5e6      // unpacked files of an image
 	diskCheckInterval = 100 * time.Millisecond
 )
@@ -99,7 +99,7 @@ func (s *Store) unpackedBy(ctx context.Context) snapshots.Usage {
 		switch {
 		case err == nil:
 			sum.Add(usage)
-		case !errdefs.IsNotFound(connection.Native(err)): // otherwise the layer was committed under another name
+		case !connection.IsNotFound(err): // otherwise the layer was committed under another name
 			return unknown
 		}
 	}
@@ -217,38 +217,39 @@ func (m *diskSpace) newLimitError(what string) error {
 // of check. stop must be called.
 func (m *diskSpace) watch(ctx context.Context) (watched context.Context, stop func()) {
 	watched, cancel := context.WithCancelCause(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		ticker := time.NewTicker(diskCheckInterval)
-		defer ticker.Stop()
-		for {
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for ticks := time.Tick(diskCheckInterval); ; {
 			select {
 			case <-watched.Done():
 				return
-			case <-ticker.C:
+			case <-ticks:
 				if err := m.check(0); err != nil {
 					cancel(err)
 				}
 			}
 		}
-	}()
+	})
 	return watched, func() {
 		cancel(nil)
-		<-done
+		watching.Wait()
 	}
 }
 
-// unpackTimeout limits the unpacking of an image, for which others wait. A small archive can contain terabytes that
+// unpackTimeout limits the unpacking of an image, for which other imports wait. A small archive can contain terabytes that
 // leave nothing on the disk.
 const unpackTimeout = 30 * time.Minute
 
 // watchUnpacking is space.watch with a time limit.
 func (s *Store) watchUnpacking(ctx context.Context, space *diskSpace) (watched context.Context, stop func()) {
-	ctx, cancel := context.WithTimeoutCause(ctx, s.UnpackTimeout, fmt.Errorf("%w: its layers can't be unpacked within %s", runtime.ErrInvalid, s.UnpackTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, s.UnpackTimeout, newUnpackTimeoutError(s.UnpackTimeout))
 	watched, stopWatch := space.watch(ctx)
 	return watched, func() {
 		stopWatch()
 		cancel()
 	}
+}
+
+func newUnpackTimeoutError(limit time.Duration) error {
+	return fmt.Errorf("%w: its layers can't be unpacked within %s", runtime.ErrInvalid, limit)
 }

@@ -3,15 +3,12 @@ package imagestore
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
 
-	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/platforms"
 	"github.com/opencontainers/go-digest"
@@ -56,7 +53,7 @@ func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*
 			found.children[target.Digest] = children
 			return found, p.checkManifest(ctx, found, children)
 		}
-		child, err := p.chooseManifest(children)
+		child, err := chooseManifest(children)
 		if err != nil {
 			return nil, err
 		}
@@ -66,35 +63,26 @@ func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*
 	return nil, fmt.Errorf("%w: its indexes are nested more than %d deep", runtime.ErrInvalid, maxNesting)
 }
 
-// chooseManifest returns the entry of an index that fits this host best.
-func (p *pull) chooseManifest(children []ocispec.Descriptor) (ocispec.Descriptor, error) {
-	var fit []ocispec.Descriptor
+// chooseManifest returns the entry of an index that fits this host best, and of equal entries the first.
+func chooseManifest(children []ocispec.Descriptor) (ocispec.Descriptor, error) {
+	var best *ocispec.Descriptor
 	var has []string
 	for _, child := range children {
 		switch {
-		case child.Platform == nil || p.platform().Match(*child.Platform):
-			fit = append(fit, child)
+		case child.Platform == nil: // fits every host, but worse than an entry with a platform
+			best = cmp.Or(best, &child)
+		case hostPlatform.Match(*child.Platform):
+			if best == nil || best.Platform == nil || hostPlatform.Less(*child.Platform, *best.Platform) {
+				best = &child
+			}
 		case child.Platform.OS != "unknown": // attestations have the OS "unknown"
 			has = append(has, fmt.Sprintf("%.60s", platforms.Format(*child.Platform)))
 		}
 	}
-	if len(fit) == 0 {
+	if best == nil {
 		return ocispec.Descriptor{}, newPlatformError(strings.Join(has[:min(len(has), 16)], ", "))
 	}
-	slices.SortStableFunc(fit, func(a, b ocispec.Descriptor) int {
-		switch {
-		case a.Platform == nil && b.Platform == nil:
-			return 0
-		case a.Platform == nil:
-			return 1
-		case b.Platform == nil || p.platform().Less(*a.Platform, *b.Platform):
-			return -1
-		case p.platform().Less(*b.Platform, *a.Platform):
-			return 1
-		}
-		return 0
-	})
-	return fit[0], nil
+	return *best, nil
 }
 
 func newPlatformError(has string) error {
@@ -114,15 +102,11 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 	if err := p.fetchDocument(ctx, config); err != nil {
 		return err
 	}
-	blob, err := content.ReadBlob(ctx, p.client.ContentStore(), config)
+	image, err := p.decodeConfig(ctx, config)
 	if err != nil {
 		return err
 	}
-	var image ocispec.Image
-	if err := json.Unmarshal(blob, &image); err != nil {
-		return fmt.Errorf("%w: its configuration %s can't be read: %w", runtime.ErrInvalid, config.Digest, err)
-	}
-	if image.Architecture != "" && !p.platform().Match(platforms.Normalize(image.Platform)) {
+	if image.Architecture != "" && !hostPlatform.Match(platforms.Normalize(image.Platform)) {
 		return newPlatformError(fmt.Sprintf("%.60s", platforms.Format(platforms.Normalize(image.Platform))))
 	}
 	chain := identity.ChainIDs(slices.Clone(image.RootFS.DiffIDs))
@@ -138,7 +122,7 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 		if slices.ContainsFunc(found.layers, func(d ocispec.Descriptor) bool { return d.Digest == layer.Digest }) {
 			continue
 		}
-		if size > math.MaxInt64-layer.Size || size+layer.Size > p.cfg.MaxImport {
+		if layer.Size > p.cfg.MaxImport-size {
 			return fmt.Errorf("%w: its layers have more than the %d bytes that one image may take", runtime.ErrInvalid, p.cfg.MaxImport)
 		}
 		size += layer.Size
@@ -215,8 +199,7 @@ func (s *Store) isUnpacked(ctx context.Context, found *imageParts, layer ocispec
 // fetchBlob fetches a blob into containerd, which checks the digest.
 func (p *pull) fetchBlob(ctx context.Context, d ocispec.Descriptor) error {
 	err := p.remote.Fetch(ctx, p.contentStore(), d, func(done int64) { p.meter.setDone(d.Digest, done) })
-	var explained *runtime.PullError
-	if err == nil || ctx.Err() != nil || errors.As(err, &explained) {
+	if _, isExplained := errors.AsType[*runtime.PullError](err); isExplained || ctx.Err() != nil {
 		return err
 	}
 	return p.client.WrapError(err, "store blob %s", d.Digest)
@@ -232,26 +215,22 @@ func (p *pull) labelChildren(ctx context.Context, image images.Image, found *ima
 }
 
 // unpackWithLimits unpacks a stored image with the limits of an import, one image at a time.
-func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) (runtime.Image, error) {
+func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) error {
 	leave, err := enterImport(ctx, s.importSlot)
 	if err != nil {
-		return runtime.Image{}, err
+		return err
 	}
 	defer leave()
 	space, err := s.newDiskSpace(ctx)
 	if err != nil {
-		return runtime.Image{}, err
+		return err
 	}
 	watched, stop := s.watchUnpacking(ctx, space)
 	defer stop()
-	stored, err := s.unpackAndDescribe(watched, image)
-	if err == nil {
-		err = space.check(0)
+	if err := s.unpack(watched, image); err != nil {
+		return s.unpackError(ctx, watched, image, err)
 	}
-	if err != nil {
-		return runtime.Image{}, s.unpackError(ctx, watched, image, err)
-	}
-	return stored, nil
+	return space.check(0)
 }
 
 // unpackError explains why an image couldn't be unpacked. watched is the context of the unpacking, below ctx: its
@@ -265,7 +244,7 @@ func (s *Store) unpackError(ctx, watched context.Context, image images.Image, er
 	case ctx.Err() == nil && connection.IsDiskFull(err):
 		s.cfg.Log.Warn("an image can't be unpacked, because the disk is full", "image", image.Name, "error", err)
 		return fmt.Errorf("%w: the disk of the images is full; remove some (berth image rm)", runtime.ErrNoSpace)
-	case ctx.Err() != nil, connection.IsUnavailable(connection.Native(err)):
+	case ctx.Err() != nil, connection.IsUnavailable(err):
 		return s.client.WrapError(err, "unpack image %s", image.Name)
 	}
 	return fmt.Errorf("%w: its layers can't be unpacked: %w", runtime.ErrInvalid, err)

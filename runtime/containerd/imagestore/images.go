@@ -20,8 +20,8 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// platform matches the platform of this host. Images for other platforms are ignored.
-func (s *Store) platform() platforms.MatchComparer { return platforms.Default() }
+// hostPlatform matches the platform of this host. Images for other platforms are ignored.
+var hostPlatform = platforms.Default()
 
 // Images implements runtime.Runtime.
 func (s *Store) Images(ctx context.Context) ([]runtime.Image, error) {
@@ -43,7 +43,7 @@ func (s *Store) Images(ctx context.Context) ([]runtime.Image, error) {
 // describeImage returns the description of an image. If the size can't be read, the other fields
 // are set in addition to the error.
 func (s *Store) describeImage(ctx context.Context, image images.Image) (runtime.Image, error) {
-	size, err := image.Size(ctx, s.client.ContentStore(), s.platform())
+	size, err := image.Size(ctx, s.client.ContentStore(), hostPlatform)
 	// An imported image has no such label.
 	pulled, _ := time.Parse(time.RFC3339, image.Labels[labelPulled])
 	return runtime.Image{Reference: image.Name, Digest: image.Target.Digest.String(), Size: size, Pulled: pulled.UTC(), StaysUntilUsed: image.Labels[labelStays] != ""}, err
@@ -85,10 +85,7 @@ func (s *Store) removeImageName(ctx context.Context, reference string) error {
 		return fmt.Errorf("image %s: container %s uses the image (%d containers in total); delete the containers first: %w",
 			reference, users[0].ID, len(users), runtime.ErrInUse)
 	}
-	if err := s.client.ImageService().Delete(ctx, reference); err != nil {
-		return s.client.WrapError(err, "remove image %s", reference)
-	}
-	return nil
+	return s.client.WrapError(s.client.ImageService().Delete(ctx, reference), "remove image %s", reference)
 }
 
 // CreateSnapshot calls create, which must create a snapshot on top of the image's layers. parent is the
@@ -97,10 +94,10 @@ func (s *Store) removeImageName(ctx context.Context, reference string) error {
 // its name, so that the next pull fetches the layers.
 func (s *Store) CreateSnapshot(ctx context.Context, image images.Image, parent string, create func() ([]mount.Mount, error)) ([]mount.Mount, error) {
 	mounts, err := create()
-	if err == nil || !errdefs.IsNotFound(connection.Native(err)) {
+	if !connection.IsNotFound(err) {
 		return mounts, err
 	}
-	_, err = s.unpackWithLimits(ctx, image)
+	err = s.unpackWithLimits(ctx, image)
 	if errors.Is(err, runtime.ErrNotFound) && image.Labels[labelPulled] != "" {
 		return nil, errors.Join(err, s.client.ImageService().Delete(ctx, image.Name))
 	}
@@ -145,10 +142,8 @@ func (s *Store) layerUsage(ctx context.Context, key string) (sum snapshots.Usage
 // unpack unpacks an image whose layers are stored. The error is ErrNotFound if a layer is missing.
 func (s *Store) unpack(ctx context.Context, image images.Image) error {
 	return s.unpackLayers(ctx, image, s.client.DiffService(), func(ctx context.Context, layer ocispec.Descriptor) error {
-		if _, err := s.client.ContentStore().Info(ctx, layer.Digest); err != nil {
-			return s.client.WrapError(err, "layer %s of image %s", layer.Digest, image.Name)
-		}
-		return nil
+		_, err := s.client.ContentStore().Info(ctx, layer.Digest)
+		return s.client.WrapError(err, "layer %s of image %s", layer.Digest, image.Name)
 	})
 }
 
@@ -156,19 +151,24 @@ func (s *Store) unpack(ctx context.Context, image images.Image) error {
 func (s *Store) ReadConfig(ctx context.Context, image images.Image) (config ocispec.Image, err error) {
 	store := s.client.ContentStore()
 	// Another program may have stored the image, without the limits of an import.
-	if err := images.Walk(ctx, images.FilterPlatforms(checkedChildren(store), s.platform()), image.Target); err != nil {
+	if err := images.Walk(ctx, images.FilterPlatforms(checkedChildren(store), hostPlatform), image.Target); err != nil {
 		return config, err
 	}
-	descriptor, err := image.Config(ctx, store, s.platform())
+	descriptor, err := image.Config(ctx, store, hostPlatform)
 	if err != nil {
 		return config, err
 	}
-	blob, err := content.ReadBlob(ctx, store, descriptor)
+	return s.decodeConfig(ctx, descriptor)
+}
+
+// decodeConfig reads a stored configuration of an image. checkDocument must have checked the configuration.
+func (s *Store) decodeConfig(ctx context.Context, descriptor ocispec.Descriptor) (config ocispec.Image, err error) {
+	blob, err := content.ReadBlob(ctx, s.client.ContentStore(), descriptor)
 	if err != nil {
 		return config, err
 	}
 	if err := json.Unmarshal(blob, &config); err != nil {
-		return config, fmt.Errorf("%w: its configuration can't be read: %w", runtime.ErrInvalid, err)
+		return config, fmt.Errorf("%w: its configuration %s can't be read: %w", runtime.ErrInvalid, descriptor.Digest, err)
 	}
 	return config, nil
 }

@@ -43,14 +43,29 @@ func (s *Store) Import(ctx context.Context, stream io.Reader, name string) ([]ru
 	}
 	watched, stop := space.watch(ctx)
 	defer stop()
-	result, err := s.importImages(watched, space, archive, name)
-	if err != nil && watched.Err() != nil && ctx.Err() == nil {
-		return nil, context.Cause(watched)
+	found, err := s.readArchive(watched, archive, name, space.reserve)
+	if err != nil {
+		return nil, limitOrError(ctx, watched, err)
 	}
-	return result, err
+	result, err := s.completeImages(watched, found)
+	if err == nil {
+		err = s.nameImages(watched, found)
+	}
+	if err != nil {
+		return nil, limitOrError(ctx, watched, err)
+	}
+	return result, nil
 }
 
-// enterImport waits until slots has room, and returns a function that makes the room free again.
+// limitOrError returns the limit that has ended watched, a context below ctx, or otherwise err.
+func limitOrError(ctx, watched context.Context, err error) error {
+	if watched.Err() != nil && ctx.Err() == nil {
+		return context.Cause(watched)
+	}
+	return err
+}
+
+// enterImport waits for a free slot and takes the slot until leave is called.
 func enterImport(ctx context.Context, slots chan struct{}) (leave func(), err error) {
 	select {
 	case slots <- struct{}{}:
@@ -60,30 +75,22 @@ func enterImport(ctx context.Context, slots chan struct{}) (leave func(), err er
 	}
 }
 
-func (s *Store) importImages(ctx context.Context, space *diskSpace, stream io.Reader, name string) ([]runtime.Image, error) {
-	archive := oci.Archive{Reserve: space.reserve, StoreBlob: s.newBlobStore(ctx)}
-	found, err := archive.Read(stream, name)
-	if err != nil {
-		return nil, err
+// readArchive stores the blobs of an archive and returns its images. name and reserve are as in oci.Archive.
+func (s *Store) readArchive(ctx context.Context, stream io.Reader, name string, reserve func(size int64) error) (found []images.Image, err error) {
+	archive := oci.Archive{Reserve: reserve, StoreBlob: s.newBlobStore(ctx)}
+	all, err := archive.Read(stream, name)
+	for _, image := range all {
+		found = append(found, images.Image{Name: image.Name, Target: image.Target})
 	}
-	result, err := s.completeImages(ctx, found)
-	if err != nil {
-		return nil, err
-	}
-	for _, image := range found {
-		if err := s.nameImage(ctx, images.Image{Name: image.Name, Target: image.Target}); err != nil {
-			return nil, s.client.WrapError(err, "store image %s", image.Name)
-		}
-	}
-	return result, nil
+	return found, err
 }
 
 // completeImages calls completeImage for each image of an archive.
-func (s *Store) completeImages(ctx context.Context, found []oci.Image) ([]runtime.Image, error) {
+func (s *Store) completeImages(ctx context.Context, found []images.Image) ([]runtime.Image, error) {
 	result := make([]runtime.Image, len(found))
 	for i, image := range found {
 		var err error
-		if result[i], err = s.completeImage(ctx, images.Image{Name: image.Name, Target: image.Target}); err != nil {
+		if result[i], err = s.completeImage(ctx, image); err != nil {
 			return nil, err
 		}
 	}
@@ -103,7 +110,7 @@ func (s *Store) newBlobStore(ctx context.Context) func(digest.Digest, int64, io.
 		case ctx.Err() != nil:
 			return s.client.WrapError(err, "store the archive")
 		case source.err != nil:
-			return fmt.Errorf("%w: the archive isn't a complete tar file: %w", runtime.ErrInvalid, source.err)
+			return oci.NewTarError(source.err)
 		case errdefs.IsFailedPrecondition(kind) || errdefs.IsInvalidArgument(kind):
 			return fmt.Errorf("%w: blob %s of the archive is damaged: %w", runtime.ErrInvalid, name, err)
 		}
@@ -128,17 +135,19 @@ func (f *errorRecorder) Read(p []byte) (int, error) {
 
 // completeImage checks that all parts of an image are stored, and unpacks the image, so that Create
 // is fast.
-func (s *Store) completeImage(ctx context.Context, image images.Image) (runtime.Image, error) {
-	err := images.WalkNotEmpty(ctx, s.storedParts(), image.Target)
+func (s *Store) completeImage(ctx context.Context, image images.Image) (stored runtime.Image, err error) {
+	err = images.WalkNotEmpty(ctx, s.storedParts(), image.Target)
 	if err == nil {
-		var stored runtime.Image
-		if stored, err = s.unpackAndDescribe(ctx, image); err == nil {
-			return stored, nil
-		}
+		err = s.unpack(ctx, image)
+	}
+	if err == nil {
+		stored, err = s.describeImage(ctx, image)
 	}
 	_, name := oci.CutScope(image.Name)
-	switch kind := connection.Native(err); {
-	case connection.IsUnavailable(kind) || connection.IsDiskFull(err) || ctx.Err() != nil:
+	switch {
+	case err == nil:
+		return stored, nil
+	case connection.IsUnavailable(err) || connection.IsDiskFull(err) || ctx.Err() != nil:
 		return runtime.Image{}, s.client.WrapError(err, "unpack image %s", name)
 	case errors.Is(err, runtime.ErrInvalid):
 		return runtime.Image{}, fmt.Errorf("image %s: %w", name, err)
@@ -150,14 +159,7 @@ func (s *Store) completeImage(ctx context.Context, image images.Image) (runtime.
 // storedParts returns a handler that lists and checks the parts of an image that this host needs.
 func (s *Store) storedParts() images.HandlerFunc {
 	store := s.client.ContentStore()
-	return images.FilterPlatforms(checkedSizes(store, checkedChildren(store)), s.platform())
-}
-
-func (s *Store) unpackAndDescribe(ctx context.Context, image images.Image) (runtime.Image, error) {
-	if err := s.unpack(ctx, image); err != nil {
-		return runtime.Image{}, err
-	}
-	return s.describeImage(ctx, image)
+	return images.FilterPlatforms(checkedSizes(store, checkedChildren(store)), hostPlatform)
 }
 
 // checkedChildren returns a handler that lists the blobs to which an index or a manifest refers.
@@ -223,16 +225,22 @@ func checkDocument(ctx context.Context, store content.Store, descriptor ocispec.
 	return oci.CheckElements("blob "+descriptor.Digest.String(), document)
 }
 
-// nameImage stores the name of an imported image, which replaces an earlier image of the name. Labels on the documents
-// protect the parts from containerd's garbage collector. They are set together with the name, so that DiscardLayers
-// removes none of them.
-func (s *Store) nameImage(ctx context.Context, image images.Image) error {
+// nameImages stores the names of imported images, which replace earlier images of the same names. Labels on the
+// documents protect the parts from containerd's garbage collector. The labels are set together with the name, so that
+// DiscardLayers removes none of them.
+func (s *Store) nameImages(ctx context.Context, found []images.Image) error {
 	s.namesMu.Lock()
 	defer s.namesMu.Unlock()
-	if err := images.Walk(ctx, images.SetChildrenLabels(s.client.ContentStore(), s.storedParts()), image.Target); err != nil {
-		return err
+	for _, image := range found {
+		err := images.Walk(ctx, images.SetChildrenLabels(s.client.ContentStore(), s.storedParts()), image.Target)
+		if err == nil {
+			err = s.putImage(ctx, image)
+		}
+		if err != nil {
+			return s.client.WrapError(err, "store image %s", image.Name)
+		}
 	}
-	return s.putImage(ctx, image)
+	return nil
 }
 
 func (s *Store) putImage(ctx context.Context, image images.Image) error {

@@ -9,6 +9,11 @@ import (
 )
 
 const (
+	// leaseDuration is the lifetime of a lease. After a crash, containerd's garbage collector can
+	// delete the leftovers when the lease has expired.
+	leaseDuration = time.Hour
+	// leaseDeleteTimeout limits the deletion of a lease, which continues after the end of the caller's context.
+	leaseDeleteTimeout = 30 * time.Second
 	// pullLeaseDuration is the lifetime of the lease of a pull. It limits the duration of a pull,
 	// and the time for which the content of an unfinished pull is kept.
 	pullLeaseDuration = 24 * time.Hour
@@ -53,15 +58,6 @@ func (s *Store) moveLease(ctx context.Context, from, to leases.Lease) error {
 	return manager.Delete(ctx, from)
 }
 
-// deleteLease deletes a lease, and the content to which nothing refers any more.
-func (s *Store) deleteLease(ctx context.Context, lease leases.Lease) {
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseDeleteTimeout)
-	defer cancel()
-	if err := s.client.LeasesService().Delete(bounded, lease, leases.SynchronousDelete); err != nil {
-		s.cfg.Log.Warn("the lease of a pull in containerd can't be deleted; it expires by itself", "error", err, "expires_in", pullLeaseDuration)
-	}
-}
-
 // RemoveUnfinishedPulls implements runtime.Puller.
 func (s *Store) RemoveUnfinishedPulls(ctx context.Context) error {
 	list, err := s.client.LeasesService().List(ctx, fmt.Sprintf("labels.%q", labelPull))
@@ -69,34 +65,29 @@ func (s *Store) RemoveUnfinishedPulls(ctx context.Context) error {
 		return s.client.WrapError(err, "list the leases")
 	}
 	for _, lease := range list {
-		if !s.pullLocks.isHeld(lease.Labels[labelPull]) {
+		if _, isRunning := s.pullMeters.Load(lease.Labels[labelPull]); !isRunning {
 			s.deleteLease(ctx, lease)
 		}
 	}
 	return nil
 }
 
-// leaseDuration is the lifetime of a lease. After a crash, containerd's garbage collector can
-// delete the leftovers when the lease has expired.
-const leaseDuration = time.Hour
-
-// leaseDeleteTimeout limits the deletion of a lease, which continues after the end of the caller's context.
-const leaseDeleteTimeout = 30 * time.Second
-
 // CreateLease returns a context with a new lease. Until release is called, containerd's garbage
 // collector keeps everything that is created with this context. release also deletes the objects to
 // which nothing refers at that time.
 func (s *Store) CreateLease(ctx context.Context) (leased context.Context, release func(), err error) {
-	manager := s.client.LeasesService()
-	lease, err := manager.Create(ctx, leases.WithRandomID(), leases.WithExpiration(leaseDuration))
+	lease, err := s.client.LeasesService().Create(ctx, leases.WithRandomID(), leases.WithExpiration(leaseDuration))
 	if err != nil {
 		return nil, nil, s.client.WrapError(err, "create a lease")
 	}
-	return leases.WithLease(ctx, lease.ID), func() {
-		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseDeleteTimeout)
-		defer cancel()
-		if err := manager.Delete(bounded, lease, leases.SynchronousDelete); err != nil {
-			s.cfg.Log.Warn("a lease in containerd can't be deleted; it expires by itself", "error", err, "expires_in", leaseDuration)
-		}
-	}, nil
+	return leases.WithLease(ctx, lease.ID), func() { s.deleteLease(ctx, lease) }, nil
+}
+
+// deleteLease deletes a lease, and the content to which nothing refers any more.
+func (s *Store) deleteLease(ctx context.Context, lease leases.Lease) {
+	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseDeleteTimeout)
+	defer cancel()
+	if err := s.client.LeasesService().Delete(bounded, lease, leases.SynchronousDelete); err != nil {
+		s.cfg.Log.Warn("a lease in containerd can't be deleted; it expires by itself", "error", err, "labels", lease.Labels)
+	}
 }

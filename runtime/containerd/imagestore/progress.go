@@ -1,10 +1,7 @@
 package imagestore
 
 import (
-	"cmp"
-	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -16,83 +13,66 @@ import (
 // progressInterval is the time between two calls of a pull's progress function.
 const progressInterval = 250 * time.Millisecond
 
-// progressMeter measures the progress of a pull. Its goroutine calls the progress function.
+// progressMeter measures the progress of a pull.
 type progressMeter struct {
-	reference string // as the caller has named the image
-	callback  func(oci.PullProgress)
-	stopping  chan struct{}
-	stopped   chan struct{}
-
-	waitsFor atomic.Pointer[progressMeter] // meter of the pull for which this pull waits
-
-	mu      sync.Mutex
-	total   oci.PullProgress        // without DoneBytes and LayersDone
-	done    map[digest.Digest]int64 // bytes
-	sizes   map[digest.Digest]int64 // bytes
-	isLayer map[digest.Digest]bool
+	mu          sync.Mutex
+	blobs       map[digest.Digest]*blobProgress
+	isUnpacking bool
 }
 
-func startMeter(reference string, callback func(oci.PullProgress)) *progressMeter {
-	m := &progressMeter{
-		reference: reference, callback: callback, stopping: make(chan struct{}), stopped: make(chan struct{}),
-		done: map[digest.Digest]int64{}, sizes: map[digest.Digest]int64{}, isLayer: map[digest.Digest]bool{},
-	}
-	go m.run()
-	return m
+type blobProgress struct {
+	done, size int64 // bytes
+	isLayer    bool
 }
 
-func (m *progressMeter) run() {
-	defer close(m.stopped)
-	ticker := time.NewTicker(progressInterval)
-	defer ticker.Stop()
-	for m.callback != nil {
-		select {
-		case <-m.stopping:
-			m.report(m)
-			return
-		case <-ticker.C:
-			m.report(cmp.Or(m.waitsFor.Load(), m))
+// reportProgress calls report regularly with the progress of the running pull of an image, which may be another pull
+// for which the caller waits. stop calls report for the last time, with the progress of the caller's own meter.
+func (s *Store) reportProgress(fullName string, own *progressMeter, report func(*progressMeter)) (stop func()) {
+	stopping, ticks := make(chan struct{}), time.Tick(progressInterval)
+	var reporting sync.WaitGroup
+	reporting.Go(func() {
+		for {
+			select {
+			case <-stopping:
+				report(own)
+				return
+			case <-ticks:
+				if running, ok := s.pullMeters.Load(fullName); ok {
+					report(running.(*progressMeter))
+				}
+			}
 		}
+	})
+	return func() {
+		close(stopping)
+		reporting.Wait()
 	}
 }
 
-// report calls the progress function with the progress of a pull of the same image.
-func (m *progressMeter) report(pull *progressMeter) {
-	p := pull.progress()
-	p.Reference = m.reference
-	m.callback(p)
-}
-
-// stop calls the progress function for the last time.
-func (m *progressMeter) stop() {
-	close(m.stopping)
-	<-m.stopped
-}
-
-func (m *progressMeter) progress() oci.PullProgress {
+// progress returns the present progress. reference is the name of the image for the caller.
+func (m *progressMeter) progress(reference string) oci.PullProgress {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	p := m.total
-	for name, done := range m.done {
-		p.DoneBytes += done
-		if m.isLayer[name] && done == m.sizes[name] {
-			p.LayersDone++
+	p := oci.PullProgress{Reference: reference, Unpacking: m.isUnpacking}
+	for _, blob := range m.blobs {
+		p.TotalBytes += blob.size
+		p.DoneBytes += blob.done
+		if blob.isLayer {
+			p.Layers++
+			if blob.done == blob.size {
+				p.LayersDone++
+			}
 		}
 	}
 	return p
 }
 
 // addBlob adds a blob to the total.
-func (m *progressMeter) addBlob(d ocispec.Descriptor, layer bool) {
+func (m *progressMeter) addBlob(d ocispec.Descriptor, isLayer bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, ok := m.sizes[d.Digest]; ok {
-		return
-	}
-	m.sizes[d.Digest], m.isLayer[d.Digest] = d.Size, layer
-	m.total.TotalBytes += d.Size
-	if layer {
-		m.total.Layers++
+	if m.blobs[d.Digest] == nil {
+		m.blobs[d.Digest] = &blobProgress{size: d.Size, isLayer: isLayer}
 	}
 }
 
@@ -100,66 +80,13 @@ func (m *progressMeter) addBlob(d ocispec.Descriptor, layer bool) {
 func (m *progressMeter) setDone(name digest.Digest, done int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.done[name] = min(done, m.sizes[name])
+	if blob := m.blobs[name]; blob != nil {
+		blob.done = min(done, blob.size)
+	}
 }
 
 func (m *progressMeter) setUnpacking() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.total.Unpacking = true
-}
-
-// nameLocks allows one pull or import of each name at a time. The zero value is ready to use.
-type nameLocks struct {
-	mu     sync.Mutex
-	byName map[string]*nameLock
-}
-
-type nameLock struct {
-	pulls int                           // pulls that hold the lock or wait for it
-	held  chan struct{}                 // full while a pull holds the lock
-	meter atomic.Pointer[progressMeter] // of the pull that holds the lock
-}
-
-// isHeld reports whether a pull of the name is running.
-func (t *nameLocks) isHeld(name string) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.byName[name] != nil
-}
-
-// lock waits until no other pull of the same name is running. Meanwhile, the meter reports the
-// progress of the other pull.
-func (t *nameLocks) lock(ctx context.Context, name string, m *progressMeter) (release func(), err error) {
-	t.mu.Lock()
-	if t.byName == nil {
-		t.byName = map[string]*nameLock{}
-	}
-	lock := t.byName[name]
-	if lock == nil {
-		lock = &nameLock{held: make(chan struct{}, 1)}
-		t.byName[name] = lock
-	}
-	lock.pulls++
-	t.mu.Unlock()
-	leave := func() {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		if lock.pulls--; lock.pulls == 0 {
-			delete(t.byName, name)
-		}
-	}
-	m.waitsFor.Store(lock.meter.Load())
-	select {
-	case lock.held <- struct{}{}:
-	case <-ctx.Done():
-		leave()
-		return nil, context.Cause(ctx)
-	}
-	m.waitsFor.Store(nil)
-	lock.meter.Store(m)
-	return func() {
-		<-lock.held
-		leave()
-	}, nil
+	m.isUnpacking = true
 }

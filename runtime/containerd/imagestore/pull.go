@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/containerd/containerd/v2/core/images"
-	"github.com/containerd/errdefs"
+	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"berth/runtime"
@@ -26,7 +26,7 @@ const labelStays = "berth.dev/stays-until-used"
 
 // Resolve implements runtime.Puller.
 func (s *Store) Resolve(ctx context.Context, source runtime.ImageSource) (string, error) {
-	remote, err := s.registries.Open(ctx, source)
+	remote, err := s.cfg.Registries.Open(ctx, source)
 	if err != nil {
 		return "", err
 	}
@@ -42,18 +42,22 @@ func (s *Store) Resolve(ctx context.Context, source runtime.ImageSource) (string
 // was imported under this reference. Pulls of the same image run one after another, so that
 // the second pull finds the layers of the first. Pulls of different images share common layers.
 func (s *Store) Pull(ctx context.Context, source runtime.ImageSource, progress func(oci.PullProgress)) (runtime.Image, error) {
-	remote, err := s.registries.Open(ctx, source)
+	remote, err := s.cfg.Registries.Open(ctx, source)
 	if err != nil {
 		return runtime.Image{}, err
 	}
 	defer remote.Close()
-	meter := startMeter(source.Reference, progress)
-	defer meter.stop()
-	release, err := s.pullLocks.lock(ctx, remote.FullName, meter)
+	meter := &progressMeter{blobs: map[digest.Digest]*blobProgress{}}
+	if progress != nil {
+		defer s.reportProgress(remote.FullName, meter, func(m *progressMeter) { progress(m.progress(source.Reference)) })()
+	}
+	unlock, err := s.pullLocks.Lock(ctx, remote.FullName)
 	if err != nil {
 		return runtime.Image{}, fmt.Errorf("image %s: wait for another pull of it: %w", source.Reference, err)
 	}
-	defer release()
+	defer unlock()
+	s.pullMeters.Store(remote.FullName, meter)
+	defer s.pullMeters.Delete(remote.FullName)
 	target, err := remote.Resolve(ctx)
 	if err != nil {
 		return runtime.Image{}, err
@@ -64,6 +68,9 @@ func (s *Store) Pull(ctx context.Context, source runtime.ImageSource, progress f
 	}
 	p := &pull{Store: s, source: source, remote: remote, meter: meter}
 	image, err := p.run(leased, target)
+	if err != nil {
+		err = p.explainError(leased, err)
+	}
 	switch {
 	case err == nil, errors.Is(err, runtime.ErrInvalid), errors.Is(err, runtime.ErrPlatform), errors.Is(err, runtime.ErrNoSpace):
 		// The image refers to the fetched content, or the content is useless.
@@ -86,7 +93,7 @@ type pull struct {
 func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Image, error) {
 	found, err := p.fetchDocuments(ctx, target)
 	if err != nil {
-		return runtime.Image{}, p.explainError(ctx, err)
+		return runtime.Image{}, err
 	}
 	image := images.Image{
 		Name: p.remote.StoredName, Target: target,
@@ -96,7 +103,7 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 		image.Labels[labelStays] = "true"
 	}
 	if err := p.labelChildren(ctx, image, found); err != nil {
-		return runtime.Image{}, p.explainError(ctx, err)
+		return runtime.Image{}, err
 	}
 	done, err := p.addRunningPull(ctx, image, found)
 	if err != nil {
@@ -104,27 +111,24 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 	}
 	defer done()
 	if err := p.fetchAndUnpack(ctx, image, found); err != nil {
-		return runtime.Image{}, p.explainError(ctx, err)
+		return runtime.Image{}, err
 	}
 	if workspace := oci.WorkspaceOf(image.Name); workspace != "" {
 		need, err := p.spaceOf(ctx, image)
 		if err == nil {
 			image.Labels[labelSpace] = strconv.FormatInt(need, 10)
-			err = p.makeWorkspaceSpace(ctx, workspace, []oci.Image{{Name: image.Name}}, need)
+			err = p.makeWorkspaceSpace(ctx, workspace, []images.Image{image}, need)
 		}
 		if err != nil {
-			return runtime.Image{}, p.explainError(ctx, err)
+			return runtime.Image{}, err
 		}
 	}
 	stored, err := p.namePulledImage(ctx, image)
-	if err != nil {
-		return runtime.Image{}, p.client.WrapError(err, "store image %s", p.source.Reference)
-	}
-	return stored, nil
+	return stored, p.client.WrapError(err, "store image %s", p.source.Reference)
 }
 
 // namePulledImage stores the name of a pulled image. An image that was imported under the name stays, because
-// nobody may replace with a pull what others run. The pulled image then gets a name with its digest; runs find
+// a pull must not replace the image that other users run. The pulled image then gets a name with its digest; runs find
 // an image by the digest.
 func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime.Image, error) {
 	p.namesMu.Lock()
@@ -132,7 +136,7 @@ func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime
 	old, err := p.client.ImageService().Get(ctx, image.Name)
 	wasImported := err == nil && old.Labels[labelPulled] == ""
 	switch {
-	case err != nil && !errdefs.IsNotFound(connection.Native(err)):
+	case connection.IgnoreNotFound(err) != nil:
 		return runtime.Image{}, err
 	case wasImported && old.Target.Digest == image.Target.Digest:
 		return p.describeImage(ctx, old)

@@ -11,6 +11,7 @@ import (
 
 	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/registry"
+	"berth/runtime/keylock"
 )
 
 // Snapshotter is the containerd snapshotter for all images and containers.
@@ -37,18 +38,18 @@ type Store struct {
 	UnpackTimeout         time.Duration
 	MaxAllWorkspaceImages int // of all workspaces together
 
-	cfg        Config
-	client     *connection.Client
-	registries *registry.Client
+	cfg    Config
+	client *connection.Client
 
 	removal sync.RWMutex // see KeepImages; locked for writing while an image is removed
 	namesMu sync.Mutex   // locked while an image gets its name
 
 	importSlot     chan struct{} // full during an import or the unpacking of a pull
 	workspaceSlots chan struct{} // full during maxWorkspaceImports imports for workspaces
-	importLocks    nameLocks     // by scope
-	pullLocks      nameLocks     // by complete reference
-	pulls          runningPulls
+	importLocks    keylock.Locks // by scope
+	pullLocks      keylock.Locks // by complete reference
+	pullMeters     sync.Map      // complete reference → *progressMeter of the pull that holds the lock
+	unfinished     sync.Map      // set of *unfinishedImage
 }
 
 // New returns a Store.
@@ -56,7 +57,7 @@ func New(cfg Config) *Store {
 	cfg.MaxImport = cmp.Or(cfg.MaxImport, defaultMaxImport)
 	return &Store{
 		Statfs: unix.Statfs, UnpackTimeout: unpackTimeout, MaxAllWorkspaceImages: maxAllWorkspaceImages,
-		cfg: cfg, client: cfg.Client, registries: cfg.Registries,
+		cfg: cfg, client: cfg.Client,
 		importSlot: make(chan struct{}, 1), workspaceSlots: make(chan struct{}, maxWorkspaceImports),
 	}
 }

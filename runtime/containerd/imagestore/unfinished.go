@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/core/remotes"
@@ -18,14 +17,8 @@ import (
 	"berth/runtime/oci"
 )
 
-// runningPulls has the images that this host is pulling, so that other hosts can copy each layer while the
-// layer arrives. The zero value is ready to use.
-type runningPulls struct {
-	mu  sync.Mutex
-	all map[*unfinishedImage]bool
-}
-
-// unfinishedImage is an image whose documents are complete and whose layers are being fetched.
+// unfinishedImage is an image whose documents are complete and whose layers are being fetched. Other hosts
+// can copy each layer while the layer arrives.
 type unfinishedImage struct {
 	digest    digest.Digest
 	parts     map[digest.Digest]ocispec.Descriptor
@@ -54,24 +47,14 @@ func (s *Store) addRunningPull(ctx context.Context, image images.Image, found *i
 	for _, layer := range found.layers {
 		pull.unpacked[layer.Digest] = s.isUnpacked(ctx, found, layer)
 	}
-	s.pulls.mu.Lock()
-	defer s.pulls.mu.Unlock()
-	if s.pulls.all == nil {
-		s.pulls.all = map[*unfinishedImage]bool{}
-	}
-	s.pulls.all[pull] = true
-	return func() {
-		s.pulls.mu.Lock()
-		defer s.pulls.mu.Unlock()
-		delete(s.pulls.all, pull)
-	}, nil
+	s.unfinished.Store(pull, nil)
+	return func() { s.unfinished.Delete(pull) }, nil
 }
 
-// find returns a running pull of an image with this blob, or nil.
-func (p *runningPulls) find(blob oci.Blob) *unfinishedImage {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for image := range p.all {
+// findUnfinished returns an image with this blob that is being pulled, or nil.
+func (s *Store) findUnfinished(blob oci.Blob) *unfinishedImage {
+	for key := range s.unfinished.Range {
+		image := key.(*unfinishedImage)
 		if _, hasPart := image.parts[digest.Digest(blob.Digest)]; hasPart && image.digest.String() == blob.Image {
 			return image
 		}

@@ -3,7 +3,6 @@ package imagestore
 import (
 	"context"
 	"errors"
-	"fmt"
 	goruntime "runtime"
 	"sync/atomic"
 	"time"
@@ -15,7 +14,6 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/semaphore"
 
-	"berth/runtime"
 	"berth/runtime/containerd/registry"
 )
 
@@ -26,7 +24,7 @@ const MaxParallelUnpacks = 8
 // snapshot yet, several at a time, and unpacks a layer while others still arrive. applier writes the files of a layer.
 func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier diff.Applier, fetch func(context.Context, ocispec.Descriptor) error) error {
 	store := s.client.ContentStore()
-	manifest, err := images.Manifest(ctx, store, image.Target, s.platform())
+	manifest, err := images.Manifest(ctx, store, image.Target, hostPlatform)
 	if err != nil {
 		return err
 	}
@@ -38,7 +36,7 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 	unpacks := min(MaxParallelUnpacks, max(2, goruntime.NumCPU()))
 	unpacker, err := unpack.NewUnpacker(ctx, store,
 		unpack.WithUnpackPlatform(unpack.Platform{
-			Platform: s.platform(), SnapshotterKey: Snapshotter, Snapshotter: s.client.SnapshotService(Snapshotter),
+			Platform: hostPlatform, SnapshotterKey: Snapshotter, Snapshotter: s.client.SnapshotService(Snapshotter),
 			SnapshotterCapabilities: capabilities, Applier: applier,
 		}),
 		unpack.WithLimiter(semaphore.NewWeighted(registry.ParallelFetches)), unpack.WithUnpackLimiter(semaphore.NewWeighted(int64(unpacks))))
@@ -86,7 +84,7 @@ type limitedApplier struct {
 func (a *limitedApplier) Apply(ctx context.Context, layer ocispec.Descriptor, mounts []mount.Mount, options ...diff.ApplyOpt) (ocispec.Descriptor, error) {
 	began := time.Now()
 	defer func() { a.used.Add(int64(time.Since(began))) }()
-	tooSlow := fmt.Errorf("%w: its layers can't be unpacked within %s", runtime.ErrInvalid, a.limit)
+	tooSlow := newUnpackTimeoutError(a.limit)
 	ctx, cancel := context.WithTimeoutCause(ctx, a.limit-time.Duration(a.used.Load()), tooSlow)
 	defer cancel()
 	applied, err := a.Applier.Apply(ctx, layer, mounts, options...)

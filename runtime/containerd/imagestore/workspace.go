@@ -1,6 +1,7 @@
 package imagestore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,15 +32,15 @@ const (
 // maxWorkspaceImports is how many archives are received at a time, at most one of each scope.
 const maxWorkspaceImports = 8
 
-// workspaceKeepFree is the part of a disk and its inodes that images of workspaces leave free, one of this
-// number, so that members with many workspaces can't stop the pulls of others.
+// Images of workspaces leave 1/workspaceKeepFree of a disk and of its inodes free, so that members with many
+// workspaces can't stop the pulls of other users.
 const workspaceKeepFree = 10
 
 // importForWorkspace imports images with the scope of a workspace. Members may send archives slowly, so
 // other imports and pulls wait only while the images are unpacked.
 func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, workspace string) ([]runtime.Image, error) {
 	scope, _ := oci.CutScope(name)
-	unlock, err := s.importLocks.lock(ctx, scope, new(progressMeter))
+	unlock, err := s.importLocks.Lock(ctx, scope)
 	if err != nil {
 		return nil, fmt.Errorf("wait for the end of another import: %w", err)
 	}
@@ -65,19 +66,14 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 		return nil, err
 	}
 	defer release()
-	blobs := left
-	archive := oci.Archive{StoreBlob: s.newBlobStore(ctx), Reserve: func(size int64) error {
-		if blobs -= size; blobs < 0 {
+	found, err := s.readArchive(ctx, stream, name, func(size int64) error {
+		if left -= size; left < 0 {
 			return s.newWorkspaceSpaceError()
 		}
 		return space.reserve(size)
-	}}
-	found, err := archive.Read(stream, name)
-	switch {
-	case err != nil && ctx.Err() != nil:
-		return nil, context.Cause(ctx)
-	case err != nil:
-		return nil, err
+	})
+	if err != nil {
+		return nil, cmp.Or(context.Cause(ctx), err)
 	}
 	return s.unpackForWorkspace(ctx, found, workspace)
 }
@@ -98,7 +94,7 @@ func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
 
 // unpackForWorkspace unpacks and names images whose blobs are stored. Only one import does so at a time, so
 // the limits hold for all imports of the workspace together.
-func (s *Store) unpackForWorkspace(ctx context.Context, found []oci.Image, workspace string) ([]runtime.Image, error) {
+func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, workspace string) ([]runtime.Image, error) {
 	leave, err := enterImport(ctx, s.importSlot)
 	if err != nil {
 		return nil, err
@@ -116,31 +112,25 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []oci.Image, works
 	watched, stop := s.watchUnpacking(ctx, space)
 	defer stop()
 	result, err := s.completeImages(watched, found)
-	if err != nil && watched.Err() != nil && ctx.Err() == nil {
-		return nil, context.Cause(watched)
-	}
 	if err != nil {
-		return nil, err
+		return nil, limitOrError(ctx, watched, err)
 	}
-	named, all := make([]images.Image, len(found)), left
+	var total int64
 	for i, image := range found {
-		named[i] = images.Image{Name: image.Name, Target: image.Target}
-		need, err := s.spaceOf(ctx, named[i])
+		need, err := s.spaceOf(ctx, image)
 		if err != nil {
 			return nil, s.client.WrapError(err, "size of image %s", image.Name)
 		}
-		if left -= need; left < 0 {
+		if total += need; total > left {
 			return nil, s.newWorkspaceSpaceError()
 		}
-		named[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
+		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
 	}
-	if err := s.makeWorkspaceSpace(ctx, workspace, found, all-left); err != nil {
+	if err := s.makeWorkspaceSpace(ctx, workspace, found, total); err != nil {
 		return nil, err
 	}
-	for _, image := range named {
-		if err := s.nameImage(ctx, image); err != nil {
-			return nil, s.client.WrapError(err, "store image %s", image.Name)
-		}
+	if err := s.nameImages(ctx, found); err != nil {
+		return nil, err
 	}
 	return result, nil
 }
@@ -157,11 +147,11 @@ func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) 
 		stored += d.Size // see checkedSizes
 		return nil, nil
 	})
-	children := images.FilterPlatforms(images.ChildrenHandler(s.client.ContentStore()), s.platform())
+	children := images.FilterPlatforms(images.ChildrenHandler(s.client.ContentStore()), hostPlatform)
 	if err := images.Walk(ctx, images.Handlers(count, children), image.Target); err != nil {
 		return 0, err
 	}
-	layers, err := client.NewImageWithPlatform(s.client.Client, image, s.platform()).RootFS(ctx)
+	layers, err := client.NewImageWithPlatform(s.client.Client, image, hostPlatform).RootFS(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -175,7 +165,7 @@ var errManyImages = errors.New("the workspaces have too many images there")
 // workspaceSpaceLeft returns how many bytes the images of a workspace may still need on this host, and an
 // error if the host can't have more images of the workspace. Images that the new images replace don't
 // count. Copies from other hosts count only withCopies.
-func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, found []oci.Image, withCopies bool) (int64, error) {
+func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, found []images.Image, withCopies bool) (int64, error) {
 	stored, err := s.client.ImageService().List(ctx)
 	if err != nil {
 		return 0, s.client.WrapError(err, "list images")
@@ -206,8 +196,8 @@ func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, found 
 	return left, nil
 }
 
-func isReplaced(image images.Image, found []oci.Image) bool {
-	return slices.ContainsFunc(found, func(other oci.Image) bool { return other.Name == image.Name })
+func isReplaced(image images.Image, found []images.Image) bool {
+	return slices.ContainsFunc(found, func(other images.Image) bool { return other.Name == image.Name })
 }
 
 func (s *Store) newWorkspaceSpaceError() error {
@@ -219,7 +209,7 @@ func (s *Store) newWorkspaceSpaceError() error {
 // of workspaces. Older copies from other hosts that no container uses are removed if necessary, because
 // another host has the originals: the copies of the workspace, or the copies of any workspace if the host
 // has too many images.
-func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, found []oci.Image, need int64) error {
+func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, found []images.Image, need int64) error {
 	copies, err := s.client.ImageService().List(ctx, fmt.Sprintf("labels.%q", labelPulled))
 	if err != nil {
 		return s.client.WrapError(err, "list images")

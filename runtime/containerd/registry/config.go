@@ -104,7 +104,7 @@ func (c *Client) add(registry Config) error {
 			return err
 		}
 	}
-	for _, a := range append(slices.Clone(addresses), c.ownAddress(name, registry.PlainHTTP)) {
+	for _, a := range append(slices.Clone(addresses), ownAddress(name, registry.PlainHTTP)) {
 		key := a.hostPort()
 		c.configured[key] = true
 		if a.scheme == "http" {
@@ -146,7 +146,7 @@ func readRoots(file string) (*x509.CertPool, error) {
 
 // ownAddress returns the address of a registry, as opposed to its mirrors. name is the registry's
 // name in references.
-func (c *Client) ownAddress(name string, plain bool) address {
+func ownAddress(name string, plain bool) address {
 	host, _ := docker.DefaultHost(name) // never fails
 	if plain {
 		return address{scheme: "http", host: host, path: "/v2"}
@@ -156,8 +156,8 @@ func (c *Client) ownAddress(name string, plain bool) address {
 
 // addresses returns the addresses of the mirrors of a registry and, last, of the registry itself.
 func (c *Client) addresses(name string) []address {
-	plain := c.plainHTTP[c.ownAddress(name, true).hostPort()]
-	return append(slices.Clone(c.mirrors[name]), c.ownAddress(name, plain))
+	plain := c.plainHTTP[ownAddress(name, true).hostPort()]
+	return append(slices.Clone(c.mirrors[name]), ownAddress(name, plain))
 }
 
 // allows reports whether images of a registry may be pulled.

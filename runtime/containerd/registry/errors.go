@@ -57,7 +57,7 @@ func (e *endpoint) classifyError(err error) *runtime.PullError {
 	case errors.Is(err, errPlain):
 		return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "leads to " + withoutURL(err).Error(),
 			Advice: "if that is right, set plain_http" + adviceSettings}
-	case errors.Is(err, errTooLong) || errdefs.IsFailedPrecondition(err):
+	case hasType[*http.MaxBytesError](err) || errdefs.IsFailedPrecondition(err):
 		return &runtime.PullError{Kind: runtime.ErrInvalid, Reason: "sends more bytes than it announced, or more bytes than any image needs",
 			Advice: "check that it is a registry"}
 	case errors.As(err, &status):
@@ -76,71 +76,64 @@ func newContentError(err error) *runtime.PullError {
 		Advice: "build the image again, and push it"}
 }
 
-// newMissingError returns the error for an image that a registry doesn't have. said is the end of the
-// reason, with the message of the registry, or empty.
-func newMissingError(said string) *runtime.PullError {
-	return &runtime.PullError{Kind: runtime.ErrNotFound, Reason: "has no such image or tag" + said, Advice: "check the name, or " + adviceImport}
+// newMissingError returns the error for an image that a registry doesn't have. message quotes the registry
+// and is appended to the reason; it may be empty.
+func newMissingError(message string) *runtime.PullError {
+	return &runtime.PullError{Kind: runtime.ErrNotFound, Reason: "has no such image or tag" + message, Advice: "check the name, or " + adviceImport}
 }
 
 // explainDenial describes a refused access. Registries give the same answer for an image that doesn't
-// exist and for a private image. said is as for newMissingError.
-func (e *endpoint) explainDenial(said string) *runtime.PullError {
+// exist and for a private image. message is as for newMissingError.
+func (e *endpoint) explainDenial(message string) *runtime.PullError {
 	login := "berth registry login " + e.registry
 	if e.password != "" {
-		return &runtime.PullError{Kind: runtime.ErrDenied, Reason: "has no such image, or refuses it to the saved login" + said,
+		return &runtime.PullError{Kind: runtime.ErrDenied, Reason: "has no such image, or refuses it to the saved login" + message,
 			Advice: "check the name, or save another login (" + login + ")"}
 	}
-	return &runtime.PullError{Kind: runtime.ErrDenied, Reason: "has no such image, or the image is private" + said,
+	return &runtime.PullError{Kind: runtime.ErrDenied, Reason: "has no such image, or the image is private" + message,
 		Advice: "check the name, save a login (" + login + "), or " + adviceImport}
 }
 
 // explainStatus describes an answer with an unexpected HTTP status.
 func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err error) *runtime.PullError {
-	var words docker.Errors
-	said := ""
-	if errors.As(err, &words) {
-		said = " (its message: " + words.Error() + ")"
+	message := ""
+	if words, ok := errors.AsType[docker.Errors](err); ok {
+		message = " (its message: " + words.Error() + ")"
 	}
 	aboutContent := strings.Contains(status.RequestURL, "/manifests/") || strings.Contains(status.RequestURL, "/blobs/")
 	switch {
 	case status.StatusCode == http.StatusUnauthorized || status.StatusCode == http.StatusForbidden:
-		return e.explainDenial(said)
+		return e.explainDenial(message)
 	case status.StatusCode == http.StatusNotFound && aboutContent:
-		return newMissingError(said)
+		return newMissingError(message)
 	case status.StatusCode == http.StatusTooManyRequests:
 		return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "allows no more pulls for now (rate limit)",
 			Advice: "try again later, or save a login, which has a higher limit (berth registry login " + e.registry + ")"}
 	}
-	return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: fmt.Sprintf("answers %.50s%s", status.Status, said), Advice: "try again later"}
+	return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: fmt.Sprintf("answers %.50s%s", status.Status, message), Advice: "try again later"}
 }
 
 // explainConnection describes a failed connection. For a registry that only a user has named, the text
 // doesn't say whether the name exists, because users must not explore the network of the host.
 func (e *endpoint) explainConnection(err error) *runtime.PullError {
-	var (
-		dns       *net.DNSError
-		unknown   x509.UnknownAuthorityError
-		wrongName x509.HostnameError
-		invalid   x509.CertificateInvalidError
-		noTLS     tls.RecordHeaderError
-		timeout   net.Error
-	)
+	var invalid x509.CertificateInvalidError
+	var timeout net.Error
 	reason, advice := "", ""
 	switch {
-	case errors.As(err, &dns) && e.isKnown:
+	case hasType[*net.DNSError](err) && e.isKnown:
 		reason, advice = "its name can't be resolved", "check the network and the DNS of the node, or "+adviceImport
-	case errors.As(err, &dns), errors.Is(err, errForbidden):
+	case hasType[*net.DNSError](err), errors.Is(err, errForbidden):
 		reason, advice = "its name has no public address", "check the name and the node's DNS. A registry in a private network needs a login "+
 			"(berth registry login), or a [[registry]] with its host and port in the daemon's configuration"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		reason, advice = "nothing listens there", "check the port, and that the registry runs"
-	case errors.As(err, &unknown):
+	case hasType[x509.UnknownAuthorityError](err):
 		reason, advice = "its certificate is signed by an authority that this node doesn't trust", "set ca_file"+adviceSettings
-	case errors.As(err, &wrongName):
+	case hasType[x509.HostnameError](err):
 		reason, advice = "its certificate is for another name", "check the name"
 	case errors.As(err, &invalid):
 		reason, advice = "its certificate isn't valid: "+invalid.Error(), "check the registry, and the clock of this node"
-	case errors.As(err, &noTLS), strings.Contains(err.Error(), "HTTP response to HTTPS client"):
+	case hasType[tls.RecordHeaderError](err), strings.Contains(err.Error(), "HTTP response to HTTPS client"):
 		reason, advice = "it doesn't speak TLS", "if that is right, set plain_http"+adviceSettings
 	case errors.Is(err, errRedirect):
 		reason, advice = "it "+errRedirect.Error(), "check the registry"
@@ -154,13 +147,17 @@ func (e *endpoint) explainConnection(err error) *runtime.PullError {
 
 // withoutURL returns the cause of an error of the HTTP client without the URL of the request.
 func withoutURL(err error) error {
-	var request *url.Error
-	var dial *net.OpError
-	if errors.As(err, &request) {
+	if request, ok := errors.AsType[*url.Error](err); ok {
 		err = request.Err
 	}
-	if errors.As(err, &dial) {
+	if dial, ok := errors.AsType[*net.OpError](err); ok {
 		err = dial.Err
 	}
 	return err
+}
+
+// hasType reports whether err is or wraps an error of the type E.
+func hasType[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
 }

@@ -62,13 +62,16 @@ func (e *endpoint) fetch(ctx context.Context, store content.Store, d ocispec.Des
 }
 
 func isRangeRefused(err error) bool {
-	var status remoteerrors.ErrUnexpectedStatus
-	return errors.As(err, &status) && status.StatusCode == http.StatusRequestedRangeNotSatisfiable
+	status, ok := errors.AsType[remoteerrors.ErrUnexpectedStatus](err)
+	return ok && status.StatusCode == http.StatusRequestedRangeNotSatisfiable
 }
 
-// countedFetcher reports the progress of a blob. countedFetcher also stores errors of the endpoint, to distinguish these
-// errors from errors of the content store.
+// countedFetcher fetches one blob and reports the progress. countedFetcher also stores errors of the endpoint, to
+// distinguish these errors from errors of the content store.
 type countedFetcher struct {
+	io.ReadCloser       // the body of the blob, after Fetch
+	offset        int64 // in the blob
+
 	fetcher   remotes.Fetcher
 	progress  func(done int64)
 	requested bool  // false: the store had all bytes already
@@ -79,37 +82,33 @@ type countedFetcher struct {
 // Fetch implements remotes.Fetcher.
 func (f *countedFetcher) Fetch(ctx context.Context, d ocispec.Descriptor) (io.ReadCloser, error) {
 	f.requested = true
-	body, err := f.fetcher.Fetch(ctx, d)
-	if err != nil {
-		f.err = err
-		return nil, err
+	if f.ReadCloser, f.err = f.fetcher.Fetch(ctx, d); f.err != nil {
+		return nil, f.err
 	}
-	return &countedBody{ReadCloser: body, fetcher: f}, nil
+	return f, nil
 }
 
-type countedBody struct {
-	io.ReadCloser
-	fetcher *countedFetcher
-	offset  int64
-}
-
-func (b *countedBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p)
-	b.offset += int64(n)
-	b.fetcher.progress(b.offset)
+func (f *countedFetcher) Read(p []byte) (int, error) {
+	n, err := f.ReadCloser.Read(p)
+	f.offset += int64(n)
+	f.progress(f.offset)
 	if err != nil && err != io.EOF {
-		b.fetcher.err = err
+		f.err = err
 	}
 	return n, err
 }
 
 // Seek is called before the rest of a partial blob is read.
-func (b *countedBody) Seek(offset int64, whence int) (int64, error) {
-	seeker, ok := b.ReadCloser.(io.Seeker)
-	if !ok {
-		return 0, errors.ErrUnsupported
-	}
-	at, err := seeker.Seek(offset, whence)
-	b.offset, b.fetcher.resumed = at, at > 0
+func (f *countedFetcher) Seek(offset int64, whence int) (int64, error) {
+	at, err := seek(f.ReadCloser, offset, whence)
+	f.offset, f.resumed = at, at > 0
 	return at, err
+}
+
+// seek sets the position in the body of a blob, if the fetcher supports that.
+func seek(body io.Reader, offset int64, whence int) (int64, error) {
+	if seeker, ok := body.(io.Seeker); ok {
+		return seeker.Seek(offset, whence)
+	}
+	return 0, errors.ErrUnsupported
 }

@@ -113,22 +113,22 @@ func (e *endpoint) createClients(ctx context.Context, c *connections, full strin
 		}
 		return login.Username, login.Password, nil
 	}))
-	resolver := func(client *http.Client) remotes.Resolver {
-		return docker.NewResolver(docker.ResolverOptions{
-			Headers: http.Header{"User-Agent": {"berth"}},
-			Hosts: func(string) ([]docker.RegistryHost, error) {
-				return []docker.RegistryHost{{
-					Client: client, Authorizer: authorizer,
-					Host: e.address.host, Scheme: e.address.scheme, Path: e.address.path,
-					Capabilities: docker.HostCapabilityPull | docker.HostCapabilityResolve,
-				}}, nil
-			},
-		})
-	}
-	e.resolver = resolver(c.documentClient())
+	e.resolver = e.newResolver(c.documentClient(), authorizer)
 	var err error
-	e.fetcher, err = resolver(c.blobClient()).Fetcher(ctx, full)
+	e.fetcher, err = e.newResolver(c.blobClient(), authorizer).Fetcher(ctx, full)
 	return err
+}
+
+// newResolver returns a client of containerd's library that sends all requests to the endpoint. authorizer may be nil.
+func (e *endpoint) newResolver(client *http.Client, authorizer docker.Authorizer) remotes.Resolver {
+	host := docker.RegistryHost{
+		Client: client, Authorizer: authorizer, Host: e.address.host, Scheme: e.address.scheme, Path: e.address.path,
+		Capabilities: docker.HostCapabilityPull | docker.HostCapabilityResolve,
+	}
+	return docker.NewResolver(docker.ResolverOptions{
+		Headers: http.Header{"User-Agent": {"berth"}},
+		Hosts:   func(string) ([]docker.RegistryHost, error) { return []docker.RegistryHost{host}, nil },
+	})
 }
 
 // tryEndpoints calls try for each mirror and then for the registry, until a call succeeds. If all
@@ -146,7 +146,7 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if ours := (*storeError)(nil); errors.As(err, &ours) {
+		if hasType[*storeError](err) {
 			return err
 		}
 		failure := e.explainError(err)

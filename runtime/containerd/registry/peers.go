@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/containerd/containerd/v2/core/remotes/docker"
 	"github.com/containerd/errdefs"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
@@ -45,14 +44,15 @@ type peers struct {
 	speed          speedTest
 }
 
-// addPeers adds the other hosts of the cluster as the first endpoints. The first endpoint stands for all
-// hosts. After a failure, each of the next endpoints asks a single host. So a host that sends wrong content
+// addPeers adds the other hosts of the cluster as the first endpoints, like mirrors. The first endpoint stands
+// for all hosts. After a failure, each of the next endpoints asks a single host. So a host that sends wrong content
 // can't prevent the copy of an image that no registry has.
-func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) error {
+func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) (err error) {
 	for source := range 1 + oci.MaxBlobSources {
 		p := &peers{read: read, source: source}
-		e, err := newPeerEndpoint(ctx, m.FullName, p)
-		if err != nil {
+		e := &endpoint{address: address{scheme: "https", host: peerHost, path: "/v2"}, isMirror: true, isKnown: true}
+		e.resolver = e.newResolver(&http.Client{Transport: p}, nil)
+		if e.fetcher, err = e.resolver.Fetcher(ctx, m.FullName); err != nil {
 			return err
 		}
 		if source == 0 {
@@ -63,20 +63,6 @@ func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) error {
 		m.endpoints = append(m.endpoints, e)
 	}
 	return nil
-}
-
-// newPeerEndpoint returns an endpoint for the other hosts of the cluster, which is used like a mirror.
-func newPeerEndpoint(ctx context.Context, full string, p *peers) (*endpoint, error) {
-	e := &endpoint{address: address{scheme: "https", host: peerHost, path: "/v2"}, isMirror: true, isKnown: true}
-	e.resolver = docker.NewResolver(docker.ResolverOptions{Hosts: func(string) ([]docker.RegistryHost, error) {
-		return []docker.RegistryHost{{
-			Client: &http.Client{Transport: p}, Host: peerHost, Scheme: "https", Path: "/v2",
-			Capabilities: docker.HostCapabilityPull | docker.HostCapabilityResolve,
-		}}, nil
-	}})
-	var err error
-	e.fetcher, err = e.resolver.Fetcher(ctx, full)
-	return e, err
 }
 
 // RoundTrip implements http.RoundTripper: it answers requests for the blobs and manifests of an image, as a

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	speedTestTime  = 5 * time.Second // for which the speed of the other hosts is measured before a test
+	speedTestTime  = 5 * time.Second // how long the speed of the other hosts is measured before a test
 	speedTestBytes = 8 << 20
-	// A pull changes to the registry if the registry is so many times as fast as the other hosts. Hosts
+	// A pull changes to the registry if the registry is this many times as fast as the other hosts. Hosts
 	// that share a slow line to the registry measure only their part of the line, so they stay.
 	speedFactor = 2
 )
@@ -75,12 +75,7 @@ func measureSpeed(ctx context.Context, fetcher remotes.Fetcher, b *peerBody) (da
 		return nil, 0, err
 	}
 	defer body.Close()
-	if seeker, ok := body.(io.Seeker); ok {
-		_, err = seeker.Seek(b.offset, io.SeekStart)
-	} else {
-		err = errors.ErrUnsupported
-	}
-	if err != nil {
+	if _, err := seek(body, b.offset, io.SeekStart); err != nil {
 		return nil, 0, err
 	}
 	data = make([]byte, min(speedTestBytes, b.size-b.offset))

@@ -1,12 +1,12 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/netip"
@@ -29,24 +29,23 @@ const (
 
 var (
 	errPlain    = errors.New("without TLS")
-	errTooLong  = errors.New("more bytes than any image needs")
 	errRedirect = errors.New("redirected too often, or with a login to another host")
 )
 
 // connections has the connections of one pull, and decides which addresses the pull may reach.
 type connections struct {
 	*Client
-	registry   string                     // host:port of the image's registry
-	isNamed    bool                       // an operator has named the registry, not only a user
-	transport  *http.Transport            // for hosts with certificates of public authorities
-	transports map[string]*http.Transport // by host:port, for registries with a CAFile
+	registry string // host:port of the image's registry
+	isNamed  bool   // an operator has named the registry, not only a user
+	// transports has a transport for each host:port with a CAFile, and one with the key "" for all other hosts.
+	transports map[string]*http.Transport
 }
 
 // connect returns the connections for a pull from a registry. No request is sent. close must be
 // called.
 func (c *Client) connect(registry string, isNamed bool) *connections {
 	n := &connections{Client: c, registry: registry, isNamed: isNamed, transports: map[string]*http.Transport{}}
-	n.transport = n.newTransport(nil)
+	n.transports[""] = n.newTransport(nil)
 	for key, roots := range c.roots {
 		n.transports[key] = n.newTransport(roots)
 	}
@@ -54,7 +53,6 @@ func (c *Client) connect(registry string, isNamed bool) *connections {
 }
 
 func (c *connections) close() {
-	c.transport.CloseIdleConnections()
 	for _, transport := range c.transports {
 		transport.CloseIdleConnections()
 	}
@@ -140,10 +138,7 @@ func (c *connections) RoundTrip(request *http.Request) (*http.Response, error) {
 		}
 		return nil, err
 	}
-	if transport := c.transports[key]; transport != nil {
-		return transport.RoundTrip(request)
-	}
-	return c.transport.RoundTrip(request)
+	return cmp.Or(c.transports[key], c.transports[""]).RoundTrip(request)
 }
 
 // check returns an error if a URL isn't allowed. The address in the URL is checked here too, because a
@@ -172,7 +167,7 @@ func (c *connections) blobClient() *http.Client {
 // therefore redirects to other hosts are errors.
 func (c *connections) tokenClient() *http.Client {
 	return &http.Client{Transport: limitedTransport{c}, CheckRedirect: func(request *http.Request, via []*http.Request) error {
-		if len(via) >= maxRedirects || request.URL.Host != via[0].URL.Host || request.URL.Scheme != via[0].URL.Scheme {
+		if len(via) >= maxRedirects || !isSameServer(request.URL, via[0].URL) {
 			return errRedirect
 		}
 		return nil
@@ -185,11 +180,13 @@ func dropLogin(request *http.Request, via []*http.Request) error {
 	if len(via) >= maxRedirects {
 		return errRedirect
 	}
-	if request.URL.Host != via[0].URL.Host || request.URL.Scheme != via[0].URL.Scheme {
+	if !isSameServer(request.URL, via[0].URL) {
 		request.Header.Del("Authorization")
 	}
 	return nil
 }
+
+func isSameServer(a, b *url.URL) bool { return a.Scheme == b.Scheme && a.Host == b.Host }
 
 // limitedTransport limits the size of answers.
 type limitedTransport struct {
@@ -199,23 +196,7 @@ type limitedTransport struct {
 func (s limitedTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	response, err := s.RoundTripper.RoundTrip(request)
 	if err == nil {
-		response.Body = &limitedBody{ReadCloser: response.Body, left: oci.MaxDocument}
+		response.Body = http.MaxBytesReader(nil, response.Body, oci.MaxDocument)
 	}
 	return response, err
-}
-
-type limitedBody struct {
-	io.ReadCloser
-	left int64
-}
-
-func (b *limitedBody) Read(p []byte) (int, error) {
-	if b.left < 0 {
-		return 0, errTooLong
-	}
-	n, err := b.ReadCloser.Read(p[:min(int64(len(p)), b.left+1)])
-	if b.left -= int64(n); b.left < 0 {
-		return n, errTooLong
-	}
-	return n, err
 }
