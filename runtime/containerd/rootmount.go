@@ -12,19 +12,15 @@ import (
 )
 
 // mountRoot mounts the root file system of a container and returns the path of the mount. The shim binds
-// this mount to its own directory. Therefore the caller must call unmount when the shim has created the
-// container.
+// this mount to its own directory. Therefore the caller must call the returned function, which unmounts
+// the files, when the shim has created the container.
 //
 // The files aren't trusted. Other users of the host can't reach the mount, because its parent directory is
 // private. Until allowPrograms, devices can't be opened on the mount, and no programs can run.
-func (r *Runtime) mountRoot(container string, files mount.Mount) (root string, unmount func(), err error) {
+func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ func(), err error) {
 	root, layers := filepath.Join(r.cfg.imagesDir(), "root-"+container), filepath.Join(r.cfg.imagesDir(), "layers-"+container)
-	unmount = func() {
-		for _, path := range []string{root, layers} {
-			_ = unix.Unmount(path, unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH) // after a failure, removeStaleMounts unmounts the files
-			_ = unix.Rmdir(path)
-		}
-	}
+	// After a failure, removeStaleMounts unmounts the files.
+	unmount := func() { _, _ = removeMount(root), removeMount(layers) }
 	defer func() {
 		if err != nil {
 			unmount()

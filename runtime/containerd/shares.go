@@ -79,21 +79,19 @@ func (r *Runtime) sharePath(container string, i int) string {
 	return filepath.Join(r.cfg.imagesDir(), "share-"+container+"-"+strconv.Itoa(i))
 }
 
-// mountShares mounts the shares of a container at sharePath. The caller must call unmount when runc has
-// created the container, which then has mounts of its own. If a file server doesn't answer, mountShares
-// returns at the end of ctx.
-func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs.User, ids idMapping) (unmount func(), err error) {
+// mountShares mounts the shares of a container at sharePath. The caller must call the returned function,
+// which unmounts the shares, when runc has created the container: the container then has mounts of its own. If a file
+// server doesn't answer, mountShares returns at the end of ctx.
+func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs.User, ids idMapping) (func(), error) {
 	var shares []int
 	for i, m := range spec.Mounts {
 		if m.Share {
 			shares = append(shares, i)
 		}
 	}
-	unmount = func() {
+	unmount := func() {
 		for _, i := range shares {
-			path := r.sharePath(spec.ID, i)
-			_ = unix.Unmount(path, unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH) // after a failure, removeStaleMounts unmounts the share
-			_ = unix.Rmdir(path)
+			_ = removeMount(r.sharePath(spec.ID, i)) // after a failure, removeStaleMounts unmounts the share
 		}
 	}
 	if len(shares) == 0 {
@@ -104,8 +102,9 @@ func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs
 	go func() {
 		defer close(done)
 		for _, i := range shares {
-			if failure == nil {
-				failure = r.mountShare(spec.Mounts[i], r.sharePath(spec.ID, i), onHost)
+			if err := r.mountShare(spec.Mounts[i], r.sharePath(spec.ID, i), onHost); err != nil {
+				failure = fmt.Errorf("share for %s: %w", spec.Mounts[i].Target, err)
+				return
 			}
 		}
 	}()
@@ -128,22 +127,19 @@ func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs
 func (r *Runtime) mountShare(m runtime.Mount, target string, user runtime.User) error {
 	dir, err := openShare(m.Source)
 	if err != nil {
-		return fmt.Errorf("share for %s: %w", m.Target, err)
+		return err
 	}
 	defer dir.Close()
 	tree, isMapped, err := r.cloneShare(dir, m.ReadOnly, user)
 	if err != nil {
-		return fmt.Errorf("share for %s: %w", m.Target, err)
+		return err
 	}
 	defer unix.Close(tree)
 	if !isMapped && !m.ReadOnly {
-		return fmt.Errorf("share for %s: %w", m.Target, errNotMapped)
+		return errNotMapped
 	}
 	if err := os.MkdirAll(target, 0o700); err != nil {
 		return err
 	}
-	if err := unix.MoveMount(tree, "", unix.AT_FDCWD, target, unix.MOVE_MOUNT_F_EMPTY_PATH); err != nil {
-		return fmt.Errorf("mount the share for %s: %w", m.Target, err)
-	}
-	return nil
+	return os.NewSyscallError("move_mount", unix.MoveMount(tree, "", unix.AT_FDCWD, target, unix.MOVE_MOUNT_F_EMPTY_PATH))
 }
