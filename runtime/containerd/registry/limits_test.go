@@ -1,0 +1,89 @@
+package registry
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+
+	"github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"berth/runtime"
+	"berth/runtime/oci"
+)
+
+// TestLoginAfterRedirect checks that only the first server gets a login, and that redirects end.
+func TestLoginAfterRedirect(t *testing.T) {
+	first := httptest.NewRequest(http.MethodGet, "https://r.lab/v2/", nil)
+	for _, c := range []struct {
+		target             string
+		redirects          int
+		isSame, isFollowed bool
+	}{
+		{"https://r.lab/a", maxRedirects - 1, true, true}, {"https://r.lab/a", maxRedirects, true, false},
+		{"http://r.lab/a", 1, false, true}, {"https://other.lab/a", 1, false, true},
+	} {
+		request, via := httptest.NewRequest(http.MethodGet, c.target, nil), slices.Repeat([]*http.Request{first}, c.redirects)
+		request.Header.Set("Authorization", "secret")
+		if err := new(connections).tokenClient().CheckRedirect(request, via); (err == nil) != (c.isSame && c.isFollowed) {
+			t.Errorf("%+v: the request for a token: %v", c, err)
+		}
+		if err := dropLogin(request, via); (err == nil) != c.isFollowed || (request.Header.Get("Authorization") != "") != c.isSame {
+			t.Errorf("%+v: %v, headers %v", c, err, request.Header)
+		}
+	}
+}
+
+// sizedAnswers is a server whose answers have this number of bytes.
+type sizedAnswers int
+
+func (size sizedAnswers) RoundTrip(*http.Request) (*http.Response, error) {
+	return &http.Response{Body: io.NopCloser(bytes.NewReader(make([]byte, size)))}, nil
+}
+
+func TestSizeOfDocuments(t *testing.T) {
+	for size, want := range map[sizedAnswers]bool{oci.MaxDocument: true, oci.MaxDocument + 1: false} {
+		response, _ := limitedTransport{size}.RoundTrip(nil)
+		_, err := io.ReadAll(response.Body)
+		if (err == nil) != want || err != nil && !errors.Is(new(endpoint).explainError(err), runtime.ErrInvalid) {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+	}
+}
+
+func TestURLsOfMirrors(t *testing.T) {
+	for text, want := range map[string]string{
+		"https://m.lab": "/v2", "https://m.lab/v2": "/v2", "https://m.lab/v2/a": "/v2/a", "https://m.lab/a": "/a/v2", "https://m.lab?a": "", "https:///a": "",
+	} {
+		if got, err := parseMirror(text); got.path != want || (err != nil) != (want == "") {
+			t.Errorf("%s: %+v, %v", text, got, err)
+		}
+	}
+}
+
+func TestTypeOfPeerDocuments(t *testing.T) {
+	for text, want := range map[string]string{
+		`{"mediaType":"own"}`: "own", `{"manifests":[]}`: ocispec.MediaTypeImageIndex, `{}`: ocispec.MediaTypeImageManifest,
+	} {
+		if got, err := checkPeerDocument(digest.FromString(text).String(), []byte(text)); got != want || err != nil {
+			t.Errorf("%s: %s, %v", text, got, err)
+		}
+	}
+}
+
+// TestSizeOfPeerParts checks that another host can send neither too large parts nor an early end.
+func TestSizeOfPeerParts(t *testing.T) {
+	for size, want := range map[int]bool{0: false, oci.MaxBlobPart: true, oci.MaxBlobPart + 1: false} {
+		p := &peers{read: func(_ context.Context, _ string, offset int64, _ int) (oci.BlobPart, error) {
+			return oci.BlobPart{Size: offset, Data: make([]byte, size)}, nil
+		}}
+		if _, err := (&peerBody{ctx: t.Context(), peers: p, offset: 1}).next(); (err == nil) != want {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+	}
+}
