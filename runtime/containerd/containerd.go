@@ -35,15 +35,10 @@ type Config struct {
 	MountDir     string   // private directory for mounts of disks; images are mounted in the directory images next to it; empty: /run/berth/disks
 	CgroupParent string   // parent cgroup of new containers; empty: /berth
 	HostDirs     []string // directories of the host; like /, their file systems can't have writable shares
-	// MaxImport limits the bytes of an imported archive, of the compressed layers of a pulled
-	// image, and of the unpacked layers of an image. The limit applies to each of the three values;
-	// 0: 64 GiB.
-	MaxImport int64
-	// MaxWorkspaceBytes limits the bytes of all images with scopes of one workspace, stored and
-	// unpacked; 0: such images can't be imported.
-	MaxWorkspaceBytes int64
-	Registries        []registry.Config
-	Allowed           []string // registries from which images may be pulled, as in references; empty: all
+
+	MaxImport, MaxWorkspaceBytes int64 // as in imagestore.Config
+	Registries                   []registry.Config
+	Allowed                      []string // registries from which images may be pulled, as in references; empty: all
 	// UserNamespaces says whether containers get user namespaces; empty: UserNamespacesAuto.
 	UserNamespaces UserNamespaces
 	IDs            IDRange // host ids for containers with user namespaces; zero: DefaultIDRange

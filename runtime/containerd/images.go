@@ -58,31 +58,26 @@ func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (imag
 	return image, details, nil
 }
 
+// readDetails reads the configuration of an image, and its user from the files of a temporary snapshot.
 func (r *Runtime) readDetails(ctx context.Context, image images.Image) (*imageDetails, error) {
 	config, err := r.ReadConfig(ctx, image)
 	if err != nil {
 		return nil, err
 	}
 	details := &imageDetails{config: config.Config, parent: identity.ChainID(config.RootFS.DiffIDs).String()}
-	return details, r.resolveUser(ctx, image, details)
-}
-
-// resolveUser reads the user of an image from the files of the image. The files are mounted from a
-// temporary snapshot.
-func (r *Runtime) resolveUser(ctx context.Context, image images.Image, details *imageDetails) error {
 	ctx, release, err := r.CreateLease(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer release()
 	snapshotter := r.client.SnapshotService(imagestore.Snapshotter)
 	key := "user-" + uuid.NewString()
 	layers, err := r.CreateSnapshot(ctx, image, details.parent, func() ([]mount.Mount, error) { return snapshotter.View(ctx, key, details.parent) })
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { _ = snapshotter.Remove(context.WithoutCancel(ctx), key) }()
-	return r.readFiles(layers, func(root string) (err error) {
+	return details, r.readFiles(layers, func(root string) (err error) {
 		details.user, details.home, err = readUser(root, details.config.User)
 		return err
 	})

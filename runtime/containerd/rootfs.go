@@ -62,7 +62,7 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, s
 // diskPath returns the path at which the mounts of a container find the disk. With a user
 // namespace, this is the directory of mapDisk.
 func (r *Runtime) diskPath(spec runtime.Spec, ids idMapping) string {
-	if spec.Disk == "" || !ids.isUsed() {
+	if !ids.isUsed() {
 		return spec.Disk
 	}
 	return filepath.Join(r.cfg.MountDir, spec.ID)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"slices"
 )
 
 // Blob names a part of an image: a layer, or a document that describes the image.
@@ -41,8 +42,7 @@ func (p BlobPart) MarshalBinary() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := make([]byte, 0, len(header)+1+len(p.Data))
-	return append(append(append(all, header...), '\n'), p.Data...), nil
+	return slices.Concat(header, []byte{'\n'}, p.Data), nil
 }
 
 // UnmarshalBinary implements encoding.BinaryUnmarshaler. Data refers to bytes of encoded.

@@ -15,17 +15,17 @@ import (
 // "xz -9" needs 64 MiB, and "zstd --ultra -22" needs 128 MiB.
 const maxWindow = 128 << 20
 
-// compression is the compression of a file, as the file's first bytes say.
+// compression is the compression of a file, as the suffix of its media type.
 type compression string
 
 const (
 	uncompressed   compression = ""
-	gzipCompressed compression = "gzip"
-	zstdCompressed compression = "zstd"
-	xzCompressed   compression = "xz"
+	gzipCompressed compression = "+gzip"
+	zstdCompressed compression = "+zstd"
+	xzCompressed   compression = "+xz"
 )
 
-// detectCompression returns the compression of a stream. The next read begins at the start of the stream.
+// detectCompression returns the compression that the first bytes of a stream show. The bytes stay unread.
 func detectCompression(stream *bufio.Reader) compression {
 	first, _ := stream.Peek(6)
 	switch {
@@ -43,7 +43,7 @@ func detectCompression(stream *bufio.Reader) compression {
 func decompress(stream io.Reader) (plain io.Reader, closePlain func(), err error) {
 	buffered := bufio.NewReader(stream)
 	closePlain = func() {}
-	switch kind := detectCompression(buffered); kind {
+	switch detectCompression(buffered) {
 	case uncompressed:
 		return buffered, closePlain, nil
 	case gzipCompressed:

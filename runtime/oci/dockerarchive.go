@@ -36,7 +36,7 @@ type dockerImage struct {
 // empty, storeFile computes the digest.
 func (a *Archive) storeFile(name string, known digest.Digest, size int64) error {
 	buffered := bufio.NewReader(a.files)
-	blob := ocispec.Descriptor{MediaType: layerType(detectCompression(buffered)), Digest: known, Size: size}
+	blob := ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayer + string(detectCompression(buffered)), Digest: known, Size: size}
 	var content io.Reader = buffered
 	sum := digest.SHA256.Digester()
 	if known == "" {
@@ -73,13 +73,6 @@ func (a *Archive) addLink(header *tar.Header) error {
 	}
 	a.links[name] = target
 	return nil
-}
-
-func layerType(kind compression) string {
-	if kind == uncompressed {
-		return ocispec.MediaTypeImageLayer
-	}
-	return ocispec.MediaTypeImageLayer + "+" + string(kind)
 }
 
 // maxLinks limits the links that lead to a file.

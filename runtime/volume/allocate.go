@@ -61,11 +61,12 @@ func (v *Volumes) deallocateUnwritten(id string) error {
 		return err
 	}
 	defer image.Close()
-	if device, err := findDeviceInUse(image); device != nil || err != nil {
-		if device != nil {
-			device.Close()
-		}
+	device, err := findDeviceInUse(image)
+	if err != nil {
 		return err
+	}
+	if device != nil {
+		return device.Close()
 	}
 	for fd, end := int(image.Fd()), int64(0); ; {
 		start, err := unix.Seek(fd, end, unix.SEEK_HOLE) // also finds reserved space without data

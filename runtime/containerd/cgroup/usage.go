@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,37 +15,35 @@ import (
 // Usage returns zero for quantities that can't be read, such as those of a missing cgroup.
 func (c FS) Usage(path string) runtime.Usage {
 	if c.Unified {
-		dir := filepath.Join(c.Root, path)
 		return runtime.Usage{
-			CPU:    time.Duration(readCounter(filepath.Join(dir, "cpu.stat"), "usage_usec")) * time.Microsecond,
-			Memory: memoryInUse(filepath.Join(dir, "memory.current"), filepath.Join(dir, "memory.stat"), "active_file", "inactive_file"),
+			CPU:    time.Duration(readCounter(c.file("cpu", path, "cpu.stat"), "usage_usec")) * time.Microsecond,
+			Memory: c.memoryInUse(path, "memory.current", "active_file", "inactive_file"),
 		}
 	}
-	memory := filepath.Join(c.Root, "memory", path)
 	return runtime.Usage{
-		CPU:    time.Duration(readNumber(filepath.Join(c.Root, "cpuacct", path, "cpuacct.usage"))),
-		Memory: memoryInUse(filepath.Join(memory, "memory.usage_in_bytes"), filepath.Join(memory, "memory.stat"), "total_active_file", "total_inactive_file"),
+		CPU:    time.Duration(readNumber(c.file("cpuacct", path, "cpuacct.usage"))),
+		Memory: c.memoryInUse(path, "memory.usage_in_bytes", "total_active_file", "total_inactive_file"),
 	}
 }
 
 // memoryInUse returns the memory of a cgroup without the page cache of files, which the kernel drops
-// when it needs memory. cacheKeys are the page cache's keys in the file stat.
-func memoryInUse(total, stat string, cacheKeys ...string) int64 {
-	cache, err := sumCounters(stat, cacheKeys...)
+// when it needs memory. cacheKeys are the page cache's keys in memory.stat.
+func (c FS) memoryInUse(path, totalFile string, cacheKeys ...string) int64 {
+	cache, err := sumCounters(c.file("memory", path, "memory.stat"), cacheKeys...)
 	if err != nil {
 		return 0
 	}
-	return max(0, readNumber(total)-cache)
+	return max(0, readNumber(c.file("memory", path, totalFile))-cache)
 }
 
 // OOMKills returns how many processes of the cgroup the kernel has killed because of a lack of
 // memory. The result is 0 if the cgroup doesn't exist.
 func (c FS) OOMKills(path string) int64 {
-	file := filepath.Join(c.Root, "memory", path, "memory.oom_control")
+	name := "memory.oom_control"
 	if c.Unified {
-		file = filepath.Join(c.Root, path, "memory.events")
+		name = "memory.events"
 	}
-	return readCounter(file, "oom_kill")
+	return readCounter(c.file("memory", path, name), "oom_kill")
 }
 
 // UnwrittenBytes returns how much data the processes of the cgroup have written to files that the kernel hasn't written to

@@ -95,8 +95,8 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 	case err != nil:
 		return nil, err
 	case request.Method != http.MethodHead:
-		response.Body = &peerBody{ctx: request.Context(), peers: t, name: name, offset: offset + int64(len(part.Data)), size: part.Size,
-			data: bytes.NewReader(part.Data), began: time.Now(), needsRegistry: part.NeedsRegistry}
+		response.Body = io.NopCloser(&peerBody{ctx: request.Context(), peers: t, name: name, offset: offset + int64(len(part.Data)), size: part.Size,
+			data: bytes.NewReader(part.Data), began: time.Now(), needsRegistry: part.NeedsRegistry})
 	}
 	if offset > 0 {
 		response.StatusCode = http.StatusPartialContent
@@ -178,8 +178,6 @@ func (b *peerBody) next() ([]byte, error) {
 	b.received += int64(len(part.Data))
 	return part.Data, nil
 }
-
-func (b *peerBody) Close() error { return nil }
 
 // readPart reads a part of a blob, and waits while the other hosts are getting the part themselves. For a
 // document of an image that the registry has, readPart doesn't wait: the document is small.
