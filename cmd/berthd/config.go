@@ -328,7 +328,7 @@ func (c *Config) validate() error {
 			return errors.New("config: [node] and [reserve] sizes can't be negative")
 		}
 	}
-	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.Auth.validate(), c.GPU.validate(), c.Network.validate(),
+	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.Auth.validate(), c.GPU.validate(), c.validateNetwork(),
 		c.Images.validate(), c.Logs.validate(), c.History.validate(), c.Snapshots.validate(), c.Metrics.validate(),
 		validateRegistries(c.Registries), c.validateShares())
 }

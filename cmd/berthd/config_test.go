@@ -68,6 +68,8 @@ func TestConfigSaysWhatIsWrong(t *testing.T) {
 		{"subnet", "[network]\nsubnet = \"10.0.0.0/30\"\n", nil, []string{"network.subnet", "10.89.0.0/16"}},
 		{"port range", "[network]\nport_range = \"80-90\"\n", nil, []string{"network.port_range", "30000-32767"}},
 		{"publish address", "[network]\npublish_address = \"here\"\n", nil, []string{"network.publish_address", "here"}},
+		{"huge subnet", "[network]\nsubnet = \"10.0.0.0/7\"\n", nil, []string{"network.subnet", "/8"}},
+		{"bridge of digits", "[network]\nbridge = \"0\"\n", nil, []string{"network.bridge", "a letter first"}},
 		{"allow", "[network]\nallow = [\"10.0.0.1\"]\n", nil, []string{"network.allow", "10.0.0.1"}},
 		{"deny", "[network]\ndeny = [\"10.0.0.1\"]\n", nil, []string{"network.deny", "10.0.0.1"}},
 		{"dns", "[network]\ndns = [\"one\"]\n", nil, []string{"network.dns", "one"}},

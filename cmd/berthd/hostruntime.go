@@ -67,13 +67,17 @@ func openVolumes(c Config, isThin bool, log *slog.Logger) (*volume.Volumes, erro
 	return volume.New(volume.Config{Dir: volumesDir(c), Thin: isThin, Log: log})
 }
 
+func networkConfig(c Config, log *slog.Logger) network.Config {
+	return network.Config{
+		Dir: networkDir(c), RunDir: networkRunDir(c),
+		Bridge: c.Network.Bridge, Subnet: c.Network.Subnet, DNS: c.Network.DNS, Deny: c.Network.Deny, Allow: c.Network.Allow, Log: log,
+	}
+}
+
 // openNetworks prepares the containers' networks. If they can't work on this host, berthd
 // starts nevertheless; the log and the readiness of the node have the reason.
 func openNetworks(ctx context.Context, c Config, log *slog.Logger) (*network.Networks, error) {
-	n, err := network.New(network.Config{
-		Dir: networkDir(c), RunDir: networkRunDir(c),
-		Bridge: c.Network.Bridge, Subnet: c.Network.Subnet, DNS: c.Network.DNS, Deny: c.Network.Deny, Allow: c.Network.Allow, Log: log,
-	})
+	n, err := network.New(networkConfig(c, log))
 	if err != nil {
 		return nil, err
 	}

@@ -21,6 +21,7 @@ import (
 	"berth/metrics"
 	"berth/model"
 	"berth/runtime/containerd"
+	"berth/runtime/network"
 	"berth/runtime/oci"
 	"berth/state/backup"
 )
@@ -124,32 +125,15 @@ func (g *GPUConfig) validate() error {
 	return nil
 }
 
-func (n *NetworkConfig) validate() error {
-	if p, err := netip.ParsePrefix(n.Subnet); err != nil || !p.Addr().Is4() || p.Bits() > 28 {
-		return fmt.Errorf("config: network.subnet %q: want an IPv4 network of at least 16 addresses, such as 10.89.0.0/16", n.Subnet)
+func (c *Config) validateNetwork() error {
+	if _, err := network.New(networkConfig(*c, nil)); err != nil {
+		return fmt.Errorf("config: %w", err)
 	}
-	if n.Bridge == "" || len(n.Bridge) > 15 || strings.ContainsAny(n.Bridge, "/ \t") {
-		return fmt.Errorf("config: network.bridge %q: want the name of an interface, at most 15 characters", n.Bridge)
+	if _, err := netip.ParseAddr(c.Network.PublishAddress); err != nil && c.Network.PublishAddress != "" {
+		return fmt.Errorf("config: network.publish_address %q: want an address of this host, such as 127.0.0.1", c.Network.PublishAddress)
 	}
-	if _, err := n.portRange(); err != nil {
-		return err
-	}
-	if _, err := netip.ParseAddr(n.PublishAddress); err != nil && n.PublishAddress != "" {
-		return fmt.Errorf("config: network.publish_address %q: want an address of this host, such as 127.0.0.1", n.PublishAddress)
-	}
-	for _, server := range n.DNS {
-		if _, err := netip.ParseAddr(server); err != nil {
-			return fmt.Errorf("config: network.dns %q: want the address of a DNS server", server)
-		}
-	}
-	for key, networks := range map[string][]string{"deny": n.Deny, "allow": n.Allow} {
-		for _, network := range networks {
-			if _, err := netip.ParsePrefix(network); err != nil {
-				return fmt.Errorf("config: network.%s %q: want a network, such as 192.168.0.0/16", key, network)
-			}
-		}
-	}
-	return nil
+	_, err := c.Network.portRange()
+	return err
 }
 
 // portRange returns the first and the last host port for published ports.

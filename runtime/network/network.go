@@ -52,8 +52,8 @@ var _ runtime.Networks = (*Networks)(nil)
 // bridgeName matches names that are valid in firewall rules and names of chains.
 var bridgeName = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9_.-]{0,14}$`)
 
-// New checks the configuration and changes nothing on the host. Check tests whether networks
-// can work on the host.
+// New checks the configuration and changes nothing on the host. Errors name the key of berthd's configuration.
+// Check tests whether networks can work on the host.
 func New(cfg Config) (*Networks, error) {
 	if cfg.Dir == "" || cfg.RunDir == "" {
 		return nil, errors.New("network: Dir and RunDir must be set")
@@ -74,25 +74,25 @@ func New(cfg Config) (*Networks, error) {
 		return nil, fmt.Errorf("network: %w", err)
 	}
 	if !bridgeName.MatchString(n.bridge) {
-		return nil, fmt.Errorf("network: bridge %q: want a name of at most 15 letters, digits, dots and dashes, a letter first", n.bridge)
+		return nil, fmt.Errorf("network.bridge %q: want a name of at most 15 letters, digits, dots and dashes, a letter first", n.bridge)
 	}
 	subnet, err := netip.ParsePrefix(cfg.Subnet)
 	if err != nil || !subnet.Addr().Is4() || subnet.Bits() < 8 || subnet.Bits() > 28 {
-		return nil, fmt.Errorf("network: subnet %q: want an IPv4 network between /8 and /28, such as 10.89.0.0/16", cfg.Subnet)
+		return nil, fmt.Errorf("network.subnet %q: want an IPv4 network between /8 and /28, such as 10.89.0.0/16", cfg.Subnet)
 	}
 	n.subnet = subnet.Masked()
 	n.gateway = n.subnet.Addr().Next()
 	for _, server := range cfg.DNS {
 		address, err := netip.ParseAddr(server)
 		if err != nil {
-			return nil, fmt.Errorf("network: DNS server %q: %w", server, err)
+			return nil, fmt.Errorf("network.dns %q: want the address of a DNS server", server)
 		}
 		n.dns = append(n.dns, address)
 	}
-	if n.deny, err = parseNetworks("denied", cfg.Deny); err != nil {
+	if n.deny, err = parseNetworks("deny", cfg.Deny); err != nil {
 		return nil, err
 	}
-	if n.allow, err = parseNetworks("allowed", cfg.Allow); err != nil {
+	if n.allow, err = parseNetworks("allow", cfg.Allow); err != nil {
 		return nil, err
 	}
 	return n, nil
@@ -100,12 +100,12 @@ func New(cfg Config) (*Networks, error) {
 
 // parseNetworks parses a list of networks. Networks inside of others are omitted, because an
 // nftables set can't contain overlapping ranges.
-func parseNetworks(kind string, texts []string) ([]netip.Prefix, error) {
+func parseNetworks(key string, texts []string) ([]netip.Prefix, error) {
 	var all []netip.Prefix
 	for _, text := range texts {
 		prefix, err := netip.ParsePrefix(text)
 		if err != nil {
-			return nil, fmt.Errorf("network: %s network %q: want one such as 192.168.0.0/16", kind, text)
+			return nil, fmt.Errorf("network.%s %q: want a network, such as 192.168.0.0/16", key, text)
 		}
 		all = append(all, prefix.Masked())
 	}
