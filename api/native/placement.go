@@ -62,7 +62,7 @@ func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements,
 	for _, ref := range in.Body.ExcludedNodes {
 		n, err := v.FindNode(ref)
 		if err != nil {
-			return nil, model.InvalidField("excluded_nodes", "%v", err)
+			return nil, asInvalidField("excluded_nodes", err)
 		}
 		excluded = append(excluded, n.ID)
 	}

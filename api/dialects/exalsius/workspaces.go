@@ -79,9 +79,11 @@ func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named,
 	if !isCluster(v, in.Body.ClusterID) {
 		return nil, model.InvalidField("cluster_id", "there is no cluster %q: GET /v1/clusters shows the one there is", in.Body.ClusterID)
 	}
-	if _, err := v.FindWorkspace(in.Workspace); err != nil {
+	if _, err := v.FindWorkspace(in.Workspace); model.CodeOf(err) == model.CodeNotFound {
 		// The published document has no 404 for this operation.
 		return nil, model.InvalidField(workspaceHeader, "%s", api.ProblemOf(err).Detail)
+	} else if err != nil {
+		return nil, err
 	}
 	request, err := in.Body.request()
 	if err != nil {
