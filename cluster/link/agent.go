@@ -228,7 +228,7 @@ func (a *agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (string, er
 }
 
 func (a *agent) StoreUpload(ctx context.Context, uploader string, archive io.Reader) (u model.Upload, err error) {
-	err = a.upload(ctx, pathStoreUpload, url.Values{"uploader": {uploader}}, archive, &u)
+	err = a.upload(ctx, pathStoreUpload, url.Values{"prefix": {uploader}}, archive, &u)
 	return u, err
 }
 

@@ -45,7 +45,7 @@ func ServeAgent(agent model.NodeService) http.Handler {
 		return agent.OpenDisk(ctx, in.Disk)
 	}))
 	mux.Handle(pathStoreUpload, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) (model.Upload, error) {
-		return agent.StoreUpload(ctx, q.Get("uploader"), archive)
+		return agent.StoreUpload(ctx, q.Get("prefix"), archive)
 	}))
 	mux.Handle(pathReadUpload, Handle(func(ctx context.Context, in uploadRequest) ([]byte, error) {
 		return agent.ReadUpload(ctx, in.ID, in.Offset)

@@ -80,6 +80,9 @@ func makeNodes(root string, mode int64, nodes ...gpu.DeviceNode) error {
 			continue
 		}
 		path := filepath.Join(root, node.Path)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { // #nosec G301 -- like /dev
+			return err
+		}
 		number := unix.Mkdev(uint32(node.Major), uint32(node.Minor))        // #nosec G115 -- numbers of devices
 		if err := unix.Mknod(path, unix.S_IFCHR, int(number)); err != nil { // #nosec G115 -- as above
 			errs = append(errs, fmt.Errorf("create %s: %w", node.Path, err))
@@ -98,9 +101,6 @@ func makeCapabilityNode(root, file string) error {
 	node, ok := capabilityNode(root, file)
 	if !ok || node.Major == 0 {
 		return nil
-	}
-	if err := os.MkdirAll(filepath.Join(root, filepath.Dir(node.Path)), 0o755); err != nil { // #nosec G301 -- like /dev
-		return err
 	}
 	numbers, _ := readNumbers(filepath.Join(root, file))
 	return makeNodes(root, cmp.Or(numbers["DeviceFileMode"], 0o400), node)
