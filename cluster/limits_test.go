@@ -136,7 +136,7 @@ func TestWasConnected(t *testing.T) {
 		remove()
 		time.Sleep(time.Minute - 1)
 		check("within the time", true)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		check("after the time", false)
 	})
 }

@@ -237,7 +237,7 @@ func TestRolesOfTokens(t *testing.T) {
 
 // A long request ends at the moment when its API key or its session ends, and not before.
 func TestRightsEndInTime(t *testing.T) {
-	wait := func(*apitest.Cluster) { time.Sleep(1) }
+	wait := func(*apitest.Cluster) { time.Sleep(time.Nanosecond) }
 	propose := func(cmd state.Command) func(*apitest.Cluster) {
 		return func(c *apitest.Cluster) { c.As(model.RoleClusterAdmin, "root", cmd) }
 	}

@@ -127,7 +127,7 @@ func TestConfigLimits(t *testing.T) {
 		{"reserve-memory-mib", []string{"0"}, []string{"-1"}},
 		{"reserve-storage-mib", []string{"0"}, []string{"-1"}},
 		{"network-subnet", []string{"10.0.0.0/28"}, []string{"10.0.0.0/29", "fd00::/28"}},
-		{"network-bridge", []string{"b", "123456789012345"}, []string{"", "1234567890123456", "a/b"}},
+		{"network-bridge", []string{"b", "b23456789012345"}, []string{"", "b234567890123456", "a/b"}},
 		{"network-port-range", []string{"1024-1024", "1024-65535"}, []string{"1023-2000", "2000-65536", "2001-2000"}},
 		{"images-workspace-gib", []string{"0"}, []string{"-1"}},
 		{"logs-max-mib", []string{"1"}, []string{"0"}},
