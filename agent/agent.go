@@ -1,8 +1,8 @@
-// Package agent runs the assignments of one host: it starts, watches, stops and
-// adopts the containers of runs, and reports their state to the cluster. The agent
-// is level-triggered: the pure function step compares the assignment of a run with
-// its container and returns the next action, and a worker per run executes that
-// action. DESIGN.md describes the loops, the locks and the files.
+// Package agent runs the assignments of one host: it starts, watches, stops and adopts the containers of runs, and
+// reports their state to the cluster. The agent is level-triggered: the pure function step compares the assignment of a
+// run with its container and returns the next action, and a worker (a goroutine per run) executes that action. A run is
+// one execution of a container, and its assignment is everything that the cluster tells the node about the run.
+// DESIGN.md describes the loops, the locks and the files.
 package agent
 
 import (
@@ -36,20 +36,19 @@ import (
 	"berth/runtime/oci"
 )
 
-// ClusterClient is the agent's connection to the servers: the local state on a
-// server, the node protocol on a worker. Calls may block until their context ends.
-// After an error the agent calls again.
+// ClusterClient is the agent's connection to the servers: the local state on a server, the node protocol on a node
+// without the Raft log. Calls may block until their context ends. After an error the agent calls again.
 type ClusterClient interface {
-	// Assignments blocks until the cluster has assignments newer than after, and
-	// returns the changes since then or a snapshot. The zero epoch returns a
-	// snapshot at once.
+	// Assignments blocks until the cluster has assignments newer than after, and returns the changes since then or a
+	// snapshot. The zero epoch returns a snapshot at once. An epoch is a position in the Raft log, with the number of
+	// restores of the cluster.
 	Assignments(ctx context.Context, after gpu.Epoch) (model.AssignmentView, error)
 	// Report sends a batch of reports; a nil error means that the cluster has
 	// recorded the batch. The cluster skips outdated parts without an error. After
 	// an error the agent sends the whole batch again.
 	Report(ctx context.Context, report model.Report) error
-	// GoAhead asks the leader, after it has verified its leadership, whether a run
-	// may start. sent is the time at which the agent sent the question.
+	// GoAhead asks the leader, after it has verified its leadership, whether a run may start. The answer (the go-ahead)
+	// is valid for model.GoAheadWindow. sent is the time at which the agent sent the request.
 	GoAhead(ctx context.Context, run string, sent model.BootTimestamp) (model.GoAheadAnswer, error)
 	// Heartbeat reports that the node is alive, with the lifetimes of its runs. A
 	// failed heartbeat isn't repeated, because the next heartbeat is newer.
@@ -68,11 +67,11 @@ const (
 	defaultMaxLogBytes = 4 << 30
 	hardwareInterval   = 30 * time.Second // between reads of devices and images
 	killTimeout        = 10 * time.Second // a cgroup that still has processes after this time is reported as stuck
-	actionTimeout      = 30 * time.Second // of a call to the runtime, except Import, Wait, and calls on the way to SIGKILL
+	actionTimeout      = 30 * time.Second // of a runtime call, except Import, Wait, Inspect, Signal and Kill
 	inspectTimeout     = 5 * time.Second  // of Inspect and of SIGTERM: short, because SIGKILL may have to follow
-	startTimeout       = 5 * time.Minute  // for how long failures of registry, disk or network are retried before a start
+	startTimeout       = 5 * time.Minute  // limits the retries of a start while registry, disk or network fail
 	prepareTimeout     = 10 * time.Minute // of a volume that is created, checked or resized
-	noSpaceDelay       = 30 * time.Second // between tries on a full disk: images are being removed, and each try may fill it again
+	noSpaceDelay       = 30 * time.Second // between tries on a full disk; long, because each try may refill the disk
 	maxCreateAttempts  = 3                // after so many unknown errors the run fails
 	readyTimeout       = 5 * time.Second  // for how long requests wait for an agent that has just started
 )
@@ -110,11 +109,11 @@ type Agent struct {
 
 	mu               sync.Mutex               // guards all fields below, and the fields of the workers that say so
 	view             clusterView              // what the cluster wants
-	containersListed bool                     // since the start, or since the last restore
+	containersListed bool                     // since the agent's start or the cluster's last restore
 	containers       map[string]runtime.State // as the runtime listed them last
 	workers          map[string]*worker       // by run or container
 	synced           chan struct{}            // closed once every assignment and every container has a worker
-	orphans          map[string]model.Orphan  // containers in quarantine
+	orphans          map[string]model.Orphan  // containers without an assignment, left running for an operator
 	stats            Stats
 }
 
@@ -168,7 +167,7 @@ func (a *Agent) addParts() {
 	})
 	a.shares = hostcheck.NewShares(cfg.Shares, cfg.Runtime, a.reports, cfg.Log)
 	a.disk = hostcheck.NewDisk(hostcheck.DiskConfig{
-		Space: cfg.DiskSpace, Freeze: cfg.Runtime.Freeze, Running: a.stoppingContainers, Log: cfg.Log,
+		Space: cfg.DiskSpace, Freeze: cfg.Runtime.Freeze, Running: a.runningContainers, Log: cfg.Log,
 		Changed: func() { retry.Notify(a.hostCheckNow) }, Full: func() { a.files.CloseAll(errHostDiskFull) },
 	})
 	a.meter = readings.NewMeter(a.readings, readings.Config{

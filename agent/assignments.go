@@ -13,10 +13,11 @@ import (
 	"berth/runtime"
 )
 
-// clusterView is what the cluster wants from this host, as in the latest accepted view of the assignments.
+// clusterView is what the cluster wants from this host, according to the latest accepted model.AssignmentView (a
+// snapshot of the node's assignments, or the changes since an earlier view).
 type clusterView struct {
-	isReceived      bool      // since the start, or since the last restore
-	at              gpu.Epoch // of the view
+	isReceived      bool      // a view has arrived since the agent's start or the cluster's last restore
+	at              gpu.Epoch // log position of the view
 	clusterID       string
 	assignments     map[string]*model.Assignment // by run
 	volumesToDelete []string
@@ -95,15 +96,14 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		a.collector.Wake()
 	}
 	if slices.ContainsFunc(view.Upsert, func(as model.Assignment) bool { return as.Lease != nil && as.Lease.End.BootID != a.cfg.BootID }) {
-		retry.Notify(a.heartbeatNow) // the leader needs a heartbeat to put the lease on the clock of this boot
+		retry.Notify(a.heartbeatNow) // the leader needs a heartbeat to convert the lease's end to this boot's clock
 	}
 	a.checkpoint.RetainRuns(func(run string) bool { return next[run] != nil })
 	return true
 }
 
-// runOrders has the orders of an assignment. When they change, a run in back-off is
-// tried again at once. All other changes of an assignment repeat the agent's own
-// reports.
+// runOrders has the fields of an assignment that tell the agent what to do. When these fields change, a run in back-off
+// is tried again at once. All other changes of an assignment repeat the agent's own reports.
 type runOrders struct {
 	assigned, ended, unreleased bool
 	desired                     model.RunDesired
@@ -199,8 +199,8 @@ func (a *Agent) updateContainers(list []runtime.Container) {
 	}
 }
 
-// setOrphan adds a container to the quarantine, or removes it when orphan is nil,
-// and reports the whole quarantine.
+// setOrphan adds a container to the quarantine, or removes the container if orphan is nil, and reports the new list. A
+// quarantined container has no assignment, and keeps running until an operator decides.
 func (a *Agent) setOrphan(container string, orphan *model.Orphan) {
 	a.mu.Lock()
 	defer a.mu.Unlock() // reports keep the order of the changes

@@ -31,7 +31,7 @@ type Config struct {
 	// DiskSpace returns the space of the disk with the volumes; nil: the space of mounted volumes is
 	// reserved, so that writes of containers succeed even if the disk gets full.
 	DiskSpace func() (hostcheck.DiskSpace, error)
-	Shares    []model.Share        // from the configuration, without their state
+	Shares    []model.Share        // shared directories from the configuration, without their state
 	Publish   PublishRange         // host ports for the ports of runs
 	Boottime  func() time.Duration // reads CLOCK_BOOTTIME
 	Log       *slog.Logger

@@ -1,6 +1,6 @@
 package agent
 
-// Points at which a test may crash the daemon.
+// Points at which a test may crash the daemon. The go-ahead is the leader's permission to start a container.
 const (
 	crashAfterMount      = "after-mount" // the volume is created and mounted
 	crashAfterAttach     = "after-attach"

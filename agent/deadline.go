@@ -27,16 +27,16 @@ type Guard interface {
 	List(ctx context.Context) ([]guard.Entry, error)
 }
 
-// maxGuardQueries is the number of failed queries after which the end of a run is
-// reported without the guard's knowledge.
+// maxGuardQueries is the number of failed queries after which the agent reports the end of a run without knowing
+// whether the guard has ended the run.
 const maxGuardQueries = 5
 
-// graceSlack is the delay between the end of a run's grace and the guard's SIGKILL.
-// The agent normally kills the run first.
+// graceSlack is the delay between the end of a run's grace period and the guard's SIGKILL. The agent normally kills the
+// run first.
 const graceSlack = time.Second
 
-// setDeadline stores the deadline of the run with the guard and then in the
-// checkpoint. All errors are disk errors.
+// setDeadline stores the deadline of the run with the guard and then in the checkpoint. An error means that the
+// checkpoint can't be written.
 func (w *worker) setDeadline(ctx context.Context, in input) error {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
@@ -67,7 +67,7 @@ func (w *worker) setDeadline(ctx context.Context, in input) error {
 	return nil
 }
 
-// sendDeadline sends the deadline of the next lifecycle to the guard.
+// sendDeadline sends the earlier deadline of next to the guard, or clears the guard's entry if next has no deadline.
 func (w *worker) sendDeadline(ctx context.Context, in input, next *checkpoint.Lifecycle) error {
 	a := w.agent
 	end, _ := next.Deadline()
@@ -80,7 +80,7 @@ func (w *worker) sendDeadline(ctx context.Context, in input, next *checkpoint.Li
 	}
 	in.progress.lifecycle = *next
 	d.Notice, d.NoticeText = a.noticePath(w.run), w.expiryNotice(&in, end)
-	if end.Kill == next.Max.Kill { // the limit is only an estimate until the process has started
+	if end.Kill == next.Max.Kill { // Stop allows an earlier time: Max is only an estimate until the process starts
 		return a.cfg.Guard.Stop(ctx, d)
 	}
 	return a.cfg.Guard.Set(ctx, d)
@@ -170,9 +170,8 @@ func (a *Agent) guardEntry(ctx context.Context, run string) (*guard.Entry, error
 	return nil, nil
 }
 
-// setGraceDeadline makes the guard kill the run at the end of its grace, in case
-// the agent dies before. termed reports whether the guard has already sent SIGTERM:
-// a second SIGTERM makes some programs abort.
+// setGraceDeadline makes the guard kill the run at the end of its grace period, in case the agent dies earlier. termed
+// reports whether the guard has already sent SIGTERM: a second SIGTERM makes some programs abort.
 func (w *worker) setGraceDeadline(ctx context.Context, in input) (termed bool) {
 	a := w.agent
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -218,8 +217,8 @@ func (w *worker) saveLifecycle(l checkpoint.Lifecycle) error {
 	return w.agent.checkpoint.SaveLifecycle(w.run, w.progress.lifecycle)
 }
 
-// recordStart stores when the run's process started. A zero time means now. All
-// errors are disk errors.
+// recordStart stores when the run's process started. A zero time means now. An error means that the checkpoint can't be
+// written.
 func (w *worker) recordStart(at time.Time) error {
 	a, l := w.agent, w.progress.lifecycle
 	if l.StartedMS != 0 {

@@ -13,7 +13,7 @@ import (
 const (
 	deviceCheckTimeout  = 15 * time.Second
 	deviceCheckValidity = 30 * time.Second
-	maxDeviceChecks     = 2 // after so many checks without an answer of the driver, the run starts
+	maxDeviceChecks     = 2 // after this many failed checks, the run starts unchecked
 )
 
 // errDriverSlow reports that the driver didn't answer before deviceCheckTimeout.

@@ -12,7 +12,7 @@ import (
 	"berth/runtime"
 )
 
-// Reasons that the agent reports with phases and ends. Reasons that other packages act on are in model.
+// Reasons that the agent reports with the phase of a run. Reasons that other packages act on are in model.
 const (
 	reasonPulling         = "pulling_image"
 	reasonStarting        = "starting"
@@ -131,7 +131,7 @@ func newEndReport(a *model.Assignment, phase model.Phase, reason, message string
 	return &model.RunReport{Run: a.Run, Epoch: a.Epoch, Phase: phase, Reason: reason, Message: message}
 }
 
-// endReportWithContainer returns the end of a run whose container can't be deleted.
+// endReportWithContainer returns the final report of a run whose container can't be deleted.
 func endReportWithContainer(p *progress) *model.RunReport {
 	end := *p.end
 	end.Message = fmt.Sprintf("%s; its container can't be deleted, which is tried again, and its devices stay held until then: %s",

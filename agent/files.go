@@ -11,7 +11,8 @@ import (
 	"berth/runtime/listing"
 )
 
-// Errors for the users of a file container that must end.
+// Errors for the users of a file container that must end. A file container is a short-lived container through which
+// users copy files from and to the disk of a stopped instance.
 var (
 	errCopyDisplaced = model.Errorf(model.CodeConflict, "the copy was ended, because its instance starts: repeat the copy when the instance is running")
 	errDiskDeleted   = model.Errorf(model.CodeConflict, "the copy was ended, because its disk is being deleted")

@@ -20,16 +20,15 @@ const (
 // Agent.mu.
 type processInfo struct {
 	startedMS  int64            // on the clock of this boot; 0: not started
-	livedMS    int64            // confirmed lifetime
-	unused     model.UnusedTime // part of livedMS
+	livedMS    int64            // time for which the process is known to have run
+	unused     model.UnusedTime // parts of livedMS in which GPUs were idle or broken
 	pid        int              // 0: not running
 	leaseEndMS int64            // as stored with the guard; 0: none
 	startTicks uint64           // from /proc/PID/stat, so that a reused pid isn't mistaken for the process
 }
 
-// sendHeartbeats sends a heartbeat with the lifetimes of all runs at every interval
-// until ctx ends. sendHeartbeats also stores the lifetimes on disk, for runs that
-// end while nobody watches.
+// sendHeartbeats sends a heartbeat with the lifetimes of all runs at every interval until ctx ends. sendHeartbeats also
+// stores the lifetimes on disk, for runs that end while the agent isn't running.
 func (a *Agent) sendHeartbeats(ctx context.Context) {
 	var lastWarning, lastSaved time.Duration
 	for ctx.Err() == nil {
@@ -84,8 +83,8 @@ func (a *Agent) lifetimeAt(w *worker, at int64) int64 {
 	return s.livedMS
 }
 
-// publishProcess copies the state of the run's process to the heartbeat, and takes
-// over the lifetime that the heartbeat has confirmed.
+// publishProcess copies the state of the run's process to w.process, which the heartbeats read. In the other direction,
+// publishProcess copies the lifetime that the heartbeats have measured to the run's lifecycle.
 func (w *worker) publishProcess() {
 	a, l := w.agent, &w.progress.lifecycle
 	a.mu.Lock()
@@ -116,8 +115,8 @@ func (w *worker) publishProcess() {
 	w.process, l.Unused = next, next.unused
 }
 
-// saveLifetimes stores the lifetimes of runs on disk. A failure is only logged: the
-// lifetimes matter only for runs whose end nobody saw.
+// saveLifetimes stores the lifetimes of runs on disk. A failure is only logged: the lifetimes matter only for runs
+// whose exact end is unknown.
 func (a *Agent) saveLifetimes(runs []model.RunLifetime) {
 	if err := a.checkpoint.SaveLifetimes(runs); err != nil {
 		a.warn("the lifetimes of runs can't be stored", err)

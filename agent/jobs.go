@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// job is a long task that runs beside the loop of a worker, so that a stop doesn't
-// wait for it.
+// job is a long task, such as a pull, that runs in its own goroutine, so that the worker's loop can handle a stop
+// meanwhile. (The type has nothing to do with model.KindJob.)
 type job struct {
 	slot     **job // the field of the worker that has the job until its end
 	cancel   context.CancelFunc
@@ -23,7 +23,7 @@ func (w *worker) startJob(ctx context.Context, slot **job, timeout time.Duration
 	w.agent.group.Go(func() error {
 		defer cancel()
 		j.finish = work(ctx)
-		w.doneJobs <- j // has capacity for one job of each kind
+		w.doneJobs <- j // never blocks: the channel has capacity for prepareJob and probeJob
 		return nil
 	})
 }

@@ -16,9 +16,10 @@ const startSlack = 2 * actionTimeout
 
 func (in *input) nowMS() int64 { return in.now.Milliseconds() }
 
-// wantedDeadlines returns the deadlines that the run should have now. The end of a
-// lease only moves later, and an end on the clock of another boot is ignored.
-func (in *input) wantedDeadlines() (lease, longest checkpoint.Deadline) {
+// wantedDeadlines returns the deadlines that the run should have now: the end of its lease (the time that the run may
+// live without contact to the cluster), and the end of its max_duration. The end of a lease only moves later, and an
+// end on the clock of another boot is ignored.
+func (in *input) wantedDeadlines() (lease, maxDuration checkpoint.Deadline) {
 	a, stored := in.assignment, &in.progress.lifecycle
 	if l := a.Lease; l != nil {
 		lease = stored.Lease
@@ -27,16 +28,16 @@ func (in *input) wantedDeadlines() (lease, longest checkpoint.Deadline) {
 		}
 	}
 	if limit := a.Spec.MaxDuration * 1000; limit > 0 {
-		longest.Kill = stored.StartedMS + limit
+		maxDuration.Kill = stored.StartedMS + limit
 		if stored.StartedMS == 0 {
-			latest := in.nowMS() + actionTimeout.Milliseconds() + limit // if the process starts now
-			if longest.Kill = stored.Max.Kill; longest.Kill < latest {
-				longest.Kill = in.nowMS() + startSlack.Milliseconds() + limit
+			latest := in.nowMS() + actionTimeout.Milliseconds() + limit // latest end if Start is called now
+			if maxDuration.Kill = stored.Max.Kill; maxDuration.Kill < latest {
+				maxDuration.Kill = in.nowMS() + startSlack.Milliseconds() + limit
 			}
 		}
-		longest.Term = longest.Kill - a.Spec.MaxDurationGrace().Milliseconds()
+		maxDuration.Term = maxDuration.Kill - a.Spec.MaxDurationGrace().Milliseconds()
 	}
-	return lease, longest
+	return lease, maxDuration
 }
 
 // awaitsLease reports whether the run can't start yet because its lease isn't
@@ -52,9 +53,9 @@ func (in *input) awaitsLease() bool {
 // needsDeadlineUpdate reports whether the guard doesn't have the wanted deadlines.
 func (in *input) needsDeadlineUpdate() bool {
 	l := &in.progress.lifecycle
-	lease, longest := in.wantedDeadlines()
+	lease, maxDuration := in.wantedDeadlines()
 	end, _ := l.Deadline()
-	return lease != l.Lease || longest != l.Max || in.progress.guard.deadlineUnknown && end.Kill != 0
+	return lease != l.Lease || maxDuration != l.Max || in.progress.guard.deadlineUnknown && end.Kill != 0
 }
 
 // needsGuardQuery reports whether the agent must read the guard's entry of the run.
@@ -95,8 +96,8 @@ func (in *input) nextDeadline() time.Duration {
 	return milliseconds(end.Kill)
 }
 
-// killAt returns when a stopping run is killed: at the end of its grace or of its
-// lease, whichever is earlier.
+// killAt returns when a stopping run is killed: at the end of its grace period or at its deadline, whichever is
+// earlier.
 func (in *input) killAt() time.Duration {
 	at := in.progress.stop.graceStart + stopGrace(in.assignment)
 	if end, _ := in.progress.lifecycle.Deadline(); end.Kill != 0 {

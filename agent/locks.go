@@ -8,7 +8,7 @@ import (
 	"berth/runtime"
 )
 
-// locksOf returns the resources of an assignment's container.
+// locksOf returns the names of the locks that an assignment's container needs.
 func locksOf(a *model.Assignment) []string {
 	return lockNames(a.Run, a.Instance, containerspec.DiskID(a.Run, containerspec.VolumeID(a)))
 }

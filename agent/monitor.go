@@ -43,7 +43,7 @@ func (a *Agent) monitorHost(ctx context.Context) {
 			a.reports.Add(model.Report{Ready: &readiness})
 			a.cfg.Log.Info("the readiness of this node changed", "ready", readiness.Ready, "reason", readiness.Reason, "message", readiness.Message)
 		}
-		a.startTest.SetFault(&readiness) // after the report, so that no run returns to this host at once
+		a.startTest.SetFault(&readiness) // after the report, so that a requeued run isn't placed here again
 		wait := reconcileInterval
 		if readiness.Ready {
 			failures = 0
@@ -94,7 +94,7 @@ func (a *Agent) checkHost(ctx context.Context, last *hostReport) model.Readiness
 		return notReadyForRuntime(err)
 	}
 	a.updateContainers(list)
-	if readsDevices { // after the containers are known, whose processes use GPUs
+	if readsDevices { // after updateContainers, so that the processes of runs don't count as foreign
 		if err := a.devices.FindForeignUse(ctx); err != nil {
 			a.warn("the use of the GPUs can't be checked", err)
 		}

@@ -16,8 +16,8 @@ import (
 	"berth/runtime"
 )
 
-// preparer mounts the volume and attaches the network of one run. All methods run
-// beside the loop of the worker and don't use the state of the worker.
+// preparer mounts the volume and attaches the network of one run. The methods may run concurrently with the worker's
+// loop, so they don't use the state of the worker.
 type preparer struct {
 	agent      *Agent
 	run        string
@@ -49,8 +49,8 @@ func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.
 	return p.agent.cfg.Networks.Attach(ctx, runtime.NetworkSpec{ID: p.run, Hostname: p.assignment.Name, Ports: ports})
 }
 
-// attachWithOtherPorts replaces one host port after the other, and finally all,
-// until the network can be attached.
+// attachWithOtherPorts retries after ErrPortTaken, without knowing which port is taken. Each try replaces one host
+// port, and the last try replaces all. The map has the changed host ports by port name.
 func (p *preparer) attachWithOtherPorts(ctx context.Context, host map[string]int, takenErr error) (runtime.Attachment, map[string]int, error) {
 	var tries [][]string
 	for _, port := range p.assignment.Spec.Ports {

@@ -64,7 +64,7 @@ func (a *Agent) noticePath(run string) string {
 	return filepath.Join(a.noticesDir(), filepath.Base(run), containerspec.NoticeName)
 }
 
-// keysText returns the file authorized_keys of a run. The file always has a line break.
+// keysText returns the file authorized_keys of a run. The text always ends with a line break, even without keys.
 func keysText(a *model.Assignment) string { return strings.Join(a.AuthorizedKeys, "\n") + "\n" }
 
 // writeFiles writes the files that a running container can read: its notice and the SSH keys.

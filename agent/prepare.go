@@ -14,13 +14,14 @@ import (
 	"berth/runtime"
 )
 
-// prepareResources starts a job that mounts the volume and attaches the network in
-// parallel. All errors are disk errors.
+// prepareResources starts a job that mounts the volume and attaches the network in parallel. An error means that the
+// checkpoint can't be written.
 func (w *worker) prepareResources(ctx context.Context, in input) error {
 	a, assignment := w.agent, in.assignment
 	a.mu.Lock()
-	w.waitsForLock = true // set before tryLock, so that no unlock is missed
+	w.waitsForLock = true // set before TryLock, so that no unlock is missed
 	a.mu.Unlock()
+	// If a file container (which serves file copies of a stopped instance) holds the volume, end it.
 	if other := a.locks.TryLock(w.run, locksOf(assignment)...); a.files.Close(other, errCopyDisplaced) {
 		w.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // or earlier, when the volume is unlocked
 		return nil

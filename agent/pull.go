@@ -38,7 +38,7 @@ func (w *worker) retryRuntime(in input, err error) {
 // pullImage starts a job that pulls the image from its registry.
 func (w *worker) pullImage(ctx context.Context, in input) {
 	assignment := in.assignment
-	w.progress.reason = "" // the search for the image was reported with the same reason
+	w.progress.reason = "" // otherwise reportDelay skips the report: ensureImage has used the same reason
 	w.reportDelay(in, reasonPulling, "pulling image "+assignment.Spec.Image+" from its registry")
 	w.startJob(ctx, &w.prepareJob, pullTimeout, func(ctx context.Context) func(input) {
 		reference, err := w.agent.images.PullForRun(ctx, assignment)

@@ -49,8 +49,8 @@ func (w *worker) unmountDisk(ctx context.Context, in input) {
 	w.unlockIfUnused()
 }
 
-// reportIdleVolume reports the space that an unmounted volume occupies. The cluster can promise the
-// rest to other runs.
+// reportIdleVolume reports the space that an unmounted volume occupies. The cluster can give the rest of the volume's
+// size to other runs.
 func (a *Agent) reportIdleVolume(ctx context.Context, id string) {
 	if containerspec.IsTemporary(id) {
 		return

@@ -56,8 +56,8 @@ func (a *Agent) isRestored(view *model.AssignmentView) bool {
 	return a.view.isReceived && (view.Cluster != a.view.clusterID || view.At.Incarnation > a.view.at.Incarnation)
 }
 
-// reset clears everything but the checkpoint. Only calls from outside run
-// concurrently.
+// reset clears everything but the checkpoint. The agent's goroutines have ended, but other packages may call exported
+// methods meanwhile.
 func (a *Agent) reset() {
 	a.checkpoint.ReleaseAllDevices()
 	a.locks.Reset()
@@ -75,9 +75,8 @@ func (a *Agent) reset() {
 	a.containers, a.workers, a.orphans = map[string]runtime.State{}, map[string]*worker{}, map[string]model.Orphan{}
 }
 
-// hasDisplacedContainer reports whether the container belongs to a placement before
-// a restore, which the restored cluster doesn't know. The run can't have a second
-// container.
+// hasDisplacedContainer reports whether the container was created before a restore of the cluster, and the restored
+// cluster has placed the same run again. The run can't have a second container.
 func (in *input) hasDisplacedContainer() bool {
 	if in.assignment == nil || in.container == nil {
 		return false
@@ -86,8 +85,8 @@ func (in *input) hasDisplacedContainer() bool {
 	return err == nil && placement.Epoch.Incarnation < in.assignment.Epoch.Incarnation
 }
 
-// stepDisplaced ends the run but leaves its container alone. The container becomes
-// an orphan once the cluster has recorded the end.
+// stepDisplaced ends the run but leaves its container alone. The container becomes an orphan (a container without an
+// assignment) once the cluster has recorded the end.
 func stepDisplaced(in input) action {
 	p, a := &in.progress, in.assignment
 	switch {

@@ -139,8 +139,8 @@ func (r hostRuns) OwnsCgroup(cgroup string) bool {
 	return false
 }
 
-// PlacedOn returns a run that the cluster has placed on the device, and the epoch of the assignments; an empty run:
-// there is none.
+// PlacedOn returns a run that the cluster has placed on the device, or "". at is the log position of the newest
+// assignments that the agent knows.
 func (r hostRuns) PlacedOn(device string) (run string, at gpu.Epoch) {
 	a := r.agent
 	a.mu.Lock()
@@ -153,8 +153,9 @@ func (r hostRuns) PlacedOn(device string) (run string, at gpu.Epoch) {
 	return "", a.view.at
 }
 
-// TakeProgramError returns the assignment of a run that gets an error of its program, or nil if the run has had an error
-// recently, or is being stopped: then the driver reports the end of the program as an error.
+// TakeProgramError returns the assignment of a run if a GPU error that a program has caused should be reported for the
+// run now. The result is nil if such an error was reported recently, or if the run is being stopped: the driver reports
+// the end of a stopped program as an error too.
 func (r hostRuns) TakeProgramError(run string) *model.Assignment {
 	a := r.agent
 	a.mu.Lock()
@@ -168,8 +169,8 @@ func (r hostRuns) TakeProgramError(run string) *model.Assignment {
 	return assignment
 }
 
-// stoppingContainers returns the running containers, and which of them must stop.
-func (a *Agent) stoppingContainers() map[string]bool {
+// runningContainers returns the ids of all running containers; the value is true if the container must stop.
+func (a *Agent) runningContainers() map[string]bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	mustStop := map[string]bool{}

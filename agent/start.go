@@ -19,8 +19,8 @@ import (
 // yet.
 var errDevicesUnknown = errors.New("the devices of this host aren't known yet")
 
-// execute runs one action. The next call of step sees the outcome. The returned
-// error is a disk error, which is fatal to the agent.
+// execute runs one action. The next call of step sees the outcome. An error means that the checkpoint can't be written,
+// which is fatal to the agent.
 func (w *worker) execute(ctx context.Context, next action, in input) error {
 	actionCtx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
@@ -103,8 +103,8 @@ func (w *worker) reserveDevices(in input) error {
 	return nil
 }
 
-// askGoAhead asks the leader whether the run may start, or whether the run of an
-// orphan has ended. The answer is valid for GoAheadWindow after the question.
+// askGoAhead asks the leader whether the run may start, or, for a container without an assignment, whether its run has
+// ended. The answer is valid for GoAheadWindow after the request was sent.
 func (w *worker) askGoAhead(ctx context.Context, in input) {
 	a := w.agent
 	if in.assignment != nil {
@@ -144,7 +144,7 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 		return
 	}
 	w.failures = 0
-	w.progress.guard.deadlineUnknown = true // a deadline of the guard would belong to an earlier container
+	w.progress.guard.deadlineUnknown = true // if the guard has an entry, the entry is for an earlier container
 	w.setContainer(&runtime.Container{
 		ID: w.run, Image: spec.Image, Labels: spec.Labels, State: runtime.StateCreated,
 		Pid: created.Pid, CgroupPath: created.CgroupPath, StopSignal: created.StopSignal, CreatedAt: time.Now(),
@@ -184,8 +184,8 @@ func (w *worker) handleCreateError(in input, err error) {
 	}
 }
 
-// startContainer starts the process of the container. actionCtx limits the call, ctx the
-// wait for the exit. All errors are disk errors.
+// startContainer starts the process of the container. actionCtx limits the call, ctx the wait for the exit. An error
+// means that the checkpoint can't be written.
 func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error {
 	a := w.agent
 	a.cfg.Crash(crashBeforeStart)
@@ -224,8 +224,8 @@ func (w *worker) reportRunning(in input) {
 	}
 }
 
-// adoptContainer takes over a running container. If no start time was saved, the
-// runtime's start time counts, or else now. All errors are disk errors.
+// adoptContainer takes over a running container. If no start time was saved, the runtime's start time counts, or else
+// now. An error means that the checkpoint can't be written.
 func (w *worker) adoptContainer(ctx context.Context, in input) error {
 	w.watchExit(ctx)
 	if in.assignment == nil {

@@ -6,12 +6,12 @@ type Stats struct {
 	Adoptions      uint64 // adopted running containers
 	Ends           uint64 // reported ends of runs
 	Kills          uint64 // SIGKILLs sent to cgroups
-	Reaped         uint64 // removed orphans
-	GoAheads       uint64 // answers of the leader to GoAhead
+	Reaped         uint64 // removed containers without an assignment
+	GoAheads       uint64 // answers of the leader to ClusterClient.GoAhead (may a run start?)
 	Reports        uint64 // batches recorded by the cluster
 	ReportFailures uint64 // failed batches, which were sent again
 	Runs           int    // current number of runs, and of containers whose runs aren't known yet
-	Orphans        int    // containers in quarantine
+	Orphans        int    // containers without an assignment, left running for an operator
 }
 
 // Stats returns the current counters.

@@ -32,18 +32,18 @@ type progress struct {
 	phase            model.Phase              // last reported
 	reason           string                   // reported with phase
 	image            string                   // local reference of the image
-	devicesReserved  bool                     // and their epochs are on disk
+	devicesReserved  bool                     // the reservation is in the checkpoint
 	devicesCheckedAt time.Duration            // latest check of the GPUs before the start
 	resources        *containerspec.Resources // nil: not prepared
 	movedPorts       string                   // message about ports that have new host ports
-	networkAttached  bool                     // or possibly attached by an earlier agent
+	networkAttached  bool                     // also true if an earlier agent may have attached the network
 	mountedDisk      string                   // disk that may be mounted for the run
-	goAheadAskedAt   time.Duration            // when the last question was sent
+	goAheadAskedAt   time.Duration            // when the agent last asked for the permission to start
 	goAhead          *model.GoAheadAnswer
 	lifecycle        checkpoint.Lifecycle
 	guard            guardProgress
 	exitedMS         int64  // end of the process, ms on the boot clock; 0: running or unknown
-	noticeText       string // current content of the notice
+	noticeText       string // current content of the container's notice.json
 	keysText         string // current content of the file authorized_keys
 	exitWatched      bool   // a goroutine waits for the exit
 	stop             stopProgress
@@ -55,7 +55,8 @@ type progress struct {
 	retryAt          time.Duration // end of the back-off
 }
 
-// guardProgress is what the agent knows about the guard's entry of a run.
+// guardProgress is what the agent knows about the guard's entry of a run. The guard is a separate process that kills
+// runs at their deadline.
 type guardProgress struct {
 	isQueried         bool         // since the exit of the process or the start of this agent
 	entry             *guard.Entry // result of the query; nil: none
@@ -179,7 +180,8 @@ func stepWanted(in input) action {
 		return stepRunning(in)
 	case runtime.StateCreated:
 		switch {
-		case in.container.Pid == 0, in.progress.guard.killedBeforeStart: // a crash left the container without a task, so it can't start
+		case in.container.Pid == 0, in.progress.guard.killedBeforeStart:
+			// A crash or the guard has left the container without a task, so the container can't start.
 			return action{do: doDelete, end: endReport(in)}
 		case in.awaitsLease():
 			return stepAwaitLease(in)
@@ -216,7 +218,8 @@ func stepRunning(in input) action {
 	return action{do: doNothing, until: in.nextDeadline()}
 }
 
-// stepAwaitLease handles a run that is ready to start but has no lease.
+// stepAwaitLease handles a run that is ready to start but has no lease: the time, granted by the cluster, that the run
+// may live without contact to the cluster.
 func stepAwaitLease(in input) action {
 	if in.progress.reason != reasonAwaitingLease {
 		return action{do: doAwaitLease}
@@ -249,14 +252,12 @@ func earliest(a, b time.Duration) time.Duration {
 	return a
 }
 
-// gracefulReasons are the reasons for which a run with a decided end still gets
-// SIGTERM and its grace.
+// gracefulReasons are the reasons for which a run with a decided end still gets SIGTERM and its grace period.
 var gracefulReasons = map[string]bool{reasonNotReady: true, model.ReasonLeaseExpired: true, model.ReasonMaxDuration: true}
 
-// stepStop handles a container that must be removed. A run that the cluster still
-// has gets SIGTERM and its grace first. A run that has ended for the cluster, or
-// has failed for any reason but gracefulReasons, is killed at once. An unavailable
-// runtime delays neither the end of the grace nor SIGKILL.
+// stepStop handles a container that must be removed. A run that the cluster considers live gets SIGTERM and its grace
+// period first. A run that has ended for the cluster, or has failed for any reason but gracefulReasons, is killed at
+// once. An unavailable runtime delays neither the end of the grace period nor SIGKILL.
 func stepStop(in input) action {
 	p := &in.progress
 	mayTerm := in.assignment != nil && !in.assignment.Phase.IsTerminal() &&
@@ -312,10 +313,9 @@ func stepCleanUp(in input) action {
 	return action{do: doForget}
 }
 
-// stepOrphan handles a container without an assignment. The container is killed in
-// two cases only: the leader confirms, at or above the epoch of the container's
-// label, that the run has ended; or an operator orders the end of a quarantined
-// container.
+// stepOrphan handles a container without an assignment. The container is killed in two cases only: the leader confirms
+// that the run has ended, and the leader's log position is at least the epoch in the container's labels; or an operator
+// orders the end of a quarantined container. A quarantined container is reported to the cluster and left running.
 func stepOrphan(in input) action {
 	placement, err := containerspec.ParseLabels(in.container)
 	answer := in.progress.goAhead
@@ -356,8 +356,8 @@ func (in *input) mustStop() bool {
 	return a.Desired == model.RunDesiredStopped || a.Phase.IsTerminal() || in.progress.end != nil
 }
 
-// isTerminal reports whether the run gets no new container. A run whose process has
-// started is never started again: without its container, the run has ended unseen.
+// isTerminal reports whether the run gets no new container. A run whose process has started is never started again: if
+// its container is missing, the run has ended without the agent noticing.
 func (in *input) isTerminal() bool {
 	phase := in.phase()
 	return in.mustStop() || phase == model.PhaseRunning || phase == model.PhaseStopping || in.progress.lifecycle.StartedMS != 0
@@ -385,7 +385,7 @@ func (in *input) phase() model.Phase {
 	return in.assignment.Phase
 }
 
-// mayStart reports whether a go-ahead is still valid.
+// mayStart reports whether the run has a go-ahead (the leader's permission to start) that is still valid.
 func (in *input) mayStart() bool {
 	p := &in.progress
 	return p.goAhead != nil && p.goAhead.Start && in.now-p.goAheadAskedAt <= model.GoAheadWindow

@@ -12,9 +12,9 @@ import (
 	"berth/runtime"
 )
 
-// terminate sends the container's stop signal: SIGTERM, or the STOPSIGNAL of an image whose own init runs as
-// PID 1. The grace period starts with the first attempt and is stored on disk, so that neither an
-// unavailable runtime nor a restart of the daemon extends the grace period. All errors are disk errors.
+// terminate sends the container's stop signal: SIGTERM, or the STOPSIGNAL of an image whose own init runs as PID 1. The
+// grace period starts with the first attempt and is stored on disk, so that neither an unavailable runtime nor a
+// restart of the daemon extends the grace period. An error means that the checkpoint can't be written.
 func (w *worker) terminate(ctx context.Context, in input) error {
 	a, p, grace := w.agent, &w.progress, stopGrace(in.assignment)
 	if p.stop.graceStart == 0 {
@@ -45,8 +45,8 @@ func (w *worker) terminate(ctx context.Context, in input) error {
 		p.retryAt = min(p.retryAt, w.killAt())
 		return nil
 	}
-	// ErrNotRunning means that the main process has ended. Other processes may
-	// still live; SIGKILL ends them after the grace.
+	// ErrNotRunning means that the main process has ended. Other processes may still live; SIGKILL ends them after the
+	// grace period.
 	w.termWasSent(in)
 	return nil
 }
@@ -111,8 +111,8 @@ func (w *worker) killContainer(ctx context.Context, in input) {
 	}
 }
 
-// deleteContainer deletes a container without a live process, after the end of its
-// run is on disk. All errors are disk errors.
+// deleteContainer deletes a container without a live process, after the end of its run is on disk. An error means that
+// the checkpoint can't be written.
 func (w *worker) deleteContainer(ctx context.Context, next action, in input) error {
 	a := w.agent
 	if next.end != nil {
@@ -159,8 +159,8 @@ func (w *worker) reportEnd(end *model.RunReport) {
 	w.agent.reports.Add(model.Report{Runs: []model.RunReport{*end}})
 }
 
-// reportStuck reports devices as stuck whose run survives SIGKILL, and ends the run
-// unless its end is already decided. The agent keeps trying to kill the run.
+// reportStuck handles a run whose processes survive SIGKILL: reportStuck reports the devices as stuck, and reports the
+// end of the run unless that was already done. The agent keeps trying to kill the run.
 func (w *worker) reportStuck(in input) {
 	message := fmt.Sprintf("its processes still exist %s after SIGKILL, probably because a device or disk has failed; "+
 		"the devices stay held until the processes are gone or the host is rebooted", killTimeout)
@@ -175,8 +175,8 @@ func (w *worker) reportStuck(in input) {
 	w.reportStuckDevices(releasesOf(w.run, placement.Epoch, placement.Devices), message)
 }
 
-// reportOrphan puts a container into quarantine and leaves it running. All errors
-// are disk errors.
+// reportOrphan quarantines a container without an assignment: the container is reported to the cluster, and keeps
+// running until an operator decides. An error means that the checkpoint can't be written.
 func (w *worker) reportOrphan(reason string) error {
 	w.progress.orphanReason = reason
 	placement, _ := containerspec.ParseLabels(w.container)

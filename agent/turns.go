@@ -8,12 +8,13 @@ import (
 	"berth/agent/retry"
 )
 
-// longestTurn is the time after which a start doesn't delay other starts any more.
+// longestTurn is the time after which a slow start no longer counts against maxStarts.
 const longestTurn = 5 * time.Second
 
-// startTurns lets a few runs start at a time. If a hundred runs started together, the first would be ready as late as
-// the last. The next turn belongs to the user with the fewest turns at present, so that the many runs of one
-// user can't delay the runs of others. The runs of a user start in the order of their arrival.
+// startTurns limits how many runs start at the same time. A turn is the permission of one run to start. If a hundred
+// runs started together, the first would be ready as late as the last. The next turn belongs to the user with the
+// fewest turns at present, so that the many runs of one user can't delay the runs of others. The runs of a user start
+// in the order of their arrival.
 type startTurns struct {
 	maxStarts int // number of runs that may have a turn at a time
 
@@ -21,15 +22,15 @@ type startTurns struct {
 	queue []turn
 }
 
-// turn is the place of a run in the queue.
+// turn is the queue entry of a run that has a turn or waits for a turn.
 type turn struct {
 	worker *worker
 	user   string
 	began  time.Duration // on the boot clock; 0: the run waits
 }
 
-// take reports whether a run of a user may go on with its start. Otherwise the worker is woken when that changes, or
-// asks again at askAgain.
+// take reports whether a run of a user may go on with its start. If not, the worker calls take again when leave wakes
+// the worker, or at the latest at askAgain (on the boot clock).
 func (s *startTurns) take(w *worker, user string, now time.Duration) (ok bool, askAgain time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -49,13 +50,15 @@ func (s *startTurns) take(w *worker, user string, now time.Duration) (ok bool, a
 		}
 	}
 	if !s.isAmongNext(at, free, busy) {
-		return false, earliest(askAgain, now+longestTurn) // the next runs may not have begun yet, and may be slow
+		// Runs ahead in the queue may begin a turn that expires without a wake-up.
+		return false, earliest(askAgain, now+longestTurn)
 	}
 	s.queue[at].began = now
 	return true, 0
 }
 
-// isAmongNext reports whether a waiting run gets one of the free turns. busy has the present turns of each user.
+// isAmongNext reports whether the waiting run s.queue[at] gets one of the free turns. busy has the number of current
+// turns of each user; isAmongNext changes busy.
 func (s *startTurns) isAmongNext(at, free int, busy map[string]int) bool {
 	isNext := make([]bool, len(s.queue))
 	for ; free > 0; free-- {
@@ -97,7 +100,7 @@ func (w *worker) hasTurn(next verb, in *input) (ok bool, askAgain time.Duration)
 	switch next {
 	case doPrepare, doCreate, doStart:
 		return turns.take(w, in.assignment.Owner, in.now)
-	case doCheckDevices, doAskGoAhead, doSetDeadline: // in the middle of a start, or later
+	case doCheckDevices, doAskGoAhead, doSetDeadline: // these actions neither need a turn nor end it
 		return true, 0
 	}
 	if !in.isPreparing {

@@ -58,9 +58,9 @@ func (a *Agent) running() []readings.Running {
 	return list
 }
 
-// reportIdleRuns tells the cluster which runs with an idle timeout have become idle, and which idle runs are
-// used again. A run is in use while one of its GPUs is in use, or while a user is connected to its container. The
-// result has the time since which each unused run is unused. earlier is the previous result.
+// reportIdleRuns tells the cluster which runs with an idle timeout have become idle, and which idle runs are used
+// again. A run is in use while one of its GPUs is in use, or while a user is connected to its container. The result
+// has, for each unused run, the time at which the run was first seen unused. earlier is the previous result.
 func (a *Agent) reportIdleRuns(list []gpu.Reading, earlier map[string]time.Time) map[string]time.Time {
 	isIdleGPU := map[string]bool{}
 	for _, r := range list {
@@ -94,8 +94,9 @@ type gpuUse struct {
 	idle, total int  // number of GPUs
 }
 
-// addLifetime sets a longer lifetime of a process. use says which part of the added time was unused. The
-// first known lifetime counts as used, because this agent may have adopted a container that had run before.
+// addLifetime raises the lifetime of a process to livedMS. Depending on use, the added time counts as broken or idle
+// time of the GPUs. The first known lifetime counts as used, because this agent may have adopted a container that had
+// run before.
 func (s *processInfo) addLifetime(livedMS int64, use gpuUse) {
 	added := livedMS - s.livedMS
 	switch {

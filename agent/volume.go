@@ -19,15 +19,15 @@ import (
 // errNoImageUser reports that the owner of a new volume is unknown.
 var errNoImageUser = errors.New("the image's user can't be read")
 
-// errVolumeLost reports that a volume is missing that the cluster knows on this
-// disk.
+// errVolumeLost reports that a volume is missing, although the cluster has recorded that the volume exists on this
+// host.
 var errVolumeLost = errors.New("its file is missing")
 
 // temporaryDiskMiB is the size of the disk of a run that requests no storage.
 const temporaryDiskMiB = 256
 
-// mountDisk mounts the volume of the run, and creates a new volume first. A run
-// without a volume gets a temporary disk, so that no run writes to the disk of the host.
+// mountDisk mounts the volume of the run, and creates the volume if it is new. A run without a volume gets a temporary
+// disk, so that no run writes to the disk of the host.
 func (p *preparer) mountDisk(ctx context.Context, image string, resources *containerspec.Resources) *failure {
 	id, disk := containerspec.VolumeID(p.assignment), p.diskSpec()
 	name := "volume " + id
@@ -102,8 +102,7 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 	return nil
 }
 
-// makeResultsDir creates the directory of a run's results and gives it to the
-// image's user.
+// makeResultsDir creates the directory for a run's output files ($BERTH_RESULTS), owned by the image's user.
 func makeResultsDir(volume, run string, user runtime.User) (string, error) {
 	root, err := os.OpenRoot(volume)
 	if err != nil {
@@ -120,7 +119,8 @@ func makeResultsDir(volume, run string, user runtime.User) (string, error) {
 	return filepath.Join(volume, dir), root.Lchown(dir, int(user.UID), int(user.GID))
 }
 
-// findShares appends the mounts of the run's shares to mounts. findShares fails if a share can't be used.
+// findShares appends the mounts of the run's shared directories to mounts. findShares fails if a directory can't be
+// used.
 func (p *preparer) findShares(mounts *[]runtime.Mount) *failure {
 	for _, m := range p.assignment.Spec.Shares {
 		share := p.agent.shares.Find(m.Name)

@@ -23,11 +23,11 @@ type worker struct {
 	doneJobs    chan *job
 
 	// Guarded by Agent.mu.
-	ordersChanged     bool                    // since the last call of step
+	ordersChanged     bool                    // runOrders has changed or a lock was released: skip the back-off
 	stateContradicted bool                    // the runtime lists another state than containerState
 	containerState    runtime.State           // empty: no container
 	hasRun            bool                    // the container is or was running
-	waitsForLock      bool                    // of another run
+	waitsForLock      bool                    // another run or task holds a lock that this run needs
 	isStopping        bool                    // the cluster or this agent has decided to stop the run
 	secrets           map[string]model.Secret // kept here because the assignment drops them once the run is running
 	process           processInfo
@@ -40,7 +40,7 @@ type worker struct {
 	failures         int // in a row
 	createFailures   int
 	inspectFailures  int           // in a row
-	wasAdopted       bool          // or started by this agent
+	wasAdopted       bool          // also true if this agent has started the container
 	inspectAt        time.Duration // end of the back-off of Inspect
 	failingSince     time.Duration // first of the current failures before a start; 0: none
 	prepareJob       *job          // pulls the image, or prepares the resources
@@ -139,7 +139,7 @@ func (w *worker) rememberSecrets(a *model.Assignment) {
 	secrets := map[string]model.Secret{}
 	maps.Copy(secrets, a.Secrets)
 	if a.Login != nil {
-		secrets["registry password"] = a.Login.Password // the blank avoids a conflict with a variable
+		secrets["registry password"] = a.Login.Password // the space keeps this key apart from names of variables
 	}
 	w.secrets = secrets
 }

@@ -1,7 +1,8 @@
-// Package api has what the handlers of berth's HTTP API share: the state as a caller may see it (type View), routes,
-// lists, errors and streams. The packages native and images have the handlers of the native API under /berth/v1, the
-// package dialects those of the published APIs of other products, and the package server answers the requests. View decides
-// what a caller may see. The state decides what a caller may change. Only these packages know HTTP status codes.
+// Package api has the code that the handlers of berth's HTTP API share: the state as a caller may see it (type View),
+// routes, lists, errors and streams. The packages native and images have the handlers of the native API under
+// /berth/v1. The package dialects has the handlers of the APIs of other products, and the package server serves HTTP.
+// View decides what a caller may see. The state decides what a caller may change. Only these packages know HTTP status
+// codes.
 package api
 
 import (
@@ -25,10 +26,9 @@ const MaxBody = 1 << 20
 // use.
 type Cluster interface {
 	access.Cluster
-	// Consistent returns the state after the leader has confirmed its leadership, which happens
-	// after the call.
+	// Consistent is a linearizable read: the leader confirms its leadership after the call has begun.
 	Consistent(ctx context.Context) (state.View, error)
-	// Seal encrypts a secret for the log.
+	// Seal encrypts a secret, so that the Raft log can store it.
 	Seal(model.Secret) (model.SealedSecret, error)
 	// Open decrypts a secret that Seal has encrypted.
 	Open(model.SealedSecret) (model.Secret, error)
@@ -71,7 +71,8 @@ type Config struct {
 	// these resources, or "" if the stored message of the run is complete. nameOf returns "" for runs
 	// that the caller may not see. Without DescribeWait, the API shows the stored messages.
 	DescribeWait func(view state.View, run *model.Run, nameOf func(*model.Run) (name, owner string)) string
-	// CanMove reports whether another place could hold an active run. Without CanMove, each run can move.
+	// CanMove reports whether an active run could move to other GPUs, at the latest after other runs have ended.
+	// nil: every run can move.
 	CanMove func(view state.View, run *model.Run) bool
 	// DryRun places up to count copies of a run, one after another, on the nodes whose ids
 	// aren't in excluded. DryRun stops at the first copy that fits nowhere; the last placement
@@ -88,7 +89,7 @@ type Config struct {
 	// Dialects are the published APIs that are served beside the native API.
 	Dialects []*Dialect
 	// Observe is called at the start of each request with the matching route (empty: none), and
-	// with whether the client decides how long the request lasts. The returned function is
+	// with whether the request is long-lived (a stream or a long poll). The returned function is
 	// called with the HTTP status at the end, or with 0 when the handler sent no status.
 	Observe func(route, method string, lasting bool) func(status int)
 }

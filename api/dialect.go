@@ -14,8 +14,8 @@ import (
 	"berth/model"
 )
 
-// Dialect is a published workspace API that a server speaks beside the native API: the
-// same state, with paths, field names, lists and errors of its own.
+// Dialect is the published API of another product, which a server offers beside the native API. A dialect uses the same
+// state, but has its own paths, field names, lists and errors.
 type Dialect struct {
 	Name  string // the OpenAPI document is /openapi/<Name>.json
 	Title string // of the OpenAPI document

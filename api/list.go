@@ -36,8 +36,8 @@ type PageResponse[T any] struct {
 	Body  Page[T]
 }
 
-// Paginate returns one page of rows. The rows must be in the order of their keys. A cursor is
-// valid only for the list with the same name. The page contains the results of show, if there is such a function.
+// Paginate returns one page of rows. The rows must be in the order of their keys. A cursor is valid only for the list
+// with the same name. The optional function show converts each row of the page for the response.
 func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key func(*T) string,
 	show ...func(*T) *T) (*PageResponse[T], error) {
 	after, err := v.openCursor(list, in.Cursor)
@@ -74,10 +74,11 @@ func Filter[T any](rows iter.Seq[*T], fits func(*T) bool) iter.Seq[*T] {
 	}
 }
 
-const cursorTag = 16 // length of the HMAC in a cursor, in bytes
+const cursorMACSize = 16 // length of the HMAC in a cursor, in bytes
 
+// sealCursor returns the cursor for the rows after key: an HMAC, then the key. openCursor verifies the HMAC.
 func (s *Service) sealCursor(list, key string) string {
-	return base64.RawURLEncoding.EncodeToString(append(s.cursorSum(list, key), key...))
+	return base64.RawURLEncoding.EncodeToString(append(s.cursorMAC(list, key), key...))
 }
 
 func (s *Service) openCursor(list, cursor string) (string, error) {
@@ -85,15 +86,15 @@ func (s *Service) openCursor(list, cursor string) (string, error) {
 		return "", nil
 	}
 	raw, err := base64.RawURLEncoding.DecodeString(cursor)
-	if err != nil || len(raw) < cursorTag || !hmac.Equal(raw[:cursorTag], s.cursorSum(list, string(raw[cursorTag:]))) {
+	if err != nil || len(raw) < cursorMACSize || !hmac.Equal(raw[:cursorMACSize], s.cursorMAC(list, string(raw[cursorMACSize:]))) {
 		return "", model.Errorf(model.CodeMalformed,
 			"the cursor isn't valid for this list: it is of another list or server, or this server has restarted since: list again without a cursor")
 	}
-	return string(raw[cursorTag:]), nil
+	return string(raw[cursorMACSize:]), nil
 }
 
-func (s *Service) cursorSum(list, key string) []byte {
+func (s *Service) cursorMAC(list, key string) []byte {
 	h := hmac.New(sha256.New, s.cursorKey)
 	_, _ = h.Write([]byte(list + "\x00" + key))
-	return h.Sum(nil)[:cursorTag]
+	return h.Sum(nil)[:cursorMACSize]
 }

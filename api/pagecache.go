@@ -30,23 +30,23 @@ type pageKey struct {
 	caller       access.Principal
 }
 
-func (p *pageCache) get(at uint64, id pageKey) any {
+func (p *pageCache) get(index uint64, id pageKey) any {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.index != at {
+	if p.index != index {
 		return nil
 	}
 	return p.pages[id]
 }
 
-func (p *pageCache) put(at uint64, id pageKey, answer any, size int) {
+func (p *pageCache) put(index uint64, id pageKey, answer any, size int) {
 	if size > pageCacheBytes {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.index != at || p.size+size > pageCacheBytes {
-		p.index, p.pages, p.size = at, map[pageKey]any{}, 0
+	if p.index != index || p.size+size > pageCacheBytes {
+		p.index, p.pages, p.size = index, map[pageKey]any{}, 0
 	}
 	p.pages[id] = answer
 	p.size += size

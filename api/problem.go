@@ -71,7 +71,7 @@ func ProblemOf(err error) *Problem {
 	return NewProblem(statusOf(e.Code), e.Code, e.Message, e.Fields)
 }
 
-// NewProblem returns a problem with a status that no code has by itself.
+// NewProblem returns a problem with an explicit HTTP status, which may differ from statusOf(code).
 func NewProblem(status int, code model.Code, detail string, fields map[string]string) *Problem {
 	return &Problem{Type: "about:blank", Title: http.StatusText(status), Status: status, Detail: detail, Code: code, Fields: fields}
 }

@@ -70,13 +70,14 @@ func AddObject[I, T any](r *Router, pattern, id, summary string, handle func(con
 	}, options...)
 }
 
-// AddRoute registers an operation. The pattern has the method and the path below the router's base path, such as
-// "GET /nodes/{id}". O is the response as huma defines it; nil stands for no content. A path that ends in a slash is
+// AddRoute registers an operation. The pattern has the method and the path below the router's base path, such as "GET
+// /nodes/{id}". O is huma's output struct; a nil *O means a response without content. A path that ends in a slash is
 // also served without the slash.
 func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(context.Context, *View, *I) (*O, error),
 	options ...func(*huma.Operation)) {
 	op := r.newOperation(pattern, id, summary, options)
-	if op.RequestBody != nil { // huma describes all other bodies itself
+	// Only TakeStream sets RequestBody this early. huma describes all other bodies in huma.Register.
+	if op.RequestBody != nil {
 		r.service.streamedBodies[op.Method+" "+op.Path] = true
 	}
 	if path, ok := strings.CutSuffix(op.Path, "/"); ok {

@@ -22,7 +22,7 @@ type Service struct {
 	// Shutdown ends when a server shuts down, and with it all long polls and streams.
 	Shutdown      context.Context
 	StartShutdown context.CancelFunc
-	Streams       sync.WaitGroup // websockets, which http.Server.Shutdown doesn't know
+	Streams       sync.WaitGroup // websockets, for which http.Server.Shutdown doesn't wait
 
 	pageCache      pageCache
 	cursorKey      []byte
@@ -76,8 +76,8 @@ func (s *Service) view(ctx context.Context, options ReadOptions) (*View, error) 
 	return v, nil
 }
 
-// Propose changes the state in the caller's name. A refusal by the state is a *model.Error. Otherwise the view contains
-// the result.
+// Propose applies a command through Raft in the caller's name, and then refreshes the view, so that the view contains
+// the change. If the state refuses the command, the error is a *model.Error.
 func (v *View) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
 	by := v.Caller.StateCaller()
 	by.RequestID, by.IdempotencyKey = NewID(), RequestOf(ctx).IdempotencyKey
@@ -111,7 +111,7 @@ func mayRead(v state.View, caller access.Principal, objectID string) bool {
 	if inst := v.Instance(objectID); inst != nil {
 		return v.CheckOwner(caller.StateCaller(), inst) == nil
 	}
-	volume := v.Volume(objectID) // exists longer than its instance
+	volume := v.Volume(objectID) // a volume can outlive its instance
 	return volume == nil || v.CheckOwner(caller.StateCaller(), volume) == nil
 }
 

@@ -39,7 +39,7 @@ func (raw *RawConnection) Resolve(ctx huma.Context) []error {
 // HTTP returns the connection for a handler of net/http.
 func (raw *RawConnection) HTTP() (http.ResponseWriter, *http.Request) { return raw.w, raw.r }
 
-// Answered tells huma that the handler has written the response.
+// Answered returns an empty response for huma, after the handler has written the real response itself.
 func Answered() *huma.StreamResponse {
 	return &huma.StreamResponse{Body: func(huma.Context) {}}
 }

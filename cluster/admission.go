@@ -86,7 +86,7 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 	}
 	level := slog.LevelInfo
 	if in.Role == trust.Server {
-		level = slog.LevelWarn // a stranger could read all secrets
+		level = slog.LevelWarn // a server can read all secrets, so operators must see an unexpected join
 	}
 	c.log.Log(ctx, level, "a host has joined the cluster", "name", in.Name, "role", in.Role, "from", admit.From, "token", in.Token)
 	return c.newJoinAnswer(view, in.Role, chain), nil
@@ -129,7 +129,7 @@ func (c *Cluster) issueCertificate(nodeID string, key crypto.PublicKey) (certifi
 	return certificateAnswer{chain}, err
 }
 
-// Invite creates a join token and opens the port of this server. The port stays closed if the
+// Invite creates a join token and opens this server's TLS port for other hosts. The port stays closed if the
 // caller may not create tokens.
 func (c *Cluster) Invite(ctx context.Context, caller state.Caller, in model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
 	var none model.IssuedJoinToken
@@ -174,8 +174,8 @@ func (c *Cluster) openForKnownNodes(ctx context.Context) error {
 	return nil
 }
 
-// registrationPause is the pause before a failed registration is repeated. A refused registration is an entry of
-// the log too.
+// registrationPause is the pause before a failed registration is repeated. The pause is long because each refused
+// registration also adds an entry to the Raft log.
 const registrationPause = time.Second
 
 // registerServer writes this server's address and key to the state if they have changed.
@@ -211,9 +211,10 @@ func (c *Cluster) registerWhenReady() {
 	}
 }
 
-// handleRejoin gives a node the files that it has lost. The certificate of the node may have expired, but the node
-// must still be a member. A server must not take part in the cluster while it asks: the read proves that the other
-// servers have a majority, and so all acknowledged entries.
+// handleRejoin answers berthd rejoin: a node that has lost files gets a new certificate, the addresses of the servers
+// and, if the node is a server, secret.key. The certificate of the node may have expired, but the node must still be a
+// member. A rejoining server must be stopped. Then the successful call of Consistent proves that the other servers have
+// a majority on their own, and therefore have all acknowledged entries.
 func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer, error) {
 	certificate, _ := link.JoiningHost(ctx)
 	peer, err := trust.VerifyCertificate(certificate, c.network.authority.Certificate(), c.cfg.Now())

@@ -33,7 +33,7 @@ const (
 type autopilotLoop struct {
 	c           *Cluster
 	startedAt   time.Time
-	loggedIndex uint64 // of the last logged difference without a majority
+	loggedIndex uint64 // log index of the last logged digest mismatch in which no digest had a majority
 
 	mu     sync.Mutex
 	health map[string]*serverHealth // by node id
@@ -152,8 +152,8 @@ func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 	return all
 }
 
-// step makes the next change to the servers: another leader if this server's clock is wrong,
-// a change of Raft's configuration, or a newer version of the state.
+// step makes at most one change: it transfers leadership if this server's clock is wrong, or changes Raft's
+// configuration, or raises the version of the state.
 func (a *autopilotLoop) step(ctx context.Context) error {
 	all := a.servers()
 	if better, found := autopilot.FindBetterLeader(all); found {
@@ -228,7 +228,7 @@ func (c *Cluster) report() serverReport {
 	return r
 }
 
-// Members returns the leader's view of the servers.
+// Members returns the servers of the cluster with their health, as the leader knows them.
 func (c *Cluster) Members(ctx context.Context) ([]model.Server, error) {
 	if r := c.leader.route(); r.client != nil {
 		var out []model.Server
@@ -309,7 +309,7 @@ type serverHealth struct {
 	clockOffset  time.Duration // to the leader's clock
 	lastContact  time.Time
 	healthySince time.Time // zero: the server isn't healthy
-	divergedAt   uint64    // see autopilot.Server; 0 after each report
+	divergedAt   uint64    // see autopilot.Server.DivergedAt; each report resets the field to 0
 }
 
 // update records a new report of the server. lastIndex and term are the leader's.

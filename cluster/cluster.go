@@ -162,7 +162,7 @@ func (c *Cluster) startRaft() error {
 		if err := c.stores.MarkOwner(string(c.raftID)); err != nil {
 			return err
 		}
-		if err := c.markInQuorum(); err != nil { // not before MarkOwner: checkUsable would miss the log
+		if err := c.markInQuorum(); err != nil { // after MarkOwner: else, after a crash, checkUsable reports a lost log
 			return err
 		}
 	}
@@ -172,7 +172,7 @@ func (c *Cluster) startRaft() error {
 				return err
 			}
 		}
-		latest, err := raft.NewLogCache(maxBatch, c.stores) // followers need the entries of the latest write
+		latest, err := raft.NewLogCache(maxBatch, c.stores) // caches the newest entries, which replication reads next
 		if err == nil {
 			c.raft, err = raft.NewRaft(conf, c.fsm, latest, c.stores, c.stores.Snapshots(), c.transport)
 		}
@@ -246,16 +246,15 @@ func (c *Cluster) transferLeadership() {
 // fatalWait is how long a server with a fatal error waits for the leader's work to end.
 const fatalWait = time.Second
 
-// waitUnlessFatal waits for work with requests to Raft. After a fatal error Raft may never
-// answer: its main goroutine may have ended, or Raft leads on without a readable log.
+// waitUnlessFatal waits until done is closed, but after a fatal error only for fatalWait. The awaited work calls Raft,
+// and Raft may then never answer: its main goroutine may have ended, or Raft stays the leader without a readable log.
 func (c *Cluster) waitUnlessFatal(done <-chan struct{}) {
 	if !waitFor(c.fatal, done, nil) {
 		waitFor(context.Background(), done, time.After(fatalWait))
 	}
 }
 
-// Close ends Raft and closes the files, as Run does at its end. All acknowledged writes are on
-// disk before.
+// Close ends Raft and closes the files, as Run does at its end. All acknowledged writes are already on disk.
 func (c *Cluster) Close() error { return c.shutdown() }
 
 func (c *Cluster) closeAll() error {

@@ -10,8 +10,8 @@ import (
 // commitIndexPause is the time between two attempts to send the commit index.
 const commitIndexPause = 2 * time.Millisecond
 
-// quietTime is the time without a new command after which followers learn of the last commit. With
-// the entry of a new command, Raft sends the commit index itself.
+// quietTime is the wait before the leader sends the commit index in a message of its own. If a new command is pending
+// after the wait, no such message is needed: Raft sends the commit index with the new entry.
 const quietTime = time.Millisecond
 
 // announceCommits tells all followers at once which entries are committed, while this server leads. So nodes
@@ -43,7 +43,7 @@ func (c *Cluster) announceCommitsTo(node string) {
 		if c.pending.Load() > 0 {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timers.Heartbeat/4) // later, Raft itself has told the follower
+		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timers.Heartbeat/4) // by then Raft sends the index itself
 		c.sendCommitIndex(ctx, node)
 		cancel()
 		announced = index

@@ -46,10 +46,10 @@ type Config struct {
 	// Advertise is the address of this server for all hosts. Empty: the address of this host on
 	// its default route. The default port is the port of Listen.
 	Advertise string
-	// WebCertificate opens the port at once and lets programs use HTTP over TLS there, see
-	// Cluster.WebListener. It returns the certificate for such a program; nil: the node's own.
+	// WebCertificate opens the port at once and lets API clients and browsers use HTTPS there, see
+	// Cluster.WebListener. It returns the certificate for such a client; nil: the node's certificate.
 	WebCertificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
-	// MaxConnections limits the connections of such programs with valid credentials; 0: no limit.
+	// MaxConnections limits the connections of HTTPS clients with valid credentials; 0: no limit.
 	MaxConnections int
 	Version        string // of this binary, shown to people
 

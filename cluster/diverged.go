@@ -12,8 +12,8 @@ import (
 	"berth/model"
 )
 
-// compareStates compares the digests of all servers, and stops each server with another state
-// than the majority. Servers with different binaries are left out: the same state may have
+// compareStates compares the digests (checksums of the whole state) of all servers, and stops each server whose state
+// differs from the state of the majority. Servers with different binaries are left out: the same state may have
 // different bytes there.
 func (a *autopilotLoop) compareStates(ctx context.Context) {
 	self := a.c.cfg.NodeID
@@ -60,7 +60,8 @@ func stopOther(ctx context.Context, client *http.Client, majority digest.Digest)
 	return link.Call(ctx, client, pathDiverged, majority, &struct{}{})
 }
 
-// markDiverged keeps for Members why a server no longer answers, until the server reports again.
+// markDiverged records that a server was stopped because of its state at an index. Cluster.Members shows this reason
+// until the server reports again.
 func (a *autopilotLoop) markDiverged(id string, index uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

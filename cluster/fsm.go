@@ -74,9 +74,9 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 // Apply is required by raft.FSM; Raft calls ApplyBatch.
 func (f *fsm) Apply(entry *raft.Log) any { return f.ApplyBatch([]*raft.Log{entry})[0] }
 
-// apply applies the first entries, at least one unless it returns an error. It stops after an
-// entry with a digest, so that all servers compute digests after the same entries, whatever the
-// batches of Raft.
+// apply applies the first entries, at least one unless it returns an error. It stops after an entry at which a digest
+// (a checksum of the whole state) is due. So all servers compute digests after the same entries, even if Raft forms
+// different batches on each server.
 func (f *fsm) apply(entries []state.Entry) ([]state.Result, error) {
 	if err := f.fatal.Get(); err != nil {
 		return nil, err

@@ -30,11 +30,11 @@ type JoinConfig struct {
 type JoinResult struct {
 	Cluster string // name
 	Role    string // of this host
-	MovedTo string // folder with the files of this host's own cluster; empty: there were none
+	MovedTo string // folder to which this host's old cluster files were moved; empty: there were none
 }
 
-// joiningFolder has the id and the key with which a host with its own cluster joins another cluster,
-// until the host has joined.
+// joiningFolder stores the new node id and the new key of a host until the join is complete. Only a host that already
+// has a cluster of its own uses the folder: berthd creates such a cluster at its first start.
 const joiningFolder = "joining"
 
 // Join makes this host a member of a cluster. A host with its own cluster gets a new id and a new key:
@@ -54,7 +54,7 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	if err := link.Call(ctx, link.JoinClient(j.Server, token.Authority, identity), pathJoin, request, &answer); err != nil {
 		return JoinResult{}, fmt.Errorf("join the cluster at %s: %w", j.Server, err)
 	}
-	wasMember := trust.AuthorityHash(identity.Authority()) == token.Authority // then the old log is gone, or it would have been refused
+	wasMember := trust.AuthorityHash(identity.Authority()) == token.Authority // a former member has lost its old log
 	files, err := j.newMemberFiles(identity, &answer, wasMember)
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("join the cluster at %s: %w", j.Server, err)
@@ -97,8 +97,8 @@ func (j *JoinConfig) newMemberFiles(old *trust.Identity, answer *joinAnswer, was
 	return &memberFiles{dir: j.Dir, identity: identity, keys: answer.Keys, membership: m}, err
 }
 
-// writeSteps returns the steps that write the files. The membership is last: with the membership, berthd starts as
-// a member.
+// writeSteps returns the steps that write the files. cluster.json is written last, because berthd starts as a member as
+// soon as that file is written.
 func (f *memberFiles) writeSteps() []func() error {
 	return []func() error{
 		func() error {

@@ -180,8 +180,8 @@ func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) erro
 	}
 }
 
-// recordHeartbeat takes a heartbeat on the leader. While the leader's disk hangs, another server may lead, so
-// the node must ask there too.
+// recordHeartbeat takes a heartbeat on the leader. While this server's disk hangs, another server may have become the
+// leader. Then recordHeartbeat also returns an error, so that the node sends the heartbeat to another server.
 func (c *Cluster) recordHeartbeat(heartbeat model.Heartbeat) error {
 	if c.raft.State() != raft.Leader {
 		return errNoHeartbeat()

@@ -47,7 +47,7 @@ func (c *Cluster) voterContact() (v voterContact) {
 	for _, voter := range votersOf(configuration) {
 		v.voters++
 		switch id := NodeOf(voter); {
-		case latest[id].ID != voter: // the node has lost the log with this vote, and gets another vote soon
+		case latest[id].ID != voter: // old Raft id of a node that lost its log; its new id gets a vote soon
 		case id == c.cfg.NodeID, c.network.mesh.client(id) != nil:
 			v.reached++
 		default:
@@ -79,10 +79,10 @@ func nameOf(view state.View, node string) string {
 	return node
 }
 
-// replaceEndedLeader starts an election if the process of the leader has ended, that is, if a server
-// refuses connections and was the leader. Raft's followers check only at random times whether they
-// have contact to the leader: they notice a lost leader after one to three heartbeat timeouts.
-// replaceEndedLeader lets this server check after one heartbeat timeout.
+// replaceEndedLeader starts an election if the process of the leader has ended. The mesh calls replaceEndedLeader for
+// each server that refuses a TCP connection; nothing happens unless that server is the leader. Raft's followers check
+// only at random times whether they have contact to the leader: they notice a lost leader after one to three heartbeat
+// timeouts. replaceEndedLeader lets this server check after one heartbeat timeout.
 func (c *Cluster) replaceEndedLeader(node string) {
 	followers := c.configuredServers()
 	delete(followers, node)
@@ -100,7 +100,8 @@ func (c *Cluster) replaceEndedLeader(node string) {
 	if !isExpectedToLead() || time.Since(c.raft.LastContact()) < silence {
 		return
 	}
-	// A follower checks its contact to the leader when the heartbeat timeout becomes shorter.
+	// Raft has no call that starts this check. But a follower checks its contact to the leader at once when its
+	// heartbeat timeout is reduced, so the timeout is reduced by 1 ns and then restored.
 	conf := c.raft.ReloadableConfig()
 	shorter := conf
 	shorter.HeartbeatTimeout--

@@ -20,7 +20,7 @@ type lifecycle struct {
 	setReady func()
 	stop     func() // closes stopping
 
-	ctx    context.Context // of tasks and connections; canceled once Raft has stopped
+	ctx    context.Context // for tasks and connections; canceled once Raft has stopped
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup // end with ctx
 
@@ -82,7 +82,7 @@ func (f *fatalError) Set(err error) { f.set(err) }
 // Get returns nil while the daemon may go on.
 func (f *fatalError) Get() error { return context.Cause(f) }
 
-// notifier wakes all goroutines at a change.
+// notifier wakes all goroutines that wait for a value to change.
 type notifier struct {
 	mu      sync.Mutex
 	changed chan struct{} // nil: nobody waits

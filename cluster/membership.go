@@ -31,8 +31,8 @@ const (
 	nodeIDFile     = "node-id"
 )
 
-// Membership is what a host knows of its cluster before it has a connection. A host without
-// other hosts has no file, or a file without Joined.
+// Membership is the content of cluster.json: what a host knows of its cluster before it has a connection. A host
+// without other hosts has no file, or a file without Joined.
 type Membership struct {
 	Role    string                  `json:"role"`
 	Joined  bool                    `json:"joined,omitempty"`  // the host has joined a cluster, so it never creates a cluster
@@ -45,8 +45,9 @@ type Membership struct {
 	// vote under its id in Raft again: the vote could elect a leader without a committed entry.
 	InQuorum bool   `json:"counted,omitempty"`
 	Diverged string `json:"sealed,omitempty"` // why this server must never start again; empty: no reason
-	// RaftGroup is the group that this host has created or joined. After a recovery, the state of a server has the next
-	// group; a worker saves the next group here.
+	// RaftGroup identifies the servers that share one Raft log, at the time when this host created or joined the
+	// cluster. berthd recover begins a new group: a worker saves the new group here, and the recovered server has the
+	// new group in its state.
 	RaftGroup model.RaftGroup `json:"raft_group,omitzero"`
 	Successor successor       `json:"successor,omitzero"` // if a recovery has replaced the group, this server must never start again
 }
@@ -111,7 +112,7 @@ func (s *savedMembership) get() Membership {
 }
 
 // update changes the membership, and writes the file if the membership differs afterwards. change must not modify the
-// elements of slices. After an error the change holds, and the next update writes the file.
+// elements of slices. After an error the change stays in memory, and the next update writes the file.
 func (s *savedMembership) update(change func(*Membership)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -148,8 +149,8 @@ func (s *savedMembership) withAdvice(err error) error {
 		err, membershipFile, s.dir)
 }
 
-// checkUsable returns an error for a server with a diverged state, and for a server in the
-// quorum without its log.
+// checkUsable returns an error for a server with a diverged state, and for a server that has Membership.InQuorum set
+// and has lost its log.
 func (s *savedMembership) checkUsable() error {
 	m, raftDir := s.get(), filepath.Join(s.dir, raftFolder)
 	if m.Diverged != "" {

@@ -112,8 +112,8 @@ func (m *mesh) dialError(node string) error {
 	return err
 }
 
-// renewalInterval is the time between checks whether a certificate is due. A timer until that moment wouldn't
-// notice that the clock was set or that the host was suspended.
+// renewalInterval is the time between checks whether a certificate must be renewed. A single timer for the time of the
+// renewal wouldn't notice that the clock was set or that the host was suspended.
 const renewalInterval = 30 * time.Second
 
 // renewIdentity renews each certificate of this host after half of its validity, until ctx ends.

@@ -62,7 +62,8 @@ func (n *network) open() error {
 	return nil
 }
 
-// openPort opens the port, now and after each restart.
+// openPort opens the TLS port for other hosts. It saves the address in cluster.json, so that the port also opens after
+// each restart.
 func (n *network) openPort() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -205,7 +206,7 @@ func (c *Cluster) Address() string {
 	return c.network.address
 }
 
-// WebListener returns the connections of programs with HTTP over TLS, see
+// WebListener returns the connections of HTTPS clients (API clients and browsers), see
 // Config.WebCertificate; nil: disabled.
 func (c *Cluster) WebListener() net.Listener {
 	port := c.network.openedPort()

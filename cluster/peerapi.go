@@ -37,7 +37,7 @@ func (c *Cluster) Node(id string) (model.NodeService, error) {
 	return nil, model.Errorf(model.CodeUnavailable, "node %s isn't connected: is berthd running there?", node.Name)
 }
 
-// AgentServer returns the cluster's side for the agent of a node in this process.
+// AgentServer returns a new nodeapi.Server, which answers the requests of a node's agent from this server's state.
 func (c *Cluster) AgentServer(node string) *nodeapi.Server { return nodeapi.New(c, node, c.log) }
 
 // peerSession is the part of link.Session for peerHandler.
@@ -48,8 +48,8 @@ type peerSession interface {
 }
 
 // peerHandler returns the handler for the other node of a session. A node whose certificate
-// has expired may only ask for the next certificate. Workers get the API for agents and for
-// people; servers also get the requests between servers.
+// has expired may only ask for the next certificate. Workers may use the API for agents and may forward API requests of
+// users. Servers may also use the paths of handleServers.
 func (c *Cluster) peerHandler(s peerSession) http.Handler {
 	mux, peer := http.NewServeMux(), s.Peer()
 	mux.Handle(pathCertificate, http.MaxBytesHandler(link.Handle(func(context.Context, struct{}) (certificateAnswer, error) {
@@ -109,8 +109,8 @@ func (c *Cluster) serveLocalAgent(w http.ResponseWriter, r *http.Request) {
 	link.ServeAgent(agent).ServeHTTP(w, r)
 }
 
-// maxLeaderSilence is how long a server without contact to a leader still serves agents. Later
-// its state is too old, and workers must ask the next server.
+// maxLeaderSilence is how long a server without contact to a leader still serves agents. After that time the server's
+// state is too old, and workers must ask the next server.
 const maxLeaderSilence = 3 * time.Second
 
 // untilLeaderLost returns a context that ends after maxLeaderSilence without contact to a

@@ -28,7 +28,7 @@ type proposer struct {
 	fsm     *fsm
 	prepare Prepare
 	queue   chan *proposal // received by serve while this server leads
-	pending atomic.Int64   // number of commands from serve without an outcome
+	pending atomic.Int64   // commands that serve has taken from queue and that have no outcome yet
 }
 
 // proposal is a command on its way through this server's log.
@@ -105,8 +105,8 @@ func (p *proposer) attempt(ctx context.Context, cmd state.Command, caller state.
 }
 
 // ProposeAsync is Propose for the leader's own work. It returns when the position of the
-// command in the log is fixed: commands that are proposed later come later. applied waits
-// for the outcome. If this server no longer leads, applied proposes the command again.
+// command in the log is fixed: commands that are proposed later come later. The returned function waits for the
+// outcome. If this server no longer leads, that function proposes the command again.
 func (p *proposer) ProposeAsync(ctx context.Context, cmd state.Command, caller state.Caller) (applied func() error, err error) {
 	retry := func() error {
 		_, err := p.Propose(ctx, cmd, caller)

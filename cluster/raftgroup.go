@@ -19,7 +19,8 @@ import (
 	"berth/state"
 )
 
-// successor is a Raft group that has replaced the group of this server after a recovery.
+// successor is a Raft group that has replaced the group of this server. A Raft group is the set of servers that share
+// one Raft log; a new cluster and each berthd recover begin a new group.
 type successor struct {
 	Group  model.RaftGroup `json:"group"`
 	Reason string          `json:"reason,omitempty"` // why this server must never start again, and what to do; berth doctor shows it
@@ -90,7 +91,7 @@ func (c *Cluster) openRaftGroup() error {
 		if h.index == 0 && !m.Joined {
 			c.raftGroup = model.RaftGroup{ID: rand.Text()}
 			m.RaftGroup = c.raftGroup
-		} else if !m.Successor.Group.HasReplaced(c.raftGroup) { // a server that has stopped for good may start after its own recovery
+		} else if !m.Successor.Group.HasReplaced(c.raftGroup) { // berthd recover on this server lifts the ban on starting
 			m.Successor = successor{}
 		}
 	})
@@ -145,7 +146,7 @@ func (c *Cluster) checkRaftGroup(peer trust.Peer, group model.RaftGroup) error {
 	case group.HasReplaced(c.raftGroup):
 		return c.stopReplaced(peer, group)
 	case peer.Role == trust.Worker:
-		return nil // the worker comes from before a recovery or a restore, and its next certificate has the group of this server
+		return nil // the worker's certificate predates a recovery or restore; its next one names this server's group
 	case c.raftGroup.HasReplaced(group):
 		return c.refusals.add(peer.Node, model.Errorf(model.CodeDenied, "%s has data from before the latest berthd recover, so it can't take part: %s",
 			nameOf(c.View(), peer.Node), rejoinAdvice(nameOf(c.View(), peer.Node), c.Address())))

@@ -16,7 +16,7 @@ import (
 // currentTimeout is how long Current waits for a known leader.
 const currentTimeout = time.Second
 
-// reader returns views as new as the leader's view.
+// reader returns views (immutable snapshots of the replicated state) that are as new as the leader's state.
 type reader struct {
 	*lifecycle
 	leader   *leaderClient
@@ -42,7 +42,7 @@ func newReader(c *Cluster) *reader {
 
 // Current returns a view at least as new as the leader's view at the time of the call, so a
 // client sees its writes through any server. The leader doesn't have to prove its leadership.
-// If no leader answers within a second, Current returns View.
+// If no leader answers within a second, Current returns this server's view, which may be older.
 func (r *reader) Current(ctx context.Context) state.View {
 	r.waitForReplay(ctx)
 	route := r.leader.route()
@@ -139,11 +139,10 @@ func (r *reader) waitVerified(ctx context.Context, changed <-chan struct{}, time
 	}
 }
 
-// serve proves this server's leadership during a term, once for all waiting readers. The state
-// of a verified leader is current: a leader has applied everything before acknowledging it, and
-// the barrier at the beginning of the term comes after all entries acknowledged by earlier
-// leaders. If Raft has entered a later term by then, the barrier of the new term may not be
-// applied yet, so the readers must ask again.
+// serve answers the requests of waitVerified during a term. One proof of leadership serves all waiting readers. The
+// state of a verified leader is current: a leader has applied everything before acknowledging it, and the barrier at
+// the beginning of the term comes after all entries acknowledged by earlier leaders. If Raft has entered a later term
+// by then, the barrier of the new term may not be applied yet, so the readers must ask again.
 func (r *reader) serve(ctx context.Context, term uint64) {
 	for {
 		var waiting []chan<- error

@@ -96,9 +96,10 @@ func (r *Recovery) load() error {
 // nothing and needs no recovery.
 func (r *Recovery) IsOnlyVoter() bool { return slices.Equal(r.Voters, []raft.ServerID{r.RaftID}) }
 
-// Recover makes this server the only server of the cluster, keeps its state, raises the
-// incarnation, and begins a new Raft group, so that the other servers can't go on with their old
-// data. One snapshot holds all of that, so Recover succeeds completely or changes nothing.
+// Recover makes this server the only server of the cluster, keeps its state, raises the incarnation (the counter of
+// restores and recoveries), and begins a new Raft group. Servers of different groups refuse each other, so the other
+// servers can't go on with their old data. One snapshot holds all of that, so Recover succeeds completely or changes
+// nothing.
 func (r *Recovery) Recover(now time.Time) error {
 	if r.IsOnlyVoter() {
 		return errors.New("this server is the only voter of its cluster already: there is nothing to recover")

@@ -35,7 +35,7 @@ func Rejoin(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	if err != nil {
 		return JoinResult{}, err
 	}
-	files, err := j.newMemberFiles(identity, &answer, true)
+	files, err := j.newMemberFiles(identity, &answer, true /* wasMember */)
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("rejoin the cluster: %w", err)
 	}
@@ -69,8 +69,8 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 	return issueIdentity(ring.Authority(), nil, trust.Peer{Node: node, Role: trust.Server}, time.Now())
 }
 
-// askToRejoin asks one server after another. If no server agrees, the error is the refusal of a server rather than a
-// failed connection.
+// askToRejoin asks one server after another. If all attempts fail, askToRejoin prefers to return the refusal of a
+// server, which tells more than a failed connection.
 func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) (answer joinAnswer, err error) {
 	servers := []nodeapi.ServerAddress{{Address: j.Server}}
 	if j.Server == "" {
@@ -134,8 +134,8 @@ func NewOldFilesDir(dir, command string) (string, error) {
 	return os.MkdirTemp(dir, OldFilesPrefix+command+time.Now().UTC().Format("-20060102T150405Z-"))
 }
 
-// moveAway moves a file or a folder of a data directory to oldDir. A folder on a disk of its own can't move: its
-// content moves to a new folder on that disk.
+// moveAway moves a file or a folder of a data directory to oldDir. A folder that is a mount point can't be renamed
+// (EBUSY): then its content moves to a new folder inside the mount point.
 func moveAway(dir, name, oldDir string) error {
 	path := filepath.Join(dir, name)
 	switch err := os.Rename(path, filepath.Join(oldDir, name)); {

@@ -87,10 +87,9 @@ func sortedAddresses(all map[string]string) []nodeapi.ServerAddress {
 	return out
 }
 
-// A server without its log must not vote under its old id in Raft: the old log may have been the copy
-// without which a committed entry has no majority, and the server may have voted in the present term.
-// So a server that lost its log gets a new id in Raft, the id of its node with a random suffix. Without
-// a suffix, both ids are equal.
+// A server without its log must not vote under its old id in Raft: a committed entry may have had its majority only
+// together with the lost log, and the server may have voted in the present term. So a server that lost its log gets a
+// new id in Raft, the id of its node with a random suffix. For all other servers, the id in Raft is the node id.
 
 // newRaftID returns a new id in Raft for a node. The suffix is random and not a number, because a copy of
 // the data directory could bring an old number back.
@@ -98,7 +97,7 @@ func newRaftID(node string) raft.ServerID {
 	return raft.ServerID(node + "." + strings.ToLower(rand.Text()[:10]))
 }
 
-// NodeOf returns the node with an id in Raft.
+// NodeOf converts a server's id in Raft to its node id.
 func NodeOf(id raft.ServerID) string {
 	node, _, _ := strings.Cut(string(id), ".")
 	return node
@@ -112,8 +111,9 @@ func (m *Membership) raftID(dir, node string) raft.ServerID {
 	return cmp.Or(m.RaftID, raft.ServerID(node))
 }
 
-// latestServers returns the servers in Raft's configuration by node id. A node may have more than one:
-// then only the last belongs to its present log.
+// latestServers returns the servers in Raft's configuration by node id. After the loss of its log, a node may be in the
+// configuration under several Raft ids: then latestServers returns the last entry, which belongs to the node's present
+// log.
 func latestServers(configuration raft.Configuration) map[string]raft.Server {
 	latest := map[string]raft.Server{}
 	for _, s := range configuration.Servers {

@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// Status is the state of one server at one moment, without questions to the rest of the
-// cluster.
+// Status is the Raft status of one server at one moment. No other server is asked.
 type Status struct {
 	Role              string // "leader", "follower", "candidate" or "shutdown"
 	Leader            string // node id; empty: no leader is known

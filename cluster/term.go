@@ -77,8 +77,8 @@ func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 	var work sync.WaitGroup
 	work.Go(func() {
 		defer cancel()
-		if step := clock.waitForStep(ctx); step > 0 {
-			c.log.Warn("this host's clock was set forward, or the host was suspended: the cluster's time follows", "by", step.Round(time.Second))
+		if jump := clock.waitForClockJump(ctx); jump > 0 {
+			c.log.Warn("this host's clock was set forward, or the host was suspended: the cluster's time follows", "by", jump.Round(time.Second))
 		}
 	})
 	work.Go(func() { c.proposer.serve(ctx, clock) })
@@ -127,7 +127,7 @@ func (c *Cluster) runLeaderWork(ctx context.Context, term uint64) {
 }
 
 // termClock gives the log entries of a term their times: the wall clock at the beginning of
-// the term plus the time since then. So a step of the wall clock doesn't reach the log at once.
+// the term plus the time since then. So a jump of the wall clock doesn't reach the log at once.
 type termClock struct {
 	now       func() time.Time // with the monotonic clock
 	wall      func() time.Time
@@ -151,29 +151,30 @@ func (t termClock) forCommand(cmd state.Command) termClock {
 }
 
 const (
-	stepInterval      = time.Minute // between comparisons with the wall clock
-	minStep           = time.Minute
-	stepConfirmations = 5 // number of comparisons, so that a clock that is wrong for a moment, or a leader with a wrong clock, has no effect
+	jumpCheckInterval = time.Minute // between comparisons with the wall clock
+	minClockJump      = time.Minute
+	jumpConfirmations = 5 // comparisons in a row, so that a briefly wrong clock or leader has no effect
 )
 
-// waitForStep waits until the wall clock has been ahead of the term's clock for five minutes, and returns
-// the difference; 0: ctx has ended. The clock of a host can be behind when berthd starts. Until berthd's next
-// start, the cluster's time would stay behind, and while the state has a later time, it would stand still.
-func (t termClock) waitForStep(ctx context.Context) time.Duration {
+// waitForClockJump waits until the wall clock has been ahead of the term's clock for five minutes, and returns
+// the difference; 0: ctx has ended. The clock of a host can be behind when berthd starts, and be corrected later.
+// Without this check, the times of the entries would stay behind for the whole term. The time of the state would even
+// stand still until the entries reach that time.
+func (t termClock) waitForClockJump(ctx context.Context) time.Duration {
 	for ahead := 0; ; ahead++ {
-		step := t.wall().Sub(t.entryTime())
-		if step < minStep {
+		jump := t.wall().Sub(t.entryTime())
+		if jump < minClockJump {
 			ahead = 0
-		} else if ahead == stepConfirmations {
-			return step
+		} else if ahead == jumpConfirmations {
+			return jump
 		}
-		if !sleep(ctx, stepInterval) {
+		if !sleep(ctx, jumpCheckInterval) {
 			return 0
 		}
 	}
 }
 
-// wallClock returns the wall clock without the monotonic clock, so that differences include its steps.
+// wallClock returns the wall clock without the monotonic clock, so that differences include jumps of the wall clock.
 func (c *Cluster) wallClock() func() time.Time {
 	if c.cfg.simulated != nil && c.cfg.simulated.wall != nil {
 		return c.cfg.simulated.wall

@@ -13,7 +13,7 @@ import (
 	"berth/cluster/link"
 )
 
-// fullTransport has the optional functions that Raft looks for.
+// fullTransport is a raft.Transport with the optional interfaces that Raft finds by type assertion.
 type fullTransport interface {
 	raft.Transport
 	raft.WithPreVote
@@ -21,8 +21,8 @@ type fullTransport interface {
 }
 
 // limitedTransport is Raft's transport with timeouts where raft 1.7.3 could wait forever. While the disk of this server
-// hangs, the transport neither sends nor answers heartbeats, so that another server becomes the leader. Raft itself
-// continues with heartbeats, and the cluster would accept no entries until the disk works again.
+// hangs, the transport neither sends nor answers heartbeats, so that another server becomes the leader. Otherwise Raft
+// would continue with heartbeats, and the cluster would accept no entries until the disk works again.
 type limitedTransport struct {
 	fullTransport
 	checkDisk func() error  // returns an error while the disk hangs
@@ -58,8 +58,8 @@ func (t limitedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	})
 }
 
-// TimeoutNow asks a server to take over leadership. Raft accepts no entries while this request is open,
-// also if the other server has failed after the transfer and this server leads again.
+// TimeoutNow asks a server to take over leadership. The request needs a timeout, because Raft accepts no entries until
+// the request ends, even if the other server has failed after the transfer and this server leads again.
 func (t limitedTransport) TimeoutNow(id raft.ServerID, address raft.ServerAddress, request *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) error {
 	answered := make(chan error, 1)
 	go func() {

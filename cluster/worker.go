@@ -60,8 +60,9 @@ func admitServers(p trust.Peer, _ string) error {
 	return nil
 }
 
-// checkRaftGroup refuses servers with data from before a recovery. The first server of the recovered cluster tells of the
-// recovery with its certificate; then the worker leaves the other servers.
+// checkRaftGroup refuses servers with data from before a recovery. berthd recover begins a new Raft group, which the
+// certificate of the recovered server names. When the worker first sees the new group, the worker saves the group and
+// closes all its sessions.
 func (w *Worker) checkRaftGroup(server trust.Peer, group model.RaftGroup) error {
 	switch known := w.membership.get().RaftGroup; {
 	case known.HasReplaced(group):
@@ -124,7 +125,7 @@ func (w *Worker) callServer(ctx context.Context, path string, in, out any) error
 			w.nextServer.Store(id)
 			return err
 		}
-		if ctx.Err() != nil { // this server has used up the time
+		if ctx.Err() != nil { // the request's time ran out while this server was asked
 			w.nextServer.Store(order[(i+1)%len(order)])
 			break
 		}
@@ -151,7 +152,7 @@ func (w *Worker) ConnectedServers() []string {
 }
 
 // ConnectionError returns why this host has no session with a server; nil: it has a session, or the first attempts
-// haven't ended yet. A server that refuses this host says more than a server that doesn't answer.
+// haven't ended yet. A refusal by a server is preferred to other errors, because a refusal has a reason.
 func (w *Worker) ConnectionError() (found error) {
 	if len(w.ConnectedServers()) > 0 {
 		return nil

@@ -32,10 +32,9 @@ type Driver interface {
 	MakeSlice(ctx context.Context, gpu string, order SliceOrder) error
 	// ResetAdvice says how an operator resets the GPU with an index; -1: the index is unknown.
 	ResetAdvice(index int) string
-	// RetryFailed makes the driver call devices that have failed at the next Inventory, and not only after the
-	// delay that increases with each attempt.
+	// RetryFailed resets the back-off of all failed devices, so that the next Inventory tries these devices again.
 	RetryFailed()
-	// Status returns the state of the driver without a call to the driver.
+	// Status returns the cached state. Status makes no call to the vendor's library.
 	Status() DriverStatus
 	Close() error
 }
@@ -44,8 +43,8 @@ type Driver interface {
 // library crashed.
 var ErrUnresponsive = errors.New("the GPU driver does not answer")
 
-// ErrStarting reports that the driver is initialising the GPUs. Advice may follow, but no numbers that
-// change with time, because the node reports each new text to the cluster.
+// ErrStarting reports that the driver is initialising the GPUs. A wrapping error may add advice, but
+// no numbers that change with time, because the node reports each new text to the cluster.
 var ErrStarting = errors.New("the driver is initialising the GPUs")
 
 // DriverLibDir is the directory in containers for libraries of the GPU driver. If a ContainerDevice has a file below
@@ -94,7 +93,7 @@ type Event struct {
 	// Fault is the fault of the device that the event reports. On a device with a RecoveryAction, the fault is
 	// preliminary: the next Reading decides.
 	Fault Fault `json:"fault,omitzero"`
-	// ProgramError says for the user of a program on the device what the program did wrong. The device stays healthy.
+	// ProgramError tells the user what the user's program did wrong on the device. The device stays healthy.
 	ProgramError Fault `json:"program_error,omitzero"`
 	// HasNewAction reports that the driver recommends another recovery action for the device.
 	HasNewAction bool `json:"new_action,omitempty"`

@@ -21,8 +21,8 @@ const (
 // the driver answers for the device again.
 func (f Fault) IsAbsence() bool { return f.Reason == ReasonLost || f.Reason == ReasonUnresponsive }
 
-// WithClearCommand adds to the message how an operator ends the fault of a device. The command is needed if berth
-// can't notice the repair, and ends the fault earlier otherwise.
+// WithClearCommand appends the command "berth device clear" to the message. After a repair, an operator needs the
+// command if berth can't detect the repair. Otherwise the command only ends the fault sooner.
 func (f Fault) WithClearCommand(uuid string) Fault {
 	f.Message += "; if the fault stays after the repair: berth device clear " + uuid
 	return f
@@ -37,7 +37,7 @@ type Severity string
 const (
 	Worn     Severity = "worn"   // the device must be reset or replaced soon: its runs go on, and no new run starts
 	Broken   Severity = "broken" // runs on the device fail, hang, or may compute wrong results
-	HostDown Severity = "host"   // as broken, and only a reboot of the host repairs the device
+	HostDown Severity = "host"   // like Broken, and only a reboot of the host repairs the device
 )
 
 // IsBroken reports whether the runs on a device with this severity can't be trusted to go on.

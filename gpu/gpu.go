@@ -5,12 +5,12 @@ package gpu
 
 import "time"
 
-// MilliPerDevice is a whole device, in thousandths. The holders of a device never have more together.
+// MilliPerDevice is a whole device, in thousandths. The GPU shares on one device add up to at most this.
 const MilliPerDevice = 1000
 
 // Inventory has all devices of a host and their links.
 type Inventory struct {
-	Source        string `json:"source" cbor:"1,keyasint"`                                    // of the driver, such as "nvml"; "simulated" or "none"
+	Source        string `json:"source" cbor:"1,keyasint"`                                    // which Driver lists the devices: "nvml", "simulated" or "none"
 	DriverVersion string `json:"driver_version,omitempty" cbor:"2,keyasint,omitempty"`        // such as "550.54.15"
 	CUDAVersion   string `json:"cuda_version,omitempty" cbor:"3,keyasint,omitempty"`          // such as "12.4"
 	Message       string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"` // for people: why there are no devices, or what is missing
@@ -109,17 +109,17 @@ type Device struct {
 	// ReplacedBy is the UUID of the GPU that was found at the PCI address of this device when the host booted.
 	// The device is deleted when no run holds the device any more.
 	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty"`
-	// Cleared is the position in the Raft log of the latest order of an operator to end the
+	// Cleared is the position in the Raft log of the latest "berth device clear", with which an operator ends the
 	// faults of the device.
 	Cleared Epoch `json:"-" cbor:"13,keyasint,omitzero"`
-	// Severity of the fault with Reason. FaultySince is the time since which the device has faults; zero:
-	// the device is healthy.
+	// Severity belongs to the fault that Reason and Message describe. FaultySince is the time since which the device
+	// has faults; zero: the device is healthy.
 	Severity    Severity  `json:"severity,omitempty" cbor:"14,keyasint,omitempty" enum:"worn,broken,host"`
 	FaultySince time.Time `json:"faulty_since,omitzero" cbor:"15,keyasint,omitzero"`
 	// EvictedAt is the time at which runs were stopped the last time because the device was broken.
 	EvictedAt time.Time `json:"-" cbor:"16,keyasint,omitzero"`
 	// MIGProfiles has the kinds of slices that the node makes on the GPU when runs ask for them; empty: the
-	// node makes none. SliceOrder is the latest order that the node hasn't carried out.
+	// node makes none. SliceOrder is the latest order to make a slice, if that order is pending or has failed.
 	MIGProfiles []MIGProfile `json:"mig_profiles,omitempty" cbor:"20,keyasint,omitempty"`
 	SliceOrder  *SliceOrder  `json:"slice_order,omitempty" cbor:"21,keyasint,omitempty"`
 	// Verification is the latest result of berth node verify; nil: there is none.
@@ -130,22 +130,22 @@ type Device struct {
 	RunsFailSince time.Time   `json:"runs_fail_since,omitzero" cbor:"25,keyasint,omitzero" doc:"since when the GPU gets no new runs, because runs failed there that work elsewhere; absent: it gets runs"`
 }
 
-// Holder is a run that has a device, or a GPU share of the device. The hold ends with a release report of the node, a
-// new boot id of the node, or a fence by an operator.
+// Holder is a run (one execution of a container) that has a device, or a GPU share of the device. The run holds the
+// device until the node reports the release, the host reboots, or an operator confirms that the host is off (fencing).
 type Holder struct {
 	Run       string `json:"run" cbor:"1,keyasint"`
-	Milli     int    `json:"milli" cbor:"2,keyasint"`
+	Milli     int    `json:"milli" cbor:"2,keyasint"` // thousandths of the device
 	Epoch     Epoch  `json:"epoch" cbor:"3,keyasint"`
 	Releasing bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty"` // the run has ended, but the release isn't reported yet
 	Stuck     bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty"`     // the node can't release the device
 	Message   string `json:"message,omitempty" cbor:"6,keyasint,omitempty"`   // why the device is stuck
 }
 
-// Epoch orders placements. Incarnation rises with each restore of the cluster,
-// where Raft indexes may start again.
+// Epoch is a position in the Raft log, such as that of the entry that placed a run. Incarnation increases with each
+// restore of the cluster from a backup, because Raft indexes may start again after a restore.
 type Epoch struct {
 	Incarnation uint64 `json:"incarnation" cbor:"1,keyasint"`
-	Index       uint64 `json:"index" cbor:"2,keyasint"` // Raft index of the placement's log entry
+	Index       uint64 `json:"index" cbor:"2,keyasint"` // Raft index of the log entry
 }
 
 // Less reports whether e came before o.

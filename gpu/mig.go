@@ -16,25 +16,25 @@ type MIGProfile struct {
 }
 
 // MaxMIGSlices bounds the numbers of slices that a node reports for one GPU. Today's GPUs have at most 8
-// memory slices. The time to find a place for a slice grows with the fourth power of this limit, and one
-// node must not delay all others.
+// memory slices. The time to find a position for a slice grows with the fourth power of this limit. Without the
+// limit, the report of one node could delay the scheduling for all nodes.
 const MaxMIGSlices = 16
 
 // SliceableGPU is a GPU in MIG mode on which the node makes slices when runs ask for them.
 type SliceableGPU struct {
 	UUID     string       `json:"uuid" cbor:"1,keyasint"`
 	Profiles []MIGProfile `json:"profiles" cbor:"2,keyasint" max:"profiles"`
-	// Order is the epoch of the latest order that the node has carried out on the GPU, and Error the reason
+	// Order identifies, by its Epoch, the latest SliceOrder that the node has executed on the GPU. Error is the reason
 	// why the order failed; empty: the slice was made.
 	Order Epoch  `json:"order,omitzero" cbor:"3,keyasint,omitzero"`
 	Error string `json:"error,omitempty" cbor:"4,keyasint,omitempty" max:"message"`
 }
 
-// SliceOrder is the order to make a MIG slice on a GPU.
+// SliceOrder is a command from the cluster to a node: make a MIG slice on a GPU.
 type SliceOrder struct {
 	Profile string    `json:"profile" cbor:"1,keyasint"`
 	Start   int       `json:"start" cbor:"2,keyasint"`                       // first memory slice
-	Remove  []string  `json:"remove,omitempty" cbor:"3,keyasint,omitempty"`  // UUIDs of the unused slices in the way
+	Remove  []string  `json:"remove,omitempty" cbor:"3,keyasint,omitempty"`  // UUIDs of the unused slices to remove first
 	Epoch   Epoch     `json:"epoch" cbor:"4,keyasint"`                       // of the log entry with the order
 	Failed  time.Time `json:"failed_at,omitzero" cbor:"5,keyasint,omitzero"` // zero: the node hasn't refused the order
 	Message string    `json:"message,omitempty" cbor:"6,keyasint,omitempty"` // why the order failed
@@ -57,7 +57,7 @@ func (o *SliceOrder) Removes(slice string) bool {
 	return o.IsPending() && slices.Contains(o.Remove, slice)
 }
 
-// NewSlice returns the description of a slice that the GPU could have.
+// NewSlice returns the Info, without a UUID, of a MIG slice with profile p on this GPU.
 func (i *Info) NewSlice(p *MIGProfile) Info {
 	s := *i
 	s.UUID, s.Parent, s.Unusable = "", i.UUID, ""
@@ -100,7 +100,7 @@ func (l *MIGLayout) Profile(name string) *MIGProfile {
 }
 
 // Add adds an existing slice. The result is false if the GPU doesn't offer the profile of the slice: the
-// slice is one of several compute instances in one GPU instance, which only a person makes.
+// slice is one of several compute instances in one GPU instance, which berth never creates.
 func (l *MIGLayout) Add(slice *Info) bool {
 	p := l.Profile(slice.Profile)
 	if p == nil {
@@ -110,8 +110,8 @@ func (l *MIGLayout) Add(slice *Info) bool {
 	return true
 }
 
-// Conflicts returns the indexes of the slices that must be removed before another slice can be made. If any
-// of several slices would do, the first slices of the layout are chosen.
+// Conflicts returns the indexes of the slices that must be removed before the slice s can be made. If there is
+// a choice between several slices, Conflicts chooses the lowest indexes.
 func (l *MIGLayout) Conflicts(s MIGSlice) (conflicts []int) {
 	compute, alike := s.Profile.Compute, 1
 	for i := range l.Slices {

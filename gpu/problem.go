@@ -23,8 +23,9 @@ const ReasonMissing = "missing"
 // ReasonHeldByOther is the reason of the fault of a device that a process outside of berth uses.
 const ReasonHeldByOther = "held_by_other"
 
-// IsIntended reports whether an operator has caused the problem of a device, for example with MIG or by the
-// configuration of the node, so that no warning is needed. The node has its own warning about containers in quarantine.
+// IsIntended reports whether the problem of a device needs no warning. Either an operator has caused the problem, for
+// example with MIG mode or the node's configuration, or a quarantined container uses the device, and the node has a
+// warning about that container already.
 func (f Fault) IsIntended() bool { return f.Reason == ReasonUnusable || f.Reason == ReasonBlocked }
 
 // Problem returns why no run can start on a device. The zero value means that runs can start.

@@ -28,7 +28,7 @@ const (
 	PCIeReplays       Quantity = "pcie_replays"       // since the driver was loaded
 	PCIeTX            Quantity = "pcie_tx"            // bytes/s
 	PCIeRX            Quantity = "pcie_rx"            // bytes/s
-	ThrottleReasons   Quantity = "throttle_reasons"   // bits as below
+	ThrottleReasons   Quantity = "throttle_reasons"   // bit mask of the ThrottledBy constants
 	RecoveryAction    Quantity = "recovery_action"    // the driver's number for the recommended action; 0: none
 )
 
@@ -53,7 +53,8 @@ type Reading struct {
 	// IdleSince is the time since which the same runs have held the device with a utilization of at most
 	// 1 %; zero: no run holds the device, the device is in use, or its utilization is unknown.
 	IdleSince time.Time `json:"idle_since,omitzero"`
-	// IdleRate is filled in answers of the API to clients who see the runs.
+	// IdleRate is what the runs pay for the idle device, in micro-USD per hour. The API sets IdleRate, not the driver,
+	// and only for clients that may see these runs.
 	IdleRate int64 `json:"idle_micro_usd_per_hour,omitempty" doc:"what the runs pay for an hour of the idle device, with its part of their cores and memory"`
 }
 

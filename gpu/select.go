@@ -9,7 +9,7 @@ import (
 
 // Select marks devices as unusable that are in exclude, or that aren't in include if include isn't empty. The UUID of a
 // GPU stands for its MIG devices too. Select adds a message about unknown UUIDs, and keeps an earlier reason why a
-// device is unusable. No slices are made on GPUs that are left out.
+// device is unusable. Select also removes the GPUs that it marks from Sliceable.
 func (i *Inventory) Select(include, exclude []string) {
 	listed := map[string]bool{}
 	for n := range i.Devices {

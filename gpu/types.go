@@ -20,7 +20,7 @@ func TypeName(model string) string {
 // TypeKey returns a text that is equal for "RTX 4090", "rtx-4090" and "RTX4090".
 func TypeKey(name string) string { return strings.ReplaceAll(TypeName(name), "-", "") }
 
-// Alternatives returns the canonical names in a request, which is a list separated by "|" or commas.
+// Alternatives returns the canonical names in a request. A request lists GPU types, separated by "|" or commas.
 func Alternatives(request string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for item := range strings.FieldsFuncSeq(request, func(r rune) bool { return r == '|' || r == ',' }) {
@@ -50,7 +50,7 @@ func Matches(request string, info *Info) bool {
 // these words out.
 var productLines = []string{"GEFORCE", "QUADRO", "RTX", "GTX", "TITAN"}
 
-// matchName reports whether all words of a canonical name are in a device type, and whether one of them
+// matchName reports whether all words of a canonical name are in a device type, and whether one of these words
 // is the model: "A100-80GB" matches "A100-SXM4-80GB", but "80GB" doesn't. A name with product lines
 // only, such as "RTX", matches all their models. A name with MIG needs no model.
 func matchName(name, deviceType string) bool {
@@ -123,6 +123,6 @@ func NamesMIG(request string) bool { return strings.Contains(strings.ToUpper(req
 // MiB.
 func (i *Info) HasMemory(mib int64) bool { return i.MemoryMiB*100 >= mib*minMemoryPercent }
 
-// minMemoryPercent is the part of the requested memory that is enough
+// minMemoryPercent is the percentage of the requested memory that a device must have
 // (docs/domain.md, defaults).
 const minMemoryPercent = 97

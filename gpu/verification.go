@@ -2,8 +2,8 @@ package gpu
 
 import "time"
 
-// Verification is the result of a test of a device. The test runs in a container that has the device in the
-// same way as the container of a run.
+// Verification is the result of a test of a device. The test runs in a container that gets the device in the
+// same way as a user's container.
 type Verification struct {
 	At time.Time `json:"at,omitzero" cbor:"1,keyasint"`
 	// Failure says what doesn't work, and what to do. Empty: the device has passed the test.
@@ -20,7 +20,7 @@ type Verification struct {
 	Note string `json:"note,omitempty" cbor:"8,keyasint,omitempty" max:"message"`
 }
 
-// Reasons of the fault of a device whose test has failed, or which waits for the end of its test.
+// Values of Fault.Reason: the device has failed its test, or gets no new runs until its test has ended.
 const (
 	ReasonVerificationFailed = "verification_failed"
 	ReasonVerifying          = "verifying"

@@ -10,9 +10,9 @@ import (
 type Agent struct {
 	Starts, Adoptions, Ends, Kills, Reaped uint64 // containers
 	GoAheads                               uint64 // permissions to start that the agent has asked the leader for
-	Reports, ReportFailures                uint64 // batches
+	Reports, ReportFailures                uint64 // batches of reports to the cluster
 	Runs                                   int    // managed by the agent now
-	Orphans                                int    // containers in quarantine now
+	Orphans                                int    // containers that belong to no known run and are left running
 }
 
 var (
@@ -37,9 +37,9 @@ func (m *Metrics) collectAgent(ch chan<- prometheus.Metric) {
 	agentOrphans.send(ch, float64(a.Orphans))
 }
 
-// Guard is the status of this host's guard.
+// Guard is the status of this host's guard: the process that ends runs at their deadlines, even without berthd.
 type Guard struct {
-	Entries  int  // deadlines
+	Entries  int  // number of deadlines that the guard enforces
 	HasError bool // the guard has had an error since it started
 }
 

@@ -45,7 +45,7 @@ func sendBudget(ch chan<- prometheus.Metric, workspace string, b *billing.Gauge)
 
 func sendWorkspaceMoney(ch chan<- prometheus.Metric, w *model.Workspace, money state.Money) {
 	a := money.Account(w.ID)
-	if a.Spent != 0 || a.Reserved != 0 { // the counter begins at 0 with the first reservation
+	if a.Spent != 0 || a.Reserved != 0 { // the series starts at 0 when money is first reserved
 		workspaceSpent.send(ch, usd(a.Spent), w.ID)
 		workspaceReserved.send(ch, usd(a.Reserved), w.ID)
 	}

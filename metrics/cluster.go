@@ -53,7 +53,7 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	}
 }
 
-// sendNodes also returns which nodes accept new runs.
+// sendNodes sends the metrics of all nodes. It returns, by node id, whether each node accepts new runs.
 func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 	accepting, status := map[string]bool{}, map[string]int{"ready": 0, "not_ready": 0, "unreachable": 0}
 	for n := range view.Nodes() {

@@ -9,7 +9,8 @@ import (
 	"berth/gpu"
 )
 
-// DCGMNames says which names of dcgm-exporter the readings have besides their own names; empty: none.
+// DCGMNames selects the version of dcgm-exporter under whose metric names the GPU readings are also exported; empty:
+// only under the names of berth.
 type DCGMNames string
 
 // The generations of names. dcgm-exporter 4.9 has new names with base units.
@@ -19,7 +20,7 @@ const (
 	DCGMBoth DCGMNames = "both"
 )
 
-// IsValid reports whether the names exist.
+// IsValid reports whether n is empty or one of the constants.
 func (n DCGMNames) IsValid() bool { return n == "" || n == DCGM48 || n == DCGM49 || n == DCGMBoth }
 
 // dcgmLabels are the labels of dcgm-exporter. Version 4.8.3 replaced Hostname by hostname, so the

@@ -17,8 +17,8 @@ var (
 
 var deviceStates = []gpu.State{gpu.Free, gpu.Held, gpu.Releasing, gpu.Stuck, gpu.Unavailable}
 
-// collectDevices sends this host's devices. Only device_info has the node, to be joined
-// by device: repeated ids would be most of a scrape's bytes.
+// collectDevices sends the metrics of this host's devices. Only device_info has the label node; queries join it by the
+// label device. A node id on every series would be most of a scrape's bytes.
 func (m *Metrics) collectDevices(ch chan<- prometheus.Metric) {
 	for d := range m.View().NodeDevices(m.Node) {
 		deviceInfo.send(ch, 1, d.Node, d.UUID, d.Type, d.Model, d.PCIBusID, d.Parent)

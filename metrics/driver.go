@@ -68,8 +68,9 @@ func (e *driverEvents) collectErrors(ch chan<- prometheus.Metric) {
 	}
 }
 
-// ObserveDriver wraps a driver so that the metrics see all its events and readings. The
-// driver reports an event only once, and readings of another caller save a call.
+// ObserveDriver wraps a driver so that the metrics see all its events and readings. The metrics can't subscribe to
+// events themselves, because the driver reports each event only once. Readings that another caller has fetched save the
+// metrics a call of the driver.
 func (m *Metrics) ObserveDriver(d gpu.Driver) gpu.Driver { return observedDriver{d, m} }
 
 type observedDriver struct {

@@ -25,8 +25,8 @@ func (f family) send(ch chan<- prometheus.Metric, value float64, labels ...strin
 	ch <- prometheus.MustNewConstMetric(f.desc, f.kind, value, labels...)
 }
 
-// collector computes the values of some families at each scrape. The collector describes no families, so that the registry
-// accepts all its metrics.
+// collector computes the values of some families at each scrape. Describe sends nothing, which makes it an unchecked
+// collector: the registry accepts all its metrics.
 type collector func(chan<- prometheus.Metric)
 
 func (c collector) Describe(chan<- *prometheus.Desc) {}
@@ -54,8 +54,7 @@ func mibToBytes(mib int64) float64 { return float64(mib) * (1 << 20) }
 
 var codePattern = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_]{0,47}$`)
 
-// reasonCode returns reasons in the form of a code, and "other" for any other text, which may
-// come from a user.
+// reasonCode turns a reason into a label value. Free text, which may come from a user, becomes "other".
 func reasonCode(reason string) string {
 	switch {
 	case reason == "":

@@ -11,7 +11,7 @@ import (
 // History is the status of the deletion of old runs (docs/operator-guide.md, history).
 type History struct {
 	Retention time.Duration
-	Failed    bool // the last export failed
+	Failed    bool // the last export of ended runs failed, so they stay in the state
 }
 
 var (

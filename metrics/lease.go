@@ -7,6 +7,7 @@ import (
 	"berth/state"
 )
 
+// A lease is the time that is paid for a run in advance. A hard lease ends its run unless the leader renews the lease.
 var (
 	runsLeased        = gauge("runs_leased", "Live runs with a lease, by whether the run ends with the lease; sent by the leader.", "hard")
 	leasesOverdue     = gauge("leases_overdue", "Hard leases of which more than half is used, though renewals are due at a quarter; sent by the leader.")
@@ -27,8 +28,8 @@ func sendLeases(ch chan<- prometheus.Metric, money state.Money) {
 	}
 }
 
-// isLeaseEnd reports whether a run ended with its lease. If the node ended the run in
-// time, the reason is the code of the budget that couldn't pay for a renewal.
+// isLeaseEnd reports whether a run ended because its lease ended. If the node stopped the run before the deadline, the
+// reason is the code of the budget that couldn't pay for a renewal.
 func isLeaseEnd(phase model.Phase, reason string) bool {
 	isBudget := reason == string(model.CodeWorkspaceBudget) || reason == string(model.CodeUserBudget) ||
 		reason == string(model.CodeSpendingLimit)

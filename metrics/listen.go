@@ -66,7 +66,7 @@ func Listen(c ServerConfig) (*Server, error) {
 // Addr returns the address that the server listens on.
 func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 
-// Close closes the address of a server that doesn't serve yet.
+// Close closes the listener. It is needed only if Serve is never called.
 func (s *Server) Close() error { return s.listener.Close() }
 
 // Serve answers scrapes with the handler until ctx ends. Scrapes in progress are cut off
@@ -128,7 +128,8 @@ func readToken(path string) (string, error) {
 	return token, nil
 }
 
-// hasBearerToken takes the same time for all tokens of any length.
+// hasBearerToken reports whether the request has the token. It compares hashes in constant time, so the timing reveals
+// neither the token nor its length.
 func hasBearerToken(r *http.Request, token string) bool {
 	scheme, sent, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	got, want := sha256.Sum256([]byte(sent)), sha256.Sum256([]byte(token))

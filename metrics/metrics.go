@@ -23,7 +23,7 @@ import (
 )
 
 // Config has the sources of the metrics. Scrapes call the functions from any goroutine,
-// so they must not block. Only Run calls GPU.Readings, Disks and Guard, which may.
+// so they must not block. GPU.Readings, Disks and Guard may block: only Run calls them.
 type Config struct {
 	Version string
 	Node    string // id of this host's node
@@ -39,7 +39,7 @@ type Config struct {
 	Guard       func(context.Context) (Guard, error) // an error: the guard doesn't answer
 	History     func() History
 	Snapshots   func() Snapshots
-	DCGM        DCGMNames // names of dcgm-exporter that readings have too
+	DCGM        DCGMNames // also export the GPU readings under the names of dcgm-exporter
 	Host        string    // name of this host, for DCGM only
 }
 
@@ -128,7 +128,7 @@ func (c *cachedReading[T]) refresh(ctx context.Context, interval time.Duration, 
 		}
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
-		if value, err := read(ctx); err == nil { // an error shows in the status of the source
+		if value, err := read(ctx); err == nil { // error ignored: the old value expires after maxReadingAge
 			c.set(value)
 		}
 	})

@@ -24,13 +24,13 @@ type runCounters struct {
 	pendingTime, pullTime, startTime prometheus.Histogram
 	deniedRenewals                   *prometheus.CounterVec
 	expiredLeases, unpaidTime        prometheus.Counter
-	registry                         *prometheus.Registry // has all of these, so that collectRuns can send them after the count
+	registry                         *prometheus.Registry // has the metrics above; collectRuns updates them, then collects them
 
 	mu        sync.Mutex
 	lastEvent string // id; empty: no event was read yet
 }
 
-// startBuckets are seconds, from an image that is on the node to a large pull.
+// startBuckets are in seconds. They range from a start with a local image to the pull of a large image.
 var startBuckets = []float64{.05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300, 1800}
 
 // waitBuckets are seconds in the phase pending.

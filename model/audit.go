@@ -27,11 +27,10 @@ type AuditRecord struct {
 	Hash      string    `json:"hash" cbor:"12,keyasint" doc:"SHA-256 of this record and the hash of the previous record"`
 }
 
-// ChainHash computes the hash that the record must have if the record before has the given
-// hash.
-func (r *AuditRecord) ChainHash(before string) string {
+// ChainHash computes the hash that the record must have, given the hash of the previous record.
+func (r *AuditRecord) ChainHash(previousHash string) string {
 	text := make([]byte, 0, 512)
-	parts := []string{before, strconv.FormatUint(r.Number, 10), strconv.FormatUint(r.Index, 10), strconv.FormatInt(r.At.UnixMicro(), 10),
+	parts := []string{previousHash, strconv.FormatUint(r.Number, 10), strconv.FormatUint(r.Index, 10), strconv.FormatInt(r.At.UnixMicro(), 10),
 		r.Actor, r.Key, string(r.Role), r.Action, r.Target, r.Workspace, r.Result, r.RequestID}
 	if r.Refusals != 0 {
 		parts = append(parts, strconv.FormatUint(r.Refusals, 10))

@@ -18,8 +18,8 @@ type Cluster struct {
 	Creation    CreationPolicy    `json:"workspace_creation,omitempty" cbor:"8,keyasint,omitempty" doc:"who may create workspaces; absent: admin"`
 	CreatedAt   time.Time         `json:"created_at" cbor:"9,keyasint"`
 	ModifyIndex uint64            `json:"modify_index" cbor:"10,keyasint"`
-	// RaftGroup is the group that began with the latest recovery. Without a recovery it is zero, and only the
-	// servers know their group.
+	// RaftGroup is the group that the latest `berthd recover` has created. Without a recovery the field is zero, and
+	// each server knows its group only from outside the replicated state.
 	RaftGroup RaftGroup `json:"-" cbor:"11,keyasint,omitzero"`
 }
 
@@ -155,7 +155,7 @@ type StatusWarning struct {
 	Command  string   `json:"command,omitempty" doc:"the command line that solves the problem or shows more; words in capitals are to be replaced"`
 }
 
-// WaitingRun is a run that waits for a place on a node.
+// WaitingRun is a run that waits until the scheduler assigns it to a node.
 type WaitingRun struct {
 	Run       string    `json:"run"`
 	Instance  string    `json:"instance"`

@@ -12,8 +12,8 @@ import (
 // no other package knows HTTP.
 type Code string
 
-// The error codes. The codes in capitals are refusals of admission, in the order in which
-// admission checks its rules.
+// The error codes. The codes in capitals come from admission: the check of limits and budgets before a run starts. They
+// are listed in the order in which admission checks its rules.
 const (
 	CodeInvalid              Code = "invalid"      // a field has an invalid value; Error.Fields names the field
 	CodeMalformed            Code = "malformed"    // the request can't be parsed
@@ -28,7 +28,7 @@ const (
 	CodeTooManyRequests      Code = "too_many_requests" // the caller exceeds the request rate
 	CodeInternal             Code = "internal_error"
 	CodeMissingPrice         Code = "unpriced"      // a budget applies, and a requested resource has no price
-	CodeCostTooHigh          Code = "cost_too_high" // the reported cost of a step is too high
+	CodeCostTooHigh          Code = "cost_too_high" // an external run reports too high a cost for a step
 
 	CodeWorkspaceArchived Code = "WORKSPACE_ARCHIVED"
 	CodeKillSwitch        Code = "KILL_SWITCH_ACTIVE"

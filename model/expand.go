@@ -17,7 +17,8 @@ import (
 // placeholder matches ${name} with all dollar signs before the brace.
 var placeholder = regexp.MustCompile(`(\$+)\{([a-z][a-zA-Z0-9_]*)\}`)
 
-// secretMark marks the place of a secret while a text is rendered. Texts have no zero bytes.
+// secretMark marks the position of a secret while a text is rendered. Validation refuses zero bytes, so no other text
+// contains the mark.
 const secretMark = "\x00"
 
 // markedName matches {name} with all dollar signs and the secretMark before the brace.

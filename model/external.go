@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// MaxExternalLease is the longest lease of an external run.
+// MaxExternalLease is the longest time that an external run (a run outside of berth) stays active without a renewal.
 const MaxExternalLease = 30 * 24 * time.Hour
 
 // StartExternalRunRequest asks for permission to run something outside of berth. The run counts
@@ -27,10 +27,11 @@ func (n *StartExternalRunRequest) Lease() (time.Duration, error) {
 	return time.Duration(n.LeaseSeconds) * time.Second, nil
 }
 
-// MaxOpenSteps is how many steps of an external run may be open at once.
+// MaxOpenSteps is how many steps of an external run may be open at once. A step is a part of the run, such as one call
+// of a language model. A step is open from its start until the client reports its cost.
 const MaxOpenSteps = 256
 
-// StepReservation is how long the estimated cost of an open step stays reserved.
+// StepReservation is how long the estimated cost of an open step stays reserved in the budgets.
 const StepReservation = time.Hour
 
 // MaxUnexpectedCost is the highest cost of a step that a member may report, whatever the estimate was.
@@ -40,11 +41,11 @@ const MaxUnexpectedCost int64 = 10 * microUSD
 // twice the estimate, and at least MaxUnexpectedCost.
 func MaxReportedCost(estimate int64) int64 { return max(2*estimate, MaxUnexpectedCost) }
 
-// Bounds of a step. The highest price for the most tokens is MaxStepCost, so that the sums of all
-// steps can't overflow.
+// Bounds of a step, so that sums over all steps can't overflow. MaxStepTokens prompt tokens plus MaxStepTokens
+// completion tokens at MaxTokenPrice cost exactly MaxStepCost.
 const (
 	MaxStepCost   int64 = 100_000 * microUSD
-	MaxStepTokens int64 = 50_000_000 // prompt tokens, and as many completion tokens
+	MaxStepTokens int64 = 50_000_000 // for prompt tokens and for completion tokens, each
 	MaxTokenPrice int64 = 1000 * microUSD
 
 	tokensPerPrice = 1_000_000
@@ -59,7 +60,7 @@ type StepUsage struct {
 
 // ModelPrice is the price of a language model, in micro-USD per million tokens.
 type ModelPrice struct {
-	Model  string `cbor:"1,keyasint"`           // key 2 belonged to a removed field
+	Model  string `cbor:"1,keyasint"`           // don't reuse the CBOR key 2 of a removed field
 	Input  int64  `cbor:"3,keyasint,omitempty"` // of prompt tokens
 	Output int64  `cbor:"4,keyasint,omitempty"` // of completion tokens
 }

@@ -7,10 +7,10 @@ import (
 	"berth/runtime/oci"
 )
 
-// CanBeCopied reports whether other nodes may copy the image for a run of owner that names its image by a
-// reference and a digest. An image that members have imported is copied only for runs that may use the import. An
-// image from a registry is copied only for runs that name the same repository: otherwise a user could get any
-// image whose digest the user knows, with an own registry that answers with this digest.
+// CanBeCopied reports whether other nodes may copy the image for a run. owner is the owner of the run; reference and
+// digest name the run's image. An image that a workspace member has imported is copied only if owner may use the
+// import. An image from a registry is copied only if the run names the same repository. Otherwise a user could get any
+// image with a known digest, by running a registry that answers with this digest.
 func (i *NodeImage) CanBeCopied(owner oci.Scope, reference, digest string) bool {
 	if i.Digest != digest {
 		return false
@@ -32,16 +32,16 @@ func (s *RunSpec) CanShareImage(other *RunSpec) bool {
 	return s.ImageDigest != "" && s.ImageDigest == other.ImageDigest && isSameRepository(s.Image, other.Image)
 }
 
-// ImageName says which image the cluster, a workspace or a user means by a name: the image that was
-// imported last under the name. Reports of nodes never change the meaning of a name.
+// ImageName maps an image name to the digest of the image that was imported last under this name. The mapping applies
+// to the cluster, to one workspace or to one user. Reports of nodes never change the mapping.
 type ImageName struct {
 	Reference   string    `cbor:"1,keyasint"` // complete, such as docker.io/library/demo:latest, with the scope (oci.Scope.StoredName)
 	Digest      string    `cbor:"2,keyasint"`
 	User        string    `cbor:"3,keyasint"` // who has imported the image
 	UpdatedAt   time.Time `cbor:"4,keyasint"`
 	ModifyIndex uint64    `cbor:"5,keyasint"`
-	Workspace   string    `cbor:"6,keyasint,omitempty"` // empty: the name counts in the whole cluster
-	Owner       string    `cbor:"7,keyasint,omitempty"` // the name counts only in instances of this user; empty: in all of the workspace
+	Workspace   string    `cbor:"6,keyasint,omitempty"` // empty: the name is valid in the whole cluster
+	Owner       string    `cbor:"7,keyasint,omitempty"` // the name is valid only for this user; empty: for the whole workspace
 }
 
 func (n *ImageName) Ownership() Ownership { return Ownership{n.Workspace, n.Owner, "the image"} }
@@ -63,8 +63,8 @@ type BlobRequest struct {
 	Pass   *SealedSecret `json:"pass,omitempty"`
 	Digest string        `json:"digest"`
 	Offset int64         `json:"offset"`
-	// Source is the number of the only node that is asked, from 1 to oci.MaxBlobSources; 0: any node. The numbers
-	// are for images that no registry has.
+	// Source selects which of the nodes with the blob is asked, from 1 to oci.MaxBlobSources; 0: any node. Only
+	// requests for images that no registry has set Source.
 	Source int `json:"source,omitempty"`
 }
 

@@ -135,8 +135,8 @@ func NormalizeNetworks(field string, texts []string) (all []string, err error) {
 	return all, nil
 }
 
-// Covers reports whether all clients with addresses in the networks may use the key. An empty list stands
-// for all clients.
+// Covers reports whether all clients with addresses in networks may use the key. If networks is empty, Covers reports
+// whether the key is allowed from any address.
 func (k *Key) Covers(networks []string) bool {
 	if len(k.AllowedIPs) == 0 {
 		return true
@@ -153,7 +153,7 @@ func (k *Key) Covers(networks []string) bool {
 	return len(networks) > 0
 }
 
-// LoginCode signs a browser in once.
+// LoginCode is a one-time code with which a browser gets a session.
 type LoginCode struct {
 	Code      string    `json:"code" doc:"value for POST /ui/session"`
 	ExpiresAt time.Time `json:"expires_at"`

@@ -22,9 +22,9 @@ const (
 	msPerHour = 3_600_000
 )
 
-// Cost returns the cost of ms milliseconds at a rate in micro-USD per hour: ⌊rate × ms /
-// 3600000⌋. Charges are differences of two costs, so the sum of all charges is exact. Cost
-// returns math.MaxInt64 instead of overflowing.
+// Cost returns the cost of ms milliseconds at a rate in micro-USD per hour: ⌊rate × ms / 3600000⌋. Each charge of a run
+// is Cost at its new age minus Cost at its previous age, so rounding errors don't add up. Cost returns math.MaxInt64
+// instead of overflowing.
 func Cost(rate, ms int64) int64 {
 	if rate <= 0 || ms <= 0 {
 		return 0

@@ -93,11 +93,12 @@ var nonLabelText = regexp.MustCompile(`[^a-z0-9]+`)
 // or _.
 var plainWords = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.:/@%+=,-]*( [\pL\pN_][\pL\pN_.:/@%+=,-]*)*$`)
 
-// IsPlain reports whether a shell takes a name as text: the name has no character with a special
-// meaning except single blanks, and no word looks like an option.
+// IsPlain reports whether a shell reads a name literally: the name has no special character except single spaces, and
+// no word looks like an option.
 func IsPlain(name string) bool { return plainWords.MatchString(name) }
 
-// ShellWord quotes a name for a command line that people copy. Another user may have chosen the name.
+// ShellWord quotes a name for a command line that people copy into a shell. Without quotes, a name that another user
+// has chosen could inject commands.
 func ShellWord(name string) string {
 	if IsPlain(name) && !strings.Contains(name, " ") {
 		return name

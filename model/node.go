@@ -35,8 +35,8 @@ type Node struct {
 	// reboot or an uncordon resets the field.
 	FencedAt time.Time `json:"fenced_at,omitzero" cbor:"18,keyasint,omitzero"`
 	// Runs are the live runs of the node. RunsMessage says what will happen to the runs of a
-	// node that is drained, unreachable or fenced. Free is what new runs can get, GPUs aside. The API
-	// fills these fields in answers.
+	// node that is drained, unreachable or fenced. Free is the CPU, memory and storage that new runs can get.
+	// The API fills these fields in answers.
 	Runs        []NodeRun     `json:"runs,omitempty" cbor:"-"`
 	RunsMessage string        `json:"runs_message,omitempty" cbor:"-"`
 	Free        FreeCapacity  `json:"free" cbor:"-"`
@@ -46,8 +46,8 @@ type Node struct {
 	CreatedAt   time.Time     `json:"created_at" cbor:"22,keyasint"`
 	UpdatedAt   time.Time     `json:"updated_at" cbor:"23,keyasint"`
 	ModifyIndex uint64        `json:"modify_index" cbor:"24,keyasint"`
-	Shares      []Share       `json:"-" cbor:"30,keyasint,omitempty"` // not in answers, because some are for single workspaces only
-	// JoinedFrom is the source address that a server saw, unlike Address, which the host says about itself.
+	Shares      []Share       `json:"-" cbor:"30,keyasint,omitempty"` // shared directories; not in answers, because some are restricted to certain workspaces
+	// JoinedFrom is the source address of the join request, as the server saw it. Address comes from the host itself.
 	JoinedFrom string `json:"joined_from,omitempty" cbor:"40,keyasint,omitempty" doc:"IP address of the connection with which the host joined; absent: the first server, or unknown"`
 	// RunFailures has the latest runs that failed soon after their start. CordonReason says why the cluster itself has
 	// cordoned the node; empty: an operator has cordoned the node, or the node isn't cordoned.
@@ -122,7 +122,7 @@ type NodeFacts struct {
 	Sharing        string `json:"gpu_sharing,omitempty" cbor:"16,keyasint,omitempty" enum:"timeslice" doc:"how runs share a GPU; absent: sharing is off"`
 	Weakness       string `json:"weakness,omitempty" cbor:"17,keyasint,omitempty" doc:"why the containers of the node are isolated less than possible; absent: nothing" max:"message"`
 	DNSProblem     string `json:"dns_problem,omitempty" cbor:"30,keyasint,omitempty" doc:"why the containers of the node can't resolve names; absent: they can" max:"message"`
-	// OnFault is the policy for runs without an own policy.
+	// OnFault is the fault policy for runs that set none.
 	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" enum:"observe,exclude,evict" doc:"what a fault of a GPU means for runs without an own on_fault; absent: only jobs with retries leave a lost GPU"`
 	// RefusesMemberImages is set if images.workspace_gib is 0.
 	RefusesMemberImages bool `json:"refuses_member_images,omitempty" cbor:"33,keyasint,omitempty" doc:"whether the node can't store images that members have imported"`

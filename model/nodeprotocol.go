@@ -51,9 +51,8 @@ func (a *Assignment) HasDevice(uuid string) bool {
 	return slices.ContainsFunc(a.Devices, func(d DeviceAllocation) bool { return d.UUID == uuid })
 }
 
-// AssignmentView holds the assignments of one node at one index of the log. A view with
-// Snapshot set replaces all earlier assignments; any other view lists the changes since the
-// view before.
+// AssignmentView is a message that tells a node its assignments at one index of the Raft log. If Snapshot is set, the
+// message replaces all earlier assignments; otherwise it lists the changes since the previous message.
 type AssignmentView struct {
 	Cluster  string       `json:"cluster"`
 	At       gpu.Epoch    `json:"at"`
@@ -63,7 +62,7 @@ type AssignmentView struct {
 	NodeOrders
 }
 
-// NodeOrders are the orders to a node apart from its assignments. Every view repeats all of them.
+// NodeOrders are the orders to a node apart from its assignments. Every AssignmentView repeats all orders.
 type NodeOrders struct {
 	PurgeVolumes  []string     `json:"purge_volumes,omitempty"` // ids of the volumes to delete
 	DeleteResults []RunResults `json:"delete_results,omitempty"`
@@ -71,7 +70,7 @@ type NodeOrders struct {
 	Uploads      []string `json:"uploads,omitempty"`
 	DeleteImages []string `json:"delete_images,omitempty"` // names of images of deleted workspaces
 	KillOrphans  []string `json:"kill_orphans,omitempty"`  // ids of quarantined containers
-	// ClearedDevices has the latest order to clear the faults of a device, by UUID.
+	// ClearedDevices has the epoch of the latest order to clear the faults of a device, by UUID.
 	ClearedDevices map[string]gpu.Epoch `json:"cleared_devices,omitempty"`
 	// SliceOrders has the MIG slices to make, by the UUID of the GPU.
 	SliceOrders map[string]gpu.SliceOrder `json:"slice_orders,omitempty"`
@@ -98,9 +97,9 @@ type Heartbeat struct {
 type RunLifetime struct {
 	Run     string `json:"run" cbor:"1,keyasint"`
 	LivedMS int64  `json:"lived_ms" cbor:"2,keyasint,omitempty"`
-	// EndMS is the deadline that the guard of the node enforces, in milliseconds of the node's
-	// boot clock; 0 means none. The leader declares a run ended without a word of its node only
-	// after a deadline that the node has confirmed in this way.
+	// EndMS is the deadline that the node's guard (the process that ends runs even without berthd) enforces, in
+	// milliseconds of the node's boot clock; 0: none. If the node becomes silent, the leader ends the run at a deadline
+	// only if the node has confirmed the deadline in this field.
 	EndMS int64 `json:"end_ms,omitempty" cbor:"3,keyasint,omitempty"`
 	// Unused has the parts of LivedMS in which GPUs of the run were broken or idle.
 	Unused UnusedTime `json:"unused,omitzero" cbor:"4,keyasint,omitzero"`
@@ -154,8 +153,8 @@ type Readiness struct {
 	Message string `json:"message,omitempty" cbor:"3,keyasint,omitempty" max:"message"`
 }
 
-// RunReport reports that a run has reached a phase. The cluster ignores a report of another
-// node or epoch, and a report of an earlier phase.
+// RunReport reports that a run has reached a phase. Epoch identifies the log entry that placed the run. The cluster
+// ignores a report from another node, with another epoch, or of an earlier phase.
 type RunReport struct {
 	Run      string       `json:"run" cbor:"1,keyasint"`
 	Epoch    gpu.Epoch    `json:"epoch" cbor:"2,keyasint"`
@@ -192,8 +191,8 @@ type DeviceHealth struct {
 	Verification *gpu.Verification `json:"verification,omitempty" cbor:"6,keyasint,omitempty"`
 }
 
-// GoAheadWindow is the validity of a go-ahead. It begins when the agent sends its question, not
-// when the answer arrives.
+// GoAheadWindow is how long a go-ahead (the leader's permission to start a container) is valid. The time begins when
+// the agent sends its request, not when the answer arrives.
 const GoAheadWindow = 2 * time.Second
 
 // GoAheadAnswer tells an agent whether it may start the container of a run now. The leader
@@ -216,9 +215,9 @@ type ProgramError struct {
 	Events  int       `json:"-" cbor:"4,keyasint"` // number of events of the run about errors of programs
 }
 
-// Limits of errors of programs, because a program can cause thousands.
+// Limits for reporting a ProgramError, because a program can cause thousands of errors.
 const (
-	ProgramErrorInterval   = time.Minute // a node reports one error of a run in this time
+	ProgramErrorInterval   = time.Minute // a node reports at most one error per run in this time
 	MaxProgramErrorEvents  = 5           // events of one run
 	ProgramErrorFailureGap = time.Minute // a run that fails so soon after an error has probably failed because of the error
 )

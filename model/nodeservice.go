@@ -49,7 +49,7 @@ type NodeService interface {
 	// each request, and until a run needs the disk.
 	OpenDisk(ctx context.Context, disk StoredDisk) (id string, err error)
 	// CopyFrom writes a file or directory of a run's container to w as a tar archive. The names
-	// in the archive begin with the last element of path. An empty path means the results of the run.
+	// in the archive begin with the last element of path. An empty path means the directory $BERTH_RESULTS.
 	CopyFrom(ctx context.Context, run, path string, w io.Writer) error
 	// ListFiles describes a file or directory of a run's container, and the files in the directory.
 	ListFiles(ctx context.Context, run, path string) (*listing.Listing, error)
@@ -73,7 +73,7 @@ type Stream interface {
 	CloseWrite() error
 }
 
-// StoredDisk is the disk of a run that has ended.
+// StoredDisk describes the volume of a run that has ended, for OpenDisk.
 type StoredDisk struct {
 	Volume     string      `json:"volume"`
 	SizeMiB    int64       `json:"size_mib"`

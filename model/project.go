@@ -21,7 +21,7 @@ type Project struct {
 	CreatedAt   time.Time       `json:"created_at" cbor:"8,keyasint"`
 	UpdatedAt   time.Time       `json:"updated_at" cbor:"9,keyasint"`
 	ModifyIndex uint64          `json:"modify_index" cbor:"10,keyasint"`
-	// The lead is responsible for the project, and gets no rights by that.
+	// The lead is responsible for the project, but gets no additional permissions.
 	LeadType *string `json:"lead_type,omitempty" cbor:"11,keyasint,omitempty" doc:"kind of the lead: any text, such as member or agent"`
 	LeadID   *string `json:"lead_id,omitempty" cbor:"12,keyasint,omitempty" doc:"any text, such as the name of a user"`
 }

@@ -28,9 +28,10 @@ const (
 	maxNodeCapacity  = 1 << 40 // of each resource: a sum over all nodes can't overflow
 )
 
-// reportLimits has the limit for each word in the tag max of the fields of a Report: the largest number of bytes of a text, of entries of a
-// list, or the largest number. Without the tag, a text has at most MaxNodeID bytes, a list has at most MaxReportChanges
-// changes, and a number isn't checked. The tag min has the smallest number; absent: 0.
+// reportLimits maps each value of the struct tag max, on the fields of a Report, to a limit. The limit applies to the
+// bytes of a string, the length of a list, or the value of a number. Without the tag, a string has at most MaxNodeID
+// bytes, a list has at most MaxReportChanges entries, and a number isn't checked. The tag min sets the lower bound of a
+// number; default: 0.
 var reportLimits = map[string]int{
 	"message": MaxReportText, "name": MaxName, "slug": MaxSlug, "text": MaxText, "image": MaxImageReference,
 	"devices": MaxNodeDevices, "links": MaxNodeLinks, "sliceable": MaxSliceableGPUs, "profiles": MaxMIGProfiles, "gpus": MaxGPUCount,
@@ -38,7 +39,8 @@ var reportLimits = map[string]int{
 	"capacity": maxNodeCapacity, "slices": gpu.MaxMIGSlices,
 }
 
-// eachReportPart calls visit for each text, list and number with a limit. most is 0 for lists of changes.
+// eachReportPart calls visit for each text, list and number with a limit. For a list without the tag max,
+// most is 0.
 func eachReportPart(v reflect.Value, field string, tag reflect.StructTag, visit func(field string, v reflect.Value, least, most int)) {
 	most := reportLimits[tag.Get("max")]
 	switch v.Kind() {

@@ -46,11 +46,12 @@ func RestartDelay(n int) time.Duration {
 // ReasonRestartBackoff is the reason of a pending run that waits for its restart delay.
 const ReasonRestartBackoff = "restart_backoff"
 
-// ReasonWaitingForOtherPlace is the reason of a restart that doesn't start at the free place where the run before has
-// just failed.
+// ReasonWaitingForOtherPlace is the reason of a restart that waits for another node or GPU, because the previous run
+// has just failed on the free node or GPU.
 const ReasonWaitingForOtherPlace = "waiting_for_other_place"
 
-// IsDelayed reports whether a restart waits although it could start, so that a start by a user ends the wait.
+// IsDelayed reports whether a restart waits on purpose: for its backoff, or for another node or GPU. A start request of
+// a user ends such a wait.
 func (r *Run) IsDelayed(at time.Time) bool {
 	return r.Phase == PhasePending && (r.NotBefore.After(at) || r.Reason == ReasonWaitingForOtherPlace)
 }
@@ -75,7 +76,7 @@ const ReasonWaitingForPlacement = "waiting_for_placement"
 const (
 	ReasonLeaseExpired = "lease_expired"
 	ReasonKillSwitch   = "kill_switch" // stop reason
-	ReasonPreempted    = "preempted"   // stop reason: a run with a higher priority needs the place
+	ReasonPreempted    = "preempted"   // stop reason: a run with a higher priority needs the resources
 )
 
 // WithDefault returns the policy with an empty mode replaced by the default of the kind of run.
@@ -90,8 +91,7 @@ func (p RestartPolicy) WithDefault(kind RunKind) RestartPolicy {
 	return p
 }
 
-// AllowsRestart reports whether another run follows after the failure of a run, which was itself started after a number
-// of restarts in a row.
+// AllowsRestart reports whether a new run follows if a run fails. restarts is Run.Restarts of the failing run.
 func (p RestartPolicy) AllowsRestart(kind RunKind, restarts int) bool {
 	return p.WithDefault(kind).ShouldRestart(PhaseFailed) && (p.MaxRestarts == 0 || restarts < p.MaxRestarts)
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// SealedSecret is an encrypted secret, as stored in log and snapshots. The key is in the file
-// secret.key (mode 0600) of the data directory, outside of both.
+// SealedSecret is an encrypted secret, as stored in the Raft log and in snapshots. The key is in neither: it is in the
+// file secret.key (mode 0600) of the data directory.
 type SealedSecret struct {
 	KeyID      string `json:"key_id" cbor:"1,keyasint"`
 	Nonce      []byte `json:"nonce" cbor:"2,keyasint"`
@@ -88,7 +88,7 @@ type SecretRef struct {
 // EnvName returns the environment variable that gets the value.
 func (r SecretRef) EnvName() string { return cmp.Or(r.Env, r.Name) }
 
-// Key returns the key of the value in Assignment.Secrets. The blank avoids a conflict with a
+// Key returns the key of the value in Assignment.Secrets. The space in the key avoids a conflict with a
 // variable of the template.
 func (r SecretRef) Key() string { return "secret " + r.Name }
 

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// Largest numbers of shares of a node or a run, and of workspaces in the configuration of a share.
+// MaxShares limits the shared directories of a node or a run. MaxShareWorkspaces limits Share.Workspaces.
 const (
 	MaxShares          = 32
 	MaxShareWorkspaces = 64
 )
 
-// shareDir is the directory in containers with the shares that have no other target.
+// shareDir is the directory in a container below which shared directories are mounted by default.
 const shareDir = "/shares"
 
 // Share is a directory of a node that the containers of several instances can use. Name, Path, ReadOnly
@@ -78,10 +78,10 @@ func (s *RunSpec) validateShares() error {
 	if err := validateCount("shares", len(s.Shares), MaxShares); err != nil {
 		return err
 	}
-	type place struct{ path, owner string }
-	var used []place
+	type mountPoint struct{ path, owner string }
+	var used []mountPoint
 	if dir := s.DataDir(); dir != "" {
-		used = append(used, place{path.Clean(dir), "the data directory (volume_path)"})
+		used = append(used, mountPoint{path.Clean(dir), "the data directory (volume_path)"})
 	}
 	for _, m := range s.Shares {
 		if err := m.Validate(); err != nil {
@@ -92,7 +92,7 @@ func (s *RunSpec) validateShares() error {
 				return InvalidField("shares", "share %s can't be at %s, because %s is at %s: choose another target, as in %s:/TARGET", m.Name, m.Target, other.owner, other.path, m.Name)
 			}
 		}
-		used = append(used, place{m.Target, "share " + m.Name})
+		used = append(used, mountPoint{m.Target, "share " + m.Name})
 	}
 	return nil
 }

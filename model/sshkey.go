@@ -29,8 +29,8 @@ type AuthorizedKeys struct {
 	Keys      []SSHKey `cbor:"3,keyasint"`
 }
 
-// publicKeyForm is the form of a public key without options and comment. The state uses only this
-// form: a parser could change with its version, and servers would differ.
+// publicKeyForm matches a public key without options and comment. The state machine checks keys with this pattern
+// instead of an SSH parser: servers with different versions of a parser could get different results.
 var publicKeyForm = regexp.MustCompile(`^(ssh|ecdsa|sk)-[a-zA-Z0-9@.-]+ [A-Za-z0-9+/]+={0,2}$`)
 
 // Validate checks the name and the form of the key.
@@ -47,7 +47,7 @@ func (k *SSHKey) Validate() error {
 // Fingerprint returns the fingerprint as ssh-keygen -l prints it.
 func (k *SSHKey) Fingerprint() string {
 	_, text, _ := strings.Cut(k.PublicKey, " ")
-	key, _ := base64.StdEncoding.DecodeString(text) // every server has parsed the key
+	key, _ := base64.StdEncoding.DecodeString(text) // error ignored: the API parses a key before it is stored
 	sum := sha256.Sum256(key)
 	return "SHA256:" + base64.RawStdEncoding.EncodeToString(sum[:])
 }

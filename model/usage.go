@@ -8,9 +8,10 @@ import (
 	"berth/gpu"
 )
 
-// LedgerEntry is a cost of one run on one UTC day in one generation of the workspace's spending
-// limit. For each combination of the three, there is one entry for the time of the run, and for
-// an external run one entry for the steps with each Model. The amount grows until Final is set.
+// LedgerEntry is a cost of one run on one UTC day in one generation of the workspace's spending limit (each new limit
+// is a new generation). For each such combination, one entry charges the running time. An external run also reports
+// steps, such as calls of a language model; their costs go into one more entry per Model. The amount grows until Final
+// is set.
 type LedgerEntry struct {
 	Run            string  `json:"run" cbor:"1,keyasint"`
 	Instance       string  `json:"instance,omitempty" cbor:"2,keyasint,omitempty"`
@@ -26,7 +27,7 @@ type LedgerEntry struct {
 	MS             int64   `json:"charged_ms" cbor:"12,keyasint"`         // part of the run's age that this entry charges
 	ChargedThrough int64   `json:"charged_through_ms" cbor:"13,keyasint"` // age of the run up to which all entries together charge; prevents double charges
 	Final          bool    `json:"final" cbor:"14,keyasint"`              // the amount doesn't change any more
-	// Model is the language model or tool that the steps called. Entries with a Model have no time.
+	// Model is the language model or tool that the steps called. Entries with a Model charge no running time.
 	Model            string `json:"model,omitempty" cbor:"15,keyasint,omitempty"`
 	PromptTokens     int64  `json:"prompt_tokens,omitempty" cbor:"16,keyasint,omitempty"`
 	CompletionTokens int64  `json:"completion_tokens,omitempty" cbor:"17,keyasint,omitempty"`
@@ -142,7 +143,7 @@ type Warning struct {
 	EndsAt  time.Time `json:"ends_at" cbor:"3,keyasint"`
 }
 
-// RunMetering is the charged and the reserved time and cost of a live run.
+// RunMetering says how much of a live run is charged, and how much money is reserved for its further running time.
 type RunMetering struct {
 	Lease             *Lease `json:"lease,omitempty"`
 	Cost              int64  `json:"cost_micro_usd"`     // charged so far

@@ -38,8 +38,8 @@ type Volume struct {
 	Owner string `json:"owner,omitempty" cbor:"19,keyasint,omitempty" doc:"user who may attach, keep and delete the volume, beside owners and admins of the workspace"`
 }
 
-// PromisedMiB returns the space that the volume takes from the storage of its node: its whole size
-// while a run may use the volume, and what it contains otherwise.
+// PromisedMiB returns how much of the node's storage counts as used by the volume: the full size while a run may use
+// the volume, otherwise only the space that it occupies on the disk.
 func (v *Volume) PromisedMiB() int64 {
 	if v.IdleMiB == 0 {
 		return v.SizeMiB
@@ -86,7 +86,8 @@ func (v *Volume) Validate() error {
 const (
 	MaxUploadBytes   = 1 << 30 // of one archive
 	MaxUploadsOfUser = 4 << 30 // of all archives of a user in a workspace, on one server
-	// MaxUploadsTogether is the same for all users of a workspace, or of all workspaces that one user has created.
+	// MaxUploadsTogether limits the archives of all users of a workspace, on one server. Workspaces that one user has
+	// created count together.
 	MaxUploadsTogether = 32 << 30
 	MaxUploadChunk     = 1 << 20 // of an answer of ReadUpload
 )
@@ -106,8 +107,8 @@ type Upload struct {
 // UploaderID identifies a user in a workspace. The ids of the user's uploads begin with this text, and only this user
 // can use these uploads. limitOwner is the result of state.View.LimitOwner for the workspace.
 func UploaderID(limitOwner, workspace, user string) string {
-	group, own := sha256.Sum256([]byte(limitOwner)), sha256.Sum256([]byte(workspace+"\x00"+user))
-	return hex.EncodeToString(group[:4]) + hex.EncodeToString(own[:8]) + "-"
+	groupHash, userHash := sha256.Sum256([]byte(limitOwner)), sha256.Sum256([]byte(workspace+"\x00"+user))
+	return hex.EncodeToString(groupHash[:4]) + hex.EncodeToString(userHash[:8]) + "-"
 }
 
 // UploadGroup returns the first part of an UploaderID. All uploaders of a group share MaxUploadsTogether.

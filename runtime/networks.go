@@ -5,10 +5,10 @@ import (
 	"net"
 )
 
-// Networks gives each container its own network: a named network namespace with an address,
-// published ports, and firewall rules that block access to other workspaces, to the host and to
-// metadata services. All methods are safe for concurrent use. Attachments stay when the process
-// that created them ends. Package runtime/network is the implementation.
+// Networks gives each container its own network: a named network namespace with an address, published ports, and
+// firewall rules that block access to other workspaces, to the host and to metadata services. All methods are safe for
+// concurrent use. Such a network is called an attachment. Attachments stay when the process that created them ends.
+// Package runtime/network is the implementation.
 type Networks interface {
 	// Attach creates and connects the network namespace. Attach is idempotent for the same id
 	// and ports: a complete attachment is returned as it is, an incomplete attachment (after a

@@ -5,12 +5,11 @@ import (
 	"path/filepath"
 )
 
-// packageDir is the directory of berth's package for programs that users don't call.
+// packageDir is the directory in which berth's Linux package installs its internal programs.
 const packageDir = "/usr/lib/berth"
 
-// ProgramDir returns the directory of the containerd, shim and runc that belong to this
-// installation: the directory "runtime" beside the running program, or that of the package. The
-// result is "" if neither exists; then PATH decides.
+// ProgramDir returns the directory of the containerd, shim and runc that belong to this installation: the directory
+// "runtime" beside the running program, or packageDir. The result is "" if neither exists; then PATH decides.
 func ProgramDir() string {
 	dirs := []string{packageDir}
 	if self, err := os.Executable(); err == nil {

@@ -34,8 +34,8 @@ type Puller interface {
 	// the image. If digest isn't empty, the image must have this digest. The error is ErrNotFound
 	// if the image isn't on this host.
 	ImageUser(ctx context.Context, reference, digest string) (User, error)
-	// DiscardLayers deletes the compressed layers of pulled images, which are unpacked. ReadBlob then doesn't find
-	// the layers, and a pull fetches them again if the unpacked files are lost. Imported images keep their layers,
+	// DiscardLayers deletes the compressed layers of pulled images and keeps the unpacked files. ReadBlob then doesn't
+	// find the layers, and a pull fetches them again if the unpacked files are lost. Imported images keep their layers,
 	// because perhaps no registry has them.
 	DiscardLayers(ctx context.Context) error
 	// RemoveUnfinishedPulls deletes the layers that failed pulls have left for the next attempt.
@@ -67,12 +67,11 @@ type ImageSource struct {
 	Peers BlobReader
 }
 
-// BlobReader returns a part of a blob, from an offset on, or ErrNotFound. source is the number of the only
-// host that is asked, from 1 to oci.MaxBlobSources; 0: any host.
+// BlobReader returns a part of a blob, from an offset on, or ErrNotFound. With source 0, any host may answer. A source
+// from 1 to oci.MaxBlobSources selects one of the hosts that have the image.
 type BlobReader func(ctx context.Context, digest string, offset int64, source int) (oci.BlobPart, error)
 
-// DiskUse is the usage of a file system in bytes. Total doesn't include the blocks that are
-// reserved for the kernel.
+// DiskUse is the usage of a file system in bytes. Total doesn't include the blocks that are reserved for root.
 type DiskUse struct {
 	Used, Total int64
 }

@@ -25,8 +25,8 @@ var reserved = parsePrefixes(
 	"100.96.0.96/32",  // Volcano Engine, BytePlus
 )
 
-// embeddings lists the IPv6 networks whose addresses lead to an IPv4 address, with the position of
-// its first byte.
+// embeddings lists the IPv6 networks whose addresses embed an IPv4 address. start is the index of the first byte of the
+// IPv4 address.
 var embeddings = []struct {
 	prefix netip.Prefix
 	start  int
@@ -43,9 +43,8 @@ func parsePrefixes(texts ...string) (prefixes []netip.Prefix) {
 	return prefixes
 }
 
-// ReservedNetworks returns the networks that neither containers nor image pulls may reach on any
-// host: the host itself, its links, multicast, and the metadata services of clouds. The networks
-// don't overlap.
+// ReservedNetworks returns the networks that neither containers nor image pulls may reach on any host: loopback,
+// link-local and multicast addresses, and the metadata services of clouds. The networks don't overlap.
 func ReservedNetworks() []netip.Prefix { return slices.Clone(reserved) }
 
 // IsReserved reports whether an address, or the IPv4 address that it contains, is in one of the

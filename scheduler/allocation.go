@@ -11,7 +11,7 @@ import (
 	"berth/state/fit"
 )
 
-// allocation is what a run holds of a host, and until when.
+// allocation has the resources that a run holds on a host, and the latest time at which the run ends.
 type allocation struct {
 	run     *model.Run
 	usage   fit.Capacity // released at the end of the run
@@ -56,7 +56,7 @@ func timeLimit(s *model.RunSpec) time.Duration {
 	return maxStartupTime + time.Duration(s.MaxDuration)*time.Second
 }
 
-// earlierTime returns the earlier of two times. A zero time is unknown, and loses.
+// earlierTime returns the earlier of two times. If one time is zero (unknown), it returns the other time.
 func earlierTime(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b
@@ -99,7 +99,7 @@ func (h *host) clone() host {
 	return c
 }
 
-// release frees what a run holds.
+// release frees the resources of a run.
 func (h *host) release(a *allocation) {
 	h.free = h.free.Plus(a.usage)
 	for _, held := range a.devices {

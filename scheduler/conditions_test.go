@@ -73,14 +73,14 @@ func TestSingleRunIsNeverATooLargeGang(t *testing.T) {
 }
 
 func TestNumberOfPlacesInAMessage(t *testing.T) {
-	for n, hasMore := range map[int]bool{maxPlaces: false, maxPlaces + 1: true} {
+	for n, hasMore := range map[int]bool{maxListedNames: false, maxListedNames + 1: true} {
 		var names []string
 		places := map[string][]string{}
 		for i := range n {
 			names = append(names, fmt.Sprint(i))
 		}
 		places["0"] = slices.Clone(names)
-		text := placesText(names, places)
+		text := sharedDirsText(names, places)
 		if strings.Contains(text, "7 and ") != hasMore || strings.Contains(text, "berth share ls shows") != hasMore {
 			t.Errorf("%d: %s", n, text)
 		}

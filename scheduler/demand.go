@@ -18,7 +18,7 @@ type demand struct {
 	// acceptsNewSlice is true if the run can wait for a MIG slice that a node makes for it. Gangs and runs with several
 	// slices get existing slices only.
 	acceptsNewSlice bool
-	avoids          avoidance // places that the current search skips, because runs have failed there
+	avoids          avoidance // hosts or GPUs that the current search skips, because runs have failed there
 }
 
 func newDemand(request *Request) *demand {
@@ -52,7 +52,7 @@ func (d *demand) matches(info *gpu.Info) bool {
 type candidate struct {
 	host        *host
 	demand      *demand
-	problems    fit.Problems // of the host, GPUs aside
+	problems    fit.Problems // of the host, without the problems of its GPUs
 	matching    int          // number of devices of the requested kind, including busy and broken devices
 	missing     int          // number of GPUs of the requested kind that the driver doesn't list; existing MIG slices don't count
 	freeDevices []int        // indexes of devices with enough room; valid until the next call of candidateOn
@@ -110,9 +110,9 @@ func (d *demand) hasRoomOn(h *host, i int) bool {
 	return h.hasRoom(i, d.milli) && (d.avoids == avoidNothing || !d.haveRunsFailedOnGPU(h, i)) && (!h.devices[i].isFaulty || h.node.OnFault.AcceptsFaults(d.request.OnFault))
 }
 
-// hasMatchingSlice reports whether device i has a MIG slice that the run accepts; with
-// mustHaveRoom, a slice with enough room now. Such a device isn't counted itself: a run can't
-// have a device and its slice, and there are at least as many slices.
+// hasMatchingSlice reports whether GPU i has a MIG slice that the run accepts. If mustHaveRoom is true, the slice must
+// also have enough free capacity now. The caller counts such slices instead of their GPU: a run can't use both a GPU
+// and its slice, and counting the slices never gives a smaller number.
 func (c *candidate) hasMatchingSlice(i int, mustHaveRoom bool) bool {
 	for j := range c.host.devices {
 		info := &c.host.node.Devices[j]
@@ -136,7 +136,8 @@ func (c *candidate) idleDevicesNeeded() int {
 	return max(0, c.demand.count-partlyHeld)
 }
 
-// addsTo returns what a run would use of a host, beyond its existing volume there.
+// addsTo returns the CPU, memory and storage that the run would newly use on a host. Storage that the run's volume
+// already uses there isn't included.
 func (d *demand) addsTo(h *host) fit.Capacity {
 	r := &d.request.Resources
 	return fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB, StorageMiB: r.StorageMiB - d.existingStorage(h)}

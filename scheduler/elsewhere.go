@@ -10,18 +10,20 @@ import (
 	"berth/state/fit"
 )
 
-// avoidance says which places a run avoids as long as it fits elsewhere. A place where each program fails at once
-// is always free, so it would otherwise get most runs, and all their retries.
+// avoidance says which hosts and GPUs a search skips because runs have failed there. A GPU or host on which every
+// program fails at once is always free, so it would otherwise get most runs and all their restarts.
 type avoidance int
 
 const (
 	avoidNothing avoidance = iota
-	avoidGPUs              // GPUs on which earlier runs of the instance have failed; without a retry, also GPUs on which several other runs have failed
-	avoidHosts             // such GPUs, and hosts on which runs have failed in the same way
+	// avoidGPUs skips GPUs on which earlier runs of the instance have failed. If the run won't be restarted after a
+	// failure, avoidGPUs also skips GPUs on which several runs in a row have failed.
+	avoidGPUs
+	avoidHosts // like avoidGPUs, and also skips hosts by the same rules
 )
 
-// findBest returns the best host and the devices that a run gets there; nil: the run fits on no host. Places where runs
-// have failed are the last choice.
+// findBest returns the best host and the devices that a run gets there; nil: the run fits on no host. Hosts and GPUs on
+// which runs have failed are the last choice.
 func findBest(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen []int) {
 	best, chosen = findCheapest(hosts, scores, d)
 	if best == nil || !d.haveRunsFailed(best, chosen) {
@@ -64,8 +66,9 @@ func (d *demand) checkFailures(h *host) fit.Problems {
 	return 0
 }
 
-// waitForOtherPlace returns the reason why a restart waits although a host has room: the instance has just failed on
-// this host or GPU, and the restart will fit on another when other runs have ended. nil: the restart doesn't wait.
+// waitForOtherPlace returns the reason why a restart waits although it fits on h with the chosen devices: the instance
+// has just failed there, and the restart will fit on another host or GPU when other runs have ended. nil: the restart
+// doesn't wait.
 func (r *round) waitForOtherPlace(d *demand, h *host, chosen []int) *Reason {
 	failed := d.request.Failed
 	if failed == nil {
@@ -87,8 +90,8 @@ func (r *round) waitForOtherPlace(d *demand, h *host, chosen []int) *Reason {
 		"run %d failed on %s, so it waits for another place until %s; berth start starts it there now", failed.Latest.Attempt, where, until.Format(timeFormat))}
 }
 
-// fitsElsewhere reports whether a run would fit on a place where its instance hasn't failed, if no other runs were
-// there.
+// fitsElsewhere reports whether a run would fit on a host or on GPUs where its instance hasn't failed, if no other runs
+// were there.
 func (r *round) fitsElsewhere(d *demand) bool {
 	d.avoids = avoidGPUs
 	if d.count == 0 {
@@ -104,7 +107,8 @@ func (r *round) fitsElsewhere(d *demand) bool {
 	})
 }
 
-// timeUntilRetry returns how long a run still waits for another place before it may use the place of its failure.
+// timeUntilRetry returns the time until a run may again use one of the hosts or GPUs on which its instance has failed;
+// 0: none is blocked.
 func timeUntilRetry(failed *state.FailedPlaces, now time.Time) (left time.Duration) {
 	if failed != nil {
 		for _, until := range failed.WaitUntil {

@@ -32,8 +32,8 @@ const (
 	CodeWaitingForCPU       Code = "waiting_for_cpu"
 	CodeWaitingForMemory    Code = "waiting_for_memory"
 	CodeWaitingForStorage   Code = "waiting_for_storage"
-	CodeWaitingForTurn      Code = "waiting_for_turn" // the free place is reserved for another run
-	// CodeWaitingForOtherPlace: the run before has just failed at the free place.
+	CodeWaitingForTurn      Code = "waiting_for_turn" // runs earlier in the queue come first
+	// CodeWaitingForOtherPlace: the previous run has just failed on the free host or GPU.
 	CodeWaitingForOtherPlace = Code(model.ReasonWaitingForOtherPlace)
 )
 
@@ -184,8 +184,8 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	return nil
 }
 
-// explainBusy counts the nodes by what they lack. The code is the code of the node that is
-// closest to fitting: its failed filter is the last in the order of filters.
+// explainBusy counts the hosts by the first filter that they fail. The code of the result comes from the host that is
+// closest to fitting: the host that gets furthest in the list of filters.
 func explainBusy(hosts []host, d *demand) *Reason {
 	closest, reached := schedulableFilter, -1
 	filters := append(slices.Clone(filters), reservedFilter)

@@ -20,8 +20,8 @@ import (
 // message can say how much is missing.
 type filter struct {
 	code     Code                     // of runs that wait because of this filter
-	problems fit.Problems             // of a host that fail the filter; 0: the amounts decide, or else isPossible
-	describe func(c candidate) string // what is wrong with a host that fails, in words that follow a number of nodes
+	problems fit.Problems             // a host with one of these fails; 0: the amounts or isPossible decide
+	describe func(c candidate) string // why a host fails, such as "without GPU sharing" in "3 without GPU sharing"
 	// isPossible reports whether the host can ever meet a condition that isn't an amount; nil: each host can.
 	isPossible func(c candidate) bool
 
@@ -51,8 +51,8 @@ func (f *filter) canEverPass(c candidate) bool {
 	return f.isPossible == nil || f.isPossible(c)
 }
 
-// capacityOf returns the capacity of a host, and no limit before the first report of the
-// host: a new node has 0 cores until then, which must not fail a request for good.
+// capacityOf returns the capacity of a host. Before the first report of the host, the capacity is unlimited: a new node
+// has 0 cores until then, and a request must not fail permanently because of that.
 func (f *filter) capacityOf(c candidate) int64 {
 	if !c.host.node.HasReportedDevices {
 		return math.MaxInt64
@@ -156,8 +156,8 @@ var storageFilter = &filter{
 	describe:  func(c candidate) string { return "without " + storage(c.demand.request.Resources.StorageMiB) + " free" },
 }
 
-// reservedFilter is the reason of hosts on which the run would fit if no place were reserved for other
-// runs. filters doesn't contain reservedFilter, because only explainBusy ignores reservations.
+// reservedFilter describes hosts on which the run would fit if no resources were reserved for other runs. It isn't in
+// filters: only explainBusy sees the hosts without their reservations.
 var reservedFilter = &filter{
 	code:     CodeWaitingForTurn,
 	describe: func(candidate) string { return "whose free place is reserved for another run" },
@@ -218,40 +218,40 @@ var sharedDirFilter = &filter{
 // explainMissingDirs returns the reason for a run whose shared directories aren't together on any host. The
 // message also says on which hosts the workspace can use which directories.
 func explainMissingDirs(hosts []host, d *demand) *Reason {
-	places := map[string][]string{} // names of the hosts by shared directory
+	hostsByDir := map[string][]string{} // host names
 	for i := range hosts {
 		for _, s := range d.request.Shares.Allowed(hosts[i].node.Shares) {
-			places[s.Name] = append(places[s.Name], hosts[i].node.Name)
+			hostsByDir[s.Name] = append(hostsByDir[s.Name], hosts[i].node.Name)
 		}
 	}
 	names := d.request.Shares.Names()
 	for _, name := range names {
-		if len(places[name]) == 0 {
-			return &Reason{Code: CodeShareAbsent, Message: fmt.Sprintf("no node has the share %s for this workspace; %s", name, placesText(slices.Sorted(maps.Keys(places)), places))}
+		if len(hostsByDir[name]) == 0 {
+			return &Reason{Code: CodeShareAbsent, Message: fmt.Sprintf("no node has the share %s for this workspace; %s", name, sharedDirsText(slices.Sorted(maps.Keys(hostsByDir)), hostsByDir))}
 		}
 	}
-	return &Reason{Code: CodeShareAbsent, Message: fmt.Sprintf("no node has all shares of the run; %s", placesText(names, places))}
+	return &Reason{Code: CodeShareAbsent, Message: fmt.Sprintf("no node has all shares of the run; %s", sharedDirsText(names, hostsByDir))}
 }
 
-// maxPlaces limits the number of shared directories, and of nodes with a directory, in a message.
-const maxPlaces = 8
+// maxListedNames limits the number of shared directories, and of nodes with a directory, in a message.
+const maxListedNames = 8
 
-// placesText lists the hosts of each named shared directory.
-func placesText(names []string, places map[string][]string) string {
+// sharedDirsText lists the hosts of each named shared directory.
+func sharedDirsText(names []string, hostsByDir map[string][]string) string {
 	if len(names) == 0 {
 		return "there are no shares for it"
 	}
 	var parts []string
-	for _, name := range names[:min(len(names), maxPlaces)] {
-		on := places[name]
+	for _, name := range names[:min(len(names), maxListedNames)] {
+		on := hostsByDir[name]
 		slices.Sort(on)
-		text := strings.Join(on[:min(len(on), maxPlaces)], ", ")
-		if more := len(on) - maxPlaces; more > 0 {
+		text := strings.Join(on[:min(len(on), maxListedNames)], ", ")
+		if more := len(on) - maxListedNames; more > 0 {
 			text += fmt.Sprintf(" and %d more", more)
 		}
 		parts = append(parts, name+" is on "+text)
 	}
-	if more := len(names) - maxPlaces; more > 0 {
+	if more := len(names) - maxListedNames; more > 0 {
 		parts = append(parts, fmt.Sprintf("berth share ls shows %d more", more))
 	}
 	return strings.Join(parts, "; ")
@@ -306,8 +306,8 @@ func (r *Request) hasImage(node *NodeInfo) bool {
 // of the cluster.
 const maxImageHosts = 64
 
-// preferImage returns a host on which the run costs the same as on best, and that has the image of the run;
-// otherwise best.
+// preferImage returns a host that has the same score as best and already has the image of the run; best if there is no
+// such host.
 func (s scoredHosts) preferImage(best int, scores *score.Scorer) int {
 	if s.demand.request.ImageDigest == "" || s.demand.request.hasImage(s.hosts[best].node) {
 		return best

@@ -13,7 +13,8 @@ import (
 	"berth/state"
 )
 
-// savedHost is the state of a host and its reservation before a gang member got a place there.
+// savedHost is the state of a host and its reservation before a gang member was placed there, for a rollback. A gang is
+// a group of runs that start together or not at all.
 type savedHost struct {
 	host        host
 	reservation *reservation // nil: the host had none
@@ -61,14 +62,14 @@ func (r *round) placeOrReserveGang(group string) []Decision {
 	return decisions
 }
 
-// placeGang writes the places of all members to decisions, or returns why they don't fit. It
-// caches failures, since hosts only fill up and limits don't change during a round.
+// placeGang writes the host and devices of each member to decisions, or returns why the members don't fit. It caches
+// failures: during a round (one pass over the queue), hosts only fill up and limits don't change.
 func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailure {
 	if reason := r.checkVolumes(members); reason != nil {
 		return gangFailure{reason, len(members)}
 	}
-	owned, shape := r.gangShapes(members)
-	for _, s := range []gangShape{owned, shape} {
+	withOwner, shape := r.gangShapes(members)
+	for _, s := range []gangShape{withOwner, shape} {
 		if failure, ok := r.gangFailures[s]; ok {
 			return failure
 		}
@@ -77,20 +78,21 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 	switch {
 	case failure.reason == nil:
 	case failure.fitting == len(members):
-		r.gangFailures[owned] = failure
+		r.gangFailures[withOwner] = failure
 	case shape.member.Node == "": // the request isn't bound to the node of a volume
 		r.gangFailures[shape] = failure
 	}
 	return failure
 }
 
-// gangShapes returns two keys for round.gangFailures: owned has the workspace and the user of the gang, and shape doesn't.
-func (r *round) gangShapes(members []*model.Run) (owned, shape gangShape) {
+// gangShapes returns two keys for round.gangFailures. withOwner includes workspace and user, and is the key for
+// exceeded limits. shape includes neither, and is the key for gangs that don't fit.
+func (r *round) gangShapes(members []*model.Run) (withOwner, shape gangShape) {
 	first := RequestForRun(r.view, members[0])
 	shape = gangShape{first.withoutOwner(), len(members)}
-	owned = shape
-	owned.member.Workspace, owned.member.User = first.Workspace, first.User
-	return owned, shape
+	withOwner = shape
+	withOwner.member.Workspace, withOwner.member.User = first.Workspace, first.User
+	return withOwner, shape
 }
 
 // placeMembers writes the places of all members to decisions. If a member doesn't fit, or the
@@ -146,7 +148,7 @@ func (r *round) checkVolumes(members []*model.Run) *Reason {
 }
 
 // checkGangAdmission returns the limit that a gang would exceed with all its members; nil:
-// there is none. isLater is true if the gang gets the places only after a wait.
+// there is none. isLater is true for a reservation, and false for a start now.
 func (r *round) checkGangAdmission(all []Decision, isLater bool) *Reason {
 	placements := make([]state.Placement, len(all))
 	for i, d := range all {
@@ -207,8 +209,7 @@ func (d *demand) maxRunsOn(h *host) int {
 	return int(runs)
 }
 
-// gangSlot is a place for one more gang member on a host, beside the members that have earlier
-// slots there.
+// gangSlot is room for one more gang member on a host, in addition to the members in the earlier slots of this host.
 type gangSlot struct {
 	member        int // index among the gang's members
 	host          int
@@ -230,18 +231,17 @@ func (s *gangSlot) expectedDecision(res *reservation) Decision {
 	return newDecision(s.demand, &res.unreserved, res.earliest.expected[(s.membersOnHost-1)*each:s.membersOnHost*each])
 }
 
-// maxGangHosts returns on how many hosts places may be reserved, for gangs and single runs,
-// while the start of a gang is unknown. With a known start there is no limit, since other runs
-// use the places until then.
+// maxGangHosts returns how many hosts may have reservations (of gangs and single runs) while the start time of a gang
+// is unknown. With a known start time there is no limit, because short runs can use the reserved resources until then.
 func maxGangHosts(hosts int) int { return max(maxReservations(hosts), hosts/2) }
 
 // maxGangsChecked is the number of gangs for which a round tries to reserve places. On many
 // hosts that takes long.
 const maxGangsChecked = 8
 
-// reserveGang reserves places for all members of a gang, of which only some fit now. It returns
-// false if it reserves nothing. Only one gang has reservations at a time. The reasons in
-// decisions then say how long the gang waits at most, or which limit it would exceed.
+// reserveGang reserves resources for all members of a gang. fit is the number of members that fit now. It returns false
+// if it reserves nothing. Only one gang has reservations at a time. reserveGang updates the reasons in decisions: they
+// say how long the gang waits at most, or which limit it would exceed.
 func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int) bool {
 	if r.gangsChecked >= maxGangsChecked {
 		return false
@@ -259,8 +259,8 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int)
 		expected[i].Run = members[s.member].ID
 	}
 	if reason := r.checkGangAdmission(expected, true); reason != nil {
-		owned, _ := r.gangShapes(members)
-		r.gangFailures[owned] = gangFailure{reason, len(members)}
+		withOwner, _ := r.gangShapes(members)
+		r.gangFailures[withOwner] = gangFailure{reason, len(members)}
 		for i := range decisions {
 			decisions[i].Reason = reason
 		}
@@ -270,7 +270,7 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int)
 		r.gangsChecked++
 		return false
 	}
-	r.gangsChecked = maxGangsChecked
+	r.gangsChecked = maxGangsChecked // no other gang gets reservations in this round
 	reason := r.explainGangReservation(decisions[0].Reason.Code, reservations, len(members), fit)
 	for i := range decisions {
 		decisions[i].Reason, decisions[i].HasReservation = reason, true
@@ -281,7 +281,7 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int)
 	}
 	for i := range slots {
 		s := &slots[i]
-		if res := reservationAt(reservations, s.host); s.earliest == res.earliest && len(s.earliest.victims) > 0 { // the last slot of a host names the victims for all
+		if res := reservationAt(reservations, s.host); s.earliest == res.earliest && len(s.earliest.victims) > 0 { // only a host's last slot lists the runs to preempt
 			decisions[s.member].Preparation = state.Suggestion{Preempt: s.earliest.victims, Node: expected[i].Node, Devices: expected[i].Devices}
 		}
 	}
@@ -320,7 +320,7 @@ func (r *round) findGangSlots(members []*model.Run) []gangSlot {
 	return slots
 }
 
-// areFreeNow reports whether all slots are free at once.
+// areFreeNow reports whether all slots can be used immediately.
 func (r *round) areFreeNow(slots []gangSlot) bool {
 	return slots != nil && !slices.ContainsFunc(slots, func(s gangSlot) bool { return s.earliest.start.IsZero() || s.earliest.start.After(r.now) })
 }
@@ -367,8 +367,8 @@ func sumRequests(a, b *Request) Request {
 	return sum
 }
 
-// slotsByHost returns, for each host, the slots for one member, two members and so on. sums has
-// the demands of so many members; startOn returns the earliest start of a demand on a host.
+// slotsByHost returns, for each host, the slots for one member, two members and so on. sums[n] is the total demand of
+// n+1 members; startOn returns the earliest start of a demand on a host.
 func (r *round) slotsByHost(sums []*demand, startOn func(*host, *demand) *earliestStart) (all [][]gangSlot) {
 	for i := range r.hosts {
 		h := &r.hosts[i]
@@ -423,8 +423,8 @@ func earliestSlots(hosts [][]gangSlot, n int) (slots []gangSlot) {
 	return slots
 }
 
-// reservationsForSlots returns one reservation for each host with slots. All have the start of
-// the last slot.
+// reservationsForSlots returns one reservation for each host with slots. All reservations get the latest start time of
+// any slot.
 func (r *round) reservationsForSlots(slots []gangSlot) (reservations []*reservation) {
 	start, known, byPreemption := slots[0].earliest.start, true, false
 	for i := range slices.Backward(slots) {

@@ -11,7 +11,8 @@ import (
 	"berth/state/fit"
 )
 
-// host is a node as a round sees it: node stays unchanged, and the other fields include the places that the round has given.
+// host is the working copy of a node during a round (one pass over the queue). node stays unchanged; the other fields
+// include the runs that the round has placed so far.
 type host struct {
 	node        *NodeInfo
 	index       int // in the slice of hosts
@@ -34,7 +35,7 @@ type device struct {
 	parent     int            // index of the device that this slice belongs to; -1: not a slice
 	heldSlices int            // number of this device's slices that runs hold
 	getsSlice  bool           // a slice is made on the device for a run of this round
-	reserved   []gpu.MIGSlice // placements that runs of this round wait for
+	reserved   []gpu.MIGSlice // MIG placements that are reserved for waiting runs
 }
 
 func (d *device) isUsable() bool { return d.status == 0 }
@@ -103,7 +104,7 @@ func (h *host) hasRoom(i, milli int) bool {
 	return state.Check(milli) == 0
 }
 
-// check returns what keeps a run off the host, GPUs aside.
+// check returns the problems that prevent the run from starting on the host. It doesn't check the devices.
 func (h *host) check(d *demand) fit.Problems {
 	n := fit.Node{Status: h.node.Status, SharesGPUs: h.node.AllowsSharing, Free: h.free}
 	sharedDirs, _ := d.request.Shares.Check(h.node.Shares)
@@ -141,8 +142,8 @@ type hostCache struct {
 	stale map[string]bool // ids of the nodes that the next update reads again
 }
 
-// update brings the hosts to the state of view. view may be older than the view of the last update; the next update
-// corrects that.
+// update reads the changed nodes from view, a snapshot of the cluster state. view may be older than in the previous
+// call; the next call corrects that.
 func (c *hostCache) update(view state.View, scores *score.Scorer) {
 	changed, mark, ok := view.ChangedNodes(c.mark)
 	c.mark = mark

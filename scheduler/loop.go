@@ -21,8 +21,7 @@ const (
 	// maxRoundPlacements is the number of runs that one round places, in several entries.
 	// Reading a long queue takes longer than writing an entry. The next round places the rest.
 	maxRoundPlacements = 8192
-	// maxRoundReasons is the number of runs that get a new reason to wait in a round that
-	// places no run.
+	// maxRoundReasons limits how many waiting runs get an updated reason (why they wait) in one round.
 	maxRoundReasons = 4096
 )
 
@@ -32,14 +31,14 @@ type Cluster interface {
 	// RenewLeases extends the leases of active runs. Their budgets are charged before new runs
 	// start.
 	RenewLeases(ctx context.Context) error
-	// ProposePlacements proposes one log entry. It returns when the order of the entry in the
-	// log is certain; applied waits until the state has the entry.
+	// ProposePlacements proposes one log entry. It returns when the position of the entry in the log is fixed. The
+	// returned function waits until the entry is applied.
 	ProposePlacements(ctx context.Context, placements []state.Placement) (applied func() error, err error)
 }
 
-// Loop places pending runs. It runs on the leader. A round begins when runs, nodes, devices,
-// volumes, limits or prices change, when a delayed restart is due, and when budgets start again
-// at the end of a UTC day.
+// Loop places pending runs. It runs on the leader, in rounds: each round is one pass over the queue. A round begins
+// when runs, nodes, devices, volumes, limits or prices change, when a delayed restart is due, and when daily budgets
+// are reset at midnight UTC.
 type Loop struct {
 	Cluster Cluster
 	Planner *Planner
@@ -87,7 +86,7 @@ func pause(ctx context.Context, duration time.Duration) {
 	}
 }
 
-// maxPause limits the delay of a start.
+// maxPause limits the pause between two rounds, because the pause delays the start of new runs.
 const maxPause = 100 * time.Millisecond
 
 // wakeTopics are the changes after which a waiting run may get a place.
@@ -142,9 +141,9 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 	return d, ok
 }
 
-// RunOnce runs one round and returns its proposals. The first entries are written while later
-// runs are being placed. Runs that only get a new reason to wait come last, and if any run was
-// placed, they only fill up the last entry.
+// RunOnce runs one round and returns its proposals. The first log entries are written while later runs are being
+// placed. Updates of the reasons why runs wait come last. If any run was placed, RunOnce proposes only as many of these
+// updates as fit into the last entry.
 func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (proposed []state.Placement, err error) {
 	var reasons []state.Placement
 	addReason := func(run *model.Run, s state.Suggestion) {
@@ -223,6 +222,6 @@ func (l *Loop) proposeEntries(ctx context.Context, entries <-chan []state.Placem
 
 // isKnownReason reports whether a suggestion would change nothing for a waiting run.
 func isKnownReason(run *model.Run, s *state.Suggestion) bool {
-	final := s.Impossible && run.Restarts == 0 // a restart waits even if it can never start
+	final := s.Impossible && run.Restarts == 0 // the state fails an impossible run, unless it is a restart
 	return !final && run.Reason == s.Reason && run.Message == s.Message && run.PlaceReserved == s.PlaceReserved
 }

@@ -13,7 +13,8 @@ import (
 	"berth/state/fit"
 )
 
-// sliceRetryInterval is how long a GPU gets no new order after a node has failed to make a slice there.
+// sliceRetryInterval is how long the scheduler orders no MIG slice on a GPU after the node has failed to create a slice
+// there.
 const sliceRetryInterval = 5 * time.Minute
 
 // sliceTimeout is how long runs wait for a slice that a node makes. Then they get a slice on another GPU: a node
@@ -50,7 +51,7 @@ func (c *candidate) findNewSlices() {
 	}
 }
 
-// canMakeSlices reports whether a GPU for slices of the requested kind works.
+// canMakeSlices reports whether the host has a working GPU on which it can create slices of the requested kind.
 func (c *candidate) canMakeSlices() bool {
 	return slices.ContainsFunc(c.host.sliceKinds, func(k sliceKind) bool {
 		return c.demand.matches(&k.info) && c.host.devices[k.gpu].status&^fit.DeviceUnusable == 0
@@ -76,9 +77,9 @@ func (o *sliceOption) newOrder(d *demand, start int) Decision {
 	return Decision{Run: d.request.Run, Preparation: state.Suggestion{Node: o.host.node.ID, Slice: slice}}
 }
 
-// makeSlice finds a place for a new MIG slice, for a run that fits nowhere now. The run waits until the slice
-// exists. ok is false if the run doesn't accept a new slice, or if no GPU has room; options then has the GPUs that
-// can get room.
+// makeSlice orders a new MIG slice for a run that fits nowhere now. The run waits until the slice exists. ok is false
+// if the run doesn't accept a new slice, or if no GPU has room; options then has the GPUs that may have room after
+// other runs have ended.
 func (r *round) makeSlice(d *demand) (decision Decision, options []sliceOption, ok bool) {
 	if !d.acceptsNewSlice {
 		return decision, nil, false
@@ -216,12 +217,12 @@ func (r *round) holdForSlice(d *demand, h *host) {
 type slicePlacement struct {
 	*sliceOption
 	start int // first memory slice
-	inUse int // number of slices in the way that runs hold
+	inUse int // number of overlapping slices that runs hold
 }
 
-// reserveSlice holds back a placement for a MIG slice for which no GPU has room now. Otherwise runs with smaller
-// slices would take everything that gets free, and the run would wait forever. In later rounds, the run
-// comes before runs without a reservation. ok is false if nothing can be reserved.
+// reserveSlice reserves a MIG placement for a slice for which no GPU has room now. Otherwise runs with smaller slices
+// would take all room that becomes free, and the run would wait forever. In later rounds (passes over the queue), the
+// run comes before runs without a reservation. ok is false if nothing can be reserved.
 func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decision, ok bool) {
 	if len(options) == 0 || r.reservedSlices >= maxReservations(len(r.hosts)) {
 		return decision, false
@@ -255,9 +256,9 @@ func explainReservedRoom(options []sliceOption) *Reason {
 	return nil
 }
 
-// findNextPlacement returns the placement that is probably free first: the placement with the fewest slices in use in
-// the way. The number only falls, since no other run gets a slice there. So a later round chooses the same placement
-// again, or a better one.
+// findNextPlacement returns the placement that will probably be free first: the placement that overlaps the fewest
+// slices in use. This number can only fall, since no other run gets a slice there. So a later round chooses the same
+// placement again, or a better placement.
 func findNextPlacement(options []sliceOption) slicePlacement {
 	var places []slicePlacement
 	for i := range options {

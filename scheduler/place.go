@@ -1,5 +1,5 @@
 // Package scheduler decides which node and which GPUs a run gets. Its decisions are
-// suggestions: the log entry that places a run checks them again ([berth/fit]).
+// suggestions: the log entry that places a run checks them again ([berth/state/fit]).
 // docs/scheduling.md explains the rules.
 package scheduler
 
@@ -20,8 +20,9 @@ func newDecision(d *demand, on *host, chosen []int) Decision {
 	return out
 }
 
-// findCheapest returns the host on which a run costs later runs least, and the devices that the run gets there; nil: the
-// run fits on no host. While nothing is known of later runs, the host is the best fit.
+// findCheapest returns the host where this run takes the least usable capacity from future runs, and the devices that
+// the run gets there; nil: the run fits on no host. If there are no statistics of requests yet, or the run is bound to
+// the node of its volume, bestFit chooses the host.
 func findCheapest(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen []int) {
 	scored := scoredHosts{hosts, d}
 	if !scores.Prepare(scored) || d.request.Node != "" {
@@ -62,7 +63,7 @@ func (s scoredHosts) Describe(i int) (score.Host, bool) {
 	return out, true
 }
 
-// bestFit returns the host with the first rank among the hosts on which the run fits. It checks
+// bestFit returns the host with the best rank among the hosts on which the run fits. It checks
 // the fit only of hosts with a better rank than the best host so far, since that check takes
 // the most time.
 func bestFit(hosts []host, d *demand) (best *host) {
@@ -135,8 +136,8 @@ func chooseDevices(c candidate) []int {
 	return h.ChooseForGPUShare(n)
 }
 
-// holderOf returns the first run that holds a device, and the thousandths that
-// all runs hold. They are 0 for a device that is broken or not released yet.
+// holderOf returns the first run that holds a device, and the thousandths that all runs hold. Both results are zero for
+// a device that is broken or not released yet.
 func (h *host) holderOf(i int) (run string, milli int) {
 	if d := &h.devices[i]; d.isUsable() {
 		return d.firstRun, d.heldMilli

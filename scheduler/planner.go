@@ -15,21 +15,21 @@ import (
 	"berth/state/fit"
 )
 
-// Planner suggests places for runs. The state checks each suggestion again.
+// Planner suggests a node and GPUs for each pending run. The state checks each suggestion again.
 type Planner struct {
 	mu       sync.Mutex
 	cache    hostCache
 	scores   score.Scorer
-	mixIndex uint64 // log index at which the mix was counted
+	mixIndex uint64 // log index at which scores.Mix (the statistics of requests) was computed
 	waits    waitCache
 }
 
 func NewPlanner() *Planner { return &Planner{} }
 
-// Suggest returns suggestions for the waiting runs, in the order of the queue. It ends after
-// maxRoundPlacements places. The next call needs a view with the log entries that have the suggestions, or else it
-// suggests the same places again. The planner is locked during the iteration, so the loop's body must not wait for a
-// log entry.
+// Suggest returns suggestions for the waiting runs, in the order of the queue. It stops after maxRoundPlacements placed
+// runs. The view of the next call must include the log entries with these suggestions; otherwise that call suggests the
+// same nodes and GPUs again. The planner is locked during the iteration, so the loop's body must not wait for a log
+// entry.
 func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) iter.Seq2[*model.Run, state.Suggestion] {
 	return func(yield func(*model.Run, state.Suggestion) bool) {
 		if len(waiting) == 0 {
@@ -58,7 +58,8 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 	}
 }
 
-// resetHosts removes the placements and reservations of a round from the cached hosts.
+// resetHosts marks the hosts that a round has changed as stale, so that the next update of the cache drops the round's
+// placements and reservations.
 func (p *Planner) resetHosts(r *round) {
 	for _, node := range r.changedNodes {
 		p.cache.stale[node] = true
@@ -99,8 +100,8 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 	return node
 }
 
-// countRequests returns the mix of all active and pending runs. So long runs have more weight
-// than short runs, as on the hosts.
+// countRequests counts the resource requests of all active and pending runs. Long runs are counted more often than
+// short runs, which matches their use of the hosts.
 func countRequests(view state.View) *score.Mix {
 	m := &score.Mix{}
 	for n := range view.Nodes() {
@@ -232,8 +233,8 @@ func (f *Fleet) Refresh(node string) {
 	}
 }
 
-// CanMove reports whether another place could hold a run, or all runs of its gang, once other runs have ended. Faulty
-// GPUs and nodes that take no new runs don't count. A run with a volume needs a place on the node of the volume.
+// CanMove reports whether the cluster could hold a run, or all runs of its gang, once other runs have ended. Faulty
+// GPUs and nodes that take no new runs don't count. A run with a volume must fit on the node of the volume.
 func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 	members := []*model.Run{run}
 	if run.Group != "" {

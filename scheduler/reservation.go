@@ -11,28 +11,28 @@ import (
 	"berth/state/fit"
 )
 
-// reservation holds back a place on a host for a run that fits nowhere now. Otherwise smaller
-// runs would take everything that gets free, and the run would wait forever. Other runs get the
-// place only if they surely end before the run can start (backfill).
+// reservation keeps resources of a host free for a run that fits nowhere now. Otherwise smaller runs would take
+// everything that becomes free, and the run would wait forever. Other runs get these resources only if they surely end
+// before the waiting run can start (backfill).
 type reservation struct {
 	hostIndex  int  // in round.hosts
 	unreserved host // the host without the reservation
 	earliest   *earliestStart
 	milli      int // thousandths of each reserved device
-	// spare is free for runs without a known end: the free capacity of the host when the run
-	// starts, minus the run's own use.
+	// spare is the capacity that runs without a known end may use: what will be free on the host after the waiting run
+	// has started.
 	spare fit.Capacity
 }
 
 // earliestStart describes the earliest start of a run on a host.
 type earliestStart struct {
-	start     time.Time     // latest time of the start; zero: unknown
+	start     time.Time     // by this time the run fits at the latest; zero: unknown
 	reserved  []int         // indexes of the devices to hold back
 	expected  []int         // indexes of the devices that the run will probably get; the same as reserved if start is known
 	free      freeResources // what the run needs and the host has free now
 	remaining fit.Capacity  // free capacity of the host beside the run, once the run has started
-	// victims are the runs still to be stopped. byPreemption is true if runs are stopped for
-	// this start, or have been; maxVictimPriority is the highest priority among the victims.
+	// victims are the ids of the runs that must still be preempted. byPreemption is true if runs are or were preempted
+	// for this start. maxVictimPriority is the highest priority among the victims.
 	victims           []string
 	byPreemption      bool
 	maxVictimPriority int
@@ -70,7 +70,7 @@ func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 // changes.
 type releaseForecast struct {
 	allocations []allocation
-	starts      map[Request]*earliestStart // cache by request without owner; nil: never
+	starts      map[Request]*earliestStart // cache by Request.withoutOwner; nil value: the run never fits
 }
 
 // maxCachedStarts is the size at which the cache of a host is cleared.
@@ -107,8 +107,8 @@ func (h *host) startWithoutPreemption(view state.View, d *demand) *earliestStart
 	return e
 }
 
-// findEarliestStart ends the runs of the host one after another until the new run fits; nil: it
-// never fits.
+// findEarliestStart simulates the ends of the host's runs, one after another, until the new run fits; nil: it never
+// fits.
 func (h *host) findEarliestStart(d *demand) *earliestStart {
 	later, hasPreempted := h.clone(), false
 	if d.fitsOn(h) { // true for a gang member that waits for the other members
@@ -135,7 +135,8 @@ func (h *host) findEarliestStart(d *demand) *earliestStart {
 	return nil
 }
 
-// newEarliestStart returns what a run gets of the host in a later state.
+// newEarliestStart chooses the devices of a run on later, a copy of h in a future state, and allocates the run on this
+// copy. The caller sets the start time.
 func (h *host) newEarliestStart(later *host, d *demand) *earliestStart {
 	e := &earliestStart{free: d.freeResourcesOn(h)}
 	c := d.candidateOn(later)
@@ -212,8 +213,8 @@ func (r *round) applyReservation(res *reservation) {
 	r.markChanged(&r.hosts[res.hostIndex])
 }
 
-// backfill finds a reserved place for a run that ends before the reservation starts. If the run
-// would end too late, blocking is a reservation without which the run would fit.
+// backfill finds a reservation whose resources the run may use, because the run ends before the reservation starts. If
+// the run would end too late, blocking is a reservation without which the run would fit.
 func (r *round) backfill(d *demand) (found *reservation, chosen []int, blocking *reservation) {
 	end := r.now.Add(d.request.TimeLimit)
 	for _, res := range r.reservations {
@@ -315,8 +316,8 @@ func (h *host) startWithPreemption(d *demand, now time.Time) *earliestStart {
 	return e
 }
 
-// compareVictims puts the runs first that are spared if possible: runs with a higher priority,
-// then runs that have worked for a longer time.
+// compareVictims sorts the runs first that should not be preempted if possible: runs with a higher priority, then runs
+// that were placed earlier.
 func compareVictims(a, b *allocation) int {
 	return cmp.Or(cmp.Compare(b.run.Priority, a.run.Priority), a.run.Times.Assigned.Compare(b.run.Times.Assigned))
 }

@@ -9,20 +9,21 @@ import (
 	"berth/state"
 )
 
-// round places requests one after another, in the order of the queue. For the first requests
-// that don't fit, the round reserves a place. A round sees one version of the state, and changes only its hosts.
+// round is one pass over the queue: it places requests one after another. A place is a host with the devices that a run
+// gets there. For the first requests that don't fit, the round reserves a place. A round reads one snapshot of the
+// state, and changes only its working copies of the hosts.
 type round struct {
 	view   state.View
 	now    time.Time
 	hosts  []host // with the places and reservations that the round has given so far
 	scores *score.Scorer
 
-	// What the round has given so far.
+	// The placements and reservations of the round so far.
 	reservations   []*reservation
 	reservedSlices int                                // number of runs for which room for a MIG slice is reserved
 	placed         map[state.RunScope]state.RunTotals // totals of the runs with a place or a reservation
 	changedNodes   []string                           // ids of the nodes of changed hosts
-	gangDecisions  map[string]Decision                // by run; for gangs that had their turn
+	gangDecisions  map[string]Decision                // by run; for gangs that the round has already handled
 	gangsChecked   int                                // number of gangs for which reservations were tried
 
 	// Caches of refusals. A refused request stays refused during a round, since hosts only fill up.
@@ -94,8 +95,7 @@ func (r *round) checkLimits(request *Request) *Reason {
 	return reason
 }
 
-// place tries, in this order: a free place, a reserved place that the run leaves in time, a new MIG slice, and a
-// reservation.
+// place tries, in this order: free resources, reserved resources (backfill), a new MIG slice, and a new reservation.
 func (r *round) place(request *Request) Decision {
 	if request.Gang != "" {
 		return r.placeMember(request)
@@ -203,8 +203,8 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	return waiting, true
 }
 
-// admit returns a decision unchanged, unless the run would exceed a limit at the place or on the MIG slice of the
-// decision: then the result has only the limit, as its reason. The price of a run depends on the place.
+// admit checks limits and budgets for the host, devices or MIG slice of a decision; the price of a run depends on them.
+// If the run would exceed a limit, admit returns a decision with only that reason. Otherwise it returns d.
 func (r *round) admit(d Decision) Decision {
 	run := r.view.Run(d.Run)
 	if run == nil { // a dry run

@@ -37,7 +37,7 @@ type NodeInfo struct {
 	RefusesMemberImages bool
 }
 
-// Request asks for a place for one run.
+// Request asks for a node and devices for one run.
 type Request struct {
 	Run               string
 	Workspace         string // empty: a dry run
@@ -48,14 +48,15 @@ type Request struct {
 	ExistingVolumeMiB int64  // space that the volume takes from the storage of Node already
 	// TimeLimit is the longest time from the placement to the end of the run; 0: unlimited.
 	TimeLimit      time.Duration
-	HasReservation bool       // an earlier round has reserved a place for the run
+	HasReservation bool       // an earlier pass over the queue has reserved resources for the run
 	Gang           string     // group id of the run's gang; empty: none
 	Shares         fit.Shares // shared directories that the run mounts
 	Image          importedImage
 	ImageDigest    string // of equally good hosts, one with this image is chosen
 	OnFault        model.FaultPolicy
 	Failed         *state.FailedPlaces // where earlier runs of the instance have failed; nil: nowhere
-	// HasRetry is true if another run follows after a failure. Such runs may show that a place is at fault.
+	// HasRetry is true if the run is restarted after a failure. Such a run may use a host or GPU on which other runs
+	// have failed: its restart elsewhere shows whether that host or GPU is the cause.
 	HasRetry bool
 }
 

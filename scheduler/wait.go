@@ -21,8 +21,8 @@ type waitCache struct {
 	positions map[string]int  // in the queue, by run; nil: the queue is long
 }
 
-// maxDescribedHosts limits how many hosts are compared with requests for one version of the state. The
-// limit is enough for a list of 100 different requests on 1 000 hosts.
+// maxDescribedHosts limits how many comparisons of a host with a request DescribeWait makes for one version of the
+// state. The limit is enough for 100 different requests on 1 000 hosts.
 const maxDescribedHosts = 100_000
 
 // DescribeWait returns a message for a run that waits for resources: which resources are missing, which
@@ -230,7 +230,7 @@ type holders []holder
 
 // holder is a run that uses an amount of a resource, in thousandths.
 type holder struct {
-	run, name, owner string // without a name, the reader of the message may not know the run
+	run, name, owner string // name is empty if the reader of the message isn't allowed to see the run
 	milli            int64
 }
 

@@ -28,8 +28,8 @@ func (s *Store) ApplyInTerm(index, term uint64, entry []byte) (Result, error) {
 	return s.applyOne(Entry{index, term, entry}, 0)
 }
 
-// applyOne applies one entry. An entry that isn't in the log has the index of the last log
-// entry and the offset 1.
+// applyOne applies one entry. offset is 0 for entries of the Raft log. Store.Recover applies an entry that isn't in the
+// log: it passes the index of the last log entry, and the offset 1.
 func (s *Store) applyOne(e Entry, offset uint64) (Result, error) {
 	b := batch{db: s.db.Load()}
 	b.txn = b.db.Begin()
@@ -107,7 +107,7 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 		return Result{}, fmt.Errorf("apply index %d: %w", e.Index, tx.fatal)
 	}
 	if res.Err != nil {
-		// A refused command leaves its outcome, but none of its writes.
+		// The writes of a refused command are rolled back. Its result is still stored below, for retries.
 		tx.RollbackTo(0)
 		tx.events, tx.openBooks, tx.changedNodes = nil, nil, nil
 		tx.countDenial(tx.deniedWorkspace, res.Err.Code)
@@ -139,11 +139,11 @@ type entryTx struct {
 	events         []model.Event
 	changedNodes   []string
 	grown          []spaceUse     // of rows that this entry has added or made larger, for checkSpace
-	openBooks      *billing.Books // see books
+	openBooks      *billing.Books // cached budgets and totals; see entryTx.books
 	derivedIDs     uint64         // number of ids from derivedID
 	gangEndingRuns []string       // runs whose end also ends their gangs, for stopGangs
 
-	// Set by the command for the steps after the command:
+	// Set by the command, and read after the command has returned:
 	deniedWorkspace string       // in which admission has refused the command
 	refusalEvent    *model.Event // is added if the command is refused and the refusal has an audit record
 	skipOutcome     bool         // a retry must be decided again, though the command succeeded
@@ -281,9 +281,9 @@ type outcome struct {
 	Until  int64  `cbor:"2,keyasint"` // µs since 1970
 	Body   string `cbor:"3,keyasint,omitempty"`
 	Result Result `cbor:"4,keyasint"`
-	User   string `cbor:"5,keyasint,omitempty"` // whose space the outcome uses; empty: it isn't limited
-	// Workspace is set if the caller's API key is limited to a workspace, whose space the outcome then
-	// uses. An admin of the workspace can create keys in the names of others.
+	User   string `cbor:"5,keyasint,omitempty"` // whose storage quota the outcome uses; empty: no quota
+	// Workspace is set if the caller's API key is limited to a workspace, whose quota the outcome then uses. Otherwise
+	// an admin of the workspace could use up the quotas of other users, with keys in their names.
 	Workspace string `cbor:"6,keyasint,omitempty"`
 }
 
@@ -345,9 +345,9 @@ func (t *entryTx) storeOutcome(r Result) {
 	}
 }
 
-// pruneOutcomes checks the next few outcomes and deletes the expired ones. After the last
-// outcome the search begins again. So no index by time is needed, and since an entry checks
-// more outcomes than it adds, all outcomes get their turn.
+// pruneOutcomes checks the next few outcomes and deletes the expired ones. After the last outcome the search begins
+// again. So no index by time is needed, and since an entry checks more outcomes than it adds, every outcome is checked
+// in the end.
 func (t *entryTx) pruneOutcomes() {
 	var old []*outcome
 	checked, next := 0, ""

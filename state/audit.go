@@ -15,21 +15,21 @@ import (
 	"berth/state/memdb"
 )
 
-// audits has a record of each command from a person, also of refused commands. Commands about steps of
-// external runs have a record only if they were refused (isStep). Changes that the cluster makes by itself
-// are in the events.
+// audits has a record of each command from a person, also of refused commands. Commands about steps (paid calls) of
+// external runs have a record only if they were refused (isStep). Changes that the cluster makes by itself are in the
+// events.
 var audits = memdb.NewTable("audits", func(r *model.AuditRecord) []byte { return memdb.Key(r.Number) })
 
 // refusalCount is how many commands of a caller were refused in the latest hour with a refusal.
 type refusalCount struct {
-	Owner string `cbor:"1,keyasint"` // see ownerOf: an admin of a workspace can create keys in many names
+	Owner string `cbor:"1,keyasint"` // from ownerOf; not the user, since an admin can create keys for many users
 	Hour  int64  `cbor:"2,keyasint"` // since 1970
 	Count uint64 `cbor:"3,keyasint"`
 }
 
 var refusals = memdb.NewTable("refusals", func(c *refusalCount) []byte { return memdb.Key(c.Owner) })
 
-// singleRefusals is how many refused commands of a caller in an hour have a record each.
+// singleRefusals is how many refused commands of a caller get an audit record each, within one hour.
 const singleRefusals = 100
 
 // countRefusal counts a refused command. It returns how many of the caller's commands were refused in
@@ -173,8 +173,8 @@ func (v View) Audits(from uint64) iter.Seq[*model.AuditRecord] {
 	return audits.ScanFrom(v.txn, "id", from)
 }
 
-// isFoldable reports whether history may delete a run: the run has ended, its node has released
-// the devices and deleted the result data, and no Sweep will delete the run.
+// isFoldable reports whether FoldHistory may delete a run: the run has ended, its node has released the devices and
+// deleted the result data, and no Sweep will delete the run.
 func isFoldable(r *model.Run) bool {
 	return r.Phase.IsTerminal() && !r.Unreleased && r.ExpiresAt.IsZero() &&
 		(r.Results == "" || r.Results == model.ResultsDeleted)
@@ -190,7 +190,7 @@ type FoldHistory struct {
 	Excess []string `cbor:"4,keyasint,omitempty"` // runs that ended later than Before, see View.ExcessRuns
 }
 
-// minHistory is the least age of what history may delete.
+// minHistory is for how long an ended run is stored at least.
 const minHistory = 24 * time.Hour
 
 func (c *FoldHistory) apply(t *entryTx) error {

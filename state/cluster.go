@@ -17,7 +17,8 @@ var clusters = memdb.NewTable("cluster", func(*model.Cluster) []byte { return me
 
 func (t *entryTx) cluster() *model.Cluster { return clusters.Get(t, "id", "cluster") }
 
-// epoch returns the incarnation and the index of this entry.
+// epoch returns the index of this entry with the incarnation, a number that rises with each restore or recovery of the
+// cluster.
 func (t *entryTx) epoch() gpu.Epoch {
 	return gpu.Epoch{Incarnation: t.cluster().Incarnation, Index: t.index}
 }
@@ -141,9 +142,9 @@ func checkClusterLimit(l *model.Limit, _ *int64) error {
 // goes back otherwise: after a leader with a wrong clock it would stand still until that future
 // time.
 //
-// Waiting times end no later than if they began now. Only deletions by time may happen too
-// late. Charges to future days stay there, and reservations move to the days on which the runs
-// will use them. Leases are on the nodes' own clocks and don't change.
+// After the reset, timeouts and restart delays end no later than if they began now. Only scheduled deletions may happen
+// too late. Money that was charged to future days stays there, and reserved money moves to the days on which the runs
+// will use it. Leases are on the nodes' own clocks and don't change.
 type ResetClock struct{}
 
 func (c *ResetClock) apply(t *entryTx) error {
@@ -207,7 +208,7 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	}
 }
 
-// redateOutcomes deletes the outcomes that had expired before the clock was set back, and
+// redateOutcomes deletes the outcomes (stored results of requests) that had expired before the clock was set back, and
 // shortens the others to the usual retention.
 func (t *entryTx) redateOutcomes(was time.Time) {
 	longest := t.at.Add(idempotencyRetention).UnixMicro()

@@ -96,8 +96,8 @@ func (t instanceRules) checkSecrets(inst *model.Instance) error {
 	return nil
 }
 
-// Secret returns the secret that an instance gets by this name: that of the instance's owner, or else that of the
-// workspace. So no instance gets the secret of another user, whoever has created or started the instance.
+// Secret returns the secret that an instance gets by this name: the secret of the instance's owner, or else the shared
+// secret of the workspace. So no instance gets the secret of another user, whoever has created or started the instance.
 func (v View) Secret(inst *model.Instance, name string) (*model.NamedSecret, error) {
 	if s := cmp.Or(secrets.Get(v.txn, "id", inst.Workspace, inst.Owner, name), secrets.Get(v.txn, "id", inst.Workspace, "", name)); s != nil {
 		return s, nil
@@ -177,8 +177,8 @@ var authorizedKeys = memdb.NewTable("authorized_keys", func(a *model.AuthorizedK
 	return memdb.Key(a.Workspace, a.User)
 })
 
-// AddAuthorizedKey stores an SSH key of the caller. The key opens the caller's instances in the workspace,
-// also running ones.
+// AddAuthorizedKey stores an SSH key of the caller. The key permits SSH logins to the caller's instances in the
+// workspace, also to running instances.
 type AddAuthorizedKey struct {
 	ID        string `cbor:"1,keyasint"`
 	Workspace string `cbor:"2,keyasint"`
@@ -255,8 +255,8 @@ func findSSHKey(in *model.AuthorizedKeys, id string) *model.SSHKey {
 	return nil
 }
 
-// restoreSSHKeys replaces the SSH keys of a snapshot by the keys of the state before the restore: a key that
-// was deleted after the snapshot must open nothing. If the snapshot is of another cluster, its keys stay.
+// restoreSSHKeys replaces the SSH keys of a snapshot by the keys of the state before the restore: a key that was
+// deleted after the snapshot must not permit a login again. If the snapshot is of another cluster, its keys stay.
 func (t restorer) restoreSSHKeys(present View) {
 	if present.Cluster().ID != t.cluster().ID {
 		return

@@ -61,7 +61,7 @@ func matchesRequest(run *model.Run, want []model.DeviceAllocation) bool {
 	return len(want) == run.Resources.GPUCount
 }
 
-// acceptedDeviceProblems don't refuse a log entry: the scheduler alone avoids such devices.
+// acceptedDeviceProblems are the problems that check ignores. Only the scheduler avoids devices with these problems.
 const acceptedDeviceProblems = fit.DeviceVendor | fit.DeviceReleasing | fit.DeviceStuck
 
 // check returns why a run can't hold a share of a device now; empty: the run can hold it. milli
@@ -307,7 +307,7 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	if h.Health == gpu.Healthy {
 		message = t.name(&n) + " works again"
 	}
-	if h.Reason != gpu.ReasonVerifying && (d.Reason != gpu.ReasonVerifying || h.Health != gpu.Healthy) { // a test isn't worth an event
+	if h.Reason != gpu.ReasonVerifying && (d.Reason != gpu.ReasonVerifying || h.Health != gpu.Healthy) { // no event for a GPU test
 		t.addEventOf("device."+string(h.Health), &n, h.Reason, message)
 	}
 	t.addRunFaults(&n)
@@ -343,8 +343,8 @@ func (t deviceRules) require(uuid string) (*gpu.Device, error) {
 	return d, nil
 }
 
-// ClearDevice ends the faults of a device that events of the driver or failed runs have shown until now. The
-// node of the device carries out the order. Faults that the driver still shows stay.
+// ClearDevice clears the faults of a device that are known only from past driver events or failed runs. The node of the
+// device carries out the order. Faults that the driver still shows stay.
 type ClearDevice struct {
 	UUID string `cbor:"1,keyasint"`
 }

@@ -54,8 +54,8 @@ func (t *entryTx) addEventOf(kind string, row any, reason, message string) {
 	t.addEvent(e)
 }
 
-// storeEvents writes the events of the entry, and deletes the oldest rows beyond MaxEvents.
-// Whole rows are deleted, so that a few events fewer may be left.
+// storeEvents writes the events of the entry, and deletes the oldest rows beyond MaxEvents. Only whole rows are
+// deleted, so slightly fewer than MaxEvents events may remain.
 func (t *entryTx) storeEvents() {
 	if len(t.events) == 0 {
 		return
@@ -107,8 +107,8 @@ const (
 	readByAll                          // everybody; if the event has a workspace, its members
 )
 
-// readersOf has the readers of each event type: those who may also list the object that changed, and all other objects
-// that the message names. Events of other types are for cluster admins.
+// readersOf says who may read each event type. A caller may read an event only if the caller may also list the changed
+// object and all other objects that the message names. Events of other types are for cluster admins.
 var readersOf = func() map[string]eventReaders {
 	all := map[string]eventReaders{}
 	for _, row := range []struct {

@@ -12,9 +12,9 @@ import (
 	"berth/state/memdb"
 )
 
-// EvictRuns stops runs because their GPUs are broken. The runs start again on other GPUs. The leader proposes runs for
-// which another place exists. A run stays if the fault policy, the state of its GPUs or the limit doesn't allow the
-// eviction.
+// EvictRuns stops runs because their GPUs are broken. The runs start again on other GPUs. The leader proposes runs that
+// other GPUs could hold. A run stays if the fault policy, the state of its GPUs or the rate limit (evictionLimit)
+// doesn't allow the eviction.
 type EvictRuns struct {
 	Runs []string `cbor:"1,keyasint"`
 }
@@ -81,8 +81,8 @@ func hasStarted(run *model.Run) bool {
 	return !run.Times.Starting.IsZero() || !run.Times.Running.IsZero()
 }
 
-// mayRunAgain reports whether a run may start again after the failure of its GPU, which is a loss of hardware as the
-// loss of a node.
+// mayRunAgain reports whether a run may start again after the failure of its GPU, which the restart policy treats like
+// the loss of a node.
 func mayRunAgain(inst *model.Instance, run *model.Run) bool {
 	return !hasStarted(run) || run.Spec.OnFault == model.FaultEvict || inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
 }
@@ -306,8 +306,8 @@ func evictionOutlook(v View, inst *model.Instance, run *model.Run, faulty []*gpu
 	return "the run goes on there"
 }
 
-// explainBroken notes for the runs on a broken device why their time isn't charged. Their node measures
-// this time.
+// explainBroken stores in the meters of the runs on a broken device why these runs aren't charged. The node measures
+// and reports for how long the device is broken.
 func (t deviceRules) explainBroken(d *gpu.Device) {
 	if !d.Problem().Severity.IsBroken() {
 		return

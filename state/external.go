@@ -9,9 +9,9 @@ import (
 	"berth/state/billing"
 )
 
-// An external run is a process that another program runs elsewhere: without a node, devices or
-// an agent. The run counts for the limits, and has a lease by the cluster's clock. Only its steps
-// cost money.
+// An external run is a process that another program runs elsewhere: without a node, devices or an agent. The run counts
+// for the limits, and has a lease by the cluster's clock. Only its steps, such as calls of a language model, cost
+// money.
 
 // StartExternal asks for an external run. An admitted run is running at once. A denied run
 // stays visible for a day, as failed with the denial's code as the reason.
@@ -19,7 +19,7 @@ type StartExternal struct {
 	Run       string `cbor:"1,keyasint"` // id
 	Workspace string `cbor:"2,keyasint"`
 	User      string `cbor:"3,keyasint,omitempty"` // empty: the caller
-	// Keys 4 to 6 belonged to removed fields.
+	// Don't reuse the CBOR keys 4 to 6: they belonged to removed fields.
 }
 
 func (c *StartExternal) apply(t *entryTx) error {
@@ -84,7 +84,7 @@ func (c *RenewExternal) apply(t *entryTx) error {
 type EndExternal struct {
 	Run   string      `cbor:"1,keyasint"`
 	Phase model.Phase `cbor:"2,keyasint"` // succeeded or failed
-	// Keys 3 and 4 belonged to removed fields.
+	// Don't reuse the CBOR keys 3 and 4: they belonged to removed fields.
 }
 
 func (c *EndExternal) apply(t *entryTx) error {
@@ -149,7 +149,7 @@ func (c *StartStep) apply(t *entryTx) error {
 	if len(m.Steps) >= model.MaxOpenSteps {
 		return model.Errorf(model.CodeConflict, "run %s has %d open steps, which is the limit: report the cost of finished steps first", run.ID, len(m.Steps))
 	}
-	// The end of a step may need space for a ledger entry, but is never refused.
+	// Check the storage quota (checkSpace) now: EndStep may add a ledger entry, and the quota must not refuse it.
 	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})
 	t.result.Object, t.result.Run = c.ID, run.ID
 	if denial := t.claimBooks(run).StartStep(run.ID, c.ID, c.Model, c.Estimate); denial != nil {
@@ -203,8 +203,9 @@ func (c *EndStep) apply(t *entryTx) error {
 	return nil
 }
 
-// checkReportedCost refuses a cost that is far above the estimate, or that takes more than half of what the others
-// have left, unless the caller decides about the budgets. The step stays open.
+// checkReportedCost refuses a cost that is far above the estimate, or that takes more than half of the rest of a shared
+// budget. Both limits apply to ordinary members; claimOf has the exceptions for admins. After a refusal, the cost of
+// the step can be reported again.
 func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64) error {
 	most := t.claimBooks(run).MaxCost(s)
 	if t.claimOf(run).HalfOfWorkspace {

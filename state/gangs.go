@@ -110,9 +110,8 @@ func (t placer) tryPlaceGang(members []Placement, place placeFunc) (reason, mess
 	return "", ""
 }
 
-// leadingGangSize returns how many of the first placements belong to one gang, if at least one
-// of them has a node. It returns 0 otherwise: the placements then only give reasons, and are
-// applied one by one.
+// leadingGangSize returns how many of the first placements belong to one gang, if at least one of them has a node. It
+// returns 0 otherwise: the placements then assign no run to a node, and are applied one by one.
 func (t placer) leadingGangSize(placements []Placement) (n int) {
 	group, placed := "", false
 	for i := range placements {

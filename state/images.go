@@ -12,23 +12,24 @@ import (
 	"berth/state/memdb"
 )
 
-// maxImageNames limits the number of image names that count in the whole cluster.
+// maxImageNames limits the number of image names that are valid for the whole cluster.
 const maxImageNames = 10_000
 
-// imageNames has the meaning of image names by complete reference and scope.
+// imageNames maps the names of imported images to digests. The key is the complete reference with its scope. The scope
+// says for whom the name is valid: the cluster, a workspace, or one member of a workspace.
 var imageNames = &memdb.Table[model.ImageName]{Name: "image_names", Indexes: []memdb.Index[model.ImageName]{
 	{Name: "id", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Reference) }},
 	{Name: "workspace", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Workspace, n.Reference) }},
 	{Name: "digest", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Digest, n.Reference) }},
 }}
 
-// NamedImage is an image that a server has seen in an archive.
+// NamedImage is the name and the digest of an image, as a server has read them from an imported archive.
 type NamedImage struct {
 	Reference string `cbor:"1,keyasint"`
-	Digest    string `cbor:"2,keyasint"` // empty: the name has no meaning any more
+	Digest    string `cbor:"2,keyasint"` // empty: remove the name
 }
 
-// SetImageNames sets which images the cluster means by some names.
+// SetImageNames maps image names to digests for the whole cluster.
 type SetImageNames struct {
 	Images []NamedImage `cbor:"1,keyasint"`
 }
@@ -42,9 +43,8 @@ func (c *SetImageNames) apply(t *entryTx) error {
 	return nil
 }
 
-// SetWorkspaceImageNames sets the images that some names mean in a workspace. With an Owner, the names have
-// an effect only in the instances of this member: otherwise a member could choose the images of other
-// members.
+// SetWorkspaceImageNames maps image names to digests in a workspace. With an Owner, the names have an effect only in
+// the instances of this member: otherwise a member could choose the images of other members.
 type SetWorkspaceImageNames struct {
 	Workspace string       `cbor:"1,keyasint"`
 	Owner     string       `cbor:"2,keyasint,omitempty"` // empty: the whole workspace
@@ -110,8 +110,8 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	return nil
 }
 
-// ImageName returns the meaning of the name under which nodes store an image; nil: nobody has imported an
-// image under this name.
+// ImageName returns the row, with the digest, for the name under which nodes store an image; nil: nobody has imported
+// an image under this name.
 func (v View) ImageName(stored string) *model.ImageName { return imageNames.Get(v.txn, "id", stored) }
 
 // IsImportedImage reports whether the image with this digest was imported for the instances of owner in a

@@ -39,7 +39,7 @@ type StartInstance struct {
 	Run         string `cbor:"2,keyasint"`
 	ImageDigest string `cbor:"3,keyasint,omitempty"` // of the image that the name refers to now
 	FreshVolume bool   `cbor:"5,keyasint,omitempty"` // detach the present volume and start with an empty one
-	FreshRoot   bool   `cbor:"6,keyasint,omitempty"` // set changes outside of the data directory aside
+	FreshRoot   bool   `cbor:"6,keyasint,omitempty"` // start with the image's files; old changes are moved aside
 }
 
 func (c *StartInstance) apply(t *entryTx) error {
@@ -80,9 +80,9 @@ func withDigest(inst *model.Instance, digest string) *model.Instance {
 	return &n
 }
 
-// promiseNextRun reserves the id of a run that starts when the present run, which is stopping,
-// has ended. An earlier promise stays, since its caller waits for that run. Budgets and
-// concurrency are checked when the run is placed: the end of the present run may change them.
+// promiseNextRun reserves the id of a run that starts when the present run, which is stopping, has ended. If an id is
+// reserved already, that id stays, because an earlier caller waits for the run with this id. Budgets and concurrency
+// are checked when the run is placed: the end of the present run may change them.
 func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) error {
 	denial := checkBlocked(t, t.workspace(inst.Workspace), t.env.Principal)
 	if denial != nil && (inst.Kind != model.KindJob || denial.Code == model.CodeWorkspaceArchived) {
@@ -100,7 +100,8 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 	n.Desired, n.NextRun, n.NextUser = model.DesiredRunning, run, t.env.Principal
 	t.result.Run = run
 	t.put(n)
-	// The next run counts here: the end of the current run creates it, and is never refused.
+	// Check the storage quota (checkSpace) for the next run now: the entry that ends the current run creates the next
+	// run, and must not be refused.
 	t.grown = append(t.grown, spaceUseOf(t.runs.next(n, run)))
 	return nil
 }
@@ -262,7 +263,7 @@ func instanceOfLatest(in memdb.Reader, run *model.Run) *model.Instance {
 	return nil
 }
 
-// stop stops an instance and its run, also a promised or pending run.
+// stop stops an instance and its run, also a pending run, and cancels the next run (NextRun).
 func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 	n := *inst
 	n.Desired, n.NextRun, n.NextUser = model.DesiredStopped, "", ""
@@ -299,8 +300,7 @@ func (t instanceRules) afterRunEnded(id string) {
 	}
 }
 
-// addPastCost adds the cost of a run that has ended, in micro-USD. The sum stays when history deletes the
-// run.
+// addPastCost adds the cost of a run that has ended, in micro-USD. The sum stays when FoldHistory deletes the run.
 func (t instanceRules) addPastCost(id string, cost int64) {
 	if inst := instances.Get(t, "id", id); inst != nil && cost > 0 {
 		n := *inst
@@ -328,10 +328,9 @@ func (t instanceRules) put(inst *model.Instance) {
 	instances.Put(t, &n)
 }
 
-// CreateInstance creates an instance. With Start the same entry also admits the first run, which
-// waits for the scheduler. If the start is refused, or no node could ever run it, the instance isn't
-// created.
-// In logs, the numbers 11, 13, 17, 19 and 20 had other meanings.
+// CreateInstance creates an instance. With Start the same entry also admits the first run, which waits for the
+// scheduler. If the start is refused, or no node could ever run it, the instance isn't created. Don't reuse the CBOR
+// keys 11, 13, 17, 19 and 20: old Raft entries use them.
 type CreateInstance struct {
 	ID             string                        `cbor:"1,keyasint"`
 	Workspace      string                        `cbor:"2,keyasint"`
@@ -354,7 +353,7 @@ type CreateInstance struct {
 
 func (c *CreateInstance) apply(t *entryTx) error { return c.create(t, model.Gang{}) }
 
-// create creates the instance, as a member of a gang if that isn't zero.
+// create creates the instance, as a member of the gang "in" unless "in" is the zero value.
 func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	w, err := t.requireMember(c.Workspace)
 	if err != nil {

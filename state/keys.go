@@ -207,8 +207,8 @@ func (t keyRules) addKeyEvent(k *model.Key, what string) {
 	t.addEventOf("key."+what, k, "", "API key "+k.ID+" ("+string(k.Kind)+", of "+k.User+") "+what+" by "+t.env.Principal)
 }
 
-// require returns a key that the caller may change: an own key, a key of a workspace whose
-// admin the caller is, or any key for cluster admins. Other keys seem not to exist.
+// require returns a key that the caller may change: the caller's own key, a key of a workspace whose admin the caller
+// is, or any key for cluster admins. For other keys, the error is the same as for an unknown id.
 func (t keyRules) require(id string) (*model.Key, error) {
 	k := keys.Get(t, "id", id)
 	if k != nil && (t.env.isClusterAdmin() || k.User == t.env.Principal && t.env.Role.IsMember() && (t.env.Workspace == "" || k.Workspace == t.env.Workspace)) {

@@ -7,9 +7,9 @@ import (
 	"berth/state/billing"
 )
 
-// RenewLeases answers a heartbeat of a node: it charges the node's runs for their lifetime
-// and renews their leases, as far as the budgets pay. The runs are ordered by the end of their
-// leases, and then by id: earlier runs get money first.
+// RenewLeases answers a heartbeat of a node: it charges the node's runs for the time that they have run, and renews
+// their leases, as far as the budgets pay. A lease is the prepaid time that a run may live without contact to the
+// cluster. The runs are ordered by the end of their leases, and then by id: earlier runs get money first.
 type RenewLeases struct {
 	Node  string              `cbor:"1,keyasint"`
 	Stamp model.BootTimestamp `cbor:"2,keyasint"` // of the heartbeat
@@ -72,7 +72,8 @@ type ExpireLeases struct {
 	Runs []ExpiredLease `cbor:"2,keyasint"`
 }
 
-// ExpiredLease names a grant of a lease. A later grant keeps the run alive.
+// ExpiredLease names a run and the Lease.GrantNumber that has expired. If the lease was renewed since, the number
+// differs and the run goes on.
 type ExpiredLease struct {
 	Run   string `cbor:"1,keyasint"`
 	Grant uint64 `cbor:"2,keyasint"`

@@ -10,8 +10,8 @@ import (
 	"berth/state/memdb"
 )
 
-// The server that authenticated the caller writes the caller's role into the envelope. The
-// functions below decide what the caller may do, when the entry is applied.
+// The server that authenticated the caller writes the caller's role into the log entry (Envelope). The functions below
+// decide what the caller may do, when the entry is applied.
 
 // isClusterAdmin reports whether the caller is a cluster admin, or one of the cluster's own servers.
 func (c *Caller) isClusterAdmin() bool {
@@ -48,9 +48,9 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 	return ""
 }
 
-// checkOwner refuses callers who may not decide about an object and its contents. Members decide
-// about their own objects, owners and admins of the workspace about all. An owner who isn't a
-// member any more decides about nothing. Commands and readers share this rule.
+// checkOwner refuses callers who may not change an object or read its contents. Members have access to their own
+// objects; owners and admins of the workspace have access to all objects. A user who isn't a member any more has no
+// access, not even to the user's own objects. Commands and readers share this rule.
 func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
 	o := x.Ownership()
 	role := roleOf(in, by, o.Workspace)
@@ -91,7 +91,7 @@ func (t *entryTx) requireWorkspaceAdmin(id string) (*model.Workspace, error) {
 	return t.requireRole(id, "only owners and admins of the workspace may do this", model.RoleOwner, model.RoleAdmin)
 }
 
-// requireWorkspaceOwner returns a workspace if the caller may end it for good.
+// requireWorkspaceOwner returns a workspace if the caller may archive or delete it.
 func (t *entryTx) requireWorkspaceOwner(id string) (*model.Workspace, error) {
 	return t.requireRole(id, "only owners of the workspace may archive or delete it", model.RoleOwner)
 }

@@ -13,14 +13,14 @@ import (
 	"berth/state/memdb"
 )
 
-// Money has the prices, budgets, costs and leases of a view at a time.
+// Money answers questions about prices, budgets, costs and leases, for one View and one point in time.
 type Money struct {
 	View
 	*billing.Books
 	at time.Time
 }
 
-// Money returns the money at a time, or at the time of the last entry if that is later.
+// Money returns the billing data at the time "now", or at the time of the last entry if that is later.
 func (v View) Money(now time.Time) Money {
 	at := effectiveTime(v, now)
 	return Money{v, billing.Read(v, at), at}
@@ -45,8 +45,8 @@ func (m Money) NodePrice(n *model.Node, devices []*gpu.Device) int64 {
 	return quote.Rate
 }
 
-// PriceOf returns what an active run costs, and for how long the budgets pay; nil: the run is free
-// and should be, or isn't active.
+// PriceOf returns what an active run costs, and for how long the budgets pay; nil: the run isn't active, or it is free
+// and there is no warning about that (limitGap).
 func (m Money) PriceOf(run *model.Run) *model.RunPrice {
 	gap := m.limitGap(run)
 	if !run.Phase.IsActive() || run.Rate == 0 && gap == "" {
@@ -223,9 +223,9 @@ func (m Money) WithSpending(w *model.Workspace) *model.Workspace {
 
 // LeaseGauges count the leases of active runs.
 type LeaseGauges struct {
-	Hard, Soft int // number of leases that are deadlines, and of all other leases
-	// Overdue counts the deadlines of runs on nodes that are more than half used. Leases are
-	// renewed after a quarter (docs/domain.md), so a renewal is missing.
+	Hard, Soft int // number of leases at whose end the node stops the run, and of all other leases
+	// Overdue counts the hard leases of which more than half the duration has passed. A lease is normally renewed after
+	// a quarter of its duration (docs/domain.md), so these leases have missed a renewal.
 	Overdue     int
 	OverdueLeft time.Duration  // of the overdue lease that ends first
 	Warnings    map[string]int // on active runs, by reason
@@ -256,7 +256,7 @@ func (m Money) LeaseGauges() (g LeaseGauges) {
 	return g
 }
 
-// books returns the books of this entry, at the time and index that the entry has now.
+// books returns the budgets and money totals that this entry reads and changes. flushBooks writes the changes.
 func (t *entryTx) books() *billing.Books {
 	if t.openBooks == nil {
 		t.openBooks = billing.Open(t.view(), t, t.at, t.index)
@@ -264,7 +264,7 @@ func (t *entryTx) books() *billing.Books {
 	return t.openBooks
 }
 
-// claimBooks returns the books of this entry for a request of the caller about an external run.
+// claimBooks is like books, but limits the caller's use of shared budgets for an external run (billing.Claim).
 func (t *entryTx) claimBooks(run *model.Run) *billing.Books {
 	b := t.books()
 	b.SetClaim(t.claimOf(run))

@@ -84,8 +84,8 @@ func (c *AdmitNode) isRepeated(token *model.JoinToken, old *model.Node) bool {
 	return old != nil && old.Key == c.Key && slices.Contains(token.Nodes, c.Node)
 }
 
-// CheckJoin returns why a host can't join at a time. A server asks before it proposes the command, so that strangers
-// can't fill the log.
+// CheckJoin returns why a host can't join at a time. A server calls CheckJoin before it proposes the command, so that
+// clients without a valid token can't fill the Raft log.
 func CheckJoin(in memdb.Reader, c *AdmitNode, at time.Time) error {
 	token, err := findJoinToken(in, c, at)
 	if err != nil {
@@ -192,8 +192,8 @@ func checkNodeName(in memdb.Reader, node, name string) error {
 	return nil
 }
 
-// chooseName returns the name of a node that calls itself wanted. A worker keeps the name with
-// which it joined. A server may take any free name.
+// chooseName returns the name that a node gets when it asks for the name "wanted". A worker keeps the name with which
+// it joined. A server may take any free name.
 func (t nodeRules) chooseName(n *model.Node, wanted string) string {
 	isFixed := n.Role == model.NodeWorker && n.Name != ""
 	if wanted == n.Name || isFixed || checkNodeName(t, n.ID, wanted) != nil {
@@ -202,8 +202,8 @@ func (t nodeRules) chooseName(n *model.Node, wanted string) string {
 	return wanted
 }
 
-// IdentifyNode stores what a server says about itself. The first server of a cluster has no
-// join token, and addresses may change.
+// IdentifyNode stores what a server says about itself. AdmitNode isn't enough: the first server of a cluster never
+// joins, and the address of a server may change.
 type IdentifyNode struct {
 	Node    string `cbor:"1,keyasint"`
 	Name    string `cbor:"2,keyasint,omitempty"` // empty: unchanged

@@ -110,8 +110,8 @@ func (t nodeRules) sweep() bool {
 	return true
 }
 
-// endDrain stops the remaining runs of a drained node. Their instances should still be running,
-// so instances.afterRunEnded starts them on other nodes.
+// endDrain stops the remaining runs of a drained node. The desired state of their instances stays "running", so
+// instances.afterRunEnded starts them on other nodes.
 func (t nodeRules) endDrain(old *model.Node) {
 	n := *old
 	n.DrainDeadlinePassed = true
@@ -123,8 +123,8 @@ func (t nodeRules) endDrain(old *model.Node) {
 	}
 }
 
-// FenceNode records an operator's statement that a host is off and its runs have ended. A node
-// that the leader still hears can't be fenced.
+// FenceNode records an operator's statement that a host is off and its runs have ended. A node whose heartbeats still
+// reach the leader can't be fenced.
 type FenceNode struct {
 	Node string `cbor:"1,keyasint"`
 }

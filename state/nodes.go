@@ -55,8 +55,8 @@ func (c *Report) apply(t *entryTx) error {
 			}
 		}
 	}
-	// A late report may be the only one with these parts. Their epochs show whether they are
-	// out of date.
+	// The following parts are applied even if a newer report was applied before, since the node may send them only
+	// once. A part about a run is ignored if its epoch, which identifies the placement, isn't the current one.
 	for i := range c.ProgramErrors {
 		t.runs.applyProgramError(c.Node, &c.ProgramErrors[i])
 	}

@@ -8,14 +8,14 @@ import (
 	"berth/state/memdb"
 )
 
-// AdoptOrphan makes a quarantined container the latest run of its instance again, as before the
-// restore of the cluster. The container keeps its process, its devices and its data. The run is
-// admitted and charged from this entry on.
+// AdoptOrphan makes a quarantined container the latest run of its instance again, as before the restore of the cluster.
+// (A container without a known run is quarantined: it keeps running until an operator decides.) The container keeps its
+// process, its devices and its data. The run is admitted and charged from this entry on.
 type AdoptOrphan struct {
 	Node      string `cbor:"1,keyasint"`
 	Container string `cbor:"2,keyasint"`
-	// Stamp of the node's latest heartbeat. The lifetime of the process before this moment is
-	// free.
+	// Stamp is the time of the node's latest heartbeat on the node's boot clock. The time that the process ran before
+	// Stamp isn't charged.
 	Stamp *model.BootTimestamp `cbor:"3,keyasint,omitempty"`
 }
 

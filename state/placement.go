@@ -20,8 +20,8 @@ type Suggestion struct {
 	Reason     string                   `cbor:"3,keyasint,omitempty"` // only without a node
 	Message    string                   `cbor:"4,keyasint,omitempty"`
 	Impossible bool                     `cbor:"5,keyasint,omitempty"` // no node could ever run it: the run fails, unless it is a restart
-	// Stamp of the node's latest heartbeat, from which the first lease counts. Without a stamp
-	// the lease begins with its next renewal, and the run starts only then.
+	// Stamp is the time of the node's latest heartbeat on the node's boot clock. The first lease counts from this time.
+	// Without a stamp the lease begins with its next renewal, and the run starts only then.
 	Stamp         *model.BootTimestamp `cbor:"6,keyasint,omitempty"`
 	PlaceReserved bool                 `cbor:"7,keyasint,omitempty"` // the run waits, and a place is reserved for it
 	// Preempt has the runs to stop, so that the node and the devices become free. The run waits
@@ -96,9 +96,9 @@ func (t placer) pendingRun(p *Placement) *model.Run {
 	return run
 }
 
-// place assigns an admitted run to a node and devices, or returns why the run can't be placed
-// there. All runs with a container are placed by this function. The same entry fixes the price
-// of the run and reserves its first time.
+// place assigns an admitted run to a node and devices, or returns why the run can't be placed there. All runs with a
+// container are placed by this function. The same entry fixes the price of the run and reserves the money for its first
+// lease.
 func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string) {
 	node := nodes.Get(t, "id", s.Node)
 	if node == nil {
@@ -119,8 +119,8 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 	return "", ""
 }
 
-// assign counts a run, grants its first time and marks the run as assigned. The devices are
-// already reserved.
+// assign adds a run to the monthly count, grants its first lease and marks the run as assigned. The devices are already
+// reserved.
 func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billing.Quote, epoch gpu.Epoch, volume *model.Volume) {
 	n := *run
 	n.Node, n.Devices, n.Epoch = node.ID, s.Devices, epoch
@@ -207,9 +207,8 @@ func UsedCapacity(in memdb.Reader, node string) (used fit.Capacity) {
 	return used
 }
 
-// preempt stops the runs that a suggestion names, if they are on the suggested node and the new
-// run may preempt them. The instances of the stopped runs should still be running, so
-// instances.afterRunEnded puts them back into the queue.
+// preempt stops the runs that a suggestion names, if they are on the suggested node and the new run may preempt them.
+// The desired state of their instances stays "running", so instances.afterRunEnded puts them back into the queue.
 func (t placer) preempt(run *model.Run, s *Suggestion) {
 	for _, id := range s.Preempt {
 		if r := runs.Get(t, "id", id); r != nil && r.Node == s.Node && r.IsPreemptibleBy(run.Priority) {
@@ -275,8 +274,8 @@ func (t deviceRules) orderSlice(s *Suggestion) (reason, message string) {
 	return "", ""
 }
 
-// applySliceable stores which slices the node makes on a GPU, and the outcome of the order for the GPU. A node that
-// makes no slices any more has dropped the order.
+// applySliceable stores which slices the node makes on a GPU, and the outcome of the pending order for a slice
+// (SliceOrder). A node that makes no slices any more has dropped the order.
 func (t deviceRules) applySliceable(d *gpu.Device, sliceable []gpu.SliceableGPU) {
 	order := d.SliceOrder
 	d.MIGProfiles, d.SliceOrder = nil, nil

@@ -15,11 +15,10 @@ import (
 	"berth/state/memdb"
 )
 
-// A snapshot is restored by log entries. LoadSnapshot entries bring its bytes in parts and
-// change nothing else. Then one RestoreSnapshot entry replaces the state. So all servers do it
-// at the same index, or none does. With Raft's own restore the leader writes a snapshot past
-// the log: if that leader fails before another server has the snapshot, the leader's state
-// differs for good.
+// A snapshot is restored by log entries. LoadSnapshot entries bring its bytes in parts and change nothing else. Then
+// one RestoreSnapshot entry replaces the state. So all servers do it at the same index, or none does. Raft's own
+// restore isn't used, because there the leader installs the snapshot without a log entry: if that leader fails before
+// another server has the snapshot, the leader's state differs for good.
 
 // parts has the parts of a snapshot that will be restored.
 var parts = memdb.NewTable("parts", func(p *LoadSnapshot) []byte { return memdb.Key(p.Number) })
@@ -54,8 +53,9 @@ func (c *LoadSnapshot) apply(t *entryTx) error {
 // HasSnapshotParts reports whether the state has parts of a snapshot that isn't restored yet.
 func (v View) HasSnapshotParts() bool { return memdb.First(parts.Scan(v.txn, "id")) != nil }
 
-// RestoreSnapshot replaces the state by the loaded snapshot and raises the incarnation. Writes
-// since the snapshot are lost. Containers that the snapshot doesn't know go on in quarantine.
+// RestoreSnapshot replaces the state by the loaded snapshot and raises the incarnation, the number by which nodes
+// recognise data from before a restore. Writes since the snapshot are lost. Containers that the snapshot doesn't know
+// are quarantined: they keep running until an operator decides.
 type RestoreSnapshot struct {
 	Restore string `cbor:"1,keyasint"`
 	Parts   uint64 `cbor:"2,keyasint"`

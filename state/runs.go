@@ -32,7 +32,7 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 	{Name: "expiring", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(r.Results == model.ResultsDeleting, r.Node, r.ID)
 	}},
-	// ended: by the time of their end, the runs that history may delete
+	// ended: by the time of their end, the runs that FoldHistory may delete
 	{Name: "ended", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(isFoldable(r), uint64(max(0, r.Times.Ended.UnixMicro())), r.ID) // #nosec G115 -- not negative
 	}},
@@ -69,8 +69,8 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	return nil
 }
 
-// checkNewID checks the id for a new run. The volume of the run gets the same id and may exist
-// longer than the run.
+// checkNewID checks the id for a new run. No volume may have the id either: a new volume gets the id of its first run,
+// and may exist longer than that run.
 func (t runRules) checkNewID(id string) error {
 	if err := checkNewID("run", id, runs.Get(t, "id", id)); err != nil {
 		return err
@@ -158,7 +158,7 @@ func (t runRules) stop(run *model.Run, reason, message string) {
 	t.addEventOf("run.stop_requested", &n, reason, message)
 }
 
-// end ends a run whose lifetime isn't known any better than by the last charge.
+// end ends a run without a final report of its node. The time that was charged so far counts as its lifetime.
 func (t runRules) end(run *model.Run, phase model.Phase, reason, message string) {
 	lived := int64(0)
 	if m := billing.Meters.Get(t, run.ID); m != nil {

@@ -8,13 +8,13 @@ import (
 	"berth/state/memdb"
 )
 
-// usedSpace is how much of the state an owner uses. Here, an owner is one of:
+// usedSpace is how many bytes of the replicated state an owner uses, for storage quotas. An owner is one of:
 //   - a workspace that a cluster admin has created;
 //   - all workspaces together that a user has created without being a cluster admin;
 //   - a user, for API keys that are valid in all workspaces, and for requests with such keys.
 //
-// Further rows have the parts of single users in these workspaces. Every write updates the sums.
-// Snapshots don't contain the sums, so a restore computes them again.
+// Rows with a User count the part that one user has in these workspaces. Every write updates the sums. Snapshots don't
+// contain the sums, so a restore computes them again.
 type usedSpace struct {
 	Owner string // see ownerOf
 	User  string // whose rows are counted; empty: all rows of the owner
@@ -30,7 +30,7 @@ type spaceKind string
 
 const (
 	spaceObjects  spaceKind = "objects"  // instances, volumes, names of images, members, keys, secrets
-	spaceProjects spaceKind = "projects" // separate, because one member can use all of it
+	spaceProjects spaceKind = "projects" // separate limit, because projects have no quota per member
 	spaceRuns     spaceKind = "runs"     // with their usage
 	spaceRequests spaceKind = "requests" // with an Idempotency-Key
 )

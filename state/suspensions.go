@@ -11,9 +11,9 @@ import (
 	"berth/state/memdb"
 )
 
-// The state remembers which runs have failed soon after their start on a device or a node, because a place where each
-// program fails at once is always free, and would get most of the work. A failure counts against the place only if the
-// program works elsewhere: a broken image or a bug fails everywhere.
+// The state remembers which runs have failed soon after their start on a "place": a device or a node. A place where
+// each program fails at once is always free, and would get most of the work. A failure counts against the place only if
+// the program works elsewhere: a broken image or a bug fails everywhere.
 
 // quickFailureTime is the age from which on a run counts as working. A program that can't use its GPU fails earlier, even if it first
 // loads its libraries from a slow disk.
@@ -146,7 +146,8 @@ func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.R
 }
 
 // personBehind returns who is responsible for a run. The creator of a workspace can invent users there, so all runs of
-// the workspace count as runs of its creator. The user of a service key is no person.
+// the workspace count as runs of its creator. The user of a service key (a program) isn't a person, so its runs count
+// as runs of the workspace.
 func personBehind(in memdb.Reader, run *model.Run) string {
 	if w := workspaces.Get(in, "id", run.Workspace); w != nil && w.CreatedBy != "" {
 		return w.CreatedBy
@@ -236,7 +237,7 @@ func nextRun(in memdb.Reader, run *model.Run) *model.Run {
 	return nil
 }
 
-// hasWorked reports whether a run has succeeded, or is at a time older than a run that fails soon after its start.
+// hasWorked reports whether a run has succeeded, or has run for at least quickFailureTime by the time "at".
 func hasWorked(run *model.Run, at time.Time) bool {
 	if run.Phase.IsTerminal() {
 		at = run.Times.Ended
@@ -245,8 +246,9 @@ func hasWorked(run *model.Run, at time.Time) bool {
 }
 
 // showsFaultOf reports whether a run that works shows that a place was the cause of the failure of another run: the
-// user started the same image elsewhere, before the failure could tell the user about a bug. The run must have started
-// since the first failure there, because the cause may also be a disk or a server that all new runs need.
+// same user ran the same image elsewhere, and created that run before the failure, so the working run can't contain a
+// fix for the failure. The working run must not have started before the first failed run there was placed: otherwise
+// the cause could be a later outage of a disk or a server that all new runs need.
 func showsFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
 	if p.includes(works) || works.Workspace != failed.Workspace || works.User != failed.User || works.Spec.Image != failed.Spec.Image {
 		return false
@@ -256,16 +258,17 @@ func showsFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
 	return !works.Times.Created.After(failed.Times.Ended) && (first == nil || !started.Before(first.Times.Assigned))
 }
 
-// A device or a node is suspended if runs fail there that work elsewhere. Nobody can suspend a place alone, and most
-// places stay in use.
+// A device or a node is suspended if runs fail there that work elsewhere. A suspended place gets no new runs. The
+// failures of one person aren't enough (neededPeople), and most places stay in use (suspensionDivisor).
 const (
 	// provenRetries is the number of failures in a row that prove a fault of the place if the next run of each of these
 	// instances has worked elsewhere.
 	provenRetries = 3
 	// manyFailures is the number of failures in a row that prove a fault of the place if other runs of the users work
-	// elsewhere. Some runs of a sweep may fail because of their parameters, so the number is higher.
+	// elsewhere. Some runs of a hyperparameter sweep may fail because of their parameters, so the number is higher.
 	manyFailures = 10
-	// neededPeople is the number of different people behind these runs, in a cluster with as many people.
+	// neededPeople is the number of different people whose runs must have failed. In a cluster with fewer people, fewer
+	// are enough.
 	neededPeople = 2
 	// suspensionDivisor limits the suspended devices, and the suspended nodes, to a quarter of all, but at least one.
 	suspensionDivisor = 4
@@ -389,7 +392,8 @@ func (t deviceRules) resume(d *gpu.Device) {
 	}
 }
 
-// resumeNode ends a cordon by the cluster itself, and forgets the failures on a node.
+// resumeNode ends an automatic cordon (see suspendIfAtFault), but not the cordon of an operator, and forgets the
+// failures on a node.
 func resumeNode(n *model.Node) {
 	n.Cordoned = n.Cordoned && n.CordonReason == ""
 	n.CordonReason, n.RunFailures = "", nil

@@ -8,14 +8,15 @@ import (
 	"berth/state/memdb"
 )
 
-// Sweep does what is due by now, such as deletions and warnings. The leader proposes it at the
-// time of View.NextSweepAt. Earlier it changes nothing. A volume is deleted only after a
-// warning, given at least PurgeWarning before, even if there was no leader for a while.
+// Sweep does what is due by now, such as deletions and warnings. The leader proposes it at the time of
+// View.NextSweepAt. An earlier Sweep changes nothing. A volume is deleted only after a warning, given at least
+// PurgeWarning before, even if there was no leader for a while.
 type Sweep struct {
 	// Warns says that runs and instances get a warning before their end as well. Entries of old
 	// versions don't have this field.
 	Warns bool `cbor:"1,keyasint,omitempty"`
-	// Suspends says that devices and nodes get no new runs if retries show that the place of a failure was its cause.
+	// Suspends enables the suspension of devices and nodes: they get no new runs if runs fail there that work elsewhere
+	// (suspensions.go).
 	Suspends bool `cbor:"2,keyasint,omitempty"`
 }
 
@@ -86,9 +87,9 @@ func (t volumeRules) sweep() bool {
 	return true
 }
 
-// runDueAt returns when a Sweep has something to do for a run: a start timeout, the end of an
-// external run without renewal, the end of the reservation of a step, the removal of a denied external
-// run, the deletion of result data, or the stop of an idle run.
+// runDueAt returns when a Sweep has something to do for a run: a start timeout, the end of an external run without
+// renewal, the release of the money reserved for a step (see StartStep), the removal of a denied external run, the
+// deletion of result data, or the stop of an idle run.
 func runDueAt(r *model.Run) time.Time {
 	if r.Results == model.ResultsKept && r.Phase.IsTerminal() {
 		return r.ResultsExpireAt
@@ -113,7 +114,7 @@ func (t runRules) sweep() bool {
 	case !idleStopAt(r).IsZero():
 		t.stopIdle(r)
 	case !r.Phase.IsTerminal() && r.ExpiresAt.After(t.at):
-		t.setStepsExpiry(r, t.books().ExpireSteps(r.ID)) // the steps have been open for too long
+		t.setStepsExpiry(r, t.books().ExpireSteps(r.ID)) // the cost of a step wasn't reported in time
 	case !r.Phase.IsTerminal():
 		t.end(r, model.PhaseLost, model.ReasonLeaseExpired, "the lease was not renewed in time")
 	case r.Kind == model.KindExternal:
@@ -169,8 +170,8 @@ func instanceDueAt(i *model.Instance) time.Time {
 	return i.ToBeDeletedAt
 }
 
-// sweep warns of the deletion of an instance, or deletes it. With warns, an instance whose time
-// passed without a warning gets endWarning more.
+// sweep warns of the deletion of an instance, or deletes it. With warns, an instance whose time of deletion has passed
+// without a warning is warned now, and is deleted after endWarning.
 func (t instanceRules) sweep(warns bool) bool {
 	i := memdb.First(instances.ScanFrom(t, "due"))
 	if i == nil || instanceDueAt(i).After(t.at) {

@@ -12,8 +12,8 @@ import (
 	"berth/state/memdb"
 )
 
-// View is the state at one index. A view needs no lock and never changes. The returned rows are
-// shared: don't change them. A method for one row returns nil if there is none.
+// View is the read-only state at one log index. A view needs no lock and never changes. The returned rows are shared:
+// don't change them. A method for one row returns nil if there is none.
 type View struct {
 	txn *memdb.Txn
 	db  *database
@@ -46,7 +46,8 @@ func (v View) At() time.Time {
 	return time.Time{}
 }
 
-// Epoch returns the incarnation and the index.
+// Epoch returns the index of the last entry with the incarnation, a number that rises with each restore or recovery of
+// the cluster.
 func (v View) Epoch() gpu.Epoch {
 	e := gpu.Epoch{Index: v.Index()}
 	if c := v.Cluster(); c != nil {
@@ -107,8 +108,8 @@ func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
 		func(r *model.Run) bool { return r.Workspace == workspaceID })
 }
 
-// InstanceRuns returns all runs of an instance, the oldest first. Each run names the run before
-// it, which saves an index.
+// InstanceRuns returns all runs of an instance, the oldest first. It follows the links in Run.Replaces, so the table
+// runs needs no index by instance.
 func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 	var all []*model.Run
 	if inst := v.Instance(id); inst != nil {
@@ -207,8 +208,8 @@ const (
 	TopicAuthorizedKeys Topic = "authorized_keys"
 )
 
-// Wait blocks until a topic has changed since this view, the cluster was restored, or ctx ends.
-// Only the last is an error.
+// Wait blocks until a topic has changed since this view, the cluster was restored, or ctx ends. Wait returns an error
+// only if ctx ends.
 func (v View) Wait(ctx context.Context, topics ...Topic) error {
 	return v.db.Wait(ctx, v.txn, topics...)
 }
@@ -216,8 +217,8 @@ func (v View) Wait(ctx context.Context, topics ...Topic) error {
 // Changed reports whether a topic has changed since this view.
 func (v View) Changed(topics ...Topic) bool { return v.db.Changed(v.txn, topics...) }
 
-// nodeChangesSize is how many changes of nodes are in memory. A reader that comes later must
-// read all nodes again.
+// nodeChangesSize is how many changes of nodes are in memory. A reader that is further behind must read all nodes
+// again.
 const nodeChangesSize = 4096
 
 // nodeChanges has the latest changes of nodes: of the node itself, its devices, runs or
@@ -234,8 +235,8 @@ type nodeChange struct {
 	node  string
 }
 
-// add stores the changes of an entry. The entry must not be visible yet: each view must find
-// its changes here.
+// add stores the changes of an entry. Call add before the commit of the entry, so that every view that contains the
+// entry finds the changes here.
 func (c *nodeChanges) add(index uint64, nodes []string) {
 	if len(nodes) == 0 {
 		return

@@ -19,8 +19,8 @@ const BasePath = "/ui/"
 //go:embed all:dist
 var embedded embed.FS
 
-// Handler serves the page below BasePath. Paths without a file extension are screens of the page,
-// which a browser can open directly, so these paths lead to index.html.
+// Handler serves the page below BasePath. Paths without a file extension are client-side routes of the
+// single-page application, so Handler answers these paths with index.html.
 func Handler() http.Handler {
 	files, err := fs.Sub(embedded, "dist")
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 	"berth/model"
 )
 
-// placement is the latest placement on a device of this host.
+// placement records the latest run that the cluster has placed on a device of this host. The epoch is the position of
+// that decision in the Raft log, so a later placement has a higher epoch.
 type placement struct {
 	Run         string    `json:"run"`
 	Epoch       gpu.Epoch `json:"epoch"`
@@ -70,10 +71,9 @@ func (f *File) ReserveDevices(a *model.Assignment) error {
 	return nil
 }
 
-// checkDevice returns an error if a device isn't available. A placement of the
-// whole device must not be older than any earlier placement. A placement of a share
-// must not be older than the latest placement of the whole device; shares among
-// themselves may arrive in any order.
+// checkDevice returns an error if a device isn't available. A placement of the whole device must not be older than any
+// earlier placement. A placement of a GPU share (a fraction of the device) must not be older than the latest placement
+// of the whole device; the placements of GPU shares may arrive in any order.
 func (f *File) checkDevice(a *model.Assignment, d model.DeviceAllocation) error {
 	last := f.data.Devices[d.UUID]
 	if a.Epoch.Less(last.WholeDevice) || isWholeDevice(d) && a.Epoch.Less(last.Epoch) {

@@ -1,7 +1,6 @@
-// Package checkpoint stores what an agent must know after a restart: the latest
-// placement of each device, ends that the cluster may not have recorded, start and
-// deadlines of each process, host ports, and problems of devices. The current
-// holders of each device are in memory only.
+// Package checkpoint stores what an agent must know after a restart: the latest placement of each device, final reports
+// of runs that the cluster may not have recorded, start and deadlines of each process, host ports, and problems of
+// devices. The current holders of each device are in memory only.
 package checkpoint
 
 import (
@@ -29,7 +28,7 @@ type File struct {
 
 	mu      sync.Mutex
 	data    data
-	holders map[string]map[string]int // device → run → milli, from the reservation until the release
+	holders map[string]map[string]int // device → run → thousandths of the device, from reservation to release
 }
 
 // data is the content of the file.
@@ -38,8 +37,7 @@ type data struct {
 	HighestEpoch gpu.Epoch `json:"seen"` // of all placements that the agent has acted on
 	// Devices has the latest placement of each device, by UUID.
 	Devices map[string]placement `json:"devices"`
-	// Ends has the end of each run whose container is deleted, until the cluster
-	// has recorded the end.
+	// Ends has the final report of each run whose container is deleted, until the cluster has recorded the report.
 	Ends map[string]model.RunReport `json:"ends"`
 	// GraceStarts has the time at which each stopping run was asked to end.
 	GraceStarts map[string]model.BootTimestamp `json:"stops"`
@@ -47,7 +45,7 @@ type data struct {
 	Ports       map[string]hostPorts           `json:"ports,omitempty"` // by instance
 	LastPort    int                            `json:"last_port,omitempty"`
 	PortStarts  uint64                         `json:"starts,omitempty"` // number of starts of runs with ports
-	Health      map[string]DeviceHealth        `json:"health,omitempty"` // and idle memory of devices
+	Health      map[string]DeviceHealth        `json:"health,omitempty"` // by device UUID
 }
 
 // Open reads the checkpoint at path, or creates an empty one in memory if there is
@@ -74,12 +72,10 @@ func newData() data {
 	}
 }
 
-// AcceptView reports whether a view of the assignments isn't older than the
-// placements that the agent has acted on. When the node has joined another cluster,
-// AcceptView resets the data first, because epochs of two clusters can't be
-// compared. AcceptView keeps the ports, because the old cluster may be restored
-// into the new one, and the health of the devices without the orders of the old cluster. The file follows
-// with the next change.
+// AcceptView reports whether the assignments at log position at are at least as new as all placements that the agent
+// has acted on. When the node has joined another cluster, AcceptView resets the data first, because epochs of two
+// clusters can't be compared. AcceptView keeps the ports, because the old cluster may be restored into the new one, and
+// the health of the devices except DeviceHealth.Cleared. The reset reaches the disk with the next write of the file.
 func (f *File) AcceptView(cluster string, at gpu.Epoch) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -113,9 +109,9 @@ func (f *File) save(next data) error {
 // minFileSize is the smallest size of a checkpoint in bytes. It is enough for some hundred runs.
 const minFileSize = 64 << 10
 
-// replaceFile replaces a file atomically. The old file becomes the draft of the next call, which
-// overwrites the draft in place. So both files keep their disk space, and the checkpoint can be written
-// on a full disk. The rest of the file after the text is filled with blanks.
+// replaceFile replaces a file atomically. The old file stays as path+".new", which the next call overwrites in place.
+// So both files keep their disk space, and the checkpoint can be written on a full disk. The rest of the file after the
+// text is filled with blanks.
 func replaceFile(path string, text []byte) error {
 	draft := path + ".new"
 	file, err := os.OpenFile(draft, os.O_CREATE|os.O_WRONLY, 0o600)

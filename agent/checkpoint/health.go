@@ -24,8 +24,8 @@ type DeviceHealth struct {
 	Cleared gpu.Epoch `json:"cleared,omitzero"`
 	// EventMS is the time of Event, in ms on the boot clock.
 	EventMS int64 `json:"event_ms,omitempty"`
-	// Undecided is set until the driver has recommended a recovery action for Event. Event has this
-	// severity if the driver recommends neither an action nor that none is needed.
+	// Undecided holds the original severity of Event while the agent waits for the driver's recommended recovery
+	// action. If the driver reports no recommendation, Decide gives this severity back to Event.
 	Undecided gpu.Severity `json:"undecided,omitempty"`
 	// Verification is the fault that the latest test of the device by berth has found. VerifiedDriver is the version of
 	// the driver during the test; empty: the device wasn't tested since its latest fault.
@@ -35,8 +35,9 @@ type DeviceHealth struct {
 	AwaitedTest gpu.Fault `json:"awaited_test,omitzero"`
 }
 
-// Clear removes the faults of an event and of a test on the order of an operator, and accepts the memory that is in
-// use. If the order was already carried out, Clear does nothing and returns false.
+// Clear executes an operator's `berth device clear`: Clear removes the faults Event and Verification, and accepts the
+// memory in use as normal. order is the log position of the command. If the order was already carried out, Clear does
+// nothing and returns false.
 func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	if !h.Cleared.Less(order) {
 		return false
@@ -54,33 +55,33 @@ func (h *DeviceHealth) clearEvent() {
 // SetDriver stores the fault of the latest inventory. SetDriver removes the fault of an
 // event if the host was rebooted after the event, if the driver was loaded again, or if
 // the driver finds a device that was missing.
-func (h *DeviceHealth) SetDriver(fault gpu.Fault, load string) {
-	if h.Load != load || h.Driver.IsAbsence() && !fault.IsAbsence() {
+func (h *DeviceHealth) SetDriver(fault gpu.Fault, driverLoad string) {
+	if h.Load != driverLoad || h.Driver.IsAbsence() && !fault.IsAbsence() {
 		h.clearEvent()
 	}
 	h.Driver = fault
 }
 
 // SetEvent stores the fault of an event at a time in ms on the boot clock, unless the fault of an earlier event is at
-// least as bad. If the driver recommends recovery actions, the device counts as worn until Decide is
-// called: no run starts there, and the runs on the device go on.
-func (h *DeviceHealth) SetEvent(fault gpu.Fault, load string, atMS int64, hasAction bool) {
+// least as bad. hasAction says that the driver reports recovery actions for this GPU. Then the severity is gpu.Worn
+// until Decide is called: no run starts there, and the runs on the device go on.
+func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoad string, atMS int64, hasAction bool) {
 	current := cmp.Or(h.Undecided, h.Event.Severity)
-	if h.Load == load && !fault.Severity.IsWorseThan(current) {
+	if h.Load == driverLoad && !fault.Severity.IsWorseThan(current) {
 		if h.Undecided != "" && h.Event.Reason != fault.Reason { // the driver has to judge the new event too
 			h.EventMS = atMS
 		}
 		return
 	}
-	h.Event, h.Load, h.EventMS, h.Undecided = fault, load, atMS, ""
+	h.Event, h.Load, h.EventMS, h.Undecided = fault, driverLoad, atMS, ""
 	if hasAction {
 		h.Undecided, h.Event.Severity = fault.Severity, gpu.Worn
 	}
 }
 
-// Decide ends the fault of an event if the driver recommends recovery actions, because the action alone
-// decides then. Without an action, Event gets its own severity. Decide does nothing if Event happened
-// after a time in ms on the boot clock.
+// Decide ends the wait that SetEvent has begun. If the driver reports a recovery action (hasAction), Decide removes
+// Event, because the action alone determines the health. Otherwise Event gets its original severity back. Decide does
+// nothing if Event happened after untilMS on the boot clock.
 func (h *DeviceHealth) Decide(hasAction bool, untilMS int64) {
 	switch {
 	case h.Event == gpu.Fault{} || h.EventMS > untilMS:
@@ -145,7 +146,7 @@ func (f *File) UpdateHealth(device string, change func(*DeviceHealth)) (*model.D
 }
 
 // RetainSlices removes the MIG devices for which isListed returns false. An operator can make any number of MIG
-// devices, and destroy them again. The file follows with the next change.
+// devices, and destroy them again. The removal reaches the disk with the next write of the file.
 func (f *File) RetainSlices(isListed func(device string) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

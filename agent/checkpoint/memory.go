@@ -3,23 +3,23 @@ package checkpoint
 // Limits of the memory that is in use on an idle GPU, in MiB.
 const (
 	idleMemoryTolerance = 64   // for small differences between two measurements
-	maxNewIdleMemory    = 2048 // on a GPU that wasn't measured since the driver was loaded: more is a leftover of a program
+	maxNewIdleMemory    = 2048 // limit for the first measurement after the driver was loaded; more is a leak
 )
 
 // IdleMemory is the memory of a device that is in use while no program uses the device. The zero value means that the
 // device wasn't measured yet.
 type IdleMemory struct {
 	MiB  int64  `json:"mib,omitempty"`  // lowest measurement since the driver was loaded
-	Load string `json:"load,omitempty"` // boot of the host and load of the driver of MiB
+	Load string `json:"load,omitempty"` // identifies the boot and the driver load in which MiB was measured
 	// LeftMiB is the latest measurement if too much memory was in use; otherwise 0.
 	LeftMiB int64 `json:"left_mib,omitempty"`
 }
 
-// Measure takes a measurement on a device without programs. Measure returns false if more memory is in use than on
-// the idle device.
-func (m *IdleMemory) Measure(usedMiB int64, load string) bool {
+// Measure records the memory in use on a device without programs. Measure returns false if usedMiB is more than is
+// normal for the idle device.
+func (m *IdleMemory) Measure(usedMiB int64, driverLoad string) bool {
 	highest := m.MiB + idleMemoryTolerance
-	if m.Load != load {
+	if m.Load != driverLoad {
 		highest = max(highest, maxNewIdleMemory)
 	}
 	if usedMiB > highest {
@@ -27,8 +27,8 @@ func (m *IdleMemory) Measure(usedMiB int64, load string) bool {
 		return false
 	}
 	m.LeftMiB = 0
-	if m.Load != load || usedMiB < m.MiB {
-		m.MiB, m.Load = usedMiB, load
+	if m.Load != driverLoad || usedMiB < m.MiB {
+		m.MiB, m.Load = usedMiB, driverLoad
 	}
 	return true
 }

@@ -66,7 +66,7 @@ func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict Por
 	}
 	next.Ports[owner] = hostPorts{LastStart: next.PortStarts, ByName: ports}
 	if maps.Equal(ports, own.ByName) {
-		f.data = next // the file follows with the next save
+		f.data = next // only the counters have changed; they reach the disk with the next save
 		return ports, nil
 	}
 	return ports, f.save(next)
@@ -103,8 +103,8 @@ func (d *data) pickPort(owner string, within PortRange, inUse func(owner string)
 	}
 }
 
-// AccessInfo returns the addresses at which the ports of a run are published.
-// Secrets in paths stay references.
+// AccessInfo returns the addresses at which the ports of a run are published. References to secrets (${name}) in the
+// paths aren't expanded.
 func (f *File) AccessInfo(a *model.Assignment, address string) []model.AccessInfo {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -19,14 +19,15 @@ type Deadline struct {
 type Lifecycle struct {
 	BootID    string `json:"boot_id"`
 	StartedMS int64  `json:"started_ms,omitempty"` // 0: not started
-	LivedMS   int64  `json:"lived_ms,omitempty"`   // confirmed lifetime
+	LivedMS   int64  `json:"lived_ms,omitempty"`   // time for which the process is known to have run
 	// Unused has the parts of LivedMS in which the run held GPUs that were idle or broken.
 	Unused model.UnusedTime `json:"unused,omitzero"`
 	Lease  Deadline         `json:"lease,omitzero"` // end of the lease, as stored with the guard
 	Max    Deadline         `json:"max,omitzero"`   // end of max_duration, as stored with the guard
 }
 
-// Deadline returns the earlier of the two deadlines, with the reason to report.
+// Deadline returns the earlier of Lease and Max, with the reason to report. The lease is the time that a run may live
+// without contact to the cluster. The guard process enforces the deadline.
 func (l *Lifecycle) Deadline() (Deadline, string) {
 	switch {
 	case l.Lease.Kill == 0 && l.Max.Kill == 0:
@@ -125,8 +126,8 @@ func (f *File) Lifecycle(run, bootID string) Lifecycle {
 	return l
 }
 
-// RetainRuns removes all runs for which isWanted returns false. The file follows
-// with the next change.
+// RetainRuns removes all runs for which isWanted returns false. The removal reaches the disk with the next write of the
+// file.
 func (f *File) RetainRuns(isWanted func(run string) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

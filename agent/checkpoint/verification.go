@@ -9,7 +9,7 @@ func (h *DeviceHealth) SetVerification(fault gpu.Fault, driver string) {
 }
 
 // AwaitVerification keeps runs off a device until the end of a test, without a change of the result of the latest test.
-// why is a message for people; empty: runs don't wait for a test any more.
+// why is the message for users. An empty why ends the wait.
 func (h *DeviceHealth) AwaitVerification(why string) {
 	h.AwaitedTest = gpu.Fault{}
 	if why != "" {

@@ -56,11 +56,12 @@ type Runs interface {
 	WaitUntilSynced(ctx context.Context) error
 	// OwnsCgroup reports whether a cgroup belongs to the container of a run.
 	OwnsCgroup(cgroup string) bool
-	// PlacedOn returns a run that the cluster has placed on a device, and the epoch of the assignments; an empty run:
-	// there is none.
+	// PlacedOn returns a run that the cluster has placed on a device, or "". at is the log position of the newest
+	// assignments that the agent knows.
 	PlacedOn(device string) (run string, at gpu.Epoch)
-	// TakeProgramError returns the assignment of a run that gets an error of its program, or nil if the run has had an
-	// error recently, or is being stopped: then the driver reports the end of the program as an error.
+	// TakeProgramError returns the assignment of a run if a GPU error that a program has caused should be reported for
+	// the run now. The result is nil if such an error was reported recently, or if the run is being stopped: the driver
+	// reports the end of a stopped program as an error too.
 	TakeProgramError(run string) *model.Assignment
 }
 
@@ -98,20 +99,21 @@ func (m *Manager) Run(ctx context.Context) {
 	loops.Wait()
 }
 
-// Reset forgets the orders of the cluster and what was reported. Run and Update must have returned.
+// Reset forgets the cluster's orders for MIG slices, and makes the next Update report the devices again. Run and Update
+// must have returned.
 func (m *Manager) Reset() {
 	m.reported = nil
 	m.slicer.setOrders(nil)
 }
 
-// SetOrders carries out the orders of the latest view of the assignments. cleared has the log position of the latest
-// order of an operator to end the faults of a device, and orders the latest order for a MIG slice of each GPU.
+// SetOrders executes the cluster's latest orders for devices. cleared has, by device, the log position of the latest
+// `berth device clear`. orders has, by GPU, the latest order to create a MIG slice.
 func (m *Manager) SetOrders(cleared map[string]gpu.Epoch, orders map[string]gpu.SliceOrder) {
 	hasNewOrder := false
 	for device, at := range cleared {
 		m.updateHealth(device, func(h *checkpoint.DeviceHealth) { hasNewOrder = h.Clear(at) || hasNewOrder })
 	}
-	if hasNewOrder { // the GPU was repaired, so that the driver may answer for the GPU again
+	if hasNewOrder { // the operator may have repaired a GPU, so query the failed GPUs again
 		m.cfg.GPU.RetryFailed()
 		m.host.CheckNow()
 	}

@@ -12,12 +12,12 @@ import (
 	"berth/model"
 )
 
-// faultReportTimeout is the longest delay of the end of a failed run until the faults of its GPUs are known. The delay
-// is longer than recoveryActionDelay.
+// faultReportTimeout limits how long the final report of a failed run waits for the faults of its GPUs. The timeout is
+// longer than recoveryActionDelay.
 const faultReportTimeout = 10 * time.Second
 
 // ReportFaults reports the faults of the GPUs of a run that has failed. The cluster must know these faults before the
-// end of the run: a run whose GPU is broken uses up no restart.
+// end of the run: a failure on a broken GPU doesn't count against the limit of restarts.
 func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, devices []model.DeviceAllocation) {
 	if end.Phase != model.PhaseFailed || !model.IsProcessFailure(end.Reason) || len(devices) == 0 {
 		return

@@ -11,7 +11,7 @@ import (
 	"berth/model"
 )
 
-// recoveryActionDelay is the time after which the driver has recommended a recovery action for an error.
+// recoveryActionDelay is the time that the driver may need after an error to recommend a recovery action.
 const recoveryActionDelay = 5 * time.Second
 
 // watchEvents updates the health of devices from the driver's events until ctx ends.
@@ -55,8 +55,8 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 }
 
 // readRecoveryAction reads the recommended recovery action at once, and again after recoveryActionDelay, because the
-// driver may choose the action a moment after the event. Many events in a row cause no more reads, except the
-// event that reports a new action.
+// driver may choose the action a moment after the event. Further events during this delay cause no additional read,
+// unless an event reports a new action.
 func (m *Manager) readRecoveryAction(event gpu.Event) {
 	isPlanned := m.isRecoveryReadPlanned.Swap(true)
 	if !isPlanned || event.HasNewAction {
@@ -81,7 +81,7 @@ func (m *Manager) hasRecoveryAction(device string) bool {
 	return hasAction
 }
 
-// driverLoad identifies the current boot of the host and the current load of the driver.
+// driverLoad returns an id that changes when the host reboots or the GPU driver is loaded again.
 func (m *Manager) driverLoad() string { return m.host.BootID + "/" + m.cfg.GPU.Status().DriverLoad }
 
 // CheckReadings updates the health of devices from the readings of their GPUs.
@@ -119,9 +119,10 @@ func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHeal
 	}
 }
 
-// IsBroken reports whether no work is possible on a device: the device or its GPU is broken, or the driver
-// doesn't list the device any more. For a run that accepts faults, only a device without access counts: otherwise
-// runs could start on a GPU with an old fault, and work there for free.
+// IsBroken reports whether no work is possible on a device: the device or its GPU is broken, or the driver doesn't list
+// the device any more. Time on a broken device isn't charged. So for a run that may start on faulty GPUs
+// (acceptsFaults), only a lost or unresponsive device counts as broken: otherwise the run could work for free on a GPU
+// with an old fault.
 func (m *Manager) IsBroken(device string, acceptsFaults bool) bool {
 	health := m.host.Checkpoint.Health(device).Report(device)
 	if health.Severity.IsBroken() && (!acceptsFaults || gpu.Fault{Reason: health.Reason}.IsAbsence()) {

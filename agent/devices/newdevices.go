@@ -23,11 +23,11 @@ func (t *tester) mustVerify(device, driver string) bool {
 	return t.m.cfg.VerifyNewGPUs && t.m.cfg.Verifier != nil && t.m.host.Checkpoint.Health(device).VerifiedDriver != driver
 }
 
-// plan keeps runs off free devices that need a test, and starts the test. plan also ends the
-// state of a test that a crash of the daemon has interrupted.
+// plan keeps runs off free devices that need a test, and starts the test. plan also unblocks devices that still wait
+// for a test only because a crash of the daemon has interrupted the test.
 func (t *tester) plan(inventory *gpu.Inventory) {
 	if !t.busy.TryLock() {
-		return // the running test decides
+		return // a test is running, and updates the health itself
 	}
 	defer t.busy.Unlock()
 	for i := range inventory.Devices {

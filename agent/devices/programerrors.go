@@ -8,7 +8,7 @@ import (
 )
 
 // reportProgramError tells the cluster about an event that a program on a GPU has caused: the runs on the GPU get the
-// message. Of several errors in a row, a run gets the first, because the others usually follow from the first.
+// message. Only the first of several errors in a row is reported, because the first error usually causes the others.
 func (m *Manager) reportProgramError(event gpu.Event) {
 	var holders []string
 	for _, device := range m.withSlices(event.UUID) {

@@ -12,17 +12,18 @@ import (
 	"berth/gpu"
 )
 
-// sliceRepeatInterval is how long the agent waits until the driver lists the slice of an order that was carried out.
-// Then the agent carries out the order again, which changes nothing if the slice exists.
+// sliceRepeatInterval is the time after which the agent executes an order again if the cluster still sends the order.
+// The repetition changes nothing if the slice exists.
 const sliceRepeatInterval = time.Minute
 
-// slicer carries out the orders for MIG slices, and has their results. All methods are safe for concurrent use.
+// slicer creates the MIG slices that the cluster orders, and stores the outcome of each order. All methods are safe for
+// concurrent use.
 type slicer struct {
 	m       *Manager
 	changed chan struct{} // wakes run
 
 	mu      sync.Mutex
-	wanted  map[string]gpu.SliceOrder // by the UUID of the GPU, from the latest view
+	wanted  map[string]gpu.SliceOrder // the cluster's current orders, by the UUID of the GPU
 	results map[string]sliceResult    // of the latest order for each GPU
 }
 

@@ -70,7 +70,8 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 }
 
 // hasMemoryOfItsOwn reports whether only programs on the device use the memory of the device. The memory of a GPU
-// with MIG devices includes theirs, and on Grace processors (GH200, GB200) the kernel uses the memory of GPUs too.
+// includes the memory of its MIG devices, and on Grace processors (GH200, GB200) the kernel uses the memory of GPUs
+// too.
 func hasMemoryOfItsOwn(inventory *gpu.Inventory, d *gpu.Info) bool {
 	isShared := strings.HasPrefix(d.Type, "GH") || strings.HasPrefix(d.Type, "GB")
 	hasSlices := slices.ContainsFunc(inventory.Devices, func(other gpu.Info) bool { return other.Parent == d.UUID })
@@ -139,8 +140,8 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 	return nil
 }
 
-// findLeftMemory returns a fault if the last run on a device has left memory in use. Memory that a process outside of
-// berth may use doesn't count.
+// findLeftMemory returns a fault if the last run on a device has left memory in use. The check is skipped while another
+// run or a process outside of berth uses the device.
 func (m *Manager) findLeftMemory(inventory *gpu.Inventory, device string, use deviceUse) (fault gpu.Fault) {
 	if !use.isKnown || use.foreign != "" || len(m.host.Checkpoint.DeviceHolders(device)) > 1 {
 		return gpu.Fault{}
@@ -154,9 +155,8 @@ func (m *Manager) findLeftMemory(inventory *gpu.Inventory, device string, use de
 	return fault
 }
 
-// CheckUnused returns an error while the driver shows a process of the run
-// on one of its devices, or doesn't answer. If the run has had a process, the memory of the devices must be
-// free too.
+// CheckUnused returns an error while the driver shows a process of the run on one of its devices, or doesn't answer. If
+// the run has had a process (hasRun), the memory of the devices must be free too.
 func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.DeviceRelease, hasRun bool) error {
 	if len(releases) == 0 {
 		return nil

@@ -101,8 +101,9 @@ func (t *tester) runOnDevice(device string) string {
 	return run
 }
 
-// testDevices tests devices and stores the results. Devices that a run has just reserved have no result. No
-// run starts on the tested devices until the end of the test. The caller holds t.busy.
+// testDevices tests devices and stores the results. load is the duration of the stress test; 0: none. Devices that a
+// run has just reserved have no result. No run starts on the tested devices until the end of the test. The caller holds
+// t.busy.
 func (t *tester) testDevices(ctx context.Context, driver string, devices []string, load time.Duration) (map[string]gpu.Verification, error) {
 	reserved := slices.DeleteFunc(slices.Clone(devices), func(uuid string) bool { return t.reserveForTest(uuid) != nil })
 	if len(reserved) == 0 {
@@ -142,8 +143,8 @@ func (t *tester) testDevices(ctx context.Context, driver string, devices []strin
 	return results, nil
 }
 
-// reserveForTest prevents a run from using the device at the same time. A run that isn't in the latest view was placed
-// after the epoch of the view, so the run gets the device when the test has ended.
+// reserveForTest prevents a run from using the device at the same time. The reservation uses the newest epoch (position
+// in the Raft log) that this agent knows. A run placed later has a higher epoch and waits until the test ends.
 func (t *tester) reserveForTest(device string) error {
 	run, epoch := t.m.host.Runs.PlacedOn(device)
 	if run != "" {
@@ -174,7 +175,7 @@ func (t *tester) awaitUnusedDevices(ctx context.Context, devices []string) error
 		releases[i].Device = uuid
 	}
 	for tries := 1; ; tries++ {
-		err := t.m.CheckUnused(ctx, verifier.ContainerID, releases, true)
+		err := t.m.CheckUnused(ctx, verifier.ContainerID, releases, true /* hasRun */)
 		if err == nil || tries == 10 || ctx.Err() != nil {
 			return err
 		}

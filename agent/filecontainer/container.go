@@ -68,7 +68,7 @@ func (c *container) assignment() *model.Assignment {
 	}
 }
 
-// resultsDir returns the directory with the results of a run, or "" if the run has no results. Containers
+// resultsDir returns the directory with the output files of a run ($BERTH_RESULTS), or "" if there is none. Containers
 // can't replace the directory, because its parent belongs to root of the host.
 func resultsDir(disk, run string) string {
 	root, err := os.OpenRoot(disk)

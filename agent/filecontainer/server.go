@@ -23,11 +23,11 @@ import (
 // their resources are small.
 const (
 	maxContainers = 16 // on a node
-	// maxOfUser is the number of file containers on a node for one workspace, and also for one user in all
-	// workspaces, so that a user with several workspaces leaves file containers to other users.
-	maxOfUser = 4
-	cpuMilli  = 1000
-	memoryMiB = 256
+	// maxPerUser limits the file containers on a node for one workspace, and also for one user across all workspaces, so
+	// that a user with several workspaces can't take all file containers.
+	maxPerUser = 4
+	cpuMilli   = 1000
+	memoryMiB  = 256
 	// idleTime is the time between the end of the last request and the end of the container.
 	idleTime = 5 * time.Second
 	// minOpenTime is the time that a user has to send the first request, even if other users wait for
@@ -116,17 +116,17 @@ func (s *Server) Run(ctx context.Context) {
 // ends some seconds after its last request, or at once when a run needs the disk.
 func (s *Server) Open(ctx context.Context, disk model.StoredDisk) (id string, err error) {
 	for {
-		c, again, err := s.findOrStart(disk)
+		c, retryAfter, err := s.findOrStart(disk)
 		if err != nil {
 			return "", err
 		}
 		if c != nil {
-			again = c.opened
+			retryAfter = c.opened
 		}
 		select {
 		case <-ctx.Done():
 			return "", context.Cause(ctx)
-		case <-again:
+		case <-retryAfter:
 		}
 		if c != nil {
 			return c.id, c.err
@@ -134,10 +134,9 @@ func (s *Server) Open(ctx context.Context, disk model.StoredDisk) (id string, er
 	}
 }
 
-// findOrStart returns the container of a disk, which can be used after opened is closed. While another
-// container must end first, the result is a channel instead: the caller calls findOrStart again when again
-// is closed.
-func (s *Server) findOrStart(disk model.StoredDisk) (c *container, again <-chan struct{}, err error) {
+// findOrStart returns the container of a disk, which can be used after opened is closed. If another container must end
+// first, c is nil: the caller waits until retryAfter is closed, and repeats the call.
+func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.containers[ID(disk.Volume)]; c != nil {
@@ -153,8 +152,8 @@ func (s *Server) findOrStart(disk model.StoredDisk) (c *container, again <-chan 
 	if s.ctx == nil || s.ctx.Err() != nil {
 		return nil, nil, model.Errorf(model.CodeUnavailable, "node %s is starting or stopping; try again soon", s.cfg.Node)
 	}
-	if again, err := s.makeRoom(&disk); again != nil || err != nil {
-		return nil, again, err
+	if retryAfter, err := s.makeRoom(&disk); retryAfter != nil || err != nil {
+		return nil, retryAfter, err
 	}
 	return s.startContainer(disk), nil, nil
 }
@@ -168,18 +167,18 @@ func (s *Server) startContainer(disk model.StoredDisk) *container {
 	return c
 }
 
-// makeRoom checks whether the container of a disk may start on this host. At the limit of a user or workspace,
-// makeRoom ends the container of the same user or workspace that was unused for the longest time. If again isn't
-// nil, the caller calls makeRoom again when again is closed. The caller holds mu.
-func (s *Server) makeRoom(disk *model.StoredDisk) (again <-chan struct{}, err error) {
-	ofUser, unused := s.containersOf(disk)
+// makeRoom checks whether the container of a disk may start on this host. At the limit of a user or workspace, makeRoom
+// ends the container of the same user or workspace that was unused for the longest time. If retryAfter isn't nil, the
+// caller waits until retryAfter is closed, and repeats the call. The caller holds mu.
+func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, err error) {
+	userCount, unused := s.containersOf(disk)
 	switch {
-	case ofUser < maxOfUser && len(s.containers) < maxContainers:
+	case userCount < maxPerUser && len(s.containers) < maxContainers:
 		return nil, nil
 	case unused == nil:
 		return nil, model.Errorf(model.CodeTooManyRequests,
 			"node %s copies files of %d stopped instances now, %d of them yours or in your workspace, and that is the maximum: try again when a copy has ended",
-			s.cfg.Node, len(s.containers), ofUser)
+			s.cfg.Node, len(s.containers), userCount)
 	}
 	if left := time.Until(unused.lastUse.Add(minOpenTime)); left > 0 {
 		timeout := make(chan struct{})
@@ -190,8 +189,8 @@ func (s *Server) makeRoom(disk *model.StoredDisk) (again <-chan struct{}, err er
 	return unused.gone, nil
 }
 
-// containersOf returns the number of containers that share a limit with a disk, and among the containers without
-// requests the least recently used container; nil: all have requests. The caller holds mu.
+// containersOf returns how many containers count against the same maxPerUser limit as disk. unused is the least
+// recently used of these containers that has no request in progress, or nil. The caller holds mu.
 func (s *Server) containersOf(disk *model.StoredDisk) (count int, unused *container) {
 	for _, c := range s.containers {
 		if !shareLimit(&c.disk, disk) {
@@ -215,7 +214,7 @@ func shareLimit(a, b *model.StoredDisk) bool {
 func (s *Server) serve(c *container) {
 	if c.err = s.start(c); c.err != nil {
 		c.end(c.err)
-		c.err = context.Cause(c.ctx) // an earlier end is the reason of the failure
+		c.err = context.Cause(c.ctx) // if the container was ended during its start, report that cause
 	}
 	close(c.opened)
 	for s.endIfIdle(c); c.ctx.Err() == nil; s.endIfIdle(c) {

@@ -1,6 +1,6 @@
-// Package gc removes what no run needs any more: networks, mounts, deadlines and
-// notices that a crash or a reboot has left, volumes and results that the cluster
-// orders to delete, old logs, and unused images when their disk gets full.
+// Package gc removes what no run needs any more: networks, mounts, deadlines and notice files (which tell a container
+// about its stop) that a crash or a reboot has left, volumes and results (the log and the output files of a run) that
+// the cluster orders to delete, old logs, and unused images when their disk gets full.
 package gc
 
 import (
@@ -96,7 +96,7 @@ type Collector struct {
 	wake        chan struct{}
 	imagesDue   atomic.Bool
 	layersDue   atomic.Bool
-	newLogBytes atomic.Int64 // size of the logs that were added since the last round
+	newLogBytes atomic.Int64 // size of the logs that were added since the last collection
 }
 
 // New returns a Collector.
@@ -108,7 +108,7 @@ func New(cfg Config) *Collector {
 	}
 }
 
-// Wake starts the next round now.
+// Wake starts the next collection now.
 func (c *Collector) Wake() { retry.Notify(c.wake) }
 
 // RemoveImages wakes the collector, which then also removes unused images if the disk is full.

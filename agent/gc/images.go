@@ -14,8 +14,8 @@ import (
 	"berth/runtime/oci"
 )
 
-// maxUnusedImages is how many unused pulled images stay, however small they are: each
-// host reports a list of its images to the cluster.
+// maxUnusedImages limits the number of unused pulled images, even if the disk has space, because each host reports the
+// list of its images to the cluster.
 const maxUnusedImages = 200
 
 // maxWaitForUse is how long an image that was pulled in advance stays although no run uses the image.
@@ -87,12 +87,11 @@ func (u imageUse) lastNeeded() time.Time {
 	return u.Pulled
 }
 
-// imagesToRemove returns the images to remove, in order, when the disk is fuller
-// than high percent: the least recently used first, until the disk would be at low
-// percent. Unused images beyond maxUnusedImages are removed too, the smallest first: a
-// user with many tiny images must not make others pull large images again. imagesToRemove never
-// returns images in use, imported images, which can't be pulled again, or images that
-// match keep. Names with the same digest are removed together or not at all.
+// imagesToRemove returns the images to remove, in order, when the disk is fuller than high percent: the least recently
+// used first, until the disk would be at low percent. Unused images beyond maxUnusedImages are removed too, the
+// smallest first: many tiny images of one user must not displace the large images of other users. imagesToRemove never
+// returns images in use, imported images, which can't be pulled again, or images that match keep. Names with the same
+// digest are removed together or not at all.
 //
 // An image frees more than its compressed size, on which the estimate is based, so
 // the caller must check the disk after each removal.

@@ -57,7 +57,7 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 func (c *Collector) clearStaleDeadlines(ctx context.Context) {
 	entries, err := c.Guard.List(ctx)
 	if err != nil {
-		return // a start or a renewal reports the same error to the user
+		return // error ignored: the start of a run or the renewal of a lease reports the same error
 	}
 	for _, e := range entries {
 		if c.Runs.IsManaged(e.Run) {
@@ -69,7 +69,7 @@ func (c *Collector) clearStaleDeadlines(ctx context.Context) {
 	}
 }
 
-// removeStaleNotices removes the notices of unknown runs.
+// removeStaleNotices removes the notice directories (mounted at /run/berth in a container) of unknown runs.
 func (c *Collector) removeStaleNotices() {
 	entries, err := os.ReadDir(c.NoticeDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -16,8 +16,8 @@ const (
 	// logRetention is longer than the longest data retention of a workspace, 14 days. So it only
 	// matters for runs that the cluster has forgotten.
 	logRetention = 15 * 24 * time.Hour
-	// minLogSize is the size that counts for a smaller file, because many small files use up the
-	// inodes of a disk.
+	// minLogSize is the minimum size in bytes with which a file is counted, because many small files use up the inodes
+	// of a disk.
 	minLogSize = 16 << 10
 	// workspaceAttribute is the extended attribute of a log with the workspace of its run.
 	workspaceAttribute = "user.berth.workspace"

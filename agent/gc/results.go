@@ -17,9 +17,9 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// deleteResults deletes the results of runs and reports the deletion. reported has
-// the last error of each run; "" means deleted. If a run has very many files, the
-// collector does its other work before it continues.
+// deleteResults deletes the results (the log and the output files) of runs and reports the deletion. reported has the
+// last error of each run; "" means deleted. If a run has very many files, the collector does its other work before it
+// continues.
 func (c *Collector) deleteResults(ctx context.Context, results []model.RunResults, reported map[string]string) {
 	maps.DeleteFunc(reported, func(run, _ string) bool {
 		return !slices.ContainsFunc(results, func(r model.RunResults) bool { return r.Run == run })

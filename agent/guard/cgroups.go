@@ -45,11 +45,10 @@ func ProcessStart(pid int) (uint64, error) {
 // process: one for each hierarchy (version 1 or 2) in which the container has its
 // own cgroup.
 //
-// A runtime that doesn't know a controller leaves the container in the cgroup of
-// the runtime's shim. Therefore CgroupsOf skips root cgroups, cgroups shared with
-// the parent process, and cgroups with another name than in the hierarchies that
-// every runtime knows. The error reports a missing process or a process without an
-// own cgroup.
+// A runtime that doesn't know a controller leaves the container in the cgroup of the runtime's shim. Therefore
+// CgroupsOf skips root cgroups, cgroups shared with the parent process, and cgroups whose path differs from the
+// container's path in the hierarchies of commonControllers. CgroupsOf fails if the process doesn't exist or has no
+// cgroup of its own.
 func CgroupsOf(pid int) ([]string, error) {
 	stat, err := ReadStat(pid)
 	if err != nil {

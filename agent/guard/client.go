@@ -20,10 +20,9 @@ func NewClient(socket string) *Client { return &Client{socket: socket} }
 // at once.
 const callTimeout = 2 * time.Second
 
-// Set stores a deadline, which must not be earlier than the stored deadline of the
-// same run. A future SIGTERM is sent even after an earlier SIGTERM. After a nil
-// error the deadline is on disk. After ErrUnavailable either the old or the new
-// deadline is in force, after any other error the old one.
+// Set stores a deadline, which must not be earlier than the stored deadline of the same run. If d.Term is later than a
+// SIGTERM that was already sent, the run gets SIGTERM again. After a nil error the deadline is on disk. After
+// ErrUnavailable either the old or the new deadline is in force, after any other error the old one.
 //
 // Errors: ErrEarlier, ErrEnded, ErrOtherBoot, ErrInvalid, ErrUnavailable, or a disk
 // error of the guard.

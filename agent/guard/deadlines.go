@@ -123,8 +123,8 @@ func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 	return t.commit(d, stop, &next)
 }
 
-// commit puts a stored deadline in force. The old deadline may have been reached
-// during the write.
+// commit puts a stored deadline in force. The old deadline may have been reached during the write, so commit computes
+// the entry again, and schedules another write if the entry differs from stored.
 func (t *deadlineTable) commit(d *Deadline, stop bool, stored *Entry) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -54,7 +54,8 @@ type Deadline struct {
 	// Cgroups are the absolute directories of the run's cgroups, from CgroupsOf.
 	Cgroups []string `json:"cgroups"`
 
-	// Notice is the path of a file that gets NoticeText before SIGTERM; empty: none.
+	// Notice is the path of the file that tells the container why it is stopped; empty: none. The guard writes
+	// NoticeText to the file before SIGTERM.
 	Notice     string `json:"notice,omitempty"`
 	NoticeText string `json:"notice_text,omitempty"`
 }

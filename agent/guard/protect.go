@@ -18,7 +18,8 @@ import (
 // proc(5)).
 const oomExempt = "-1000"
 
-// heapPercent is low, because the guard's memory is locked and it allocates little.
+// heapPercent is the guard's GOGC. The value is low, because the guard's memory is locked and the guard allocates
+// little.
 const heapPercent = 20
 
 // Protect protects this process as far as the host permits. Only a guard may call
@@ -26,7 +27,8 @@ const heapPercent = 20
 func Protect() Protection {
 	goruntime.GOMAXPROCS(1)
 	debug.SetGCPercent(heapPercent)
-	// The first call of FindProcess tests the kernel with a child process, which may fail later, when memory is low.
+	// The first call of os.FindProcess starts a child process to test for pidfd support. Make that call now, because it
+	// could fail later, when memory is low.
 	if self, err := os.FindProcess(os.Getpid()); err == nil {
 		_ = self.Release()
 	}

@@ -7,7 +7,7 @@ type action int
 
 const (
 	actNone   action = iota
-	actTerm          // write the notice and send SIGTERM
+	actTerm          // write the file Deadline.Notice and send SIGTERM
 	actKill          // send SIGKILL, also to processes that appear later
 	actForget        // remove an old entry
 )

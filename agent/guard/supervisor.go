@@ -39,8 +39,8 @@ func (s *Supervisor) Run(ctx context.Context) error {
 	return nil
 }
 
-// EnsureRunning starts the guard if the guard doesn't answer, and logs an error if
-// that fails. The caller goes on without a guard: only runs with a lease need one.
+// EnsureRunning starts the guard if the guard doesn't answer, and logs an error if that fails. The caller goes on
+// without a guard: only runs with a deadline (a lease or max_duration) need the guard.
 func (s *Supervisor) EnsureRunning(ctx context.Context) {
 	status, err := s.Status(ctx)
 	if err != nil && ctx.Err() == nil {
@@ -115,8 +115,7 @@ func Shutdown(ctx context.Context, client *Client) error {
 	return nil
 }
 
-// isNotListening reports whether an error shows that no guard has the socket. A guard
-// that is paused still has it.
+// isNotListening reports whether an error shows that no guard listens on the socket. A paused guard still listens.
 func isNotListening(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)
 }

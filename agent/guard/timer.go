@@ -12,8 +12,7 @@ const (
 	// maxTimerSleep limits each sleep, because Go's timers stop while the host is
 	// suspended and the boot clock doesn't.
 	maxTimerSleep = time.Second
-	// noticeTimeout is how long writing the notice may delay SIGTERM. The file
-	// system of the notice may hang.
+	// noticeTimeout is how long the write of the file Deadline.Notice may delay SIGTERM. The file system may hang.
 	noticeTimeout = 200 * time.Millisecond
 
 	minKillRetry = 2 * time.Millisecond // after the first SIGKILL, then doubled

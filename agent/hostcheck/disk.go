@@ -20,11 +20,10 @@ type DiskSpace struct {
 
 const (
 	diskInterval = 250 * time.Millisecond // between checks; containers may write some GB/s
-	maxDiskMark  = 1 << 30                // the mark of a disk of 20 GiB or more
+	maxDiskMark  = 1 << 30                // diskMark of a disk of 20 GiB or more
 )
 
-// diskLevel says how full the disk is. A disk that gets space again keeps its level for a while, so that
-// the level doesn't alternate.
+// diskLevel says how full the disk is. The levels have hysteresis (see next), so that the level doesn't flap.
 type diskLevel int
 
 const (
@@ -59,7 +58,7 @@ type DiskConfig struct {
 	Space   func() (DiskSpace, error) // nil: containers can always write to their volumes, so that nothing is checked
 	Freeze  func(ctx context.Context, container string, freeze bool) error
 	Running func() (mustStop map[string]bool) // returns the running containers, and which of them must stop
-	Changed func()                            // is called when the node accepts runs again, or no more
+	Changed func()                            // is called when the diskLevel changes
 	Full    func()                            // is called at each check while the disk is full
 	Log     *slog.Logger
 }
@@ -137,8 +136,8 @@ func (d *Disk) current() diskLevel {
 	return d.level
 }
 
-// Readiness returns why the disk keeps this node from accepting runs. The message has no current
-// sizes, because each new message is an event.
+// Readiness returns why the disk keeps this node from accepting runs. The message omits the current free space, because
+// the cluster records each changed message as an event.
 func (d *Disk) Readiness() model.Readiness {
 	d.mu.Lock()
 	defer d.mu.Unlock()

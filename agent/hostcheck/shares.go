@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	shareInterval = 30 * time.Second // between checks of the shares
+	shareInterval = 30 * time.Second // between checks of the shared directories ("shares")
 	// shareTimeout is the time after which a share counts as unavailable until its file server answers.
 	shareTimeout = 5 * time.Second
 	// shareSteps limits the number of reports: the free space of a share is rounded down to a multiple of
@@ -68,7 +68,7 @@ func (s *Shares) Run(ctx context.Context) {
 		current := slices.Clone(s.configured)
 		for i := range checks {
 			timeout := deadline.Done()
-			if len(checks[i]) > 0 { // a result counts even if another share has used up the time
+			if len(checks[i]) > 0 { // prefer a finished check, even if the timeout has expired
 				timeout = nil
 			}
 			select {

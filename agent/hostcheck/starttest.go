@@ -51,9 +51,9 @@ func (t *StartTest) Require() { t.isNeeded.Store(true) }
 // Fault returns why no container can start on this host, as reported to the cluster; nil: containers can start.
 func (t *StartTest) Fault() *model.Readiness { return t.fault.Load() }
 
-// Run makes and removes a network and a disk, like those of a container, if the latest test has failed or a
-// run couldn't get them. Without this test, a host on which no container can start would always be free, and get most
-// runs.
+// Run makes and removes a network and a disk, as for a container. Run tests only at the first call, after a failed
+// test, and after Require. Without this test, a host on which no container can start would always look free, and the
+// scheduler would place most runs there.
 func (t *StartTest) Run(ctx context.Context) model.Readiness {
 	if !t.isNeeded.Swap(false) {
 		return model.Readiness{Ready: true}
@@ -86,8 +86,8 @@ func (t *StartTest) testNetwork(ctx context.Context) error {
 	if errors.Is(err, runtime.ErrNoAddress) { // the runs of this host use all addresses
 		return nil
 	}
-	if err != nil { // nothing is left
-		return cmp.Or(errors.Unwrap(err), err) // without the id of the test
+	if err != nil { // a failed Attach leaves nothing to detach
+		return cmp.Or(errors.Unwrap(err), err) // unwrapped, so that the message doesn't name startTestID
 	}
 	return t.networks.Detach(ctx, startTestID)
 }
@@ -95,7 +95,7 @@ func (t *StartTest) testNetwork(ctx context.Context) error {
 func (t *StartTest) testDisk(ctx context.Context) error {
 	id := containerspec.DiskID(startTestID, "")
 	_, err := t.volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: startTestMiB})
-	if err != nil && !errors.Is(err, runtime.ErrNoSpace) { // Disk decides about the space
+	if err != nil && !errors.Is(err, runtime.ErrNoSpace) { // type Disk reports a full disk
 		return err
 	}
 	return t.volumes.Remove(ctx, id)

@@ -66,9 +66,9 @@ func (s *Store) Forget() {
 	s.images = nil
 }
 
-// Find returns the local reference of the image with the digest, preferably the given reference, or ErrMissing. Only the
-// digest decides, because the reference may name another image on this host. Images of other workspaces are ignored.
-// owner has the owner of the instance.
+// Find returns the local reference of the image with the digest, preferably the given reference, or ErrMissing. Only
+// the digest decides, because the reference may name another image on this host. Images of other workspaces are
+// ignored. owner is the workspace and the user of the instance that needs the image.
 func (s *Store) Find(ctx context.Context, owner oci.Scope, reference, digest string) (string, error) {
 	if found, ok := matchImage(s.known(), owner, reference, digest); ok {
 		return found, nil
@@ -83,8 +83,9 @@ func (s *Store) Find(ctx context.Context, owner oci.Scope, reference, digest str
 	return "", ErrMissing
 }
 
-// matchImage returns the image with the digest. Members can delete their images, so an image of the whole cluster
-// is better than one of the owner, and both are better than an image of another member.
+// matchImage returns the image with the digest. If no image has the exact reference, matchImage prefers the image that
+// is least likely to be deleted: first a cluster-wide image, then an image of the owner, then an image of another
+// member of the workspace.
 func matchImage(images []runtime.Image, owner oci.Scope, reference, digest string) (found string, ok bool) {
 	best := 0
 	for _, image := range images {

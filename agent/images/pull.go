@@ -44,7 +44,7 @@ func (s *Store) setProgress(run string, p *oci.PullProgress) {
 	s.pulls[run] = *p
 }
 
-// OwnerOf returns the owner of an instance as the owner of images.
+// OwnerOf returns the workspace and the owner of a run's instance as an image scope.
 func OwnerOf(a *model.Assignment) oci.Scope {
 	return oci.Scope{Workspace: a.Workspace, Owner: a.Owner}
 }
@@ -67,8 +67,8 @@ func (s *Store) FindOrPull(ctx context.Context, disk *model.StoredDisk) (string,
 	return image.Reference, nil
 }
 
-// readBlobsWith returns a function that reads the blobs of an image from other nodes, with the run or the pass in
-// request.
+// readBlobsWith returns a function that reads the blobs of an image from other nodes. request has the permission to
+// read: the id of a run with this image, or a model.ImagePass.
 func (s *Store) readBlobsWith(request model.BlobRequest) runtime.BlobReader {
 	return func(ctx context.Context, digest string, offset int64, source int) (oci.BlobPart, error) {
 		request := request

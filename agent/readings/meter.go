@@ -94,7 +94,7 @@ func (m *Meter) readDevices(ctx context.Context) ([]gpu.Reading, error) {
 	ctx, cancel := context.WithTimeout(ctx, Interval)
 	defer cancel()
 	list, err := m.cfg.GPU.Readings(ctx)
-	return slices.Clone(list), err // the metrics use the same slice
+	return slices.Clone(list), err // cloned, because the caller changes the list and the metrics share it
 }
 
 // findIdleDevices returns the GPUs that runs hold without using them, by UUID. A GPU whose utilization is
@@ -170,9 +170,9 @@ func (m *Meter) measureRuns(ctx context.Context) {
 	}
 }
 
-// firstCPUTime returns the value for the first measurement of a run to compare with: no CPU time at the start of the
-// run's process. The result is unknown for a process that is older than an interval, because the average since its
-// start says little about the current load.
+// firstCPUTime returns the baseline for the first measurement of a run: zero CPU time at the start of the run's
+// process. The result is unknown for a process that is older than an interval, because the average since its start says
+// little about the current load.
 func firstCPUTime(started time.Time) cpuTime {
 	if started.IsZero() || time.Since(started) > Interval {
 		return cpuTime{}

@@ -75,7 +75,7 @@ func (s *Store) Add(id string, values map[gpu.Quantity]float64) {
 	}
 }
 
-// advance makes all values after the latest measurement unknown, up to and with an interval.
+// advance moves x.last forward to the interval to, and marks the values of the new intervals as unknown.
 func (x *series) advance(to int64) {
 	for i := max(x.last+1, to-length+1); i <= to; i++ {
 		for _, values := range x.history {

@@ -2,11 +2,11 @@ package reports
 
 import "berth/model"
 
-// divide returns the changes that fit into one report, and the rest. All other changes but faults of
-// devices come after those of runs, because the cluster ignores the release of a device whose run hasn't ended.
+// divide returns the changes that fit into one report, and the rest. Releases, volumes and expired results wait until
+// all changes of runs fit, because the cluster ignores the release of a device whose run hasn't ended.
 func divide(all model.Report) (next, rest model.Report, isComplete bool) {
 	next = all
-	next.ProgramErrors, rest.ProgramErrors = cut(all.ProgramErrors) // before the ends of the runs, as the health
+	next.ProgramErrors, rest.ProgramErrors = cut(all.ProgramErrors) // like Health, these don't wait for the runs
 	next.Health, rest.Health = cut(all.Health)
 	n := countRuns(all.Runs)
 	next.Runs, rest.Runs = all.Runs[:n:n], all.Runs[n:]

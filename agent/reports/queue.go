@@ -86,8 +86,8 @@ func (q *Queue) Reset() {
 	q.setRecorded(q.lastAdded)
 }
 
-// takeBatch returns as many changes as fit into one report, and the number of the
-// latest report that is then complete. ok is false when the queue is empty.
+// takeBatch returns as many changes as fit into one report, and the value that lastRecorded gets when the cluster has
+// recorded the batch. ok is false when the queue is empty.
 func (q *Queue) takeBatch() (batch model.Report, last uint64, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

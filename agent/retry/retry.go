@@ -1,4 +1,4 @@
-// Package retry has the pauses of loops that repeat their work, and that try again after a failure.
+// Package retry has helpers for periodic loops and retries: back-off, interruptible sleep and polling.
 package retry
 
 import (

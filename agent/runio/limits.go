@@ -13,8 +13,8 @@ import (
 	"berth/model"
 )
 
-// Starting a command needs about 0.1 s of a core of the host, outside of the limits of the container.
-// Therefore the rate of starts is limited for each run. Unused starts are saved for bursts.
+// Starting a command needs about 0.1 s of a core of the host, outside of the limits of the container. Therefore the
+// rate of starts is limited for each run. The limit is a token bucket.
 const (
 	execInterval = 500 * time.Millisecond
 	execBurst    = 60

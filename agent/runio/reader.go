@@ -10,7 +10,7 @@ import (
 	"berth/runtime/crilog"
 )
 
-// rotatedSuffix is added to the path of a log to get the previous one.
+// rotatedSuffix is added to the path of a log to get the path of its rotated file.
 const rotatedSuffix = ".1"
 
 // tailWindow is the size of a read from the end of a file.
@@ -120,8 +120,8 @@ func openIfExists(path string) (*os.File, error) {
 	return file, err
 }
 
-// tailStart returns the offset of the last lines of a file, and how many lines the
-// file has too few. A negative number means all lines.
+// tailStart returns the offset of the last lines of a file, and how many of the requested lines the file lacks. A
+// negative value of lines means all lines.
 func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 	if file == nil || lines < 0 {
 		return 0, lines, nil
@@ -143,7 +143,8 @@ func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 	}
 }
 
-// findLine returns how many lines begin in a part of a file, and the offset of the line with an index.
+// findLine returns how many lines begin in a part of a file, or stops at the line with the given index (from 0) and
+// returns its offset. With index -1, findLine only counts.
 func findLine(file *os.File, begin, end int64, index int) (lines int, offset int64, err error) {
 	records := bufio.NewReaderSize(io.NewSectionReader(file, begin, end-begin), tailWindow) // larger than a record
 	isStart := begin == 0
@@ -161,7 +162,7 @@ func findLine(file *os.File, begin, end int64, index int) (lines int, offset int
 			}
 			lines++
 		}
-		// The part may begin within a record, whose tag is then unknown.
+		// The part may begin within a record, so it is unknown whether that first record ends a line.
 		isStart = (begin == 0 || offset > begin) && !crilog.Parse(record).IsPartial
 		offset += int64(len(record))
 	}

@@ -27,7 +27,7 @@ import (
 const (
 	// unfinishedPrefix begins the names of archives that aren't complete.
 	unfinishedPrefix = ".new-"
-	// minSize is the size in bytes that counts for a smaller archive.
+	// minSize is the minimum size in bytes with which an archive counts against the quotas.
 	minSize = 4 << 20
 	// minAge is the time that a user has to create an instance after the upload.
 	minAge = time.Hour
@@ -95,14 +95,14 @@ func storeError(err error) error {
 }
 
 // copyArchive copies an archive, and stops before the disk of the host is full. group is the UploadGroup of the
-// archive. quota is the space in bytes that the user's other archives leave.
+// archive. quota is the user's remaining quota in bytes.
 func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota int64) (size int64, err error) {
 	for {
 		var disk unix.Statfs_t
 		if err := unix.Statfs(s.dir, &disk); err != nil {
 			return size, err
 		}
-		together, err := s.usedBy(group) // with the archives that others are sending
+		together, err := s.usedBy(group) // includes unfinished uploads
 		if err != nil {
 			return size, err
 		}

@@ -19,8 +19,8 @@ import (
 // Image is the name of the image of the test's container. The image exists only during a test.
 const Image = "berth.invalid/verify-gpus:latest"
 
-// emptyImage returns an archive, in the format of "docker save", with an image that has only the directory
-// /tmp. The program and its libraries are mounted, so they always fit the host.
+// emptyImage returns an archive, in the format of "docker save", with an image that has only the directory /tmp. The
+// program and its libraries are mounted, so they always match the host.
 func emptyImage() ([]byte, error) {
 	var layer, archive bytes.Buffer
 	files := tar.NewWriter(&layer)

@@ -1,5 +1,5 @@
-// Package verifier tests free GPUs of this host in a container that has the GPUs in the same way as the
-// container of a run.
+// Package verifier tests free GPUs of this host in a container that gets the GPUs in the same way as the container of a
+// run.
 package verifier
 
 import (
@@ -24,7 +24,7 @@ import (
 const ContainerID = "verify-gpus"
 
 const (
-	startTimeout  = 5 * time.Minute  // of a test without a load; the program ends tests that hang before that
+	startTimeout  = 5 * time.Minute  // of a test, plus its stress time; the test program times out earlier
 	removeTimeout = 30 * time.Second // of the container
 	cpuMilli      = 1000             // for each GPU
 	memoryMiB     = 2048             // for each GPU: the driver's library needs about 500 MiB
@@ -46,8 +46,9 @@ type Verifier struct {
 // New returns a Verifier.
 func New(cfg Config) *Verifier { return &Verifier{cfg: cfg} }
 
-// Run tests devices that nobody else uses, and returns a result for each UUID. After an error the devices
-// weren't tested. The container is gone when Run returns, unless the error says otherwise.
+// Run tests devices that nobody else uses, and returns a result for each UUID. load is the duration of the stress test;
+// 0: none. After an error the devices weren't tested. The container is gone when Run returns, unless the error says
+// otherwise.
 func (v *Verifier) Run(ctx context.Context, devices []string, load time.Duration) (results map[string]gpu.Verification, err error) {
 	if !v.isBusy.CompareAndSwap(false, true) {
 		return nil, errors.New("another test is running")

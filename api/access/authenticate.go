@@ -13,9 +13,8 @@ import (
 	"berth/state"
 )
 
-// Authenticate adds the caller to the request's context. A credential in the request's headers
-// counts more than the identity of the connection, and the identity of the connection counts more
-// than a session cookie.
+// Authenticate adds the caller to the request's context. The order of precedence is: a credential in the request's
+// headers, the identity of the connection, a session cookie.
 func (g *Gate) Authenticate(r *http.Request) context.Context {
 	ctx := r.Context()
 	if g.api.Cluster == nil { // a worker can't check keys
@@ -86,7 +85,7 @@ func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, 
 	return p, session{Key: text, ExpiresAt: k.ExpiresAt}, nil
 }
 
-// validKey returns the API key with a text, if the client may use the key now.
+// validKey returns the stored API key for the credential text, if the client may use the key now.
 func (g *Gate) validKey(r *http.Request, text string) (*model.Key, error) {
 	id, secret, ok := model.ParseKey(text)
 	if !ok {
@@ -119,8 +118,7 @@ func checkReadOnly(r *http.Request, caller Principal) error {
 	return nil
 }
 
-// clientIP returns the IP address of a client. The clients of the control socket and of both loopback addresses are on
-// this host.
+// clientIP returns the IP address of a client. Clients of a Unix socket and clients at ::1 count as 127.0.0.1.
 func clientIP(r *http.Request) string {
 	ip, _, err := net.SplitHostPort(r.RemoteAddr)
 	if err != nil || ip == "::1" {

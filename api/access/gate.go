@@ -1,5 +1,6 @@
-// Package access finds the caller of each request, limits what callers use, and ends long requests when their rights
-// end. It also serves what only browsers need: the sign-in with its sessions, and the pages of instances.
+// Package access authenticates requests, limits the request rate and the connections of each caller, and cancels long
+// requests when the caller loses the permission. It also serves what only browsers need: the sign-in with its sessions,
+// and the pages of instances (web pages that programs in an instance serve, such as Jupyter).
 package access
 
 import (
@@ -78,7 +79,7 @@ type Gate struct {
 	keyUsage      keyUsage
 	rateLimiter   rateLimiter // of API keys, and of addresses without a valid key
 	userLimiter   rateLimiter // of all API keys of a user
-	// workspaceLimiter has the rates of all API keys that are limited to one workspace.
+	// workspaceLimiter limits the sum of all API keys that are restricted to the same workspace.
 	workspaceLimiter rateLimiter
 }
 

@@ -9,7 +9,7 @@ import (
 	"berth/state"
 )
 
-// keyUsagePrecision limits how often the last use of a key is written to the log.
+// keyUsagePrecision limits how often the last use of a key is written to the Raft log.
 const keyUsagePrecision = 10 * time.Minute
 
 // keyUsage collects the times of use until Run writes them to the log.
@@ -38,7 +38,7 @@ func (u *keyUsage) takeAll() map[string]int64 {
 	return last
 }
 
-// Run writes the last use of API keys to the log from time to time, until ctx ends.
+// Run writes the last use of API keys to the Raft log from time to time, until ctx ends.
 func (g *Gate) Run(ctx context.Context) error {
 	tick := time.NewTicker(keyUsagePrecision / 2)
 	defer tick.Stop()

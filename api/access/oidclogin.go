@@ -78,9 +78,9 @@ func (g *Gate) finishProviderLogin(w http.ResponseWriter, r *http.Request) {
 
 func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err error) {
 	query := r.URL.Query()
-	isOpen := g.openCookie(r, loginCookie, flowPurpose, &flow) && flow.ExpiresAt.After(g.api.Now())
+	isValid := g.openCookie(r, loginCookie, flowPurpose, &flow) && flow.ExpiresAt.After(g.api.Now())
 	switch {
-	case !isOpen || subtle.ConstantTimeCompare([]byte(flow.State), []byte(query.Get("state"))) != 1:
+	case !isValid || subtle.ConstantTimeCompare([]byte(flow.State), []byte(query.Get("state"))) != 1:
 		return flow, s, model.Errorf(model.CodeUnauthorized, "this sign-in wasn't started in this browser, or took longer than %s: sign in again at %s%s", flowTime, originOf(r), uiPath)
 	case query.Get("code") == "":
 		return flow, s, model.Errorf(model.CodeUnauthorized, "%s refuses the sign-in: %.100q %.300q", g.config.LoginProvider.Host(), query.Get("error"), query.Get("error_description"))

@@ -10,10 +10,10 @@ import (
 	"berth/state"
 )
 
-// The login of a visitor to an instance's page: the page's host redirects to openPath of berth itself, where
-// the browser has a session. From there a one-time code leads to pageLoginPath on the host name with the id of
-// the instance (see idLabel), which sets a cookie for this page only. The container never gets this cookie, and
-// the cookie never opens the API.
+// The page of an instance is a web page that a program in the container serves, under a separate host name. A visitor
+// logs in as follows. The page's host redirects to openPath on berth's host, where the browser has a session. openPage
+// redirects with a one-time code to pageLoginPath on the host name that contains the instance's id (see idLabel).
+// finishPageLogin sets a cookie for this page only. The container never gets this cookie, and the API never accepts it.
 const (
 	openPath = "/ui/open"
 	// reservedPath is berth's own part of each page. Containers never get requests for it, so no service worker
@@ -22,7 +22,7 @@ const (
 	pageLoginPath = reservedPath + "login"
 )
 
-// pagePurpose returns the purpose of the encryption of a page's cookie, which is valid only for this page.
+// pagePurpose returns the purpose (see sealer) that binds an encrypted cookie to one page.
 func pagePurpose(r *http.Request, n pageName) string {
 	return cookieName(r, pageCookie) + " " + n.label
 }
@@ -75,7 +75,7 @@ func mayUsePage(v state.View, caller Principal, inst *model.Instance) bool {
 // instance is the same as for an instance that the caller may not open.
 func (g *Gate) admitVisitor(r *http.Request, n pageName, inst *model.Instance) (*http.Request, error) {
 	if inst != nil && inst.Spec.Page == model.PagePublic {
-		// All public pages share the connections of one caller, so that connections remain for users.
+		// The visitors of all public pages count as one client, so that they can't use up the connections of users.
 		if !connlimit.FromContext(r.Context()).SetClient("visitors of public pages", "visitors of instance "+inst.ID) {
 			return r, model.Errorf(model.CodeTooManyRequests, "this page has too many visitors: try again later")
 		}
@@ -92,7 +92,7 @@ func (g *Gate) admitVisitor(r *http.Request, n pageName, inst *model.Instance) (
 	if err := g.identifyCaller(r); err != nil {
 		return r, err
 	}
-	// The scripts of a page can't use up the rate that the visitor has for the API.
+	// Each instance has a separate rate limit, so a page's scripts can't use up the visitor's limit for the API.
 	return r, g.CountRequest("user " + caller.User + " at instance " + inst.ID)
 }
 
@@ -108,7 +108,8 @@ func (g *Gate) openPage(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if !isSameOrigin(r) && !query.Has("again") {
-		// Browsers send the session cookie only if a page of berth has caused the request.
+		// The session cookie is SameSite=Strict, so a request from another site lacks it. Send a page that loads this
+		// address again: the second request is same-origin and has the cookie.
 		query.Set("again", "1")
 		writePage(w, http.StatusOK, message{Title: "Opening " + n.instance, Next: openPath + "?" + query.Encode()})
 		return

@@ -78,8 +78,8 @@ func (g *Gate) pageOrigin(r *http.Request, label string) string {
 	return "http://" + label + "." + localDomain + portSuffix(r)
 }
 
-// ownOrigin returns the address of berth itself for the browser that has sent a request to a page.
-func (g *Gate) ownOrigin(r *http.Request) string {
+// berthOrigin returns the address of berth itself for the browser that has sent a request to a page.
+func (g *Gate) berthOrigin(r *http.Request) string {
 	if r.TLS != nil {
 		return "https://" + g.config.PublicURL.Hostname() + portSuffix(r)
 	}
@@ -117,8 +117,8 @@ func (n pageName) find(v state.View) (*model.Instance, *model.Port) {
 	return nil, nil
 }
 
-// pagePort returns the HTTP port with a number or name; without either, the first HTTP port. A number counts more
-// than the name of another port.
+// pagePort returns the HTTP port whose number or name is ref; for an empty ref, the first HTTP port. A matching number
+// has precedence over a matching name.
 func pagePort(inst *model.Instance, ref string) *model.Port {
 	var named *model.Port
 	for i := range inst.Spec.Ports {
@@ -173,9 +173,9 @@ func pageLabel(v state.View, inst *model.Instance, port *model.Port) string {
 	return idLabel(inst, port)
 }
 
-// idLabel returns the label with which browsers log in to a port. Scripts of an open page, and service workers,
-// can use the login of their host name. A later instance of another owner can have the same name, but never the
-// same id.
+// idLabel returns the label with the instance's id. Browsers log in only at this label, because the scripts of an open
+// page and service workers can use any login of their host name. A later instance of another owner can have the same
+// name, but never the same id.
 func idLabel(inst *model.Instance, port *model.Port) string {
 	if port.Name == pagePort(inst, "").Name {
 		return inst.ID

@@ -85,9 +85,9 @@ func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n pageName,
 	case r.Method != http.MethodGet || !strings.Contains(r.Header.Get("Accept"), "text/html"):
 		g.api.WriteError(w, r, err)
 	case errors.Is(err, errNoLogin):
-		redirect(w, r, g.ownOrigin(r)+openPath+"?"+url.Values{"page": {n.label}, "to": {r.URL.RequestURI()}}.Encode())
+		redirect(w, r, g.berthOrigin(r)+openPath+"?"+url.Values{"page": {n.label}, "to": {r.URL.RequestURI()}}.Encode())
 	default:
-		m := message{Title: "This page isn't available", Text: model.ErrorOf(err).Message, Link: g.ownOrigin(r) + uiPath}
+		m := message{Title: "This page isn't available", Text: model.ErrorOf(err).Message, Link: g.berthOrigin(r) + uiPath}
 		if status == http.StatusServiceUnavailable || status == http.StatusConflict { // the browser tries again, because the instance may start
 			m.Next = localPath(r.URL.RequestURI())
 		}
@@ -163,8 +163,8 @@ func (pageConn) SetDeadline(time.Time) error      { return nil }
 func (pageConn) SetReadDeadline(time.Time) error  { return nil }
 func (pageConn) SetWriteDeadline(time.Time) error { return nil }
 
-// isOwnCookie reports whether a cookie belongs to berth.
-func isOwnCookie(cookie string) bool {
+// isBerthCookie reports whether a cookie belongs to berth.
+func isBerthCookie(cookie string) bool {
 	name, _, _ := strings.Cut(strings.TrimSpace(cookie), "=")
 	return strings.HasPrefix(strings.TrimPrefix(strings.ToLower(name), "__host-"), "berth_")
 }
@@ -173,7 +173,7 @@ func isOwnCookie(cookie string) bool {
 func removeCredentials(h http.Header) {
 	var others []string
 	for _, line := range h.Values("Cookie") {
-		others = append(others, slices.DeleteFunc(strings.Split(line, ";"), isOwnCookie)...)
+		others = append(others, slices.DeleteFunc(strings.Split(line, ";"), isBerthCookie)...)
 	}
 	h.Del("Cookie")
 	if len(others) > 0 {
@@ -193,7 +193,7 @@ func cleanPageResponse(h http.Header) {
 	for _, name := range []string{"Clear-Site-Data", "Service-Worker-Allowed", "Alt-Svc", "Strict-Transport-Security", "Nel", "Report-To", "X-Request-Id"} {
 		h.Del(name)
 	}
-	cookies := slices.DeleteFunc(h.Values("Set-Cookie"), isOwnCookie)
+	cookies := slices.DeleteFunc(h.Values("Set-Cookie"), isBerthCookie)
 	h.Del("Set-Cookie")
 	for _, cookie := range cookies {
 		parts := strings.Split(cookie, ";") // name and value, then the attributes

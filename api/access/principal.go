@@ -14,7 +14,8 @@ type Principal struct {
 	Key         string     // id of the caller's API key; empty: none
 	Workspace   string     // id of the only workspace that the caller may see; empty: all workspaces of the user
 	MetricsOnly bool       // the caller may only read /metrics
-	ReadOnly    bool       // the caller gets no secrets, because a notebook's token opens a terminal
+	// ReadOnly callers can't change anything. They also get no secrets, because a notebook's token opens a terminal.
+	ReadOnly bool
 }
 
 // StateCaller returns how the state knows the caller.

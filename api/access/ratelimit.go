@@ -12,7 +12,7 @@ import (
 	"berth/model"
 )
 
-// burstWindow is how much unused time a caller can save for a burst of requests.
+// burstWindow sets the size of the token bucket: a burst may have as many requests as the rate allows in this time.
 const burstWindow = 10 * time.Second
 
 // rateLimiter limits the number of requests of each caller.
@@ -59,8 +59,7 @@ const (
 	userRateFactor = 4
 	// workspaceRateFactor is the same for all keys that are limited to one workspace.
 	workspaceRateFactor = 4 * userRateFactor
-	// bytesPerRequest is how many bytes of a body count as one further request, since bodies fill
-	// the log of the cluster.
+	// bytesPerRequest is how many bytes of a body count as one further request. Large bodies fill the Raft log.
 	bytesPerRequest = 16 << 10
 )
 

@@ -14,8 +14,8 @@ var (
 	errRightsEnded = model.Errorf(model.CodeDenied, "your API key, your session or your permission has ended")
 )
 
-// WithRights returns the context of a long request, which also ends when the server shuts down, and when the caller isn't
-// allowed any more.
+// WithRights returns the context for a long request. The context also ends when the server shuts down, when the
+// caller's credential becomes invalid, and when isAllowed returns false.
 func (g *Gate) WithRights(ctx context.Context, isAllowed func(state.View, Principal) bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	unhook := context.AfterFunc(g.api.Shutdown, func() { cancel(ErrShutdown) })

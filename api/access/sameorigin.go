@@ -44,8 +44,9 @@ func originOf(r *http.Request) string {
 	return "http://" + r.Host
 }
 
-// isOwnHost reports whether the request names this server. Without TLS, only browsers on this host reach
-// berthd. An attacker can let an own host name point to 127.0.0.1 (DNS rebinding), but can't change the name.
+// isOwnHost reports whether the Host header names this server. Without TLS, only browsers on this host reach berthd, so
+// the name must be localhost or a loopback address. An attacker's domain can resolve to 127.0.0.1 (DNS rebinding), but
+// the Host header then still has that domain.
 func isOwnHost(r *http.Request) bool {
 	if r.TLS != nil {
 		return true

@@ -8,8 +8,9 @@ import (
 	"fmt"
 )
 
-// sealer encrypts values that browsers store for this cluster. All servers have the same key, so any
-// server can decrypt the values. A text that was encrypted for one purpose is invalid for any other purpose.
+// sealer encrypts values that browsers store for this cluster. All servers have the same key, so any server can decrypt
+// the values. The purpose is the additional data of the AEAD: a text that was encrypted for one purpose is invalid for
+// any other purpose.
 type sealer struct{ aead cipher.AEAD }
 
 func newSealer(key []byte) (sealer, error) {

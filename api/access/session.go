@@ -52,10 +52,10 @@ const (
 	pageCookie    = "page"    // a session at the page of an instance
 )
 
-// cookieName returns the name of a cookie. The names of sessions are also the purposes of their encryption.
-// Browsers send the cookies of a host name to all its ports, so without TLS, a program at another port can read
-// the cookie. The TLS port therefore doesn't accept this cookie, but has a cookie with another name. The prefix
-// __Host- keeps other host names from setting the cookie.
+// cookieName returns the name of a cookie. For session cookies, the name is also the purpose of the encryption (see
+// sealer). The name differs with TLS: browsers send a cookie to all ports of a host, so a program at another port can
+// read the cookie without TLS, and the TLS port must not accept that cookie. The prefix __Host- keeps other host names
+// from setting the cookie.
 func cookieName(r *http.Request, kind string) string {
 	if r.TLS != nil {
 		return "__Host-berth_" + kind
@@ -105,7 +105,7 @@ func (g *Gate) callerOfSession(r *http.Request, s session) (Principal, error) {
 	return caller, err
 }
 
-// limitTime returns a session that ends after maxSessionTime, or earlier with the credential of the session.
+// limitTime returns s with an expiry time of at most maxSessionTime from now.
 func (s session) limitTime(now time.Time) session {
 	if latest := now.Add(maxSessionTime); s.ExpiresAt.IsZero() || s.ExpiresAt.After(latest) {
 		s.ExpiresAt = latest
@@ -122,7 +122,8 @@ func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, s session) s
 
 // setCookie sets a cookie. A lifetime of -time.Second deletes the cookie.
 func setCookie(w http.ResponseWriter, r *http.Request, kind, value string, lifetime time.Duration) {
-	sameSite := http.SameSiteLaxMode // other sites lead to the pages of instances, and back from the identity provider
+	// Lax, because browsers come from other sites: to the page of an instance, or back from the identity provider.
+	sameSite := http.SameSiteLaxMode
 	if kind == sessionCookie {
 		sameSite = http.SameSiteStrictMode
 	}

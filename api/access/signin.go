@@ -131,7 +131,7 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 		return caller, s, errMetricsOnly
 	}
 	if old, err := PrincipalOf(r.Context()); err == nil && in.Code != "" && old.User != caller.User {
-		// Other sites can have links with codes, so that a person would work in the name of an attacker.
+		// Login CSRF: a link on another site could contain an attacker's code and replace the person's session.
 		return caller, s, model.Errorf(model.CodeConflict, "the code signs in %s, but you are signed in as %s: sign out first, then run berth ui again", caller.User, old.User)
 	}
 	return caller, s, nil

@@ -22,7 +22,7 @@ type TokenClaims struct {
 	User      string
 	Admin     bool       // cluster admin; Workspace and Role don't matter
 	Workspace string     // id or slug of the only workspace that the user may see; empty: all workspaces of the user
-	Role      model.Role // the user's role in Workspace; empty: the role in the state stays
+	Role      model.Role // the user's role in Workspace; empty: keep the stored role
 	ExpiresAt time.Time  // of the token
 }
 

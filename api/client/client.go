@@ -50,7 +50,7 @@ type Client struct {
 	Devices    Collection[gpu.Device]        // by UUID
 	Readings   Collection[gpu.Reading]       // current measurements of GPUs
 	Images     Collection[model.ImageOnNode] // an item for each image and node
-	Shares     Collection[model.ShareOnNode] // an item for each share and node
+	Shares     Collection[model.ShareOnNode] // an item for each shared directory and node
 	Registries Collection[model.Registry]    // logins by host
 	Keys       Collection[model.Key]         // API keys that the caller may revoke
 	Tokens     Collection[model.JoinToken]

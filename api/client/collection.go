@@ -18,8 +18,8 @@ type Collection[T any] struct {
 
 func collection[T any](c *Client, parts ...string) Collection[T] { return Collection[T]{c, parts} }
 
-// Members returns the members of a workspace in order of name. A user without a role isn't a member,
-// but blocked.
+// Members returns the members of a workspace in order of name. An entry without a role is a blocked
+// user who isn't a member.
 func (c *Client) Members(workspace string) Collection[model.Member] {
 	return collection[model.Member](c, "workspaces", workspace, "members")
 }
@@ -39,7 +39,8 @@ func (c *Client) SSHKeys(workspace string) Collection[model.SSHKey] {
 	return collection[model.SSHKey](c, "workspaces", workspace, "ssh-keys")
 }
 
-// Orphans returns the quarantined containers of a node. The result of a change is the node.
+// Orphans returns the quarantined containers of a node: containers that belong to no run and wait for an operator's
+// decision. An action on such a container returns the node.
 func (c *Client) Orphans(node string) Collection[model.Node] {
 	return collection[model.Node](c, "nodes", node, "orphans")
 }

@@ -52,8 +52,8 @@ func (c *Client) FollowEvents(ctx context.Context, f EventFilter) iter.Seq2[mode
 	}
 }
 
-// After a broken connection, Wait and FollowEvents try to reach the daemon again for reconnectTime, with a pause after each
-// attempt. A daemon that restarts, or a laptop that was asleep, is back sooner.
+// After a broken connection, Wait and FollowEvents try to reach the daemon again for reconnectTime, with a pause after
+// each attempt. That is long enough for a restart of the daemon, or for a laptop to reconnect after sleep.
 const (
 	reconnectTime  = time.Minute
 	reconnectPause = 500 * time.Millisecond

@@ -15,13 +15,13 @@ import (
 func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.Writer) error {
 	out := &resumableLog{w: w, showTimes: o.Timestamps}
 	o.Follow, o.Timestamps = true, true
-	var lost time.Time // when the connection broke; zero: there is a connection, or there was never one
+	var lostAt time.Time // when the last connection ended; zero: there was none yet
 	for isFirst := true; ; isFirst = false {
 		opened, err := c.streamLogs(ctx, ref, o, out)
 		if opened {
-			lost = time.Now()
+			lostAt = time.Now()
 		}
-		if model.CodeOf(err) != model.CodeUnavailable || isFirst && !opened || time.Since(lost) > reconnectTime || !sleep(ctx, reconnectPause) {
+		if model.CodeOf(err) != model.CodeUnavailable || isFirst && !opened || time.Since(lostAt) > reconnectTime || !sleep(ctx, reconnectPause) {
 			return err
 		}
 		if out.reconnect(); out.resume.time != "" {
@@ -40,7 +40,8 @@ type logPosition struct {
 	bytes int    // of the line that have arrived
 }
 
-// resumableLog removes the times of lines, and after a new connection also the output that came before.
+// resumableLog writes log output to w. It removes the timestamp of each line unless showTimes is set. After a
+// reconnect, it skips the bytes that it has already written.
 type resumableLog struct {
 	w         io.Writer
 	showTimes bool
@@ -51,7 +52,7 @@ type resumableLog struct {
 	isInLine bool        // the time of the current line has arrived, but not the end of the line
 }
 
-// reconnect prepares for output that begins with the first line that has the time of the last line.
+// reconnect prepares for a new connection, on which the server repeats all lines with the last timestamp.
 func (l *resumableLog) reconnect() {
 	if l.resume.time == "" {
 		l.resume = l.at

@@ -14,7 +14,7 @@ func (c *Client) StartInstance(ctx context.Context, ref string) (*model.Instance
 	return c.Instances.Do(ctx, ref, "start")
 }
 
-// StartOptions say what an instance doesn't keep from its earlier runs.
+// StartOptions select the data of earlier runs that the new run starts without.
 type StartOptions struct {
 	FreshVolume bool // start with an empty volume; the previous volume is detached and follows its storage policy
 	FreshRoot   bool // start with the files of the image; changes outside of the data directory are set aside
@@ -47,7 +47,7 @@ func (c *Client) ExplainInstance(ctx context.Context, ref string) (*model.Explan
 	return requestObject[model.Explanation](ctx, c, request{method: http.MethodGet, path: path("instances", ref, "explain")})
 }
 
-// DryRun returns where runs would be placed now, or why there is no place.
+// DryRun returns where runs would be placed now, or why they fit on no node.
 func (c *Client) DryRun(ctx context.Context, d model.PlacementDryRunRequest) (*model.Placements, error) {
 	return requestObject[model.Placements](ctx, c, request{method: http.MethodPost, path: "/placements:dry-run", body: d})
 }

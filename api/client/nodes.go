@@ -42,8 +42,8 @@ func (c *Client) WaitDrained(ctx context.Context, ref string, timeout time.Durat
 	}
 }
 
-// VerifyNode tests the free GPUs of a node. With a load, the GPUs compute for that time without a pause. The
-// test ends with ctx.
+// VerifyNode tests the free GPUs of a node. If load isn't 0, the test keeps the GPUs busy for that
+// duration. The test ends with ctx.
 func (c *Client) VerifyNode(ctx context.Context, ref string, load time.Duration) (*model.NodeVerification, error) {
 	body := model.VerifyNodeRequest{LoadSeconds: int(load.Seconds())}
 	return requestObject[model.NodeVerification](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "verify"), body: body})

@@ -81,7 +81,7 @@ func certificateHash(c *x509.Certificate) string {
 
 // FetchAuthority finds out which authority has signed the certificate at an address, without
 // sending a request. An empty hash means an authority that o or this host trusts. Otherwise hash is
-// the hash of the cluster's own authority, which a person must compare with the operator's.
+// the hash of the cluster's own authority, which the user must compare with the hash from the operator.
 func FetchAuthority(ctx context.Context, o Options) (hash string, err error) {
 	u, err := url.Parse(o.Addr)
 	if err != nil || u.Scheme != "https" {

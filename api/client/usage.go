@@ -14,7 +14,7 @@ func (c *Client) WorkspaceUsage(ctx context.Context, ref string) (*model.Workspa
 	return requestObject[model.WorkspaceUsage](ctx, c, request{method: http.MethodGet, path: path("workspaces", ref, "usage")})
 }
 
-// UsageQuery selects and groups ledger entries. The zero value gives a single sum.
+// UsageQuery selects and groups ledger entries (records of cost). The zero value gives a single sum.
 type UsageQuery struct {
 	Workspace    string   // id or slug; empty: Options.Workspace, or else all workspaces for cluster admins and the default workspace for others
 	Since, Until string   // first and last UTC date, such as 2026-01-31; empty: no limit

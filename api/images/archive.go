@@ -10,9 +10,9 @@ import (
 	"berth/runtime/oci"
 )
 
-// storeArchive stores the images of an archive on a node, and returns the images. For a worker, this
-// server reads the names and digests in the archive itself: a worker must not decide what other nodes
-// run.
+// storeArchive stores the images of an archive on a node, and returns the images. If the node is a worker, this server
+// reads the names and digests from the archive itself. Workers aren't trusted: a false digest from a worker would
+// decide which image other nodes run.
 func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService, archive io.Reader, name string) ([]model.NodeImage, error) {
 	if node.Role == model.NodeServer {
 		return agent.ImportImage(ctx, archive, name)
@@ -50,7 +50,7 @@ func parseWhileReading(archive io.Reader, name string) (copied io.Reader, readIm
 	go func() {
 		defer close(done)
 		found, err = new(oci.Archive).Read(reader, name)
-		_, _ = io.Copy(io.Discard, reader) // after an error, so that the copy goes on; a pipe fails only when it is closed
+		_, _ = io.Copy(io.Discard, reader) // drain the pipe, or the TeeReader would block after a parse error
 	}()
 	return io.TeeReader(archive, writer), func() ([]oci.Image, error) {
 		_ = writer.Close() // never fails

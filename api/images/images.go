@@ -91,13 +91,14 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 	if err != nil {
 		return nil, err
 	}
+	// The zero scope is the whole cluster. Only cluster admins import there, and the limits below don't apply to them.
 	body := in.Upload()
 	if scope != (oci.Scope{}) {
 		if err := checkOtherWorkspaces(v, node, scope.Workspace); err != nil {
 			return nil, err
 		}
 		body.HasMinRate = true
-		release, err := v.Acquire(ctx, "imports of "+v.Caller.User, maxUserImports)
+		release, err := v.Acquire(ctx, "imports of "+v.Caller.User, maxImportsPerUser)
 		if err != nil {
 			return nil, err
 		}
@@ -123,13 +124,14 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 	return answer, nil
 }
 
-// maxUserImports is how many archives a member can send at a time to each server. Nodes receive few archives at a
-// time, and a user can have many workspaces.
-const maxUserImports = 2
+// maxImportsPerUser limits the concurrent imports of one user at each server. A node accepts only a few imports at a
+// time. The limit is per user and not per workspace, because a user can have many workspaces.
+const maxImportsPerUser = 2
 
-// nameImages stores in the state which images the names mean in a scope. The names and digests must come from an
-// archive that a server has read. If the state refuses the names, for example because the user has left the
-// workspace meanwhile, the node deletes the images. The names are also stored if the client disconnects.
+// nameImages stores the mapping from image name to digest in the state, for a scope (cluster, workspace or member). The
+// names and digests must come from an archive that a server has read. If the state refuses the names, for example
+// because the user has left the workspace meanwhile, the node deletes the images. The names are also stored if the
+// client disconnects.
 func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope oci.Scope, images []model.NodeImage) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), imageReportTimeout)
 	defer cancel()
@@ -180,8 +182,8 @@ func awaitImages(ctx context.Context, v *api.View, node string, images []model.N
 	}
 }
 
-// removeImage removes an image from a node. If no other node has an image of this name, the name has
-// no meaning any more.
+// removeImage removes an image from a node. If no other node has an image of this name, removeImage also deletes the
+// name from the state.
 func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struct{}, error) {
 	node, agent, err := findImageAgent(v, in.Node)
 	if err != nil {

@@ -48,7 +48,7 @@ func Pin(ctx context.Context, v *api.View, workspace, owner, image string) (stri
 		if digest := latestDigest(v, scopes, image); digest != "" {
 			return digest, nil
 		}
-		if digests := digestsOnServers(v, reference, true); len(digests) == 1 { // pulled in advance
+		if digests := digestsOnServers(v, reference, true); len(digests) == 1 { // a server has pulled the image earlier
 			return digests[0], nil
 		}
 	}
@@ -62,8 +62,8 @@ func newImageError(format string, args ...any) error {
 	return err
 }
 
-// findDigest returns the digest of the image that the cluster means by a reference; empty: the
-// cluster doesn't know, or no node has the image any more.
+// findDigest resolves a reference without a registry, from the images on the nodes. The scopes (owner, workspace,
+// cluster) are searched in order. The result is empty if the reference is unknown, or if no node has the image.
 func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string {
 	if digest := reference.Digest(); digest != "" {
 		if hasImage(v, scopes, digest) {

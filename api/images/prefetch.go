@@ -19,9 +19,10 @@ import (
 )
 
 const (
-	// maxPrefetches is how many nodes a request serves at a time.
+	// maxPrefetches is how many nodes get the image at the same time in one request.
 	maxPrefetches = 64
-	// maxNodesBefore is how many nodes a pass names; see model.ImagePass.Before.
+	// maxNodesBefore limits model.ImagePass.Before: the other nodes for whose copy of the image a node may wait. An
+	// image pass is an encrypted permission for one node to copy one image from other nodes.
 	maxNodesBefore = 3
 	passLifetime   = 24 * time.Hour
 )
@@ -118,7 +119,7 @@ func prefetchOnNode(ctx context.Context, v *api.View, node *model.Node, before [
 	for _, image := range node.Images {
 		if image.Digest == source.Digest && !image.Pulled && source.Scope.Has(image.Reference) {
 			_, image.Reference = oci.CutScope(image.Reference)
-			return image, nil // the import itself, which never is removed to free space
+			return image, nil // imported on this node, so it is never removed to free space
 		}
 	}
 	agent, err := v.Service.Cluster.Node(node.ID)

@@ -70,7 +70,7 @@ func pullAndAwait(ctx context.Context, v *api.View, node *model.Node, agent mode
 	if err != nil {
 		return image, err
 	}
-	image.Reference, image.Digest = source.Reference, source.Digest // whatever the node says
+	image.Reference, image.Digest = source.Reference, source.Digest // don't trust the values from the node
 	return image, awaitImages(ctx, v, node.ID, []model.NodeImage{{Digest: image.Digest}})
 }
 

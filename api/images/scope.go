@@ -9,8 +9,8 @@ import (
 	"berth/runtime/oci"
 )
 
-// scopesOf returns the scopes in which the image name of an instance is looked up, in this order: the
-// owner, the workspace, the cluster. An image that a member has imported never replaces an image of other
+// scopesOf returns the scopes (namespaces of image names) in which the image of an instance is looked up, in this
+// order: the owner, the workspace, the cluster. An image that a member has imported never replaces an image of other
 // members.
 func scopesOf(workspace, owner string) []oci.Scope {
 	return []oci.Scope{{Workspace: workspace, Owner: owner}, {Workspace: workspace}, {}}
@@ -34,10 +34,9 @@ func importScope(v *api.View, workspaceRef string) (oci.Scope, error) {
 	return oci.Scope{Workspace: w.ID, Owner: v.Caller.User}, nil
 }
 
-// maxWorkspacesOfUser is the largest number of workspaces with images on a node that one user has created. Each
-// workspace has its own space for images on a node, so without this limit a user with many workspaces could fill
-// the disk.
-const maxWorkspacesOfUser = 4
+// maxWorkspacesPerUser limits how many workspaces of the same creator may have imported images on one node. Each
+// workspace has its own disk quota for images, so without this limit a user with many workspaces could fill the disk.
+const maxWorkspacesPerUser = 4
 
 // checkOtherWorkspaces refuses an import for a workspace if its creator has images in too many other workspaces on
 // the node. Workspaces that a cluster admin has created don't count.
@@ -45,11 +44,12 @@ func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 	creator := v.Workspace(workspace).CreatedBy
 	others := map[string]bool{}
 	for _, image := range n.Images {
-		if w := v.Workspace(oci.WorkspaceOf(image.Reference)); w != nil && w.ID != workspace && w.CreatedBy == creator && !image.Pulled { // copies are removed if others need the space
+		// Pulled images don't count: the node removes them when it needs the space.
+		if w := v.Workspace(oci.WorkspaceOf(image.Reference)); w != nil && w.ID != workspace && w.CreatedBy == creator && !image.Pulled {
 			others[w.ID] = true
 		}
 	}
-	if creator == "" || len(others) < maxWorkspacesOfUser {
+	if creator == "" || len(others) < maxWorkspacesPerUser {
 		return nil
 	}
 	return model.Errorf(model.CodeConflict, "node %s has images of %d other workspaces that %s has created, and more aren't allowed: remove the images of one (berth image rm), or ask a cluster admin to import the image",

@@ -72,7 +72,7 @@ func TestWorkspacesWithImages(t *testing.T) {
 		n.Images = append(n.Images, model.NodeImage{Reference: oci.Scope{Workspace: workspace}.StoredName(labImage), Pulled: isPulled})
 		return checkOtherWorkspaces(viewAs(c, "ann", model.RoleMember), n, own)
 	}
-	for range maxWorkspacesOfUser - 1 {
+	for range maxWorkspacesPerUser - 1 {
 		if err := store(create("ann"), false); err != nil {
 			t.Fatal(err)
 		}

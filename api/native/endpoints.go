@@ -64,8 +64,8 @@ func InstanceEndpoints(v *api.View, inst *model.Instance) ([]model.Endpoint, err
 	return allEndpoints(inst, secrets), err
 }
 
-// openSecrets decrypts generated secrets, which nobody has seen yet, and secrets in URLs. All
-// other secrets stay sealed. Callers who may only read get empty texts.
+// openSecrets decrypts the secrets that a user needs to reach an instance: those that berth has generated, and those
+// that are part of a URL. All other secrets stay encrypted. Read-only callers get empty values.
 func openSecrets(v *api.View, inst *model.Instance) (map[string]string, error) {
 	open := map[string]string{}
 	for name, sealed := range inst.Secrets {

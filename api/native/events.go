@@ -40,8 +40,8 @@ func registerEvents(r *api.Router) {
 	api.AddRoute(r, "GET /audit", "list-audit", "List changes and refused changes, latest first. Cluster admins see all of them, other callers those of workspaces that they manage", listAudit)
 }
 
-// heartbeat is the pause between two comments on a quiet event stream. Clients ignore these lines, which show them and
-// proxies that the stream is alive.
+// heartbeat is the interval of SSE comment lines on a quiet event stream. These lines show clients and proxies that the
+// stream is alive.
 const heartbeat = 15 * time.Second
 
 func listEvents(_ context.Context, v *api.View, in *listEventsInput) (*api.PageResponse[model.Event], error) {
@@ -82,6 +82,7 @@ func WorkspaceEvents(v *api.View, workspaceID string) []*model.Event {
 func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*huma.StreamResponse, error) {
 	after := cmp.Or(in.LastEventID, in.After)
 	if after == "now" {
+		// An event id is LOG_INDEX.NUMBER, so this id comes after all events of the current state.
 		after = fmt.Sprintf("%d.%d", v.Index(), uint32(math.MaxUint32))
 	}
 	if _, err := v.Events(after); err != nil {

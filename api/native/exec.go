@@ -41,6 +41,7 @@ const (
 
 // returnWebSocket describes an operation that upgrades to a websocket.
 func returnWebSocket(r *api.Router, description string) func(*huma.Operation) {
+	// SchemaOf adds the types of the websocket's messages to the OpenAPI document.
 	api.SchemaOf[process.ExecSpec](r)
 	api.SchemaOf[stream.End](r)
 	return func(op *huma.Operation) {
@@ -87,8 +88,8 @@ func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, port int
 	return api.Answered(), nil
 }
 
-// FindContainer returns the run of an instance and the agent of the run's node. It fails when the run has no container now.
-// The caller must be allowed to enter the instance.
+// FindContainer returns the run of an instance and the agent of the run's node. It fails when the run has no container
+// now. FindContainer checks no permissions.
 func FindContainer(v *api.View, inst *model.Instance) (*model.Run, model.NodeService, error) {
 	run := v.Run(inst.Run)
 	if err := inst.CheckContainer(run); err != nil {

@@ -43,8 +43,8 @@ func copyFrom(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamRes
 	return streamFiles(ctx, v, &in.RawConnection, files, path.Clean(in.Path))
 }
 
-// streamFiles answers a request with a tar archive of a file or directory. An empty name means the results
-// of the run.
+// streamFiles answers a request with a tar archive of a file or directory. An empty name means the run's directory
+// $BERTH_RESULTS.
 func streamFiles(ctx context.Context, v *api.View, conn *api.RawConnection, files *instanceFiles,
 	name string) (*huma.StreamResponse, error) {
 	return v.Stream(ctx, conn, api.TarType, files.objectID, false, func(ctx context.Context, w *stream.Response) error {

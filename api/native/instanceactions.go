@@ -49,7 +49,7 @@ func registerInstanceActions(r *api.Router) {
 	api.AddObject(r, "POST /placements:dry-run", "dry-run", "Check whether runs would be placed now", dryRun)
 }
 
-// An InstanceCommand returns the command that changes an instance. The caller may change the instance.
+// An InstanceCommand returns the command that changes an instance. It is called after the check of permissions.
 type InstanceCommand func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error)
 
 // StartInstance is an InstanceCommand.
@@ -93,12 +93,12 @@ func onInstance(command InstanceCommand) func(context.Context, *api.View, *Insta
 }
 
 func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, command InstanceCommand) (*model.Instance, error) {
-	inst, notFound := in.Find(v) // before the check for a replay: see View.ProposeDeletion
+	inst, findErr := in.Find(v) // before the check for a replay: see View.ProposeDeletion
 	if answer, err := replayedInstance(ctx, v, &model.Instance{}); answer != nil || err != nil {
 		return answer, err
 	}
-	if notFound != nil {
-		return nil, notFound
+	if findErr != nil {
+		return nil, findErr
 	}
 	if err := v.CheckOwner(inst); err != nil { // before the registry is asked for the image
 		return nil, err

@@ -95,7 +95,7 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	if err != nil {
 		return nil, err
 	}
-	if !b.DryRun { // the registry may be slow
+	if !b.DryRun { // a dry run skips the registry, which may be slow
 		if spec.ImageDigest, err = images.Pin(ctx, v, w.ID, v.Caller.User, spec.Image); err != nil {
 			return nil, err
 		}
@@ -132,9 +132,9 @@ func asInvalidField(field string, err error) error {
 	return err
 }
 
-// chooseIdleTimeout sets the idle timeout of the workspace for an interactive instance with GPUs if neither the
-// request nor the template has an idle timeout. A request for an instance without GPUs can't have an idle timeout.
-// The time of the warning before the stop is chosen in the same way.
+// chooseIdleTimeout gives an interactive instance with GPUs the workspace's idle timeout, if neither the request nor
+// the template sets one. The time of the warning before the stop has the same default rule. An idle timeout for an
+// instance without GPUs is an error.
 func chooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) error {
 	hasGPUs := b.Resources.WithDefaults(t.Resources).GPUCount > 0
 	switch {
@@ -156,7 +156,7 @@ func chooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Templat
 }
 
 // instanceOrDeleted returns an instance after a change. When the instance is gone, the result
-// is the given copy with status DELETED.
+// is a copy of lastKnown with status DELETED.
 func instanceOrDeleted(v *api.View, id string, lastKnown *model.Instance) *model.Instance {
 	if inst := v.Instance(id); inst != nil {
 		return presentWithPrice(v, inst)
@@ -165,8 +165,8 @@ func instanceOrDeleted(v *api.View, id string, lastKnown *model.Instance) *model
 }
 
 // replayedInstance returns the instance of an earlier request with the same Idempotency-Key, or
-// nil when there was none. When that instance has been deleted since, the response is the given
-// copy with the ids of the first response.
+// nil when there was none. When that instance has been deleted since, the response is
+// lastKnown with the ids of the first response.
 func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instance) (*model.Instance, error) {
 	old, err := v.ReplayedResult(ctx)
 	if old == nil || err != nil {

@@ -65,8 +65,8 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 	}
 }
 
-// presentWithPrice returns an instance as PresentInstance does, with the price of the active run and the
-// time until which the budgets pay. That takes too long for each instance of a list.
+// presentWithPrice is PresentInstance plus the price of the active run and the time until which the budgets can pay for
+// it. Lists don't use presentWithPrice, because this calculation is too slow for many instances.
 func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 	out := PresentInstance(v, inst)
 	if run := v.Run(inst.Run); run != nil {
@@ -75,7 +75,7 @@ func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 	return out
 }
 
-// addHolders names the holders of the missing resources in the message of a waiting instance.
+// addHolders replaces the message of a pending instance by one that names the runs that use the missing resources.
 func addHolders(v *api.View, inst *model.Instance) {
 	run := v.Run(inst.Run)
 	if inst.Status != model.StatusPending || v.DescribeWait == nil || run == nil {
@@ -123,8 +123,8 @@ func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 	return &n
 }
 
-// maxPullTime is the time after which a request asks no more nodes about image pulls. A list has many
-// instances, and a node that hangs answers each question late.
+// maxPullTime limits the total time that a request waits for nodes to report the progress of image pulls. Without this
+// limit, a node that hangs would delay a list once for each of its instances.
 const maxPullTime = 2 * time.Second
 
 // addPullProgress adds the progress of the image pull to an instance. The progress isn't part of the

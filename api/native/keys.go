@@ -43,8 +43,8 @@ func createLoginCode(ctx context.Context, v *api.View, _ *struct{}) (*model.Logi
 	return v.Gate.NewLoginCode(ctx)
 }
 
-// CreateKey creates an API key and returns the key with its secret. A key of one workspace belongs to
-// the workspace of FindWorkspace.
+// CreateKey creates an API key and returns the key with its secret. For a key of kind workspace, View.FindWorkspace
+// resolves b.Workspace, which may be empty.
 func CreateKey(ctx context.Context, v *api.View, b *model.CreateKeyRequest) (*model.IssuedKey, error) {
 	secret := newKeySecret()
 	cmd := &state.CreateKey{ID: strings.ToLower(rand.Text()[:12]), Kind: b.Kind, Hash: model.HashKey(secret), Name: b.Name, User: b.User, TTLSeconds: b.TTLSeconds,

@@ -29,7 +29,7 @@ func getKillSwitch(_ context.Context, v *api.View, w *model.Workspace, _ *worksp
 }
 
 func setKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, in *killSwitchInput) (*model.KillSwitch, error) {
-	return switchRuns(ctx, v, w, in.Body.Active, &state.UpdateWorkspace{ID: w.ID, KillSwitch: &in.Body.Active})
+	return applyKillSwitch(ctx, v, w, in.Body.Active, &state.UpdateWorkspace{ID: w.ID, KillSwitch: &in.Body.Active})
 }
 
 func getClusterKillSwitch(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.KillSwitch, error) {
@@ -43,7 +43,7 @@ func setClusterKillSwitch(ctx context.Context, v *api.View, in *clusterKillSwitc
 	if err := v.RequireClusterAdmin("use the cluster's kill switch"); err != nil {
 		return nil, err
 	}
-	return switchRuns(ctx, v, nil, in.Body.Active, &state.UpdateCluster{KillSwitch: &in.Body.Active})
+	return applyKillSwitch(ctx, v, nil, in.Body.Active, &state.UpdateCluster{KillSwitch: &in.Body.Active})
 }
 
 // describeKillSwitch returns the kill switch of a workspace with the runs that the switch would stop or is stopping. Without
@@ -58,9 +58,9 @@ func describeKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 	return k
 }
 
-// switchRuns turns a kill switch on or off, and returns the runs that the switch has just stopped: active runs that are
-// stopping, and runs that have already ended.
-func switchRuns(ctx context.Context, v *api.View, w *model.Workspace, on bool, change state.Command) (*model.KillSwitch, error) {
+// applyKillSwitch turns a kill switch on or off, and returns the runs that the switch has just stopped: active runs
+// that are stopping, and runs that have already ended.
+func applyKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, on bool, change state.Command) (*model.KillSwitch, error) {
 	before := slices.Collect(api.Filter(slices.Values(activeRuns(v, w)), isStoppable))
 	if _, err := v.Propose(ctx, change); err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ func (r *LogRange) spec(now time.Time) (model.LogSpec, error) {
 		return spec, nil
 	}
 	at, err := time.Parse(time.RFC3339, r.Since)
-	if age, notAge := time.ParseDuration(r.Since); notAge == nil && age >= 0 {
+	if age, durationErr := time.ParseDuration(r.Since); durationErr == nil && age >= 0 {
 		at, err = now.Add(-age), nil
 	}
 	if err != nil {

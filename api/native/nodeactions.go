@@ -78,6 +78,7 @@ func drainNode(ctx context.Context, v *api.View, in *drainInput) (*model.Node, e
 	return changeNode(ctx, v, in.ID, func(node string) state.Command { return &state.DrainNode{Node: node, Seconds: seconds} })
 }
 
+// reapOrphan stops an orphan: a container that belongs to no run and waits for an operator's decision.
 func reapOrphan(ctx context.Context, v *api.View, in *orphanInput) (*model.Node, error) {
 	return changeNode(ctx, v, in.ID, func(node string) state.Command {
 		return &state.ReapOrphan{Node: node, Container: model.CanonicalID(in.Container)}
@@ -91,8 +92,8 @@ func adoptOrphan(ctx context.Context, v *api.View, in *orphanInput) (*model.Node
 }
 
 func removeNode(ctx context.Context, v *api.View, in *removeNodeInput) (*struct{}, error) {
-	n, notFound := in.Find(v)
-	return nil, v.ProposeDeletion(ctx, notFound, func() state.Command { return &state.RemoveNode{Node: n.ID, LoseVolumes: in.LoseVolumes} })
+	n, findErr := in.Find(v)
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveNode{Node: n.ID, LoseVolumes: in.LoseVolumes} })
 }
 
 // waitForNode is a long poll for a drained node. It returns when the node has no runs, when the

@@ -100,8 +100,8 @@ func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.Pag
 		func(d *gpu.Device) *gpu.Device { return presentDevice(v, d) })
 }
 
-// presentDevice adds why no run can start on the GPU, and removes the ids of runs that the caller
-// may not see from the holders.
+// presentDevice adds the reason why no run can start on the GPU. In Holders (the runs that use the GPU), it clears the
+// ids of runs that the caller may not see.
 func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 	shown, problem := *d, d.Problem()
 	shown.Reason, shown.Message = problem.Reason, problem.Message

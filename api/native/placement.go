@@ -47,7 +47,7 @@ func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements,
 			return nil, err
 		}
 	}
-	if len(run.Spec.Shares) > 0 { // the workspace decides which shares the run may use
+	if len(run.Spec.Shares) > 0 { // the workspace decides which shared directories the run may use
 		w, err := v.FindWorkspace(in.WorkspaceHeader)
 		if err != nil {
 			return nil, err
@@ -69,7 +69,8 @@ func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements,
 	return planPlacement(v, run, v.VisibleWorkspace(in.WorkspaceHeader), max(1, in.Body.Count), excluded), nil
 }
 
-// planPlacement returns where equal runs would be placed now. w pays for the runs; nil: nobody does.
+// planPlacement returns where count copies of a run would be placed now. The budgets of w pay for the runs; w may be
+// nil.
 func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, excluded []string) *model.Placements {
 	answers := v.DryRun(v.View, run, count, excluded)
 	if w != nil {
@@ -105,8 +106,8 @@ func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, memb
 	return inst, nil
 }
 
-// addPrice adds the price of a run at the place that the run would get. How long the budgets will pay for a
-// waiting run isn't known.
+// addPrice adds to p the price of the run on the node and GPUs that the run would get. A run that must wait gets only
+// the hourly rate, without a forecast of how long the budgets will last.
 func addPrice(v *api.View, run *model.Run, p *model.Placement) {
 	place := model.Place{Node: p.Node, Devices: p.Devices}
 	if p.Expected != nil {

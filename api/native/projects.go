@@ -125,8 +125,8 @@ func updateProject(ctx context.Context, v *api.View, p *model.Project, in *updat
 }
 
 func deleteProject(ctx context.Context, v *api.View, in *ProjectTarget) (*struct{}, error) {
-	p, notFound := in.Find(v)
-	return nil, v.ProposeDeletion(ctx, notFound, func() state.Command { return &state.DeleteProject{ID: p.ID} })
+	p, findErr := in.Find(v)
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteProject{ID: p.ID} })
 }
 
 func projectStats(_ context.Context, v *api.View, p *model.Project, _ *projectInput) (*model.ProjectStats, error) {

@@ -28,7 +28,8 @@ func listReadings(ctx context.Context, v *api.View, in *api.NodePaging) (*api.Pa
 	}
 	var readings []*gpu.Reading
 	_, err = askNodes(ctx, v, ids, readingTimeout, model.NodeService.Readings, func(node string, r gpu.Reading) {
-		if d := v.Device(r.UUID); d != nil && d.Node == node { // a node measures only its own devices
+		if d := v.Device(r.UUID); d != nil && d.Node == node { // ignore readings about the GPUs of other nodes
+			// IdleRate is the hourly cost of an idle GPU. The server computes it and ignores the node's value.
 			r.IdleRate = 0
 			if !r.IdleSince.IsZero() {
 				r.IdleRate = rateOf(v, d)
@@ -43,8 +44,8 @@ func listReadings(ctx context.Context, v *api.View, in *api.NodePaging) (*api.Pa
 	return api.Paginate(v, "readings", &in.Paging, slices.Values(readings), func(x *gpu.Reading) string { return x.UUID })
 }
 
-// askNodes asks nodes at the same time, and passes one reading after the other to add. It returns the nodes that don't
-// answer, and the error of one of them.
+// askNodes calls ask for all nodes concurrently, and calls add for each reading, one call at a time. It returns the
+// nodes that don't answer, and the error of one of these nodes.
 func askNodes[T any](ctx context.Context, v *api.View, nodes []string, timeout time.Duration,
 	ask func(model.NodeService, context.Context) ([]T, error), add func(node string, reading T)) (unavailable []string, failure error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)

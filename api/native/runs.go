@@ -64,7 +64,7 @@ func isLatest(v *api.View, run *model.Run) bool {
 	return inst != nil && inst.Run == run.ID
 }
 
-// paginateRuns returns one page of runs with their leases and costs.
+// paginateRuns returns one page of runs, as presentRun shows them.
 func paginateRuns(v *api.View, list string, in *api.Paging, rows iter.Seq[*model.Run]) (*api.PageResponse[model.Run], error) {
 	return api.Paginate(v, list, in, rows, func(run *model.Run) string { return run.Workspace + run.ID },
 		func(run *model.Run) *model.Run { return presentRun(v, run) })
@@ -103,8 +103,8 @@ func workspaceRows[T any](v *api.View, ref string, rows func(workspaceID, from s
 	}, nil
 }
 
-// presentRun adds the lease and the cost of a run. Only the owner of the run or its instance and
-// the managers of the workspace see the command and its environment.
+// presentRun adds the cost of a run so far, and its lease (the time that is already paid for). Only the owner of the
+// run or its instance and the managers of the workspace see the command and its environment.
 func presentRun(v *api.View, run *model.Run) *model.Run {
 	run = v.WithMeter(run)
 	inst := v.Instance(run.Instance)

@@ -43,7 +43,7 @@ func setSecret(ctx context.Context, v *api.View, w *model.Workspace, in *setSecr
 	if _, err := v.Propose(ctx, &state.SetSecret{Workspace: w.ID, Name: in.Name, Value: sealed, Shared: in.Body.Shared}); err != nil {
 		return nil, err
 	}
-	answer := &model.NamedSecret{Workspace: w.ID, Name: in.Name} // if another request has deleted the secret meanwhile
+	answer := &model.NamedSecret{Workspace: w.ID, Name: in.Name} // fallback if the secret was deleted meanwhile
 	for s := range v.Secrets(w.ID, v.Caller.User) {
 		if s.Name == in.Name && (s.Owner == "") == in.Body.Shared {
 			answer = s

@@ -23,8 +23,9 @@ func listShares(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageRe
 
 func shareKey(s *model.ShareOnNode) string { return s.Node + " " + s.Name }
 
-// sharesOn returns the shares on some nodes, in the order of shareKey. Unless the caller is a cluster admin,
-// the result has only the shares that a workspace of the caller may use, without paths.
+// sharesOn returns the shares (directories of a node that many instances use) on some nodes, in the order of shareKey.
+// Unless the caller is a cluster admin, the result has only the shares that a workspace of the caller may use, without
+// paths.
 func sharesOn(v *api.View, nodes []*model.Node) (shares []*model.ShareOnNode) {
 	workspaces := slices.Collect(v.VisibleWorkspaces())
 	for _, n := range nodes {

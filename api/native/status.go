@@ -82,7 +82,7 @@ func countDevice(s *model.Overview, d *gpu.Device) {
 	}
 }
 
-// longestWaiting returns the oldest visible run that waits for a place, or nil. Runs that only wait for the
+// longestWaiting returns the oldest visible run that waits for resources, or nil. Runs that only wait for the
 // end of their restart delay don't count.
 func longestWaiting(v *api.View) *model.WaitingRun {
 	for run := range v.PendingRuns() {

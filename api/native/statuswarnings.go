@@ -13,7 +13,7 @@ import (
 	"berth/state"
 )
 
-// warn adds a warning with the object, the severity and the command of about.
+// warn appends a copy of about, with the formatted message, to the warnings of s.
 func warn(s *model.Overview, about model.StatusWarning, format string, args ...any) {
 	about.Message = fmt.Sprintf(format, args...)
 	s.Warnings = append(s.Warnings, about)
@@ -65,7 +65,7 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 }
 
 // warnAboutDevices adds a warning for each kind of problem that GPUs of a node have. The warning describes the
-// problem of the first GPU. MIG slices with the problem of their GPU aren't counted.
+// problem of the first GPU. A MIG slice isn't counted if its parent GPU has the same problem.
 func warnAboutDevices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.Device]) {
 	affected := map[string][]*gpu.Device{} // by reason
 	reasonOf := map[string]string{}        // by UUID

@@ -15,7 +15,8 @@ import (
 	"berth/state"
 )
 
-// instanceFiles says where the files of an instance are: in its running container, or on its disk.
+// instanceFiles says where the files of an instance are: in its running container, or on its disk. The disk, also
+// called volume, is a file on one node that keeps the instance's data between runs.
 type instanceFiles struct {
 	objectID string // id of the instance or volume whose owner may copy the files
 	agent    model.NodeService
@@ -23,8 +24,8 @@ type instanceFiles struct {
 	disk     *model.StoredDisk // nil: the container of the run is running
 }
 
-// open returns the id of the container from which the agent copies the files. If the run has no container,
-// the agent starts a file container for the disk.
+// open returns the id to pass to the agent's CopyFrom, CopyTo and ListFiles. For a running container, this is the id of
+// the run. Otherwise the agent starts a short-lived helper container with the disk.
 func (f *instanceFiles) open(ctx context.Context) (id string, err error) {
 	if f.disk == nil {
 		return f.run, nil
@@ -57,8 +58,8 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 // maxStopWait is longer than the usual grace period of a process.
 const maxStopWait = 45 * time.Second
 
-// waitForStop waits until an instance that is being stopped has stopped, if its files are on a disk: the end of the
-// container would break a copy off. After maxStopWait, the container is still there, and the copy can use it.
+// waitForStop waits for a stopping instance with a disk, because the end of its container would interrupt a copy. If
+// the container still runs after maxStopWait, waitForStop returns without an error, and the copy uses that container.
 func waitForStop(ctx context.Context, v *api.View, inst *model.Instance) (*model.Instance, error) {
 	waiting, cancel := context.WithTimeout(ctx, maxStopWait)
 	defer cancel()
@@ -98,7 +99,8 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 // lastRunOn returns the latest run that has used a volume, or nil. The instance of the volume may be
 // deleted.
 func lastRunOn(v *api.View, volume *model.Volume) (last *model.Run) {
-	for run := range v.Runs(volume.Workspace, volume.ID) { // a volume and its first run have the same id
+	// Runs yields the runs from an id on, oldest first. A volume has the id of its first run, so the scan starts there.
+	for run := range v.Runs(volume.Workspace, volume.ID) {
 		if run.Volume == volume.ID {
 			last = run
 		}
@@ -106,9 +108,9 @@ func lastRunOn(v *api.View, volume *model.Volume) (last *model.Run) {
 	return last
 }
 
-// findStoredFiles returns the files on a volume that no run uses. last is the latest run that has used
-// the volume; results is the run whose results the caller wants.
-func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run, results string) (*instanceFiles, error) {
+// findStoredFiles returns the files on a volume that no run uses. last is the latest run that has used the volume.
+// resultsRunID selects the run whose output files appear in the directory $BERTH_RESULTS.
+func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run, resultsRunID string) (*instanceFiles, error) {
 	switch {
 	case volume.IsLost():
 		return nil, model.Errorf(model.CodeConflict, "the disk of instance %s is lost: %s", volume.Name, volume.Message)
@@ -126,7 +128,7 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run, results
 	}
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID, disk: &model.StoredDisk{
 		Volume: volume.ID, SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, Owner: volume.Owner, LimitOwner: v.LimitOwner(volume.Workspace),
-		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: results,
+		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: resultsRunID,
 	}}, nil
 }
 
@@ -143,8 +145,8 @@ func getResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma.St
 	return streamFiles(ctx, v, &in.RawConnection, files, "")
 }
 
-// findResults finds the results of a run that the caller may read: the volume with the results decides who
-// owns the results, because the instance may be deleted.
+// findResults finds the results of a run: the files that the run has written to $BERTH_RESULTS. The permission is
+// checked against the volume and not the instance, because the instance may be deleted.
 func findResults(v *api.View, id string) (*instanceFiles, error) {
 	run, err := v.FindRun(id)
 	if err != nil {

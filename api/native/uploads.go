@@ -60,8 +60,8 @@ func addUpload(ctx context.Context, v *api.View, spec *model.RunSpec, w *model.W
 	if err := spec.SetWorkDir(b.WorkDir); err != nil || b.Upload == nil {
 		return err
 	}
-	// The upload must exist: each node gets the list of all needed uploads with each change, and instances
-	// with invented uploads would fill the list.
+	// Check that the upload exists. With each change, every node gets the list of all uploads that instances need, and
+	// instances with invented upload ids could make this list very long.
 	agent, err := v.Service.Cluster.Node(b.Upload.Node)
 	if err == nil {
 		_, err = agent.ReadUpload(ctx, b.Upload.ID, model.MaxUploadBytes) // beyond the end, so no data is sent

@@ -119,7 +119,7 @@ func parseDay(field, text string) (model.Day, error) {
 	return model.ParseDay(field, text)
 }
 
-// exportLedger writes the entries of one state, however long the export takes. Lines are
+// exportLedger writes the entries of one snapshot of the state, however long the export takes. Lines are
 // buffered: otherwise each line would be a packet of its own.
 func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.StreamResponse, error) {
 	q, err := usageQuery(v, &in.DateRange)

@@ -20,7 +20,8 @@ type VolumeTarget struct {
 	api.Scope
 }
 
-// Find returns the volume for a request that changes it: a name selects a detached volume first.
+// Find returns the volume for a request that changes it. If several volumes have the name, Find prefers a detached
+// volume, such as that of a deleted instance.
 func (t VolumeTarget) Find(v *api.View) (*model.Volume, error) {
 	return findVolume(v, t.ID, t.Ref(), true)
 }

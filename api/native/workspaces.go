@@ -86,6 +86,6 @@ func ChangeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*mode
 }
 
 func deleteWorkspace(ctx context.Context, v *api.View, in *api.WorkspaceTarget) (*struct{}, error) {
-	w, notFound := in.Find(v)
-	return nil, v.ProposeDeletion(ctx, notFound, func() state.Command { return &state.DeleteWorkspace{ID: w.ID} })
+	w, findErr := in.Find(v)
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteWorkspace{ID: w.ID} })
 }

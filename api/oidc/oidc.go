@@ -39,7 +39,7 @@ type Verifier struct {
 	http *http.Client
 	keys oidc.KeySet // of JWKSFile; nil: the issuer has the keys
 
-	// discovery is held during a request to the issuer. Tokens that the keys of JWKSFile verify don't wait for the request.
+	// discovery guards provider, and is held during the request to the issuer. Tokens don't need it with JWKSFile.
 	discovery sync.Mutex
 	provider  *oidc.Provider // configuration of the issuer; nil: not read yet
 }
@@ -71,8 +71,8 @@ func New(c Config) (*Verifier, error) {
 	return v, nil
 }
 
-// verifier returns what checks signatures and times. verify compares issuer and audience itself, since its
-// errors say more.
+// verifier returns a go-oidc verifier that checks only signatures and times. The method verify compares issuer and
+// audience itself, to give better error messages.
 func (v *Verifier) verifier(ctx context.Context) (*oidc.IDTokenVerifier, error) {
 	config := &oidc.Config{SkipClientIDCheck: true, SkipIssuerCheck: true, SupportedSigningAlgs: algorithms, Now: v.c.Now}
 	if v.keys != nil {

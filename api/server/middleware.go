@@ -118,7 +118,7 @@ func isLongLived(r *http.Request, pattern string) bool {
 func (a *API) finishRequest(w *statusRecorder, r *http.Request, start time.Time) {
 	defer w.reportDone()
 	logRequest := func(level slog.Level, what string, more ...any) {
-		if a.Log.Enabled(r.Context(), level) { // log attributes cost a good part of the time of a small request
+		if a.Log.Enabled(r.Context(), level) { // building the attributes is slow compared with a small request
 			a.Log.With("request_id", api.RequestOf(r.Context()).ID, "method", r.Method, "path", r.URL.Path).Log(r.Context(), level, what, more...)
 		}
 	}
@@ -226,7 +226,7 @@ func readBody(w http.ResponseWriter, r *http.Request, req *api.Request, limit in
 	return err
 }
 
-// newIdempotencyKey returns the hashes that the log stores for an Idempotency-Key. The body's
+// newIdempotencyKey returns the hashes that the Raft log stores for an Idempotency-Key. The body's
 // hash is an HMAC with the client's key, which the log doesn't contain: nobody can guess a
 // secret in the body from the log.
 func newIdempotencyKey(r *http.Request, body []byte) (*state.IdempotencyKey, error) {

@@ -61,7 +61,7 @@ func New(c api.Config) (*API, error) {
 	return a, nil
 }
 
-// Run writes the last use of API keys to the log from time to time, until ctx ends.
+// Run writes the last use of API keys to the Raft log from time to time, until ctx ends.
 func (a *API) Run(ctx context.Context) error { return a.Gate.Run(ctx) }
 
 // Handler returns the handler of all routes. The caller comes from the request's context

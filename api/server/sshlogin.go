@@ -13,8 +13,8 @@ import (
 	"berth/state"
 )
 
-// sshLogin is a user in a workspace who has stored the SSH key of a connection. The key opens the instances of
-// its user, and the instances whose contents the user may read as a manager of the workspace.
+// sshLogin is a user who has stored the SSH key of a connection in a workspace. The key gives access to the user's
+// instances. If the user manages the workspace, the key gives access to all its instances.
 type sshLogin struct{ key, user, workspace string }
 
 func (l sshLogin) mayEnter(v state.View, inst *model.Instance) error {
@@ -42,9 +42,9 @@ func (a *API) FindSSHUser(ctx context.Context, client, publicKey, loginName stri
 	return "", model.Errorf(model.CodeUnauthorized, "nobody has stored this SSH key")
 }
 
-// userOfSSHKey returns the user whose rights open the instance. If there is no such instance, the result is any user
-// with the key, or "" for an unknown key. A user can store the public key of another user, so a key alone doesn't
-// decide whose limits a connection uses.
+// userOfSSHKey returns the user of the key who may enter the instance that loginName names. If there is no such
+// instance, the result is any user with the key, or "" for an unknown key. The key alone can't decide whose limits a
+// connection uses, because a user can store the public key of another user.
 func userOfSSHKey(v state.View, publicKey, loginName string) string {
 	if login, _, err := findSSHInstance(v, publicKey, loginName); err == nil {
 		return login.user
@@ -89,7 +89,7 @@ func (a *API) ServeSSH(ctx context.Context, publicKey, loginName string, streams
 }
 
 // findSSHInstance finds the instance that a login name stands for. The workspace can be left out if one instance
-// of this name is open to the key, and if the key belongs to one user: otherwise a user could store the public
+// of this name accepts the key, and if the key belongs to one user: otherwise a user could store the public
 // key of another user, who would then enter an instance of the first user by mistake.
 func findSSHInstance(v state.View, publicKey, loginName string) (found sshLogin, inst *model.Instance, err error) {
 	name, workspace, _ := strings.Cut(loginName, ".")

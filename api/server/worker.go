@@ -69,7 +69,7 @@ func (a *API) proxyToServer() http.Handler {
 			return
 		}
 		conn := connlimit.FromContext(r.Context())
-		conn.SetClient("callers with an API key") // until the server refuses the key
+		conn.SetClient("callers with an API key") // undone below if the server refuses the key
 		a.Streams.Add(1)
 		defer a.Streams.Done()
 		r = r.WithContext(ctx)

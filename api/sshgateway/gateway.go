@@ -104,8 +104,8 @@ func (g *Gateway) Serve(ctx context.Context, listener net.Listener) error {
 const acceptPause = 50 * time.Millisecond
 
 // serveClient authenticates a client, connects the client with its instance, and returns when one of the
-// two connections has ended. Until the client is connected, the limits for strangers apply: connlimit
-// closes the connection after 30 s.
+// two connections has ended. Until the client is connected, the limits for anonymous clients apply:
+// connlimit closes the connection after 30 s.
 func (g *Gateway) serveClient(ctx context.Context, conn *connlimit.Conn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -136,7 +136,7 @@ func (g *Gateway) serveClient(ctx context.Context, conn *connlimit.Conn) {
 }
 
 // serverConfig accepts clients with a stored SSH key. The login name isn't checked before the key, so that
-// strangers can't find out which instances exist.
+// anonymous clients can't find out which instances exist.
 func (g *Gateway) serverConfig(ctx context.Context) *ssh.ServerConfig {
 	config := &ssh.ServerConfig{
 		ServerVersion: "SSH-2.0-berth", MaxAuthTries: maxKeys,

@@ -21,8 +21,8 @@ import (
 // below that of connlimit for clients, so that the client gets an error message.
 const connectTimeout = 20 * time.Second
 
-// connect returns a connection to a new SSH server in the container of an instance. The server reads the seed
-// of its host key from the first line. The key is used for this connection only.
+// connect starts an SSH server in the container of an instance and returns a connection to it. connect generates a host
+// key for this connection only, and sends the seed of the key as the first line of the server's stdin.
 func (g *Gateway) connect(ctx context.Context, publicKey, loginName string) (*peer, error) {
 	seed := make([]byte, ed25519.SeedSize)
 	_, _ = rand.Read(seed) // never fails

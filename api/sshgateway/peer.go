@@ -30,7 +30,7 @@ func newPeer[C ssh.Conn](conn C, channels <-chan ssh.NewChannel, requests <-chan
 // join passes all channels and requests on between a client and an instance, until one of the two connections
 // ends. open is a semaphore that limits the open channels.
 //
-// Requests of the instance without a channel are dropped: no feature needs them, and with hostkeys-00, a
+// Global requests from the instance are dropped: no feature needs them, and with OpenSSH's hostkeys-00 request, a
 // program in the container could make the client trust another host key for the gateway.
 func join(client, instance *peer, open chan struct{}) {
 	var passing sync.WaitGroup

@@ -17,7 +17,7 @@ const MaxVoters = 5
 // deadAfter is how long a voter must be silent before it can lose its vote to a healthy server.
 const deadAfter = time.Minute
 
-// Server is the leader's view of a server.
+// Server is what the leader knows of a server.
 type Server struct {
 	ID             string // in Raft
 	Address        string // from the replicated state; empty: the server was removed from the cluster
@@ -62,7 +62,7 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 	}
 	all = slices.Clone(all)
 	slices.SortFunc(all, compareRank)
-	for _, s := range all { // first, because two ids can't have the same address in Raft
+	for _, s := range all { // old ids first: the new id needs the address, and Raft allows no duplicates
 		switch {
 		case s.IsReplaced && !s.IsVoter:
 			return Change{Remove, s.ID, s.RaftAddress}
@@ -195,7 +195,7 @@ const MaxClockSkew = time.Second
 
 // FindBetterLeader returns the voter with the median clock if the leader's clock differs
 // from that clock by more than MaxClockSkew. Fewer than three clocks don't tell which clock
-// is wrong. A voter that isn't healthy may need minutes for the missing entries, and Raft accepts no
+// is wrong. The voter must be healthy: otherwise the voter may need minutes to catch up, and Raft accepts no
 // entries while it hands leadership over.
 func FindBetterLeader(all []Server) (better Server, found bool) {
 	voters := slices.DeleteFunc(slices.Clone(all), func(s Server) bool { return !s.IsLeader && (!s.IsVoter || s.SilentFor > 0) })

@@ -28,7 +28,7 @@ type Conn struct {
 // weight returns how many connections the connection counts as.
 func (c *Conn) weight() int { return max(1, c.requests) }
 
-// countRequest counts requests that begin, or that end if the number is negative.
+// countRequest adds a number to the open requests of the connection: 1 when a request begins, -1 when it ends.
 func (c *Conn) countRequest(number int) {
 	if c == nil {
 		return
@@ -67,7 +67,7 @@ func (c *Conn) ClearClient() {
 	}
 }
 
-// StopCounting is for connections that have limits of their own.
+// StopCounting removes the connection from the limiter, for connections that other code limits.
 func (c *Conn) StopCounting() {
 	if c != nil {
 		c.limiter.move(c, nil)

@@ -71,7 +71,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close closes all anonymous connections, also later anonymous connections.
+// Close closes all anonymous connections, and makes the limiter refuse new connections.
 func (l *Limiter) Close() {
 	l.mu.Lock()
 	l.closed = true
@@ -148,7 +148,7 @@ func (p *pool) count(clients []string, number int) {
 // makeRoom makes room for a number of new connections of a client. replaced is the idle connection that must be closed
 // for the new connections; nil: there was room. ok is false if all connections of the pool, or all of the client, are busy.
 func (p *pool) makeRoom(clients []string, needed int) (replaced *Conn, ok bool) {
-	full, most := "", p.max/clientDivisor // each name may have half as much as the name before
+	full, most := "", p.max/clientDivisor // full is a name at its limit; the limit halves with each further name
 	for _, client := range clients {
 		if p.clients[client]+needed > max(1, most) {
 			full = client

@@ -25,8 +25,9 @@ func LimitRest(h http.Handler) http.Handler {
 			return
 		}
 		body := &trackedBody{ReadCloser: r.Body}
-		// http.Server must find its own body in r. After a response to an unfinished upload, http.Server then
-		// waits before it closes the connection, so that the client can read the response.
+		// Copy the request, because the original must keep the body that http.Server has created. Only then, after a
+		// response to an unfinished upload, does http.Server wait before it closes the connection, so that the client
+		// can read the response.
 		r = r.WithContext(r.Context())
 		r.Body = body
 		defer func() {

@@ -1,7 +1,7 @@
 // Package digest compares the replicated state of servers. The states are equal as long as each
 // server applies the same entries in the same way and has no damaged memory. To check that,
 // each server computes a checksum of its complete state after the same log entries, and the
-// leader compares the checksums. The comparison also finds damage in rows without any write.
+// leader compares the checksums. The comparison also finds damage in rows that no entry changes.
 package digest
 
 import (
@@ -31,9 +31,9 @@ const (
 )
 
 // Digester computes the digests of one server. It computes a digest after the first entry in
-// each interval, by the times in the entries, so that all servers choose the same entries. A
-// slow digest doubles the interval as often as needed, so that slow and fast servers still have
-// digests of the same entries.
+// each interval, by the times in the entries, so that all servers choose the same entries. If computing is slow, the
+// interval is doubled as often as needed. The longer interval is a multiple of the shorter one, so slow and fast
+// servers still have digests of some common entries.
 type Digester struct {
 	minInterval time.Duration
 	log         *slog.Logger

@@ -9,27 +9,28 @@ import (
 	"berth/state"
 )
 
-// killMargin is the part of the margin that doesn't grow with the lease: the time from
-// KILL to the end of the last process, and a round trip to the node.
+// killMargin is the fixed time that the leader waits beyond the end of a lease. It covers the time from SIGKILL to the
+// end of the last process, and a round trip to the node.
 const killMargin = 15 * time.Second
 
-// driftDivisor divides a lease into the drift of two clocks during the lease: the
-// node's clock may be slow and the leader's clock fast, each by 500 ppm.
+// The duration of a lease divided by driftDivisor is the largest drift between two clocks during the lease: the node's
+// clock may be slow and the leader's clock fast, each by 500 ppm.
 const driftDivisor = 1_000_000 / (2 * 500)
 
 const maxExpiriesPerEntry = 256
 
-// expiryWait returns how long the leader waits, from when it has first seen a grant, until it
-// declares the run lost. By then no process of the run can live on a node that has received no
-// later grant. The wait is the granted time, which began before the grant was applied, plus
-// killMargin, plus the drift of both clocks. Clocks must be within 500 ppm, and the host must
-// not have been suspended.
+// expiryWait returns how long the leader waits, from when it has first seen a grant, until it declares the run lost. A
+// lease is the time that a run may live without contact to the cluster, and a grant is the first lease of a run or a
+// renewal. After the wait, no process of the run can live on a node that has received no later grant. The wait is the
+// granted time, which began before the grant was applied, plus killMargin, plus the drift of both clocks. Clocks must
+// be within 500 ppm, and the host must not have been suspended.
 func expiryWait(lease *model.Lease) time.Duration {
 	granted := time.Duration(lease.GrantedMS) * time.Millisecond
 	return granted + killMargin + granted/driftDivisor
 }
 
-// grant is a lease with a confirmed deadline, as this term has seen it.
+// grant is the latest grant of a run's lease that the leader has seen in this term. See confirmedLease for the leases
+// that count.
 type grant struct {
 	number    uint64
 	expiresAt time.Duration // by this server's boot clock
@@ -67,8 +68,8 @@ func confirmedLease(view state.View, run *model.Run) *model.Lease {
 	return meter.Lease
 }
 
-// expireLeases ends the runs of unreachable nodes whose leases have expired. A run
-// that the entry didn't end is proposed again after unreachableAfter.
+// expireLeases ends the runs of unreachable nodes whose leases have expired. If the proposed command doesn't end a run,
+// the expiry of that run is proposed again after unreachableAfter.
 func (m *leaseManager) expireLeases(ctx context.Context, now time.Duration) (next time.Duration, err error) {
 	next = noTimeout
 	view := m.cluster.View()

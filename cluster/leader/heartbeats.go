@@ -12,13 +12,13 @@ import (
 // unreachable: five intervals.
 const unreachableAfter = 5 * model.HeartbeatInterval
 
-// maxHeartbeatAge is the age up to which a heartbeat's timestamp may begin a run's
-// first lease. A lease begins at the timestamp, so the run loses the time between
-// the timestamp and the placement.
+// maxHeartbeatAge is the age up to which a heartbeat's timestamp may begin a run's first lease (the time that the run
+// may live without contact to the cluster). A lease begins at the timestamp, so the run loses the time between the
+// timestamp and the placement.
 const maxHeartbeatAge = 2 * model.HeartbeatInterval
 
 // maxBootsPerNode is the number of boots of one node whose latest heartbeats are
-// stored. The state says which of the boots are past.
+// stored. Heartbeats can arrive out of order, so only Node.PastBoots in the state tells which boots have ended.
 const maxBootsPerNode = 4
 
 // heartbeatTable has the latest heartbeats of each node. All methods are safe for
@@ -35,7 +35,7 @@ type heartbeatTable struct {
 type receivedBeat struct {
 	beat       model.Heartbeat
 	receivedAt time.Duration // by this server's boot clock
-	unanswered bool          // no term has answered the heartbeat yet
+	unanswered bool          // the leader hasn't yet checked whether to renew leases for this heartbeat
 }
 
 func newHeartbeatTable(boottime func() time.Duration) *heartbeatTable {

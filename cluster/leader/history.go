@@ -38,8 +38,7 @@ type HistoryConfig struct {
 	AuditExport  string // file for deleted audit records, as JSON lines
 }
 
-// history deletes old runs and audit records from the state. An export that
-// fails keeps all of them in the state.
+// history deletes old runs and audit records from the state. While the export fails, nothing is deleted.
 type history struct {
 	HistoryConfig
 	log       *slog.Logger
@@ -96,8 +95,8 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 }
 
 // expiredRuns returns the runs that the next entry deletes, and the time before which
-// all of them ended. The time follows the log's clock where the log's clock is behind:
-// else the state would refuse runs that are already exported.
+// all of them ended. If the time of the latest log entry is earlier than now, the retention counts back from that time.
+// Otherwise the state could refuse to delete runs that are already exported.
 func (h *history) expiredRuns(view state.View, now time.Time) (runs []string, before time.Time) {
 	if at := view.At(); at.Before(now) {
 		now = at
@@ -111,8 +110,8 @@ func (h *history) expiredRuns(view state.View, now time.Time) (runs []string, be
 	return runs, before
 }
 
-// excessRuns returns runs of workspaces with too many runs, which the next entry deletes before the
-// retention is over.
+// excessRuns returns the runs that the next entry deletes before the retention is over, because their workspace or user
+// has too many runs in the state (see View.ExcessRuns).
 func excessRuns(view state.View, before time.Time) (excess []string) {
 	for r := range view.ExcessRuns() {
 		if r.Times.Ended.Before(before) {
@@ -125,12 +124,12 @@ func excessRuns(view state.View, before time.Time) (excess []string) {
 	return excess
 }
 
-// expiredAudits returns the audit records that the next entry deletes: the old ones, and the oldest
-// if there are more than most. The state keeps the latest record, whatever its age.
-func expiredAudits(view state.View, before time.Time, most uint64) (expired []*model.AuditRecord) {
-	excess := uint64(0) // number of the last record that is one too many
+// expiredAudits returns the audit records that the next entry deletes: the records from before a time, and the oldest
+// records if the state has more than maxRecords. The state keeps the latest record, whatever its age.
+func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expired []*model.AuditRecord) {
+	excess := uint64(0) // records up to this number exceed maxRecords
 	for last := range view.LatestAudits() {
-		excess = max(last.Number, most) - most
+		excess = max(last.Number, maxRecords) - maxRecords
 		break
 	}
 	var previous *model.AuditRecord

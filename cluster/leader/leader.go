@@ -48,7 +48,7 @@ type Leader struct {
 	log, leaseLog *slog.Logger
 	heartbeats    *heartbeatTable
 	history       *history
-	planner       *scheduler.Planner // for new instances; the scheduler's loop has another, so that no command waits for a round
+	planner       *scheduler.Planner // for Prepare; separate from the scheduler's, so that commands don't wait for it
 }
 
 // New makes a Leader that has no heartbeats yet.
@@ -62,7 +62,7 @@ func New(c Config) *Leader {
 	}
 }
 
-// RecordHeartbeat stores a node's heartbeat, to be answered by the leader's work.
+// RecordHeartbeat stores a node's heartbeat. Run later renews the due leases of the node's runs.
 func (l *Leader) RecordHeartbeat(beat model.Heartbeat) { l.heartbeats.record(beat) }
 
 // HistoryError returns why the last export of history in this server's term failed;
@@ -79,7 +79,7 @@ var errRestart = errors.New("the state was restored, or the state's clock was se
 
 // Run does the leader's work of one Raft term until ctx ends, which is no error. number is the
 // number of the term. After a restore of the state, and after the state's clock was set back,
-// all loops start again: what they remember belongs to another state or to the future.
+// all loops start again: their cached data is from the replaced state, or has times that are now in the future.
 func (l *Leader) Run(ctx context.Context, cluster Cluster, number uint64) error {
 	for {
 		err := l.runLoops(ctx, cluster, number)
@@ -125,7 +125,7 @@ func sleep(ctx context.Context, d time.Duration) {
 }
 
 // prepareState creates the cluster if there is none, updates the built-in templates,
-// and removes the parts of a restore that a change of leaders has interrupted.
+// and removes the uploaded snapshot parts of a restore that a change of leaders has interrupted.
 func (l *Leader) prepareState(ctx context.Context, t *term) error {
 	if t.View().Cluster() == nil {
 		first := l.NewCluster
@@ -161,8 +161,8 @@ func waitForRestart(ctx context.Context, view func() state.View) error {
 	return errRestart
 }
 
-// monotonicClock returns a clock that starts at the wall clock's time and that no
-// step of the wall clock moves. The log stamps a leader's entries in the same way.
+// monotonicClock returns a clock that starts at the wall clock's time and that ignores later jumps of the wall clock.
+// The log stamps a leader's entries in the same way.
 func monotonicClock(now func() time.Time) func() time.Time {
 	start := now()
 	return func() time.Time { return start.Add(now().Sub(start)) }
@@ -171,8 +171,7 @@ func monotonicClock(now func() time.Time) func() time.Time {
 // proposer reads the state and proposes commands in the name of the cluster itself.
 type proposer interface {
 	View() state.View
-	// Now returns about the time that the next entry gets. No step of the wall clock
-	// changes Now within a term.
+	// Now returns about the time that the next entry gets. No jump of the wall clock changes Now within a term.
 	Now() time.Time
 	// Propose returns once the command is applied. A refusal by the state is a *model.Error.
 	Propose(ctx context.Context, cmd state.Command) error

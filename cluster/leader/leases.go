@@ -16,16 +16,16 @@ import (
 const noTimeout = time.Duration(math.MaxInt64)
 
 // leaseManager marks silent nodes as unreachable, renews the leases of runs on
-// reachable nodes, and ends expired leases on unreachable nodes. Each term has its
-// own leaseManager, made after the term's barrier: by then the state has all grants
-// of earlier leaders.
+// reachable nodes, and ends expired leases on unreachable nodes. A lease is the paid time that a run may live without
+// contact to the cluster. The leader answers a heartbeat by renewing the due leases of the node. Each term has its own
+// leaseManager, made after Raft's barrier: by then the state has all renewals of earlier leaders.
 type leaseManager struct {
 	cluster    proposer
 	heartbeats *heartbeatTable
 	term       uint64
 	log        *slog.Logger
 	startedAt  time.Duration // by this server's boot clock
-	// expiryWait is the function of the same name; the model in the tests has another.
+	// expiryWait is the function of the same name; tests replace it.
 	expiryWait func(*model.Lease) time.Duration
 
 	mu     sync.Mutex                  // one pass at a time
@@ -45,9 +45,9 @@ const (
 	maxPause = 50 * time.Millisecond
 )
 
-// Run makes a pass at each heartbeat, at each change of nodes and leases, and when a
-// time has come, until ctx ends, which is no error. A pass looks at every node: with
-// a thousand nodes and steady starts, passes without pauses would use a whole core.
+// Run makes a pass (a call of RunOnce) at each heartbeat, at each change of nodes and leases, and when the timeout from
+// the last pass ends, until ctx ends, which is no error. A pass looks at every node: with a thousand nodes and steady
+// starts, passes without pauses would use a whole core.
 func (m *leaseManager) Run(ctx context.Context) error {
 	return repeat(ctx, func() error {
 		view, began := m.cluster.View(), time.Now()

@@ -8,8 +8,9 @@ import (
 	"berth/state"
 )
 
-// Prepare completes a command just before the command enters the log: with ids, with the reason why no node could
-// ever run a new instance, and with the boot times of nodes at which first leases begin.
+// Prepare fills in fields of a command just before the command enters the log: random ids, the reason why no node could
+// ever run a new instance, and the timestamp at which the first lease of a placed run begins. A lease is the time that
+// a run may live without contact to the cluster.
 func (l *Leader) Prepare(view state.View, cmd state.Command) {
 	switch c := cmd.(type) {
 	case *state.CreateWorkspace:
@@ -46,15 +47,16 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 	}
 }
 
-// checkPossible adds to a command why no node could ever run a number of equal instances, if that is so.
+// checkPossible sets c.Impossible to the reason if the nodes could never run this number of equal instances at the same
+// time. members is 1, or the size of a gang (jobs that start together).
 func (l *Leader) checkPossible(view state.View, c *state.CreateInstance, members int) {
 	if c.Start && c.Resources.Validate() == nil { // the state refuses invalid resources
 		c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForNewInstance(view, c), members)
 	}
 }
 
-// recentStamp returns the boot time of a node at which a run's first lease begins; nil: the node sent no heartbeat
-// recently, and a run that needs a lease waits for the next heartbeat.
+// recentStamp returns the timestamp (CLOCK_BOOTTIME of the node) of a node's latest heartbeat; nil: the node sent no
+// heartbeat recently, and a run that needs a lease waits for the next heartbeat.
 func (l *Leader) recentStamp(view state.View, id string) *model.BootTimestamp {
 	if node := view.Node(id); node != nil {
 		return l.heartbeats.recentStamp(node)

@@ -9,12 +9,12 @@ import (
 	"berth/state"
 )
 
-// sweepRetry is the wait for the log's clock to reach a time that the leader's own
-// clock has passed.
+// sweepRetry is the wait after a Sweep. The time of log entries can be behind the leader's clock; then the Sweep does
+// nothing and must be repeated.
 const sweepRetry = time.Second
 
 // sweeper proposes a Sweep when something in the state has become due: a lifetime's
-// end, a warning, the deletion of a volume or of results.
+// end, a warning, the deletion of a volume or of a run's result files.
 type sweeper struct{ cluster proposer }
 
 // Run works until ctx ends, which is no error. Changes of the state and due times wake
@@ -30,7 +30,7 @@ func (s *sweeper) Run(ctx context.Context) error {
 	})
 }
 
-// RunOnce proposes what is due by a view, and returns the time until more is due;
+// RunOnce proposes a Sweep if something in the view is due, and returns the time until more is due;
 // noTimeout: nothing becomes due unless the state changes.
 func (s *sweeper) RunOnce(ctx context.Context, view state.View) (next time.Duration, err error) {
 	due, now := view.NextSweepAt(), s.cluster.Now()
@@ -53,13 +53,14 @@ func waitForChange(ctx context.Context, view state.View, timeout time.Duration, 
 	_ = view.Wait(ctx, topics...) // the next pass finds out what has changed
 }
 
-// evictionRetry is the wait after a proposal, in case the state refuses a part of the proposal without a change.
+// evictionRetry is the wait after proposed evictions. If the state ignores an eviction, no change wakes the evictor, so
+// the evictor checks again after this time.
 const evictionRetry = time.Second
 
-// evictor moves runs from broken GPUs to other places.
+// evictor moves runs from broken GPUs to other GPUs.
 type evictor struct {
 	cluster proposer
-	canMove func(state.View, *model.Run) bool // reports whether another place could hold a run
+	canMove func(state.View, *model.Run) bool // reports whether other GPUs could hold a run
 }
 
 // Run works until ctx ends, which is no error. Changes of devices, nodes and runs wake the evictor.
@@ -75,7 +76,7 @@ func (e *evictor) Run(ctx context.Context) error {
 	})
 }
 
-// RunOnce proposes the evictions that are due by a view, and returns the time until more are due; noTimeout: none
+// RunOnce proposes the evictions that are due in the view, and returns the time until more are due; noTimeout: none
 // becomes due unless the state changes.
 func (e *evictor) RunOnce(ctx context.Context, view state.View) (next time.Duration, err error) {
 	now := e.cluster.Now()

@@ -51,7 +51,7 @@ func readTemplates(files fs.FS) ([]model.Template, error) {
 }
 
 // outdatedTemplates returns the templates that the cluster doesn't have, has in another
-// version, or has as a template of its own with the same name.
+// version, or has under the same name as a template that isn't built in.
 func outdatedTemplates(view state.View, templates []model.Template) (outdated []model.Template) {
 	for i := range templates {
 		if old := view.Template(templates[i].Name); old == nil || !old.BuiltIn || !state.SameTemplate(old, &templates[i]) {

@@ -57,7 +57,7 @@ type Login struct {
 	Password string `json:"password"`
 }
 
-// NewLogin returns the form for the peer; nil stays nil.
+// NewLogin converts a login for sending to another node; nil stays nil.
 func NewLogin(l *model.RegistryLogin) *Login {
 	if l == nil {
 		return nil
@@ -65,7 +65,7 @@ func NewLogin(l *model.RegistryLogin) *Login {
 	return &Login{l.Host, l.Username, l.Password.Reveal()}
 }
 
-// Registry returns the login in the form of the model; nil stays nil.
+// Registry converts a received login to a model.RegistryLogin; nil stays nil.
 func (l *Login) Registry() *model.RegistryLogin {
 	if l == nil {
 		return nil

@@ -32,7 +32,8 @@ func Call(ctx context.Context, c *http.Client, path string, in, out any) error {
 	return call(ctx, c, path, maxJSONBytes, in, out)
 }
 
-// CallNode is Call for a peer that may be a worker, so the size of its answer has a lower limit.
+// CallNode is Call with a smaller limit for the size of the answer, for peers that may be workers. Workers are trusted
+// less than servers.
 func CallNode(ctx context.Context, c *http.Client, path string, in, out any) error {
 	return call(ctx, c, path, maxAgentBytes, in, out)
 }
@@ -123,9 +124,9 @@ func rootCause(ctx context.Context, err error) error {
 	return err
 }
 
-// readAll reads at most maxBytes. size is the announced number of bytes, so that a part of an image needs
-// no copies; -1: unknown. For a larger size, readAll reserves memory only while the bytes arrive, because a
-// worker can announce any size.
+// readAll reads at most maxBytes. size is the announced number of bytes, or -1 if unknown. Up to oci.MaxBlobAnswer,
+// readAll allocates size at once, so that a part of an image isn't copied. Beyond that, readAll allocates memory only
+// while the bytes arrive, because a worker can announce any size.
 func readAll(r io.Reader, maxBytes, size int64) ([]byte, error) {
 	buffer := bytes.NewBuffer(make([]byte, 0, min(max(size, 0), maxBytes, oci.MaxBlobAnswer)+bytes.MinRead))
 	_, err := buffer.ReadFrom(io.LimitReader(r, maxBytes+1))

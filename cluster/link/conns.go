@@ -26,7 +26,8 @@ type nodeConn struct {
 	streamSlots chan struct{}
 }
 
-// Limits for one worker. Each stream can fill 256 KiB of this server's memory, and more within maxGrownWindows.
+// Limits for one worker. Each stream can fill 256 KiB of this server's memory, and more if its window grows (see
+// maxGrownWindows).
 const (
 	maxWorkerConns   = 4    // a worker needs one, and lost connections stay for some seconds
 	maxWorkerStreams = 1024 // requests at a time; further requests wait
@@ -130,7 +131,7 @@ func (q *ConnQueue) Accept() (net.Conn, error) {
 	}
 }
 
-// Close makes the port refuse such connections. The port stays open for all others.
+// Close makes the port refuse the connections for this queue. The port stays open for other protocols.
 func (q *ConnQueue) Close() error {
 	q.once.Do(func() { close(q.closed) })
 	return nil

@@ -28,7 +28,7 @@ func Dial(ctx context.Context, address, node string, c Config) (*Session, error)
 	if err != nil {
 		return nil, err
 	}
-	return newSession(conn, info, c.withDefaults(), true)
+	return newSession(conn, info, c.withDefaults(), true /* dials */)
 }
 
 // DialRaft opens a connection to Raft on the server at an address. The address can begin with the id of the server in
@@ -55,13 +55,13 @@ func (c Config) dial(ctx context.Context, address, node, protocol, raftID string
 		VerifyConnection: func(state tls.ConnectionState) (err error) {
 			info, err = c.authenticate(state.PeerCertificates, own)
 			switch {
-			case errors.Is(err, ErrOtherGroup): // the handshake goes on, so that the server learns of this node's group too
+			case errors.Is(err, ErrOtherGroup): // go on, so that the server learns this node's Raft group too
 				otherGroup = err
 				return nil
 			case err != nil:
 				return err
 			case info.expired:
-				return errExpired(info) // servers renew their own certificates, so the peer is no longer a server
+				return errExpired(info) // a real server would have renewed its own certificate
 			case info.peer.Role != trust.Server || node != "" && info.peer.Node != node:
 				return fmt.Errorf("%w: it is %s", ErrWrongNode, info.peer)
 			}

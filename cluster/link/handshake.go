@@ -99,7 +99,7 @@ func isNodeProtocol(protocol string) bool {
 	return slices.Contains([]string{protocolJoin, protocolRaft, protocolNode}, protocol)
 }
 
-// webConfig returns the TLS configuration for a program with HTTP. Such a program has no client
+// webConfig returns the TLS configuration for an HTTPS client (an API client or a browser). Such a client has no client
 // certificate; its requests have credentials.
 func (c Config) webConfig(hello *tls.ClientHelloInfo, own *trust.Identity) (*tls.Config, error) {
 	certificate, err := c.WebCertificate(hello)

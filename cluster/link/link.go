@@ -22,8 +22,8 @@ const (
 	protocolNode = "berth-node" // for nodes: a session
 )
 
-// webProtocols are the protocols for programs with HTTP over TLS, in order of preference. Such
-// a program may also offer no protocol.
+// webProtocols are the protocols for HTTPS clients (API clients and browsers), in order of preference. Such a client
+// may also offer no protocol.
 var webProtocols = []string{"h2", "http/1.1"}
 
 // Limits for a peer.
@@ -49,13 +49,14 @@ type Config struct {
 	Raft *ConnQueue
 	// RaftID is the id of this server in Raft. The port refuses connections to Raft with another id.
 	RaftID string
-	// CheckRaftGroup returns an error if the peer belongs to another Raft group, so that no connection is possible.
-	// Both nodes of a connection call it, before Admit. Nil: the groups aren't compared.
+	// CheckRaftGroup returns an error if the peer belongs to another Raft group (the servers that share one log; berthd
+	// recover begins a new group). The connection is then refused. Both nodes of a connection call it, before Admit.
+	// Nil: the groups aren't compared.
 	CheckRaftGroup func(p trust.Peer, group model.RaftGroup) error
-	// WebCertificate returns the certificate for programs with HTTP over TLS; nil: the
-	// certificate of this node. If the function itself is nil, such programs are refused.
+	// WebCertificate returns the certificate for HTTPS clients; nil: the
+	// certificate of this node. If the function itself is nil, such clients are refused.
 	WebCertificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
-	// MaxConnections limits the connections of programs that have sent valid credentials; 0: no
+	// MaxConnections limits the connections of HTTPS clients that have sent valid credentials; 0: no
 	// limit.
 	MaxConnections int
 	Log            *slog.Logger

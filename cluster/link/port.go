@@ -28,7 +28,7 @@ type Port struct {
 	tls      *tls.Config
 	listener net.Listener
 	joins    *ConnQueue // from hosts with a join token
-	web      *ConnQueue // from programs with HTTP over TLS
+	web      *ConnQueue // from HTTPS clients: API clients and browsers
 	limiter  *connlimit.Limiter
 	nodes    nodeConns
 	tasks    sync.WaitGroup
@@ -47,7 +47,7 @@ func Listen(address string, c Config) (*Port, error) {
 // Addr returns the address of the port on this host.
 func (p *Port) Addr() net.Addr { return p.listener.Addr() }
 
-// WebListener returns the connections (*tls.Conn) of programs with HTTP over TLS. The caller
+// WebListener returns the connections (*tls.Conn) of HTTPS clients. The caller
 // closes each connection.
 func (p *Port) WebListener() net.Listener { return p.web }
 
@@ -117,9 +117,9 @@ func (p *Port) handleConn(ctx context.Context, raw net.Conn, session func(*Sessi
 		return
 	}
 	protocol := conn.ConnectionState().NegotiatedProtocol
-	if isProgram := protocol == "" || slices.Contains(webProtocols, protocol); isProgram || protocol == protocolJoin {
+	if isHTTPS := protocol == "" || slices.Contains(webProtocols, protocol); isHTTPS || protocol == protocolJoin {
 		_ = raw.SetDeadline(time.Time{}) // the HTTP servers set deadlines
-		queued := isProgram && p.web.put(conn) || !isProgram && p.joins.put(&joinConn{conn})
+		queued := isHTTPS && p.web.put(conn) || !isHTTPS && p.joins.put(&joinConn{conn})
 		if !queued {
 			_ = counted.Close()
 		}
@@ -154,7 +154,7 @@ func (p *Port) serveNode(conn *tls.Conn, protocol string, info peerInfo, session
 		}
 		return
 	}
-	s, err := newSession(member, info, p.c, false)
+	s, err := newSession(member, info, p.c, false /* dials */)
 	if err != nil {
 		p.c.Log.Warn("can't start a session", "peer", info.peer.Node, "error", err)
 		return

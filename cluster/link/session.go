@@ -27,7 +27,7 @@ type Session struct {
 	transport   *http.Transport
 	log         *slog.Logger
 	pings       sync.WaitGroup
-	streamSlots chan struct{} // see nodeConn
+	streamSlots chan struct{} // limits the open streams of a worker, see nodeConn.streamSlots
 }
 
 // Limits for the streams of a session; each request uses a stream.
@@ -170,7 +170,7 @@ var (
 
 // Serve answers the peer's requests. It returns nil after ctx has ended, and an error after the
 // session has ended. Serve cancels the contexts of all requests and waits for their handlers. A
-// peer with an expired certificate has Config.PeerTimeout to get the next; then its session ends.
+// peer with an expired certificate must get a new certificate within Config.PeerTimeout; then its session ends.
 func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 	requests, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

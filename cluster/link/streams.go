@@ -18,11 +18,12 @@ const (
 	// grows while the reader is fast and the connection has a long delay.
 	maxStreamWindow = 8 << 20
 
-	// maxGrownWindows is the number of bytes by which the windows of all streams of this process may grow together. So
-	// slow readers can't make the process keep any number of bytes.
+	// maxGrownWindows is the number of bytes by which the windows of all streams of this process may grow together. The
+	// limit bounds the memory that slow readers can occupy.
 	maxGrownWindows = 128 << 20
 
-	// maxMessage is the size of a TLS record. Messages of other streams wait behind at most 64 messages.
+	// maxMessage is the largest yamux message, chosen as the size of a TLS record. The send queue of yamux holds 64
+	// messages, so small messages keep the wait of other streams short.
 	maxMessage = 16 << 10
 
 	streamCloseTimeout = time.Minute // for the peer to close a stream that this node has closed
@@ -156,7 +157,7 @@ func (l *streamListener) Accept() (net.Conn, error) {
 		freeSlot()
 		return nil, fmt.Errorf("wait for a request: %w", err) // after a bare timeout error, http.Server would call Accept again
 	}
-	stream.onEnd = freeSlot // not earlier: a peer that never closes its streams could fill the memory
+	stream.onEnd = freeSlot // only when both sides have closed: else half-closed streams could fill the memory
 	return stream, nil
 }
 

@@ -13,7 +13,7 @@ import (
 	"berth/state"
 )
 
-// maxBlobWait is how long a node waits for a part of an image that a registry has. Another node may hang.
+// maxBlobWait limits the wait for other nodes, which may hang, if the image can also be pulled from a registry.
 const maxBlobWait = 10 * time.Second
 
 type blobSource struct {
@@ -29,9 +29,9 @@ type neededImage struct {
 }
 
 // ReadBlob returns a part of a blob of an image, from another node that has the image or is getting the
-// image. A node can read only the images of its own runs, and images for which the node has a pass. The
-// part is empty if the other nodes will have the next bytes later. The error is CodeNotFound if no node can
-// send the blob: then this node asks the registry.
+// image. A node can read only the images of its own runs, and images for which the node has a pass (model.ImagePass, a
+// permission that a server has encrypted). The part is empty if the other nodes will have the next bytes later. The
+// error is CodeNotFound if no node can send the blob: then this node asks the registry.
 func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.BlobPart, error) {
 	view := s.cluster.View()
 	image, err := s.findNeededImage(view, &request)
@@ -113,8 +113,8 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 }
 
 // isUsableWithoutRegistry reports whether a node may use an image without the permission of a registry: because the
-// image was imported for the owner, or because another program has stored the image on a server. Reports of
-// workers don't count.
+// image was imported for the owner, or because another program has stored the image on a server. Images on workers
+// don't count, because a worker may send false reports.
 func isUsableWithoutRegistry(view state.View, image *neededImage) bool {
 	digest := image.spec.ImageDigest
 	if state.IsImportedImage(view, digest, image.owner.Workspace, image.owner.Owner) {

@@ -106,7 +106,7 @@ func (c *Client) Report(ctx context.Context, r model.Report) error {
 	return c.call(ctx, pathReport, r, &struct{}{})
 }
 
-// GoAhead is Server.GoAhead.
+// GoAhead asks for the permission to start the container of a run, see Server.GoAhead.
 func (c *Client) GoAhead(ctx context.Context, runID string, sent model.BootTimestamp) (model.GoAheadAnswer, error) {
 	var out model.GoAheadAnswer
 	err := c.call(ctx, pathGoAhead, goAheadRequest{runID, sent}, &out)
@@ -132,9 +132,9 @@ type heartbeatAnswer struct {
 	Servers []ServerAddress `json:"servers"`
 }
 
-// wireAssignments is a model.AssignmentView in JSON with its secrets, which the view leaves
-// out. Only the node of a run gets the secrets. Secrets are sent as bytes: as text, JSON needs up to six
-// times the space, and the size of an answer is limited.
+// wireAssignments is a model.AssignmentView in JSON together with its secrets, which the JSON of the view itself leaves
+// out. Only the node of a run gets the secrets. Secrets are sent as bytes: as text, JSON needs up to six times the
+// space, and the size of an answer is limited.
 type wireAssignments struct {
 	View    model.AssignmentView         `json:"view"`
 	Secrets map[string]map[string][]byte `json:"secrets,omitempty"` // by run and variable

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Limits for the reports of one node. Reports enter the log of all servers, where several
-// thousand entries stay.
+// Limits for the reports of one node. Each report becomes an entry in the Raft log of all servers, and the log keeps
+// several thousand entries. So large reports could fill the disks.
 const (
 	reportBytesPerSecond = 16 << 10 // after a burst of maxReportBytes
 	minReportBytes       = 2 << 10  // a smaller report counts as this size, because it is an entry too

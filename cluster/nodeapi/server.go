@@ -1,6 +1,6 @@
-// Package nodeapi is what the agent of a node asks of the cluster: assignments, reports,
-// go-aheads and heartbeats. The agent of a server calls a Server directly; the agent of a
-// worker uses a Client, which calls the Server of any server of the cluster.
+// Package nodeapi is what the agent of a node asks of the cluster: assignments (the runs that the node must run),
+// reports, go-aheads (permissions to start a container) and heartbeats. The agent of a server calls a Server directly;
+// the agent of a worker uses a Client, which calls the Server of any server of the cluster.
 package nodeapi
 
 import (
@@ -34,8 +34,8 @@ type Cluster interface {
 	Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error
 }
 
-// Server answers the agent of one node. It remembers the last view, so that the next view needs
-// only the changes. Each connection of an agent has its own Server.
+// Server answers the agent of one node. It remembers the last model.AssignmentView that it has sent, so that the next
+// answer needs only the changes. Each connection of an agent has its own Server.
 type Server struct {
 	cluster Cluster
 	node    string
@@ -46,8 +46,8 @@ type Server struct {
 	runs sentRuns             // nil: no view was sent yet
 }
 
-// sentRuns has the runs of the last view by id, with the SSH keys of their owners. Rows never change,
-// so another pointer means other keys.
+// sentRuns has the runs of the last view by id, with the SSH keys of their owners. Rows of the state are immutable, so
+// comparing the pointers shows whether the keys have changed.
 type sentRuns map[string]*model.AuthorizedKeys
 
 // New returns a Server for the agent of a node.
@@ -55,9 +55,9 @@ func New(cluster Cluster, node string, log *slog.Logger) *Server {
 	return &Server{cluster: cluster, node: node, log: log}
 }
 
-// Assignments returns the work of the node. If after is the epoch of the last view, Assignments
-// waits for a change and returns only the changes. For any other epoch it returns the complete
-// view at once.
+// Assignments returns the work of the node. An epoch is a position in the cluster's history: incarnation and log index.
+// If after is the epoch of the last sent view, Assignments waits for a change and returns only the changes. For any
+// other epoch it returns the complete view at once.
 func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.AssignmentView, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,8 +169,8 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	return a, cmp.Or(s.openSecrets(&a, inst, view), s.openLogin(&a, view))
 }
 
-// hardLease returns the lease of a run if the run must end with it. The node gets exactly
-// the lease of the state.
+// hardLease returns the unchanged lease of a run if the node must stop the run at the end of the lease; otherwise nil.
+// A lease is the time that a run may live without contact to the cluster.
 func hardLease(view state.View, run *model.Run) *model.Lease {
 	if m := view.Meter(run.ID); m != nil && m.Lease != nil && m.Lease.IsDeadline {
 		return m.Lease
@@ -290,9 +290,8 @@ func canStart(run *model.Run) bool {
 	return false
 }
 
-// GoAhead says whether a run may start now. The answer is based on a view that was verified
-// after the question came. sent is the time of the question on the node's boot clock. The agent
-// may start the run until model.GoAheadWindow after sent.
+// GoAhead says whether a run may start now. The answer is based on a linearizable read (Cluster.Consistent). sent is
+// the time of the question on the node's boot clock. The agent may start the run until model.GoAheadWindow after sent.
 func (s *Server) GoAhead(ctx context.Context, runID string, sent model.BootTimestamp) (model.GoAheadAnswer, error) {
 	view, err := s.cluster.Consistent(ctx)
 	if err != nil {

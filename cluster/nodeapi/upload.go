@@ -7,8 +7,9 @@ import (
 	"berth/state"
 )
 
-// ReadUpload returns the next bytes of the upload of a run, from the server that stores the archive. The
-// result is empty at the end. A node can read only the uploads of its own runs.
+// ReadUpload returns bytes of a run's upload, from an offset on. An upload is the archive of a directory that a user
+// has sent for a new instance; one server stores the archive. The result is empty at the end. A node can read only the
+// uploads of its own runs.
 func (s *Server) ReadUpload(ctx context.Context, runID string, offset int64) ([]byte, error) {
 	upload := s.uploadOf(s.cluster.View(), runID)
 	if upload == nil { // another server may have sent the assignment, and this server may not know the run yet

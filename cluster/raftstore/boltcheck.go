@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// check reads the whole file before the first write, and keeps term and vote.
+// check reads the whole file before the first write, and loads Raft's term and vote into l.values.
 func (l *boltLog) check(path string) error {
 	options := boltOptions()
 	options.ReadOnly = true
@@ -44,18 +44,18 @@ func (l *boltLog) checkEntries() error {
 }
 
 func (l *boltLog) readValues() error {
-	sealed, err := l.BoltStore.Get(valuesKey)
+	checksummed, err := l.BoltStore.Get(valuesKey)
 	if last, lastErr := l.LastIndex(); errors.Is(err, ErrKeyNotFound) && last == 0 { // Raft writes a term before the first entry
 		return lastErr
 	}
 	if err != nil {
 		return fmt.Errorf("term and vote: %w", err)
 	}
-	end := len(sealed) - 4
-	if end < 0 || binary.BigEndian.Uint32(sealed[end:]) != crc32.Checksum(sealed[:end], castagnoli) {
+	end := len(checksummed) - 4
+	if end < 0 || binary.BigEndian.Uint32(checksummed[end:]) != crc32.Checksum(checksummed[:end], castagnoli) {
 		return errors.New("term and vote have a wrong checksum")
 	}
-	return json.Unmarshal(sealed[:end], &l.values)
+	return json.Unmarshal(checksummed[:end], &l.values)
 }
 
 // boltFile is a file of bbolt, which has checksums only in its two meta pages. The package
@@ -118,7 +118,8 @@ func (b *boltFile) checkPage(id uint64) error {
 	return b.checkElements(id, b.content[id*uint64(b.pageSize):]) // #nosec G115 -- not negative
 }
 
-// checkElements checks that the elements of a page have no gaps. So each number in the page follows from the others.
+// checkElements checks that the elements of a page have no gaps. Without gaps, each offset must equal the end of the
+// previous element, so a damaged offset or size is found.
 func (b *boltFile) checkElements(id uint64, page []byte) error {
 	number := func(offset int) int { return int(binary.NativeEndian.Uint32(page[offset:])) }
 	kind, count := binary.NativeEndian.Uint16(page[8:]), int(binary.NativeEndian.Uint16(page[10:]))

@@ -46,7 +46,7 @@ func boltOptions() *bbolt.Options {
 
 // openBoltLog opens the log at a path. A missing log is created. A damaged log gives ErrUntrusted and isn't changed.
 func openBoltLog(path string) (*boltLog, error) {
-	if isMissingOrEmpty(path) { // checkOwner refuses a lost log
+	if isMissingOrEmpty(path) { // a first start: checkOwner has already refused a lost log
 		if err := createBoltLog(path); err != nil {
 			return nil, fmt.Errorf("create the Raft log: %w", err)
 		}
@@ -59,7 +59,8 @@ func openBoltLog(path string) (*boltLog, error) {
 	if err != nil {
 		return nil, damaged(path, err)
 	}
-	// Opening the file also writes a transaction. So after a failed sync, all that check has read reaches the disk.
+	// Opening the file also writes a transaction. So if a sync failed before this start, the data that l.check has read
+	// from the page cache now reaches the disk.
 	err = recoverFault(func() (err error) {
 		l.BoltStore, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions()})
 		return err
@@ -109,11 +110,11 @@ func (l *boltLog) StoreLogs(entries []*raft.Log) error {
 	if err != nil {
 		return err
 	}
-	sealed := make([]*raft.Log, len(entries))
+	checksummed := make([]*raft.Log, len(entries))
 	for i, e := range entries { // without AppendedAt, which Raft needs only for metrics
-		sealed[i] = &raft.Log{Index: e.Index, Term: e.Term, Type: e.Type, Data: e.Data, Extensions: entryChecksum(e)}
+		checksummed[i] = &raft.Log{Index: e.Index, Term: e.Term, Type: e.Type, Data: e.Data, Extensions: entryChecksum(e)}
 	}
-	return l.BoltStore.StoreLogs(sealed)
+	return l.BoltStore.StoreLogs(checksummed)
 }
 
 // GetLog reads an entry and checks its checksum.
@@ -141,9 +142,9 @@ const (
 	voteCandidateKey = "LastVoteCand"
 )
 
-// Set writes a value. A new term of the vote deletes the candidate: if the server ends before Raft
-// has written the new candidate, the older candidate would get a vote in the new term, also without all
-// committed entries.
+// Set writes a value. Writing voteTermKey also deletes voteCandidateKey. Otherwise, after a crash between Raft's two
+// writes, the old candidate would have this server's vote in the new term, even if that candidate lacks committed
+// entries.
 func (l *boltLog) Set(key, value []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -34,8 +34,8 @@ func Untrusted(err error) error { return untrustedError{err} }
 
 var errGoroutineEnded = errors.New("aborted")
 
-// RecoverFaults runs f in a new goroutine and returns the error of f. A panic and a goroutine
-// ended by a Store give an error too.
+// RecoverFaults runs f in a new goroutine and returns the error of f. It also returns an error if f panics, or if a
+// Store ends the goroutine with runtime.Goexit (see Store.GetLog).
 func RecoverFaults(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -81,8 +81,9 @@ func (s *Store) checkHistory() error {
 	return nil
 }
 
-// checkOwner reads the file with the id of the folder's server. The file distinguishes a lost log
-// from a first start, and this server's log from the log of another server, or from before a loss.
+// checkOwner reads the file with the id of the folder's server. With the file, checkOwner detects a lost log, which
+// would otherwise look like a first start. It also detects the log of another server, and a log from before berthd
+// rejoin.
 func checkOwner(dir, id string) error {
 	text, err := os.ReadFile(filepath.Join(dir, ownerFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -111,7 +112,7 @@ func Owner(dir string) raft.ServerID {
 	return raft.ServerID(strings.TrimSpace(string(text)))
 }
 
-// HasOwner reports whether the folder has ever held a complete cluster.
+// HasOwner reports whether MarkOwner was called for the folder: the server has bootstrapped or joined a cluster.
 func HasOwner(dir string) (bool, error) {
 	_, err := os.Stat(filepath.Join(dir, ownerFile))
 	if errors.Is(err, fs.ErrNotExist) {

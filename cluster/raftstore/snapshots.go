@@ -146,7 +146,7 @@ func (s snapshotSink) end() {
 	s.store.removeIncomplete()
 }
 
-// removeIncomplete removes the folders of all snapshots that nobody is writing. The caller holds mu.
+// removeIncomplete removes the folders of incomplete snapshots that nobody is writing. The caller holds mu.
 func (s *snapshotStore) removeIncomplete() {
 	folders, _ := os.ReadDir(s.dir) // after an error, the folders stay until the next snapshot
 	for _, f := range folders {

@@ -150,13 +150,13 @@ func (s *Store) call(verb string, operation func() error) error {
 	return err
 }
 
-// read is call for a value from the log.
+// read runs an operation that returns a value from the log, through Store.call.
 func read[T any](s *Store, get func() (T, error)) (value T, err error) {
 	err = s.call(verbRead, func() error { value, err = get(); return err })
 	return value, err
 }
 
-// write is call for a change of the log.
+// write runs an operation that changes the log, through Store.call, and records its start for Hanging.
 func (s *Store) write(verb string, operation func() error) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -232,8 +232,8 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 // isCalledByProcessLogs reports whether Raft.processLogs is on the call stack. Raft 1.7.3 reads
 // log entries in two places. processLogs panics after a failed read. The goroutines for
 // replication need the error; otherwise closing Raft waits forever. GetLog has no argument to
-// distinguish the two callers, and Raft has no option for either. After a change of this
-// behaviour, TestRaftEndsWithFailedLog fails.
+// distinguish the two callers, and Raft has no option for either. If Raft changes this behaviour,
+// TestRaftEndsWithFailedLog fails.
 func isCalledByProcessLogs() bool {
 	callers := make([]uintptr, 16)
 	frames := goruntime.CallersFrames(callers[:goruntime.Callers(2, callers)])

@@ -82,7 +82,7 @@ func Exec(ctx context.Context, ws *websocket.Conn, spec process.ExecSpec, stream
 func sendInput(s *Session, stdin io.Reader) {
 	if stdin != nil {
 		if _, err := io.Copy(s.Writer(Stdin), stdin); err != nil {
-			return // the session has the reason
+			return // error ignored: a broken session reports its own error
 		}
 	}
 	_ = s.CloseWrite()

@@ -20,9 +20,9 @@ import (
 const endTimeout = 2 * time.Second
 
 // Join passes all bytes on between a client and a node that have agreed on a websocket, until one of them closes its
-// connection, or ctx ends. Then Join closes both connections. If the node hasn't ended the stream in order, the client
-// gets an End with the reason. fromClient has the bytes that the client sends. The node may be hostile: the client gets
-// only frames that a Session accepts.
+// connection, or ctx ends. Then Join closes both connections. If the node hasn't closed the websocket properly, the
+// client gets an End with the reason. fromClient has the bytes that the client sends. The node may be hostile: the
+// client gets only frames that a Session accepts.
 func Join(ctx context.Context, client net.Conn, fromClient io.Reader, node io.ReadWriteCloser) {
 	var receiving sync.WaitGroup
 	defer receiving.Wait()
@@ -36,7 +36,7 @@ func Join(ctx context.Context, client net.Conn, fromClient io.Reader, node io.Re
 	receiving.Go(func() {
 		_, _ = io.Copy(node, fromClient)
 		end()
-		_, _ = io.Copy(io.Discard, fromClient) // unread bytes would make the kernel cut off what the client gets
+		_, _ = io.Copy(io.Discard, fromClient) // closing with unread bytes sends a TCP reset, which drops the last output
 	})
 	frames := &frameFollower{}
 	err := frames.copy(client, node)

@@ -35,8 +35,8 @@ type RemoteNode interface {
 }
 
 // Serve answers the request of a client for a websocket, on which the client calls Exec or Connection. Serve returns
-// when the stream has ended. If the context of the request ends, the client gets its cause. An error means that nothing
-// was sent to the client.
+// when the stream has ended. If the context of the request ends, the client gets context.Cause as the error. An error
+// means that nothing was sent to the client.
 func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 	if remote, ok := node.(RemoteNode); ok {
 		return remote.ServeStream(w, r, to)

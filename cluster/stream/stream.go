@@ -107,8 +107,7 @@ func New(ws *websocket.Conn, c Config) *Session {
 // ended the session, or Close was called.
 func (s *Session) Done() <-chan struct{} { return s.ended }
 
-// Err waits for the end of the session and returns its reason; nil if the peer has ended the
-// session in order.
+// Err waits for the end of the session and returns its reason; nil if the peer has closed the websocket normally.
 func (s *Session) Err() error {
 	<-s.ended
 	return s.err

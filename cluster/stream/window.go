@@ -16,7 +16,7 @@ const blockSize = 64 << 10
 var blockPool = sync.Pool{New: func() any { return new(block) }}
 
 // extraWindows is the sum of all bytes by which the receive windows of this process have grown, at most
-// maxExtraWindows. So users with many fast connections can't make the process keep any number of bytes.
+// maxExtraWindows. The limit bounds the memory that users with many fast connections can occupy.
 var extraWindows atomic.Int64
 
 const maxExtraWindows = 128 << 20

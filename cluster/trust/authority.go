@@ -191,13 +191,13 @@ func parsePEM(text []byte) (key *ecdsa.PrivateKey, certificates []*x509.Certific
 	}
 }
 
-// raftGroupExtension is the id of the certificate extension with a Raft group: a random number below 2.25, where ids
-// need no registration. Older versions ignore the extension.
+// raftGroupExtension is the id of the certificate extension with a Raft group: a random number under the OID arc 2.25,
+// which needs no registration. Older versions ignore the extension.
 var raftGroupExtension = asn1.ObjectIdentifier{2, 25, 1408193307}
 
-// WithRaftGroup returns the same authority for the nodes of a Raft group: the certificates contain the group. So two
-// nodes compare their groups in the TLS handshake, before any message, and a node can't claim a group of which no
-// server has told it.
+// WithRaftGroup returns the same authority for the nodes of a Raft group (the servers that share one log; berthd
+// recover begins a new group). The issued certificates contain the group. So two nodes compare their groups in the TLS
+// handshake, before any message, and a node can't claim a group of which no server has told it.
 func (a *Authority) WithRaftGroup(group model.RaftGroup) *Authority {
 	return &Authority{a.certificate, a.key, group}
 }

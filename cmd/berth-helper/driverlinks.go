@@ -13,10 +13,10 @@ const driverLibraries = "/.berth/driver"
 // the directories of Debian for each architecture, then the directory of Red Hat, which Debian has too.
 var loaderDirs = []string{"usr/lib/x86_64-linux-gnu", "usr/lib/aarch64-linux-gnu", "usr/lib64"}
 
-// linkDriver adds links to the libraries of the GPU driver to the directory of the dynamic loader below
-// root. Without the links, programs lose the driver when a user replaces LD_LIBRARY_PATH, and below sudo
-// and su. Existing files stay. In a later run without a GPU the links lead nowhere, and the loader ignores
-// them. Errors are ignored, because LD_LIBRARY_PATH contains the directory of the driver too.
+// linkDriver adds links to the libraries of the GPU driver to the directory of the dynamic loader below root. Without
+// the links, programs lose the driver when a user replaces LD_LIBRARY_PATH, and under sudo and su, which reset the
+// variable. Existing files stay. In a later run without a GPU the links lead nowhere, and the loader ignores them.
+// Errors are ignored, because LD_LIBRARY_PATH contains the directory of the driver too.
 func linkDriver(root string) {
 	libraries, err := os.ReadDir(filepath.Join(root, driverLibraries))
 	if err != nil {

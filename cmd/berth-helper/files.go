@@ -60,7 +60,7 @@ func runTarIn(dir string, r io.Reader) error {
 // decompress returns the content of an archive that may be compressed.
 func decompress(r io.Reader) (io.Reader, error) {
 	buffered := bufio.NewReader(r)
-	if magic, _ := buffered.Peek(2); string(magic) != "\x1f\x8b" { // an error comes again with the next Read
+	if magic, _ := buffered.Peek(2); string(magic) != "\x1f\x8b" { // error ignored: the next Read returns it again
 		return buffered, nil
 	}
 	return gzip.NewReader(buffered)

@@ -60,7 +60,7 @@ func runGuardServer(a guardArgs) error {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT)
 	defer stop()
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE)
-	unix.Umask(0o022) // all users must be able to read the notices
+	unix.Umask(0o022) // all users of a container must be able to read its notice.json
 	protection := guard.Protect()
 	out := io.Writer(os.Stderr)
 	var cgroupErr error

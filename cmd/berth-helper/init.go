@@ -47,7 +47,7 @@ func parseInit(args []string) (stop unix.Signal, command []string, ok bool) {
 // plus the signal that killed the command. runInit passes signals on, because the kernel drops
 // signals to a PID 1 without a handler.
 //
-// SIGTERM stops the container: all programs get the signal stop, and runInit returns when all
+// SIGTERM stops the container: all programs get the stop signal (parameter stop), and runInit returns when all
 // processes have ended. See stopPlan for the order.
 func runInit(stop unix.Signal, args []string) int {
 	signals := make(chan os.Signal, 64)
@@ -142,9 +142,9 @@ func (c *containerInit) stopProcesses() (isDone bool) {
 	return !c.killAt.IsZero() && time.Now().After(c.killAt)
 }
 
-// exitCode returns the exit code of the container: the exit code of the command. If the command was only
-// the shell of a program that handled the signal to stop, and init has killed the shell, the result is the
-// exit code of the program.
+// exitCode returns the exit code of the container: the exit code of the command. Exception: the command is a wrapper
+// such as "sh -c train", the program below the wrapper has handled the stop signal, and init has killed the wrapper.
+// Then the result is the exit code of the program.
 func (c *containerInit) exitCode() int {
 	if c.plan != nil && c.handlerStatus != nil {
 		if _, wasTerminated := c.plan.terminated[c.command]; wasTerminated && c.status.Signaled() {
@@ -166,7 +166,7 @@ func spawn(args []string) (pid, code int) {
 	if os.Getenv("HOME") == "" {
 		_ = os.Setenv("HOME", currentAccount().home) // as images expect
 	}
-	goruntime.LockOSThread() // the capabilities of this thread decide which files the command can be
+	goruntime.LockOSThread() // capabilities are per thread, and LookPath and ForkExec must run with the reduced set
 	defer goruntime.UnlockOSThread()
 	path, err := "", dropCapabilities()
 	if err == nil {

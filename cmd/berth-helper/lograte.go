@@ -16,9 +16,8 @@ import (
 const (
 	outputRate  = 1 << 20 // bytes per second after a burst
 	outputBurst = 16 << 20
-	// readInterval is the interval of the reads of a container that writes small pieces without end,
-	// so that many writes become one read. The first readBurst reads have no delay: the lines of
-	// standard output and standard error stay in their order.
+	// readInterval is the minimum time between two reads, so that the logger gets many small writes in one read. The
+	// first readBurst reads have no delay: the lines of standard output and standard error stay in their order.
 	readInterval = 5 * time.Millisecond
 	readBurst    = 1000
 )

@@ -21,12 +21,12 @@ type process struct {
 	pid         int
 	isShell     bool
 	isSSHServer bool
-	// handled is the signal that makes the program stop in its own way: the stop signal, or SIGTERM;
-	// 0: neither has a handler.
+	// handled is the signal for which the program has a handler: the container's stop signal, or else SIGTERM; 0:
+	// neither.
 	handled      unix.Signal
 	ignoresTerm  bool
 	readsPipe    bool // the standard input is a pipe
-	isBackground bool // of a shell without job control: such processes ignore SIGINT and SIGQUIT
+	isBackground bool // ignores SIGINT or SIGQUIT, like a background job of a shell without job control
 }
 
 // leadsTerminal reports whether the process leads the session of a terminal.

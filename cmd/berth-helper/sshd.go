@@ -42,13 +42,15 @@ func runSSHD(port, dir string) int {
 	if err != nil {
 		return exitCodeOf(err)
 	}
-	// The kernel's defaults for keep-alives, as in OpenSSH: a terminal survives hours without a network.
+	// -1 selects the kernel's defaults for keep-alives, as in OpenSSH, so that a terminal survives hours without a
+	// network.
 	socket := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: -1, Interval: -1, Count: -1}}
 	listener, err := socket.Listen(context.Background(), "tcp", net.JoinHostPort("", port))
 	if err != nil {
 		return exitCodeOf(err)
 	}
-	// While the server handles SIGHUP, its programs start with the default action, also if the server was started with nohup.
+	// Handling SIGHUP gives child processes the default action for SIGHUP. Otherwise they would inherit "ignore" from a
+	// server that was started with nohup.
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 	defer stop()
 	fmt.Fprintf(os.Stderr, "berth: SSH server listens on %s, its host key is %s\n", listener.Addr(), server.fingerprint)

@@ -70,8 +70,8 @@ func (p *sessionProcess) startInTerminal(size windowSize) error {
 	return nil
 }
 
-// startPiped uses own pipes, because the pipes of exec.Cmd are closed when the process exits. Another process may
-// still write to them.
+// startPiped starts the process without a terminal. startPiped creates the pipes itself, because exec.Cmd closes its
+// pipes when the process exits, and a background process may still write to them.
 func (p *sessionProcess) startPiped() (err error) {
 	var stdin, stdout, stderr *os.File // the ends of the pipes that the process gets
 	defer func() {

@@ -61,7 +61,7 @@ func (s *stopPlan) next(live []process, now time.Time) []signalOrder {
 	isRunning := func(isShell bool) bool {
 		return slices.ContainsFunc(live, func(p process) bool { return p.isShell == isShell && s.isSignaled(&p) })
 	}
-	if isRunning(false) { // programs save their work
+	if isRunning(false) { // programs other than shells are still saving their work
 		s.programsEnded = time.Time{}
 		return r.orders
 	}
@@ -95,7 +95,7 @@ func childrenByParent(live []process) map[int][]*process {
 	return children
 }
 
-// stopRound is one call of next.
+// stopRound has the state of one call of stopPlan.next.
 type stopRound struct {
 	*stopPlan
 	now      time.Time
@@ -109,7 +109,7 @@ func (r *stopRound) send(p *process, signals ...unix.Signal) {
 	}
 }
 
-// signalPrograms calls signalFirst for each process. The result is true if one of the results is true.
+// signalPrograms calls signalFirst for each process, and reports whether a program with a handler is still running.
 func (r *stopRound) signalPrograms(list []*process) (isRunning bool) {
 	for _, p := range list {
 		isRunning = r.signalFirst(p) || isRunning

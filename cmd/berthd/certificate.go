@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// webCertificate returns the certificate for the API's callers on other hosts: the
-// operator's, or nil for this node's own. A nil function: other hosts can't call the API.
+// webCertificate returns the certificate for the API's callers on other hosts: the function returns the operator's
+// certificate, or nil to select this node's certificate. If the function itself is nil, other hosts can't call the API.
 func webCertificate(c Config) (func(*tls.ClientHelloInfo) (*tls.Certificate, error), error) {
 	switch {
 	case !c.TLS.API:
@@ -67,7 +67,7 @@ func (f *certificateFiles) load() (*tls.Certificate, error) {
 	return f.loaded, err
 }
 
-// maxExpiryNotice is the longest time before the end of a certificate in which berth status warns.
+// maxExpiryNotice is how long before the expiry of a certificate berth status begins to warn, at most.
 const maxExpiryNotice = 14 * 24 * time.Hour
 
 // warning returns what an operator must know about the certificate; empty: nothing. Certificates that are renewed

@@ -73,10 +73,10 @@ func moveFiles(dir string) (to string, err error) {
 // except files. After an error it continues, so that as much as possible is removed.
 func clearHost(ctx context.Context, c Config, log *slog.Logger) error {
 	errs := []error{clearContainers(ctx, c, log)}
-	if errs[0] == nil { // the guard must end containers that are left
+	if errs[0] == nil { // else the guard process stays, to end the remaining containers at their deadlines
 		errs = append(errs, guard.Shutdown(ctx, guard.NewClient(guardSocket(c))))
 	}
-	volumes, err := openVolumes(c, false, log)
+	volumes, err := openVolumes(c, false /* isThin */, log)
 	if err != nil {
 		return errors.Join(append(errs, err)...)
 	}
@@ -140,7 +140,7 @@ func lastClusterID(c Config) (string, error) {
 	return checkpoint.Cluster, err
 }
 
-// containerdCommand manages berth's own containerd, a process that outlives berthd.
+// containerdCommand manages the containerd that berthd has started, a process that outlives berthd.
 func containerdCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "containerd", Short: "Manage the containerd that berthd has started itself"}
 	stop := &cobra.Command{Use: "stop", Short: "Stop berth's own containerd; containers go on", Args: cobra.NoArgs}

@@ -28,7 +28,7 @@ type clusterNode struct {
 	worker *cluster.Worker  // nil on a server
 
 	serverOrWorker
-	view        func() state.View   // of an empty state on a worker
+	view        func() state.View   // returns the replicated state; on a worker, an empty state
 	ready       <-chan struct{}     // closed once the view has all entries that were committed before the start
 	agentClient agent.ClusterClient // for this host's agent
 }
@@ -62,8 +62,8 @@ func (p *components) openClusterNode() error {
 	return err
 }
 
-// isOnlyHost reports whether the cluster has no other host. The view of a worker is empty, and a worker always has
-// a server.
+// isOnlyHost reports whether the cluster has no other host. On a worker the view has no nodes, so the result is false.
+// That is correct, because a worker always has a server.
 func (m *clusterNode) isOnlyHost() bool { return len(slices.Collect(m.view().Nodes())) == 1 }
 
 func (m *clusterNode) raftMetrics(node string) metrics.Raft {

@@ -124,8 +124,7 @@ type Sizes struct {
 type ContainerdConfig struct {
 	Address       string `toml:"address" help:"socket of another containerd (version 2 or newer); default: berthd starts its own"`
 	AllowInsecure bool   `toml:"allow_insecure_runtime" help:"run containers even on a containerd or runc from which containers can break out"`
-	// The parent must be outside the daemon's own cgroup: when systemd ends that, containers go
-	// on.
+	// CgroupParent must be outside berthd's cgroup, so that containers go on when systemd stops berthd.
 	CgroupParent string `toml:"cgroup_parent" help:"parent cgroup of all containers"`
 	Namespace    string `toml:"namespace" help:"containerd namespace of all containers and images; daemons that share a containerd need different ones"`
 }
@@ -171,7 +170,8 @@ type ImagesConfig struct {
 	Keep              []string `toml:"keep" help:"images that are never removed, such as ghcr.io/lab/*"`
 }
 
-// LogsConfig limits the output of ended runs, which stays for the data retention of its workspace.
+// LogsConfig limits the disk space for the output of ended runs. Within the limit, the output is kept for the data
+// retention period of the run's workspace.
 type LogsConfig struct {
 	MaxMiB int64 `toml:"max_mib" help:"disk space in MiB for the output of all ended runs of this node; beyond it the oldest output is deleted early"`
 }

@@ -60,8 +60,8 @@ func splitList(text string) []string {
 	return list
 }
 
-// configKeys returns all keys of c in the order of the struct, without tables that a file may
-// have several times.
+// configKeys returns all keys of c in the order of the struct, without the arrays of tables ([[registry]], [[share]]),
+// which only the file can set.
 func configKeys(c *Config) []configKey { return structKeys(reflect.ValueOf(c).Elem(), "") }
 
 func structKeys(v reflect.Value, prefix string) (keys []configKey) {

@@ -52,8 +52,8 @@ func whileStopped(run runFunc) runFunc {
 }
 
 // makePrivateDirs creates the directories whose files only berthd and the containers of a run may read.
-// The data directory itself may be open to all users of the host. runc opens the files for a container
-// as root.
+// The data directory itself may be open to all users of the host. Mode 0700 doesn't lock containers out, because runc
+// mounts their files as root.
 func makePrivateDirs(c Config) error {
 	for _, dir := range []string{
 		filepath.Join(c.DataDir, "logs"), filepath.Join(c.DataDir, "notices"), networkDir(c), volumesDir(c), networkRunDir(c),

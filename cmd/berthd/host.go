@@ -36,8 +36,8 @@ func hostSizes(dataDir string) (Sizes, error) {
 }
 
 // offeredSizes returns the resources that the node offers to runs: those in [node] where set,
-// else the host's less [reserve]. A node may offer more than the host has only with simulated
-// GPUs; note says so then.
+// else the host's resources minus [reserve]. A node may offer more than the host has only with simulated
+// GPUs; then note describes the excess.
 func offeredSizes(c Config, host Sizes) (offered Sizes, note string, err error) {
 	var excess []string
 	for _, s := range []struct {
@@ -159,15 +159,15 @@ func (s storage) offer() (int64, error) {
 	return available / step * step, nil
 }
 
-// available returns the free space of the disk without the reserve, and the space that volumes already
-// occupy, in MiB.
+// available returns the space for all volumes in MiB: the free space of the disk, plus the space that volumes already
+// occupy, minus the reserve.
 func (s storage) available() (int64, error) {
 	mib, err := volume.AvailableMiB(s.volumes)
 	return max(0, mib-s.reserve), err
 }
 
-// diskSpace returns the function with which the agent watches the space for volumes, or nil if the disk
-// reserves their space.
+// diskSpace returns the function with which the agent watches the space for volumes, or nil if the space of mounted
+// volumes is reserved on the disk, so that other files can't take that space.
 func (p *components) diskSpace() (func() (hostcheck.DiskSpace, error), error) {
 	if isReserved, err := p.volumes.ReservesSpace(); isReserved || err != nil {
 		return nil, err

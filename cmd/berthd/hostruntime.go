@@ -109,8 +109,8 @@ func findHelper(c Config) (string, error) {
 	return filepath.Abs(path)
 }
 
-// guardUnit is the package's systemd unit for the guard. The unit serves the package's
-// run directory only.
+// guardUnit is the systemd unit of the guard, the process that ends runs at their deadlines even without berthd. The
+// unit comes with berth's installation package, and works only with the run directory guardUnitRunDir.
 const (
 	guardUnit       = "berth-guard.service"
 	guardUnitRunDir = "/run/berth"
@@ -134,7 +134,7 @@ func openGuard(ctx context.Context, c Config, log *slog.Logger) (*guard.Supervis
 	return s, nil
 }
 
-// hasGuardUnit reports whether systemd has started this berthd from the package.
+// hasGuardUnit reports whether systemd has started this berthd from the installation package.
 func hasGuardUnit(c Config) bool {
 	if os.Getenv("INVOCATION_ID") == "" || c.RunDir != guardUnitRunDir {
 		return false

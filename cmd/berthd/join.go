@@ -111,7 +111,7 @@ func joinHost(cmd *cobra.Command, c Config, token string) (joined cluster.JoinRe
 	})
 }
 
-// pauseUnit stops the package's berthd if it runs with this data directory. resume starts
+// pauseUnit stops the systemd unit of berthd if it runs with this data directory. resume starts
 // berthd again.
 func pauseUnit(ctx context.Context, c Config) (resume func() error, err error) {
 	if _, err := os.Stat("/run/systemd/system"); err != nil || c.DataDir != defaultConfig().DataDir || !isUnitRunning(ctx) {
@@ -136,8 +136,8 @@ func isUnitRunning(ctx context.Context) bool {
 	return !slices.Contains([]string{"inactive", "failed", "unknown", ""}, strings.TrimSpace(string(state)))
 }
 
-// checkOwnClusterEmpty returns an error if this host's own cluster has anything that joining
-// another cluster would lose.
+// checkOwnClusterEmpty returns an error if joining another cluster would lose anything of this host's own cluster,
+// which berthd creates at its first start.
 func checkOwnClusterEmpty(ctx context.Context, c Config, log *slog.Logger) error {
 	m, err := cluster.LoadMembership(c.DataDir)
 	if err != nil {
@@ -176,7 +176,7 @@ func checkOwnClusterEmpty(ctx context.Context, c Config, log *slog.Logger) error
 	return cmp.Or(<-ended, err)
 }
 
-// describeContents returns what users would miss of a cluster; empty: nothing.
+// describeContents names the other nodes of a cluster, or else its instances and volumes; empty: there are none.
 func describeContents(view state.View) string {
 	switch counts := view.Contents(); {
 	case counts.Nodes > 1:

@@ -60,8 +60,8 @@ func listen(c Config, log *slog.Logger) (_ *listeners, err error) {
 }
 
 // otherLoopback returns the IPv6 loopback address with the same port for an address at 127.0.0.1; empty: berthd
-// needs no other address. Browsers resolve the names of pages, such as nb.localhost, to both addresses, and try
-// IPv6 first. On a free IPv6 address, another user of the host could collect the logins of visitors.
+// needs no other address. Browsers resolve the names of the web pages of instances, such as nb.localhost, to both
+// addresses, and try IPv6 first. On a free IPv6 address, another user of the host could collect the logins of visitors.
 func otherLoopback(address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host != "127.0.0.1" || port == "0" {
@@ -70,7 +70,8 @@ func otherLoopback(address string) string {
 	return net.JoinHostPort("::1", port)
 }
 
-// listenOrWait opens the address of a setting, also when another program still uses the address.
+// listenOrWait listens on the address of a configuration key. If another program uses the address, listenOrWait returns
+// at once with a listener that keeps trying.
 func listenOrWait(key, address string, log *slog.Logger) (net.Listener, error) {
 	l, isLate, err := listenLate(address, time.Tick(5*time.Second))
 	if err != nil {

@@ -148,7 +148,7 @@ func newLog(c Config, w io.Writer) *slog.Logger {
 	return slog.New(slog.NewTextHandler(w, options))
 }
 
-// manCommand is for the build of packages.
+// manCommand returns the hidden command that writes the manual pages for the installation packages.
 func manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "man DIR", Short: "Write the manual pages to a directory", Hidden: true, Args: cobra.ExactArgs(1),

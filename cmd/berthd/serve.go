@@ -29,7 +29,7 @@ func serve(ctx context.Context, c Config, log *slog.Logger) (err error) {
 		return err
 	}
 	defer unlock()
-	// Addresses come first: if another process has them, nothing of the host has changed yet.
+	// Open the listeners first: if that fails, berthd hasn't changed anything else on the host yet.
 	l, err := listen(c, log)
 	if err != nil {
 		return err
@@ -105,7 +105,8 @@ func (p *components) runServices(ctx context.Context, l *listeners) error {
 	return services.Wait()
 }
 
-// whenReady delays a service until this server has read the state back from its log.
+// whenReady delays a service until this server has replayed its log, and the state has a cluster. On a worker there is
+// no delay.
 func (p *components) whenReady(service func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		select {

@@ -39,8 +39,8 @@ func listenControl(path string) (net.Listener, error) {
 }
 
 // listenAPISocket returns the API socket, which is beside the control socket. Every user of this
-// host may connect, and needs an API key. Only root can create the socket in its directory, so
-// that nobody else can collect keys there while berthd is stopped.
+// host may connect, and needs an API key. Only root can create the socket in its directory, so no other user can listen
+// there and collect API keys while berthd is stopped.
 func listenAPISocket(control string) (net.Listener, error) {
 	path := filepath.Join(filepath.Dir(control), "api.sock")
 	return listenUnix("API socket", path, func(path string) error { return os.Chmod(path, 0o666) }) // #nosec G302 -- callers need an API key

@@ -20,7 +20,7 @@ func (p *components) describeSSHGateway() (*model.SSHGateway, error) {
 		return nil, fmt.Errorf("ssh_listen: %w", err)
 	}
 	host := p.config.TLSAdvertise
-	if name, _, err := net.SplitHostPort(host); err == nil { // tls_advertise has the port of tls_listen
+	if name, _, err := net.SplitHostPort(host); err == nil { // drop the port, which belongs to tls_listen
 		host = name
 	}
 	address, err := cluster.AdvertiseAddress(host, listen)

@@ -26,7 +26,7 @@ var clockAhead = func() time.Duration {
 	return d
 }()
 
-// crashPoint ends the daemon like kill -9 at the point that BERTH_CRASH_AT names. Only test
+// crashPoint returns a function that ends the daemon like kill -9 at the point that BERTH_CRASH_AT names. Only test
 // builds have this function.
 func crashPoint() func(string) {
 	at := os.Getenv("BERTH_CRASH_AT")

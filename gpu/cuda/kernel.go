@@ -1,7 +1,7 @@
 package cuda
 
-// targets begin the text of the kernel. Drivers drop old architectures, and old drivers don't know new
-// versions of PTX, so each driver compiles at least one of them.
+// targets are alternative PTX headers for the kernel, which compile tries in order. Two are needed, because new drivers
+// drop old architectures, and old drivers don't know new versions of PTX.
 var targets = []string{".version 6.3\n.target sm_75\n", ".version 5.0\n.target sm_50\n"}
 
 // kernel is a program in PTX, the assembly language that the driver compiles. Each thread applies

@@ -121,7 +121,7 @@ func (d *device) compile() error {
 	return check(C.cuModuleGetFunction(&d.kernel, module, name), "find the compiled kernel")
 }
 
-// allocate reserves memory on the device. It takes at most half of the free memory.
+// allocate reserves size bytes on the device, but at most half of the free memory.
 func (d *device) allocate(size int) error {
 	var free, total C.size_t
 	if err := check(C.cuMemGetInfo_v2(&free, &total), "read the size of the memory"); err != nil {
@@ -134,7 +134,7 @@ func (d *device) allocate(size int) error {
 	return check(C.cuMemAlloc_v2(&d.memory, C.size_t(d.size)), "reserve memory on the GPU")
 }
 
-// hostMemory returns locked memory of the host, which the device can read and write itself.
+// hostMemory returns one block of pinned (page-locked) host memory, which the device can access by DMA.
 func hostMemory() ([]uint32, error) {
 	var memory unsafe.Pointer
 	if err := check(C.cuMemAllocHost_v2(&memory, blockSize), "lock memory of the host"); err != nil {

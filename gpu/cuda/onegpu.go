@@ -8,11 +8,11 @@ import (
 
 const (
 	wordSize      = 4
-	blockSize     = 64 << 20 // bytes of a copy whose speed is measured
-	maxLoadMemory = 8 << 30  // bytes that a long test uses on the device
-	testRounds    = 1000     // of the kernel in a short test
-	launchTime    = 500 * time.Millisecond
-	copies        = 4 // of which the fastest counts
+	blockSize     = 64 << 20               // bytes of a copy whose speed is measured
+	maxLoadMemory = 8 << 30                // bytes that a long test uses on the device
+	testRounds    = 1000                   // iterations of the kernel's loop in the first launch
+	launchTime    = 500 * time.Millisecond // a long test doubles the iterations until a launch takes half of this
+	copies        = 4                      // copies per measurement; the fastest copy is the result
 )
 
 // result is what the test of one GPU has measured; see gpu.Verification for the units.
@@ -25,11 +25,11 @@ type result struct {
 type gpuTest struct {
 	device *device
 	block  []uint32
-	begin  func(step string) // reports the next step
+	begin  func(step string) // tells the parent process what the test does next
 }
 
-// run computes on the GPU for a time, and returns an error if a result is wrong. With a load of 0, run
-// computes once.
+// run measures copies to and from the GPU, and then computes on the GPU for the duration load. With a load of 0, run
+// launches the kernel once. A wrong value is an error.
 func (t *gpuTest) run(load time.Duration) (r result, err error) {
 	if err := t.prepare(load); err != nil {
 		return r, err
@@ -61,7 +61,7 @@ func (t *gpuTest) readBadAddress() error {
 	if err := t.prepare(0); err != nil {
 		return err
 	}
-	t.device.memory = wordSize
+	t.device.memory = wordSize // an invalid device address
 	return t.device.advance(1)
 }
 
@@ -94,8 +94,8 @@ func (t *gpuTest) prepare(load time.Duration) error {
 	return err
 }
 
-// compute runs the kernel until the end of the load, and checks another block of the memory after each
-// run.
+// compute launches the kernel repeatedly for the duration load. After each launch, compute checks the next block of
+// the device memory.
 func (t *gpuTest) compute(load time.Duration) error {
 	t.begin("computing")
 	expected, rounds, offset := linearFunction{factor: 1}, uint32(testRounds), 0
@@ -122,12 +122,13 @@ func (t *gpuTest) compute(load time.Duration) error {
 	}
 }
 
-// compare compares the block with the result of a function for the initial content of the memory.
-func (t *gpuTest) compare(expected linearFunction, offset int, what string) error {
+// compare checks that word i of t.block is expected.apply(i); the initial value of word i was i. offset and verb are
+// only for the error message.
+func (t *gpuTest) compare(expected linearFunction, offset int, verb string) error {
 	for i, word := range t.block {
 		if want := expected.apply(uint32(i)); word != want { // #nosec G115 -- less than 2^32 words
 			return fmt.Errorf("the GPU has %s a wrong value: word %d of its memory is %d instead of %d: reset the GPU, and replace the GPU if that happens again",
-				what, offset/wordSize+i, word, want)
+				verb, offset/wordSize+i, word, want)
 		}
 	}
 	return nil

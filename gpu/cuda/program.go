@@ -23,16 +23,16 @@ import (
 // Config configures a test of all GPUs of this container.
 type Config struct {
 	GPUs    []string      // UUIDs of the GPUs and MIG slices that the container must have
-	Load    time.Duration // how long the GPUs compute; 0: once
-	Command []string      // starts this program again, so that it calls ChildMain
-	timeout time.Duration // of a test besides the load; 0: childTimeout
+	Load    time.Duration // how long the GPUs compute; 0: one launch of the kernel
+	Command []string      // command line of a child process that calls ChildMain
+	timeout time.Duration // time limit of a child in addition to Load; 0: childTimeout
 }
 
 const (
-	// childTimeout is how long a test may take besides the load. The driver may need seconds to
+	// childTimeout is how long a child process may take in addition to Config.Load. The driver may need seconds to
 	// initialise each GPU of a host.
 	childTimeout = 2 * time.Minute
-	// exitTimeout is how long the end of a killed process may take. A process that hangs in the driver may
+	// exitTimeout is how long runChild waits for the exit of a killed child. A process that hangs in the driver may
 	// never end.
 	exitTimeout = 5 * time.Second
 	minShmMiB   = 64
@@ -65,8 +65,8 @@ func Run(ctx context.Context, c Config) map[string]gpu.Verification {
 	return results
 }
 
-// addPeers adds the speeds of copies between the GPUs that have passed their own tests. A process can't use
-// several MIG slices.
+// addPeers adds the speeds of copies between the GPUs that have passed the single-GPU test. addPeers skips
+// MIG slices, because CUDA lets a process use only one slice.
 func (c *Config) addPeers(ctx context.Context, results map[string]gpu.Verification) {
 	var gpus []string
 	for _, uuid := range c.GPUs {
@@ -110,15 +110,18 @@ func checkLockedMemory() (note string) {
 	return ""
 }
 
-// message is a line that a child writes to its standard output. The last message has no Step.
+// message is a line that a child writes to its standard output. Before each step of its test, such as "copying", the
+// child sends the name in Step, so that the parent can say where the child hung or crashed. The final message has the
+// result and no Step.
 type message struct {
 	Step    string  `json:"step,omitempty"`
 	Failure string  `json:"failure,omitempty"`
-	One     result  `json:"one,omitzero"`
-	Peers   []int64 `json:"peers,omitempty"`
+	One     result  `json:"one,omitzero"`    // result of the single-GPU test "one"
+	Peers   []int64 `json:"peers,omitempty"` // result of the test "peers": bytes per second from each GPU to the next
 }
 
-// runChild runs a test in a process that has only some of the devices.
+// runChild runs a test ("one" or "peers") in a child process. CUDA shows the child only the GPUs in devices, a
+// comma-separated list of UUIDs.
 func (c *Config) runChild(ctx context.Context, devices, test string, load time.Duration) (answer message, err error) {
 	timeout := cmp.Or(c.timeout, childTimeout) + load
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -145,7 +148,7 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 		case <-time.After(exitTimeout):
 			return answer, errors.New("the GPU doesn't answer, and the process of its test can't be ended: reboot the host")
 		}
-		_ = cmd.Wait() // killed
+		_ = cmd.Wait() // error ignored: the end of ctx has killed the child
 		return answer, fmt.Errorf("the GPU doesn't answer while %s (%s): look for \"NVRM\" in the kernel log, and reset the GPU", answer.Step, timeout)
 	}
 	err = cmd.Wait()
@@ -170,7 +173,7 @@ func readMessages(output io.Reader) message {
 	return last
 }
 
-// ChildMain runs one test for Run, and writes messages to out. The arguments come from Run.
+// ChildMain runs one test for Run, and writes messages to out. args has the test's name and the load duration.
 func ChildMain(args []string, out io.Writer) error {
 	if len(args) != 2 {
 		return errors.New("the test of a GPU is started by berthd only")
@@ -182,14 +185,15 @@ func ChildMain(args []string, out io.Writer) error {
 	goruntime.LockOSThread() // CUDA has a current device for each thread
 	defer goruntime.UnlockOSThread()
 	write := json.NewEncoder(out)
-	begin := func(step string) { _ = write.Encode(message{Step: step}) } // without a reader, the last message fails too
+	// The error is ignored: if the pipe is closed, the final Encode fails too.
+	begin := func(step string) { _ = write.Encode(message{Step: step}) }
 	var answer message
 	switch test := (&gpuTest{begin: begin}); args[0] {
 	case "one":
 		answer.One, err = test.run(load)
 	case "peers":
 		answer.Peers, err = testPeers(begin)
-	case "fault": // only for tests of berth: see make gpu-test
+	case "fault": // causes a GPU error on purpose; only "make gpu-test" uses this case
 		err = test.readBadAddress()
 	default:
 		err = fmt.Errorf("there is no test %q", args[0])

@@ -12,8 +12,8 @@ import (
 	"berth/gpu/nvml/faults"
 )
 
-// call sends a request to the child and waits for the answer, or until ctx ends. After
-// ctx has ended, the slot stays occupied until the request has ended.
+// call sends a request to the child (the process that calls NVML) and waits for the answer, or until ctx ends. slot is
+// a semaphore for one request. If ctx ends first, the slot stays occupied until the request has ended.
 func (d *Driver) call(ctx context.Context, slot chan struct{}, method string, args, reply any) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -62,12 +62,12 @@ func (d *Driver) beginCall() error {
 	return nil
 }
 
-// errReplaced is the failure of a child that the Driver has ended to start another child at
-// once.
+// errReplaced is the reason with which replaceChild kills a child. A request that gets this error is sent again, to
+// the next child.
 var errReplaced = errors.New("another process calls the GPU driver")
 
-// request sends one request to the child, and starts a child if none is running. A
-// request during which a GPU fails is repeated by the next child, without this GPU.
+// request sends one request to the child, and starts a child if none is running. If the child hangs or
+// crashes in a call to one GPU, request sends the request again to a new child, which skips that GPU.
 func (d *Driver) request(method string, args any) (*child, json.RawMessage, error) {
 	for {
 		c, err := d.currentChild()
@@ -105,8 +105,8 @@ func (d *Driver) exchange(c *child, method string, args any) (json.RawMessage, e
 	return nil, c.failure()
 }
 
-// awaitAnswer waits for the answer to a request. Each step of the request has its own time limit, so
-// that a host with many GPUs needs no higher limit.
+// awaitAnswer waits for the answer to a request. The child reports each step of the request, such as the calls
+// to one GPU. Each step has its own time limit, so that a host with many GPUs needs no higher limit.
 func (d *Driver) awaitAnswer(c *child, method string, p *pendingRequest) (json.RawMessage, error) {
 	for {
 		current := c.stepOf(p)
@@ -128,9 +128,11 @@ func (d *Driver) awaitAnswer(c *child, method string, p *pendingRequest) (json.R
 // stepTimeout returns how long a step of a request may take.
 func (d *Driver) stepTimeout(method string, s step) time.Duration {
 	switch {
-	case s.IsWaiting: // the request that calls the GPUs has a limit
+	case s.IsWaiting: // this request waits for another request, and that request has its own time limit
 		return math.MaxInt64
-	case s.GPU != noGPU && (s.IsWaking || d.isProbing()): // the initialisation of one GPU may delay the calls to all GPUs
+	case s.GPU != noGPU && (s.IsWaking || d.isProbing()):
+		// The driver may be initialising a GPU, for this step or for the probe of a failed GPU in another process.
+		// That initialisation can delay the calls to all GPUs.
 		return d.cfg.WakeTimeout
 	case s.GPU == noGPU && (method == methodHello || method == methodInventory):
 		return d.cfg.StartTimeout
@@ -155,7 +157,8 @@ func (d *Driver) recordAnswer(c *child, r response) (json.RawMessage, error) {
 }
 
 // failChild ends a child that hangs or has crashed. index is the GPU that the child was calling, or
-// noGPU. This GPU has failed, and the next child, which starts at once, doesn't call the GPU.
+// noGPU. With an index, only that GPU is marked as failed, and the next child starts at once and skips the GPU. With
+// noGPU, the whole driver counts as unresponsive.
 func (d *Driver) failChild(c *child, reason error, index int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

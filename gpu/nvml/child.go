@@ -87,7 +87,8 @@ func (c *child) run(started chan<- error, ended func(*child, error)) {
 	if err != nil {
 		return
 	}
-	for messages := json.NewDecoder(stdout); ; { // up to the last step, which names the GPU that caused the exit
+	// Read all messages before the exit is reported: the last step message names the GPU that caused a crash.
+	for messages := json.NewDecoder(stdout); ; {
 		var r response
 		if messages.Decode(&r) != nil {
 			break
@@ -95,7 +96,7 @@ func (c *child) run(started chan<- error, ended func(*child, error)) {
 		c.handle(r)
 	}
 	_ = c.cmd.Process.Kill() // a child without stdout is useless
-	_ = c.cmd.Wait()         // the state of the process has the result
+	_ = c.cmd.Wait()         // error ignored: ProcessState has the exit status
 	ended(c, fmt.Errorf("the process that calls the GPU driver ended (%s)%s", c.cmd.ProcessState, c.stderr.summary()))
 	close(c.exited)
 }
@@ -189,7 +190,8 @@ func (c *stderrTail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// summary returns the most useful line after a colon, or "".
+// summary returns ": " and the first line of a Go crash report, or else ": " and the last line of stderr. The result is
+// empty if stderr is empty.
 func (c *stderrTail) summary() string {
 	for line := range strings.Lines(string(c.first)) {
 		if crashLine.MatchString(line) {

@@ -7,8 +7,8 @@ import (
 	"berth/gpu"
 )
 
-// currentChild returns the running child or starts one. A restart after a failure of
-// the whole driver waits for the back-off, and for the exit of the failed child.
+// currentChild returns the child (the process that calls NVML), and starts a child if there is none. After a failure
+// of the whole driver, no new child starts until the failed child has exited and the back-off has passed.
 func (d *Driver) currentChild() (*child, error) {
 	load := driverLoad(d.cfg.Root)
 	d.mu.Lock()
@@ -40,7 +40,8 @@ func (d *Driver) currentChild() (*child, error) {
 	}
 	c.load, d.child = load, c
 	set := settings{LibraryPath: d.cfg.LibraryPath, Root: d.cfg.Root, Skip: d.devices.failedIndexes(), MakeSlices: d.cfg.MakeSlices}
-	d.calls.Go(func() { _ = d.initChild(c, set) }) // Close can't be waiting for calls: mu is held, and the Driver isn't closed
+	// Adding to d.calls can't race with the Wait in Close: mu is held, and the Driver isn't closed.
+	d.calls.Go(func() { _ = d.initChild(c, set) })
 	return c, nil
 }
 
@@ -59,7 +60,7 @@ func (d *Driver) initChild(c *child, set settings) error {
 	switch {
 	case err == nil:
 		close(c.ready)
-	case c.failure() == nil: // NVML must be loaded again in a new process
+	case c.failure() == nil: // the child lives, but couldn't load NVML; only a new process can try again
 		d.failChild(c, err, noGPU)
 	}
 	return err

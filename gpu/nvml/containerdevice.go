@@ -32,7 +32,7 @@ type containerDevice struct {
 	root string
 }
 
-// ContainerDevice implements [gpu.Driver]. Missing device nodes are left out.
+// ContainerDevice implements [gpu.Driver]. Shared nodes and graphics nodes that the host lacks are left out.
 func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	d.mu.Lock()
 	latest := &d.devices.latest
@@ -46,13 +46,13 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	for _, name := range sharedNodes {
 		c.addNode(name)
 	}
-	if own := deviceNode(info.Minor); !c.addNode(own.Path) {
-		c.Nodes = append(c.Nodes, own)
+	if gpuNode := deviceNode(info.Minor); !c.addNode(gpuNode.Path) {
+		c.Nodes = append(c.Nodes, gpuNode) // the host lacks the node: use the standard numbers
 	}
 	if info.Parent != "" {
 		for _, file := range mig.capabilities(info.Minor) {
 			if node, ok := capabilityNode(c.root, file); ok && !c.addNode(node.Path) && node.Major != 0 {
-				c.Nodes = append(c.Nodes, node) // the host lacks the node
+				c.Nodes = append(c.Nodes, node) // the host lacks the node: use the numbers from /proc
 			}
 		}
 	}
@@ -73,8 +73,8 @@ func (c *containerDevice) addNode(name string) bool {
 	return true
 }
 
-// capabilities returns the files in /proc that give the device nodes of a MIG
-// device.
+// capabilities returns the capability files of a MIG device in /proc. Each file has the minor number of a device node
+// that a container needs.
 func (s migInstance) capabilities(minor int64) []string {
 	access := instanceCapability(minor, s.GPUInstance)
 	return []string{access, fmt.Sprintf("%s/ci%d/access", path.Dir(access), s.ComputeInstance)}

@@ -26,20 +26,20 @@ type KernelDriver struct {
 }
 
 // Detect reports whether the NVIDIA kernel driver is loaded. root is the host's
-// root directory. An unreadable file counts as loaded, because a host must never
-// have real and simulated devices together.
+// root directory. If a file can't be checked, the driver counts as loaded: simulated GPUs
+// are allowed only without a driver, so that a host never has both real and simulated devices.
 func Detect(root string) KernelDriver {
 	var driver KernelDriver
-	for _, place := range []struct{ present, version string }{
+	for _, paths := range []struct{ present, version string }{
 		{procVersion, procVersion},
 		{sysModule, filepath.Join(sysModule, "version")},
 	} {
-		if _, err := os.Stat(filepath.Join(root, place.present)); errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(filepath.Join(root, paths.present)); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		driver.Loaded = true
 		if driver.Version == "" {
-			driver.Version = readVersion(filepath.Join(root, place.version))
+			driver.Version = readVersion(filepath.Join(root, paths.version))
 		}
 	}
 	return driver

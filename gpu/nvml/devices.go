@@ -18,13 +18,13 @@ type device struct {
 	info       gpu.Info
 	gpu        int               // index of the GPU
 	mig        migInstance       // of a MIG device
-	migEnabled bool              // processes use its MIG devices
+	migEnabled bool              // of a GPU: MIG mode is on
 	sliceable  *gpu.SliceableGPU // nil: no slices can be made on the device
 }
 
 const mib = 1 << 20
 
-// listOnce returns the devices of the latest list, or lists the devices.
+// listOnce returns the cached devices. If list hasn't succeeded yet, listOnce calls list.
 func (s *server) listOnce(p *progress) ([]*device, error) {
 	if devices := s.devices.Load(); devices != nil {
 		return *devices, nil
@@ -38,7 +38,7 @@ func readEachDevice[T any](s *server, p *progress, read func(*device) []T) ([]T,
 	devices, err := s.listOnce(p)
 	all := []T{}
 	for _, d := range devices {
-		p.beginGPUCall(d.gpu, false)
+		p.beginGPUCall(d.gpu, false /* isWaking */)
 		all = append(all, read(d)...)
 	}
 	return all, err
@@ -51,7 +51,7 @@ type deviceList struct {
 	failed  map[int]failure // by the index of the GPU
 }
 
-// list lists the devices. The first call wakes the GPUs one after another, which
+// list lists and caches the devices. In the first call, the driver initialises the GPUs one after another, which
 // takes a second or more for each GPU without persistence mode.
 func (s *server) list(p *progress) (deviceList, error) {
 	count, ret := s.lib.DeviceGetCount()
@@ -63,7 +63,7 @@ func (s *server) list(p *progress) (deviceList, error) {
 		if !s.settings.includes(i) {
 			continue
 		}
-		p.beginGPUCall(i, true)
+		p.beginGPUCall(i, true /* isWaking */)
 		d, ret := s.readDevice(i)
 		if ret != nvml.SUCCESS {
 			l.failed[i] = failure{IsLost: isLost(ret), Error: ret.Error()}

@@ -96,9 +96,9 @@ func (s *devices) indexOf(info *gpu.Info) int {
 	return info.Index
 }
 
-// update stores a new list. If the number of GPUs has changed, their indexes may have changed
-// too, and the child may have left out the wrong GPUs: then the result is true, and only the
-// number is stored.
+// update stores a new list from the child. The child skips failed GPUs by index, and indexes may change when the number
+// of GPUs changes. So if the number has changed while a GPU is failed, the child may have skipped the wrong GPU. Then
+// update stores only the number, forgets the failures, and returns true.
 func (s *devices) update(reply *inventoryReply) (renumbered bool) {
 	if s.isListed && s.latest.Count != reply.Count && len(s.failedIndexes()) > 0 {
 		s.latest.Count = reply.Count
@@ -119,7 +119,8 @@ func (s *devices) update(reply *inventoryReply) (renumbered bool) {
 		s.seen[info.UUID] = true
 	}
 	sliceable := slices.Clone(reply.Inventory.Sliceable)
-	for _, g := range s.Sliceable { // runs wait for the slices of a GPU that doesn't answer at the moment
+	// A GPU that doesn't answer at the moment stays sliceable, so that runs keep waiting for its slices.
+	for _, g := range s.Sliceable {
 		if !containsDevice(reply.Inventory.Devices, g.UUID) && containsDevice(known, g.UUID) {
 			sliceable = append(sliceable, g)
 		}

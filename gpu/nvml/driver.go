@@ -38,7 +38,7 @@ type Config struct {
 	// Include has the UUIDs of the only usable devices; empty: all. Exclude has the
 	// UUIDs of unusable devices. The UUID of a GPU includes its MIG devices.
 	Include, Exclude []string
-	// MakeSlices lists the GPUs in MIG mode as sliceable, for MakeSlice.
+	// MakeSlices allows MakeSlice: the GPUs in MIG mode are then listed in Inventory.Sliceable.
 	MakeSlices bool
 	// Graphics gives containers the files and device nodes for OpenGL and Vulkan.
 	Graphics bool
@@ -119,7 +119,7 @@ func (d *Driver) Inventory(ctx context.Context) (gpu.Inventory, error) {
 }
 
 // listDevices returns all devices that the driver lists or has listed. If the driver needs
-// longer than CallTimeout, the result is the latest list, and the driver continues.
+// longer than CallTimeout, the result is the previous list, and the listing continues in the background.
 func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
 	listed, err := d.startListing()
 	if err != nil {
@@ -176,8 +176,8 @@ func (d *Driver) updateDevices() {
 	}
 }
 
-// requestList is a single attempt of updateDevices. With the result true, another child must list the devices
-// again.
+// requestList is a single attempt of updateDevices. The result is true if the GPUs were renumbered, so that a new child
+// must list the devices again.
 func (d *Driver) requestList() (again bool) {
 	c, result, err := d.request(methodInventory, nil)
 	var reply inventoryReply

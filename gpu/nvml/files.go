@@ -16,7 +16,7 @@ import (
 	"berth/gpu"
 )
 
-// fixedVersion is an NVML for nvcdi that knows only the driver version. Any other
+// fixedVersion is a stub of NVML for nvcdi. The stub knows only the driver version. Any other
 // call panics, so that nvcdi never loads the real library.
 type fixedVersion struct {
 	nvml.Interface
@@ -101,7 +101,7 @@ func findFiles(root, version string) (found []gpu.DriverFile) {
 }
 
 // containerMounts returns the mounts of a file. A library is mounted under its
-// soname, because the container's loader cache doesn't know it.
+// soname, because the container has neither a symlink nor an entry in ld.so.cache for the library.
 func containerMounts(f gpu.DriverFile) []gpu.DriverFile {
 	if !strings.Contains(path.Base(f.Target), ".so.") {
 		return []gpu.DriverFile{f}

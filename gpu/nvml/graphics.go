@@ -29,7 +29,7 @@ func (c *containerDevice) addGraphics(info gpu.Info) {
 			found, _ := filepath.Glob(filepath.Join(c.root, dir, pattern)) // the pattern is valid
 			for _, file := range found {
 				if _, err := os.Stat(file); err != nil {
-					continue // a link without its file stays after the removal of a package; a container with this mount couldn't start
+					continue // a dangling symlink of a removed package; a container with this mount couldn't start
 				}
 				c.Files = append(c.Files, gpu.DriverFile{Source: file, Target: path.Join(dir, path.Dir(pattern), path.Base(file))})
 			}
@@ -45,7 +45,7 @@ func (c *containerDevice) addRenderNodes(pciAddress string) {
 	nodes, _ := filepath.Glob(filepath.Join(pciDir(c.root, pciAddress), "drm/renderD*")) // the pattern is valid
 	for _, node := range nodes {
 		if name := "/dev/dri/" + filepath.Base(node); c.addNode(name) {
-			_ = os.Chmod(filepath.Join(c.root, name), 0o666) // #nosec G302 -- see above; CUDA works also after an error
+			_ = os.Chmod(filepath.Join(c.root, name), 0o666) // #nosec G302 -- see above; error ignored: CUDA works without these nodes
 		}
 	}
 }

@@ -29,7 +29,7 @@ func readKnown(cfg *Config) knownDevices {
 }
 
 // saveKnown writes the known devices to the file if they have changed. The caller holds mu, so
-// saveKnown doesn't wait for the disk: readKnown ignores a file that a power failure has damaged.
+// saveKnown skips the slow fsync. That is safe: readKnown ignores a file that a power failure has damaged.
 func (d *Driver) saveKnown() {
 	path := d.cfg.KnownFile
 	if path == "" {

@@ -19,11 +19,11 @@ func (s *server) links(devices []*device, p *progress) (links []gpu.Link) {
 	}
 	counts := make([]nvlinkCounts, len(gpus))
 	for i, d := range gpus {
-		p.beginGPUCall(d.gpu, false)
+		p.beginGPUCall(d.gpu, false /* isWaking */)
 		counts[i] = s.nvlinksOf(d)
 	}
 	for i, a := range gpus {
-		p.beginGPUCall(a.gpu, false)
+		p.beginGPUCall(a.gpu, false /* isWaking */)
 		for j := i + 1; j < len(gpus); j++ {
 			b := gpus[j]
 			links = append(links, gpu.Link{

@@ -42,8 +42,8 @@ type migProfile struct {
 	id uint32
 }
 
-// makeSlice removes and makes GPU instances with their compute instance. An earlier call may have been
-// interrupted at any point.
+// makeSlice destroys the MIG devices in args.Remove, and creates a GPU instance with one compute instance. makeSlice
+// is idempotent, and also works if an earlier call was interrupted at any point.
 func (s *server) makeSlice(args makeSliceArgs, p *progress) error {
 	devices, err := s.listOnce(p)
 	if err != nil {
@@ -54,10 +54,10 @@ func (s *server) makeSlice(args makeSliceArgs, p *progress) error {
 		return errors.New("the GPU doesn't answer, or its MIG mode is off")
 	}
 	parent := devices[i]
-	p.beginGPUCall(parent.gpu, true)
+	p.beginGPUCall(parent.gpu, true /* isWaking */)
 	makeErr := s.makeSliceOn(parent, devices, args, p)
 	p.endGPUCalls()
-	_, err = s.list(p) // the handles of removed devices are invalid
+	_, err = s.list(p) // list again, because the handles of removed devices are invalid
 	return errors.Join(makeErr, err)
 }
 
@@ -79,15 +79,16 @@ func (s *server) makeSliceOn(parent *device, devices []*device, args makeSliceAr
 		isRemoved := slices.ContainsFunc(devices, func(d *device) bool {
 			return d.info.Parent == args.GPU && d.mig.GPUInstance == int(g.info.Id) && slices.Contains(args.Remove, d.info.UUID)
 		})
+		// A GPU instance without compute instances is left over from an interrupted call, and is destroyed too.
 		if !isRemoved && len(g.compute) > 0 {
-			continue // an instance without compute instances is what an interrupted call has left
+			continue
 		}
-		p.beginGPUCall(parent.gpu, true) // the time limit is for one instance
+		p.beginGPUCall(parent.gpu, true /* isWaking */) // restarts the time limit for each instance
 		if err := g.destroy(); err != nil {
 			return fmt.Errorf("remove the slice at %d: %w", g.info.Placement.Start, err)
 		}
 	}
-	p.beginGPUCall(parent.gpu, true)
+	p.beginGPUCall(parent.gpu, true /* isWaking */)
 	return s.createInstance(parent, wanted, args.Start)
 }
 

@@ -10,10 +10,11 @@ import (
 // MaxBackoff, to about an hour.
 const maxProbeDoublings = 6
 
-// errProbed is the failure of a child that was started for a probe, after the probe.
+// errProbed is the reason with which probe kills its child process at the end.
 var errProbed = errors.New("the probe has ended")
 
-// startProbes starts the probe of each failed GPU that is due. The caller holds mu.
+// startProbes starts a probe for each failed GPU whose back-off has passed. A probe tests in a separate process whether
+// the GPU answers again. The caller holds mu.
 func (d *Driver) startProbes() {
 	if d.isClosed() {
 		return
@@ -82,14 +83,15 @@ func failureIn(result json.RawMessage, index int) error {
 	var reply struct {
 		Failed map[int]failure `json:"failed"`
 	}
-	_ = json.Unmarshal(result, &reply) // the other results are lists
+	_ = json.Unmarshal(result, &reply) // error ignored: some results are JSON arrays, which report no failures
 	if f, ok := reply.Failed[index]; ok {
 		return errors.New(f.Error)
 	}
 	return nil
 }
 
-// isProbing reports whether a GPU is being probed.
+// isProbing reports whether a probe may be running, that is, whether more than one child process exists. A killed
+// child that hasn't exited counts too.
 func (d *Driver) isProbing() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"berth/gpu"
 )
 
-// Methods of the child, with the types of arguments and result.
+// Methods of the child (the process that calls NVML), with the types of arguments and result.
 const (
 	methodHello     = "hello"     // settings → nothing; loads NVML
 	methodInventory = "inventory" // nothing → inventoryReply
@@ -39,7 +39,7 @@ type response struct {
 type step struct {
 	GPU       int  `json:"gpu"`               // index; noGPU: the step calls no GPU
 	IsWaking  bool `json:"waking,omitempty"`  // the driver may have to initialise the GPU first
-	IsWaiting bool `json:"waiting,omitempty"` // the step lasts until another request calls no more GPUs
+	IsWaiting bool `json:"waiting,omitempty"` // the request waits until another request has ended its GPU calls
 }
 
 const noGPU = -1

@@ -18,8 +18,8 @@ import (
 const childGCPercent = 50
 
 // ChildMain is the main function of Driver's child process. ChildMain answers the
-// requests on stdin until that is closed. Only this process loads NVML, which may
-// hang or crash it at any time.
+// requests on stdin until stdin is closed. Only this process loads NVML, which may
+// hang or crash the process at any time.
 func ChildMain(stdin, stdout *os.File) error {
 	debug.SetGCPercent(childGCPercent)
 	// NVML may print to stdout, so the answers use another file descriptor.
@@ -59,6 +59,7 @@ type progress struct {
 }
 
 // beginGPUCall waits until no other request calls GPUs, and tells the parent which GPU this request calls next.
+// isWaking says that the driver may have to initialise the GPU, so that the parent allows more time.
 func (p *progress) beginGPUCall(gpu int, isWaking bool) {
 	if !p.isCalling && !p.server.gpuMu.TryLock() {
 		p.send(step{GPU: noGPU, IsWaiting: true})

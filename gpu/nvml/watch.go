@@ -29,7 +29,7 @@ func (s *server) watch(args watchArgs, p *progress) watchReply {
 		if d.info.Parent != "" {
 			continue
 		}
-		p.beginGPUCall(d.gpu, false)
+		p.beginGPUCall(d.gpu, false /* isWaking */)
 		if _, ret := d.GetMemoryInfo(); isLost(ret) {
 			reply.Failed[d.gpu] = failure{IsLost: true, Error: ret.Error()}
 		}
@@ -37,8 +37,8 @@ func (s *server) watch(args watchArgs, p *progress) watchReply {
 	return reply
 }
 
-// collectEvents returns the first event within wait, and all others that are ready
-// then.
+// collectEvents waits at most for the duration wait until an event arrives. The result has that event, and all further
+// events that are queued already.
 func (s *server) collectEvents(devices []*device, wait time.Duration, p *progress) (events []gpu.Event) {
 	set := s.eventSet(devices, p)
 	if set == nil {
@@ -78,7 +78,7 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 		if d.info.Parent != "" || w.registered[d.info.UUID] {
 			continue
 		}
-		p.beginGPUCall(d.gpu, false)
+		p.beginGPUCall(d.gpu, false /* isWaking */)
 		supported, ret := d.GetSupportedEventTypes()
 		if ret != nvml.SUCCESS || supported&watchedEvents == 0 || d.RegisterEvents(supported&watchedEvents, w.events) == nvml.SUCCESS {
 			w.registered[d.info.UUID] = true

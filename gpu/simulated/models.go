@@ -21,13 +21,13 @@ type Simulation struct {
 // Model has the properties of a simulated device.
 type Model struct {
 	Name           string // name from the driver, such as "NVIDIA A100-SXM4-80GB"
-	MemoryMiB      int64  // as the driver reports it, sometimes less than sold
+	MemoryMiB      int64  // as the driver reports it, sometimes less than advertised
 	NVLinkTopology NVLinkTopology
 	NVLinks        int          // between any two devices on an NVSwitch board
 	ClosestPCIe    gpu.PCIeLink // between the two closest devices
 	// Capability is the CUDA compute capability (developer.nvidia.com/cuda-gpus).
 	Capability string
-	PowerLimit float64 // W, as sold
+	PowerLimit float64 // W, the default limit
 	SMClock    float64 // MHz, maximum
 	MemClock   float64 // MHz
 }
@@ -70,8 +70,8 @@ func Types() []string {
 	return types
 }
 
-// Parse parses MODEL:COUNT, such as "A100-SXM4-80GB:8". The first model that
-// matches MODEL counts.
+// Parse parses MODEL:COUNT, such as "A100-SXM4-80GB:8". If several models
+// match MODEL, Parse takes the first.
 func Parse(s string) (Simulation, error) {
 	name, number, ok := strings.Cut(strings.TrimSpace(s), ":")
 	if !ok || name == "" {

@@ -10,8 +10,8 @@ import (
 	"berth/gpu"
 )
 
-// Readings returns simulated readings: high load for held devices, none for others.
-// They depend only on UUID, time and IsHeld.
+// Readings returns simulated readings: high load for devices that a run holds, no load for other devices.
+// The values depend only on UUID, time and IsHeld.
 func (s *Driver) Readings(ctx context.Context) ([]gpu.Reading, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -40,18 +40,18 @@ const (
 	workMemory    = 0.7  // of the memory, on average
 	waveHeight    = 0.1  // amplitude of the utilization
 	wavePeriod    = 97 * time.Second
-	waveMemory    = 0.05
+	waveMemory    = 0.05 // amplitude of the used memory
 	memoryPerWork = 0.45 // memory utilization relative to the utilization of the compute units
 )
 
 func simulatedValues(model Model, uuid string, at time.Time, held bool) map[gpu.Quantity]float64 {
 	phase := phaseOf(uuid)
-	turn := 2 * math.Pi * math.Mod(float64(at.UnixMilli())/float64(wavePeriod.Milliseconds()), 1)
-	wave := math.Sin(turn + 2*math.Pi*phase)
+	angle := 2 * math.Pi * math.Mod(float64(at.UnixMilli())/float64(wavePeriod.Milliseconds()), 1)
+	wave := math.Sin(angle + 2*math.Pi*phase)
 	work, memory := 0.0, 0.0
 	if held {
 		work = workUsage + waveHeight*wave
-		memory = workMemory + waveMemory*math.Sin(3*turn+2*math.Pi*phase)
+		memory = workMemory + waveMemory*math.Sin(3*angle+2*math.Pi*phase)
 	}
 	total := float64(model.MemoryMiB) * mib
 	used := math.Round(memory * (total - reservedMiB*mib))

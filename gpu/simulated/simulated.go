@@ -154,7 +154,8 @@ func (s *Driver) Events(ctx context.Context, _ func(gpu.Event)) error {
 	return ctx.Err()
 }
 
-// ContainerDevice returns the device node of a single GPU. Programs look for the nodes of NVIDIA.
+// ContainerDevice returns the device node of a single GPU. The node has NVIDIA's name and numbers,
+// because programs look for /dev/nvidia*.
 func (s *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	return gpu.ContainerDevice{Name: info.UUID, Nodes: []gpu.DeviceNode{{Path: fmt.Sprintf("/dev/nvidia%d", info.Minor), Major: nvidiaMajor, Minor: info.Minor}}}
 }
@@ -167,7 +168,7 @@ func (s *Driver) MakeSlice(context.Context, string, gpu.SliceOrder) error {
 	return errors.ErrUnsupported
 }
 
-// ResetAdvice returns what restores all simulated GPUs.
+// ResetAdvice advises a restart of berthd, which resets all simulated GPUs.
 func (s *Driver) ResetAdvice(int) string { return "restart berthd" }
 
 // RetryFailed does nothing, because simulated devices don't fail.

@@ -40,8 +40,8 @@ type Advisory struct {
 	fixed      []string // the first fixed version of each branch, ascending
 }
 
-// affects reports whether a version is known to be affected. A branch without a fix between
-// branches with fixes may have its own fix, so affects returns false.
+// affects reports whether a version is known to be affected. If a.fixed has no entry for the version's release branch,
+// only versions before the oldest fix count as affected: a newer branch may have a fix that isn't listed.
 func (a Advisory) affects(version string) bool {
 	if a.introduced != "" && semver.Compare(version, a.introduced) < 0 {
 		return false

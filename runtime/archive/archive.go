@@ -35,15 +35,15 @@ type Source struct {
 	Name string // in the archive
 	// Root is the directory at Path, if the caller has opened the directory. nil: Pack opens Path.
 	Root *os.Root
-	// IsIgnored reports whether a file or directory is left out, by its path below Path. nil: nothing
-	// is left out.
+	// IsIgnored reports whether a file or directory is left out, given its path relative to Path. nil: nothing is left
+	// out.
 	IsIgnored func(below string, isDir bool) bool
 }
 
-// Pack writes files and directories as a tar archive. If the path of a source is a link, Pack copies
-// the link's target. Links below a source stay links, and Pack reads no file outside of the source, also if
-// other programs replace a directory by a link during the call. The archive has no devices, pipes and
-// sockets, and no owners and setuid, setgid and sticky bits, because these would give rights on another host.
+// Pack writes files and directories as a tar archive. If the path of a source is a link, Pack copies the link's target.
+// Links below a source stay links, and Pack reads no file outside of the source, also if other programs replace a
+// directory by a link during the call. The archive has no devices, pipes and sockets, and no owners and setuid, setgid
+// and sticky bits, because owners and these bits would give rights on another host.
 //
 // Pack calls report for each file that can't be read, and continues. Other programs may write to the files
 // during the call: if a file grows, Pack copies as many bytes as the file had at first; if a file becomes
@@ -96,8 +96,8 @@ func (p *packer) addSource(source Source) error {
 	})
 }
 
-// openDir is the directory of the present entry. Each directory is opened once for all its files, because os.Root
-// opens all directories of a path each time.
+// openDir is the open directory of the file that is being packed. Each directory is opened once for all its files,
+// because os.Root opens all directories of a path each time.
 type openDir struct {
 	*os.Root
 	top  *os.Root
@@ -153,8 +153,9 @@ func (p *packer) leaveOut(why error) error {
 	return nil
 }
 
-// add adds an entry of a directory. Another program may replace a directory of the path by a link at any time, so
-// add uses only the open directory. file is the path for messages. The returned error is that of the archive.
+// add adds an entry of a directory. Another program may replace a directory of the path by a link at any time, so add
+// uses only the open directory. base is the name in dir, file is the path for messages, and name is the path in the
+// archive. add returns only errors of writing the archive.
 func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) error {
 	if !entry.Type().IsRegular() {
 		info, err := dir.Lstat(base)
@@ -162,7 +163,7 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 			return p.leaveOut(withPath(err, file))
 		}
 		switch info.Mode().Type() {
-		case 0: // a file by now
+		case 0: // another program has replaced the entry by a regular file
 		case fs.ModeDir:
 			return p.writeHeader(tar.TypeDir, info, name+"/", "")
 		case fs.ModeSymlink:
@@ -179,7 +180,7 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 	return p.addFile(f, err, file, name)
 }
 
-// openFlags don't wait for the other end of a pipe that has replaced a file.
+// openFlags open a file that another program may have replaced: they follow no link and don't block on a pipe.
 const openFlags = os.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK
 
 // withPath gives an error of os.Root the complete path.
@@ -190,7 +191,7 @@ func withPath(err error, file string) error {
 	return err
 }
 
-// addFile adds a regular file that was opened with the given result, and closes the file. Another program may replace
+// addFile adds a regular file and closes it. f and err are the results of the open call. Another program may replace
 // the file at any time, so addFile checks the type of the open file.
 func (p *packer) addFile(f *os.File, err error, file, name string) error {
 	if err != nil {

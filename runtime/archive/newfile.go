@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// addFile adds a regular file with the content and the time of an entry. The file gets its name when the file is
-// complete, so that a killed program leaves no incomplete file.
+// addFile adds a regular file with the content and the modification time of an entry. The file gets its name when the
+// file is complete, so that a killed program leaves no incomplete file.
 func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 	dir, err := u.openDir(path.Dir(name))
 	if err != nil {
@@ -48,7 +48,7 @@ func (u *unpacker) addNamedFile(name string, entry *tar.Header) error {
 	return errors.Join(u.fill(f, entry), f.Close())
 }
 
-// fill writes the content of an entry to an empty file, and sets the time of the file.
+// fill writes the content of an entry to an empty file, and sets the modification time.
 func (u *unpacker) fill(f *os.File, entry *tar.Header) error {
 	w := &sparseWriter{file: f}
 	if _, err := io.CopyBuffer(w, u.entries, u.buffer); err != nil {
@@ -65,7 +65,7 @@ func (u *unpacker) fill(f *os.File, entry *tar.Header) error {
 	return setTime(f, entry.ModTime)
 }
 
-// setTime sets the time of an open file.
+// setTime sets the access and modification times of an open file.
 func setTime(f *os.File, t time.Time) error {
 	times := []unix.Timespec{unix.NsecToTimespec(t.UnixNano()), unix.NsecToTimespec(t.UnixNano())}
 	if unix.UtimesNanoAt(int(f.Fd()), "", times, unix.AT_EMPTY_PATH) == nil {
@@ -92,7 +92,7 @@ func (u *unpacker) openDir(name string) (*os.File, error) {
 
 func (u *unpacker) closeDir() {
 	if u.dir != nil {
-		_ = u.dir.Close() // no data is lost
+		_ = u.dir.Close() // error ignored: closing a directory loses no data
 		u.dir = nil
 	}
 }

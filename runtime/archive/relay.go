@@ -23,7 +23,7 @@ func Relay(r io.Reader, w io.Writer, o Options) (Stats, error) {
 	return u.stats, cmp.Or(err, buffered.Flush())
 }
 
-// relayCopy writes the entries to out that skipReason allows.
+// relayCopy writes all entries to out, except the entries that skipReason rejects.
 func (u *unpacker) relayCopy(out *tar.Writer) error {
 	relay := func(below string, entry *tar.Header) error {
 		if reason := u.skipReason(below, entry); reason != "" {

@@ -45,9 +45,9 @@ func isSparse(entry *tar.Header) bool {
 	return false
 }
 
-// isInside reports whether a link leads to a place below root. The directories on the way to the
-// link aren't links, so each ".." at the beginning of the target goes up one of them. A ".." after
-// another name is refused, because that name may be a link to anywhere below root.
+// isInside reports whether the target of a symbolic link is below the destination directory. The parent directories of
+// the link aren't links, so each ".." at the beginning of the target goes up exactly one level. A ".." after another
+// name is refused, because that name may be a link to any path in the destination.
 func isInside(link, target string) bool {
 	rest := target + "/"
 	for strings.HasPrefix(rest, "../") {

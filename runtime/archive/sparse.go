@@ -15,7 +15,7 @@ var zeroBlock = make([]byte, blockSize)
 type sparseWriter struct {
 	file   *os.File
 	offset int64
-	end    int64 // of the last block that isn't a hole
+	end    int64 // offset at which the written data ends; only holes follow
 }
 
 func (w *sparseWriter) Write(p []byte) (written int, err error) {
@@ -34,8 +34,8 @@ func (w *sparseWriter) Write(p []byte) (written int, err error) {
 	return written, nil
 }
 
-// countBlockBytes returns how many bytes at the beginning of p are in blocks of zeros, or, without areZeros, in
-// blocks with data. The place of p in the file is w.offset.
+// countBlockBytes returns how many bytes at the beginning of p are in blocks of zeros, or, if areZeros is false, in
+// blocks with data. p begins at w.offset in the file.
 func (w *sparseWriter) countBlockBytes(p []byte, areZeros bool) (n int) {
 	for n < len(p) {
 		end := min(len(p), n+blockSize-int((w.offset+int64(n))%blockSize))

@@ -17,8 +17,8 @@ import (
 
 // Options are the options of Unpack.
 type Options struct {
-	// Name renames the copy. The archive must then contain a single file, or a single directory
-	// with everything else below it. If Name is empty, all entries keep their names.
+	// Name is a new name for the unpacked file or directory ("the copy"). The archive must then contain a single file,
+	// or a single directory with everything else below it. If Name is empty, all entries keep their names.
 	Name string
 	// Trusted means that the archive comes from the owner of the directory. All names and links
 	// are then unpacked as they are.
@@ -64,8 +64,8 @@ type unpacker struct {
 	stats   Stats
 	dir     *os.File // see openDir
 	dirName string
-	// checked is a directory that exists and whose path has no link. It stays so, because no
-	// directory is ever removed.
+	// checked is a directory that exists and whose path has no link. The check stays valid, because the unpacker never
+	// removes or replaces a directory.
 	checked string
 }
 
@@ -204,7 +204,7 @@ func (u *unpacker) rename(from, to string) error {
 	return u.root.Rename(from, to)
 }
 
-// makeDir makes a directory and its parents, in which the caller may write.
+// makeDir creates a directory and its missing parents. The owner may write to each new directory, whatever mode says.
 func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 	if dir == "." || dir == u.checked || strings.HasPrefix(u.checked, dir+"/") {
 		return nil

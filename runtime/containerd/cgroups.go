@@ -23,8 +23,9 @@ const answerTimeout = 2 * time.Second
 // have another parent cgroup: see recordedCgroupPath.
 func (r *Runtime) newCgroupPath(id string) string { return path.Join(r.cfg.CgroupParent, id) }
 
-// specCgroupPath returns the cgroup in the OCI spec of a container. All processes in this cgroup
-// may be killed. Therefore the result is empty if the cgroup may have other processes.
+// specCgroupPath returns the cgroup in the OCI spec of a container. All processes in this cgroup may be killed.
+// Therefore the result is empty unless the path is clean, absolute and ends with the container's id: another cgroup may
+// have other processes.
 func specCgroupPath(spec []byte, id string) string {
 	var s struct {
 		Linux struct {
@@ -81,8 +82,8 @@ func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error)
 // use a hundredth of a core. Start sets the limit before the first process of the container runs.
 const cpuLabel = "berth.dev/cpu-milli"
 
-// limitCPU sets the limit of cpuLabel. The error is runtime.ErrNotFound if the container has no cgroup and
-// therefore no process.
+// limitCPU applies the CPU limit from the container's cpuLabel to its cgroup. The error is runtime.ErrNotFound if the
+// container has no cgroup and therefore no process.
 func (r *Runtime) limitCPU(record containers.Container) error {
 	label := record.Labels[cpuLabel]
 	if label == "" {
@@ -112,8 +113,7 @@ func (r *Runtime) Freeze(ctx context.Context, id string, frozen bool) error {
 	return nil
 }
 
-// UnwrittenBytes returns how much data the containers have written to files that the kernel hasn't
-// written to the disk yet.
+// UnwrittenBytes returns the size of the page cache of all containers that is dirty or under writeback.
 func (r *Runtime) UnwrittenBytes() (int64, error) {
 	return r.cgroups.UnwrittenBytes(r.cfg.CgroupParent)
 }

@@ -93,7 +93,8 @@ func withoutSimpleInit(command []string) []string {
 }
 
 // allowInit lets berth-helper signal the processes of all users in the container, such as processes that sudo has
-// started, and link the libraries of the GPU driver into a directory of root. The command doesn't get the capabilities.
+// started, and link the libraries of the GPU driver into a directory of root. For that, allowInit adds ambient
+// capabilities if the container's user isn't root. berth-helper doesn't pass them on to the container's command.
 func allowInit(p *specs.Process) {
 	isInit := len(p.Args) > 1 && p.Args[0] == runtime.HelperPath && p.Args[1] == "init"
 	if p.User.UID != 0 && isInit {

@@ -1,6 +1,5 @@
-// Package containerd implements runtime.Runtime with containerd and runc. If the host has no
-// containerd, this package can start a containerd of berth's own. berthd uses containerd only
-// through this package.
+// Package containerd implements runtime.Runtime with containerd and runc. If the host has no containerd, this package
+// can start a private containerd, called "berth's own containerd". berthd uses containerd only through this package.
 package containerd
 
 import (
@@ -34,7 +33,7 @@ type Config struct {
 	ExecDir      string   // private directory for the pipes of Exec; empty: /run/berth/exec
 	MountDir     string   // private directory for mounts of disks; images are mounted in the directory images next to it; empty: /run/berth/disks
 	CgroupParent string   // parent cgroup of new containers; empty: /berth
-	HostDirs     []string // directories of the host; like /, their file systems can't have writable shares
+	HostDirs     []string // a writable shared directory must not be on the file system of / or of these directories
 
 	MaxImport, MaxWorkspaceBytes int64 // as in imagestore.Config
 	Registries                   []registry.Config
@@ -78,8 +77,8 @@ type Runtime struct {
 	mu      sync.Mutex
 	details map[digest.Digest]*imageDetails
 
-	// closing ends when Close is called. Close waits for the goroutines of background, which may
-	// continue after the call that has started them.
+	// Close cancels closing by calling stop, and waits for background. background counts the goroutines that may
+	// outlive the call that has started them.
 	closing    context.Context
 	stop       context.CancelFunc
 	background sync.WaitGroup

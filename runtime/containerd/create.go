@@ -78,8 +78,8 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 	}, nil
 }
 
-// createRecord finds the image and the ids of a container and creates the container's record. From
-// then on, RemoveImage refuses the image.
+// createRecord finds the image, reserves host user ids for the container's user namespace, and creates the container's
+// record. From then on, RemoveImage refuses to remove the image.
 func (r *Runtime) createRecord(ctx context.Context, c *creation) (err error) {
 	defer r.KeepImages()()
 	if c.image, c.details, err = r.findImage(ctx, c.spec.Image, c.spec.Digest); err != nil {
@@ -132,8 +132,8 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	return err
 }
 
-// createTask mounts the files of a container and lets runc create the process, which waits for Start. setAside
-// reports whether changes of an earlier container were set aside.
+// createTask mounts the files of a container and lets runc create the process, which waits for Start. setAside reports
+// whether the changes of an earlier container to the root file system were moved to runtime.DiskPreviousRoot.
 func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, setAside bool, err error) {
 	output, err := r.logAddress(c.spec)
 	if err != nil {
@@ -177,9 +177,8 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, setA
 	return response.Pid, setAside, ctx.Err()
 }
 
-// logAddress returns the address of the container's logger for the shim. The logger is
-// berth-helper. The shim passes the parameters of the address to the logger in random order;
-// therefore there is only one parameter.
+// logAddress returns the binary:// URI with which the shim starts berth-helper as the container's logger. The shim
+// passes query parameters to the logger in random order; therefore one parameter has both the size limit and the path.
 func (r *Runtime) logAddress(spec runtime.Spec) (string, error) {
 	if spec.LogPath == "" {
 		return "", nil

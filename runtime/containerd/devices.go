@@ -83,8 +83,8 @@ func (r *Runtime) writeDevices(devices []gpu.ContainerDevice) error {
 	return r.devices.WriteSpec(spec, deviceFile)
 }
 
-// containerEdits returns the changes that a device makes to a container. All fields of the device
-// nodes are set, so that CDI doesn't complete them from the nodes on the host.
+// containerEdits returns the changes that a device makes to a container. All fields of the device nodes are set, so
+// that CDI doesn't read missing values from the device nodes on the host.
 func containerEdits(device gpu.ContainerDevice) cdispecs.ContainerEdits {
 	var e cdispecs.ContainerEdits
 	for _, node := range device.Nodes {

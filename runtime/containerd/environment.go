@@ -18,9 +18,9 @@ const (
 	loaderVariable = "LD_LIBRARY_PATH"
 )
 
-// environment returns the environment of a container: the variables of the image, overridden by the
-// variables of the spec, without the variables for the container toolkits of GPU vendors. If neither the image nor its
-// user has a home directory, HOME is spec.HomeDir.
+// environment returns the environment of a container: the variables of the image, overridden by the variables of the
+// spec, without the variables for the container toolkits of GPU vendors. If no variable sets HOME and the image's user
+// has no home directory, HOME is spec.HomeDir.
 func environment(image *imageDetails, spec runtime.Spec) []string {
 	home := cmp.Or(image.home, "/")
 	if home == "/" {
@@ -49,7 +49,7 @@ func mergeEnv(lists ...[]string) []string {
 	return env
 }
 
-// hasDriver reports whether a device has mounted libraries of the GPU driver.
+// hasDriver reports whether the mounts include libraries of the GPU driver.
 func hasDriver(mounts []specs.Mount) bool {
 	return slices.ContainsFunc(mounts, func(m specs.Mount) bool { return isWithin(path.Clean(m.Destination), gpu.DriverLibDir) })
 }

@@ -27,9 +27,9 @@ const (
 	hangUpTimeout = 2 * time.Second
 )
 
-// Exec implements runtime.Executor. If a background process still holds the output open when the
-// process has ended, Exec returns after quietTime without output. Some seconds later, the shim
-// closes the output, and further writes of the background process fail.
+// Exec implements runtime.Executor. If a background process still holds the output open when the process has ended,
+// Exec returns when no output has come for quietTime. Some seconds later, the shim closes the output, and further
+// writes of the background process fail.
 func (r *Runtime) Exec(ctx context.Context, id string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	if err := validateExec(spec); err != nil {
 		return 0, err
@@ -191,8 +191,9 @@ func (e *execution) wait(ctx context.Context) (int, error) {
 	return 0, fmt.Errorf("exec in container %s: %w", e.dir.container, context.Cause(ctx))
 }
 
-// kill ends the process and its children as a terminal does that closes: its process group gets SIGHUP, so programs under
-// nohup, setsid or tmux continue. A shell on a terminal passes the signal on to its jobs. kill doesn't need containerd.
+// kill ends the process and its children like a terminal hangup: the process group gets SIGHUP, so programs under
+// nohup, setsid or tmux continue. If the process survives hangUpTimeout, it gets SIGKILL. A shell on a terminal passes
+// the signal on to its jobs. kill doesn't need containerd.
 func (e *execution) kill(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
@@ -209,7 +210,8 @@ func (e *execution) kill(ctx context.Context) {
 	}
 }
 
-// isAlive reports whether the process exists. The PID may belong to a process of another container by now.
+// isAlive reports whether the process exists. isAlive searches the container's cgroup, because the kernel may have
+// reused the PID for a process outside of the container.
 func (e *execution) isAlive() bool { return slices.Contains(e.r.cgroups.Processes(e.cgroup), e.pid) }
 
 func (e *execution) waitForEnd(ctx context.Context) {

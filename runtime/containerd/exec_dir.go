@@ -60,7 +60,7 @@ func lockDir(path string, flags int) (*os.File, error) {
 	return file, nil
 }
 
-// unlock leaves the directory to the next start of berthd.
+// unlock releases the lock and keeps the directory, so that the next start of berthd cleans it up.
 func (d *execDir) unlock() { d.lock.Close() }
 
 func (d *execDir) remove() error {
@@ -68,8 +68,8 @@ func (d *execDir) remove() error {
 	return os.RemoveAll(d.path)
 }
 
-// lockAbandonedExecs creates the parent directory if necessary. The result is the locked
-// directories of the processes that no berthd serves.
+// lockAbandonedExecs creates the parent directory if necessary. It locks and returns the directories whose lock no
+// berthd holds.
 func lockAbandonedExecs(parent string) ([]*execDir, error) {
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return nil, err

@@ -53,9 +53,9 @@ func (e *execution) endTerminalInput(newline bool) {
 	_, _ = e.pipes.stdin.WriteString(end)
 }
 
-// closeStdin closes the two writing ends of the input, in the shim and in this process. The shim
-// may open its reading end later than this. Then the shim blocks until a writer opens the pipe.
-// Therefore closeStdin opens the pipe for writing and closes it again, several times.
+// closeStdin closes the two writing ends of the input, in the shim and in this process. The shim may open its reading
+// end only after both are closed. Then the shim blocks until a writer opens the pipe. Therefore closeStdin opens the
+// pipe for writing and closes it again, several times.
 func (e *execution) closeStdin(ctx context.Context) {
 	_, _ = e.r.client.TaskService().CloseIO(ctx, &tasks.CloseIORequest{ContainerID: e.dir.container, ExecID: e.dir.exec, Stdin: true})
 	e.pipes.stdin.Close()

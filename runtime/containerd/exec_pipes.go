@@ -156,8 +156,8 @@ func (p *pipes) copyOutput(streams process.ExecStreams, fail func(error)) (drain
 	return done
 }
 
-// waitForShim waits until the shim has closed its ends of the outputs. If nobody read what the shim is
-// writing, the shim would never close the pipes.
+// waitForShim waits until the shim has closed its ends of the outputs. The goroutines of copyOutput read until then,
+// because a shim that is blocked in a write never closes the pipes.
 func (p *pipes) waitForShim(ctx context.Context) {
 	defer context.AfterFunc(ctx, p.close)() // ends the reads
 	p.reading.Wait()
@@ -180,7 +180,7 @@ func discard(output *os.File) {
 // returned.
 func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 	buffer := make([]byte, pipeBuffer)
-	var latest time.Time // zero: the caller wants the output
+	var discardUntil time.Time // when to stop discarding; zero: the caller still wants the output
 	for {
 		ended, now := p.ended.Load(), time.Now()
 		if ended {
@@ -188,9 +188,9 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 		}
 		switch {
 		case !ended || !p.discards.Load():
-		case latest.IsZero():
-			latest = now.Add(quietTime)
-		case now.After(latest):
+		case discardUntil.IsZero():
+			discardUntil = now.Add(quietTime)
+		case now.After(discardUntil):
 			p.heldOpen.Store(true)
 			return nil
 		}

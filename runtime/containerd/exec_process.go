@@ -23,7 +23,8 @@ func validateExec(spec process.ExecSpec) error {
 	if len(spec.Command) == 0 || spec.Command[0] == "" {
 		return fmt.Errorf("%w: no command to run", runtime.ErrInvalid)
 	}
-	// The kernel refuses longer paths too. runc hangs when the message about such a path is very long.
+	// The kernel refuses longer paths too. The check is here because runc hangs if its error message, which quotes the
+	// path, is very long.
 	if len(spec.Command[0]) > maxPath || len(spec.Dir) > maxPath {
 		return fmt.Errorf("%w: the path of the command or of its directory has more than %d bytes", runtime.ErrInvalid, maxPath)
 	}

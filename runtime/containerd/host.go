@@ -22,8 +22,8 @@ const (
 	DefaultNamespace    = "berth"
 )
 
-// Choice describes the containerd of a data directory, and where its containers are. The choice
-// never changes, because containers can't move.
+// Choice records which containerd, namespace and parent cgroup the berthd of a data directory uses. The choice never
+// changes, because containers can't move.
 type Choice struct {
 	Address      string `json:"address"`
 	Own          bool   `json:"own"` // berthd starts this containerd; its files are in OwnDir
@@ -80,17 +80,16 @@ func (c *Choice) write(dataDir string) error {
 // OwnDir returns the directory of the containerd that berthd starts itself.
 func OwnDir(dataDir string) string { return filepath.Join(dataDir, "containerd") }
 
-// packageUnit is the systemd unit of berth's own containerd. The unit is only for the containerd in
-// packageUnitDir.
+// packageUnit is the systemd unit that berth's Linux package installs for berth's own containerd. The unit works only
+// for the containerd in packageUnitDir.
 const (
 	packageUnit    = "berth-containerd.service"
 	packageUnitDir = "/var/lib/berth/containerd"
 )
 
-// spawnConfig returns the configuration of berth's own containerd. If systemd has started this
-// berthd, systemd starts containerd too: as a child of berthd, containerd and all containers would
-// inherit the restrictions of berthd's unit. For the data directory of the package, containerd runs
-// in packageUnit.
+// spawnConfig returns the configuration of berth's own containerd. If systemd has started this berthd, systemd starts
+// containerd too: as a child of berthd, containerd and all containers would inherit the restrictions of berthd's unit.
+// If containerd's directory is packageUnitDir, containerd runs in packageUnit.
 func spawnConfig(dataDir string, log *slog.Logger) SpawnConfig {
 	s := SpawnConfig{Dir: OwnDir(dataDir), Programs: runtime.ProgramDir(), Log: log}
 	s.Service = os.Getenv("INVOCATION_ID") != "" && os.Getppid() == 1
@@ -139,8 +138,8 @@ func OpenHost(ctx context.Context, dataDir string, cfg Config) (*HostRuntime, er
 }
 
 // makeChoice chooses the containerd of a new data directory and stores the choice. If an operator has deleted the
-// content of the data directory while containers ran, no containerd knows these containers any more: makeChoice
-// ends them, because they would use GPUs that other runs get.
+// content of the data directory while containers ran, no containerd knows these containers any more: makeChoice ends
+// them, because they would keep using GPUs that berth assigns to new containers.
 func makeChoice(ctx context.Context, choice Choice, dataDir string, log *slog.Logger) (*Choice, error) {
 	if choice.Address != "" {
 		if err := checkSocket(choice.Address); err != nil {

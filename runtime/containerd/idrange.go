@@ -79,13 +79,14 @@ func (m idMapping) snapshotLabels() map[string]string {
 	return map[string]string{snapshots.LabelSnapshotUIDMapping: m.text(), snapshots.LabelSnapshotGIDMapping: m.text()}
 }
 
-// idClaimDir has a symbolic link for each block of ids that a container of this host uses. The name of
-// the link is the first id, and its target is the owner: the containerd that has the container. So two
-// berthd on one host never give the same ids to their containers. The directory is empty after a reboot,
-// when no container runs.
+// idClaimDir has a symbolic link for each block of ids that a container of this host uses. The name of the link is the
+// first id, and its target is the owner: the containerd that has the container. The link is called a claim. So two
+// berthd processes on one host never give the same ids to their containers. The directory is empty after a reboot, when
+// no container runs.
 const idClaimDir = "/run/berth-ids"
 
-// idTable gives each container its own ids. The ids are stored in the labels of the containers.
+// idTable gives each container its own block of user and group ids of the host. The ids are stored in the labels of the
+// containers.
 type idTable struct {
 	ids      IDRange
 	owner    string // target of the links in claimDir
@@ -134,7 +135,7 @@ func (t *idTable) claim(first int64) string {
 	return filepath.Join(t.claimDir, strconv.FormatInt(first, 10))
 }
 
-// load reads the ids of the existing containers, and corrects the claims of the owner.
+// load reads the ids of the existing containers, creates their missing claims, and removes all other claims of t.owner.
 func (t *idTable) load(ctx context.Context, list func(context.Context, ...string) ([]containers.Container, error)) error {
 	existing, err := list(ctx)
 	if err != nil {
@@ -178,5 +179,5 @@ func (t *idTable) release(id string) {
 		return
 	}
 	delete(t.used, id)
-	_ = os.Remove(t.claim(first)) // load removes a claim that stays
+	_ = os.Remove(t.claim(first)) // error ignored: after a restart, load removes the claim
 }

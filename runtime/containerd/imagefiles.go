@@ -29,9 +29,9 @@ func (c Config) imagesDir() string { return filepath.Join(filepath.Dir(c.MountDi
 // readFiles mounts the files of an image or of a container read-only, calls read with the path of the
 // mount, and unmounts the files.
 //
-// The files aren't trusted. Other users of the host can't reach the mount, because its parent directory
-// is private: the files may contain a program that runs as root for everyone. On the mount, devices
-// can't be opened. read must use the package tenantfiles.
+// The files aren't trusted. Other users of the host can't reach the mount, because its parent directory is private: the
+// files may contain a setuid-root program. On the mount, devices can't be opened. read must use the package
+// tenantfiles.
 func (r *Runtime) readFiles(layers []mount.Mount, read func(root string) error) (err error) {
 	parent := r.cfg.imagesDir()
 	if err := os.MkdirAll(parent, 0o700); err != nil {
@@ -67,7 +67,7 @@ func (c Config) removeStaleMounts() error {
 	return err
 }
 
-// createSources creates the missing sources of mounts with FromImage.
+// createSources creates the missing Source directory of each mount that has FromImage set.
 func (r *Runtime) createSources(ctx context.Context, mounts []runtime.Mount, layers []mount.Mount, details *imageDetails) error {
 	for _, m := range mounts {
 		if _, err := os.Lstat(m.Source); !m.FromImage || err == nil {
@@ -114,7 +114,7 @@ func copyFromImage(ctx context.Context, root string, m runtime.Mount, owner spec
 	return os.Rename(work, m.Source)
 }
 
-// makeOwned creates a directory of the owner that all users can read.
+// makeOwned creates a directory that belongs to owner. All users can read the directory.
 func makeOwned(dir string, owner specs.User) error {
 	if err := os.Mkdir(dir, 0o755); err != nil { // #nosec G301 -- a directory for all users of the container
 		return err

@@ -32,7 +32,7 @@ const (
 // isolation has the settings that separate all containers from the host.
 type isolation struct {
 	ids      *idTable // nil: containers have no user namespaces
-	weakness string   // why containers have no user namespaces; empty: they have
+	weakness string   // why containers have no user namespaces; empty if they have user namespaces
 	profile  string   // AppArmor profile of containers; empty: none
 }
 
@@ -54,11 +54,11 @@ func openIsolation(cfg Config) (i isolation, err error) {
 	return i, err
 }
 
-// kernelLimits are the least values of kernel settings that limit all programs of the host together. With
-// the usual values, one container could take everything from the others and from the host. The memory
-// limit of each container still limits its use, and maxTerminals limits its terminals.
+// kernelLimits are minimum values for sysctls that limit all programs of the host together. With the default values,
+// one container could use up such a resource for the other containers and the host. The memory limit of each container
+// still limits its use, and maxTerminals limits its terminals.
 var kernelLimits = map[string]int64{
-	"fs/inotify/max_user_instances": math.MaxInt32, // of all containers together: they count as root
+	"fs/inotify/max_user_instances": math.MaxInt32, // per user, but the kernel charges all containers to root
 	"fs/inotify/max_user_watches":   math.MaxInt32,
 	"fs/aio-max-nr":                 math.MaxInt32,
 	"kernel/pty/max":                1 << 20, // the maximum of the kernel
@@ -66,7 +66,7 @@ var kernelLimits = map[string]int64{
 	"kernel/threads-max":            cgroup.MaxPids,
 }
 
-// raiseKernelLimits sets the settings below dir that are lower than kernelLimits.
+// raiseKernelLimits raises each sysctl below dir (/proc/sys) to at least its value in kernelLimits.
 func raiseKernelLimits(dir string) error {
 	var errs []error
 	for name, least := range kernelLimits {

@@ -46,9 +46,9 @@ func (r *Runtime) Start(ctx context.Context, id string) (runtime.Process, error)
 	return process, nil
 }
 
-// recordStart stores startedLabel, and a sandbox record with the id of the container. When
-// containerd starts, it deletes the tasks that ended while containerd was down, with their exit
-// codes. Only the tasks of a sandbox are kept.
+// recordStart stores startedLabel, and a sandbox record with the id of the container. When containerd starts, it
+// deletes the tasks that ended while containerd was down, with their exit codes. containerd keeps only the tasks of
+// sandboxes, so the sandbox record preserves the exit code.
 func (r *Runtime) recordStart(ctx context.Context, id string, at time.Time) error {
 	var group errgroup.Group
 	group.Go(func() error {

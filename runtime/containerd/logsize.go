@@ -18,13 +18,13 @@ const (
 	maxRuncLog   = 64 << 10 // runc's log of one container, which is in the host's memory
 )
 
-// rotateLog keeps the log of berth's own containerd below maxDaemonLog. containerd doesn't open its log
-// again, so the content is copied.
+// rotateLog keeps the log of berth's own containerd below maxDaemonLog. containerd never reopens its log, so rotateLog
+// copies the file and truncates it.
 func rotateLog(dir string) error {
 	path := filepath.Join(dir, logName)
 	info, err := os.Stat(path)
 	if err != nil || info.Size() < maxDaemonLog {
-		return ignoreNotExist(err) // systemd stores the log of berth-containerd.service
+		return ignoreNotExist(err) // berth-containerd.service logs to the journal and has no such file
 	}
 	log, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {

@@ -17,17 +17,17 @@ import (
 // other mounts, and uses files in them as root of the host.
 var kernelDirs = []string{"/proc", "/sys", "/dev"}
 
-// checkMountPoints returns an error if a mount of a container would end in a place that another mount
-// needs. The image, or an earlier container with the same disk, may have replaced any part of a mount
-// point by a symbolic link, and runc follows the links. Earlier mounts hide files of root, so a mount point
-// must not lead through them either. root is the directory at which the root file system of the container
-// is mounted.
+// checkMountPoints returns an error if a mount point of a container, after resolving links, overlaps with an earlier
+// mount or with kernelDirs. The image, or an earlier container with the same disk, may have replaced any part of a
+// mount point by a symbolic link, and runc follows the links. root is the directory at which the root file system of
+// the container is mounted. An earlier mount hides files below root, so the path of a mount point must not lead through
+// an earlier mount either.
 func checkMountPoints(root string, spec *specs.Spec) error {
 	used := slices.Clone(kernelDirs)
 	for _, mount := range spec.Mounts {
 		target := path.Clean(mount.Destination)
 		if slices.ContainsFunc(kernelDirs, func(dir string) bool { return isBelow(target, dir) }) {
-			continue // a file system of the kernel, in another one
+			continue // a nested file system of the kernel, such as /dev/pts
 		}
 		if slices.Contains(kernelDirs, target) {
 			if place, err := tenantfiles.Resolve(root, target); err != nil || place != target {
@@ -56,8 +56,8 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 	return nil
 }
 
-// newMountPointError returns the error for a mount on target that would end in place, where the mount on
-// other is in the way.
+// newMountPointError returns the error for the mount point target. place is the path to which target resolves, and
+// other is the conflicting mount point.
 func newMountPointError(target, place, other string) error {
 	if !isWithin(target, place) {
 		target = fmt.Sprintf("%s, which leads to %s in the files of the container", target, place)

@@ -20,15 +20,16 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// Files of a container's root layer, below runtime.DiskRoot.
+// Files of a container's root layer, below runtime.DiskRoot. The root layer is the writable overlayfs layer above the
+// image. It is stored on the container's disk, a mounted volume (runtime.Spec.Disk).
 const (
 	upperDir  = "upper" // everything that differs from the image
 	workDir   = "work"  // used by overlayfs
 	imageFile = "image" // chain id of the image's layers
 )
 
-// rootFS prepares the root file system of a container and returns its mount for mountRoot.
-// setAside reports whether changes of an earlier container were set aside.
+// rootFS prepares the root file system of a container and returns its mount for mountRoot. setAside reports whether the
+// root layer of an earlier container was moved to runtime.DiskPreviousRoot.
 func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, setAside bool, err error) {
 	spec, parent, snapshotter := c.spec, c.details.parent, r.client.SnapshotService(imagestore.Snapshotter)
 	layers, err := r.CreateSnapshot(ctx, c.image, parent, func() ([]mount.Mount, error) {
@@ -59,8 +60,8 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, s
 	return overlay(layers, filepath.Join(disk, runtime.DiskRoot), c.ids), setAside, err
 }
 
-// diskPath returns the path at which the mounts of a container find the disk. With a user
-// namespace, this is the directory of mapDisk.
+// diskPath returns the path at which the mounts of a container find the disk. With a user namespace, this is the
+// idmapped mount that mapDisk creates.
 func (r *Runtime) diskPath(spec runtime.Spec, ids idMapping) string {
 	if !ids.isUsed() {
 		return spec.Disk
@@ -102,8 +103,9 @@ func removeMount(path string) error {
 	return nil
 }
 
-// unmapUnused removes the mounts of containers that another program has deleted. mapped has the entries of
-// MountDir, and must be read before records, because a new container has a record before its disk is mounted.
+// unmapUnused removes the mounts of containers that another program has deleted. mapped has the entries of MountDir.
+// The caller must read mapped before records: in the opposite order, a container that is created in between would look
+// deleted.
 func (r *Runtime) unmapUnused(mapped []os.DirEntry, records []containers.Container) {
 	for _, entry := range mapped {
 		id := entry.Name()
@@ -188,8 +190,8 @@ func makeRootLayer(dir, chain string) error {
 	return os.WriteFile(filepath.Join(dir, imageFile), []byte(chain), 0o600)
 }
 
-// sourceOf returns the source of a mount as the container must mount it. Sources on the disk are
-// below diskPath.
+// sourceOf returns the source path of a mount for the OCI spec. A source below spec.Disk becomes the same path below
+// diskPath.
 func (r *Runtime) sourceOf(spec runtime.Spec, source string, ids idMapping) string {
 	if below, ok := strings.CutPrefix(source, spec.Disk+"/"); ok && spec.Disk != "" {
 		return filepath.Join(r.diskPath(spec, ids), below)

@@ -19,7 +19,7 @@ import (
 // private. Until allowPrograms, devices can't be opened on the mount, and no programs can run.
 func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ func(), err error) {
 	root, layers := filepath.Join(r.cfg.imagesDir(), "root-"+container), filepath.Join(r.cfg.imagesDir(), "layers-"+container)
-	// After a failure, removeStaleMounts unmounts the files.
+	// Errors ignored: at the next start of berthd, removeStaleMounts unmounts the files.
 	unmount := func() { _, _ = removeMount(root), removeMount(layers) }
 	defer func() {
 		if err != nil {
@@ -41,7 +41,7 @@ func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ fu
 	return root, unmount, nil
 }
 
-// allowPrograms removes the restrictions of mountRoot.
+// allowPrograms remounts root without the options nosuid, nodev and noexec, which mountRoot has set.
 func allowPrograms(root string) error {
 	if err := unix.Mount("", root, "", unix.MS_REMOUNT|unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("allow programs in the root file system: %w", err)

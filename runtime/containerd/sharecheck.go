@@ -15,7 +15,8 @@ import (
 	"berth/runtime"
 )
 
-// errNotMapped is the error for a writable share whose owner can't be mapped to a user of the container.
+// errNotMapped is the error for a writable share (a host directory that several containers use) whose owner can't be
+// mapped to a user of the container.
 var errNotMapped = errors.New("containers can't write there, because its file system can't map owners: set read_only = true")
 
 // CheckShare implements runtime.Sharer.

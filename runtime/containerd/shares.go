@@ -14,8 +14,9 @@ import (
 	"berth/runtime"
 )
 
-// openShare opens the directory of a share. The path must not have symbolic links: if the directory is
-// below another share, containers could replace a part of the path by a link to any directory of the host.
+// openShare opens a share: a directory of the host that several containers use. The path must not have symbolic links:
+// if the directory is below another share, containers could replace a part of the path by a link to any directory of
+// the host.
 func openShare(dir string) (*os.File, error) {
 	fd, err := unix.Openat2(unix.AT_FDCWD, dir, &unix.OpenHow{
 		Flags: unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS,
@@ -33,9 +34,9 @@ func openShare(dir string) (*os.File, error) {
 	return nil, fmt.Errorf("its directory can't be opened: %w", err)
 }
 
-// cloneShare returns a mount of a share that isn't attached to a path yet. In the mount, the files of the
-// directory's owner belong to user, who has ids of the host. No other ids are mapped: so all files that a
-// container writes belong to the owner, and none belong to root of the host. If the file system can't map
+// cloneShare returns a mount of a share that isn't attached to a path yet. The mount is idmapped: the files of the
+// directory's owner appear to belong to user, the container's user as the host sees it. No other ids are mapped: so all
+// files that a container writes belong to the owner, and none belong to root of the host. If the file system can't map
 // ids or the owner is root, isMapped is false, and the mount must be read-only.
 //
 // A read-only mount includes the file systems that are mounted below the directory. A writable mount
@@ -123,7 +124,7 @@ func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs
 	}
 }
 
-// mountShare mounts a share at target. user has ids of the host.
+// mountShare mounts a share at target. user is the container's user as the host sees it.
 func (r *Runtime) mountShare(m runtime.Mount, target string, user runtime.User) error {
 	dir, err := openShare(m.Source)
 	if err != nil {

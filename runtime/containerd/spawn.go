@@ -27,7 +27,7 @@ import (
 	"berth/runtime/containerd/imagestore"
 )
 
-// SpawnConfig configures a containerd of berth's own.
+// SpawnConfig configures the private containerd that berthd starts ("berth's own containerd").
 type SpawnConfig struct {
 	Dir      string        // data, state, socket, configuration and log of containerd
 	Programs string        // directory of containerd, its shim and runc; empty: PATH
@@ -139,9 +139,8 @@ func startService(ctx context.Context, cfg SpawnConfig, binary, address string, 
 	return nil
 }
 
-// newUnit returns the command that starts containerd in a new unit with the settings of
-// packageUnit. The name of the unit is new each time, because shims of an earlier containerd keep
-// the earlier unit.
+// newUnit returns the command that starts containerd in a new unit with the settings of packageUnit. The unit is
+// transient and has a new name each time, because the shims of an earlier containerd still run in the earlier unit.
 func newUnit(binary, log string) []string {
 	dir := filepath.Dir(log)
 	command := []string{"systemd-run", "--quiet", "--collect", "--service-type=notify", "--description=containerd of berth in " + dir,
@@ -161,9 +160,9 @@ func programPath(binary string) string {
 	return "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")
 }
 
-// threadLimit returns the variable that limits the threads of containerd. By default, Go runs one thread
-// for each processor. While all of these threads unpack layers, containerd receives other layers and calls
-// several times as slowly.
+// threadLimit returns a raised GOMAXPROCS variable for containerd. By default, Go runs one thread for each processor.
+// While all of these threads unpack layers, containerd is several times slower to receive other layers and to answer
+// calls.
 func threadLimit() string {
 	return fmt.Sprintf("GOMAXPROCS=%d", goruntime.NumCPU()+imagestore.MaxParallelUnpacks)
 }
@@ -175,12 +174,12 @@ func waitForExisting(ctx context.Context, pid int, address string, timeout time.
 	defer stop()
 	ended := make(chan error, 1)
 	go func() {
-		ended <- endProcess(waiting, pid, 0)
+		ended <- endProcess(waiting, pid, 0) // signal 0: only wait
 		stop()
 	}()
 	served = waitUntilServing(waiting, address, timeout) == nil
 	stop()
-	if alive := <-ended; served || alive == nil {
+	if waitErr := <-ended; served || waitErr == nil {
 		return served, nil
 	}
 	if ctx.Err() != nil {
@@ -236,8 +235,8 @@ func startDetached(binary, dir string) (*exec.Cmd, error) {
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), isFromServiceManager), programPath(binary), threadLimit())
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
-	// A berthd under nohup ignores SIGHUP, and so would programs in containers when their terminal closes. While berthd
-	// handles the signal, a new process starts with the default action.
+	// Under nohup, berthd ignores SIGHUP. containerd and the programs in containers would inherit that, and would
+	// survive a closed terminal. A handled signal isn't inherited, so berthd handles SIGHUP while it starts containerd.
 	hangUps := make(chan os.Signal, 1)
 	signal.Notify(hangUps, unix.SIGHUP)
 	defer signal.Stop(hangUps)

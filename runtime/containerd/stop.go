@@ -132,9 +132,9 @@ func clearContainer(ctx context.Context, bundle, path string) error {
 	return os.RemoveAll(filepath.Join(runcStateDir, filepath.Base(filepath.Dir(bundle)), filepath.Base(bundle)))
 }
 
-// findContainerd returns the PID of the containerd of a directory, or 0. containerd leads a
-// session. A process that containerd is starting may have the same command line, but leads no
-// session. A process in a container may also have this command line, but has another PID namespace.
+// findContainerd returns the PID of the containerd of a directory, or 0. containerd is a session leader. A child that
+// containerd has just forked has the same command line, but isn't a session leader. A process in a container may also
+// have this command line, but has another PID namespace.
 func findContainerd(dir string) int {
 	for _, pid := range findProcesses("--config", filepath.Join(dir, configName)) {
 		if session, err := unix.Getsid(pid); err == nil && session == pid && sharesPIDNamespace(pid) {

@@ -13,8 +13,8 @@ import (
 // hosts need far fewer namespaces.
 const maxUserNamespaces = 1024
 
-// userNamespaces is a cache of the user namespaces that mounts have used. A new user namespace needs a new
-// process, which takes some milliseconds.
+// userNamespaces is a cache of the user namespaces for idmapped mounts. A new user namespace needs a new process, which
+// takes some milliseconds.
 type userNamespaces struct {
 	mu     sync.Mutex
 	cached map[string]*os.File // by mapping of ids

@@ -45,15 +45,16 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 	}
 	if err != nil {
 		clean := n.remove(context.WithoutCancel(ctx), spec.ID, records)
-		// If the rules couldn't be set, no rule of this attachment exists.
+		// remove keeps the record if it can't set the firewall rules. Delete the record anyway: if the rules couldn't
+		// be set, no rule of this attachment exists.
 		clean = errors.Join(clean, os.RemoveAll(n.recordDir(spec.ID)))
 		return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, errors.Join(err, clean))
 	}
 	return n.attachment(r), nil
 }
 
-// isComplete reports whether all parts of an attachment exist. Firewall rules are not checked:
-// Repair and every change set all rules together.
+// isComplete reports whether all parts of an attachment (the network of one container) exist. Firewall rules are not
+// checked: Repair and every change set all rules together.
 func (n *Networks) isComplete(r record) bool {
 	bridge, err := findLink(n.bridge)
 	if err != nil || bridge == nil {

@@ -44,9 +44,9 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 	return append(warnings, foreignDrops(chains, n.bridge)...), nil
 }
 
-// foreignDrops finds nftables chains of other programs that drop forwarded packets by default,
-// where no rule of berth can accept the packets. The chain of iptables is not reported, because
-// it calls berth's chain.
+// foreignDrops returns a warning for each nftables chain of another program that drops forwarded packets by default. No
+// rule of berth can override such a chain. The FORWARD chain of iptables is not reported, because it jumps to berth's
+// chain.
 func foreignDrops(chains, bridge string) (warnings []string) {
 	table, chain := "", ""
 	for line := range strings.Lines(chains) {

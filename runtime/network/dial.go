@@ -37,10 +37,10 @@ func (n *Networks) Dial(ctx context.Context, id string, port int) (net.Conn, err
 	return conn, nil
 }
 
-// connect connects a socket to a port of the loopback address of its network namespace, and closes socket. A
-// socket stays in the namespace in which it was made, so connect waits without a thread in the namespace: a
-// program that listens on a port and accepts no connections can delay any number of calls, and Go ends a process
-// with 10,000 threads.
+// connect connects a socket to a port of the loopback address of its network namespace, and closes socket. A socket
+// stays in the namespace in which it was made, so connect waits in Go's poller and blocks no thread. Otherwise a
+// program that listens and never accepts could block one thread per call, and Go crashes a process that has 10,000
+// threads.
 func connect(ctx context.Context, socket *os.File, port int) (net.Conn, error) {
 	defer socket.Close()
 	raw, err := socket.SyscallConn()

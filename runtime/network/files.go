@@ -41,10 +41,9 @@ func writeInPlace(path, text string) error {
 	return errors.Join(err, file.Chmod(0o644), file.Close())
 }
 
-// resolvConf returns the resolv.conf for containers and the servers in it. The servers are those
-// of the host that containers can reach; if the host uses a local resolver, the servers that this
-// resolver asks, if they are known; otherwise the configured servers. There is no further default: the operator
-// decides which servers are asked.
+// resolvConf returns the resolv.conf for containers and the servers in it. resolvConf uses the first of these lists
+// with a server that containers can reach: the host's /etc/resolv.conf, the upstream servers of a local resolver,
+// Config.DNS. There is no fallback to a public server: the operator decides which servers are asked.
 func (n *Networks) resolvConf() (text string, servers []netip.Addr) {
 	reachable := n.reachableFilter()
 	for _, path := range n.resolvPaths {
@@ -101,10 +100,9 @@ func pickServers(resolv string, reachable func(netip.Addr) bool) (text string, s
 	return text, servers
 }
 
-// reachableFilter returns a function that is false for addresses that can't be DNS servers of
-// containers: this host, networks in Config.Deny, and IPv6. A server in another network that
-// containers can't reach is fine, because the firewall lets DNS through: in some clouds the metadata
-// service is the DNS server.
+// reachableFilter returns a function that is false for addresses that can't be DNS servers of containers: this host,
+// networks in Config.Deny, and IPv6. A server in a reserved network is allowed, because the firewall lets DNS queries
+// to the server through: in some clouds the metadata service is the DNS server.
 func (n *Networks) reachableFilter() func(netip.Addr) bool {
 	own := map[netip.Addr]bool{}
 	addresses, err := net.InterfaceAddrs()

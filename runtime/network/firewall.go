@@ -29,8 +29,8 @@ var rulesTemplate = template.Must(template.New("rules.nft").Parse(rulesText))
 type firewall struct {
 	bridge string
 
-	// applied is the text of the current rules, listed their listing by nft. A different
-	// listing later means that another program has changed the rules.
+	// applied is the text of the current rules. listed is the output of "nft list" for these rules. A different listing
+	// later means that another program has changed the rules.
 	applied, listed string
 
 	counts *bool // result of countsConnections; nil: not known yet
@@ -43,7 +43,7 @@ type rules struct {
 	Reserved, Allow, Deny []netip.Prefix // IPv4 only, because containers have no IPv6
 	DNS                   []netip.Addr   // servers of the containers; allowed even in reserved networks
 	Uplinks, LANKinds     []string       // names and kinds of interfaces that lead to other hosts
-	Published, Anywhere   []published
+	Published, Anywhere   []published    // ports on one address of the host, and ports on all addresses
 	CountsConnections     bool
 	ConnectionRate        int // new connections of a container per second
 }
@@ -64,7 +64,8 @@ func (f *firewall) tableDeletion() string {
 	return fmt.Sprintf("add table inet %[1]s\ndelete table inet %[1]s\n", f.tableName())
 }
 
-// renderRules returns the nftables rules for the attachments and the present uplinks and DNS servers.
+// renderRules returns the nftables rules for the attachments (the networks of containers) and the current uplinks and
+// DNS servers.
 func (n *Networks) renderRules(ctx context.Context, records map[string]record) (string, error) {
 	names, err := uplinks()
 	if err != nil {
@@ -96,11 +97,11 @@ func onlyIPv4(networks []netip.Prefix) []netip.Prefix {
 	return slices.DeleteFunc(slices.Clone(networks), func(p netip.Prefix) bool { return !p.Addr().Is4() })
 }
 
-// countProbe needs the kernel's module nft_connlimit.
+// countProbe is a test rule that nft accepts only if the kernel has the module nft_connlimit.
 const countProbe = "table inet berth-probe {\n chain count {\n ct count over 1 drop\n }\n}\n"
 
-// countsConnections reports whether the kernel can count the connections of a container. If not,
-// all other rules work.
+// countsConnections reports whether the kernel can count the connections of a container. If not, berth leaves out the
+// limit on open connections; all other rules work.
 func (f *firewall) countsConnections(ctx context.Context) bool {
 	if f.counts == nil {
 		_, err := run(ctx, countProbe, "nft", "-c", "-f", "-")
@@ -172,8 +173,8 @@ func (f *firewall) list(ctx context.Context) string {
 	return countedElements.ReplaceAllString(text, "$1")
 }
 
-// forwardRules returns the rules of berth's iptables chain, as printed by iptables. They accept
-// only packets that the nftables table accepts too, in case that table is missing for a while.
+// forwardRules returns the rules of berth's iptables chain, as printed by iptables. The rules accept neither traffic
+// between containers nor new connections to unpublished ports, in case another program deletes the nftables table.
 func (f *firewall) forwardRules() []string {
 	return []string{
 		fmt.Sprintf("-A %s -i %s ! -o %s -j ACCEPT", f.chain(), f.bridge, f.bridge),

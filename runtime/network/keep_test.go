@@ -293,11 +293,11 @@ func TestAtLeast(t *testing.T) {
 		t.Fatal(err)
 	}
 	for least, want := range map[int]int{1: now, 1 << 40: 1 << 40} {
-		if got := atLeast("kernel/pid_max", least); got != want {
+		if got := sysctlAtLeast("kernel/pid_max", least); got != want {
 			t.Errorf("at least %d is %d, want %d", least, got, want)
 		}
 	}
-	if got := atLeast("kernel/no-such-setting", 7); got != 7 {
+	if got := sysctlAtLeast("kernel/no-such-setting", 7); got != 7 {
 		t.Errorf("a missing setting is %d", got)
 	}
 }

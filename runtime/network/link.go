@@ -20,8 +20,8 @@ const containerInterface = "eth0"
 
 const usualMTU = 1500
 
-// linkName returns the name of the host's interface for an attachment: at most 15 characters,
-// unique for id and bridge.
+// linkName returns the name of the host's end of a container's veth pair: at most 15 characters, unique for id and
+// bridge.
 func (n *Networks) linkName(id string) string {
 	sum := sha256.Sum256([]byte(n.bridge + "/" + id))
 	return "berth" + hex.EncodeToString(sum[:5])
@@ -103,8 +103,8 @@ func (n *Networks) makeBridge() (netlink.Link, error) {
 	return bridge, nil
 }
 
-// owner returns the text that marks the bridge, so that two configurations of berth don't share
-// a bridge.
+// owner returns the interface alias that marks the bridge as belonging to this Config.Dir, so that two configurations
+// of berth don't share a bridge.
 func (n *Networks) owner() string {
 	alias := "berth " + n.dir
 	return alias[:min(len(alias), 255)]
@@ -159,7 +159,7 @@ func (n *Networks) checkRoutes(bridge int) error {
 	return nil
 }
 
-// connect creates the missing parts of the interface pair between bridge and network namespace.
+// connect creates the missing parts of the veth pair between bridge and network namespace.
 func (n *Networks) connect(bridge netlink.Link, r record) error {
 	ns, err := os.Open(n.nsPath(r.Spec.ID))
 	if err != nil {
@@ -189,9 +189,9 @@ func (n *Networks) connect(bridge netlink.Link, r record) error {
 	return n.attachToBridge(bridge, outer, r.Address)
 }
 
-// attachToBridge connects the host's end of the interface pair to the bridge. The port is
-// isolated, so its frames reach only the host. The address behind the port is set statically
-// and never learned, so a container can't take over the address of another.
+// attachToBridge connects the host's end of the veth pair to the bridge. The port is isolated, so its frames reach only
+// the host. The address behind the port is set statically and never learned, so a container can't take over the address
+// of another.
 func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr) error {
 	err := errors.Join(
 		netlink.LinkSetMaster(outer, bridge),

@@ -15,8 +15,8 @@ import (
 
 const ownNetNS = "/proc/thread-self/ns/net"
 
-// onOwnThread runs do on a locked thread and then returns the thread to the network namespace
-// of this process. If the thread can't return, the thread ends with its goroutine.
+// onOwnThread runs do on a locked thread and then returns the thread to the network namespace of this process. If that
+// fails, the thread stays locked, so Go ends the thread with its goroutine.
 func onOwnThread(do func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -50,8 +50,8 @@ func inNetNS(path string, do func() error) error {
 	})
 }
 
-// netSysctls are the settings of each network namespace. Without a privilege over its network, a
-// container may then listen on ports below 1024 and send pings.
+// netSysctls are the settings of each network namespace. With these settings, a container needs no capability to listen
+// on ports below 1024 and to send pings.
 var netSysctls = map[string]string{
 	"net/ipv4/ip_unprivileged_port_start": "0",
 	"net/ipv4/ping_group_range":           "0\t2147483647",
@@ -135,8 +135,8 @@ func setSysctl(name, value string) (changed bool, err error) {
 	return true, os.WriteFile(path, []byte(value), 0o644) // #nosec G306 -- a kernel setting
 }
 
-// atLeast returns the value of a kernel setting, or least if the setting is lower or can't be read.
-func atLeast(name string, least int) int {
+// sysctlAtLeast returns the value of a kernel setting, or least if the setting is lower or can't be read.
+func sysctlAtLeast(name string, least int) int {
 	text, _ := os.ReadFile("/proc/sys/" + name) // #nosec G304 -- names are ours
 	now, _ := strconv.Atoi(strings.TrimSpace(string(text)))
 	return max(now, least)

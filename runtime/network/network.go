@@ -1,7 +1,7 @@
-// Package network implements runtime.Networks on Linux: a bridge, a named network namespace
-// with an interface pair for each attachment, and an nftables table that forwards published
-// ports and blocks traffic between containers, to the host, to other networks on the host and to
-// metadata services. DESIGN.md explains the design.
+// Package network implements runtime.Networks on Linux: a bridge, a named network namespace with a veth pair for each
+// attachment (the network of one container), and an nftables table that forwards published ports and blocks traffic
+// between containers, to the host, to other networks on the host and to metadata services. DESIGN.md explains the
+// design.
 package network
 
 import (

@@ -13,9 +13,9 @@ import (
 	"berth/runtime"
 )
 
-// checkPorts returns an error for an invalid port and for a port that another attachment or a
-// process of the host uses. Published ports have no listening socket on the host, so a program
-// that listens on one later gets no connections.
+// checkPorts returns an error for an invalid port and for a port that another container's network or a process of the
+// host uses. Published ports have no listening socket on the host, so a host program can still bind such a port later,
+// but gets no connections.
 func checkPorts(ctx context.Context, spec runtime.NetworkSpec, records map[string]record) error {
 	for i, port := range spec.Ports {
 		if err := checkPort(port); err != nil {

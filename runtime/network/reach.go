@@ -52,20 +52,20 @@ func uplinks() ([]string, error) {
 	return names, nil
 }
 
-// connectionRate returns how many connections a container may open per second. A closed connection
-// stays in the connection tracking table for two minutes. The closed connections of one container fill a
-// quarter of the table at most.
+// connectionRate returns how many connections a container may open per second. A closed connection stays in the
+// connection tracking table for two minutes. At the returned rate, the closed connections of one container fill at most
+// a quarter of the table.
 func connectionRate() int {
 	const usual, closedSeconds = 500, 120
-	size := atLeast("net/netfilter/nf_conntrack_max", 0)
+	size := sysctlAtLeast("net/netfilter/nf_conntrack_max", 0)
 	if size == 0 {
-		return usual // the kernel loads the table with the first rule
+		return usual // the sysctl is missing until the first firewall rule loads conntrack
 	}
 	return max(size/4/closedSeconds, 1)
 }
 
-// allRoutes returns the routes of all tables. A change of the routes interrupts the kernel's list;
-// then allRoutes tries again.
+// allRoutes returns the routes of all tables. A change of the routes interrupts the netlink dump; then allRoutes tries
+// again.
 func allRoutes() (routes []netlink.Route, err error) {
 	for range 5 {
 		routes, err = netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)

@@ -14,9 +14,8 @@ import (
 	"berth/runtime"
 )
 
-// record is the persistent data of an attachment. The record is written before any part of the
-// attachment is created and removed after all parts are removed, so that no part is forgotten
-// after a crash.
+// record is the persistent data of an attachment (the network of one container). The record is written before any part
+// of the attachment is created and removed after all parts are removed, so that no part is forgotten after a crash.
 type record struct {
 	Spec    runtime.NetworkSpec
 	Address netip.Addr

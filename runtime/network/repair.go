@@ -10,9 +10,9 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Repair implements runtime.Networks. If nothing is missing, Repair only runs two programs that
-// list rules and reads a few files. Without attachments Repair does nothing. A missing network
-// namespace can't be restored, because only its container still has access to it.
+// Repair implements runtime.Networks. If nothing is missing, Repair only runs two programs that list rules and reads a
+// few files. If no container has a network, Repair does nothing. A missing network namespace can't be restored, because
+// only its container still has access to it.
 func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -71,8 +71,8 @@ func (n *Networks) ensureSysctls() (changed []string, err error) {
 		{"net/ipv6/conf/" + n.bridge + "/disable_ipv6", "1", true}, // missing in a kernel without IPv6
 		// With the usual limits, one container could fill the neighbour table of the host. These
 		// settings are missing in a network namespace.
-		{"net/ipv4/neigh/default/gc_thresh2", strconv.Itoa(atLeast("net/ipv4/neigh/default/gc_thresh2", 1<<15)), true},
-		{"net/ipv4/neigh/default/gc_thresh3", strconv.Itoa(atLeast("net/ipv4/neigh/default/gc_thresh3", 1<<16)), true},
+		{"net/ipv4/neigh/default/gc_thresh2", strconv.Itoa(sysctlAtLeast("net/ipv4/neigh/default/gc_thresh2", 1<<15)), true},
+		{"net/ipv4/neigh/default/gc_thresh3", strconv.Itoa(sysctlAtLeast("net/ipv4/neigh/default/gc_thresh3", 1<<16)), true},
 	} {
 		wrote, err := setSysctl(s.name, s.value)
 		if s.optional && errors.Is(err, fs.ErrNotExist) {

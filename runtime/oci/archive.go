@@ -55,9 +55,9 @@ type Image struct {
 	Target ocispec.Descriptor
 }
 
-// Read reads the whole archive and returns its images. If name isn't empty, the archive must have
-// exactly one image, which gets this name. If name has a scope, as in Scope.StoredName, all images get
-// the scope; the rest of the name may be empty.
+// Read reads the whole archive and returns its images. If name isn't empty, the archive must have exactly one image,
+// which gets this name. name may begin with a scope, as in Scope.StoredName; then all images get this scope. If nothing
+// follows the scope, the images keep their names from the archive.
 func (a *Archive) Read(stream io.Reader, name string) ([]Image, error) {
 	scope, name := CutScope(name)
 	plain, closePlain, err := decompress(stream)

@@ -17,13 +17,13 @@ type Blob struct {
 type BlobPart struct {
 	MediaType string `json:"media_type"`
 	Size      int64  `json:"size_bytes"` // of the whole blob; 0: not known yet
-	// Data has at most MaxBlobPart bytes. Data is empty at the end of the blob, and also while the node waits for
-	// the next bytes itself.
+	// Data has at most MaxBlobPart bytes. Data is empty at the end of the blob, and also while the sending node is
+	// still downloading the next bytes.
 	Data []byte `json:"-"`
-	// IsSkipped is true if the node is getting the image without this blob, because the files of the blob are
-	// there already.
+	// IsSkipped is true if the sending node is pulling the image but won't fetch this layer, because the node has the
+	// unpacked layer already.
 	IsSkipped bool `json:"is_skipped,omitempty"`
-	// NeedsRegistry is true if a run may use the image only with the permission of the registry of the image.
+	// NeedsRegistry is true if the receiving node must first ask the image's registry whether access is allowed.
 	NeedsRegistry bool `json:"needs_registry,omitempty"`
 }
 

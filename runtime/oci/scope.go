@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// Scope says which users may use the name of an image. The zero value stands for the whole cluster.
+// Scope says which users may use the name of an image. A scope is a workspace (a tenant), or one member of a workspace.
+// The zero value stands for the whole cluster.
 type Scope struct {
 	Workspace string // id
 	Owner     string // only instances of this user may use the name; empty: all instances of the workspace
@@ -17,8 +18,8 @@ type Scope struct {
 // request the image of another scope by its name.
 const scopeEnd = "="
 
-// String returns the scope as in the names of stored images. All scopes have a limited length, whatever
-// the name of the owner is.
+// String returns the scope as in the names of stored images. The owner is hashed, so that the length of the result is
+// bounded.
 func (s Scope) String() string {
 	if s.Owner == "" {
 		return s.Workspace

@@ -13,7 +13,7 @@ type ExecSpec struct {
 	Size     TerminalSize `json:"size,omitzero"`
 }
 
-// EnvVar is an environment variable. In a template, Value may contain ${name} of variables.
+// EnvVar is an environment variable. In an instance template, Value may refer to a variable of the template as ${name}.
 type EnvVar struct {
 	Name  string `json:"name" cbor:"1,keyasint"`
 	Value string `json:"value" cbor:"2,keyasint"`

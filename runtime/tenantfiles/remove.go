@@ -15,8 +15,8 @@ import (
 // namesPerRead is the number of directory entries that are in memory at the same time.
 const namesPerRead = 1024
 
-// maxDuration limits a call of RemoveAll. The deletion of millions of files takes minutes, and nobody
-// should wait for it that long.
+// maxDuration limits a call of RemoveAll. The deletion of millions of files takes minutes, and the caller shouldn't be
+// blocked that long.
 const maxDuration = 10 * time.Second
 
 // ErrIncomplete reports that RemoveAll has deleted only a part of the files within maxDuration. The next
@@ -55,7 +55,7 @@ func removeFor(ctx context.Context, limit time.Duration, parent *os.File, name s
 	}
 }
 
-// emptyTree deletes the entries of a directory once. Entries that are created meanwhile may stay.
+// emptyTree deletes the entries of a directory in a single pass. Entries that are created meanwhile may stay.
 func emptyTree(ctx context.Context, parent *os.File, name string) error {
 	top, err := openDir(parent, name)
 	if err != nil {

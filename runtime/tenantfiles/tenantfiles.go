@@ -37,8 +37,8 @@ type MountError struct{ Mount string }
 
 func (e *MountError) Error() string { return "the path leads to " + e.Mount }
 
-// mountedFiles gives the files below root to securejoin, but no files of a mount: a link or a ".." in
-// a mount leads to another place than in the files that the mount hides.
+// mountedFiles is a securejoin.VFS for the files below root that returns a MountError at each mount point. The
+// container sees the mounted files there, so the hidden files below root would resolve a path wrongly.
 type mountedFiles struct {
 	root   string
 	mounts []string

@@ -12,10 +12,10 @@ import (
 	"berth/runtime"
 )
 
-// reserveSpace reserves space on the host's disk for a whole image, so that writes to a mounted volume
-// don't fail when other files fill the disk. Unmount returns the unused space. If size is larger than
-// the image, the space for the future size in bytes is reserved. If the host's file system can't
-// reserve space, the image stays sparse and reserveSpace logs a warning.
+// reserveSpace reserves space on the host's disk for the whole image file of a volume, so that writes to a mounted
+// volume don't fail when other files fill the disk. Unmount returns the unused space. If size (in bytes) is larger than
+// the image, reserveSpace reserves size bytes, so that the image can grow. If the host's file system can't reserve
+// space, the image stays sparse and reserveSpace logs a warning.
 func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 	if v.thin {
 		return nil
@@ -50,8 +50,8 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 	return nil
 }
 
-// deallocateUnwritten returns the reserved space without data to the host's disk, unless a process
-// still uses the volume.
+// deallocateUnwritten frees the blocks of the image file that are reserved but hold no data, unless a process still
+// uses the volume.
 func (v *Volumes) deallocateUnwritten(id string) error {
 	image, err := v.images.OpenFile(id+imageSuffix, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -9,8 +9,8 @@ import (
 	"berth/runtime/durablefile"
 )
 
-// createVolume creates the image of a new volume. A crash at any point leaves either a complete
-// volume or a directory that removeLeftovers deletes.
+// createVolume creates the ext4 image file of a new volume. A crash at any point leaves either a complete volume or a
+// directory that removeLeftovers deletes.
 func (v *Volumes) createVolume(ctx context.Context, spec runtime.VolumeSpec) error {
 	if err := v.checkFreeSpace(spec.SizeMiB); err != nil {
 		return err

@@ -10,9 +10,9 @@ import (
 	"berth/runtime"
 )
 
-// copyingTypes are the file systems that need more space when a file is overwritten, although the space
+// copyOnWriteTypes are the file systems that need more space when a file is overwritten, although the space
 // of the file was reserved.
-var copyingTypes = []int64{unix.BTRFS_SUPER_MAGIC, 0x2fc12fc1 /* ZFS */, 0xca451a4e /* bcachefs */}
+var copyOnWriteTypes = []int64{unix.BTRFS_SUPER_MAGIC, 0x2fc12fc1 /* ZFS */, 0xca451a4e /* bcachefs */}
 
 // ReservesSpace reports whether writes to mounted volumes succeed even if other files fill the host's
 // disk.
@@ -21,7 +21,7 @@ func (v *Volumes) ReservesSpace() (bool, error) {
 	if err := unix.Statfs(v.dir, &disk); err != nil {
 		return false, fmt.Errorf("file system of %s: %w", v.dir, err)
 	}
-	if v.thin || slices.Contains(copyingTypes, int64(disk.Type)) { //nolint:unconvert // the type depends on the architecture
+	if v.thin || slices.Contains(copyOnWriteTypes, int64(disk.Type)) { //nolint:unconvert // the type depends on the architecture
 		return false, nil
 	}
 	const name = unfinishedPrefix + "space" // removeLeftovers deletes the file after a crash

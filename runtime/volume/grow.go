@@ -17,10 +17,9 @@ const maxUnusedTail = 8 * mebibyte
 // system.
 var errResizeDenied = errors.New("this process isn't allowed to resize a mounted file system")
 
-// grow enlarges a mounted volume to the size in spec: first the image, then the loop device, then
-// the file system. grow also completes a growth that a crash has interrupted. A power failure does
-// no damage, because the kernel grows a mounted file system through the journal. The error is
-// errResizeDenied if only growUnmounted can grow the file system.
+// grow enlarges a mounted volume to the size in spec: first the image file, then the loop device, then the file system.
+// grow also completes a growth that a crash has interrupted. A power failure does no damage, because the kernel grows a
+// mounted file system through the journal. The error is errResizeDenied if only growUnmounted can grow the file system.
 func (v *Volumes) grow(ctx context.Context, spec runtime.VolumeSpec, image *os.File, device *loopDevice) error {
 	info, err := image.Stat()
 	if err != nil {

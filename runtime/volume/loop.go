@@ -25,7 +25,7 @@ type loopDevice struct {
 	*os.File
 }
 
-// attachLoop attaches an image to a free loop device.
+// attachLoop attaches the image file of a volume to a free loop device.
 func attachLoop(image *os.File) (*loopDevice, error) {
 	control, err := openDeviceNode("/dev/loop-control", unix.S_IFCHR, unix.Mkdev(miscMajor, loopControlMinor))
 	if err != nil {

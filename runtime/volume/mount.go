@@ -55,9 +55,8 @@ func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 	return err
 }
 
-// mountImage mounts an image if the image isn't mounted, checks that the file system is the
-// volume, and grows the file system if necessary. After an error, mountImage removes its own
-// mount, but not an earlier mount.
+// mountImage mounts the image file of a volume if the image isn't mounted, checks that the file system is the volume,
+// and grows the file system if necessary. After an error, mountImage removes its own mount, but not an earlier mount.
 func (v *Volumes) mountImage(ctx context.Context, spec runtime.VolumeSpec, image *os.File) error {
 	device, err := v.reuseMount(ctx, spec.ID, image)
 	if err != nil {

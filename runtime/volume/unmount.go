@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// removeTimeout limits how long Remove waits until no process uses the volume. A starting container
-	// has a copy of all mounts, but only until the container has its own root file system.
+	// removeTimeout limits how long Remove waits until no process uses the volume. A short wait is necessary, because
+	// any starting container holds a copy of all mounts of the host until it has switched to its own root file system.
 	removeTimeout = 2 * time.Second
 	pollInterval  = 5 * time.Millisecond
 )

@@ -4,9 +4,8 @@
 // through a loop device. Project quotas would be cheaper, but not every kernel and file system
 // supports project quotas.
 //
-// Space: while a volume is mounted, space for the whole image is reserved on the host's disk,
-// except with Config.Thin. Unmount returns the space without data, so the image of an unmounted
-// volume is sparse.
+// Space: while a volume is mounted, space for the whole image is reserved on the host's disk, except with Config.Thin.
+// Unmount frees the reserved space that holds no data, so the image of an unmounted volume is sparse.
 //
 // Unmount: the unmount is lazy, as with umount -l. Processes with open files on the volume can
 // continue, and the file system stays active until the last of these processes has closed its

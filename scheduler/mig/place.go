@@ -1,4 +1,4 @@
-// Package mig chooses where a new MIG slice is made: where later slices lose least by the new slice.
+// Package mig chooses the GPU and the position of a new MIG slice, so that most room remains for future slices.
 package mig
 
 import (
@@ -11,9 +11,9 @@ import (
 	"berth/scheduler/score"
 )
 
-// PlaceSlice chooses the GPU and the placement at which a new slice costs later slices least.
-// ok is false if the slice fits on no GPU. mix must have counted each request with its profile
-// as the GPU type. While the mix is empty, all profiles have the same weight.
+// PlaceSlice chooses the GPU and the placement at which a new slice takes the least room from future slices. ok is
+// false if the slice fits on no GPU. mix has the statistics of earlier requests, with the MIG profile as their GPU
+// type. While mix is empty, all profiles have the same weight.
 func PlaceSlice(gpus []gpu.MIGLayout, profile string, mix *score.Mix) (on int, slice gpu.MIGSlice, ok bool) {
 	wanted := requestedProfiles(gpus, mix)
 	places := map[string]float64{}
@@ -49,8 +49,8 @@ func PossiblePlacements(g *gpu.MIGLayout, profile string) iter.Seq[gpu.MIGSlice]
 	}
 }
 
-// expectedPlaces returns the number of placements for a profile. A placement that needs the end
-// of n slices first counts as 1/4ⁿ.
+// expectedPlaces returns the weighted number of placements for a profile. A free placement counts as 1, and a placement
+// that overlaps n existing slices counts as 1/4ⁿ.
 func expectedPlaces(g *gpu.MIGLayout, p *gpu.MIGProfile) (places float64) {
 	for _, start := range p.Starts {
 		places += math.Ldexp(1, -2*len(g.Conflicts(gpu.MIGSlice{Profile: p, Start: start})))
@@ -58,8 +58,8 @@ func expectedPlaces(g *gpu.MIGLayout, p *gpu.MIGProfile) (places float64) {
 	return places
 }
 
-// costOf returns what later slices lose by a new slice. The loss of a placement costs more for
-// profiles that are large, frequent, or have few placements left.
+// costOf rates the placements that the new slice s takes from future slices. A lost placement costs more for profiles
+// that are large, often requested, or have few placements left.
 func costOf(g *gpu.MIGLayout, s gpu.MIGSlice, wanted, places map[string]float64) (cost float64) {
 	after := *g
 	after.Slices = append(slices.Clip(g.Slices), s)

@@ -11,7 +11,7 @@ import (
 	"berth/state"
 )
 
-// Sort puts runs, given oldest first, into the order in which they get their places: by
+// Sort puts runs, given oldest first, into the order in which they are placed: by
 // priority, then by fair share between workspaces, then by age. The members of a gang
 // follow their first member. Sort reuses the slice. The time is O(n log n): there may be
 // 100 000 runs.
@@ -67,9 +67,9 @@ func comparePriority(a, b *model.Run) int {
 	return 1
 }
 
-// fairShare gives the next turn to the workspace with the smallest dominant share: its
-// largest fraction of the cluster's GPUs, cores or memory. Active runs count, and runs ahead
-// in the queue. fairShare is a [heap.Interface] of the workspaces with waiting runs.
+// fairShare takes the next run from the workspace with the smallest dominant share (as in Dominant Resource Fairness):
+// its largest fraction of the cluster's GPUs, cores or memory. The share includes active runs and runs earlier in the
+// queue. fairShare is a [heap.Interface] of the workspaces with waiting runs.
 type fairShare struct {
 	view     state.View
 	queues   map[string]*workspaceQueue // by workspace
@@ -83,7 +83,7 @@ type workspaceQueue struct {
 	dominantShare float64
 	isDryRun      bool         // the run belongs to no workspace and comes last
 	runs          []*model.Run // oldest first
-	positions     []int        // of each run by age, among the runs of all workspaces
+	positions     []int        // index of each run in the oldest-first list of all workspaces
 }
 
 // sort orders runs of equal priority, given oldest first.

@@ -1,4 +1,4 @@
-// Package queue says which pending runs can get a place now, and in which order.
+// Package queue says which pending runs may be placed on a node now, and in which order.
 package queue
 
 import (
@@ -9,16 +9,15 @@ import (
 	"berth/state"
 )
 
-// admissionKey has everything that admission knows of a run without a place.
+// admissionKey has all properties of a pending run on which admission (the check of limits and budgets) depends.
 type admissionKey struct {
 	workspace, user string
 	gpuMilli        int64
 	countedForMonth bool
 }
 
-// Eligible returns the runs that can get a place at a time, oldest first. Runs that a
-// limit or a volume keeps waiting, and restarts that aren't due, are no part of the queue.
-// report gets the reasons of limits and volumes; nil: nobody needs them.
+// Eligible returns the runs that may be placed now, oldest first. It omits restarts that aren't due, and runs that a
+// limit or a volume blocks. report is called for each blocked run with the reason; report may be nil.
 func Eligible(view state.View, now time.Time, report func(*model.Run, state.Suggestion)) (runs []*model.Run) {
 	denials := map[admissionKey]*model.Error{}
 	var lastKey admissionKey // in a long queue, most runs have the key of the run before
@@ -51,7 +50,7 @@ func Eligible(view state.View, now time.Time, report func(*model.Run, state.Sugg
 	return runs
 }
 
-// Ahead returns the runs that get their places before a run. eligible is the queue; the run
+// Ahead returns the runs that are before a run in the queue. eligible is the queue; the run
 // itself may be missing there.
 func Ahead(view state.View, eligible []*model.Run, run *model.Run) []*model.Run {
 	isRun := func(r *model.Run) bool { return r.ID == run.ID }
@@ -62,8 +61,8 @@ func Ahead(view state.View, eligible []*model.Run, run *model.Run) []*model.Run 
 	return sorted[:slices.IndexFunc(sorted, isRun)]
 }
 
-// A queue is long with more runs than these. The second number counts runs that a limit
-// keeps waiting.
+// A queue is long if more than maxShortQueue runs wait for other reasons than a limit, or if more than
+// maxShortQueue+maxDeniedShort runs wait in total.
 const (
 	maxShortQueue  = 100
 	maxDeniedShort = 1000

@@ -15,13 +15,13 @@ type hostGroups struct {
 	changed []int        // hosts that may be in the wrong group
 }
 
-// hostClass is what the hosts of a group have in common. A run fits on all of them or on
-// none, storage aside, and costs the same on each.
+// hostClass has the properties that all hosts of a group have in common. Apart from storage, a run fits on all of these
+// hosts or on none, and has the same cost (see Scorer.cost) on each.
 type hostClass struct {
 	summary
 	allowsSharing bool
-	// uniqueHost is the position, from 1, of a host for which the summary doesn't tell which
-	// runs fit: the host is a group of its own. 0 for all other hosts.
+	// uniqueHost is the host's index plus 1 if the summary isn't enough to tell which runs fit, as with MIG slices or
+	// mixed GPUs. Such a host forms a group alone. uniqueHost is 0 for all other hosts.
 	uniqueHost int
 }
 
@@ -30,14 +30,14 @@ type hostGroup struct {
 	index      int   // in hostGroups.all
 	hosts      []int // in ascending order
 	value      float64
-	valueRound uint32 // price round of value
+	valueRound uint32 // Scorer.priceRound at which value was computed
 	costs      []cachedCost
 }
 
-// cachedCost is the cost of a shape on a host of a group.
+// cachedCost is the cost of a shape (a kind of request) on a host of a group.
 type cachedCost struct {
 	shapeID uint32
-	round   uint32 // price round of cost; 0: not computed
+	round   uint32 // Scorer.priceRound at which cost was computed; 0: not computed
 	cost    float64
 }
 

@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-// Mix counts what runs ask for. The best host for a run depends on the runs that will come
+// Mix counts the resource requests of runs. The best host for a run depends on the runs that will come
 // later, and a Mix predicts them from earlier requests. Old requests lose weight. Equal
 // sequences of requests give equal mixes. The zero value is an empty mix.
 type Mix struct {
@@ -25,7 +25,7 @@ type mixEntry struct {
 }
 
 const (
-	// MinRequests is the number of requests from which a Mix predicts anything.
+	// MinRequests is the number of requests that a Mix needs for a prediction.
 	MinRequests = 16
 	// maxRequests is the total at which all counts are halved.
 	maxRequests = 20_000

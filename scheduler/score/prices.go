@@ -2,9 +2,10 @@ package score
 
 import "math"
 
-// The weights were found by experiments (docs/scheduling.md).
+// A place is room on a host for one run of a shape (a kind of request). The price of a place is a score, not money: it
+// says how bad the loss of the place is for future runs. The weights come from experiments (docs/scheduling.md).
 const (
-	scarcity    = 10_000 // weight of the prices against the waste
+	scarcity    = 10_000 // weight of the prices relative to unused GPU capacity (Scorer.waste)
 	steepness   = 1.25   // exponent with which a price rises as places get rare
 	priceOffset = 0.1    // keeps a price finite when there is no place
 )

@@ -1,5 +1,5 @@
-// Package score chooses the host on which a run costs later runs least. docs/scheduling.md
-// explains the costs, and what else was tried.
+// Package score chooses the host where a run takes the least usable capacity from future runs. Costs and prices in this
+// package measure GPU capacity, not money. docs/scheduling.md explains the costs, and what else was tried.
 package score
 
 import (
@@ -19,7 +19,7 @@ type Hosts interface {
 	Describe(host int) (h Host, ok bool)
 	// Fits reports whether the run to be placed fits on a host.
 	Fits(host int) bool
-	// Less decides between hosts with equal costs: the smaller host is chosen.
+	// Less decides between hosts with equal costs: it reports whether a is preferred to b.
 	Less(a, b int) bool
 }
 
@@ -47,17 +47,17 @@ type Scorer struct {
 
 	// These fields follow from the mix; loadMix sets them.
 	entries    []mixEntry                    // of Mix, when shapes and arrivals were made
-	shapes     []shape                       // of entries
+	shapes     []shape                       // one for each of entries
 	smallest   shape                         // the minimum of each amount, over all shapes with GPUs
-	arrivals   [fillCount][fillLength]uint16 // sequences of shapes that fill a host
+	arrivals   [fillCount][fillLength]uint16 // simulated sequences of future requests, as indexes of shapes
 	shapeKinds int                           // len(kinds) when shapes was made
 
 	kinds   map[fit.Hardware]int16 // number of each kind of device that the hosts have had
 	samples []gpu.Device           // one device of each kind
 
-	// Prices change all the time, but are computed only from time to time.
-	priceRound      uint32
-	choices         int               // since prices were computed
+	// Each placement changes the prices a little, but refresh computes them only after several placements.
+	priceRound      uint32            // increases each time the prices are computed
+	choices         int               // calls of Prepare since the prices were computed
 	multiGPU        []pricedShape     // shapes for several GPUs
 	exclusiveDemand [maxKinds]float64 // fraction of each kind of device that will be needed by runs that accept no other kind
 
@@ -71,7 +71,7 @@ type Scorer struct {
 // pricedShape is a shape for several GPUs, which fits only on a host with enough free GPUs.
 type pricedShape struct {
 	shape
-	price float64 // of 1/onePlace of a place, in thousandths of a GPU
+	price float64 // per unit of countPlaces, in thousandths of a GPU
 }
 
 const (
@@ -119,8 +119,8 @@ func (s *Scorer) refresh(isNewMix bool) {
 	s.priceRound++
 }
 
-// Cheapest returns the host on which a run costs later runs least; -1: the run fits on no
-// host. Prepare must have returned true.
+// Cheapest returns the host with the lowest cost for a run (see Scorer.cost); -1: the run fits on no host. Prepare must
+// have returned true.
 func (s *Scorer) Cheapest(hosts Hosts, r *model.Resources) int {
 	wanted := s.shapeOf(r)
 	id := s.shapeID(wanted)
@@ -135,7 +135,7 @@ func (s *Scorer) Cheapest(hosts Hosts, r *model.Resources) int {
 		}
 		cost := cached.cost
 		if cost > lowest || cost == lowest && !hosts.Less(g.hosts[0], best) {
-			continue // the first host is the smallest of its group
+			continue // by hosts.Less, no host of the group is better than the first
 		}
 		if h := g.firstFitting(hosts); h >= 0 && (cost < lowest || hosts.Less(h, best)) {
 			best, lowest = h, cost
@@ -158,9 +158,9 @@ func (s *Scorer) shapeID(wanted shape) uint32 {
 	return id
 }
 
-// cost returns how much GPU later runs will lose, in thousandths, if a host of a group takes
-// a run that fits there: the additional waste of the host, the price of the places for
-// several GPUs that are lost, and the demand of runs that accept no other kind of device.
+// cost returns how much GPU capacity future runs lose, in thousandths, if a host of the group takes a run that fits
+// there. It is the sum of three parts: the additional waste of the host, the price of the lost room for runs with
+// several GPUs, and the demand of runs that accept only this kind of device.
 func (s *Scorer) cost(g *hostGroup, wanted *shape) float64 {
 	if g.valueRound != s.priceRound {
 		g.value, g.valueRound = s.value(g.summary), s.priceRound

@@ -8,7 +8,7 @@ import (
 )
 
 // summary is the part of a host's state that costs depend on. Similar hosts have equal
-// summaries, and are judged once. All devices count as devices of the first device's kind.
+// summaries, so their cost is computed once. All devices count as devices of the first device's kind.
 type summary struct {
 	cpu, memory int64 // free
 	kind        int16
@@ -24,7 +24,7 @@ const maxPartlyFree = 8
 // maxKinds is the number of kinds of device that are told apart: one bit of shape.kinds each.
 const maxKinds = bits.UintSize
 
-// shape is a request in the terms of a summary.
+// shape is a resource request, reduced to the fields that can be compared with a summary.
 type shape struct {
 	cpu, memory  int64
 	count, milli int16   // of GPUs; thousandths of each
@@ -127,9 +127,8 @@ func (h *summary) freeMilli() int {
 // onePlace is the unit of countPlaces: room for one run.
 const onePlace = 1 << 10
 
-// countPlaces returns how many runs of a shape for several GPUs fit side by side, times onePlace. A host with n
-// free GPUs too few for one run counts as 1/2ⁿ of a place, so that it is worth something to let
-// the host get empty.
+// countPlaces returns how many runs of a shape with several GPUs fit on the host at once, times onePlace. A host that
+// lacks n free GPUs for one run counts as 1/2ⁿ of a run, so that the score rewards letting a host become empty.
 func (h *summary) countPlaces(p *shape) int64 {
 	if h.fits(p) {
 		n := int64(h.idleDevices) * int64(gpu.MilliPerDevice/p.milli)

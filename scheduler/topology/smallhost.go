@@ -8,8 +8,8 @@ import (
 // maxSmallHost is the largest number of devices of a small host. Its tables fit the stack.
 const maxSmallHost = 8
 
-// smallHost chooses by the links that the run gets, and by the links that the next run
-// will find. A set of devices is a bit mask.
+// smallHost chooses GPUs by two scores: the links (NVLink, PCIe) between the chosen GPUs, and the links between the
+// GPUs that remain for the next run. A set of devices is a bit mask.
 type smallHost struct {
 	free        uint
 	runs        []uint                 // devices of each run, which come free together
@@ -18,10 +18,10 @@ type smallHost struct {
 }
 
 const (
-	// ownWeight is the weight of the run's own link score against the future score.
-	ownWeight = 3
-	// stayWeight to 1 are the odds that a run still lives when the next run comes.
-	stayWeight = 4
+	// currentRunWeight is the weight of the chosen GPUs' link score relative to the future score.
+	currentRunWeight = 3
+	// stillRunningOdds to 1 are the assumed odds that an existing run is still active when the next run arrives.
+	stillRunningOdds = 4
 )
 
 func newSmallHost(h *Host) *smallHost {
@@ -72,13 +72,13 @@ func (s *smallHost) fillTables(pairScore []int, n int) {
 	}
 }
 
-// choose returns the n free devices with the highest sum of own and future score, in
-// ascending order. Of equal sets, the set that leaves the most links behind wins.
+// choose returns the n free devices with the highest weighted sum of link score and future score, in ascending order.
+// Of equal sets, choose prefers the set whose remaining free devices have the best links.
 func (s *smallHost) choose(n int) []int {
 	chosen, highest, restScore := uint(0), 0, 0
-	weight := ownWeight
+	weight := currentRunWeight
 	for range s.runs { // expectedFuture grows by the same factor
-		weight *= stayWeight + 1
+		weight *= stillRunningOdds + 1
 	}
 	for set := s.free; set > 0; set = (set - 1) & s.free {
 		if bits.OnesCount(set) != n {
@@ -97,12 +97,11 @@ func (s *smallHost) choose(n int) []int {
 	return devices
 }
 
-// expectedFuture returns the mean future score when the next run comes, over all
-// combinations of runs that have ended by then. The result is an integer: the mean times
-// stayWeight+1 for each run.
+// expectedFuture returns the expected future score when the next run arrives, over all combinations of runs that have
+// ended by then. To stay an integer, the result is scaled by (stillRunningOdds+1)^len(runs).
 func (s *smallHost) expectedFuture(free uint, runs []uint) int {
 	if len(runs) == 0 {
 		return s.futureScore[free]
 	}
-	return stayWeight*s.expectedFuture(free, runs[1:]) + s.expectedFuture(free|runs[0], runs[1:])
+	return stillRunningOdds*s.expectedFuture(free, runs[1:]) + s.expectedFuture(free|runs[0], runs[1:])
 }

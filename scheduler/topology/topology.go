@@ -40,7 +40,7 @@ func (h *Host) ChooseWhole(n int) []int {
 }
 
 // ChooseForGPUShare returns the n free devices that a run with a GPU share gets, in
-// ascending order: the devices with the least left, then the devices with the worst
+// ascending order: the devices with the least free capacity, then the devices with the worst
 // links.
 func (h *Host) ChooseForGPUShare(n int) []int {
 	l := newLinks(h, h.Free)
@@ -55,16 +55,15 @@ func (h *Host) ChooseForGPUShare(n int) []int {
 	return l.devicesAt(positions[:n])
 }
 
-// links has the link scores between some devices of a host. A position is an index of
-// devices.
+// links has the link scores between some devices of a host. A position is an index into links.devices.
 type links struct {
 	devices     []int
 	pairScore   []int // of positions a and b at a*len(devices)+b, in 1/scoreUnit
 	deviceScore []int // the sum over all pairs with a device
 }
 
-// scoreUnit leaves room below one point of [gpu.Link.Score] for the alignment score, which
-// decides between sets with equal links, as on hosts with an NVSwitch.
+// scoreUnit is the factor for [gpu.Link.Score]. The much smaller alignmentScore is added to the product, so it only
+// breaks ties between sets with equal links, as on hosts with an NVSwitch.
 const scoreUnit = 10_000
 
 func newLinks(h *Host, devices []int) *links {

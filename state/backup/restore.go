@@ -18,8 +18,8 @@ import (
 type Target interface {
 	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
 	Consistent(ctx context.Context) (state.View, error)
-	// Missing returns the sealing keys that this server lacks, and the path of the file
-	// for sealing keys.
+	// Missing returns which of these sealing keys (keys that encrypt secrets) this server lacks, and the path of the
+	// file for sealing keys.
 	Missing(keys []string) (missing []string, file string)
 }
 

@@ -1,5 +1,5 @@
-// Package billing charges runs for their time, and grants them time only as far as the
-// budgets pay. DESIGN.md explains meters, reservations, leases and budgets.
+// Package billing charges runs for their running time, and lets them run only as long as the budgets pay. DESIGN.md
+// explains meters, reservations, leases and budgets.
 package billing
 
 import (
@@ -118,7 +118,8 @@ func (k totalsKey) compare(o totalsKey) int {
 	return cmp.Or(cmp.Compare(k.level, o.level), cmp.Compare(k.workspace, o.workspace), cmp.Compare(k.user, o.user), cmp.Compare(k.day, o.day))
 }
 
-// DailyTotals returns the totals of a day. Workspace and user are empty above their level.
+// DailyTotals returns the totals of a day. user is empty for WorkspaceLevel; workspace and user are empty for
+// ClusterLevel.
 func (b *Books) DailyTotals(level Level, workspace, user string, day model.Day) DailyTotals {
 	return *b.openTotals(level, workspace, user, day)
 }

@@ -34,7 +34,7 @@ type budgetScope struct {
 	user      string
 	budgets   []budget
 	day       model.Day
-	totals    [3]*DailyTotals // of the day, as opened by the Books; nil: not yet
+	totals    [3]*DailyTotals // cache for Books.totalsOfRun; nil: not loaded yet
 }
 
 func (b *Books) budgetScope(workspace, user string) *budgetScope {
@@ -141,9 +141,9 @@ func (b *Books) affordableUntil(budgets []budget, s span, minEnd int64) (end int
 	return end, short
 }
 
-// CheckBudgets is the part of admission that is about money. CheckBudgets returns why a run
-// of a user can't start: a budget is exhausted, a budget doesn't pay for the shortest grant,
-// or a GPU has no price although a budget applies.
+// CheckBudgets is the part of admission that is about money. CheckBudgets returns why a run of a user can't start: a
+// budget is exhausted, a budget doesn't pay for minGrantMS (the shortest lease), or a GPU has no price although a
+// budget applies.
 func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) *model.Error {
 	scope := b.budgetScope(workspace, user)
 	rate := q.Rate + q.OtherMembersRate

@@ -2,16 +2,16 @@ package billing
 
 import "berth/model"
 
-// Claim is a request for money of an external run. Nobody measures what an external run costs: the
-// program itself says so. Therefore a claim leaves at least half of what is left of a shared budget to
-// others, unless the caller decides about this budget. See DESIGN.md.
+// Claim describes who asks for money for an external run, a program outside of the cluster. The program reports its own
+// costs, and berth can't verify them. Therefore a claim leaves at least half of what is left of a shared budget to
+// others, unless the caller is an owner or admin who controls this budget. See DESIGN.md.
 type Claim struct {
 	Workspace, User string // of the run
 	HalfOfWorkspace bool   // the caller is neither owner nor admin of the workspace
 	HalfOfCluster   bool   // the caller isn't a cluster admin
 }
 
-// SetClaim limits what the budgets pay in this entry.
+// SetClaim applies the limits of a claim to all later budget checks of this log entry.
 func (b *Books) SetClaim(c Claim) { b.claim = c }
 
 // left returns how much more money the budget can reserve on a day, in micro-USD.
@@ -36,8 +36,8 @@ func (l *budget) isHalved(b *Books) bool {
 	}
 }
 
-// claimed returns the money of the external runs that share the half of a budget: those of the user,
-// or all external runs under a budget of the cluster or of many days.
+// claimed returns the money that external runs have already spent or reserved of a budget. For the cluster's budget and
+// for a spending limit, all external runs under the budget count; otherwise only the runs of the claim's user.
 func (l *budget) claimed(b *Books, day model.Day) int64 {
 	switch {
 	case l.isLifetime:
@@ -48,8 +48,9 @@ func (l *budget) claimed(b *Books, day model.Day) int64 {
 	return b.openTotals(UserLevel, b.claim.Workspace, b.claim.User, day).External
 }
 
-// leftForStep returns the highest estimated cost of a new step. The cost of a step may be above its
-// estimate, and the half must pay for this cost too. So no step starts in the last twentieth of the budget.
+// leftForStep returns the highest estimated cost of a new Step. The real cost may be above the estimate, and must still
+// fit into the half that the claim may use. So a halved claim starts no step when less than a twentieth of the budget
+// is left for it.
 func (l *budget) leftForStep(b *Books, day model.Day) int64 {
 	left := l.left(b, day)
 	if l.isHalved(b) && left < l.limit/20 {
@@ -70,7 +71,7 @@ func (b *Books) MaxCost(s *Step) int64 {
 	return most
 }
 
-// explainHalf returns the part of a denial that is about the half.
+// explainHalf returns the text that a denial gets if the claim may use only half of the rest of the budget.
 func (l *budget) explainHalf(b *Books, day model.Day) string {
 	if !l.isHalved(b) {
 		return ""

@@ -8,8 +8,8 @@ import (
 	"berth/model"
 )
 
-// maxDurationSlack keeps the lease longer than the reserved time of a run whose whole max
-// duration is reserved. The node's guard ends such a run after the max duration, which is
+// maxDurationSlack is added to the lease of a run whose whole max duration is reserved, so that the lease doesn't end
+// first. The guard (the process on each node that enforces deadlines) ends such a run after the max duration, which is
 // counted from the start of the process and so ends somewhat after the reserved time.
 const maxDurationSlack = 10 * time.Second
 
@@ -20,10 +20,10 @@ func (m *Meter) leaseSlackMS() int64 {
 	return 0
 }
 
-// Start grants the first lease, in the entry that places the run. CheckBudgets must have found
-// before that the budgets pay for the shortest grant. The lease ends by the boot clock of the
-// node if the node's latest heartbeat (nil: none) is of the node's present boot. Otherwise
-// the next renewal sets the end.
+// Start grants the first lease, in the entry that places the run. CheckBudgets must have found before that the budgets
+// pay for the shortest grant (a grant is run time whose price is reserved in advance). The lease ends by the boot clock
+// of the node if the node's latest heartbeat (nil: none) is of the node's present boot. Otherwise the next renewal sets
+// the end.
 func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 	r := b.planRenewal(m, 0)
 	m.otherMembersRate = 0
@@ -66,8 +66,8 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	return r
 }
 
-// otherMembersRate returns the price of an hour of all other members of a gang that still need
-// about the same grant: their reserved time ends in the first half of the grant.
+// otherMembersRate returns the price of an hour of all other members of a gang that aren't renewed yet. Such a member
+// has a GrantedMS before the middle between m.GrantedMS and end.
 func (b *Books) otherMembersRate(m *Meter, end int64) (rate int64) {
 	for _, run := range b.state.Gang(m.Gang) {
 		if other := Meters.Get(b.state, run.ID); other != nil && other.Run != m.Run && 2*other.GrantedMS < m.GrantedMS+end {
@@ -147,7 +147,7 @@ func (b *Books) renew(old *Meter, heartbeat model.BootTimestamp, r *model.RunLif
 	plan := b.planRenewal(&m, lifetime)
 	if m.isRenewalDue(heartbeat, lifetime, &plan) {
 		b.grant(&m, plan, heartbeat, lifetime)
-		b.chargeReserved(&m, lifetime) // the lifetime before a late renewal
+		b.chargeReserved(&m, lifetime) // charges the time that the run was past its grant
 	}
 	if m.Lease.IsDeadline != old.Lease.IsDeadline { // the node doesn't know yet
 		m.DeadlineConfirmed = false
@@ -160,9 +160,9 @@ func (m *Meter) leaseEndMS(heartbeat model.BootTimestamp, lifetime int64) int64 
 	return heartbeat.BoottimeMS + m.GrantedMS + m.leaseSlackMS() - lifetime
 }
 
-// grant renews a lease, or notes which budget denies the renewal. After a denial the run keeps its present end,
-// unless broken time has postponed the end of the paid time. But a run whose process hasn't started gets all its
-// reserved time again from the heartbeat on, since the time before the start isn't part of the lifetime.
+// grant renews a lease, or notes which budget denies the renewal. After a denial the run keeps its present end, unless
+// time on a broken GPU, which is free, has postponed the end of the paid time. But a run whose process hasn't started
+// gets all its reserved time again from the heartbeat on, since the time before the start isn't part of the lifetime.
 func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lifetime int64) {
 	l := &m.Lease
 	if plan.deniedBy != nil {
@@ -185,7 +185,7 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	if l.End.BootID == heartbeat.BootID { // within one boot, the end never moves back
 		end.BoottimeMS = max(end.BoottimeMS, l.End.BoottimeMS)
 	}
-	if l.IsDeadline || plan.isDeadline { // nodes learn only of deadlines
+	if l.IsDeadline || plan.isDeadline { // nodes are told only about leases that are deadlines
 		m.LeaseIndex = b.index
 	}
 	granted := end.BoottimeMS - heartbeat.BoottimeMS

@@ -10,10 +10,10 @@ import (
 	"berth/state/memdb"
 )
 
-// Ledger has the ledger entries: one for the time of each run, day and generation of the
-// spending limit, and one for the steps of each model. The time entry of an active run's current
-// day is in the run's meter, so that a charge changes no row of this table. Entries of steps are
-// final after the end of the run.
+// Ledger has the costs of each run, by day and by generation of the spending limit (see Account). A time entry has the
+// cost of running on a node. A step entry has the cost of the steps (paid calls) that an external run made to one
+// model. The time entry of an active run's current day, the "open entry", is in the run's meter, so that a charge
+// changes no row of this table. Entries of steps are final after the end of the run.
 var Ledger = &memdb.Table[model.LedgerEntry]{Name: "ledger", Indexes: []memdb.Index[model.LedgerEntry]{
 	{Name: "id", Key: ledgerKey},
 	{Name: "day", Key: func(e *model.LedgerEntry) []byte {
@@ -25,8 +25,8 @@ func ledgerKey(e *model.LedgerEntry) []byte {
 	return memdb.Key(e.Run, DayKey(e.Day), e.Generation, e.Model)
 }
 
-// Usage sums the ledger entries of a day with equal workspace, user, project, GPU type and
-// model, except the time entries in the meters. The sums stay when history deletes the entries.
+// Usage sums the ledger entries of a day with equal workspace, user, project, GPU type and model, except the time
+// entries in the meters. The sums stay when DeleteEntries deletes the entries.
 type Usage struct {
 	Workspace string    `cbor:"1,keyasint"`
 	Day       model.Day `cbor:"2,keyasint"`
@@ -145,8 +145,8 @@ func (b *Books) closeEntries(m *Meter) (cost int64) {
 	return cost
 }
 
-// DeleteEntries deletes the ledger entries of a run that history forgets. The usage and the
-// account keep the sums.
+// DeleteEntries deletes the ledger entries of an old run that the state deletes. The usage and the account keep the
+// sums.
 func (b *Books) DeleteEntries(run string) {
 	for e := range Ledger.Scan(b.state, "id", run) {
 		b.openAccount(e.Workspace).FoldedSpent += e.Amount
@@ -199,8 +199,8 @@ func workspacePrefix(workspace string) []any {
 	return []any{workspace}
 }
 
-// Usage sums the ledger by the dimensions of a query, and returns the sums in their order. Sums by
-// hour don't contain runs that history has deleted.
+// Usage sums the ledger by the dimensions of a query, and returns the sums in their order. Sums by hour don't contain
+// old runs that the state has deleted.
 func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 	groups := map[string]*model.UsageRow{}
 	add := func(u *Usage) {

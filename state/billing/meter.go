@@ -9,9 +9,9 @@ import (
 
 // Meter counts the time and the money of an active run, from the log entry that places the run to the entry that ends
 // the run. All times are milliseconds of the run's lifetime, which begins with the run's process and doesn't contain
-// the time in which a GPU of the run was broken: the time up to ChargedMS is paid, the time from there to GrantedMS
-// is reserved in the budgets. Only reserved time is ever charged, so only a grant raises the sum of spent and
-// reserved money.
+// the time in which a GPU of the run was broken: the time up to ChargedMS is paid, the time from there to GrantedMS is
+// reserved in the budgets. A grant extends GrantedMS. Only reserved time is ever charged, so only a grant raises the
+// sum of spent and reserved money.
 type Meter struct {
 	Run                  string           `cbor:"1,keyasint"`
 	Instance             string           `cbor:"2,keyasint,omitempty"`
@@ -39,8 +39,8 @@ type Meter struct {
 	Gang                 string           `cbor:"24,keyasint,omitempty"`
 	Steps                []Step           `cbor:"25,keyasint,omitempty"` // open steps of an external run, in the order of their start
 	StepCost             int64            `cbor:"26,keyasint,omitempty"` // sum of the reported costs of steps, in micro-USD
-	// Unused has the unused time that the node has reported. ChargedIdleMS is the part of the idle time that
-	// the ledger has.
+	// Unused has the times with idle or broken GPUs that the node has reported. ChargedIdleMS is the part of the idle
+	// time that the ledger has.
 	Unused        model.UnusedTime `cbor:"27,keyasint,omitzero"`
 	ChargedIdleMS int64            `cbor:"28,keyasint,omitempty"`
 	BrokenReason  string           `cbor:"29,keyasint,omitempty"` // which GPU was broken last
@@ -99,7 +99,7 @@ func (m *Meter) Reserved() int64 {
 // Cost returns the price of a part of the lifetime, in micro-USD.
 func (m *Meter) Cost(from, to int64) int64 { return model.Cost(m.Rate, to) - model.Cost(m.Rate, from) }
 
-// MinGrantMS returns the shortest time that is worth a grant.
+// MinGrantMS returns the shortest grant. If the budgets pay for less time, the start or the renewal is denied.
 func (m *Meter) MinGrantMS() int64 {
 	shortest := model.MinLeaseDuration.Milliseconds()
 	for _, limit := range []int64{m.FailoverMS, m.MaxDurationMS} {
@@ -145,8 +145,8 @@ func (m *Meter) spanUntil(to, lifetime int64, at time.Time) span {
 	return s
 }
 
-// segment returns the day at a time of the span, and the end of the part of the span that is
-// on the same day.
+// segment returns the UTC day on which the lifetime "from" falls, and the lifetime at which that day or the span ends,
+// whichever is earlier.
 func (s *span) segment(from int64) (day model.Day, end int64) {
 	day = model.DayOfMS(s.startedAtMS + from)
 	return day, min(s.to, (day+1).StartMS()-s.startedAtMS)
@@ -252,8 +252,8 @@ func (b *Books) Redate(old *Meter) {
 	}
 }
 
-// Adopt starts the lifetime of a run whose container has run for some ms before. The node's
-// guard may enforce a deadline of that time.
+// Adopt starts the lifetime of a run that takes over a running container. age is the age of the container's process in
+// ms, and isn't charged. The node's guard may still enforce an old deadline of the container.
 func (b *Books) Adopt(run string, age int64) {
 	m := *Meters.Get(b.state, run)
 	m.AgeAtAdoptionMS = max(0, age)

@@ -38,8 +38,8 @@ func findPrice(in memdb.Reader, resource, node string) int64 {
 	return 0
 }
 
-// FindGPUPrice returns the price of an hour of a device. Prices of the node override prices of
-// all nodes; among both, the longest matching GPU type counts.
+// FindGPUPrice returns the price of an hour of a device. Prices of the node override prices of all nodes; within each
+// of these two groups, the longest matching GPU type wins.
 func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) {
 	for _, node := range []string{d.Node, ""} {
 		longest := -1
@@ -62,7 +62,7 @@ func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) 
 	return 0, false
 }
 
-// Quote is the price of a run at a place. The zero value is for a run without a place.
+// Quote is the price of a run on a certain node and devices. The zero value is for a run that has no node yet.
 type Quote struct {
 	Rate             int64  // micro-USD an hour
 	OtherMembersRate int64  // of the members of a gang that are placed after this run

@@ -8,9 +8,9 @@ import (
 	"berth/state/memdb"
 )
 
-// Step is an open step of an external run, such as a call of a language model. The real cost of a step is
-// known only after the call. Until the program reports the real cost, the estimated cost is reserved, but not
-// after ExpiresAt, since a program that has crashed reports nothing.
+// Step is a paid action of an external run, such as a call of a language model. A step is open until its cost is
+// reported. The real cost of a step is known only after the call. Until the program reports the real cost, the
+// estimated cost is reserved, but not after ExpiresAt, since a program that has crashed reports nothing.
 type Step struct {
 	ID         string    `cbor:"1,keyasint"`
 	Model      string    `cbor:"2,keyasint"`

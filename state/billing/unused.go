@@ -7,10 +7,9 @@ import (
 	"berth/model"
 )
 
-// ClampTimes returns the lifetime of a run for the age of the process that a node reports, and the unused
-// time, in ms. The lifetime doesn't contain the time in which a GPU of the run was broken. The age is at
-// most the time since the placement plus maxClockError: without this limit, one wrong number would reserve
-// money for years.
+// ClampTimes checks the times that a node reports for a run, all in ms. It returns the lifetime, which is the age of
+// the process without the time in which a GPU was broken, and the unused time (GPUs idle or broken). The age is at most
+// the time since the placement plus maxClockError: without this limit, one wrong number would reserve money for years.
 func (m *Meter) ClampTimes(ageMS int64, unused model.UnusedTime, at time.Time) (lifetime int64, clamped model.UnusedTime) {
 	longest := at.Sub(m.AssignedAt) + maxClockError
 	age := min(max(ageMS, m.AgeAtAdoptionMS)-m.AgeAtAdoptionMS, longest.Milliseconds())

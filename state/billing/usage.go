@@ -144,7 +144,7 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 	}
 }
 
-// maxForecast is the time from which on a forecast is no use.
+// maxForecast is how far a forecast looks ahead.
 const maxForecast = 365 * 24 * time.Hour
 
 // Forecast returns about when the first budget of a user's runs is used up, and the title of that

@@ -1,6 +1,5 @@
-// Package fit decides whether a run fits on a node. The scheduler asks before it
-// suggests a place, and the state asks again when a log entry takes that place.
-// All functions are pure.
+// Package fit decides whether a run fits on a node. The scheduler checks this before it suggests a node and devices,
+// and the state checks it again when a log entry places the run there. All functions are pure.
 package fit
 
 import (
@@ -25,8 +24,8 @@ const (
 	CPU
 	Memory
 	Storage
-	ShareMissing     // the node lacks a share, or the workspace of the run may not use the share
-	ShareUnavailable // the node can't give a share to runs at present
+	ShareMissing     // the node lacks a shared directory, or the workspace of the run may not use it
+	ShareUnavailable // a shared directory of the node can't be used at present
 	ImageMissing     // the node lacks the imported image of the run
 )
 
@@ -68,8 +67,8 @@ type Node struct {
 
 // Run is what a run needs of a node.
 type Run struct {
-	// Adds is the additional use. Storage that the run's volume on the node has already
-	// isn't additional.
+	// Adds is the capacity that the run needs in addition to the present use of the node. Storage that the run's volume
+	// already occupies on the node isn't included.
 	Adds     Capacity
 	GPUMilli int // thousandths of each GPU; gpu.MilliPerDevice for whole ones
 }
@@ -93,7 +92,7 @@ func (n *Node) Check(r *Run) Problems {
 		when(r.Adds.StorageMiB > 0 && r.Adds.StorageMiB > n.Free.StorageMiB, Storage)
 }
 
-// Device is the part of a device's state that decides whether a run can have a share.
+// Device is the part of a device's state that decides whether a run can have a GPU share.
 type Device struct {
 	Status      Problems // from DeviceStatus and SliceStatus
 	HeldMilli   int      // thousandths that runs hold

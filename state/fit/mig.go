@@ -45,8 +45,8 @@ func (l *MIGLayout) InUse() gpu.MIGLayout {
 	return used
 }
 
-// PlanRemoval returns the UUIDs of the unused slices that must be removed before a slice can be made. ok is false if
-// a slice in use is in the way, or if the GPU doesn't offer the profile at this start.
+// PlanRemoval returns the UUIDs of the unused slices that must be removed before a slice can be made. ok is false if a
+// slice in use is in the way, or if the GPU doesn't offer the profile at this start position (the first memory slice).
 func (l *MIGLayout) PlanRemoval(profile string, start int) (remove []string, ok bool) {
 	p := l.Profile(profile)
 	if p == nil || !slices.Contains(p.Starts, start) {

@@ -7,8 +7,8 @@ import (
 	"berth/model"
 )
 
-// Shares are the shares that a run needs, and the workspace that must be allowed to use the shares. Runs with
-// equal values fit on the same nodes.
+// Shares names the shared directories ("shares") of a node that a run mounts, and the workspace that must be allowed to
+// use them. Runs with equal values fit on the same nodes.
 type Shares struct {
 	names           string // separated by spaces; empty: the run needs none
 	workspace, slug string

@@ -19,7 +19,7 @@ type DB struct {
 	schema    *Schema
 	current   atomic.Pointer[Txn]
 	closed    chan struct{}
-	changed   []signal     // of each table, at its first tree
+	changed   []signal     // one for each table, at the position of its primary index in Txn.trees
 	spareUndo []undoRecord // memory for the undo log of the next transaction
 }
 
@@ -67,14 +67,14 @@ func (db *DB) Commit(t *Txn) {
 // of this one, which can still be read.
 func (db *DB) Close() { close(db.closed) }
 
-// Wait blocks until one of the tables has changed since a version, the database is closed,
-// or ctx ends. The last is the only error.
+// Wait blocks until one of the tables has changed since a version, the database is closed, or ctx ends. Wait returns an
+// error only if ctx ends.
 func (db *DB) Wait(ctx context.Context, since *Txn, tables ...string) error {
 	cases := []reflect.SelectCase{receiveFrom(ctx.Done()), receiveFrom(db.closed)}
 	for _, table := range tables {
 		cases = append(cases, receiveFrom(db.changed[db.firstTree(table)].channel()))
 	}
-	// A commit before the channels were taken closed none of them, but its version is current.
+	// Check after getting the channels: an earlier commit doesn't close these channels, so select would miss it.
 	if db.Changed(since, tables...) {
 		return nil
 	}

@@ -163,8 +163,8 @@ var (
 		MaxArrayElements:  maxElements,
 		MaxMapPairs:       maxElements,
 		MaxNestedLevels:   maxDepth,
-		// The error text of a container may hold any bytes. An error here would stop a
-		// server because of such a text.
+		// Accept invalid UTF-8: the error text of a container may hold any bytes, and a decoding error would stop the
+		// server.
 		UTF8: cbor.UTF8DecodeInvalid,
 	}.DecMode())
 )

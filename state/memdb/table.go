@@ -25,17 +25,17 @@ func NewTable[T any](name string, id func(*T) []byte) *Table[T] {
 	return &Table[T]{Name: name, Indexes: []Index[T]{{"id", id}}}
 }
 
-// Reader is a version of all tables, or an object around one.
+// Reader is a version of all tables, or a wrapper of such a version.
 type Reader interface{ Tables() *Txn }
 
-// Writer writes rows to tables: a Txn, or an object around one that does more with each
-// write. Both methods return the row that was there before.
+// Writer writes rows to tables: a Txn, or a wrapper of a Txn that does more with each write. Both methods return the
+// row that was there before.
 type Writer interface {
 	PutRow(to AnyTable, row any) (previous any)
 	DeleteRow(from AnyTable, row any) (previous any)
 }
 
-// ReadWriter is a Txn, or an object around one.
+// ReadWriter is a Txn, or a wrapper of a Txn.
 type ReadWriter interface {
 	Reader
 	Writer
@@ -205,7 +205,7 @@ func Key(parts ...any) []byte {
 		case uint64:
 			b = binary.BigEndian.AppendUint64(b, p)
 		default:
-			// A message with p in it would move each part of each key to the heap.
+			// The message doesn't contain p: that would make all parts of all keys escape to the heap.
 			panic("memdb: only text, bytes and uint64 can be part of a key")
 		}
 	}

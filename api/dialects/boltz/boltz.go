@@ -1,6 +1,6 @@
 // Package boltz is the administrative part of Boltz's Compute API: workspaces, API keys and usage.
-// In that API, a workspace separates the predictions of a team from the predictions of other teams. berth
-// has the workspaces, but no predictions.
+// Boltz runs predictions of molecular structures, and a workspace separates the predictions of one team from
+// those of other teams. berth has the workspaces, but no predictions.
 package boltz
 
 import (

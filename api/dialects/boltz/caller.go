@@ -33,11 +33,11 @@ type Membership struct {
 	Role             string `json:"compute_role" enum:"admin,member"`
 }
 
-// getCaller returns a Caller of type api_key for the keys that isShown selects. All other callers have the
+// getCaller returns a Caller of type api_key for the keys that isBoltzKey selects. All other callers have the
 // type user, also users with a key for all their workspaces.
 func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Caller], error) {
 	cluster, caller := v.Cluster(), v.Caller
-	if k := v.Key(caller.Key); k != nil && isShown(k) {
+	if k := v.Key(caller.Key); k != nil && isBoltzKey(k) {
 		out := Caller{Type: "api_key", Selected: cluster.ID, Key: k.ID, KeyType: string(k.Kind), Mode: "live", Organization: cluster.ID, OrganizationName: cluster.Name,
 			Workspace: model.Optional[string]{Set: true, Value: api.NilIfZero(k.Workspace)}}
 		if k.ReadOnly {

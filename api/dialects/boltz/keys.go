@@ -47,9 +47,9 @@ type listKeysInput struct {
 	Workspace string `query:"workspace_id" doc:"absent: all workspaces"`
 }
 
-// isShown reports whether Boltz's API knows keys of this kind: keys of one workspace and keys of
+// isBoltzKey reports whether Boltz's API knows keys of this kind: keys of one workspace and keys of
 // cluster admins.
-func isShown(k *model.Key) bool { return k.Kind == model.KeyWorkspace || k.Kind == model.KeyAdmin }
+func isBoltzKey(k *model.Key) bool { return k.Kind == model.KeyWorkspace || k.Kind == model.KeyAdmin }
 
 func keyOf(v *api.View, k *model.Key) *Key {
 	const prefixLength = 12
@@ -84,14 +84,14 @@ func listKeys(_ context.Context, v *api.View, in *listKeysInput) (*pageResponse[
 		workspace = w.ID
 	}
 	cursor := Cursor{Limit: in.Limit, After: strings.ToLower(in.After), Before: strings.ToLower(in.Before)}
-	keys := api.Filter(native.VisibleKeys(v), func(k *model.Key) bool { return isShown(k) && (workspace == "" || k.Workspace == workspace) })
+	keys := api.Filter(native.VisibleKeys(v), func(k *model.Key) bool { return isBoltzKey(k) && (workspace == "" || k.Workspace == workspace) })
 	return newPage(keys, &cursor, func(k *model.Key) string { return k.ID },
 		func(k *model.Key) *Key { return keyOf(v, k) }), nil
 }
 
 func revokeKey(ctx context.Context, v *api.View, in *api.Target) (*api.Response[*Key], error) {
 	id := strings.ToLower(in.ID)
-	if k := v.Key(id); k != nil && !isShown(k) {
+	if k := v.Key(id); k != nil && !isBoltzKey(k) {
 		return nil, model.Errorf(model.CodeNotFound, "there is no API key %.40q of a workspace or a cluster admin", id)
 	}
 	if _, err := v.Propose(ctx, &state.RevokeKey{ID: id}); err != nil {

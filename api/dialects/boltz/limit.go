@@ -21,8 +21,7 @@ type Money struct {
 
 const (
 	microPerMilli = 1000
-	// noLimit is half of 2^53-1, rounded up. Boltz's clients send 2^53-1 to remove a limit, and all
-	// amounts from noLimit up mean the same.
+	// noLimit is the smallest amount that means "no limit". Boltz's clients send 2^53-1 to remove a limit.
 	noLimit = 1 << 52
 )
 

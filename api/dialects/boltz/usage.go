@@ -19,7 +19,7 @@ type Usage struct {
 	Runs      int64     `json:"num_requests" doc:"number of runs"`
 	Workspace string    `json:"workspace_id,omitempty" doc:"only when grouped by workspace_id"`
 
-	ms int64 // time of runs
+	ms int64 // sum of the run times, in milliseconds
 }
 
 type usageInput struct {
@@ -105,9 +105,9 @@ func listUsage(_ context.Context, v *api.View, in *usageInput) (*usageResponse, 
 	return out, nil
 }
 
-// sum returns the usage by window and, if the request says so, by workspace. A key has the start of the
-// window, a slash, and the id of the workspace or nothing. The keys sort the result, and are the cursors
-// of its pages.
+// sum returns the usage by window and, if the request says so, by workspace. The map keys have the form
+// START/WORKSPACE_ID, with an empty id if the usage isn't grouped by workspace. listUsage sorts by these keys and uses
+// them as page cursors.
 func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, error) {
 	ids, err := in.workspaceIDs(v)
 	if err != nil {

@@ -70,7 +70,7 @@ type WorkspaceTarget struct {
 // Find returns the workspace. The error is the same for a missing workspace and for a workspace that the caller may not see.
 func (t WorkspaceTarget) Find(v *api.View) (*model.Workspace, error) {
 	w, err := v.FindWorkspace(t.Workspace)
-	return w, notMember(err)
+	return w, asNotMember(err)
 }
 
 // Paging selects a part of a list.

@@ -45,11 +45,12 @@ func describeErrors(r *api.Router) func(*huma.Operation) {
 	}
 }
 
-// workspaceField marks errors of notMember among all errors with CodeNotFound.
+// workspaceField marks errors of asNotMember among all errors with CodeNotFound.
 const workspaceField = "workspace_id"
 
-// notMember marks a missing workspace, for which this API responds with 403.
-func notMember(err error) error {
+// asNotMember marks an error with CodeNotFound, so that errorResponse sends 403 instead of 404: this API treats a
+// missing workspace like a workspace in which the caller isn't a member. Other errors and nil stay unchanged.
+func asNotMember(err error) error {
 	if model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
@@ -97,7 +98,7 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 
 // rules translates messages of huma to FastAPI's types and messages. huma 2.37 tells which
 // rule is broken only by the text of its messages; testdata/transcripts/crud.txt has each of them. Where
-// msg ends in a blank, the rest of huma's message follows.
+// msg ends in a space, the rest of huma's message follows.
 var rules = []struct{ humaPrefix, kind, msg string }{
 	{validation.MsgExpectedString, "string_type", "Input should be a valid string"},
 	{validation.MsgExpectedObject, "dict_type", "Input should be a valid dictionary"},

@@ -67,7 +67,7 @@ func setMember(ctx context.Context, v *api.View, w *model.Workspace, cmd *state.
 func listMembers(_ context.Context, v *api.View, w *model.Workspace, _ *WorkspaceTarget) (*api.Response[[]Member], error) {
 	all := []Member{}
 	for m := range v.Members(w.ID) {
-		if m.Role != "" { // a user without a role is only blocked
+		if m.Role != "" { // an entry without a role is a blocked user, not a member
 			all = append(all, memberOf(m))
 		}
 	}

@@ -105,8 +105,8 @@ func updateProject(ctx context.Context, v *api.View, w *model.Workspace, in *upd
 }
 
 func deleteProject(ctx context.Context, v *api.View, w *model.Workspace, in *ProjectTarget) (*struct{}, error) {
-	p, notFound := native.FindProject(v, w, in.Project)
-	return nil, v.ProposeDeletion(ctx, notFound, func() state.Command { return &state.DeleteProject{ID: p.ID} })
+	p, findErr := native.FindProject(v, w, in.Project)
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteProject{ID: p.ID} })
 }
 
 // ProjectStats counts the runs of a project.

@@ -82,8 +82,11 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 }
 
 func deleteWorkspace(ctx context.Context, v *api.View, in *WorkspaceTarget) (*struct{}, error) {
-	w, notFound := in.Find(v)
-	return nil, notMember(v.ProposeDeletion(ctx, notFound, func() state.Command { return &state.DeleteWorkspace{ID: w.ID, Idle: true} }))
+	// ProposeDeletion returns findErr, unless this request repeats a successful deletion. It builds the command only if
+	// w was found. Idle makes the deletion fail while the workspace has active or pending runs.
+	w, findErr := in.Find(v)
+	// This API answers 403 for a missing workspace, also if the workspace was deleted after Find.
+	return nil, asNotMember(v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteWorkspace{ID: w.ID, Idle: true} }))
 }
 
 // settings is a JSON object of the client. nil stands for an absent value and for null.

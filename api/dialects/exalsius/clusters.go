@@ -10,7 +10,7 @@ import (
 	"berth/state"
 )
 
-// The product's command line reads clusters, nodes and templates before it creates a workspace. Some fields
+// The exalsius command line reads clusters, nodes and templates before it creates a workspace. Some fields
 // have different names in the versions of the API, so responses contain these fields under both names.
 
 type clustersInput struct {
@@ -149,12 +149,12 @@ func nodeHardware(v *api.View, n *model.Node) (available, occupied Hardware) {
 	sum := state.UsedCapacity(v.View, n.ID)
 	free, used := usableGPUs(v, n)
 	occupied, available = gpuHardware(used), gpuHardware(free)
-	occupied.CPUCores, available.CPUCores = split(sum.CPUMilli, n.Facts.CPUMilli, 1000)
-	occupied.MemoryGB, available.MemoryGB = split(sum.MemoryMiB, n.Facts.MemoryMiB, 1024)
-	occupied.StorageGB, available.StorageGB = split(sum.StorageMiB, n.Facts.StorageMiB, 1024)
+	occupied.CPUCores, available.CPUCores = splitCapacity(sum.CPUMilli, n.Facts.CPUMilli, 1000)
+	occupied.MemoryGB, available.MemoryGB = splitCapacity(sum.MemoryMiB, n.Facts.MemoryMiB, 1024)
+	occupied.StorageGB, available.StorageGB = splitCapacity(sum.StorageMiB, n.Facts.StorageMiB, 1024)
 	return available, occupied
 }
 
-func split(used, total, unit int64) (occupied, available *int32) {
+func splitCapacity(used, total, unit int64) (occupied, available *int32) {
 	return int32p(divideUp(used, unit)), int32p(max(0, total-used) / unit)
 }

@@ -28,7 +28,7 @@ func TestUnitBoundaries(t *testing.T) {
 	for _, c := range []struct{ used, total, occupied, available int32 }{
 		{0, 3000, 0, 3}, {1, 3000, 1, 2}, {1000, 3000, 1, 2}, {1001, 3000, 2, 1}, {3000, 3000, 3, 0}, {4000, 3000, 4, 0},
 	} {
-		occupied, available := split(int64(c.used), int64(c.total), 1000)
+		occupied, available := splitCapacity(int64(c.used), int64(c.total), 1000)
 		if *occupied != c.occupied || *available != c.available {
 			t.Errorf("%d of %d: %d occupied, %d available; want %d and %d", c.used, c.total, *occupied, *available, c.occupied, c.available)
 		}

@@ -15,6 +15,7 @@ import (
 	"berth/model"
 )
 
+// logsInput is a request for logs. "ours" in a doc tag marks a parameter that berth adds to the published API.
 type logsInput struct {
 	Target
 	api.RawConnection
@@ -36,7 +37,7 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 		err = model.Errorf(model.CodeNotFound, "%s", api.ProblemOf(err).Detail) // the published document has no 409 here
 	}
 	if model.CodeOf(err) == model.CodeDenied {
-		err = withOwnTerms(err, inst.ID)
+		err = withExalsiusTerms(err, inst.ID)
 	}
 	if err != nil {
 		return nil, err
@@ -56,7 +57,7 @@ const maxLine = 64 << 10
 // without an end.
 type lineWriter struct {
 	to      *json.Encoder
-	line    Line         // the line before
+	line    Line         // the last line that was sent
 	partial bytes.Buffer // of a line whose end hasn't come yet
 }
 

@@ -7,7 +7,7 @@ import (
 	"berth/model"
 )
 
-// alias is a second name of a built-in template, with other names for its variables. The product's command
+// alias is a second name of a built-in template, with other names for its variables. The exalsius command
 // line requires these names.
 type alias struct {
 	template  string            // name in berth

@@ -12,8 +12,8 @@ import (
 	"berth/model"
 )
 
-// New is the body of a request that creates a workspace. Fields that are described as
-// "ours" aren't in the published API.
+// New is the body of a request that creates a workspace. In this file, "ours" in a doc tag marks a field that berth
+// adds to the published API.
 type New struct {
 	Name          string   `json:"name" required:"true" doc:"a DNS label of at most 60 characters"`
 	ClusterID     string   `json:"cluster_id" required:"true" format:"uuid"`
@@ -77,8 +77,8 @@ type Access struct {
 	ExternalIPs []string `json:"external_ips"`
 }
 
-// Caller tells the version of the API that a client was made for. The product's own
-// clients send the version in their User-Agent.
+// Caller has the request parameters that tell for which API version a client was made. The clients of exalsius send the
+// version in their User-Agent.
 type Caller struct {
 	API    string `query:"api" doc:"version such as 1.46; absent: 1.23"`
 	Header string `header:"X-Exalsius-Api" doc:"the same"`
@@ -191,9 +191,8 @@ func int32p(n int64) *int32 {
 	return new(int32(n)) // #nosec G115 -- Resources.Validate and the size of a node keep n far below 2^31
 }
 
-// accessOf returns the ports of an instance. Without knowsSSH, the result has no ports with the protocols
-// SSH and TCP. endpoints begins with the ports of inst.Access; without endpoints, the ports have
-// no descriptions.
+// accessOf returns the ports of an instance. Without knowsSSH, the result has no ports with the protocols SSH and TCP.
+// endpoints[i] describes inst.Access[i]; if endpoints is nil, the ports have no descriptions.
 func accessOf(inst *model.Instance, knowsSSH bool, endpoints []model.Endpoint) []Access {
 	var all []Access
 	for i, port := range inst.Access {

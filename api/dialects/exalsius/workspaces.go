@@ -29,8 +29,8 @@ type getInput struct {
 	Target
 }
 
-// Target is the workspace in the path of a request. Unlike in the native API, a name
-// doesn't select a workspace.
+// Target is the exalsius workspace (in berth: an instance) in the path of a request. Unlike in the native API, only the
+// id is accepted, not the name.
 type Target struct {
 	ID string `path:"workspace_id"`
 }
@@ -53,13 +53,14 @@ func (o Organization) Find(v *api.View) (*model.Workspace, error) {
 	return v.FindWorkspace(o.Workspace)
 }
 
-// named is the response to every change.
+// named is the response to every change. It has only the id of the changed workspace.
 type named struct {
 	Body struct {
 		ID string `json:"workspace_id" format:"uuid"`
 	}
 }
 
+// one is the response with a single workspace.
 type one struct {
 	Cache string `header:"Cache-Control"`
 	Body  struct {
@@ -96,8 +97,8 @@ func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named,
 	return namedOf(native.CreateInstance(ctx, v, in.Workspace, request))
 }
 
-// pagesWithLogin publishes the pages of a template whose programs ask for a secret themselves. Clients of exalsius
-// open pages at an address and port of the host, where berth checks no login.
+// pagesWithLogin returns the ports to publish on the host: the template's web pages that check a secret themselves,
+// such as Jupyter's token. Clients of exalsius connect directly to a port of the host, where berth checks no login.
 func pagesWithLogin(t *model.Template) (ports []model.Port) {
 	if t == nil {
 		return nil // CreateInstance refuses the request
@@ -160,8 +161,8 @@ func noWorkspace(id string) error {
 	return model.Errorf(model.CodeNotFound, "there is no workspace with the id %q: GET /v1/workspaces lists them", id)
 }
 
-// withOwnTerms replaces native error messages about instances, because exalsius calls instances workspaces.
-func withOwnTerms(err error, id string) error {
+// withExalsiusTerms replaces native error messages about instances, because exalsius calls instances workspaces.
+func withExalsiusTerms(err error, id string) error {
 	switch model.CodeOf(err) {
 	case model.CodeNotFound:
 		return noWorkspace(id)
@@ -180,6 +181,6 @@ func change(command native.InstanceCommand) func(context.Context, *api.View, *Ta
 	return func(ctx context.Context, v *api.View, in *Target) (*named, error) {
 		id := strings.ToLower(in.ID)
 		inst, err := native.ChangeInstance(ctx, v, id, command)
-		return namedOf(inst, withOwnTerms(err, id))
+		return namedOf(inst, withExalsiusTerms(err, id))
 	}
 }

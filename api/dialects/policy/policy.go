@@ -1,6 +1,6 @@
-// Package policy is the API of Pikarc. Programs outside of berth ask for permission to run and to call
-// language models, so that the budgets and the kill switch of a workspace limit them. Each program is an
-// external run. The caller's key selects the workspace.
+// Package policy is the API of the product Pikarc. Programs outside of berth ask for permission to run and to call
+// language models, so that the budgets and the kill switch of a workspace limit them. berth records each such program
+// as an external run: a run without a container. The caller's API key selects the workspace.
 package policy
 
 import (
@@ -55,6 +55,7 @@ func (k KeyWorkspace) Find(v *api.View) (*model.Workspace, error) {
 	return v.FindWorkspace(k.Workspace)
 }
 
+// answer is the response with a workspace and its limits.
 type answer struct {
 	Body struct {
 		ID                string              `json:"id"`

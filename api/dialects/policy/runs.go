@@ -13,12 +13,11 @@ import (
 	"berth/state"
 )
 
-// renewAfter is the age of a lease from which on a request about the run renews the lease. A younger lease
-// isn't renewed, because some callers send a request every second, and each renewal is an entry in the Raft
-// log.
+// renewAfter is the minimum age of a lease before a request about the run renews it. (An external run ends when its
+// lease expires.) Some callers send a request every second, and each renewal is an entry in the Raft log.
 const renewAfter = time.Hour
 
-// codeRunEnded is the reason of a denied step of a run that has ended.
+// codeRunEnded denies a step (such as a call of a language model) because its run has already ended.
 const codeRunEnded model.Code = "RUN_ALREADY_ENDED"
 
 type startPolicyInput struct {
@@ -146,8 +145,8 @@ func getRun(ctx context.Context, v *api.View, run *model.Run, _ *RunTarget) (*ap
 	return &api.Response[runDetails]{Body: detailsOf(v, cmp.Or(v.Run(run.ID), run))}, nil
 }
 
-// endRun also succeeds for a run that has already ended, for example because its lease has expired. After an
-// error, Pikarc's client would report the error instead of the result of the program.
+// endRun also succeeds for a run that has already ended, for example because its lease has expired. If endRun failed,
+// Pikarc's client would report that error instead of the result of the program.
 func endRun(ctx context.Context, v *api.View, run *model.Run, in *endPolicyInput) (*endAnswer, error) {
 	phase := model.PhaseSucceeded
 	if in.Body.Status == "FAILED" {

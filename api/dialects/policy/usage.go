@@ -63,6 +63,7 @@ func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *KeyWorkspac
 	}
 	// The numbers of runs don't come from the ledger, which counts a run on each day on which the run is charged.
 	for run := range v.Runs(w.ID, "") {
+		// Month is the month for whose run limit the run counts. Restarts don't count.
 		isRestart := run.Month == 0
 		if day := model.DayOf(cmp.Or(run.Times.Assigned, run.Times.Running)); !isRestart && day >= since {
 			count(run.User, day, sum{Runs: 1})

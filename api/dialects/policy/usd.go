@@ -59,9 +59,9 @@ func microUSD(field string, n *json.Number) (*int64, error) {
 }
 
 // scale returns n × 10^decimals for a number that isn't negative. The result is rounded to the nearest
-// integer, because programs send sums such as 110.00000000000001. ok is false if the result is above most.
+// integer, because programs send sums such as 110.00000000000001. ok is false if the result is above limit.
 // scale works on the digits, because a float64 can't represent amounts such as 0.1 exactly.
-func scale(n json.Number, decimals int, most int64) (scaled int64, ok bool) {
+func scale(n json.Number, decimals int, limit int64) (scaled int64, ok bool) {
 	mantissa, exponent, _ := strings.Cut(strings.ToLower(strings.TrimPrefix(n.String(), "-")), "e")
 	whole, fraction, _ := strings.Cut(mantissa, ".")
 	digits := strings.TrimLeft(whole+fraction, "0")
@@ -70,13 +70,13 @@ func scale(n json.Number, decimals int, most int64) (scaled int64, ok bool) {
 	switch {
 	case digits == "" || length < 0:
 		return 0, true
-	case length > len(strconv.FormatInt(most, 10)):
+	case length > len(strconv.FormatInt(limit, 10)):
 		return 0, false
 	}
 	digits += strings.Repeat("0", max(0, length+1-len(digits)))
-	scaled, _ = strconv.ParseInt("0"+digits[:length], 10, 64) // at most 16 digits
+	scaled, _ = strconv.ParseInt("0"+digits[:length], 10, 64) // at limit 16 digits
 	if digits[length] >= '5' {
 		scaled++
 	}
-	return scaled, scaled <= most
+	return scaled, scaled <= limit
 }

@@ -78,7 +78,7 @@ func readingRows(n *cli.NameResolver, d *gpu.Device) [][]string {
 	})
 }
 
-// deviceHealth returns the severity of a fault, which says more than "unhealthy".
+// deviceHealth returns "missing", "broken" or "worn" if one of these applies, or else the general health of the device.
 func deviceHealth(d *gpu.Device) string {
 	switch {
 	case d.Missing:
@@ -91,7 +91,7 @@ func deviceHealth(d *gpu.Device) string {
 	return string(d.Health)
 }
 
-// problemCause returns the first part of the message about a problem. The advice follows a colon or a semicolon.
+// problemCause returns the message about a device's problem without the advice, which follows a colon or a semicolon.
 func problemCause(d *gpu.Device) string {
 	cause, _, _ := strings.Cut(d.Problem().Message, ": ")
 	cause, _, _ = strings.Cut(cause, "; ")
@@ -105,8 +105,8 @@ func deviceSource(d *gpu.Device) string {
 	return "driver"
 }
 
-// holderText returns the instances that hold a device, with their shares, or the quarantined
-// container that blocks the device.
+// holderText returns the instances that hold a device, with their GPU shares, or else the container that blocks the
+// device. Such a container is quarantined: it belongs to no run of this cluster.
 func holderText(n *cli.NameResolver, d *gpu.Device) string {
 	if len(d.Holders) == 0 && d.Blocked != "" {
 		return "container " + d.Blocked

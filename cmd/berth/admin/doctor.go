@@ -68,10 +68,11 @@ first). The exit code is 1 if a check failed.`,
 	return c
 }
 
-// askDaemon asks this host's daemon, even if the environment names another.
+// askDaemon returns a function that asks this host's berthd for its status, even if the environment names another one.
 func askDaemon(socket string) func(context.Context) (doctor.Daemon, error) {
 	return func(ctx context.Context) (doctor.Daemon, error) {
-		// The control socket needs no API key, and a worker would send a request with an API key to a server.
+		// First try without an API key: the control socket needs none, and a worker forwards requests with a key to a
+		// server instead of answering for its own host.
 		d, err := describeDaemon(ctx, client.Options{Socket: socket})
 		if model.CodeOf(err) == model.CodeUnauthorized && os.Getenv("BERTH_TOKEN") != "" {
 			return describeDaemon(ctx, client.Options{Socket: socket, Token: os.Getenv("BERTH_TOKEN")})
@@ -138,8 +139,7 @@ func checkView() output.View[model.Check] {
 	}
 }
 
-// showChecks prints all checks and the fixes of failed checks. A failed check makes an
-// error.
+// showChecks prints all checks, then the fixes for warnings and failures. It returns an error if a check has failed.
 func showChecks(a *cli.App, checks []model.Check) error {
 	if err := output.PrintList(a.Printer, checkView(), checks); err != nil {
 		return err

@@ -90,8 +90,7 @@ func latestEvents(ctx context.Context, cl *client.Client, object string, last in
 	return events, err
 }
 
-// followEvents prints the latest events, then new events until ctx or the timeout ends, which is no
-// error.
+// followEvents prints the latest events, then new events. It returns nil when ctx or the timeout ends the stream.
 func followEvents(ctx context.Context, a *cli.App, cl *client.Client, object string, last int, timeout time.Duration) error {
 	ctx, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -204,7 +203,7 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 	var chain model.AuditVerifier
 	var n, latest uint64
 	next := func(r *model.AuditRecord) error {
-		if r.Number <= latest { // the record is in the export and in the state
+		if r.Number <= latest { // already verified: the export and the cluster's records overlap
 			return nil
 		}
 		n, latest = n+1, r.Number

@@ -159,7 +159,7 @@ func sendArchive(ctx context.Context, a *cli.App, cl *client.Client, file string
 	if !p.IsLive {
 		return cl.ImportImage(ctx, archive, o, nil)
 	}
-	next := int64(0)
+	next := int64(0) // number of sent bytes at which the display is updated again
 	return cl.ImportImage(ctx, archive, o, func(sent int64) {
 		switch {
 		case sent < next && sent != size:
@@ -173,7 +173,7 @@ func sendArchive(ctx context.Context, a *cli.App, cl *client.Client, file string
 	})
 }
 
-// printStored prints a line for each image, such as "image demo:1 imported on gpu-1".
+// printStored prints a line for each image, such as "image demo:1 imported on gpu-1". how is the word "imported" there.
 func printStored(a *cli.App, images []importedImage, how string) error {
 	switch {
 	case a.IsMachineReadable():

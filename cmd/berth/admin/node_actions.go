@@ -16,7 +16,7 @@ import (
 	"berth/model"
 )
 
-// nodeAction changes the node with a name or id.
+// nodeAction changes one node. ref is the name or id of the node.
 type nodeAction func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error)
 
 // plainAction returns an action of the API without parameters, such as cordon.
@@ -26,8 +26,7 @@ func plainAction(name string) nodeAction {
 	}
 }
 
-// nodeActionCommand makes a command that carries out an action on one node after another and prints the result
-// of message.
+// nodeActionCommand makes a command that calls do for each node in its arguments, and prints message(node) each time.
 func nodeActionCommand(a *cli.App, c cobra.Command, do nodeAction, message func(*model.Node) string) *cobra.Command {
 	c.Use += " NODE..."
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -42,7 +41,7 @@ func nodeActionCommand(a *cli.App, c cobra.Command, do nodeAction, message func(
 	return &c
 }
 
-// nodeMessage returns a sentence about a node, with the outlook of its runs.
+// nodeMessage returns a sentence about a node, followed by the server's message about the node's runs, if there is one.
 func nodeMessage(n *model.Node, text string) string {
 	if n.RunsMessage == "" {
 		return "node " + n.Name + " " + text
@@ -215,7 +214,7 @@ berthd or its files are broken, run berthd rejoin on the host, and the volumes s
 	return a.WithYesFlag(c)
 }
 
-// describeVolumesOn returns the end of a sentence about the removal of a node: which volumes are lost; empty: none.
+// describeVolumesOn returns ", with the data of …" for the volumes that the removal of a node loses, or "" for none.
 func describeVolumesOn(ctx context.Context, cl *client.Client, ref string) (string, error) {
 	node, err := cl.Nodes.Get(ctx, ref)
 	if err != nil {
@@ -237,7 +236,8 @@ func describeVolumesOn(ctx context.Context, cl *client.Client, ref string) (stri
 	return ", with the data of " + strings.Join(lost, ", "), nil
 }
 
-// nodeOrphan is a quarantined container with its node.
+// nodeOrphan is a quarantined container with its node. The container belongs to no run of this cluster, and keeps
+// running until an operator removes (reap) or adopts it.
 type nodeOrphan struct {
 	Node     string `json:"node"`
 	NodeName string `json:"node_name"`
@@ -275,16 +275,16 @@ attach them to their instances again (berth node adopt).`,
 	return c
 }
 
-// orphansOf fetches the quarantined containers of one node, or of all nodes if the node's name is empty then.
+// orphansOf returns a fetcher for the quarantined containers of *node; "": of all nodes. Each fetch reads *node again.
 func orphansOf(node *string) cli.Fetcher[nodeOrphan] {
 	return func(ctx context.Context, cl *client.Client) (found []nodeOrphan, err error) {
 		var nodes []model.Node
 		if *node == "" {
 			nodes, err = cli.ListAll(ctx, cl.Nodes, client.ListOptions{})
-		} else if n, missing := cl.Nodes.Get(ctx, *node); missing == nil {
+		} else if n, getErr := cl.Nodes.Get(ctx, *node); getErr == nil {
 			nodes = append(nodes, *n)
 		} else {
-			err = missing
+			err = getErr
 		}
 		for _, n := range nodes {
 			for _, o := range n.Orphans {

@@ -64,7 +64,7 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 		Example: `  berth cluster token revoke 01980000-0000-7000-8000-00000000000b`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			for i, text := range args {
-				// A complete token works too. Its secret must not be in the request, or the audit log would have it.
+				// The argument may be a whole token. Send only its id, or the audit log would record the secret.
 				if parts := strings.Split(text, "-"); len(parts) > 3 && parts[0] == "berth" {
 					args[i] = parts[2]
 				}
@@ -111,8 +111,8 @@ users of a host can read: berthd join reads it from standard input.`,
 	return c
 }
 
-// printJoinLines prints the lines for the shell of the new host. The token is in a here-document, because all users of
-// the host can read the arguments of berthd, and a variable before the command would be an argument of sudo.
+// printJoinLines prints the lines to paste into the shell of the new host. A here-document passes the token, because
+// all users of a host can read command lines. "sudo NAME=TOKEN berthd" would show the token too.
 func printJoinLines(a *cli.App, made *model.IssuedJoinToken) {
 	a.PrintLine("Paste these lines as root on the new %s (valid until %s):", made.Role, quantity.FormatTimeAndAge(made.ExpiresAt))
 	for _, line := range []string{"", "berthd join " + made.Address + " <<END", made.Token, "END", ""} {

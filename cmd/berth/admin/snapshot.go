@@ -66,14 +66,13 @@ replaced when the new one is complete. The file - is standard output.`,
 	}
 }
 
-// snapshotFile returns the default name of a snapshot's file. The server has chosen the cluster's
-// name, which must not lead to another directory.
+// snapshotFile returns the default name of a snapshot's file. The cluster's name comes from the server and isn't
+// trusted: Slugify removes path characters such as / and dots.
 func snapshotFile(cluster string, at time.Time) string {
 	return cmp.Or(model.Slugify(cluster), "cluster") + "-" + at.UTC().Format("20060102T150405Z") + ".snapshot"
 }
 
-// verifyWritten reads the new snapshot back and verifies its checksums, because the next reader is
-// a restore.
+// verifyWritten reads the new snapshot back and verifies its checksums, so that damage is found before a restore.
 func verifyWritten(w io.Writer) (head model.SnapshotHeader, err error) {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -176,7 +175,7 @@ decrypt the snapshot's secrets.`,
   berth cluster snapshot restore berth.snapshot --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if dryRun || !a.Yes {
-				plan, err := sendSnapshot(c, cl, args[0], true)
+				plan, err := sendSnapshot(c, cl, args[0], true) // dry run
 				if err != nil {
 					return err
 				}
@@ -187,7 +186,7 @@ decrypt the snapshot's secrets.`,
 					return err
 				}
 			}
-			done, err := sendSnapshot(c, cl, args[0], false)
+			done, err := sendSnapshot(c, cl, args[0], false) // the real restore
 			if err != nil {
 				return err
 			}

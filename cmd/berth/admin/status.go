@@ -184,7 +184,7 @@ var (
 	phaseOrder  = []string{"pending", "assigned", "pulling", "starting", "running", "stopping", "succeeded", "failed", "stopped", "lost"}
 )
 
-// countsText lists the counts that aren't 0, in the given order.
+// countsText lists the counts that aren't 0, such as "2 free, 1 held": first the names in order, then all other names.
 func countsText(counts map[string]int, order []string) string {
 	var parts []string
 	for _, name := range append(slices.Clone(order), slices.Sorted(maps.Keys(counts))...) {

@@ -127,7 +127,7 @@ func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
 	}
 }
 
-// load has measurements by quantity.
+// load maps each measured quantity, such as power or temperature, to its current value.
 type load map[gpu.Quantity]float64
 
 // format returns the text of a measurement, or "" if the quantity is unknown.

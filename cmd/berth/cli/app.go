@@ -23,15 +23,15 @@ type App struct {
 	input.Console
 
 	Socket, Addr string
-	Yes          bool // the flag --yes of a command with questions
+	Yes          bool // flag --yes: don't ask for confirmation
 	context      string
 	workspace    string
 	request      *input.Document // the file that ReadRequest has read; nil: none
 }
 
-// client connects to the daemon that the flags name, or else the environment, or else the current
-// context. A flag overrides the environment even if the two name the daemon in different ways
-// (socket and address). The API key of a context is sent only to the address of that context.
+// client connects to the daemon that the flags name, or else the environment, or else the current context (a saved
+// login). Any of these flags overrides both BERTH_SOCKET and BERTH_ADDR. The API key of a context is sent only to the
+// address of that context.
 func (a *App) client() (*client.Client, error) {
 	o := client.Options{Socket: a.Socket, Addr: a.Addr}
 	if o.Socket == "" && o.Addr == "" && a.context == "" {

@@ -14,7 +14,8 @@ import (
 	"berth/cmd/berth/input"
 )
 
-// Group makes a command that only has subcommands. names completes the arguments of the subcommands; nil: instances.
+// Group makes a command that only has subcommands (verbs). names lists the shell completions for the arguments of the
+// subcommands; nil: the names of instances.
 func (a *App) Group(use, short string, aliases []string, names NameLister, verbs ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Aliases: aliases, Args: cobra.ArbitraryArgs, RunE: helpOrUnknown}
 	for _, verb := range verbs {
@@ -29,9 +30,9 @@ func (a *App) Group(use, short string, aliases []string, names NameLister, verbs
 // usualAliases are the other names of subcommands that have no aliases of their own.
 var usualAliases = map[string][]string{"get": {"show"}, "create": {"new"}, "set": {"update"}, "rm": {"delete", "remove"}}
 
-// AddDefaults adds to a command and its subcommands what follows from their usage lines and flags: aliases, the check of the
-// number of arguments, and the completion. Commands that run another command check their arguments themselves. flags completes
-// the values of flags by their names.
+// AddDefaults gives c and its subcommands the usual aliases, a check of the number of arguments, and shell completion.
+// The check and the completion follow the usage line. A command with COMMAND in its usage line checks its arguments
+// itself. flags maps the name of a flag to the completion of its values.
 func (a *App) AddDefaults(c *cobra.Command, flags map[string]cobra.CompletionFunc) {
 	for _, sub := range c.Commands() {
 		a.AddDefaults(sub, flags)
@@ -148,7 +149,7 @@ func ForEach[T any](ctx context.Context, items []T, do func(T) error) error {
 	return errors.Join(errs...)
 }
 
-// ForEach is ForEach with a message after each success. done is a format with %s for the name.
+// ForEach calls the function ForEach, and prints a line after each success. done is its format, with %s for the name.
 func (a *App) ForEach(ctx context.Context, names []string, done string, do func(name string) error) error {
 	return ForEach(ctx, names, func(name string) error {
 		err := do(name)
@@ -173,7 +174,7 @@ func (a *App) WithYesFlag(c *cobra.Command) *cobra.Command {
 	return c
 }
 
-// ConfirmOnTerminal is Confirm for a question that scripts and users of --yes aren't asked.
+// ConfirmOnTerminal asks like Confirm. With --yes or without a terminal, it returns nil and asks nothing.
 func (a *App) ConfirmOnTerminal(format string, args ...any) error {
 	if a.Yes || !a.IsInteractive() {
 		return nil

@@ -50,8 +50,9 @@ func (a *App) CompleteOne(names NameLister) cobra.CompletionFunc {
 	}
 }
 
-// completeArguments completes the arguments of a command as its usage line says, unless the command has a completion already or
-// takes a file: one of several words, or names.
+// completeArguments derives the completion of arguments from the usage line of c. An argument such as on|off gets these
+// words. The first argument, the argument after such a choice, and a single repeated argument get names. A command that
+// has a completion already, or whose first argument is a file or directory, stays unchanged.
 func (a *App) completeArguments(c *cobra.Command, names NameLister) {
 	arguments := argumentsOf(c)
 	if c.ValidArgsFunction != nil || len(arguments) > 0 && slices.Contains([]string{"FILE", "[FILE]", "DIR"}, arguments[0]) {

@@ -50,8 +50,8 @@ func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, st
 	return exitCode(err)
 }
 
-// endSignals returns the signals that cancel a command. SIGHUP comes when somebody closes the terminal: without
-// the signal, berth run -it couldn't stop its instance, which would cost money. A command under nohup ignores SIGHUP.
+// endSignals returns the signals that cancel a command. SIGHUP means that the terminal was closed: berth run -it must
+// then stop its instance, which costs money. Under nohup, SIGHUP stays ignored.
 func endSignals() []os.Signal {
 	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) {

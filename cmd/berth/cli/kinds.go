@@ -9,7 +9,7 @@ import (
 	"berth/model"
 )
 
-// Kind is a kind of objects of the API, such as templates: the function finds their collection.
+// Kind stands for one type of API objects, such as templates. The function returns the collection of these objects.
 type Kind[T any] func(context.Context, *client.Client) (client.Collection[T], error)
 
 // The kinds that commands list, get and delete.
@@ -46,7 +46,7 @@ func kindInWorkspace[T any](of func(*client.Client, string) client.Collection[T]
 	}
 }
 
-// Where returns a function that fetches the objects that match the options. Flags may set the options until then.
+// Where returns a function that fetches the objects that match *o. Each fetch reads *o, so flags can set it later.
 func (k Kind[T]) Where(o *client.ListOptions) Fetcher[T] {
 	return func(ctx context.Context, cl *client.Client) ([]T, error) {
 		collection, err := k(ctx, cl)

@@ -15,7 +15,7 @@ import (
 	"berth/model"
 )
 
-// ViewFunc makes the view for one output, in which the resolver turns ids into names.
+// ViewFunc makes the view (table columns and detail page) for one output. The resolver turns ids into names.
 type ViewFunc[T any] func(*NameResolver) output.View[T]
 
 // ListCommand makes the command "ls", which lists objects once or, with --watch, whenever they
@@ -98,9 +98,8 @@ func WithTimeout(ctx context.Context, timeout time.Duration) (context.Context, c
 // enough, because progress within a phase causes no event.
 const watchInterval = 2 * time.Second
 
-// watch shows all objects, then each object that has changed, until ctx or the timeout ends,
-// which is no error. The objects are requested again after each event, and at least every
-// watchInterval.
+// watch shows all objects, then each object that has changed. The objects are requested again after each event, and at
+// least every watchInterval. watch returns nil when ctx or the timeout ends.
 func watch[T any](ctx context.Context, a *App, cl *client.Client, timeout time.Duration, fetch Fetcher[T], newView ViewFunc[T]) error {
 	ctx, cancel := WithTimeout(ctx, timeout)
 	defer cancel()
@@ -184,8 +183,8 @@ func ListAll[T any](ctx context.Context, list client.Collection[T], o client.Lis
 	return items, nil
 }
 
-// ShowLive shows a list on a terminal and replaces the list at each interval, until ctx ends, which is no
-// error. With once, and without a terminal, ShowLive prints the list once.
+// ShowLive shows a list on a terminal and redraws the list at each interval. It returns nil when ctx ends. If once is
+// set, or if the output isn't a table on a terminal, ShowLive prints the list once.
 func ShowLive[T any](ctx context.Context, a *App, cl *client.Client, once bool, interval time.Duration,
 	fetch Fetcher[T], newView ViewFunc[T]) error {
 	screen := output.NewScreen(a.Printer)

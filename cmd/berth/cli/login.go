@@ -105,7 +105,7 @@ func parseClusterAddress(typed string) (string, error) {
 	return u.Scheme + "://" + u.Host, nil
 }
 
-// logIn checks the API key with the cluster and saves both as the current context.
+// logIn checks the API key with the cluster, and saves address and key as the current context (saved login).
 func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	known, err := loadLogins()
 	if err != nil {
@@ -131,7 +131,7 @@ func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	if err := known.save(); err != nil {
 		return err
 	}
-	a.PrintLine("logged in to cluster %s at %s (context %s)", status.Cluster.Name, login.place(), name)
+	a.PrintLine("logged in to cluster %s at %s (context %s)", status.Cluster.Name, login.endpoint(), name)
 	for _, variable := range []string{"BERTH_SOCKET", "BERTH_ADDR"} {
 		if os.Getenv(variable) != "" {
 			a.PrintNote("%s is set, so other commands don't use this login: unset %s", variable, variable)
@@ -156,7 +156,7 @@ func authenticate(ctx context.Context, a *App, login *savedLogin) (*model.Overvi
 		}
 		login.CAHash, o.CAHash = hash, hash
 	}
-	if login.Token, err = readAPIKey(a, login.place()); err != nil {
+	if login.Token, err = readAPIKey(a, login.endpoint()); err != nil {
 		return nil, err
 	}
 	o.Token = login.Token
@@ -170,7 +170,7 @@ func authenticate(ctx context.Context, a *App, login *savedLogin) (*model.Overvi
 	return cl.Status(requestCtx)
 }
 
-// confirmAuthority asks whether the fingerprint of a cluster's own authority is right.
+// confirmAuthority asks the user to confirm the fingerprint of the cluster's own certificate authority.
 func confirmAuthority(a *App, address, hash string) error {
 	if !a.IsInteractive() {
 		return Usagef("the certificate of %s is signed by the cluster's own authority (fingerprint %s), which must be confirmed: if berth status on a server shows the same fingerprint, add --ca-hash %s", address, hash, hash)

@@ -17,7 +17,7 @@ import (
 	"berth/cmd/berth/output"
 )
 
-// localContext is the name of the context that stands for this host's control socket.
+// localContext is the name of the context for this host's control socket. Every other context is a named savedLogin.
 const localContext = "local"
 
 // savedLogins is the content of the configuration file, which has API keys: only its owner may read
@@ -29,8 +29,8 @@ type savedLogins struct {
 	path string
 }
 
-// savedLogin is the address of a cluster with the API key and the authority to trust. A login to
-// the cluster of this host has a socket instead of the address.
+// savedLogin is the address of a cluster with the API key and the certificate authority to trust. A login to the
+// cluster of this host has a socket instead of the address.
 type savedLogin struct {
 	Address   string `toml:"address,omitempty"`
 	Socket    string `toml:"socket,omitempty"`
@@ -100,8 +100,8 @@ func (k *savedLogin) options() client.Options {
 	return client.Options{Addr: k.Address, Socket: k.Socket, Token: k.Token, CAHash: k.CAHash, CAFile: k.CAFile, Workspace: k.Workspace}
 }
 
-// place names the cluster of a login in messages.
-func (k *savedLogin) place() string { return cmp.Or(k.Address, k.Socket) }
+// endpoint returns the address or the socket of a login, for messages.
+func (k *savedLogin) endpoint() string { return cmp.Or(k.Address, k.Socket) }
 
 // contextRow is a context without its API key, as berth context ls shows it.
 type contextRow struct {
@@ -119,7 +119,7 @@ func (c *savedLogins) rows() []contextRow {
 	rows := []contextRow{{Name: localContext, Current: c.Current == "", Address: "this host's berthd"}}
 	for _, name := range slices.Sorted(maps.Keys(c.Logins)) {
 		login := c.Logins[name]
-		rows = append(rows, contextRow{name, c.Current == name, login.place(), login.Workspace})
+		rows = append(rows, contextRow{name, c.Current == name, login.endpoint(), login.Workspace})
 	}
 	return rows
 }

@@ -54,7 +54,8 @@ func (n *NameResolver) Instance(id string) string {
 	return findName(n, &n.instances, id, all, func(i *model.Instance) { n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name })
 }
 
-// findName looks an id up in names. If names is nil, findName first calls add for each object of a list.
+// findName returns the name for an id, or the id if the name is unknown. *names is a cache. On the first use, findName
+// fetches the objects and calls add, which stores the name of one object in the cache.
 func findName[T any](n *NameResolver, names *map[string]string, id string, fetch Fetcher[T], add func(*T)) string {
 	if id == "" {
 		return ""

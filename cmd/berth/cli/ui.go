@@ -67,7 +67,7 @@ available on your own computer.`,
 	return c
 }
 
-// openingPath returns the path at which berthd leads a browser with a login to the first page of an instance.
+// openingPath returns the path at berthd that sends a logged-in browser on to the first web page of an instance.
 func openingPath(ctx context.Context, cl *client.Client, instance string) (string, error) {
 	access, err := cl.InstanceAccess(ctx, instance)
 	if err != nil {
@@ -76,7 +76,7 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 	for _, endpoint := range access.Endpoints {
 		if page, err := url.Parse(endpoint.Page); err == nil && endpoint.Page != "" {
 			label, _, _ := strings.Cut(page.Hostname(), ".")
-			// Without "again", berthd could make the browser load the path a second time, and the code would be lost.
+			// again=1 keeps berthd from reloading the path. A reload would drop the login code in the URL's fragment.
 			return "/ui/open?again=1&page=" + url.QueryEscape(label), nil
 		}
 	}

@@ -24,8 +24,8 @@ func (e *checker) daemonPid() int {
 	return pid
 }
 
-// privateMounts maps the systemd settings that give a unit its own mount namespace
-// (systemd.exec(5)) to the value that doesn't. An empty value is harmless for all settings.
+// privateMounts lists the systemd settings that can give a unit its own mount namespace (systemd.exec(5)). Each setting
+// maps to its harmless value, which creates no namespace. An empty value is harmless for all settings.
 var privateMounts = map[string]string{
 	"PrivateTmp": "no", "PrivateDevices": "no", "PrivateMounts": "no", "PrivateIPC": "no", "DynamicUser": "no",
 	"ProtectSystem": "no", "ProtectHome": "no", "ProtectControlGroups": "no",
@@ -120,7 +120,7 @@ func (e *checker) mountNamespace(context.Context) {
 	}
 }
 
-const socketMode = "chown root:berth and chmod 0660 the socket, or restart berthd; if systemd creates the socket, check berthd.socket"
+const socketModeFix = "chown root:berth and chmod 0660 the socket, or restart berthd; if systemd creates the socket, check berthd.socket"
 
 func (e *checker) controlSocket(context.Context) {
 	info, err := os.Lstat(e.path(e.Socket))
@@ -133,7 +133,7 @@ func (e *checker) controlSocket(context.Context) {
 	case info.Mode().Type() != fs.ModeSocket || !ok:
 		e.fail("control-socket", "move the file away", "%s isn't a socket", e.Socket)
 	case mode&0o007 != 0:
-		e.fail("control-socket", socketMode, "%s has mode %04o: every user of this host can get root access", e.Socket, mode)
+		e.fail("control-socket", socketModeFix, "%s has mode %04o: every user of this host can get root access", e.Socket, mode)
 	case mode&0o070 == 0:
 		e.ok("control-socket", "%s is accessible only to its owner (mode %04o)", e.Socket, mode)
 	default:
@@ -141,7 +141,7 @@ func (e *checker) controlSocket(context.Context) {
 		if name == "berth" || stat.Gid == 0 {
 			e.ok("control-socket", "%s is accessible to group %s, which gives root access; its members: %s", e.Socket, name, members)
 		} else {
-			e.warn("control-socket", socketMode, "%s is accessible to group %s, not berth, which gives root access; its members: %s", e.Socket, name, members)
+			e.warn("control-socket", socketModeFix, "%s is accessible to group %s, not berth, which gives root access; its members: %s", e.Socket, name, members)
 		}
 	}
 }
@@ -163,7 +163,7 @@ func (e *checker) readStopReason() string {
 			Reason string `json:"reason"`
 		} `json:"successor"`
 	}
-	_ = json.Unmarshal([]byte(e.read(filepath.Join(e.DataDir, "cluster.json"))), &membership) // berthd reports a damaged file
+	_ = json.Unmarshal([]byte(e.read(filepath.Join(e.DataDir, "cluster.json"))), &membership) // error ignored: berthd itself reports a damaged file
 	return membership.Successor.Reason
 }
 

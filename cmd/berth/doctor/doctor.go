@@ -1,5 +1,5 @@
-// Package doctor checks whether a host meets the requirements of berth. Host has all access to the
-// machine, so that tests can replace the machine.
+// Package doctor checks whether a host meets the requirements of berth. The checks access the machine only through the
+// type Host, so that tests can use a fake machine.
 package doctor
 
 import (
@@ -21,7 +21,7 @@ type Options struct {
 
 	// Daemon returns the status of the berthd at the control socket. Daemon is called only if the socket exists.
 	Daemon func(context.Context) (Daemon, error)
-	// Guard returns the status of the host's guard.
+	// Guard returns the status of the guard, the process that ends runs at their deadline even without berthd.
 	Guard func(context.Context) (Guard, error)
 }
 
@@ -32,12 +32,12 @@ type Daemon struct {
 	Ready   bool
 	Reason  string // why the node isn't ready, as a code
 	Message string // why the node isn't ready, as a sentence
-	// IsWorker says that the daemon only knows its own host. Then Message says why no server can be reached; empty: a
-	// server can be reached.
+	// IsWorker is true on a node without the Raft log, which doesn't know the cluster's state. Message then says why
+	// the worker can't reach a server; empty: it can.
 	IsWorker bool
 	// DNSProblem says why containers can't resolve names; empty: they can.
 	DNSProblem string
-	Shares     []model.Share
+	Shares     []model.Share // directories that the node shares with containers
 }
 
 // Check runs all checks. It writes a temporary file of 40 KiB to the data directory and changes

@@ -88,7 +88,7 @@ func (h Host) exists(name string) bool {
 
 // glob returns the matching paths without the root.
 func (h Host) glob(pattern string) []string {
-	names, _ := filepath.Glob(h.path(pattern)) // the patterns are constants
+	names, _ := filepath.Glob(h.path(pattern)) // error ignored: the patterns are valid constants
 	for i := range names {
 		names[i] = strings.TrimPrefix(names[i], h.Root)
 	}

@@ -106,8 +106,8 @@ func (e *checker) kernelModules() (names []string) {
 	return names
 }
 
-// kernelConfig returns the kernel's build configuration with a line break before each line. Without a configuration on
-// this host, the result has no other text.
+// kernelConfig returns the kernel's build configuration with a line break before each line. If this host has no
+// configuration, the result is a single line break.
 func (e *checker) kernelConfig() string {
 	if text := e.read("/boot/config-" + e.kernelRelease()); text != "" {
 		return "\n" + text

@@ -31,7 +31,7 @@ const nftProbe = `table inet berth-doctor {
 	}
 }`
 
-// countProbe needs nft_connlimit, without which berth works too.
+// countProbe tests whether the kernel can count connections (nft_connlimit). This feature is optional for berth.
 const countProbe = "table inet berth-doctor { chain count { ct count over 1 drop; }; }"
 
 func (e *checker) firewall(ctx context.Context) {

@@ -22,11 +22,11 @@ const (
 // berthd uses. The zero value means that berthd has never run.
 type containerdChoice struct {
 	Address string `json:"address"`
-	Own     bool   `json:"own"`
+	Own     bool   `json:"own"` // berthd starts this containerd itself
 }
 
 func (e *checker) readContainerdChoice() (c containerdChoice) {
-	_ = json.Unmarshal([]byte(e.read(filepath.Join(e.DataDir, "containerd.json"))), &c) // berthd reports a damaged file
+	_ = json.Unmarshal([]byte(e.read(filepath.Join(e.DataDir, "containerd.json"))), &c) // error ignored: berthd itself reports a damaged file
 	return c
 }
 

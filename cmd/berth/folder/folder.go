@@ -1,5 +1,5 @@
-// Package folder identifies a folder of this machine, opens files only inside of it, and remembers what the
-// instances of the folder may get.
+// Package folder handles a local folder for which berth up creates an instance. The package gives the folder an id,
+// opens files only inside of the folder, and stores what the user has allowed each image to get, such as secrets.
 package folder
 
 import (
@@ -47,20 +47,21 @@ func Find(dir string) (*Folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The configuration directory isn't used, because many people copy that directory to their other machines.
+	// The random seed makes the ids of each user unique. The seed isn't in the configuration directory, because many
+	// people copy that directory to their other machines.
 	seed, err := output.ReadOrCreate(filepath.Join(state, "folder_seed"), rand.Text)
 	if err != nil {
 		return nil, fmt.Errorf("remember which instance belongs to %s: %w: set XDG_STATE_HOME to a directory in which you can write", path, err)
 	}
-	machine, _ := os.Hostname() // without a name, the path must be enough
+	machine, _ := os.Hostname() // error ignored: the path alone then names the folder
 	name := machine + ":" + path
-	place := name // another machine may have another folder at the same path
+	identity := name // includes the host name: another machine may have another folder at the same path
 	if below, isInHome := belowHome(path); isInHome {
-		place = filepath.Join("~", below)
-		name = machine + ":" + place
+		identity = filepath.Join("~", below)
+		name = machine + ":" + identity
 	}
 	sum := hmac.New(sha256.New, []byte(seed))
-	sum.Write([]byte(place))
+	sum.Write([]byte(identity))
 	id := base32.StdEncoding.EncodeToString(sum.Sum(nil)[:15])
 	return &Folder{Path: path, ID: strings.ToLower(id), Name: name, state: state}, nil
 }
@@ -77,8 +78,8 @@ func stateDir() (string, error) {
 	return filepath.Join(home, ".local", "state", "berth"), nil
 }
 
-// belowHome returns a path without links as seen from the home directory.
-func belowHome(place string) (below string, isInHome bool) {
+// belowHome returns path relative to the home directory. path must be absolute and without symbolic links.
+func belowHome(path string) (below string, isInHome bool) {
 	home, err := os.UserHomeDir()
 	if err == nil {
 		home, err = filepath.EvalSymlinks(home)
@@ -86,7 +87,7 @@ func belowHome(place string) (below string, isInHome bool) {
 	if err != nil {
 		return "", false
 	}
-	below, err = filepath.Rel(home, place)
+	below, err = filepath.Rel(home, path)
 	return below, err == nil && filepath.IsLocal(below)
 }
 
@@ -96,7 +97,7 @@ var ErrOutside = errors.New("outside of the directory")
 // OpenFile opens a regular file for reading that must be inside of the folder, also if a part of the path is a link.
 func (f *Folder) OpenFile(path string) (*os.File, error) { return openInside(f, path, openRegular) }
 
-// openRegular doesn't wait for the writer of a pipe.
+// openRegular opens a regular file for reading. With O_NONBLOCK, a named pipe is refused instead of blocking the open.
 func openRegular(root *os.Root, name string) (*os.File, error) {
 	file, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {

@@ -12,11 +12,12 @@ import (
 	"berth/cmd/berth/output"
 )
 
-// grants is the file with the answers of a user about one folder.
+// grants is the content of the file that stores, for one folder, what the user has allowed each container image to get.
+// berth up asks the user before an image gets local files, variables or secrets.
 type grants struct {
-	Folder string              `json:"folder"` // for people
+	Folder string              `json:"folder"` // path, only for people who read the file
 	Birth  string              `json:"birth"`  // identity of the directory, see birth
-	Images map[string][]string `json:"images"` // what each image may get
+	Images map[string][]string `json:"images"` // by image; entries such as "secrets: HF_TOKEN"
 }
 
 func (f *Folder) grantsFile() string { return filepath.Join(f.state, "grants", f.ID+".json") }
@@ -28,11 +29,11 @@ func (f *Folder) birth() string {
 	if err := unix.Statx(unix.AT_FDCWD, f.Path, 0, unix.STATX_INO|unix.STATX_BTIME, &s); err != nil {
 		return err.Error()
 	}
-	return fmt.Sprintf("%d %d.%09d", s.Ino, s.Btime.Sec, s.Btime.Nsec) // some file systems have no time
+	return fmt.Sprintf("%d %d.%09d", s.Ino, s.Btime.Sec, s.Btime.Nsec) // some file systems have no creation time
 }
 
-// readGrants returns no grants if the file is missing or damaged, or if the directory is another one at the same path, so
-// that the user is asked again.
+// readGrants reads the folder's grants. The result has no grants if the file is missing or damaged, or if the directory
+// was replaced by a new directory at the same path. The user is then asked again.
 func (f *Folder) readGrants() grants {
 	g := grants{}
 	text, err := os.ReadFile(f.grantsFile())

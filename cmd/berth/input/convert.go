@@ -22,7 +22,8 @@ var (
 	variableList = reflect.TypeFor[[]process.EnvVar]()
 )
 
-// convert returns a node as a value that encoding/json writes as the type expects.
+// convert turns a YAML node into a value whose JSON encoding can be decoded into the type t. field is the path of the
+// node for errors, such as resources.gpu_count.
 func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, error) {
 	if d.nodes++; d.nodes > maxNodes {
 		return nil, d.errorf(n, field, "the file has more than %d values", maxNodes)
@@ -37,7 +38,7 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 		t = t.Elem()
 	}
 	if t.Kind() == reflect.Struct && reflect.PointerTo(t).Implements(decoderType) {
-		if value, ok := t.FieldByName("Value"); ok { // of model.Optional
+		if value, ok := t.FieldByName("Value"); ok { // t is a model.Optional: convert its inner value
 			return d.convert(n, value.Type, field)
 		}
 	}
@@ -72,8 +73,8 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 	}
 }
 
-// object converts a mapping. fields are the known keys with their types; without fields, all keys are
-// allowed and have the type value.
+// object converts a YAML mapping. For a struct, fields has the allowed keys with their types. For a map, fields is nil:
+// all keys are allowed, and the parameter value is the type of all their values.
 func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type) (any, error) {
 	if n.Kind != yaml.MappingNode {
 		return nil, d.errorf(n, field, "must have keys and values, such as name: demo, not %s", kindText(n))

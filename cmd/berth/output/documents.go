@@ -21,8 +21,8 @@ func NewJSONEncoder(w io.Writer) *json.Encoder {
 	return enc
 }
 
-// escapingWriter writes documents whose strings are in double quotes. An encoder passes whole
-// documents to Write.
+// escapingWriter applies escapeControls to each Write. The JSON encoder writes whole documents, so no character is
+// split between two calls.
 type escapingWriter struct{ w io.Writer }
 
 func (e escapingWriter) Write(p []byte) (int, error) {
@@ -32,8 +32,8 @@ func (e escapingWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// escapeControls escapes control characters outside of ASCII, and DEL. In JSON and in YAML with
-// quotes they can only be in strings. All of them are below U+10000.
+// escapeControls replaces DEL and the control characters outside of ASCII by \uXXXX. These characters must appear only
+// in double-quoted strings, as in JSON. Four digits suffice: all of these characters are below U+10000.
 func escapeControls(document []byte) []byte {
 	var out []byte
 	for _, c := range string(document) {
@@ -67,8 +67,8 @@ func marshalYAML(v any) ([]byte, error) {
 	return escapeControls(b.Bytes()), err
 }
 
-// useBlockStyle removes the brackets and quotes of JSON. Some texts with control characters change when they are written as a
-// block and read again, and escapeControls needs quotes.
+// useBlockStyle removes the brackets and quotes of JSON. A text with control characters keeps its quotes:
+// escapeControls needs them, and some of these texts would change if they were written as a YAML block and read again.
 func useBlockStyle(n *yaml.Node) {
 	if !strings.ContainsFunc(n.Value, isControl) {
 		n.Style = 0
@@ -81,11 +81,11 @@ func useBlockStyle(n *yaml.Node) {
 // CSVWriter writes tables for spreadsheets.
 type CSVWriter struct{ *csv.Writer }
 
-// NewCSVWriter returns a writer whose errors are in Error after Flush.
+// NewCSVWriter returns a CSVWriter. To learn about write errors, call Flush and then Error.
 func NewCSVWriter(w io.Writer) CSVWriter { return CSVWriter{csv.NewWriter(w)} }
 
-// Write writes a row. A spreadsheet would run a text such as =HYPERLINK(…) as a formula, so an
-// apostrophe makes it a text. Other users have chosen the names in the row.
+// Write writes a row. A cell such as =HYPERLINK(…) gets a leading apostrophe, so that a spreadsheet doesn't run the
+// cell as a formula. The cells aren't trusted: they contain names that other users have chosen.
 func (w CSVWriter) Write(cells []string) {
 	_ = w.Writer.Write(Map(cells, func(cell string) string {
 		if _, err := strconv.ParseFloat(cell, 64); err != nil && cell != "" && strings.ContainsRune("=+-@\t\r", rune(cell[0])) {

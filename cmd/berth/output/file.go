@@ -18,9 +18,9 @@ func WritePrivate(file string, text []byte) error {
 	return durablefile.Write(file, text)
 }
 
-// ReadOrCreate returns the content of a file that only this user can read. A missing file gets the given text. The file
-// appears with its complete content, so that no process can read a part, and stays if another process has created the
-// file meanwhile.
+// ReadOrCreate returns the content of a file. If the file is missing, ReadOrCreate creates it atomically with the
+// result of text, readable only by this user. If another process creates the file first, the content of that process
+// wins.
 func ReadOrCreate(file string, text func() string) (string, error) {
 	old, err := os.ReadFile(file)
 	if !errors.Is(err, fs.ErrNotExist) {

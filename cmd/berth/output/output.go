@@ -32,7 +32,7 @@ func (v *View[T]) IDOf(item *T) string {
 	return v.ID(item)
 }
 
-// Section is one part of the page of an object: a label with a text, or a label with rows of cells.
+// Section is one part of the detail page of an object: a label with a text, or a label with rows of cells.
 type Section struct {
 	Label string
 	Text  string
@@ -107,7 +107,8 @@ func printRows[T any](p *Printer, t *table, view View[T], items []T) {
 	writeRows(t, columns, items)
 }
 
-// PrintObject writes one object: as a page with the sections of detail for people, or as PrintResult does for programs.
+// PrintObject writes one object. The table formats show the sections that detail returns. For the other formats, see
+// PrintResult.
 func PrintObject[T any](p *Printer, object *T, name string, detail func(*T) []Section) error {
 	if !p.IsForPeople() {
 		return p.PrintResult(object, name, "")

@@ -100,7 +100,7 @@ func isControl(c rune) bool { return unicode.IsControl(c) || unicode.Is(unicode.
 // cellText returns a cell without control characters, or "-" for an empty cell.
 func cellText(cell string) string { return cmp.Or(Sanitize(cell), "-") }
 
-// YesOrNothing returns the cell for a flag.
+// YesOrNothing returns the table cell for a boolean: "yes" or "".
 func YesOrNothing(isSet bool) string {
 	if isSet {
 		return "yes"

@@ -28,13 +28,13 @@ func TerminalSize(stream any) (width, height int) {
 	return cmp.Or(width, 80), cmp.Or(height, 24)
 }
 
-// obeysCodes reports whether the stream is a terminal that can show colours and move the cursor.
-func obeysCodes(stream any) bool { return IsTerminal(stream) && os.Getenv("TERM") != "dumb" }
+// supportsANSI reports whether the stream is a terminal that can show colours and move the cursor.
+func supportsANSI(stream any) bool { return IsTerminal(stream) && os.Getenv("TERM") != "dumb" }
 
 // stateColorizer returns a function that colours states such as RUNNING, or nil if the stream isn't
 // a terminal or colours are switched off (https://no-color.org).
 func stateColorizer(stream io.Writer) func(string) string {
-	if os.Getenv("NO_COLOR") != "" || !obeysCodes(stream) {
+	if os.Getenv("NO_COLOR") != "" || !supportsANSI(stream) {
 		return nil
 	}
 	return func(cell string) string {
@@ -61,7 +61,7 @@ type Progress struct {
 
 // NewProgress returns a progress display on w.
 func NewProgress(w io.Writer) *Progress {
-	return &Progress{w: w, IsLive: obeysCodes(w)}
+	return &Progress{w: w, IsLive: supportsANSI(w)}
 }
 
 // Show writes a line unless it equals the previous line.
@@ -99,8 +99,9 @@ func (p *Progress) Clear() {
 // doesn't slow the transfer down.
 const ProgressStep = 4 << 20
 
-// ShowState is Show for a state with a reason. A text that is too long for a line of the terminal is wrapped
-// and stays on the terminal when the reason changes, so that people can read the whole text.
+// ShowState is Show for a status text. reason is the code for the cause of the status. The first text with a new reason
+// isn't cut if it is too long for the terminal: the text is wrapped and stays on the screen, so that people can read
+// it.
 func (p *Progress) ShowState(reason, text string) {
 	text = Sanitize(text)
 	isNew := reason != p.reason
@@ -149,7 +150,7 @@ type Screen struct {
 
 // NewScreen returns a Screen, or nil if the printer's output isn't a table on a terminal.
 func NewScreen(p *Printer) *Screen {
-	if !p.IsForPeople() || !obeysCodes(p.Stdout) {
+	if !p.IsForPeople() || !supportsANSI(p.Stdout) {
 		return nil
 	}
 	return &Screen{p: p}

@@ -87,7 +87,7 @@ func Age(at time.Time) string {
 	return FormatDuration(time.Since(at))
 }
 
-// FormatDuration returns a duration in the largest unit that gives at least 2.
+// FormatDuration returns a duration in the largest unit in which the number is at least 2, such as 90m or 3h.
 func FormatDuration(d time.Duration) string {
 	switch d = max(d, 0); {
 	case d < 2*time.Minute:

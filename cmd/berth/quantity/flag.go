@@ -28,7 +28,8 @@ func (f flagValue) Type() string          { return f.kind }
 // Words returns the values for the completion.
 func (f flagValue) Words() []string { return f.words }
 
-// pointerFlag returns a flag whose absence leaves a nil pointer, so that another layer can have the value.
+// pointerFlag returns a flag value that sets *target. Without the flag, *target stays nil, which means "not set": a
+// file, a template or a default can then supply the value.
 func pointerFlag[T any](target **T, kind string, parse func(string) (T, error), words ...string) pflag.Value {
 	return flagValue{kind: kind, words: words, set: func(text string) error {
 		value, err := parse(text)
@@ -82,7 +83,7 @@ func WordFlag[T ~string](word *T, words ...string) pflag.Value {
 // BoolFlag returns a flag value for true or false.
 func BoolFlag(value **bool) pflag.Value { return pointerFlag(value, "bool", strconv.ParseBool) }
 
-// unit says how people write numbers with a unit of model.Option.
+// unit parses and formats the numbers of one unit, such as MiB. The keys of units are the values of model.Option.Unit.
 type unit struct {
 	kind   string
 	parse  func(string) (int64, error)
@@ -109,7 +110,7 @@ func NumberFlag[T int | int64](number **T, unit string) pflag.Value {
 // FormatNumber returns a number with a unit of model.Option as people write it.
 func FormatNumber(n int64, unit string) string { return units[unit].format(n) }
 
-// parseSeconds rounds up.
+// parseSeconds reads a duration and returns it in seconds, rounded up.
 func parseSeconds(text string) (int64, error) {
 	span, err := ParseDuration(text)
 	return int64((span + time.Second - 1) / time.Second), err

@@ -11,7 +11,7 @@ import (
 	"berth/model"
 )
 
-// mibPer maps a unit to its MiB. GB and GiB are equal: in berth a gigabyte has 1024 MiB.
+// mibPer maps a unit to its size in MiB. GB and GiB are equal: in berth a gigabyte has 1024 MiB.
 var mibPer = map[string]int64{
 	"": 1, "M": 1, "MB": 1, "MI": 1, "MIB": 1,
 	"G": 1 << 10, "GB": 1 << 10, "GI": 1 << 10, "GIB": 1 << 10,
@@ -107,6 +107,7 @@ func FormatCores(milli int64) string {
 	return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64)
 }
 
+// parseGPUShare reads a fraction of one GPU such as "25%", and returns thousandths of a GPU.
 func parseGPUShare(text string) (milli int64, err error) {
 	percent, err := strconv.Atoi(strings.TrimSuffix(text, "%"))
 	if err != nil || !strings.HasSuffix(text, "%") || percent < 1 || percent > 100 {

@@ -98,8 +98,8 @@ because the cluster stores only a hash.`,
 	return c
 }
 
-// showKey prints a new secret. On a terminal it prints the command with which the user of the key logs
-// in; scripts get the secret alone. workspace is the name of the key's workspace; empty: unknown.
+// showKey prints a new API key, unless err, the error of the request for the key, isn't nil. A terminal gets the login
+// command for the key's user; scripts get the secret alone. workspace names the key's workspace; empty: unknown.
 func showKey(ctx context.Context, a *cli.App, cl *client.Client, made *model.IssuedKey, workspace string, err error) error {
 	switch {
 	case err != nil:

@@ -25,12 +25,12 @@ func ClusterKillSwitchCommand(a *cli.App) *cobra.Command {
   berth cluster kill-switch off`)
 }
 
-// killSwitchCommand makes the command for the scope "workspace" or "cluster". place names the scope in the help.
-func killSwitchCommand(a *cli.App, scope, place, example string) *cobra.Command {
+// killSwitchCommand makes the command for the scope "workspace" or "cluster". scopeText names the scope in the help.
+func killSwitchCommand(a *cli.App, scope, scopeText, example string) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "kill-switch on|off",
-		Short: "Stop all runs in " + place + " and prevent new ones",
-		Long: `on stops all runs in ` + place + `, each with its grace period,
+		Short: "Stop all runs in " + scopeText + " and prevent new ones",
+		Long: `on stops all runs in ` + scopeText + `, each with its grace period,
 and prevents new runs until the switch is off. Pending jobs stay in the queue. Runs on
 an unreachable host stop when the host reconnects. off doesn't restart stopped runs.
 

@@ -82,8 +82,8 @@ func printUnusedWarning(ctx context.Context, a *cli.App, cl *client.Client, gpuT
 	return nil
 }
 
-// parsePriceArgs reads the resource of a price and, for a GPU, its type. more is the number of
-// arguments that follow.
+// parsePriceArgs reads the resource of a price and, for a GPU, its type. more is the number of arguments that the
+// command expects after these, such as 1 for the amount. rest has these arguments.
 func parsePriceArgs(c *cobra.Command, args []string, more int) (p model.Price, rest []string, err error) {
 	p.Resource, rest = args[0], args[1:]
 	switch {

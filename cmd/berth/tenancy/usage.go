@@ -21,7 +21,7 @@ import (
 	"berth/runtime/durablefile"
 )
 
-// daysFlags select days of the ledger.
+// daysFlags select a range of days in the ledger, which records the cost of each run for each UTC day.
 type daysFlags struct{ since, until string }
 
 func (d *daysFlags) addTo(c *cobra.Command) {

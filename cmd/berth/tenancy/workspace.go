@@ -123,11 +123,11 @@ the API; flags override the file.`,
 				r.Name = &args[0]
 			}
 			if file != "" {
-				own, err := json.Marshal(r)
+				fromFlags, err := json.Marshal(r)
 				if err == nil {
 					err = a.ReadRequest(file, &r)
 				}
-				if err = cmp.Or(err, json.Unmarshal(own, &r)); err != nil { // the flags override the file
+				if err = cmp.Or(err, json.Unmarshal(fromFlags, &r)); err != nil { // the flags override the file
 					return err
 				}
 			}

@@ -173,7 +173,7 @@ terminal it needs --yes.`,
 	})
 }
 
-// confirmWorkspaceEnd shows what the end of a workspace stops and asks for confirmation.
+// confirmWorkspaceEnd shows how many runs the archiving or deletion of a workspace stops, and asks for confirmation.
 func confirmWorkspaceEnd(ctx context.Context, a *cli.App, cl *client.Client, verb, ref string) error {
 	if a.Yes {
 		return nil

@@ -52,7 +52,7 @@ func accessDetail(x *model.InstanceEndpoints) []output.Section {
 	}
 }
 
-// pagesOf returns the endpoints whose pages have an address by name.
+// pagesOf returns the endpoints that have a page address: a URL by host name, which needs a login at berth.
 func pagesOf(x *model.InstanceEndpoints) []model.Endpoint {
 	return slices.DeleteFunc(slices.Clone(x.Endpoints), func(w model.Endpoint) bool { return w.Page == "" })
 }
@@ -135,8 +135,8 @@ func runsOnAnotherHost(ctx context.Context, cl *client.Client, instance string) 
 	return err == nil && status.Server != run.Node
 }
 
-// pathWithoutSecrets removes the part of a page's path that contains a variable, since variables
-// may be secret.
+// pathWithoutSecrets hides the variables in the path of a URL, since variables may be secret. If the path has a
+// variable, the query is removed. If a variable remains after that, the result is "".
 func pathWithoutSecrets(path string) string {
 	if strings.Contains(path, "${") {
 		path, _, _ = strings.Cut(path, "?")

@@ -115,10 +115,11 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 	return err
 }
 
-// signalExitCode is added to the number of the signal that has ended a process.
+// A process that a signal has ended has the exit code signalExitCode plus the number of the signal.
 const signalExitCode = 128
 
-// noteEndOfInstance says why the instance of an ended process stops, if it does.
+// noteEndOfInstance prints the status of an instance if its run is stopping, has ended or is being replaced. The status
+// tells the user why a signal has ended the command.
 func noteEndOfInstance(ctx context.Context, a *cli.App, cl *client.Client, ref string) {
 	inst, run := findLatestRun(ctx, cl, ref)
 	if run != nil && (run.Desired == model.RunDesiredStopped || run.Phase == model.PhasePending || run.Phase.IsTerminal()) {

@@ -200,7 +200,7 @@ func (t *transfer) skip(entry *tar.Header, reason string) {
 
 // pack writes an archive of local files.
 func (t *transfer) pack(w io.Writer, sources ...archive.Source) (err error) {
-	t.done, err = archive.Pack(w, func(err error) { t.addNote(err.Error(), true) }, sources...)
+	t.done, err = archive.Pack(w, func(err error) { t.addNote(err.Error(), true /* isFileIncomplete */) }, sources...)
 	return err
 }
 
@@ -257,7 +257,7 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, 
 	return unpackHere(a, dir, name, func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) })
 }
 
-// unpackHere unpacks the archive of a download under a name in a directory of this machine.
+// unpackHere unpacks the tar archive that download writes to dir/name on this machine.
 func unpackHere(a *cli.App, dir, name string, download func(io.Writer) error) error {
 	t := newTransfer(a)
 	err := pipe(download, func(r io.Reader) (err error) {
@@ -346,7 +346,7 @@ func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from, to co
 // empty archive there shows whether the path is a directory.
 func remoteDestination(ctx context.Context, cl *client.Client, to copyPath, base string) (dir, name string, err error) {
 	clean := path.Clean(to.path)
-	err = cl.CopyTo(ctx, to.instance, clean, bytes.NewReader(make([]byte, 1024)))
+	err = cl.CopyTo(ctx, to.instance, clean, bytes.NewReader(make([]byte, 1024))) // 1024 zeros: an empty tar archive
 	switch code := model.CodeOf(err); {
 	case err == nil:
 		return clean, base, nil

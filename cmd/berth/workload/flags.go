@@ -27,8 +27,8 @@ import (
 	"berth/runtime/process"
 )
 
-// addOptionFlags adds a flag for each option of a layer, such as a *model.CreateInstanceRequest. Absent flags leave the
-// options open.
+// addOptionFlags adds a flag for each option of a layer. A layer is a struct with optional settings, such as a
+// *model.CreateInstanceRequest. Without its flag, an option stays unset, so that a file or the template can set it.
 func addOptionFlags(c *cobra.Command, layer any, except ...string) {
 	for _, o := range model.OptionsOf(layer) {
 		value := optionFlag(o)
@@ -44,7 +44,7 @@ func addOptionFlags(c *cobra.Command, layer any, except ...string) {
 
 var shorthands = map[string]string{"ports": "p"}
 
-// optionFlag returns nil for an option that other flags set, such as --env and --env-file.
+// optionFlag returns the flag value for an option, or nil for an option with special flags, such as --env.
 func optionFlag(o model.Option) pflag.Value {
 	switch field := o.Value.(type) {
 	case *string:
@@ -87,6 +87,7 @@ func parseSecret(text string) ([]model.SecretRef, error) {
 	return []model.SecretRef{{Name: name, Env: variable}}, nil
 }
 
+// parseShare reads a shared directory of a node as NAME or NAME:/TARGET.
 func parseShare(text string) ([]model.ShareMount, error) {
 	var m model.ShareMount
 	if errors.Join(m.UnmarshalText([]byte(text)), m.Validate()) != nil {
@@ -107,7 +108,7 @@ func changeText(c model.Change) string {
 		}
 	}
 	text := func(value any) string {
-		if n, isNumber := value.(float64); isNumber { // of JSON
+		if n, isNumber := value.(float64); isNumber { // encoding/json decodes numbers as float64
 			return quantity.FormatNumber(int64(n), unit)
 		}
 		return cmp.Or(fmt.Sprint(value), "none")
@@ -119,7 +120,7 @@ func changeText(c model.Change) string {
 type envFlags struct {
 	variables []string
 	files     []string
-	project   *folder.Folder // the files must be inside; nil: a person has named the files
+	project   *folder.Folder // directory of berth.yaml, which must contain the files; nil: typed flags, any path
 
 	// Names of variables, set by read:
 	ofFiles       []string // all variables of the files
@@ -175,8 +176,8 @@ type envReader struct {
 	ofHost []string // names of the variables with the value of this machine
 }
 
-// maxEnvLine is the longest line of a file in bytes. Containers accept only much shorter variables, and the
-// error about a shorter variable is clearer.
+// maxEnvLine is the longest line of a file in bytes. The limit is far above the size of a valid variable, so that the
+// user normally gets the clearer error about a variable that is too long, not the scanner's error.
 const maxEnvLine = 1 << 20
 
 // readFile reads a file in the format of docker run --env-file: empty lines and lines that begin
@@ -187,19 +188,19 @@ func (e *envReader) readFile(path string, file io.Reader) error {
 	number := 0
 	for lines.Scan() {
 		number++
-		place := fmt.Sprintf("%s:%d", path, number)
+		source := fmt.Sprintf("%s:%d", path, number)
 		text := lines.Text()
 		if number == 1 {
 			text = strings.TrimPrefix(text, "\uFEFF")
 		}
 		if !utf8.ValidString(text) {
-			return cli.Usagef("%s: the line isn't in UTF-8: save the file in this encoding", place)
+			return cli.Usagef("%s: the line isn't in UTF-8: save the file in this encoding", source)
 		}
 		text = strings.TrimLeftFunc(text, unicode.IsSpace)
 		if text == "" || strings.HasPrefix(text, "#") {
 			continue
 		}
-		if err := e.add(place, text); err != nil {
+		if err := e.add(source, text); err != nil {
 			return err
 		}
 	}
@@ -209,22 +210,21 @@ func (e *envReader) readFile(path string, file io.Reader) error {
 	return nil
 }
 
-// add adds NAME=VALUE, or NAME with the value of this host. place names the flag or the line for
-// errors.
-func (e *envReader) add(place, text string) error {
+// add adds NAME=VALUE, or NAME with the value of this host. source names the flag or the line, for errors.
+func (e *envReader) add(source, text string) error {
 	name, value, hasValue := strings.Cut(text, "=")
 	if plain, ok := strings.CutPrefix(name, "export "); ok {
-		return cli.Usagef("%s: remove the word export before %s: no shell reads the line", place, plain)
+		return cli.Usagef("%s: remove the word export before %s: no shell reads the line", source, plain)
 	}
-	if err := model.ValidateEnvName(place, name); err != nil {
+	if err := model.ValidateEnvName(source, name); err != nil {
 		return err
 	}
-	if hasValue && place == envFlag && secretName.MatchString(name) {
+	if hasValue && source == envFlag && secretName.MatchString(name) {
 		fmt.Fprintf(e.notes, "all users of this host can read %s on the command line: use -e %s, which takes the value from your environment, or a secret (berth secret set %s)\n", name, name, name)
 	}
 	if !hasValue {
 		if value, hasValue = os.LookupEnv(name); !hasValue {
-			fmt.Fprintf(e.notes, "%s: %s has no value on this host, so the container doesn't get it\n", place, name)
+			fmt.Fprintf(e.notes, "%s: %s has no value on this host, so the container doesn't get it\n", source, name)
 			return nil
 		}
 		e.ofHost = append(e.ofHost, name)
@@ -301,7 +301,7 @@ func (v *variableFlags) refuseSecrets(ctx context.Context, cl *client.Client, te
 	return nil
 }
 
-// parseOwnPorts reads ports such as 8080,db:5432/tcp.
+// parseOwnPorts reads the value of --ports, such as 8080,db:5432/tcp.
 func parseOwnPorts(text string) (ports []model.Port, err error) {
 	for text := range strings.SplitSeq(text, ",") {
 		port, err := parsePort(text)
@@ -313,7 +313,8 @@ func parseOwnPorts(text string) (ports []model.Port, err error) {
 	return ports, nil
 }
 
-// parsePublished reads ports that are open without a login at berth. A name stands for a port of a layer below.
+// parsePublished reads the ports that anybody can reach without a login at berth. A name without a number refers to a
+// port that is defined elsewhere, such as in the template.
 func parsePublished(text string) (ports []model.Port, err error) {
 	for text := range strings.SplitSeq(text, ",") {
 		port := model.Port{Name: text}

@@ -142,7 +142,7 @@ func localAddress(listening net.Addr) string {
 	return a.String()
 }
 
-// acceptConnections forwards connections until ctx ends, which is no error.
+// acceptConnections forwards connections until ctx ends, and then returns nil.
 func acceptConnections(ctx context.Context, a *cli.App, cl *client.Client, f *portForward) error {
 	var connections sync.WaitGroup
 	defer connections.Wait()

@@ -40,8 +40,8 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 	})
 }
 
-// viewWith returns what the views of instances and jobs share, with their own columns in the middle. If all workspaces
-// are listed, the table has a column for the workspace.
+// viewWith returns a view with the columns that instances and jobs have in common, and the columns in own between them.
+// If all workspaces are listed, the table has a column for the workspace.
 func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Instance]) output.View[model.Instance] {
 	return output.View[model.Instance]{
 		ID: func(i *model.Instance) string { return i.ID },
@@ -247,7 +247,7 @@ func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Secti
 	return sections
 }
 
-// placementText says where a run would be placed and what it would cost, or why there is no place.
+// placementText says on which node a run would start and what it would cost, or why the run can't start.
 func placementText(n *cli.NameResolver, p *model.Placement) string {
 	text := placeText(n, p)
 	if p.Denied != "" {

@@ -127,7 +127,7 @@ func awaitScheduler(ctx context.Context, cl *client.Client, inst *model.Instance
 	if err == nil {
 		return running
 	}
-	return inst // the command was successful, also if its last known state is old
+	return inst // error ignored: the command has succeeded, even if this state is out of date
 }
 
 func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cobra.Command {
@@ -259,8 +259,8 @@ because it has failed, and 6 after the timeout.`,
 	return c
 }
 
-// endText returns when an instance or its run ends by itself, and why. A lifetime needs a reason only when
-// the end is near.
+// endText returns when an instance or its run ends by itself, and why. If the reason is the instance's lifetime, the
+// reason is shown only once there is a warning that the end is near.
 func endText(i *model.Instance) string {
 	switch {
 	case i.EndsAt.IsZero():

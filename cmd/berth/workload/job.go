@@ -95,7 +95,7 @@ func gangText(g model.Gang) string {
 	return fmt.Sprintf("member %d of %d (from 0), which start and end together", g.Rank, g.Size)
 }
 
-// jobSections describe the retries, the times and the results of a job's latest run.
+// jobSections describe the retries, the times and the results (log and files in $BERTH_RESULTS) of a job's latest run.
 func jobSections(j *model.Instance, r *model.Run) []output.Section {
 	return append([]output.Section{
 		{Label: "Attempt", Text: strconv.Itoa(r.Attempt)},
@@ -163,7 +163,7 @@ func findJob(ctx context.Context, cl *client.Client, ref string) (*model.Instanc
 	return inst, err
 }
 
-// requireJob returns do for jobs only; an interactive instance is an error.
+// requireJob wraps the action do, so that the action fails for an instance that isn't a job.
 func requireJob(do func(*client.Client, context.Context, string) (*model.Instance, error)) func(*client.Client, context.Context, string) (*model.Instance, error) {
 	return func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
 		j, err := findJob(ctx, cl, ref)
@@ -207,8 +207,8 @@ latest attempt that has started.`,
 	return c
 }
 
-// findRunWithResults returns the run with an id, or without an id the latest run of a job that may have
-// results. A deleted job is found by its disk, which has the name of the job.
+// findRunWithResults returns the run with the given id. Without an id, it returns the job's latest run that has begun
+// to start. A deleted job is found through its volume, which has the name of the job.
 func findRunWithResults(ctx context.Context, cl *client.Client, job, id string) (*model.Run, error) {
 	if id != "" {
 		return cl.Runs.Get(ctx, id)

@@ -19,9 +19,9 @@ import (
 type submitFlags struct {
 	createFlags
 	retries int
-	members int
+	members int // size of a gang: jobs that start and end together
 	wait    jobWaitFlags
-	// askFirst asks a question before files are uploaded. nil: there is no question.
+	// askFirst asks the user for confirmation before files are uploaded and the job is created; nil: no confirmation.
 	askFirst func(*model.CreateInstanceRequest) error
 }
 

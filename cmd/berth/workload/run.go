@@ -167,7 +167,7 @@ func rateText(r *model.Run) string {
 	return model.FormatUSD(r.Rate) + "/h"
 }
 
-// priceText returns the price of an hour and how long the budgets pay, or "" for a free run.
+// priceText returns the price of an hour and until when the budget lasts at this price, or "" for a free run.
 func priceText(p *model.RunPrice) string {
 	if p == nil {
 		return ""
@@ -235,6 +235,7 @@ func unusedSections(r *model.Run) (sections []output.Section) {
 	return sections
 }
 
+// leaseNote says how a lease is renewed. A lease is the time for which a run is paid in advance.
 func leaseNote(l *model.Lease) string {
 	if l.IsDeadline {
 		return ", renewed while the budgets allow it; after that, the run ends"
@@ -271,7 +272,8 @@ func failureSections(n *cli.NameResolver, r *model.Run, name string) []output.Se
 	}
 }
 
-// findLatestRun returns an instance and its latest run, for a note. The run is nil if there is none, or after an error.
+// findLatestRun returns an instance and its latest run. The run is nil if there is none, or after an error. Errors are
+// dropped, because the callers only print optional notes.
 func findLatestRun(ctx context.Context, cl *client.Client, ref string) (*model.Instance, *model.Run) {
 	inst, err := cl.Instances.Get(ctx, ref)
 	if err != nil || inst.Run == "" {

@@ -12,6 +12,7 @@ import (
 	"berth/model"
 )
 
+// ShareCommand makes the commands for shares: directories of a node, such as datasets, that many instances can mount.
 func ShareCommand(a *cli.App) *cobra.Command {
 	return a.Group("share", "Show the shared data of the nodes", []string{"shares"}, nil, shareListCommand(a))
 }

@@ -247,7 +247,7 @@ func sshOptions(a *cli.App, start bool) ([]sshOption, error) {
 		proxy[i] = strings.ReplaceAll(shellQuote(argument), "%", "%%")
 	}
 	return []sshOption{
-		{"ProxyCommand", strings.Join(proxy, " ") + " -- '%h'"}, // quoted, because a repository can name any host
+		{"ProxyCommand", strings.Join(proxy, " ") + " -- '%h'"}, // quoted: a git repository can supply any host name
 		{"HostKeyAlias", sshHostAlias},
 		{"UserKnownHostsFile", `"` + known + `"`},
 		{"StrictHostKeyChecking", "yes"},
@@ -261,7 +261,7 @@ func sshConfigPart(hosts []string, options []sshOption) string {
 	for _, o := range options {
 		fmt.Fprintf(&part, "  %s %s\n", o.name, o.value)
 	}
-	// The options that follow in the file must not belong to the hosts of berth.
+	// "Host *" ends berth's Host block, so that the options after it in the file apply to all hosts again.
 	fmt.Fprintf(&part, "Host *\n%s\n", sshConfigEnd)
 	return part.String()
 }
@@ -275,7 +275,7 @@ func writeSSHConfig(part string) (file string, err error) {
 	}
 	file = filepath.Join(home, ".ssh", "config")
 	if target, err := filepath.EvalSymlinks(file); err == nil {
-		file = target // the link stays
+		file = target // replace the target and keep the symbolic link
 	}
 	old, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -298,8 +298,8 @@ func sshFile(name string) (string, error) {
 	return filepath.Join(dir, "berth", name), err
 }
 
-// sshHostSeed returns the seed of the host key that all instances have for this user, in hexadecimal digits.
-// The first call creates the key.
+// sshHostSeed returns the Ed25519 seed of the SSH host key, in hexadecimal digits. The client sends the seed to the SSH
+// server in the instance, so all instances have the same host key for this user. The first call creates the seed.
 func sshHostSeed() (string, error) {
 	file, err := sshFile("ssh_host_key")
 	if err != nil {

@@ -23,8 +23,8 @@ import (
 	"berth/model"
 )
 
-// projectFile is the name of the file that describes the instance of a project. A project is the directory
-// with this file, and belongs to one person: others have their own projects in the same directory.
+// projectFile is the name of the file that describes the instance of a project. Here, a project is the directory with
+// this file, not a model.Project. Each user of the directory gets a separate instance.
 const projectFile = "berth.yaml"
 
 // readProject finds the directory of the project, and reads the settings of its file.
@@ -64,12 +64,12 @@ func (u *upFlags) readProject() error {
 	return nil
 }
 
-// layOverProject puts the settings of the file below the flags.
+// layOverProject makes the settings of the file the base of the request (u.below), which the flags override.
 func (u *upFlags) layOverProject(a *cli.App) error {
 	if err := u.chooseName(); err != nil {
 		return err
 	}
-	// Values of this machine aren't needed if the command line has others.
+	// Drop the file's variables that the command line overrides, so that their values aren't looked up on this machine.
 	u.project.variables = withoutNames(u.project.variables, u.variables)
 	u.project.env.variables = withoutNames(u.project.env.variables, u.env.variables)
 	if err := u.project.complete(a); err != nil {
@@ -77,7 +77,7 @@ func (u *upFlags) layOverProject(a *cli.App) error {
 	}
 	u.below = u.project.request
 	u.below.Name = u.name
-	if gpus := u.typed.Resources.GPUCount; gpus != nil && *gpus == 0 { // only GPUs can be idle
+	if gpus := u.typed.Resources.GPUCount; gpus != nil && *gpus == 0 { // an idle timeout needs GPUs
 		u.below.IdleTimeout, u.below.IdleWarn = nil, nil
 	}
 	if u.upload.dir == "" {
@@ -122,8 +122,8 @@ func (u *upFlags) readFile() (text []byte, err error) {
 	}
 }
 
-// readFound reads a project file. Nobody has chosen a file above the working directory, and other users can create files
-// in directories such as /tmp, so the files of other users are refused there.
+// readFound reads a project file that the search has found. isAbove means that the file is in a parent of the working
+// directory. There, a file of another user is refused: anybody can create files in a parent such as /tmp.
 func readFound(file string, isAbove bool) ([]byte, error) {
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() { // reading a pipe or /dev/zero has no end
 		return nil, cli.Usagef("%s isn't a regular file", file)
@@ -154,8 +154,8 @@ func printProjectSchema(a *cli.App) error {
 	})
 }
 
-// grant is what an image gets because of the project file. This file may come from somebody else, as the file of a cloned
-// repository does, so the person must agree once.
+// grant is a permission that the project file asks for, such as access of the image to secrets or local files. The file
+// may come from somebody else, for example in a cloned repository, so the user must agree once.
 type grant struct {
 	kind  string // such as secrets
 	names []string
@@ -172,8 +172,9 @@ const (
 	maxGrantText = 800
 )
 
-// obtainGrants shows what the image gets for the first time, and asks the person the question of the command. Without
-// new grants there is no question, and isAnswered is false. others are grants besides those of the file.
+// obtainGrants shows the grants that the image doesn't have yet, asks question, and stores the grants. isAnswered
+// reports whether the user was asked: not without new grants, and not with --trust. others are further grants that
+// don't come from grantsOfFile.
 func (u *upFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Client, image, question string, others ...grant) (isAnswered bool, err error) {
 	t, err := cl.Templates.Get(ctx, u.request.Template.Name)
 	if err != nil {
@@ -233,7 +234,7 @@ func (u *upFlags) showGrants(a *cli.App, image string, fresh []grant, isChange b
 	return nil
 }
 
-// grantsOfDisk returns the grant that an image gets if it replaces another image of an instance, or nothing.
+// grantsOfDisk returns the grant to read the volume of old, or nil if the latest run of old had the same image.
 func grantsOfDisk(ctx context.Context, cl *client.Client, old *model.Instance, image string) []grant {
 	if run, err := cl.Runs.Get(ctx, old.Run); err == nil && run.Spec.Image == image {
 		return nil
@@ -241,8 +242,8 @@ func grantsOfDisk(ctx context.Context, cl *client.Client, old *model.Instance, i
 	return []grant{{"files on the disk of", []string{old.Name}}}
 }
 
-// grantsOfFile returns what the project file gives to the image, and to other people. What a person has named on the
-// command line isn't among the grants.
+// grantsOfFile returns what the project file gives to the image, and to other people. Settings from the command line
+// need no grant.
 func (u *upFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	file, typed := &u.project.request, &u.typed
 	add := func(kind string, names ...string) {
@@ -266,7 +267,7 @@ func (u *upFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	secretName, shareName := func(r model.SecretRef) string { return r.Name }, func(m model.ShareMount) string { return m.Name }
 	add("secrets", without(output.Map(file.Secrets, secretName), output.Map(typed.Secrets, secretName))...)
 	add("shares", without(output.Map(file.Shares, shareName), output.Map(typed.Shares, shareName))...)
-	if file.Image != "" && typed.Image == "" { // the template gives these to its own image
+	if file.Image != "" && typed.Image == "" { // the file's image would get what was meant for the template's image
 		add("secrets", output.Map(t.Secrets, secretName)...)
 		add("shares", output.Map(t.Shares, shareName)...)
 	}

@@ -28,7 +28,7 @@ import (
 // uploadFlags are the flags of commands that create instances with files of this machine.
 type uploadFlags struct {
 	dir     string
-	project *folder.Folder // the directory must be inside; nil: a person has named the directory
+	project *folder.Folder // directory of berth.yaml, which must contain dir; nil: dir was typed and may be any path
 	// isNameChecked means that the command has chosen a free name, or replaces the instance with the name.
 	isNameChecked bool
 }
@@ -71,8 +71,8 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 	return nil
 }
 
-// open returns the directory without links, with the rules for the files that aren't uploaded. The caller closes
-// the root.
+// open opens the directory to upload, with symbolic links in its path resolved and with the ignore rules. The caller
+// closes the Root of the result.
 func (u *uploadFlags) open() (*archive.Source, error) {
 	dir, err := filepath.Abs(u.dir)
 	if err == nil {
@@ -119,8 +119,8 @@ const maxShownName = 60
 // privateName matches the usual names of files with secrets, such as .env, id_ed25519 or credentials.json.
 var privateName = regexp.MustCompile(`(?i)(^\.(env|netrc|npmrc|pypirc|aws|ssh|kube)|^id_[a-z0-9]+$|secret|credential|password|tokens?(\.[a-z]+)?$|\.(pem|key|p12)$)`)
 
-// summarize returns the number and size of the files to upload, and the names that tell most: those of files that may have
-// secrets, then those of hidden files, which ls doesn't show, then those at the top.
+// summarize returns the number and size of the files to upload, and some names in this order: files that may have
+// secrets, hidden files, and files at the top level of the directory.
 func (u *uploadFlags) summarize() (string, error) {
 	source, err := u.open()
 	if err != nil {
@@ -205,7 +205,8 @@ func newIgnoreRules(dir string) *ignoreRules {
 	return r
 }
 
-// readIgnoreFiles reads the ignore files of a directory and its parents, of which the last is the root.
+// readIgnoreFiles reads the ignore files of the directories in parents. parents begins with the uploaded directory and
+// goes up to the root of the rules.
 func readIgnoreFiles(parents []string) *ignoreRules {
 	root := parents[len(parents)-1]
 	r := &ignoreRules{matcher: gitignore.New(root), root: root}

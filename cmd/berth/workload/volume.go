@@ -60,7 +60,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 	}
 }
 
-// spaceOnDisk returns the space that a volume takes from its node.
+// spaceOnDisk returns the space that a volume occupies on its node.
 func spaceOnDisk(v *model.Volume) string {
 	if v.IsLost() {
 		return quantity.FormatSize(0)
@@ -243,10 +243,10 @@ func detachedVolumes(ctx context.Context, cl *client.Client) ([]string, error) {
 
 var listDetached = cli.Volumes.All().Only(func(v *model.Volume) bool { return v.Detached && !v.Purging })
 
-// deleteInstance deletes an instance and says how to get its files back.
+// deleteInstance returns an action that deletes an instance and prints how to get its files back.
 func deleteInstance(a *cli.App) func(*client.Client, context.Context, string) (*model.Instance, error) {
 	return func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
-		before, _ := cl.Instances.Get(ctx, ref) // the deletion reports an error
+		before, _ := cl.Instances.Get(ctx, ref) // error ignored: only the note below needs before
 		inst, err := cl.DeleteInstance(ctx, ref)
 		if err == nil && before != nil && before.Volume != "" {
 			if text := keptFiles(ctx, cl, before.Volume); text != "" {

@@ -31,7 +31,7 @@ func newFault(reason string, severity gpu.Severity, index int, message string) g
 }
 
 // withIndex replaces INDEX in a text by the GPU's index in nvidia-smi. Without a known index, the
-// text says "the GPU", and the commands need the operator's choice.
+// text says "the GPU", and the commands get a placeholder that the operator must fill in.
 func withIndex(text string, index int) string {
 	if index < 0 {
 		text = strings.ReplaceAll(text, "GPU INDEX", "the GPU")
@@ -61,8 +61,8 @@ type xidFault struct {
 // immediate action in NVIDIA's catalogue (docs.nvidia.com/deploy/xid-errors) is a reset, a reboot or a
 // check of the hardware. After 63, 74 and 94 the runs on the GPU may go on.
 //
-// The catalogue judges 144 to 150 (NVLink 5) by details that NVML's events don't have. All drivers for
-// such GPUs recommend a recovery action after a fatal error, so that OfReading finds the fault.
+// Xids 144 to 150 (NVLink 5) are left out: their severity depends on details that NVML's events don't have. All drivers
+// for such GPUs recommend a recovery action after a fatal error, so that OfReading finds the fault.
 var xidFaults = map[uint64]xidFault{
 	46:  {gpu.Broken, "GPU INDEX has stopped processing", adviceReset},
 	48:  {gpu.Broken, "a double-bit memory error", adviceReset},
@@ -107,7 +107,8 @@ var rareProgramErrors = []uint64{8, 11, 25, 32, 39, 40, 41, 60, 70, 71, 72, 75, 
 // has changed.
 const newActionXid = 154
 
-// JudgeEvent adds to an event what the event means for the device, or for the program on the device.
+// JudgeEvent sets Fault, ProgramError and HasNewAction of an event, based on its kind and Xid. index is the GPU's index
+// in nvidia-smi.
 func JudgeEvent(e *gpu.Event, index int) {
 	if e.Kind == gpu.EventDoubleBitECC {
 		e.Fault = newFault("ecc_double_bit", gpu.Broken, index, "a double-bit memory error: "+adviceReset)

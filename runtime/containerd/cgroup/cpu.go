@@ -14,8 +14,9 @@ const (
 	minCFSPeriod = 100 * time.Millisecond // the default of the kernel
 	maxCFSPeriod = time.Second            // the maximum of the kernel
 	minCFSQuota  = time.Millisecond       // the minimum of the kernel
-	// startQuota is enough for the start of a small program. A container with a small limit gets this quota in a
-	// longer period, and may save an unused quota for one period, so that programs start with few pauses.
+	// startQuota is enough for the start of a small program. For a container with a small limit, cfsLimit lengthens the
+	// period until the quota reaches startQuota, and LimitCPU allows a burst of one quota. So the kernel seldom
+	// throttles a starting program.
 	startQuota = 10 * time.Millisecond
 )
 

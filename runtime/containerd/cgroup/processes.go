@@ -10,20 +10,20 @@ import (
 // MaxPids is the largest number of processes and threads of Linux.
 const MaxPids = 4 << 20
 
-// LimitAllProcesses limits the processes and threads of all containers together to three quarters of
-// the maximum for the host. So the host can always start processes, even if many containers reach their
-// own limits.
-func (c FS) LimitAllProcesses(parent, settings string) error {
-	most := int64(MaxPids)
+// LimitAllProcesses limits the processes and threads of all containers together to three quarters of the maximum for
+// the host. So the host can always start processes, even if many containers reach their own limits. parent is the
+// parent cgroup of the containers.
+func (c FS) LimitAllProcesses(parent, procSysDir string) error {
+	hostMax := int64(MaxPids)
 	for _, name := range []string{"pid_max", "threads-max"} {
-		file := filepath.Join(settings, "kernel", name)
+		file := filepath.Join(procSysDir, "kernel", name)
 		n := readNumber(file)
 		if n == 0 {
 			return fmt.Errorf("the kernel setting %s can't be read", file)
 		}
-		most = min(most, n)
+		hostMax = min(hostMax, n)
 	}
-	return os.WriteFile(c.file("pids", parent, "pids.max"), []byte(strconv.FormatInt(most*3/4, 10)), 0)
+	return os.WriteFile(c.file("pids", parent, "pids.max"), []byte(strconv.FormatInt(hostMax*3/4, 10)), 0)
 }
 
 // RefusedProcesses returns how many processes and threads of the cgroup the kernel hasn't started,

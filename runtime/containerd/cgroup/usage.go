@@ -46,8 +46,7 @@ func (c FS) OOMKills(path string) int64 {
 	return readCounter(c.file("memory", path, name), "oom_kill")
 }
 
-// UnwrittenBytes returns how much data the processes of the cgroup have written to files that the kernel hasn't written to
-// the disk yet.
+// UnwrittenBytes returns the size of the cgroup's page cache that is dirty or under writeback.
 func (c FS) UnwrittenBytes(path string) (int64, error) {
 	keys := []string{"total_dirty", "total_writeback"}
 	if c.Unified {

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// archiveTimeout is how long the sender of an archive may pause. Other imports and the unpacking of pulled images
-// wait meanwhile.
+// archiveTimeout is how long the sender of an archive may pause. The import holds Store.importSlot meanwhile, so other
+// imports wait.
 const archiveTimeout = 2 * time.Minute
 
-// readInTime returns the content of an archive, and an error when the sender pauses for archiveTimeout. The
-// caller calls stop at the end. A read from a sender that sends nothing more goes on until the stream is closed.
-func readInTime(stream io.Reader) (archive io.Reader, stop func()) {
+// withIdleTimeout returns a reader of stream that fails when the sender pauses for archiveTimeout. The caller must
+// call stop at the end. A blocked Read can't be interrupted, so a goroutine may stay until stream is closed.
+func withIdleTimeout(stream io.Reader) (archive io.Reader, stop func()) {
 	out, in := io.Pipe()
 	go func() {
 		buffer := make([]byte, 256<<10)

@@ -14,7 +14,7 @@ func TestSilentSender(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stream, sender := io.Pipe()
 		defer sender.Close()
-		archive, stop := readInTime(stream)
+		archive, stop := withIdleTimeout(stream)
 		defer stop()
 		go func() {
 			for range 3 {

@@ -60,8 +60,9 @@ func (s *Store) findBlob(ctx context.Context, blob oci.Blob) (found ocispec.Desc
 	return found, nil
 }
 
-// localParts yields the target of an image, and the parts of each document for whose media type isRead is true. Each
-// document is read once. Missing documents, such as those for other architectures, have no parts.
+// localParts yields the descriptors of an image breadth first, beginning with image.Target. If isRead is true for the
+// media type of a descriptor, localParts reads that index or manifest once and also yields its children. A manifest
+// that isn't stored, such as a manifest for another architecture, has no children.
 func localParts(ctx context.Context, store content.Provider, image images.Image, isRead func(mediaType string) bool) iter.Seq[ocispec.Descriptor] {
 	return func(yield func(ocispec.Descriptor) bool) {
 		seen := map[digest.Digest]bool{}

@@ -11,7 +11,7 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// layerLabel begins the labels with which a manifest protects its layers from containerd's garbage collector.
+// layerLabel is the prefix of the labels with which a manifest protects its layers from containerd's garbage collector.
 const layerLabel = "containerd.io/gc.ref.content.l."
 
 // DiscardLayers implements runtime.Puller. The manifests of pulled images lose the labels that protect the layers.
@@ -26,7 +26,8 @@ func (s *Store) DiscardLayers(ctx context.Context) error {
 	return nil
 }
 
-// unprotectLayers removes the labels for layers from the manifests that only pulled images have.
+// unprotectLayers removes the layer labels from the manifests of pulled images. A manifest that also belongs to an
+// imported image keeps its labels.
 func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 	s.namesMu.Lock() // see nameImages
 	defer s.namesMu.Unlock()

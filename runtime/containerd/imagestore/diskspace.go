@@ -32,9 +32,9 @@ type diskSpace struct {
 	archiveLeft int64 // part of max that remains for the files of the archive
 	disks       []disk
 	statfs      func(path string, stat *unix.Statfs_t) error
-	// unpacked returns the bytes and files of the layers that this import or pull has unpacked. The call
-	// is slow, so it is only made when a disk has lost more than one image may take. Containers and
-	// pulls use the same disks and may be the reason. nil: nothing else uses the disks.
+	// unpacked returns the bytes and files of the layers that this import or pull has unpacked. The call is slow, so it
+	// is only made when the free space or the free inodes of a disk have dropped by more than the limit for one image.
+	// Containers and other pulls use the same disks and may have caused the drop. nil: nothing else uses the disks.
 	unpacked func() snapshots.Usage
 }
 
@@ -71,10 +71,11 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 	return m, m.check(0)
 }
 
-// keepFree returns how many bytes must stay free on a disk of this size when images are stored. If the
-// disk has volumes too and can't reserve their space, the agent accepts no runs below 2 GiB, or a tenth
-// of a small disk, and then freezes the containers. Images must not cause that. But the disk must be
-// able to get fuller than 85 percent, because unused images are usually removed only then.
+// keepFree returns how many bytes must stay free on a disk of this size when images are stored. The result must be
+// above the node agent's threshold of 2 GiB, or a tenth of a small disk: if the disk also has volumes and can't reserve
+// their space, the agent accepts no new containers below that threshold, and later freezes the running containers. The
+// result must also be below 15 percent, because unused images are usually removed only when the disk is 85 percent
+// full.
 func keepFree(size int64) int64 { return min(maxKeepFree, size/8) }
 
 // unpackedBy returns the total size and number of files of the layers that were unpacked with the lease of ctx. If
@@ -99,7 +100,7 @@ func (s *Store) unpackedBy(ctx context.Context) snapshots.Usage {
 		switch {
 		case err == nil:
 			sum.Add(usage)
-		case !connection.IsNotFound(err): // otherwise the layer was committed under another name
+		case !connection.IsNotFound(err): // not found: the layer was committed under another name
 			return unknown
 		}
 	}
@@ -142,9 +143,9 @@ func (s *Store) ImageDisk(ctx context.Context) (runtime.DiskUse, error) {
 	return fullest, nil
 }
 
-// diskUse returns the used and the total bytes of a file system. If the file system has relatively fewer
-// free inodes than free bytes, Used is larger, so that the share of both is the same: many small files
-// fill a disk too.
+// diskUse returns the used and the total bytes of a file system. If the file system has relatively fewer free inodes
+// than free bytes, Used is raised until Used/Total equals the fraction of used inodes: many small files fill a disk
+// too.
 func diskUse(stat *unix.Statfs_t) runtime.DiskUse {
 	used := int64(stat.Blocks-stat.Bfree) * stat.Bsize
 	use := runtime.DiskUse{Used: used, Total: used + freeBytes(stat)}
@@ -190,8 +191,8 @@ func (m *diskSpace) check(more int64) error {
 	return nil
 }
 
-// checkUnpacked returns an error if the unpacked layers exceed a limit. bytes and files say how much a
-// disk has lost since the start.
+// checkUnpacked returns an error if the unpacked layers exceed a limit. bytes and files are the drop in a disk's free
+// bytes and free inodes since the import or pull began.
 func (m *diskSpace) checkUnpacked(bytes, files int64) error {
 	if bytes <= m.max && files <= maxFiles {
 		return nil
@@ -236,8 +237,8 @@ func (m *diskSpace) watch(ctx context.Context) (watched context.Context, stop fu
 	}
 }
 
-// unpackTimeout limits the unpacking of an image, for which other imports wait. A small archive can contain terabytes that
-// leave nothing on the disk.
+// unpackTimeout limits the unpacking of an image, for which other imports wait. The space limits aren't enough: a small
+// archive can decompress to terabytes that take no disk space.
 const unpackTimeout = 30 * time.Minute
 
 // watchUnpacking is space.watch with a time limit.

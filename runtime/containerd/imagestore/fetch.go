@@ -21,17 +21,17 @@ import (
 	"berth/runtime/oci"
 )
 
-const maxNesting = 4 // documents from the first index to the manifest
+const maxNesting = 4 // longest chain of indexes, including the manifest at its end
 
 // imageParts lists the blobs of an image that this host needs.
 type imageParts struct {
-	// children has, by digest, the chosen manifest of each index, and all parts of the manifest.
+	// children has, by digest, the chosen entry of each index, and the configuration and the layers of the manifest.
 	children  map[digest.Digest][]ocispec.Descriptor
 	layers    []ocispec.Descriptor     // without duplicates
 	snapshots map[digest.Digest]string // by layer: the name of the topmost snapshot with the files of the layer
 }
 
-// fetchDocuments fetches the indexes, the manifest for this host and the configuration of an image.
+// fetchDocuments fetches the JSON documents of an image: the indexes, the manifest for this host and the configuration.
 // The manifest is the same that containerd chooses when it unpacks the image.
 func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*imageParts, error) {
 	found := &imageParts{children: map[digest.Digest][]ocispec.Descriptor{}, snapshots: map[digest.Digest]string{}}
@@ -63,7 +63,8 @@ func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*
 	return nil, fmt.Errorf("%w: its indexes are nested more than %d deep", runtime.ErrInvalid, maxNesting)
 }
 
-// chooseManifest returns the entry of an index that fits this host best, and of equal entries the first.
+// chooseManifest returns the entry of an index that fits this host best. If several entries fit equally well, the first
+// entry wins.
 func chooseManifest(children []ocispec.Descriptor) (ocispec.Descriptor, error) {
 	var best *ocispec.Descriptor
 	var has []string
@@ -172,15 +173,15 @@ func (p *pull) fetchAndUnpack(ctx context.Context, image images.Image, found *im
 	})
 	if err == nil {
 		for _, layer := range found.layers {
-			p.meter.setDone(layer.Digest, layer.Size) // also the layers whose files were there
+			p.meter.setDone(layer.Digest, layer.Size) // also for layers that were unpacked already and not fetched
 		}
 		return space.check(0)
 	}
 	return p.unpackError(ctx, watched, image, err)
 }
 
-// missingSize returns how many bytes of layers a pull fetches. A host can have the files of an image without the
-// layers (see DiscardLayers).
+// missingSize returns how many bytes of layers a pull fetches. An unpacked layer isn't fetched, even if DiscardLayers
+// has deleted its compressed blob.
 func (p *pull) missingSize(ctx context.Context, found *imageParts) (size int64) {
 	for _, layer := range found.layers {
 		if _, err := p.client.ContentStore().Info(ctx, layer.Digest); err != nil && !p.isUnpacked(ctx, found, layer) {
@@ -216,7 +217,7 @@ func (p *pull) labelChildren(ctx context.Context, image images.Image, found *ima
 
 // unpackWithLimits unpacks a stored image with the limits of an import, one image at a time.
 func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) error {
-	leave, err := enterImport(ctx, s.importSlot)
+	leave, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
 		return err
 	}
@@ -233,8 +234,8 @@ func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) error 
 	return space.check(0)
 }
 
-// unpackError explains why an image couldn't be unpacked. watched is the context of the unpacking, below ctx: its
-// cause says which limit was exceeded.
+// unpackError explains why an image couldn't be unpacked. watched is the context of the unpacking, derived from ctx:
+// its cause says which limit was exceeded.
 func (s *Store) unpackError(ctx, watched context.Context, image images.Image, err error) error {
 	switch {
 	case watched.Err() != nil && ctx.Err() == nil:

@@ -44,7 +44,7 @@ func (s *Store) Images(ctx context.Context) ([]runtime.Image, error) {
 // are set in addition to the error.
 func (s *Store) describeImage(ctx context.Context, image images.Image) (runtime.Image, error) {
 	size, err := image.Size(ctx, s.client.ContentStore(), hostPlatform)
-	// An imported image has no such label.
+	// Error ignored: an imported image has no labelPulled and gets the zero time.
 	pulled, _ := time.Parse(time.RFC3339, image.Labels[labelPulled])
 	return runtime.Image{Reference: image.Name, Digest: image.Target.Digest.String(), Size: size, Pulled: pulled.UTC(), StaysUntilUsed: image.Labels[labelStays] != ""}, err
 }
@@ -88,10 +88,10 @@ func (s *Store) removeImageName(ctx context.Context, reference string) error {
 	return s.client.WrapError(s.client.ImageService().Delete(ctx, reference), "remove image %s", reference)
 }
 
-// CreateSnapshot calls create, which must create a snapshot on top of the image's layers. parent is the
-// key of their snapshot. If the layers aren't unpacked, because another program has stored the image,
-// CreateSnapshot unpacks them first. If the layers are missing too, the error is ErrNotFound, and a pulled image loses
-// its name, so that the next pull fetches the layers.
+// CreateSnapshot calls create, which must create a snapshot on top of the image's layers. parent is the key of their
+// snapshot. If the layers aren't unpacked, because another program has stored the image, CreateSnapshot unpacks them
+// first. If the layers are missing too, the error is ErrNotFound, and the record of a pulled image is deleted, so that
+// the next pull fetches the layers.
 func (s *Store) CreateSnapshot(ctx context.Context, image images.Image, parent string, create func() ([]mount.Mount, error)) ([]mount.Mount, error) {
 	mounts, err := create()
 	if !connection.IsNotFound(err) {

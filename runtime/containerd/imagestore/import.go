@@ -25,12 +25,12 @@ func (s *Store) Import(ctx context.Context, stream io.Reader, name string) ([]ru
 	if workspace := oci.WorkspaceOf(name); workspace != "" {
 		return s.importForWorkspace(ctx, stream, name, workspace)
 	}
-	leave, err := enterImport(ctx, s.importSlot)
+	leave, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
-	archive, stopReading := readInTime(stream)
+	archive, stopReading := withIdleTimeout(stream)
 	defer stopReading()
 	ctx, release, err := s.CreateLease(ctx)
 	if err != nil {
@@ -57,7 +57,8 @@ func (s *Store) Import(ctx context.Context, stream io.Reader, name string) ([]ru
 	return result, nil
 }
 
-// limitOrError returns the limit that has ended watched, a context below ctx, or otherwise err.
+// limitOrError returns the cause of watched if an exceeded limit has canceled watched, and otherwise err. watched is
+// derived from ctx.
 func limitOrError(ctx, watched context.Context, err error) error {
 	if watched.Err() != nil && ctx.Err() == nil {
 		return context.Cause(watched)
@@ -65,8 +66,8 @@ func limitOrError(ctx, watched context.Context, err error) error {
 	return err
 }
 
-// enterImport waits for a free slot and takes the slot until leave is called.
-func enterImport(ctx context.Context, slots chan struct{}) (leave func(), err error) {
+// acquireSlot waits for a free slot and takes the slot until leave is called.
+func acquireSlot(ctx context.Context, slots chan struct{}) (leave func(), err error) {
 	select {
 	case slots <- struct{}{}:
 		return func() { <-slots }, nil
@@ -162,8 +163,8 @@ func (s *Store) storedParts() images.HandlerFunc {
 	return images.FilterPlatforms(checkedSizes(store, checkedChildren(store)), hostPlatform)
 }
 
-// checkedChildren returns a handler that lists the blobs to which an index or a manifest refers.
-// Each document of an image is checked once, before the document is decoded for the first time.
+// checkedChildren returns a handler that lists the blobs to which an index or a manifest refers. Each document (index,
+// manifest or configuration) is checked once, before the document is decoded for the first time.
 func checkedChildren(store content.Store) images.HandlerFunc {
 	seen := map[digest.Digest]bool{}
 	return func(ctx context.Context, descriptor ocispec.Descriptor) ([]ocispec.Descriptor, error) {
@@ -183,8 +184,8 @@ func checkedChildren(store content.Store) images.HandlerFunc {
 	}
 }
 
-// checkedSizes returns a handler that checks the sizes that an archive gives for its blobs. Without this check,
-// a member could store more than the limit of the workspace.
+// checkedSizes returns a handler that checks the sizes that an archive gives for its blobs. Without this check, a
+// member of a workspace (a tenant) could declare small sizes and exceed the workspace's limit for images.
 func checkedSizes(store content.Store, next images.HandlerFunc) images.HandlerFunc {
 	return func(ctx context.Context, descriptor ocispec.Descriptor) ([]ocispec.Descriptor, error) {
 		info, err := store.Info(ctx, descriptor.Digest)

@@ -25,8 +25,9 @@ type blobProgress struct {
 	isLayer    bool
 }
 
-// reportProgress calls report regularly with the progress of the running pull of an image, which may be another pull
-// for which the caller waits. stop calls report for the last time, with the progress of the caller's own meter.
+// reportProgress calls report regularly with the meter of the running pull of an image. While the caller waits for
+// another pull of the same image, report gets the meter of that pull. stop calls report a last time, with the meter
+// own.
 func (s *Store) reportProgress(fullName string, own *progressMeter, report func(*progressMeter)) (stop func()) {
 	stopping, ticks := make(chan struct{}), time.Tick(progressInterval)
 	var reporting sync.WaitGroup

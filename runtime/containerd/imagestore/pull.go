@@ -73,7 +73,8 @@ func (s *Store) Pull(ctx context.Context, source runtime.ImageSource, progress f
 	}
 	switch {
 	case err == nil, errors.Is(err, runtime.ErrInvalid), errors.Is(err, runtime.ErrPlatform), errors.Is(err, runtime.ErrNoSpace):
-		// The image refers to the fetched content, or the content is useless.
+		// The image now protects the fetched content, or the content is useless. After other errors, the lease keeps
+		// the content for the next attempt.
 		s.deleteLease(ctx, lease)
 	}
 	return image, err
@@ -87,9 +88,9 @@ type pull struct {
 	meter  *progressMeter
 }
 
-// run fetches and unpacks an image. The documents are fetched first, so that an unsuitable image
-// fails before its layers are fetched. Each layer is unpacked while others still arrive. The image gets its name
-// after its layers are unpacked.
+// run fetches and unpacks an image. The indexes, the manifest and the configuration are fetched first, so that an
+// unsuitable image fails before its layers are fetched. Each layer is unpacked while others still arrive. The image
+// gets its name after its layers are unpacked.
 func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Image, error) {
 	found, err := p.fetchDocuments(ctx, target)
 	if err != nil {
@@ -127,9 +128,9 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 	return stored, p.client.WrapError(err, "store image %s", p.source.Reference)
 }
 
-// namePulledImage stores the name of a pulled image. An image that was imported under the name stays, because
-// a pull must not replace the image that other users run. The pulled image then gets a name with its digest; runs find
-// an image by the digest.
+// namePulledImage stores the name of a pulled image. An image that was imported under the name stays, because a pull
+// must not replace the image that other users run. The pulled image then gets a name with its digest; berth finds the
+// image for a container by the digest.
 func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime.Image, error) {
 	p.namesMu.Lock()
 	defer p.namesMu.Unlock()

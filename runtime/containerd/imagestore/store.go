@@ -31,7 +31,7 @@ type Config struct {
 	Log               *slog.Logger
 }
 
-// Store implements the methods of runtime.Runtime for images. containerd has the images.
+// Store implements the methods of runtime.Runtime for images. The images themselves are stored in containerd.
 type Store struct {
 	// Only tests change these values.
 	Statfs                func(path string, stat *unix.Statfs_t) error
@@ -44,9 +44,9 @@ type Store struct {
 	removal sync.RWMutex // see KeepImages; locked for writing while an image is removed
 	namesMu sync.Mutex   // locked while an image gets its name
 
-	importSlot     chan struct{} // full during an import or the unpacking of a pull
-	workspaceSlots chan struct{} // full during maxWorkspaceImports imports for workspaces
-	importLocks    keylock.Locks // by scope
+	importSlot     chan struct{} // semaphore: only one import or call of unpackWithLimits unpacks at a time
+	workspaceSlots chan struct{} // semaphore: at most maxWorkspaceImports imports for workspaces at a time
+	importLocks    keylock.Locks // by oci.Scope.String
 	pullLocks      keylock.Locks // by complete reference
 	pullMeters     sync.Map      // complete reference → *progressMeter of the pull that holds the lock
 	unfinished     sync.Map      // set of *unfinishedImage

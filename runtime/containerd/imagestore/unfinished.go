@@ -17,8 +17,8 @@ import (
 	"berth/runtime/oci"
 )
 
-// unfinishedImage is an image whose documents are complete and whose layers are being fetched. Other hosts
-// can copy each layer while the layer arrives.
+// unfinishedImage is an image whose manifest and configuration are stored and whose layers are being fetched. Other
+// hosts can copy each layer while the layer arrives.
 type unfinishedImage struct {
 	digest    digest.Digest
 	parts     map[digest.Digest]ocispec.Descriptor
@@ -92,7 +92,7 @@ func (i *unfinishedImage) read(ctx context.Context, d ocispec.Descriptor, offset
 // blob, with the files data and ref. ref contains the namespace, a number, and the key of the fetch.
 func (i *unfinishedImage) open(key string) (*os.File, error) {
 	for _, ingests := range i.ingests {
-		directories, _ := os.ReadDir(ingests) // only the directory of the content store exists
+		directories, _ := os.ReadDir(ingests) // error ignored: only the content store has this directory
 		for _, directory := range directories {
 			path := filepath.Join(ingests, directory.Name())
 			reference, _ := os.ReadFile(filepath.Join(path, "ref")) // #nosec G304 -- a file of containerd; fails if the blob has just been completed

@@ -71,8 +71,8 @@ func (s *Store) snapshotterCapabilities(ctx context.Context) ([]string, error) {
 	return all, nil
 }
 
-// limitedApplier limits the time in which all layers of an image are unpacked, without the time in which layers
-// are fetched. A small layer can contain terabytes that leave nothing on the disk.
+// limitedApplier limits the time in which all layers of an image are unpacked, without the time in which layers are
+// fetched. The space limits aren't enough: a small layer can decompress to terabytes that take no disk space.
 type limitedApplier struct {
 	diff.Applier
 	limit time.Duration

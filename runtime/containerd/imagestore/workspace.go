@@ -19,8 +19,8 @@ import (
 	"berth/runtime/oci"
 )
 
-// labelSpace is the label of images of workspaces. Its value is the number of bytes that the image needs,
-// stored and unpacked.
+// labelSpace is the label of images that belong to a workspace (a tenant; see oci.Scope). Its value is the number of
+// bytes that the image needs, stored and unpacked.
 const labelSpace = "berth.dev/space"
 
 // Limits for images of workspaces, so that the list of a node's images never gets too long.
@@ -29,15 +29,15 @@ const (
 	maxAllWorkspaceImages = 400 // of all workspaces together
 )
 
-// maxWorkspaceImports is how many archives are received at a time, at most one of each scope.
+// maxWorkspaceImports is how many archives are received at a time, at most one for each oci.Scope.
 const maxWorkspaceImports = 8
 
 // Images of workspaces leave 1/workspaceKeepFree of a disk and of its inodes free, so that members with many
 // workspaces can't stop the pulls of other users.
 const workspaceKeepFree = 10
 
-// importForWorkspace imports images with the scope of a workspace. Members may send archives slowly, so
-// other imports and pulls wait only while the images are unpacked.
+// importForWorkspace imports images with the scope of a workspace. A member of the workspace may send the archive
+// slowly, so the import takes importSlot only for the unpacking.
 func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, workspace string) ([]runtime.Image, error) {
 	scope, _ := oci.CutScope(name)
 	unlock, err := s.importLocks.Lock(ctx, scope)
@@ -45,7 +45,7 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 		return nil, fmt.Errorf("wait for the end of another import: %w", err)
 	}
 	defer unlock()
-	leave, err := enterImport(ctx, s.workspaceSlots)
+	leave, err := acquireSlot(ctx, s.workspaceSlots)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 	if err != nil {
 		return nil, err
 	}
-	space.unpacked = func() snapshots.Usage { return snapshots.Usage{} } // what others unpack doesn't count
+	space.unpacked = func() snapshots.Usage { return snapshots.Usage{} } // this phase unpacks nothing
 	ctx, release, err := s.CreateLease(ctx)
 	if err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
 // unpackForWorkspace unpacks and names images whose blobs are stored. Only one import does so at a time, so
 // the limits hold for all imports of the workspace together.
 func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, workspace string) ([]runtime.Image, error) {
-	leave, err := enterImport(ctx, s.importSlot)
+	leave, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
 		return nil, err
 	}
@@ -162,9 +162,9 @@ func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) 
 // errManyImages reports that the limit for the images of all workspaces is reached.
 var errManyImages = errors.New("the workspaces have too many images there")
 
-// workspaceSpaceLeft returns how many bytes the images of a workspace may still need on this host, and an
-// error if the host can't have more images of the workspace. Images that the new images replace don't
-// count. Copies from other hosts count only withCopies.
+// workspaceSpaceLeft returns how many more bytes the images of a workspace may take on this host, and an error if the
+// host can't have more images of the workspace. found has the new images; stored images that they replace don't count.
+// Images that were copied from other hosts count only if withCopies is true.
 func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, found []images.Image, withCopies bool) (int64, error) {
 	stored, err := s.client.ImageService().List(ctx)
 	if err != nil {
@@ -205,10 +205,10 @@ func (s *Store) newWorkspaceSpaceError() error {
 		runtime.ErrNoSpace, s.cfg.MaxWorkspaceBytes/mib)
 }
 
-// makeWorkspaceSpace checks that new images, which need this number of bytes, fit in the limits for images
-// of workspaces. Older copies from other hosts that no container uses are removed if necessary, because
-// another host has the originals: the copies of the workspace, or the copies of any workspace if the host
-// has too many images.
+// makeWorkspaceSpace checks that new images, which need this number of bytes, fit in the limits for images of
+// workspaces. If necessary, makeWorkspaceSpace removes unused images that were copied from other hosts, oldest first;
+// these hosts still have the originals. It removes only copies of this workspace, unless all workspaces together have
+// too many images.
 func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, found []images.Image, need int64) error {
 	copies, err := s.client.ImageService().List(ctx, fmt.Sprintf("labels.%q", labelPulled))
 	if err != nil {

@@ -9,9 +9,8 @@ import (
 	"berth/runtime"
 )
 
-// errForbidden reports that a pull may not connect to an address. The error doesn't contain the
-// address, and is explained like an unknown name, so that a user can't learn what exists in the
-// networks of this host.
+// errForbidden reports that a pull may not connect to an address. The error doesn't contain the address, and users get
+// the same message as for a failed DNS lookup, so that a user can't learn what exists in the networks of this host.
 var errForbidden = errors.New("an address that this pull may not reach")
 
 // privateNetworks are networks without public hosts, in addition to those of netip.Addr.IsPrivate.

@@ -29,7 +29,7 @@ type Config struct {
 type Client struct {
 	allowed    []string                  // registries as in oci.Reference; empty: all
 	mirrors    map[string][]address      // by registry
-	configured map[string]bool           // host:port that may have any address
+	configured map[string]bool           // host:port of registries, mirrors and proxies; may have any IP address
 	plainHTTP  map[string]bool           // host:port that may be used without TLS
 	roots      map[string]*x509.CertPool // by host:port, for registries with a CAFile
 }

@@ -113,8 +113,8 @@ func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err er
 	return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: fmt.Sprintf("answers %.50s%s", status.Status, message), Advice: "try again later"}
 }
 
-// explainConnection describes a failed connection. For a registry that only a user has named, the text
-// doesn't say whether the name exists, because users must not explore the network of the host.
+// explainConnection describes a failed connection. Unless e.isKnown is set, the text doesn't say whether the name
+// exists, because users must not explore the network of the host.
 func (e *endpoint) explainConnection(err error) *runtime.PullError {
 	var invalid x509.CertificateInvalidError
 	var timeout net.Error

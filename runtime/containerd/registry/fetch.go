@@ -16,7 +16,8 @@ import (
 	"berth/runtime"
 )
 
-// ParallelFetches is how many calls of Image.Fetch should run at a time. So many connections stay open for later calls.
+// ParallelFetches is how many calls of Image.Fetch should run at a time. The same number of idle connections per host
+// stays open for later calls.
 const ParallelFetches = 4
 
 // Fetch fetches a blob into the content store of this host, which checks the digest. Fetch calls progress with the number

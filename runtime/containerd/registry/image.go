@@ -36,7 +36,7 @@ type endpoint struct {
 	registry string // as in references, such as docker.io
 	address  address
 	isMirror bool
-	isKnown  bool   // the registry is Docker Hub, or an operator has named it
+	isKnown  bool   // the registry is Docker Hub, is in the configuration, or the pull has a login for it
 	password string // removed from all errors
 	resolver remotes.Resolver
 	fetcher  remotes.Fetcher
@@ -157,7 +157,7 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 			return failure
 		}
 		e.isBroken.Store(!errors.Is(failure, runtime.ErrNotFound))
-		if e.address.host != peerHost || e.isBroken.Load() { // usually, no other node has the image
+		if e.address.host != peerHost || e.isBroken.Load() { // no note if other nodes just lack the image
 			notes = append(notes, failure.Reason)
 		}
 	}
@@ -170,8 +170,9 @@ type storeError struct{ error }
 
 func (e *storeError) Unwrap() error { return e.error }
 
-// Resolve returns the descriptor to which the reference of the image refers now. Other hosts decide about an image
-// from a registry only while the registry doesn't answer: otherwise users without a login could get private images.
+// Resolve returns the descriptor to which the reference of the image refers now. For an image that came from a
+// registry, Resolve accepts the answer of other hosts only while the registry is unavailable. Otherwise users without a
+// login could copy private images from these hosts.
 func (m *Image) Resolve(ctx context.Context) (ocispec.Descriptor, error) {
 	found, err := m.askForDescriptor(ctx)
 	if errors.Is(err, runtime.ErrRegistry) && m.peers != nil && m.peers.needsRegistry.Load() {

@@ -22,23 +22,24 @@ import (
 	"berth/runtime/oci"
 )
 
-// peerHost is the host in the URLs of blobs on other hosts of the cluster. No request leaves this process under the
-// name.
+// peerHost is the host in the URLs of blobs on other hosts of the cluster. peers.RoundTrip answers all requests for
+// this name inside this process.
 const peerHost = "peers.invalid"
 
 const (
 	peerPollInterval = 200 * time.Millisecond // between two requests for bytes that another host doesn't have yet
-	// A pull asks the registry when the other hosts have sent nothing for maxPeerSilence. For an image that
-	// was imported, there is often no registry.
+	// A pull asks the registry when the other hosts have sent nothing for maxPeerSilence. An imported image often has
+	// no registry, so its pull waits longer, for maxImportSilence.
 	maxPeerSilence   = 10 * time.Second
 	maxImportSilence = time.Minute
 )
 
-// peers are the other hosts of the cluster, in the form of a registry.
+// peers is an http.RoundTripper that makes the other hosts of the cluster look like one registry.
 type peers struct {
 	read   runtime.BlobReader
-	source int // number of the only host that is asked; 0: any host
-	// isRegistryDown is set when the registry can't say whether the run may use the image. Then the other hosts decide.
+	source int // as in runtime.BlobReader: selects one host; 0: any host
+	// isRegistryDown is set when the registry is unavailable and can't check the access to the image. Then the other
+	// hosts serve the image without this check.
 	isRegistryDown atomic.Bool
 	needsRegistry  atomic.Bool // the other hosts have the image, but the registry must permit the use
 	speed          speedTest
@@ -65,9 +66,9 @@ func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) (err erro
 	return nil
 }
 
-// RoundTrip implements http.RoundTripper: it answers requests for the blobs and manifests of an image, as a
-// registry does. An image that needs the permission of its registry is hidden from requests for the
-// descriptor (HEAD).
+// RoundTrip implements http.RoundTripper: it answers requests for the blobs and manifests of an image, as a registry
+// does. If the registry must check the access to the image, RoundTrip answers the request for the descriptor (HEAD)
+// with 404, so that Resolve asks the registry.
 func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 	name, offset := path.Base(request.URL.Path), int64(0)
 	if wanted := request.Header.Get("Range"); wanted != "" {
@@ -109,8 +110,8 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
-// checkPeerDocument checks the digest of an index or a manifest and returns its media type. Another host
-// may lie about the size and the type, and then no host could send the document.
+// checkPeerDocument checks the digest of an index or a manifest and returns its media type. The size and the type that
+// another host reports aren't trusted: with wrong values in the descriptor, the fetch would fail from every host.
 func checkPeerDocument(name string, text []byte) (mediaType string, err error) {
 	wanted, err := digest.Parse(name)
 	if err != nil || wanted.Algorithm().FromBytes(text) != wanted {
@@ -146,7 +147,7 @@ type peerBody struct {
 	began    time.Time
 	received int64 // bytes from other hosts since began
 
-	needsRegistry bool // false: the image was imported, and no registry has to know its name
+	needsRegistry bool // false: the image was imported, and may not exist in any registry
 }
 
 func (b *peerBody) Read(p []byte) (int, error) {

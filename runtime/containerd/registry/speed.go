@@ -15,8 +15,8 @@ import (
 const (
 	speedTestTime  = 5 * time.Second // how long the speed of the other hosts is measured before a test
 	speedTestBytes = 8 << 20
-	// A pull changes to the registry if the registry is this many times as fast as the other hosts. Hosts
-	// that share a slow line to the registry measure only their part of the line, so they stay.
+	// A pull changes to the registry if the registry is this many times as fast as the other hosts. Hosts that share a
+	// slow uplink to the registry measure only their part of its bandwidth, so they keep copying from each other.
 	speedFactor = 2
 )
 
@@ -29,7 +29,7 @@ type speedTest struct {
 	registry []*endpoint
 
 	mu     sync.Mutex    // locked during a test
-	next   time.Time     // no test before
+	next   time.Time     // earliest time of the next test
 	pause  time.Duration // between two tests; doubles with each test
 	isSlow bool
 }
@@ -65,8 +65,8 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 	return nil, nil
 }
 
-// measureSpeed reads the next bytes of a blob from a registry. rate is in bytes per second, without the
-// first half: a new connection begins slowly.
+// measureSpeed reads the next bytes of a blob from a registry. rate is in bytes per second, and is measured only on the
+// second half of data, because of TCP slow start.
 func measureSpeed(ctx context.Context, fetcher remotes.Fetcher, b *peerBody) (data []byte, rate float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()

@@ -36,7 +36,7 @@ var (
 type connections struct {
 	*Client
 	registry string // host:port of the image's registry
-	isNamed  bool   // an operator has named the registry, not only a user
+	isNamed  bool   // the configuration names the registry, or the pull has a login for it
 	// transports has a transport for each host:port with a CAFile, and one with the key "" for all other hosts.
 	transports map[string]*http.Transport
 }
@@ -89,10 +89,10 @@ func (c *connections) dial(ctx context.Context, network, target string) (net.Con
 	return &timeoutConn{Conn: conn}, nil
 }
 
-// mayReach reports whether the pull may connect to an address of a host. target is the host:port of
-// the request. A registry that an operator has named may have any address, and may lead to private
-// addresses, for example to its storage. A registry that only a user has named leads to public
-// addresses; otherwise users could find out what the networks of the host contain.
+// mayReach reports whether the pull may connect to an address of a host. target is the host:port of the request. If
+// c.isNamed is set, the registry may have any address, and may redirect to private addresses, for example to its
+// storage. Other pulls reach only public addresses and configured hosts; otherwise users could probe the networks of
+// the host.
 func (c *connections) mayReach(target string, address netip.Addr) bool {
 	switch {
 	case c.configured[target], c.isNamed && target == c.registry:
