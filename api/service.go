@@ -76,11 +76,18 @@ func (s *Service) view(ctx context.Context, options ReadOptions) (*View, error) 
 	return v, nil
 }
 
+// NewRequestCaller returns the caller for a command of the state, with a new request id.
+func (v *View) NewRequestCaller() state.Caller {
+	by := v.Caller.StateCaller()
+	by.RequestID = NewID()
+	return by
+}
+
 // Propose applies a command through Raft in the caller's name, and then refreshes the view, so that the view contains
 // the change. If the state refuses the command, the error is a *model.Error.
 func (v *View) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
-	by := v.Caller.StateCaller()
-	by.RequestID, by.IdempotencyKey = NewID(), RequestOf(ctx).IdempotencyKey
+	by := v.NewRequestCaller()
+	by.IdempotencyKey = RequestOf(ctx).IdempotencyKey
 	res, err := v.Service.Cluster.Propose(ctx, cmd, by)
 	v.Refresh()
 	return res, err

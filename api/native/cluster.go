@@ -51,7 +51,7 @@ func listServers(ctx context.Context, v *api.View, _ *struct{}) (*serverList, er
 }
 
 func createJoinToken(ctx context.Context, v *api.View, in *createJoinTokenInput) (*model.IssuedJoinToken, error) {
-	token, err := v.Service.Cluster.Invite(ctx, state.Caller{RequestID: api.NewID(), Principal: v.Caller.User, Role: v.Caller.Role}, in.Body)
+	token, err := v.Service.Cluster.Invite(ctx, v.NewRequestCaller(), in.Body)
 	v.Refresh()
 	return &token, err
 }

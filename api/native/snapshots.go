@@ -53,8 +53,7 @@ func restoreSnapshot(ctx context.Context, v *api.View, in *restoreInput) (result
 		result, err = backup.PlanRestore(ctx, v.Service.Cluster, body)
 	default:
 		v.Log.Warn("the cluster is being restored from a snapshot", "by", v.Caller.User)
-		result, err = backup.Restore(ctx, v.Service.Cluster,
-			state.Caller{RequestID: api.NewID(), Principal: v.Caller.User, Role: v.Caller.Role}, body)
+		result, err = backup.Restore(ctx, v.Service.Cluster, v.NewRequestCaller(), body)
 		v.Refresh()
 	}
 	if err != nil {

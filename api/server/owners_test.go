@@ -70,6 +70,18 @@ func TestOtherMembers(t *testing.T) {
 	decode[model.Instance](t, r.requestAs(anna, "POST", "instances", loot), 201)
 }
 
+// After a key has leaked, the audit records must show which join tokens the key has created.
+func TestAuditNamesKeyOfJoinToken(t *testing.T) {
+	r := newRig(t)
+	withKey := adminPrincipal
+	withKey.Key = "leaked"
+	decode[model.IssuedJoinToken](t, r.requestAs(withKey, "POST", "cluster/tokens", `{}`), 201)
+	records := slices.Collect(r.View().Audits(0))
+	if last := records[len(records)-1]; last.Action != "create_token" || last.Key != "leaked" {
+		t.Errorf("the last audit record is %+v", last)
+	}
+}
+
 // TestEventsOfOthers requires that members read no events about objects that only admins may list.
 func TestEventsOfOthers(t *testing.T) {
 	r := newRig(t)
