@@ -33,8 +33,9 @@ const (
 var (
 	networkTypes = []string{"nfs", "cifs", "smb2", "ceph", "9p", "afs", "lustre", "gpfs", "fuse"}
 	memoryTypes  = []string{"tmpfs", "ramfs"}
-	// These file systems can't reserve space, or need more space when a file is overwritten.
-	unreservedTypes = []string{"zfs", "btrfs", "bcachefs", "ext2", "ext3"}
+	// These file systems can't reserve space, or need more space when a file is overwritten. ext2 and ext3 can't
+	// either, but statfs(2) reports both as ext4.
+	unreservedTypes = []string{"zfs", "btrfs", "bcachefs"}
 )
 
 func (e *checker) disks(context.Context) {

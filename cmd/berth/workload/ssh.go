@@ -90,16 +90,12 @@ func addSSHFlags(f *pflag.FlagSet) func() []string {
 	f.AddFlagSet(own)
 	return func() (args []string) {
 		own.VisitAll(func(flag *pflag.Flag) {
-			if !flag.Changed {
-				return
-			}
-			list, isList := flag.Value.(pflag.SliceValue)
-			if !isList {
+			if list, isList := flag.Value.(pflag.SliceValue); isList {
+				for _, value := range list.GetSlice() {
+					args = append(args, "-"+flag.Shorthand, value)
+				}
+			} else if flag.Value.String() == "true" {
 				args = append(args, "-"+flag.Shorthand)
-				return
-			}
-			for _, value := range list.GetSlice() {
-				args = append(args, "-"+flag.Shorthand, value)
 			}
 		})
 		return args
