@@ -74,10 +74,10 @@ func TestOtherMembers(t *testing.T) {
 func TestAuditNamesKeyOfJoinToken(t *testing.T) {
 	r := newRig(t)
 	withKey := adminPrincipal
-	withKey.Key = "leaked"
+	withKey.Key = r.key(`{"kind":"admin"}`).ID
 	decode[model.IssuedJoinToken](t, r.requestAs(withKey, "POST", "cluster/tokens", `{}`), 201)
 	records := slices.Collect(r.View().Audits(0))
-	if last := records[len(records)-1]; last.Action != "create_token" || last.Key != "leaked" {
+	if last := records[len(records)-1]; last.Action != "create_token" || last.Key != withKey.Key {
 		t.Errorf("the last audit record is %+v", last)
 	}
 }
