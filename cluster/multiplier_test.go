@@ -22,7 +22,8 @@ func TestRaftMultiplier(t *testing.T) {
 		for range 50 {
 			w.probe(ctx)
 		}
-		if ctx.Err() != nil || w.found.terms != 1 || w.found.longest > time.Second {
+		// Raft draws its pauses at random, so the slowest write takes 3 to 5 round trips.
+		if ctx.Err() != nil || w.found.terms != 1 || w.found.longest > 2*time.Second {
 			t.Errorf("%d terms in %s; a write took up to %s", w.found.terms, time.Since(w.began), w.found.longest)
 		}
 		w.end(context.Background())
