@@ -80,8 +80,8 @@ func makeNodes(root string, mode int64, nodes ...gpu.DeviceNode) error {
 			continue
 		}
 		path := filepath.Join(root, node.Path)
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { // #nosec G301 -- like /dev
-			return err
+		if filepath.Dir(node.Path) != "/dev" { // such as /dev/nvidia-caps
+			errs = append(errs, os.MkdirAll(filepath.Dir(path), 0o755)) // #nosec G301 -- like /dev
 		}
 		number := unix.Mkdev(uint32(node.Major), uint32(node.Minor))        // #nosec G115 -- numbers of devices
 		if err := unix.Mknod(path, unix.S_IFCHR, int(number)); err != nil { // #nosec G115 -- as above
