@@ -2,6 +2,7 @@ package billing
 
 import (
 	"iter"
+	"slices"
 	"testing"
 	"time"
 
@@ -95,6 +96,19 @@ func TestCheckBudgetsAtTheLimit(t *testing.T) {
 				t.Errorf("%s of %d, %d used, rate %d: %v", kind, limit, c.used, c.rate, denial)
 			}
 		}
+	}
+}
+
+// The gauges of a workspace are only the budgets of the whole workspace.
+func TestGauges(t *testing.T) {
+	s := newFakeState()
+	for _, kind := range budgetKinds {
+		s.setBudget(kind, 100)
+	}
+	s.spend(7)
+	want := []Gauge{{WorkspaceDaily, 100, 3, 4}, {SpendingLimit, 100, 3, 4}}
+	if got := Read(s, noon).Gauges("w1"); !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
 	}
 }
 

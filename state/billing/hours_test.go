@@ -53,6 +53,20 @@ func TestHourlyUsage(t *testing.T) {
 	}
 }
 
+// If an entry has another amount than its rate gives, the hours still add up to the amount.
+func TestHourlyUsageKeepsAmount(t *testing.T) {
+	for _, amount := range []int64{999, 1001} {
+		e := &model.LedgerEntry{Rate: testRate, MS: 1000, ChargedThrough: 1000, Amount: amount}
+		cost := int64(0)
+		for u := range hourlyUsage(e, &model.Run{}) {
+			cost += u.Spent
+		}
+		if cost != amount {
+			t.Errorf("the hours cost %d, want %d", cost, amount)
+		}
+	}
+}
+
 // Only a ledger entry with broken time says which GPU was broken.
 func TestReasonInLedgerEntry(t *testing.T) {
 	m := &Meter{Unused: model.UnusedTime{BrokenMS: 5}, BrokenReason: "GPU 0 was lost"}
