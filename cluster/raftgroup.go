@@ -148,11 +148,15 @@ func (c *Cluster) checkRaftGroup(peer trust.Peer, group model.RaftGroup) error {
 	case peer.Role == trust.Worker:
 		return nil // the worker's certificate predates a recovery or restore; its next one names this server's group
 	case c.raftGroup.HasReplaced(group):
-		return c.refusals.add(peer.Node, model.Errorf(model.CodeDenied, "%s has data from before the latest berthd recover, so it can't take part: %s",
-			nameOf(c.View(), peer.Node), rejoinAdvice(nameOf(c.View(), peer.Node), c.Address())))
+		return c.refusals.add(peer.Node, func() *model.Error {
+			return model.Errorf(model.CodeDenied, "%s has data from before the latest berthd recover, so it can't take part: %s",
+				nameOf(c.View(), peer.Node), rejoinAdvice(nameOf(c.View(), peer.Node), c.Address()))
+		})
 	}
-	return c.refusals.add(peer.Node, model.Errorf(model.CodeConflict, "%s and %s have different data, because more than one server of their cluster was recovered or restored: "+
-		"decide which data to keep, and %s", nameOf(c.View(), peer.Node), nameOf(c.View(), c.cfg.NodeID), rejoinAdvice("each server with the other data", "")))
+	return c.refusals.add(peer.Node, func() *model.Error {
+		return model.Errorf(model.CodeConflict, "%s and %s have different data, because more than one server of their cluster was recovered or restored: "+
+			"decide which data to keep, and %s", nameOf(c.View(), peer.Node), nameOf(c.View(), c.cfg.NodeID), rejoinAdvice("each server with the other data", ""))
+	})
 }
 
 // rebootTime is longer than a host needs for a reboot.
@@ -163,8 +167,10 @@ const rebootTime = 10 * time.Minute
 // the node, so that an operator has time to stop the recovered server.
 func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 	if c.network.mesh.wasConnected(peer.Node, rebootTime) {
-		return c.refusals.add(peer.Node, model.Errorf(model.CodeConflict, "berthd recover has run on a server or on a copy of its disk while this cluster worked, and %s belongs to the result: "+
-			"if that was a mistake, stop the recovered server now; otherwise the other servers stop within %s", nameOf(c.View(), peer.Node), rebootTime))
+		return c.refusals.add(peer.Node, func() *model.Error {
+			return model.Errorf(model.CodeConflict, "berthd recover has run on a server or on a copy of its disk while this cluster worked, and %s belongs to the result: "+
+				"if that was a mistake, stop the recovered server now; otherwise the other servers stop within %s", nameOf(c.View(), peer.Node), rebootTime)
+		})
 	}
 	next := successor{Group: group, Reason: "this server has data from before the latest berthd recover, so it has stopped for good: " +
 		rejoinAdvice(cmp.Or(c.cfg.Name, "this host"), c.addressOf(peer.Node))}
@@ -191,17 +197,19 @@ func (c *Cluster) RefusedServers() (reasons []string) {
 	return reasons
 }
 
-// refusals has the reasons (string) why servers were refused because of their Raft group, by node id.
+// refusals has the reasons why servers were refused because of their Raft group, by node id. A reason is a function,
+// because a server that has just started can refuse a node before the server has read the node's name from its log.
 type refusals struct{ sync.Map }
 
-func (r *refusals) add(node string, reason *model.Error) error {
-	r.Store(node, reason.Message)
-	return reason
+func (r *refusals) add(node string, reason func() *model.Error) error {
+	r.Store(node, reason)
+	return reason()
 }
 
 // get returns why a server was refused; empty: it wasn't.
 func (r *refusals) get(node string) string {
-	found, _ := r.Load(node)
-	reason, _ := found.(string)
-	return reason
+	if reason, isRefused := r.Load(node); isRefused {
+		return reason.(func() *model.Error)().Message
+	}
+	return ""
 }

@@ -161,3 +161,17 @@ func TestForgedRecovery(t *testing.T) {
 		t.Errorf("the server has stopped: %v", err)
 	}
 }
+
+// A server that has just started can refuse a node before the server has read the node's name from its log. The advice
+// for the operator must have the name nevertheless.
+func TestRefusalBeforeNameIsKnown(t *testing.T) {
+	c := startFirstServer(t)
+	if c.checkRaftGroup(trust.Peer{Node: "late", Role: trust.Server}, model.RaftGroup{ID: "another"}) == nil {
+		t.Fatal("a server of another Raft group may connect")
+	}
+	c.propose(&state.CreateToken{ID: "t1", Role: model.NodeWorker, Hash: "h"}, system)
+	c.propose(&state.AdmitNode{Token: "t1", Secret: "h", Node: "late", Name: "host-2", Role: model.NodeWorker, Key: "k"}, system)
+	if reasons := c.RefusedServers(); len(reasons) != 1 || !strings.HasPrefix(reasons[0], "host-2 ") {
+		t.Errorf("%q", reasons)
+	}
+}
