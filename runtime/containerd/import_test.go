@@ -96,6 +96,9 @@ func wantImportError(t *testing.T, r *Runtime, archive io.Reader, class error, t
 	}
 	if list, err := r.Images(t.Context()); err != nil || len(list) > 0 {
 		t.Errorf("images are %v, %v; want none", list, err)
+		for _, image := range list { // a remaining image makes other tests fail
+			_ = r.client.ImageService().Delete(t.Context(), image.Reference)
+		}
 	}
 	ingests, err := r.client.ContentStore().ListStatuses(t.Context())
 	if err != nil || len(ingests) > 0 {
@@ -120,12 +123,24 @@ func TestImportBoundsDocuments(t *testing.T) {
 	}
 }
 
+// fillingDisk returns a Statfs for a huge disk with 100 MiB less free space at each call. The size of unpacked layers
+// is measured only after the free space has dropped. On the real disk, files that other tests delete can hide the drop.
+func fillingDisk() func(string, *unix.Statfs_t) error {
+	var calls atomic.Uint64
+	return func(path string, stat *unix.Statfs_t) error {
+		err := unix.Statfs(path, stat)
+		stat.Bsize, stat.Blocks, stat.Bavail = mib, 1<<30, 1<<30-100*calls.Add(1)
+		return err
+	}
+}
+
 // TestImportBoundsDisk imports a small archive whose layer has 512 MiB when it is unpacked.
 func TestImportBoundsDisk(t *testing.T) {
 	r := shared.open(t)
 	layer, diffID := zeroLayer(t, 512*mib)
 	t.Run("more than one may take", func(t *testing.T) {
 		limited := shared.openWith(t, func(c *Config) { c.MaxImport = 64 * mib })
+		limited.Statfs = fillingDisk()
 		wantImportError(t, limited, imageArchive(t, "", "", layer, diffID), runtime.ErrInvalid, "its layers take more than")
 	})
 	t.Run("more than the image says", func(t *testing.T) {

@@ -295,6 +295,7 @@ func TestImageNotUnpacked(t *testing.T) {
 // use.
 func TestImageNotUnpackedBounds(t *testing.T) {
 	r := shared.openPulling(t, func(c *Config) { c.MaxImport = 32 * mib })
+	r.Statfs = fillingDisk()
 	image := demoArchive(t, ociarchive.Options{Files: map[string][]byte{"zeros": make([]byte, 64*mib)}})
 	if _, err := r.client.Import(t.Context(), bytes.NewReader(image)); err != nil {
 		t.Fatal(err)

@@ -88,6 +88,8 @@ func TestPullBounds(t *testing.T) {
 	layer := fileLayer(t, "file", 100_000)
 
 	t.Run("bomb", func(t *testing.T) {
+		r.Statfs = fillingDisk()
+		defer func() { r.Statfs = unix.Statfs }()
 		bomb, diffID := zeroLayer(t, 512*mib)
 		server.push(t, "bad", "bomb", imageOf(t, "amd64", testLayer{bomb, diffID}))
 		wantPullError(t, r, imageSource(server.host, "bad:bomb"), runtime.ErrInvalid, "unpacked, its layers take more than")
