@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -199,6 +200,8 @@ func TestVolumeLargerThanTheDisk(t *testing.T) {
 	waiting := d.WaitStatus("lied", model.StatusPending, "no_space")
 	wantText(t, waiting.Message, "no space", "1073741824 MiB", "the disk of", " MiB: ")
 	left, err := os.ReadDir(filepath.Join(d.Data(), "volumes", "images"))
+	// After a failed start, the agent tests the host with a volume of its own, which exists for a moment.
+	left = slices.DeleteFunc(left, func(file os.DirEntry) bool { return strings.Contains(file.Name(), "start-test") })
 	if err != nil || len(left) != 0 {
 		t.Errorf("the refused volume left these files: %v (%v)", left, err)
 	}
