@@ -99,8 +99,8 @@ func (l *MIGLayout) Profile(name string) *MIGProfile {
 	return &l.Profiles[i]
 }
 
-// Add adds an existing slice. The result is false if the GPU doesn't offer the profile of the slice: the
-// slice is one of several compute instances in one GPU instance, which berth never creates.
+// Add adds an existing slice. The result is false if the GPU doesn't offer the profile of the slice. Such a slice
+// shares a GPU instance with other compute instances; berth never creates such slices.
 func (l *MIGLayout) Add(slice *Info) bool {
 	p := l.Profile(slice.Profile)
 	if p == nil {

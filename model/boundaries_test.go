@@ -18,7 +18,7 @@ func letters(n int64) string { return strings.Repeat("a", int(n)) }
 // noLeast is the lower limit of a length that may be 0.
 const noLeast = math.MinInt64
 
-// Each limit accepts its lowest and its highest value, and refuses the values one beyond.
+// Each limit accepts the minimum and the maximum, and refuses minimum - 1 and maximum + 1.
 func TestLimitsOfValidation(t *testing.T) {
 	resources := func(change func(*Resources)) error {
 		r := Resources{GPUCount: 1, CPUMilli: 100, MemoryMiB: 100}

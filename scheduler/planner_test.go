@@ -251,7 +251,7 @@ func TestPlannerForgetsARemovedNode(t *testing.T) {
 	}
 }
 
-// A new run that fits is explained by the limit that it would exceed.
+// If a new run fits on a node but would exceed a limit, the explanation names the limit.
 func TestExplainChecksTheLimitsOfANewRun(t *testing.T) {
 	r := newReplica(t, 2)
 	r.apply(model.RoleClusterAdmin, "root", &state.UpdateWorkspace{ID: "ws", Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1))}})

@@ -255,7 +255,7 @@ func (t instanceRules) requireOrDeleting(id string) (*model.Instance, error) {
 // latestRun returns nil if the instance was never started.
 func (t *entryTx) latestRun(inst *model.Instance) *model.Run { return runs.Get(t, "id", inst.Run) }
 
-// instanceOfLatest returns the instance whose latest run is this run; nil: there is none.
+// instanceOfLatest returns the instance of a run, or nil unless the run is the latest run of an instance.
 func instanceOfLatest(in memdb.Reader, run *model.Run) *model.Instance {
 	if inst := instances.Get(in, "id", run.Instance); inst != nil && inst.Run == run.ID {
 		return inst

@@ -64,7 +64,7 @@ func isLatest(v *api.View, run *model.Run) bool {
 	return inst != nil && inst.Run == run.ID
 }
 
-// paginateRuns returns one page of runs, as presentRun shows them.
+// paginateRuns returns a page of runs. presentRun prepares each run for the caller.
 func paginateRuns(v *api.View, list string, in *api.Paging, rows iter.Seq[*model.Run]) (*api.PageResponse[model.Run], error) {
 	return api.Paginate(v, list, in, rows, func(run *model.Run) string { return run.Workspace + run.ID },
 		func(run *model.Run) *model.Run { return presentRun(v, run) })

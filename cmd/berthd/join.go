@@ -176,7 +176,7 @@ func checkOwnClusterEmpty(ctx context.Context, c Config, log *slog.Logger) error
 	return cmp.Or(<-ended, err)
 }
 
-// describeContents names the other nodes of a cluster, or else its instances and volumes; empty: there are none.
+// describeContents names the other nodes of a cluster, or else the instances and volumes; empty: an unused cluster.
 func describeContents(view state.View) string {
 	switch counts := view.Contents(); {
 	case counts.Nodes > 1:

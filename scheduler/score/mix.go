@@ -18,7 +18,7 @@ type Mix struct {
 	entries      []mixEntry
 }
 
-// mixEntry is one kind of request, with its frequency.
+// mixEntry is a kind of request, with the frequency of such requests.
 type mixEntry struct {
 	resources model.Resources
 	frequency float64 // among all requests, 0 to 1

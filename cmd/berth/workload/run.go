@@ -220,7 +220,7 @@ func moneySections(r *model.Run) []output.Section {
 	return append(sections, output.Section{Label: "Max duration", Text: maxDurationText(r)})
 }
 
-// unusedSections describe the time in which a run held its GPUs without using them: they were broken or idle.
+// unusedSections describe the time in which the GPUs of a run were broken or idle.
 func unusedSections(r *model.Run) (sections []output.Section) {
 	if r.Unused.BrokenMS > 0 {
 		sections = append(sections, output.Section{Label: "Not charged", Text: quantity.FormatMillis(r.Unused.BrokenMS) + ": " + r.BrokenReason})
