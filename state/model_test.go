@@ -44,12 +44,18 @@ func TestModel(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	var commands atomic.Int64
 	began, gone := time.Now(), newPaths()
+	// A rare situation can be missing by chance, so the test goes on until all situations have occurred.
+	needsAll := atLeast >= 100_000
+	isDone := func() bool {
+		n := commands.Load()
+		return n >= atLeast && (!needsAll || len(gone.missing()) == 0 || n >= 10*atLeast)
+	}
 	// Two halves, so that each has a processor.
 	t.Run("seeds", func(t *testing.T) {
 		for half := range 2 {
 			t.Run(fmt.Sprint(half), func(t *testing.T) {
 				t.Parallel()
-				for commands.Load() < atLeast && !t.Failed() {
+				for !isDone() && !t.Failed() {
 					rapid.Check(t, func(rt *rapid.T) {
 						m := newModel(rt)
 						rt.Repeat(m.actions())
@@ -66,7 +72,10 @@ func TestModel(t *testing.T) {
 		return
 	}
 	t.Logf("%d commands, %.0f a second", commands.Load(), float64(commands.Load())/time.Since(began).Seconds())
-	gone.report(t, commands.Load() >= 100_000)
+	gone.log(t)
+	if missing := gone.missing(); needsAll && len(missing) > 0 {
+		t.Errorf("the model has never reached these situations: %q", missing)
+	}
 }
 
 // modelRun has two replicas, and what the generators know of the simulated hosts.

@@ -49,16 +49,17 @@ func (p paths) merge(o paths) {
 	}
 }
 
-// report logs the counts. With all it fails for a situation that didn't occur.
-func (p paths) report(t *testing.T, all bool) {
+func (p paths) log(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(p.n)) {
 		t.Logf("%8d %s", p.n[name], name)
 	}
-	for _, name := range wanted {
-		if all && p.n[name] == 0 {
-			t.Errorf("the model has never gone this way: %s", name)
-		}
-	}
+}
+
+// missing returns the wanted situations that haven't occurred.
+func (p paths) missing() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(wanted), func(name string) bool { return p.n[name] > 0 })
 }
 
 func (p paths) count(is bool, name string) {
