@@ -108,6 +108,7 @@ func (d *daemon) openAtPort(t *testing.T) {
 	wantAnswer(t, first)
 	d.notebookLimits()
 	d.Run("exec", nb, "--", "sh", "-c", installPackage)
+	d.Run("exec", nb, "--", "sh", "-c", "rsync --version && git --version && curl --version && python3 -c 'import ensurepip'")
 
 	bare := *first // without the token, Jupyter shows the login page
 	bare.RawQuery = ""

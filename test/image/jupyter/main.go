@@ -20,7 +20,8 @@ import (
 
 var debootstrap = []string{
 	"mmdebstrap", "--quiet", "--variant=minbase", "--mode=root",
-	"--include=jupyter-notebook,python3-ipykernel,sudo",
+	"--include=jupyter-notebook,python3-ipykernel,python3-venv,sudo",
+	"--include=rsync,git,openssh-client,curl,ca-certificates", // to get code and data into an instance
 	"--aptopt=Acquire::Languages \"none\"",
 	"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/man/*", "--dpkgopt=path-exclude=/usr/share/locale/*",
 	"--customize-hook=chroot \"$1\" useradd --create-home --uid 1000 --shell /bin/bash jovyan",

@@ -116,12 +116,12 @@ func build(o Options) (v1.Image, error) {
 	if o.Config != nil {
 		o.Config(&config)
 	}
-	return assemble(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }, config)
+	return assemble(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }, gzip.BestSpeed, config)
 }
 
-// assemble creates an image with one layer.
-func assemble(rootfs tarball.Opener, c v1.Config) (v1.Image, error) {
-	layer, err := tarball.LayerFromOpener(rootfs, tarball.WithMediaType(types.OCILayer), tarball.WithCompressionLevel(gzip.BestSpeed))
+// assemble creates an image with one layer, which has the given level of gzip.
+func assemble(rootfs tarball.Opener, level int, c v1.Config) (v1.Image, error) {
+	layer, err := tarball.LayerFromOpener(rootfs, tarball.WithMediaType(types.OCILayer), tarball.WithCompressionLevel(level))
 	if err != nil {
 		return nil, err
 	}
@@ -138,9 +138,10 @@ func assemble(rootfs tarball.Opener, c v1.Config) (v1.Image, error) {
 	return mutate.ConfigFile(image, config)
 }
 
-// WriteRootFS writes an image whose only layer is the tar file rootfs.
+// WriteRootFS writes an image whose only layer is the tar file rootfs. The layer isn't compressed:
+// a berthd with the race detector needs minutes to decompress a large layer on a busy machine.
 func WriteRootFS(w io.Writer, name, rootfs string, c v1.Config) error {
-	image, err := assemble(func() (io.ReadCloser, error) { return os.Open(rootfs) }, c)
+	image, err := assemble(func() (io.ReadCloser, error) { return os.Open(rootfs) }, gzip.NoCompression, c)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", rootfs, err)
 	}
