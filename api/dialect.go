@@ -60,7 +60,7 @@ func matchesPath(path, prefix string) bool {
 }
 
 // ServeDialect registers a dialect and its OpenAPI document.
-func (s *Service) ServeDialect(mux *http.ServeMux, d *Dialect) error {
+func (s *Service) ServeDialect(mux *http.ServeMux, d *Dialect) {
 	r := s.newRouter(mux, d.Title, func(c *huma.Config) {
 		c.AllowAdditionalPropertiesByDefault = true // clients of other products send more fields
 		c.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", d.schemaName)
@@ -75,7 +75,7 @@ func (s *Service) ServeDialect(mux *http.ServeMux, d *Dialect) error {
 			paths[path] = item
 		}
 	}
-	return r.serveOpenAPI(mux, d.DocumentPath())
+	serveOpenAPI(mux, d.DocumentPath(), r.OpenAPI)
 }
 
 // schemaName puts the dialect's name before the names of its Go types, since several

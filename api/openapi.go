@@ -3,25 +3,61 @@ package api
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"reflect"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
+	"berth/api/openapi"
 	"berth/model"
 )
 
 // ServeNative registers the native API and its OpenAPI document.
-func (s *Service) ServeNative(mux *http.ServeMux, register func(*Router)) error {
-	r := s.newRouter(mux, "berth", func(c *huma.Config) { c.RejectUnknownQueryParameters = true })
+func (s *Service) ServeNative(mux *http.ServeMux, register func(*Router)) {
+	r := s.newRouter(mux, "berth", func(c *huma.Config) {
+		c.RejectUnknownQueryParameters = true
+		c.Components.Schemas = openapi.NewRegistry()
+		c.Transformers = append(c.Transformers, func(_ huma.Context, _ string, body any) (any, error) { return openapi.WithEmptyLists(body), nil })
+	})
 	r.basePath = BasePath
+	r.OpenAPI().Components.Responses = map[string]*huma.Response{problemResponse: describeProblem(r)}
 	register(r)
 	schemas := r.OpenAPI().Components.Schemas
 	describeOptions(schemas)
 	describeLimits(schemas)
-	return r.serveOpenAPI(mux, "/openapi.json")
+	openapi.AcceptAnswers(r.OpenAPI())
+	serveOpenAPI(mux, "/openapi.json", func() *huma.OpenAPI { return openapi.Publish(r.OpenAPI()) })
+}
+
+// problemResponse is the name of the response for errors in the OpenAPI document.
+const problemResponse = "Problem"
+
+// describeProblem returns the response of all operations for errors, with the status of each error code.
+func describeProblem(r *Router) *huma.Response {
+	codes := map[int][]string{}
+	for _, code := range openapi.Values(reflect.TypeFor[model.Code]()) {
+		status := statusOf(model.Code(code))
+		codes[status] = append(codes[status], code)
+	}
+	text := "The request has failed. The statuses and their codes:\n"
+	for _, status := range slices.Sorted(maps.Keys(codes)) {
+		text += fmt.Sprintf("\n- %d: %s", status, strings.Join(codes[status], ", "))
+	}
+	text += "\n\nThe code malformed also comes with more specific statuses, such as 413 for a body that is too large."
+	return &huma.Response{
+		Description: text,
+		Content:     map[string]*huma.MediaType{problemType: {Schema: SchemaOf[Problem](r)}},
+		Headers: map[string]*huma.Header{
+			"Retry-After":  {Description: "seconds until the next attempt; only with the statuses 429 and 503", Schema: &huma.Schema{Type: huma.TypeInteger}},
+			"X-Request-Id": {Description: "id of the request in the log of the server; every answer has this header", Schema: &huma.Schema{Type: huma.TypeString}},
+		},
+	}
 }
 
 func (s *Service) newRouter(mux *http.ServeMux, title string, configure func(*huma.Config)) *Router {
@@ -37,18 +73,18 @@ func (s *Service) newRouter(mux *http.ServeMux, title string, configure func(*hu
 	return &Router{API: humago.New(mux, c), service: s}
 }
 
-// serveOpenAPI serves the document of all operations that are registered at the time of the
-// call.
-func (r *Router) serveOpenAPI(mux *http.ServeMux, path string) error {
-	text, err := json.Marshal(r.OpenAPI())
-	if err != nil {
-		return fmt.Errorf("api: describe %s: %w", path, err)
-	}
-	mux.HandleFunc("GET "+path, func(w http.ResponseWriter, _ *http.Request) {
+// serveOpenAPI serves an OpenAPI document. The first request calls document.
+func serveOpenAPI(mux *http.ServeMux, path string, document func() *huma.OpenAPI) {
+	encode := sync.OnceValues(func() ([]byte, error) { return json.Marshal(document()) })
+	mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
+		text, err := encode()
+		if err != nil {
+			WriteError(w, r, fmt.Errorf("encode %s: %w", path, err))
+			return
+		}
 		w.Header().Set("Content-Type", "application/openapi+json")
 		_, _ = w.Write(text)
 	})
-	return nil
 }
 
 // aliasOptionalTypes makes OpenAPI describe model.Optional by the value inside.
@@ -57,7 +93,6 @@ func aliasOptionalTypes(schemas huma.Registry) {
 	alias(reflect.TypeFor[model.Optional[string]](), reflect.TypeFor[*string]())
 	alias(reflect.TypeFor[model.Optional[int]](), reflect.TypeFor[*int]())
 	alias(reflect.TypeFor[model.Optional[int64]](), reflect.TypeFor[*int64]())
-	alias(reflect.TypeFor[model.CeilingChanges](), reflect.TypeFor[model.LimitValues]())
 	alias(reflect.TypeFor[model.Optional[time.Time]](), reflect.TypeFor[*time.Time]())
 }
 
@@ -86,8 +121,9 @@ func describeLimits(schemas huma.Registry) {
 		body reflect.Type
 		has  func(*model.Limit) bool
 	}{
-		{reflect.TypeFor[model.UpdateWorkspaceRequest](), func(*model.Limit) bool { return true }},
-		{reflect.TypeFor[model.UpdateClusterRequest](), func(l *model.Limit) bool { return l.IsForCluster }},
+		{reflect.TypeFor[model.WorkspaceLimitsChange](), func(*model.Limit) bool { return true }},
+		{reflect.TypeFor[model.LimitChanges](), func(l *model.Limit) bool { return l.IsForCluster }},
+		{reflect.TypeFor[model.CeilingChanges](), (*model.Limit).HasCeiling},
 		{reflect.TypeFor[model.LimitValues](), (*model.Limit).HasCeiling},
 	} {
 		s := schemas.Schema(request.body, false, "")
@@ -100,4 +136,5 @@ func describeLimits(schemas huma.Registry) {
 		}
 		s.PrecomputeMessages()
 	}
+	schemas.Schema(reflect.TypeFor[model.CeilingChanges](), false, "").Nullable = true // see CeilingChanges.UnmarshalJSON
 }

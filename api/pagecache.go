@@ -8,6 +8,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api/access"
+	"berth/api/openapi"
 )
 
 // pageCacheBytes limits the size of all cached pages.
@@ -66,7 +67,7 @@ func PaginateCached[T any](v *View, list string, in *Paging, rows iter.Seq[*T], 
 		return nil, err
 	}
 	var text bytes.Buffer
-	if err := huma.DefaultJSONFormat.Marshal(&text, answer.Body); err != nil {
+	if err := huma.DefaultJSONFormat.Marshal(&text, openapi.WithEmptyLists(answer.Body)); err != nil {
 		return nil, err
 	}
 	answer.Body = Page[T]{encoded: text.Bytes()}

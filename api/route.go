@@ -99,9 +99,7 @@ func (r *Router) newOperation(pattern, id, summary string, options []func(*huma.
 	}
 	if r.basePath != "" { // OpenAPI groups operations by tag
 		op.Tags = strings.FieldsFunc(path, func(c rune) bool { return c == '/' || c == ':' })[:1]
-		op.Responses["default"] = &huma.Response{Description: "Problem", Content: map[string]*huma.MediaType{
-			problemType: {Schema: r.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Problem](), true, "Problem")},
-		}}
+		op.Responses["default"] = &huma.Response{Ref: "#/components/responses/" + problemResponse}
 	}
 	for _, option := range options {
 		option(&op)

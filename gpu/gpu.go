@@ -73,7 +73,7 @@ type Link struct {
 	A      string   `json:"a" cbor:"1,keyasint"` // the smaller UUID
 	B      string   `json:"b" cbor:"2,keyasint"`
 	NVLink int      `json:"nvlink" cbor:"3,keyasint" max:"capacity"` // number of NVLinks
-	PCIe   PCIeLink `json:"pcie" cbor:"4,keyasint"`
+	PCIe   PCIeLink `json:"pcie,omitempty" cbor:"4,keyasint" doc:"absent: unknown"`
 }
 
 // PCIeLink is the closest common ancestor of two devices in the PCIe topology.
@@ -114,7 +114,7 @@ type Device struct {
 	Cleared Epoch `json:"-" cbor:"13,keyasint,omitzero"`
 	// Severity belongs to the fault that Reason and Message describe. FaultySince is the time since which the device
 	// has faults; zero: the device is healthy.
-	Severity    Severity  `json:"severity,omitempty" cbor:"14,keyasint,omitempty" enum:"worn,broken,host"`
+	Severity    Severity  `json:"severity,omitempty" cbor:"14,keyasint,omitempty"`
 	FaultySince time.Time `json:"faulty_since,omitzero" cbor:"15,keyasint,omitzero"`
 	// EvictedAt is the time at which runs were stopped the last time because the device was broken.
 	EvictedAt time.Time `json:"-" cbor:"16,keyasint,omitzero"`

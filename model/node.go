@@ -10,7 +10,7 @@ import (
 type Node struct {
 	ID   string `json:"id" cbor:"1,keyasint"`
 	Name string `json:"name" cbor:"2,keyasint"` // host name
-	Role string `json:"role" cbor:"3,keyasint"` // NodeServer or NodeWorker
+	Role string `json:"role" cbor:"3,keyasint" enum:"server,worker"`
 	// Address is the host:port at which other nodes connect. Empty means that the node only
 	// opens connections itself.
 	Address string `json:"address,omitempty" cbor:"4,keyasint,omitempty"`
@@ -79,7 +79,7 @@ type NodeRun struct {
 	Kind   RunKind   `json:"kind,omitempty"`
 	// HasDisk and AfterStop tell operators what a drain of the node would do to the run.
 	HasDisk   *bool     `json:"has_disk,omitempty" doc:"the files of the run are kept when the run is stopped"`
-	AfterStop AfterStop `json:"after_stop,omitempty" enum:"moves,waits,stays_stopped" doc:"what follows if a drain of the node stops the run: it starts again on another node, waits until this node accepts runs again, or stays stopped"`
+	AfterStop AfterStop `json:"after_stop,omitempty" doc:"what follows if a drain of the node stops the run: it starts again on another node, waits until this node accepts runs again, or stays stopped"`
 }
 
 // Time that runs get before a draining node stops them.
@@ -123,7 +123,7 @@ type NodeFacts struct {
 	Weakness       string `json:"weakness,omitempty" cbor:"17,keyasint,omitempty" doc:"why the containers of the node are isolated less than possible; absent: nothing" max:"message"`
 	DNSProblem     string `json:"dns_problem,omitempty" cbor:"30,keyasint,omitempty" doc:"why the containers of the node can't resolve names; absent: they can" max:"message"`
 	// OnFault is the fault policy for runs without their own policy.
-	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" enum:"observe,exclude,evict" doc:"what a fault of a GPU means for runs without an own on_fault; absent: only jobs with retries leave a lost GPU"`
+	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"what a fault of a GPU means for runs without an own on_fault; absent: only jobs with retries leave a lost GPU"`
 	// RefusesMemberImages is set if images.workspace_gib is 0.
 	RefusesMemberImages bool `json:"refuses_member_images,omitempty" cbor:"33,keyasint,omitempty" doc:"whether the node can't store images that members have imported"`
 }

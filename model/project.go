@@ -57,8 +57,8 @@ type CreateProjectRequest struct {
 // UpdateProjectRequest changes the fields of a project that are present.
 type UpdateProjectRequest struct {
 	Title       *string         `json:"title,omitempty"`
-	Description *string         `json:"description,omitempty"`
-	Icon        *string         `json:"icon,omitempty"`
+	Description *string         `json:"description,omitempty" nullable:"true" doc:"null keeps the description; an empty text clears it"`
+	Icon        *string         `json:"icon,omitempty" nullable:"true" doc:"null keeps the icon; an empty text clears it"`
 	Status      *string         `json:"status,omitempty"`
 	Settings    json.RawMessage `json:"settings,omitempty" doc:"replaces the settings"`
 	LeadType    *string         `json:"lead_type,omitempty"`

@@ -52,6 +52,7 @@ const (
 type NamedSecret struct {
 	Workspace   string       `json:"workspace" cbor:"1,keyasint"`
 	Owner       string       `json:"owner,omitempty" cbor:"2,keyasint,omitempty" doc:"user for whose instances the secret is; absent: for all instances of the workspace"`
+	Shared      bool         `json:"shared" cbor:"-" doc:"the secret is for all instances of the workspace"` // the API fills the field
 	Name        string       `json:"name" cbor:"3,keyasint"`
 	Value       SealedSecret `json:"-" cbor:"4,keyasint"`
 	CreatedAt   time.Time    `json:"created_at" cbor:"5,keyasint"`

@@ -160,8 +160,7 @@ func may(v View, cmd Command, by Caller) bool {
 	case *Report:
 		return by.Role == model.RoleNode && by.Principal == c.Node
 	case *UpdateWorkspace:
-		only := c.Plan != nil || c.Limits.SpendingLimit.Set || c.Limits.MonthlyRuns.Set || c.Ceilings != (model.LimitChanges{}) || c.IsDefault != nil && *c.IsDefault && !v.Workspace(c.ID).IsDefault
-		return admin || !only && owns(v, c.ID, by) && isBelow(v.Workspace(c.ID).Limits.Ceilings, &c.Limits)
+		return admin || owns(v, c.ID, by) && ownerMayUpdate(v.Workspace(c.ID), c)
 	case *ArchiveWorkspace:
 		return admin || owns(v, c.ID, by) && v.Member(c.ID, by.Principal).Role == model.RoleOwner
 	case *DeleteWorkspace:
@@ -219,6 +218,21 @@ func looksAfter(v View, id string, by Caller) bool {
 	}
 	m := v.Member(k.Workspace, k.User)
 	return k.Workspace != "" && owns(v, k.Workspace, by) && (m == nil || m.Role != model.RoleOwner || v.Member(k.Workspace, by.Principal).Role == model.RoleOwner)
+}
+
+// ownerMayUpdate reports whether an owner of a workspace may make all changes. Repeated values are no changes.
+func ownerMayUpdate(w *model.Workspace, c *UpdateWorkspace) bool {
+	limits, ceilings := c.Limits, c.Ceilings
+	for changes, current := range map[*model.LimitChanges]*model.LimitValues{&limits: &w.Limits.LimitTable, &ceilings: &w.Limits.Ceilings} {
+		for _, l := range model.Limits {
+			if n := model.LimitIn(changes, l); l.Format(n.Value) == l.Format(*model.LimitIn(current, l)) {
+				*n = model.Optional[int64]{}
+			}
+		}
+	}
+	needsAdmin := c.Plan != nil && *c.Plan != w.Plan || limits.SpendingLimit.Set || limits.MonthlyRuns.Set || ceilings != (model.LimitChanges{}) ||
+		c.IsDefault != nil && *c.IsDefault && !w.IsDefault
+	return !needsAdmin && isBelow(w.Limits.Ceilings, &limits)
 }
 
 // isBelow reports whether new limits are within the ceilings.

@@ -8,7 +8,7 @@ import { context } from "esbuild";
 const watch = process.argv.includes("--watch");
 
 const { schemas } = JSON.parse(readFileSync("../docs/openapi/native.json", "utf8")).components;
-const forms = { options: optionsOf("CreateInstanceRequest"), workspaceLimits: limitsOf("UpdateWorkspaceRequest"), clusterLimits: limitsOf("UpdateClusterRequest") };
+const forms = { options: optionsOf("CreateInstanceRequest"), workspaceLimits: limitsOf("WorkspaceLimitsChange"), clusterLimits: limitsOf("LimitChanges") };
 writeFileSync("src/forms.gen.json", JSON.stringify(forms, undefined, 2));
 execFileSync("node_modules/.bin/openapi-typescript", ["../docs/openapi/native.json", "--output", "src/native.gen.d.ts"], { stdio: ["ignore", "ignore", "inherit"] });
 if (!watch && spawnSync("node_modules/.bin/tsc", ["--noEmit"], { stdio: "inherit" }).status !== 0) process.exit(1);
@@ -17,8 +17,10 @@ for (const name of readdirSync("dist")) if (name !== ".gitignore") rmSync(`dist/
 
 // optionsOf returns the fields of a request that are flags of berth, with those of the objects in the request.
 function optionsOf(request, parent = "") {
-  return Object.entries(schemas[request].properties).flatMap(([name, { $ref, type, enum: words, description: hint, "x-flag": flag, "x-unit": unit }]) => {
-    if ($ref) return optionsOf($ref.split("/").at(-1), `${name}.`);
+  return Object.entries(schemas[request].properties).flatMap(([name, property]) => {
+    const target = property.$ref?.split("/").at(-1);
+    const { type, enum: words, description: hint, "x-flag": flag, "x-unit": unit } = { ...schemas[target], ...property };
+    if (target && type === "object") return optionsOf(target, `${name}.`);
     return flag ? [{ path: parent + name, flag, type: [type].flat()[0], unit, words, hint }] : [];
   });
 }

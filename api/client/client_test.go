@@ -67,7 +67,7 @@ func TestRequests(t *testing.T) {
 			return err
 		}},
 		{`GET /berth/v1/workspaces/a%2Fb`, func(ctx context.Context, c *Client) error { _, err := c.Workspaces.Get(ctx, "a/b"); return err }},
-		{`PATCH /berth/v1/workspaces/w {"name":null,"max_concurrent_runs":4}`, func(ctx context.Context, c *Client) error {
+		{`PATCH /berth/v1/workspaces/w {"name":null,"limits":{"max_concurrent_runs":4}}`, func(ctx context.Context, c *Client) error {
 			_, err := c.Workspaces.Update(ctx, "w", model.UpdateWorkspaceRequest{Name: model.Optional[string]{Set: true}, WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(4))}}}, 0)
 			return err
 		}},

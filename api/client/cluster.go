@@ -61,13 +61,11 @@ func (c *Client) RemoveImage(ctx context.Context, reference, node, owner string)
 
 // Servers returns the cluster's servers as the leader sees them.
 func (c *Client) Servers(ctx context.Context) ([]model.Server, error) {
-	all, err := requestObject[struct {
-		Servers []model.Server `json:"servers"`
-	}](ctx, c, request{method: http.MethodGet, path: "/cluster/servers"})
+	all, err := collection[model.Server](c, "cluster", "servers").List(ctx, ListOptions{}) // a cluster has fewer servers than a page
 	if err != nil {
 		return nil, err
 	}
-	return all.Servers, nil
+	return all.Items, nil
 }
 
 // CreateJoinToken makes a token for hosts that join the cluster.

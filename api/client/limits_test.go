@@ -20,18 +20,18 @@ func TestLimitRequests(t *testing.T) {
 		want string
 		call func(ctx context.Context, c *Client) error
 	}{
-		{`PATCH /berth/v1/workspaces/w {"kill_switch":true,"is_default":true,"daily_budget_micro_usd":5,"user_daily_budget_micro_usd":null,"monthly_run_limit":0,"ceilings":{"max_concurrent_runs":3}}`,
+		{`PATCH /berth/v1/workspaces/w {"kill_switch":true,"is_default":true,"limits":{"daily_budget_micro_usd":5,"user_daily_budget_micro_usd":null,"monthly_run_limit":0,"ceilings":{"max_concurrent_runs":3}}}`,
 			func(ctx context.Context, c *Client) error {
 				_, err := c.Workspaces.Update(ctx, "w", model.UpdateWorkspaceRequest{WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{DailyBudget: set, UserDailyBudget: null, MonthlyRuns: model.Some(int64(0))},
 					Ceilings: model.CeilingChanges{LimitTable: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(3))}}}, KillSwitch: &yes, IsDefault: &yes}, 0)
 				return err
 			}},
-		{`POST /berth/v1/workspaces {"slug":"w","spending_limit_micro_usd":5}`, func(ctx context.Context, c *Client) error {
+		{`POST /berth/v1/workspaces {"slug":"w","limits":{"spending_limit_micro_usd":5}}`, func(ctx context.Context, c *Client) error {
 			_, err := c.Workspaces.Create(ctx, model.CreateWorkspaceRequest{Slug: "w", WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{SpendingLimit: set}}})
 			return err
 		}},
 		{`GET /berth/v1/cluster`, func(ctx context.Context, c *Client) error { _, err := c.Cluster(ctx); return err }},
-		{`PATCH /berth/v1/cluster {"daily_budget_micro_usd":null,"max_concurrent_runs":3}`, func(ctx context.Context, c *Client) error {
+		{`PATCH /berth/v1/cluster {"limits":{"daily_budget_micro_usd":null,"max_concurrent_runs":3}}`, func(ctx context.Context, c *Client) error {
 			_, err := c.UpdateCluster(ctx, model.UpdateClusterRequest{LimitTable: model.LimitChanges{DailyBudget: null, MaxConcurrentRuns: model.Some(int64(3))}}, 0)
 			return err
 		}},

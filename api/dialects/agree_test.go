@@ -28,7 +28,7 @@ func TestDialectsAgree(t *testing.T) {
 		t.Errorf("the native API shows %+v", w)
 	}
 
-	r.request("PATCH", "workspaces/shared", `{"name":"renamed","kill_switch":false,"daily_budget_micro_usd":1,"spending_limit_micro_usd":null}`)
+	r.request("PATCH", "workspaces/shared", `{"name":"renamed","kill_switch":false,"limits":{"daily_budget_micro_usd":1,"spending_limit_micro_usd":null}}`)
 	for path, want := range map[string]string{
 		boltzBase + "/" + made.ID:                     `{"name":"renamed","archived_at":null}`,
 		boltzBase + "/" + made.ID + "/spending-limit": `null`,

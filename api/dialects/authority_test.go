@@ -36,7 +36,8 @@ const absent = "01980000-0000-7000-8000-0000000000ff"
 
 func newTenants(t *testing.T) *tenants {
 	r := newRig(t)
-	w := &tenants{rig: r, ids: map[string]string{"host": "ghcr.io", "name": "demo", "uuid": apitest.GPUUUID, "user": marker + "-bob", "container": "c1"}, keys: map[string]string{}}
+	w := &tenants{rig: r, ids: map[string]string{"host": "ghcr.io", "name": "demo", "uuid": apitest.GPUUUID, "user": marker + "-bob", "container": "c1",
+		"events": "1.0", "number": "1", "resource": "cpu", "reference": "demo", "servers": apitest.NodeID}, keys: map[string]string{}}
 	ours := r.As(model.RoleClusterAdmin, "root", &state.CreateWorkspace{Slug: marker}).Object
 	theirs := r.As(model.RoleClusterAdmin, "root", &state.CreateWorkspace{Slug: "other"}).Object
 	for user, role := range map[string]model.Role{"olga": model.RoleOwner, "anna": model.RoleAdmin, "bob": model.RoleMember} {
@@ -122,6 +123,7 @@ func (w *tenants) requestAs(caller, method, path, body string) testResponse {
 	}
 	got := httptest.NewRecorder()
 	w.api.Handler().ServeHTTP(got, req)
+	apitest.DocumentOf(w.T, w.api.Handler()).CheckAnswer(w.T, method, path, apitest.Recorded(got))
 	return apitest.Recorded(got)
 }
 
@@ -260,7 +262,7 @@ func (w *tenants) hidden(route, body string, got testResponse) {
 
 // globalRoutes reports whether a route is about an object outside of all workspaces.
 func globalRoutes(path string) bool {
-	for _, noun := range []string{"nodes", "devices", "templates", "registries", "cluster", "clusters", "model-pricing", "node"} {
+	for _, noun := range []string{"nodes", "devices", "templates", "registries", "cluster", "clusters", "model-pricing", "node", "audit", "images", "prices"} {
 		if strings.Contains(path, "/"+noun+"/") {
 			return true
 		}

@@ -109,7 +109,7 @@ func TestWholeNumbers(t *testing.T) {
 		{"PUT " + boltzBase + "/default/spending-limit", `{"type":"lifetime","limit":{"amount":2e1,"currency":"MILLI_USD"}}`, `{"limit":{"amount":20,"currency":"MILLI_USD"}}`},
 		{"PATCH /v1/workspace/", `{"max_concurrent_runs":20.0}`, `{"max_concurrent_runs":20}`},
 		{"PATCH " + crudBase + "/default", `{"settings":{"size":20.0,"text":"2e1"}}`, `{"settings":{"size":20.0,"text":"2e1"}}`},
-		{"PATCH /berth/v1/workspaces/default", `{"daily_budget_micro_usd":1.5e1,"max_concurrent_runs":30.00,"description":"2e1 \" 20.0"}`, `{"description":"2e1 \" 20.0"}`},
+		{"PATCH /berth/v1/workspaces/default", `{"limits":{"daily_budget_micro_usd":1.5e1,"max_concurrent_runs":30.00},"description":"2e1 \" 20.0"}`, `{"description":"2e1 \" 20.0"}`},
 	} {
 		method, path, _ := strings.Cut(c.request, " ")
 		contains(t, r.request(method, path, c.body), c.want)
@@ -126,7 +126,7 @@ func TestWholeNumbers(t *testing.T) {
 		t.Errorf("resources: %+v", got)
 	}
 	for _, amount := range []string{"1.5", "1e99", "-1.0"} {
-		if a := r.request("PATCH", "workspaces/default", `{"daily_budget_micro_usd":`+amount+`}`); a.Status != 422 {
+		if a := r.request("PATCH", "workspaces/default", `{"limits":{"daily_budget_micro_usd":`+amount+`}}`); a.Status != 422 {
 			t.Errorf("%s: %d %s", amount, a.Status, a.Body)
 		}
 	}

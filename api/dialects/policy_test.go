@@ -125,13 +125,13 @@ func TestPolicyUsage(t *testing.T) {
 // A repeated request starts no second run. After a denial, the same request is checked again.
 func TestPolicyRunAgain(t *testing.T) {
 	r := newRig(t)
-	r.request("PATCH", "workspaces/default", `{"max_concurrent_runs":1}`)
+	r.request("PATCH", "workspaces/default", `{"limits":{"max_concurrent_runs":1}}`)
 	first := r.startExternalRun(`{}`, "Idempotency-Key", "k1")
 	if again := r.startExternalRun(`{}`, "Idempotency-Key", "k1"); again != first {
 		t.Errorf("a repeated request has started run %s beside run %s", again, first)
 	}
 	denied := r.startExternalRun(`{}`, "Idempotency-Key", "k2")
-	r.request("PATCH", "workspaces/default", `{"max_concurrent_runs":2}`)
+	r.request("PATCH", "workspaces/default", `{"limits":{"max_concurrent_runs":2}}`)
 	allowed := r.startExternalRun(`{}`, "Idempotency-Key", "k2")
 	if r.View().Run(denied).Phase != model.PhaseFailed || r.View().Run(allowed).Phase != model.PhaseRunning {
 		t.Errorf("run %s must be denied, and run %s allowed after the limit was raised", denied, allowed)

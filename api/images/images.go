@@ -27,6 +27,14 @@ type importResponse struct {
 	Body api.Page[model.NodeImage]
 }
 
+type imageInput struct {
+	api.Scope
+	api.ReadOptions
+	Reference string `path:"reference" doc:"such as python:3.12; a slash is written as %2F"`
+	Owner     string `query:"owner" doc:"user to whom the image belongs; absent: the caller, then the workspace, then the cluster"`
+	Node      string `query:"node" doc:"id or host name; absent: the first node that has the image"`
+}
+
 type removeImageInput struct {
 	api.Scope
 	Reference string `query:"reference" required:"true"`
@@ -37,6 +45,7 @@ type removeImageInput struct {
 // Register adds all operations.
 func Register(r *api.Router) {
 	api.AddRoute(r, "GET /images", "list-images", "List the images on the nodes", listImages)
+	api.AddObject(r, "GET /images/{reference}", "get-image", "Get an image on a node", getImage)
 	api.AddRoute(r, "POST /images", "import-image", "Import the images of an archive on a node. Images of members count only in their workspace", importImage, api.ReturnCreated,
 		api.TakeStream("what docker save or podman save writes, or another tar archive with an OCI image layout; may be compressed with gzip, zstd or xz", api.TarType, api.BinaryType))
 	api.AddRoute(r, "POST /images/pull", "pull-image", "Pull an image from its registry to a node", pullImage,
@@ -60,6 +69,35 @@ func listImages(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageRe
 		rows = append(rows, onNode...)
 	}
 	return api.Paginate(v, "images", &in.Paging, slices.Values(rows), imageKey)
+}
+
+func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNode, error) {
+	nodes, err := v.SelectNodes(in.Node)
+	if err != nil {
+		return nil, err
+	}
+	scopes := []oci.Scope{{}} // callers without a workspace see the images of the cluster
+	switch w, err := v.FindWorkspace(in.Ref()); {
+	case err == nil && in.Owner != "":
+		scopes = []oci.Scope{{Workspace: w.ID, Owner: in.Owner}}
+	case err == nil:
+		scopes = scopesOf(w.ID, v.Caller.User)
+	case in.Ref() != "" || in.Owner != "":
+		return nil, err
+	}
+	var named []*model.ImageOnNode
+	reference, err := oci.ParseReference(in.Reference)
+	for _, n := range nodes {
+		named = append(named, slices.DeleteFunc(Visible(v, n), func(i *model.ImageOnNode) bool {
+			return i.Reference != in.Reference && (err != nil || !isSameReference(i.Reference, reference))
+		})...)
+	}
+	for _, scope := range scopes {
+		if i := slices.IndexFunc(named, func(i *model.ImageOnNode) bool { return i.Workspace == scope.Workspace && i.Owner == scope.Owner }); i >= 0 {
+			return named[i], nil
+		}
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no image %q: berth image ls shows the images, and whose they are", in.Reference)
 }
 
 func imageKey(i *model.ImageOnNode) string {

@@ -1,7 +1,9 @@
 package native
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"berth/api"
 	"berth/model"
@@ -15,16 +17,14 @@ type updateClusterInput struct {
 
 type createJoinTokenInput struct{ Body model.CreateJoinTokenRequest }
 
-type serverList struct {
-	Servers []model.Server `json:"servers"`
-}
-
 func registerCluster(r *api.Router) {
 	api.AddObject(r, "GET /cluster", "get-cluster", "Get the cluster with its limits", getCluster)
 	api.AddObject(r, "PATCH /cluster", "update-cluster", "Change the cluster's name, its limits or the defaults of new workspaces. Null removes a limit", updateCluster)
-	api.AddObject(r, "GET /cluster/servers", "list-servers", "List the servers with their roles in Raft, and why a server has no vote", listServers)
+	api.AddRoute(r, "GET /cluster/servers", "list-servers", "List the servers in order of name, with their roles in Raft, and why a server has no vote", listServers)
+	api.AddObject(r, "GET /cluster/servers/{id}", "get-server", "Get a server with its role in Raft", getServer)
 	api.AddObject(r, "POST /cluster/tokens", "create-join-token", "Create a token with which hosts join the cluster", createJoinToken, api.ReturnCreated)
 	api.AddRoute(r, "GET /cluster/tokens", "list-tokens", "List the join tokens in order of id, also expired ones, without their secrets", listTokens)
+	api.AddObject(r, "GET /cluster/tokens/{id}", "get-join-token", "Get a join token without its secret", getToken)
 	api.AddRoute(r, "DELETE /cluster/tokens/{id}", "revoke-token", "Revoke a join token. Nodes that have joined with the token stay", revokeToken)
 }
 
@@ -45,9 +45,29 @@ func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*m
 	return v.Cluster(), nil
 }
 
-func listServers(ctx context.Context, v *api.View, _ *struct{}) (*serverList, error) {
+func listServers(ctx context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Server], error) {
 	all, err := v.Service.Cluster.Members(ctx)
-	return &serverList{all}, err
+	if err != nil {
+		return nil, err
+	}
+	key := func(s *model.Server) string { return s.Name + " " + s.Node }
+	rows := make([]*model.Server, len(all))
+	for i := range all {
+		rows[i] = &all[i]
+	}
+	slices.SortFunc(rows, func(a, b *model.Server) int { return cmp.Compare(key(a), key(b)) })
+	return api.Paginate(v, "servers", in, slices.Values(rows), key)
+}
+
+func getServer(ctx context.Context, v *api.View, in *nodeInput) (*model.Server, error) {
+	all, err := v.Service.Cluster.Members(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(all, func(s model.Server) bool { return s.Node == model.CanonicalID(in.ID) || s.Name == in.ID }); i >= 0 {
+		return &all[i], nil
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no server %q: berth cluster status shows them", in.ID)
 }
 
 func createJoinToken(ctx context.Context, v *api.View, in *createJoinTokenInput) (*model.IssuedJoinToken, error) {
@@ -61,6 +81,16 @@ func listTokens(_ context.Context, v *api.View, in *api.Paging) (*api.PageRespon
 		return nil, err
 	}
 	return api.Paginate(v, "tokens", in, v.Tokens(), func(j *model.JoinToken) string { return j.ID })
+}
+
+func getToken(_ context.Context, v *api.View, in *getByIDInput) (*model.JoinToken, error) {
+	if err := v.RequireClusterAdmin("see join tokens"); err != nil {
+		return nil, err
+	}
+	if token := v.Token(in.ID); token != nil {
+		return token, nil
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no join token %q: berth cluster token ls shows them", in.ID)
 }
 
 func revokeToken(ctx context.Context, v *api.View, in *idInput) (*struct{}, error) {

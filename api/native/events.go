@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"math"
 	"net/http"
 	"slices"
@@ -34,10 +35,12 @@ type streamEventsInput struct {
 
 func registerEvents(r *api.Router) {
 	api.AddRoute(r, "GET /events", "list-events", "List the stored events, oldest first. With Accept: text/event-stream, the response is a stream", listEvents)
+	api.AddObject(r, "GET /events/{id}", "get-event", "Get a stored event", getEvent)
 	api.AddRoute(r, "GET /events/stream", "stream-events", "Stream events as they happen (server-sent events)", streamEvents,
 		api.ReturnContent("the data of each event is an Event; Last-Event-ID resumes the stream", "text/event-stream",
 			&huma.Schema{Type: "string"}))
 	api.AddRoute(r, "GET /audit", "list-audit", "List changes and refused changes, latest first. Cluster admins see all of them, other callers those of workspaces that they manage", listAudit)
+	api.AddObject(r, "GET /audit/{number}", "get-audit-record", "Get a record of the audit log", getAuditRecord)
 }
 
 // heartbeat is the interval of SSE comment lines on a quiet event stream. These lines show clients and proxies that the
@@ -52,6 +55,19 @@ func listEvents(_ context.Context, v *api.View, in *listEventsInput) (*api.PageR
 	object := model.CanonicalID(in.Object)
 	rows = api.Filter(rows, func(e *model.Event) bool { return showsEvent(v, e, object) })
 	return api.Paginate(v, "events", &in.Paging, rows, eventKey)
+}
+
+func getEvent(_ context.Context, v *api.View, in *getByIDInput) (*model.Event, error) {
+	rows, err := v.Events("")
+	if err != nil {
+		return nil, err
+	}
+	for e := range rows {
+		if e.ID == in.ID && showsEvent(v, e, "") {
+			return e, nil
+		}
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no event %q: berth events shows the stored events", in.ID)
 }
 
 // eventKey returns a text that sorts events by time.
@@ -166,12 +182,33 @@ type auditInput struct {
 	Action string `query:"action" doc:"only this action, such as delete_instance"`
 }
 
+type auditRecordInput struct {
+	Number uint64 `path:"number"`
+	api.ReadOptions
+}
+
 func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageResponse[model.AuditRecord], error) {
-	managed, object := map[string]bool{}, model.CanonicalID(in.Object)
-	rows := api.Filter(v.LatestAudits(), func(rec *model.AuditRecord) bool {
-		if in.Actor != "" && rec.Actor != in.Actor || object != "" && rec.Target != object || in.Action != "" && rec.Action != in.Action {
-			return false
-		}
+	object := model.CanonicalID(in.Object)
+	rows := visibleAudits(v, api.Filter(v.LatestAudits(), func(rec *model.AuditRecord) bool {
+		return (in.Actor == "" || rec.Actor == in.Actor) && (object == "" || rec.Target == object) && (in.Action == "" || rec.Action == in.Action)
+	}))
+	latestFirst := func(rec *model.AuditRecord) string {
+		return fmt.Sprintf("%020d", uint64(math.MaxUint64)-rec.Number)
+	}
+	return api.Paginate(v, "audit", &in.Paging, rows, latestFirst, func(rec *model.AuditRecord) *model.AuditRecord { return presentAudit(v, rec) })
+}
+
+func getAuditRecord(_ context.Context, v *api.View, in *auditRecordInput) (*model.AuditRecord, error) {
+	for rec := range visibleAudits(v, api.Filter(v.LatestAudits(), func(rec *model.AuditRecord) bool { return rec.Number == in.Number })) {
+		return presentAudit(v, rec), nil
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no audit record %d: berth audit shows them", in.Number)
+}
+
+// visibleAudits returns the records that the caller may see.
+func visibleAudits(v *api.View, records iter.Seq[*model.AuditRecord]) iter.Seq[*model.AuditRecord] {
+	managed := map[string]bool{}
+	return api.Filter(records, func(rec *model.AuditRecord) bool {
 		if v.IsClusterAdmin() {
 			return true
 		}
@@ -182,15 +219,14 @@ func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageRespons
 		}
 		return sees
 	})
-	latestFirst := func(rec *model.AuditRecord) string {
-		return fmt.Sprintf("%020d", uint64(math.MaxUint64)-rec.Number)
+}
+
+// presentAudit removes the id of an API key that the caller may not see.
+func presentAudit(v *api.View, rec *model.AuditRecord) *model.AuditRecord {
+	if k := v.Key(rec.Key); v.IsClusterAdmin() || k != nil && canSeeKey(v, k) {
+		return rec
 	}
-	return api.Paginate(v, "audit", &in.Paging, rows, latestFirst, func(rec *model.AuditRecord) *model.AuditRecord {
-		if k := v.Key(rec.Key); v.IsClusterAdmin() || k != nil && canSeeKey(v, k) {
-			return rec
-		}
-		shown := *rec
-		shown.Key = ""
-		return &shown
-	})
+	shown := *rec
+	shown.Key = ""
+	return &shown
 }

@@ -45,7 +45,7 @@ func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (
 // CreateInstance creates an instance. workspaceRef is the id or slug of a workspace for a request that names none; when both are
 // empty, the caller's key decides.
 func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *model.CreateInstanceRequest) (*model.Instance, error) {
-	requested := &model.Instance{Name: b.Name, Template: model.TemplateRef{Name: b.Template.Name}}
+	requested := &model.Instance{Name: b.Name, Kind: b.Kind, Template: model.TemplateRef{Name: b.Template.Name}}
 	if answer, err := replayedInstance(ctx, v, requested); answer != nil || err != nil {
 		return answer, err
 	}
@@ -188,6 +188,7 @@ func asDeleted(inst *model.Instance) *model.Instance {
 	n := *inst
 	n.Desired, n.Status, n.Access = model.DesiredDeleted, model.StatusDeleted, nil
 	n.Reason, n.Message = "deleted", "it is gone"
+	n.Kind = cmp.Or(n.Kind, model.KindInteractive) // the kind of a deleted instance may be unknown, but answers must have a kind
 	return &n
 }
 

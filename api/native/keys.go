@@ -23,9 +23,15 @@ type idInput struct {
 	ID string `path:"id"`
 }
 
+type getByIDInput struct {
+	ID string `path:"id"`
+	api.ReadOptions
+}
+
 func registerKeys(r *api.Router) {
 	api.AddObject(r, "POST /keys", "create-key", "Create an API key. Only this response contains the secret", createKey, api.ReturnCreated)
 	api.AddRoute(r, "GET /keys", "list-keys", "List the API keys that you may revoke, in order of id, also expired ones", listKeys)
+	api.AddObject(r, "GET /keys/{id}", "get-key", "Get an API key that you may revoke, without its secret", getKey)
 	api.AddObject(r, "POST /keys/{id}/rotate", "rotate-key", "Replace the secret of an API key. The old secret stops working at once", rotateKey)
 	api.AddRoute(r, "DELETE /keys/{id}", "revoke-key", "Revoke an API key", revokeKey)
 	api.AddObject(r, "POST /login-codes", "create-login-code", "Create a one-time code, which signs a browser in with your rights", createLoginCode, api.ReturnCreated)
@@ -89,6 +95,13 @@ func issueKey(ctx context.Context, v *api.View, cmd state.Command, secret string
 
 func listKeys(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Key], error) {
 	return api.PaginateCached(v, "keys", in, VisibleKeys(v), func(k *model.Key) string { return k.ID })
+}
+
+func getKey(_ context.Context, v *api.View, in *getByIDInput) (*model.Key, error) {
+	if k := v.Key(in.ID); k != nil && canSeeKey(v, k) {
+		return k, nil
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no API key %q: berth key ls shows them", in.ID)
 }
 
 // VisibleKeys returns the API keys that the caller may revoke, in order of id, also expired ones.

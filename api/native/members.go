@@ -17,6 +17,16 @@ type MemberTarget struct {
 	User string `path:"user" minLength:"1"`
 }
 
+type memberInput struct {
+	MemberTarget
+	api.ReadOptions
+}
+
+type userInput struct {
+	User string `path:"user"`
+	api.ReadOptions
+}
+
 type addMemberInput struct {
 	api.WorkspaceTarget
 	Body model.AddMemberRequest
@@ -30,8 +40,10 @@ type changeMemberInput struct {
 func registerMembers(r *api.Router) {
 	api.AddObject(r, "GET /me", "get-me", "Get the caller's name, and the caller's role in each workspace", getIdentity)
 	api.AddRoute(r, "GET /users", "list-users", "List the users with memberships or API keys in the workspaces that you see, in order of name", listUsers)
+	api.AddObject(r, "GET /users/{user}", "get-user", "Get a user with the memberships in the workspaces that you see", getUser)
 	api.AddRoute(r, "GET /workspaces/{id}/members", "list-members", "List the members of a workspace and blocked users, in order of name", api.WithTarget(listMembers))
 	api.AddObject(r, "POST /workspaces/{id}/members", "add-member", "Add a user to a workspace", api.WithTarget(addMember), api.ReturnCreated)
+	api.AddObject(r, "GET /workspaces/{id}/members/{user}", "get-member", "Get a member of a workspace, or a blocked user", api.WithTarget(getMember))
 	api.AddObject(r, "PATCH /workspaces/{id}/members/{user}", "change-member", "Change the role of a member", api.WithTarget(changeMember))
 	api.AddRoute(r, "DELETE /workspaces/{id}/members/{user}", "remove-member", "Remove a user from a workspace. Running instances of the user continue", api.WithTarget(removeMember))
 	api.AddObject(r, "POST /workspaces/{id}/members/{user}/block", "block-user", "Block a user in a workspace: the user can't start new runs. Running instances continue", setBlocked(true))
@@ -42,12 +54,24 @@ func listMembers(_ context.Context, v *api.View, w *model.Workspace, in *workspa
 	return api.Paginate(v, "members of "+w.ID, &in.Paging, v.Members(w.ID), func(m *model.Member) string { return m.User })
 }
 
+func getMember(_ context.Context, v *api.View, w *model.Workspace, in *memberInput) (*model.Member, error) {
+	if m := v.Member(w.ID, in.User); m != nil {
+		return m, nil
+	}
+	return nil, model.Errorf(model.CodeNotFound, "%q is no member of workspace %s: berth member ls -w %s shows the members", in.User, w.Slug, w.Slug)
+}
+
 func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemberInput) (*model.Member, error) {
 	cmd := &state.SetMember{Workspace: w.ID, User: in.Body.User, Role: cmp.Or(in.Body.Role, model.RoleMember), New: true}
 	return ChangeMember(ctx, v, w, cmd.User, cmd)
 }
 
 func changeMember(ctx context.Context, v *api.View, w *model.Workspace, in *changeMemberInput) (*model.Member, error) {
+	if m := v.Member(w.ID, in.User); m != nil {
+		if err := api.RefuseChanges(ctx, m, "add or remove the member, or use the operations block and unblock", "workspace", "user", "blocked"); err != nil {
+			return nil, err
+		}
+	}
 	return ChangeMember(ctx, v, w, in.User, &state.SetMember{Workspace: w.ID, User: in.User, Role: in.Body.Role})
 }
 
@@ -70,6 +94,15 @@ func setBlocked(isBlocked bool) func(context.Context, *api.View, *MemberTarget) 
 
 func listUsers(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.User], error) {
 	return api.Paginate(v, "users", in, slices.Values(visibleUsers(v)), func(u *model.User) string { return u.Name })
+}
+
+func getUser(_ context.Context, v *api.View, in *userInput) (*model.User, error) {
+	for _, u := range visibleUsers(v) {
+		if u.Name == in.User {
+			return u, nil
+		}
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no user %q: berth member ls shows the members of a workspace", in.User)
 }
 
 func visibleUsers(v *api.View) []*model.User {

@@ -93,6 +93,7 @@ func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, memb
 		Workspace: w.ID, Project: c.Project, Name: c.Name, Description: c.Description, Owner: v.Caller.User,
 		ClusterID: v.Cluster().ID, Template: c.Template, Resources: c.Resources, Kind: c.Kind, Spec: c.Spec,
 		Policies: c.Policies, ToBeDeletedAt: c.ToBeDeletedAt, LocalFolder: c.LocalFolder, CreatedAt: v.Now(),
+		Desired: model.DesiredStopped, Status: model.StatusStopped, Reason: "dry_run", Message: "nothing was created",
 	}
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	if err := inst.Validate(); err != nil {

@@ -12,6 +12,13 @@ import (
 
 type setPriceInput struct{ Body model.Price }
 
+type priceInput struct {
+	Resource string `path:"resource" enum:"gpu,cpu,memory"`
+	GPUType  string `query:"gpu_type" doc:"as in the price"`
+	Node     string `query:"node" doc:"id or host name; absent: the price for all nodes"`
+	api.ReadOptions
+}
+
 type removePriceInput struct {
 	Resource string `query:"resource" required:"true" enum:"gpu,cpu,memory"`
 	GPUType  string `query:"gpu_type"`
@@ -20,6 +27,7 @@ type removePriceInput struct {
 
 func registerPrices(r *api.Router) {
 	api.AddObject(r, "GET /prices", "list-prices", "List all prices", listPrices)
+	api.AddObject(r, "GET /prices/{resource}", "get-price", "Get a price", getPrice)
 	api.AddObject(r, "PUT /prices", "set-price", "Set the hourly price of a resource, for runs that are placed from now on", setPrice)
 	api.AddRoute(r, "DELETE /prices", "remove-price", "Remove a price", removePrice)
 }
@@ -27,6 +35,26 @@ func registerPrices(r *api.Router) {
 func listPrices(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.PriceBook, error) {
 	prices := append([]model.Price{}, v.Prices()...)
 	return &model.PriceBook{Items: prices, Unpriced: unpricedGPUTypes(v, prices), Unused: unusedGPUTypes(v, prices)}, nil
+}
+
+func getPrice(_ context.Context, v *api.View, in *priceInput) (*model.Price, error) {
+	want := model.Price{Resource: in.Resource, GPUType: in.GPUType, Node: nodeOfPrice(v, in.Node)}
+	for _, p := range v.Prices() {
+		if p.Resource == want.Resource && p.Node == want.Node && gpu.TypeKey(p.GPUType) == gpu.TypeKey(want.GPUType) {
+			return &p, nil
+		}
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no price for %s: berth price ls lists all prices", want.Label())
+}
+
+// nodeOfPrice returns the id of a node. An unknown ref stays as it is, since the node may have been removed from the cluster.
+func nodeOfPrice(v *api.View, ref string) string {
+	if ref != "" {
+		if n, err := v.FindNode(ref); err == nil {
+			return n.ID
+		}
+	}
+	return ref
 }
 
 // unpricedGPUTypes returns the types of GPUs without a price, in order.
@@ -70,14 +98,7 @@ func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*model.Price
 	return &p, err
 }
 
-// removePrice accepts an unknown node, since the node may have been removed from the cluster.
 func removePrice(ctx context.Context, v *api.View, in *removePriceInput) (*struct{}, error) {
-	node := in.Node
-	if node != "" {
-		if n, err := v.FindNode(node); err == nil {
-			node = n.ID
-		}
-	}
-	_, err := v.Propose(ctx, &state.RemovePrice{Resource: in.Resource, GPUType: in.GPUType, Node: node})
+	_, err := v.Propose(ctx, &state.RemovePrice{Resource: in.Resource, GPUType: in.GPUType, Node: nodeOfPrice(v, in.Node)})
 	return nil, err
 }

@@ -117,6 +117,9 @@ func updateProject(ctx context.Context, v *api.View, p *model.Project, in *updat
 	if err != nil {
 		return nil, err
 	}
+	if err := api.RefuseChanges(ctx, p, "a project keeps its id and its workspace", "id", "workspace"); err != nil {
+		return nil, err
+	}
 	b := &in.Body
 	return ChangeProject(ctx, v, p.Workspace, &state.UpdateProject{
 		ID: p.ID, Title: b.Title, Description: b.Description, Icon: b.Icon, Status: b.Status, Settings: b.Settings,

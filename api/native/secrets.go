@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 
 	"berth/api"
@@ -14,6 +15,13 @@ type setSecretInput struct {
 	Body model.SetSecretRequest
 }
 
+type secretInput struct {
+	api.WorkspaceTarget
+	api.ReadOptions
+	Name   string `path:"name"`
+	Shared bool   `query:"shared" doc:"the secret of the workspace; absent: the caller's secret if there is one, as for containers"`
+}
+
 type removeSecretInput struct {
 	api.WorkspaceTarget
 	Name   string `path:"name"`
@@ -22,13 +30,37 @@ type removeSecretInput struct {
 
 func registerSecrets(r *api.Router) {
 	api.AddRoute(r, "GET /workspaces/{id}/secrets", "list-secrets", "List the secrets of a workspace, then those of the caller, without their values", api.WithTarget(listSecrets))
+	api.AddObject(r, "GET /workspaces/{id}/secrets/{name}", "get-secret", "Get a secret without its value", api.WithTarget(getSecret))
 	api.AddObject(r, "PUT /workspaces/{id}/secrets/{name}", "set-secret", "Create or replace a secret. Containers get the value at their next start", api.WithTarget(setSecret))
 	api.AddRoute(r, "DELETE /workspaces/{id}/secrets/{name}", "remove-secret", "Delete a secret. Instances that need it can't start any more", api.WithTarget(removeSecret))
 }
 
 func listSecrets(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.NamedSecret], error) {
 	return api.Paginate(v, "secrets of "+w.ID, &in.Paging, v.Secrets(w.ID, v.Caller.User),
-		func(s *model.NamedSecret) string { return s.Owner + "\x00" + s.Name })
+		func(s *model.NamedSecret) string { return s.Owner + "\x00" + s.Name }, presentSecret)
+}
+
+func presentSecret(s *model.NamedSecret) *model.NamedSecret {
+	shown := *s
+	shown.Shared = s.Owner == ""
+	return &shown
+}
+
+func getSecret(_ context.Context, v *api.View, w *model.Workspace, in *secretInput) (*model.NamedSecret, error) {
+	if s := cmp.Or(findSecret(v, w, in.Name, in.Shared), findSecret(v, w, in.Name, true)); s != nil {
+		return s, nil
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no secret %q in workspace %s: berth secret ls -w %s shows them", in.Name, w.Slug, w.Slug)
+}
+
+// findSecret returns a secret of the workspace or of the caller, or nil.
+func findSecret(v *api.View, w *model.Workspace, name string, isShared bool) *model.NamedSecret {
+	for s := range v.Secrets(w.ID, v.Caller.User) {
+		if s.Name == name && (s.Owner == "") == isShared {
+			return presentSecret(s)
+		}
+	}
+	return nil
 }
 
 // setSecret encrypts the value. No response and no log entry contains the value in clear.
@@ -43,13 +75,8 @@ func setSecret(ctx context.Context, v *api.View, w *model.Workspace, in *setSecr
 	if _, err := v.Propose(ctx, &state.SetSecret{Workspace: w.ID, Name: in.Name, Value: sealed, Shared: in.Body.Shared}); err != nil {
 		return nil, err
 	}
-	answer := &model.NamedSecret{Workspace: w.ID, Name: in.Name} // fallback if the secret was deleted meanwhile
-	for s := range v.Secrets(w.ID, v.Caller.User) {
-		if s.Name == in.Name && (s.Owner == "") == in.Body.Shared {
-			answer = s
-		}
-	}
-	return answer, nil
+	deleted := &model.NamedSecret{Workspace: w.ID, Name: in.Name, Shared: in.Body.Shared} // by another request, meanwhile
+	return cmp.Or(findSecret(v, w, in.Name, in.Body.Shared), deleted), nil
 }
 
 func removeSecret(ctx context.Context, v *api.View, w *model.Workspace, in *removeSecretInput) (*struct{}, error) {

@@ -9,8 +9,28 @@ import (
 	"berth/model"
 )
 
+type shareInput struct {
+	Name string `path:"name"`
+	Node string `query:"node" doc:"id or host name; absent: the first node that has the share"`
+	api.ReadOptions
+}
+
 func registerShares(r *api.Router) {
 	api.AddRoute(r, "GET /shares", "list-shares", "List the shares on the nodes that the caller's workspaces may use", listShares)
+	api.AddObject(r, "GET /shares/{name}", "get-share", "Get a share on a node", getShare)
+}
+
+func getShare(_ context.Context, v *api.View, in *shareInput) (*model.ShareOnNode, error) {
+	nodes, err := v.SelectNodes(in.Node)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range sharesOn(v, nodes) {
+		if s.Name == in.Name {
+			return s, nil
+		}
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no share %q: berth share ls shows them", in.Name)
 }
 
 func listShares(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[model.ShareOnNode], error) {

@@ -19,6 +19,12 @@ type addSSHKeyInput struct {
 	Body model.AddSSHKeyRequest
 }
 
+type sshKeyInput struct {
+	api.WorkspaceTarget
+	api.ReadOptions
+	Key string `path:"key" doc:"id or name"`
+}
+
 type removeSSHKeyInput struct {
 	api.WorkspaceTarget
 	Key string `path:"key" doc:"id or name"`
@@ -27,11 +33,21 @@ type removeSSHKeyInput struct {
 func registerSSHKeys(r *api.Router) {
 	api.AddRoute(r, "GET /workspaces/{id}/ssh-keys", "list-ssh-keys", "List the SSH keys of the caller in a workspace, the oldest first", api.WithTarget(listSSHKeys))
 	api.AddObject(r, "POST /workspaces/{id}/ssh-keys", "add-ssh-key", "Store an SSH key. It opens the caller's instances in the workspace, also running ones", api.WithTarget(addSSHKey), api.ReturnCreated)
+	api.AddObject(r, "GET /workspaces/{id}/ssh-keys/{key}", "get-ssh-key", "Get an SSH key of the caller", api.WithTarget(getSSHKey))
 	api.AddRoute(r, "DELETE /workspaces/{id}/ssh-keys/{key}", "remove-ssh-key", "Delete an SSH key, and end its connections through the SSH gateway", removeSSHKey)
 }
 
 func listSSHKeys(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.SSHKey], error) {
 	return api.Paginate(v, "SSH keys of "+w.ID, &in.Paging, slices.Values(SSHKeys(v, w.ID)), func(k *model.SSHKey) string { return k.ID })
+}
+
+func getSSHKey(_ context.Context, v *api.View, w *model.Workspace, in *sshKeyInput) (*model.SSHKey, error) {
+	for _, k := range SSHKeys(v, w.ID) {
+		if k.ID == model.CanonicalID(in.Key) || k.Name == in.Key {
+			return k, nil
+		}
+	}
+	return nil, model.Errorf(model.CodeNotFound, "you have no SSH key %q in workspace %s: berth ssh-key ls -w %s shows your keys", in.Key, w.Slug, w.Slug)
 }
 
 func addSSHKey(ctx context.Context, v *api.View, w *model.Workspace, in *addSSHKeyInput) (*model.SSHKey, error) {

@@ -60,6 +60,9 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	if err != nil {
 		return nil, err
 	}
+	if err := api.RefuseChanges(ctx, w, "the body describes another workspace", "id"); err != nil {
+		return nil, err
+	}
 	b := &in.Body
 	return ChangeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID: w.ID, IfIndex: index, Name: b.Name.Value, ClearName: b.Name.Set && b.Name.Value == nil, Slug: b.Slug, Description: b.Description,

@@ -22,36 +22,36 @@ func TestBadLimits(t *testing.T) {
 	}
 	cluster := func() model.Cluster { return decode[model.Cluster](t, r.request("GET", "cluster", ""), 200) }
 	wasWorkspace, wasCluster, was := ws(), cluster(), len(decode[api.Page[model.Workspace]](t, r.request("GET", "workspaces", ""), 200).Items)
-	const money = "daily_budget_micro_usd"
+	const money = "limits.daily_budget_micro_usd"
 	for _, k := range []struct{ method, path, body, field, rule string }{
-		{"PATCH", "workspaces/default", `{"description":"d","daily_budget_micro_usd":-1}`, money, ">= 0, not -1"},
-		{"PATCH", "workspaces/default", `{"description":"d","daily_budget_micro_usd":1.5}`, money, "integer, not 1.5"},
-		{"PATCH", "workspaces/default", `{"description":"d","daily_budget_micro_usd":9007199254740992}`, money, "<= 9007199254740991, not 9007199254740992"},
-		{"PATCH", "workspaces/default", `{"description":"d","daily_budget_micro_usd":9223372036854775808}`, money, "<= 9007199254740991, not 9223372036854775808"},
-		{"PATCH", "workspaces/default", `{"description":"d","daily_budget_micro_usd":1e400}`, "", ""},
-		{"PATCH", "workspaces/default", `{"description":"d","daily_budget_micro_usd":"12"}`, money, "integer"},
-		{"PATCH", "workspaces/default", `{"description":"d","daily_budget_micro_usd":true}`, money, "integer"},
-		{"PATCH", "workspaces/default", `{"description":"d","user_daily_budget_micro_usd":-1}`, "user_daily_budget_micro_usd", ">= 0"},
-		{"PATCH", "workspaces/default", `{"description":"d","spending_limit_micro_usd":9007199254740992}`, "spending_limit_micro_usd", "<="},
-		{"PATCH", "workspaces/default", `{"description":"d","monthly_run_limit":-1}`, "monthly_run_limit", ">= 0"},
-		{"PATCH", "workspaces/default", `{"description":"d","monthly_run_limit":0.5}`, "monthly_run_limit", "integer"},
-		{"PATCH", "workspaces/default", `{"description":"d","max_concurrent_runs":0}`, "max_concurrent_runs", ">= 1"},
-		{"PATCH", "workspaces/default", `{"description":"d","max_concurrent_runs":2.5}`, "max_concurrent_runs", "integer"},
-		{"PATCH", "workspaces/default", `{"description":"d","max_concurrent_runs":9223372036854775808}`, "max_concurrent_runs", "<="},
-		{"PATCH", "workspaces/default", `{"description":"d","ceilings":{"daily_budget_micro_usd":-1}}`, "ceilings.daily_budget_micro_usd", ">= 0"},
-		{"PATCH", "workspaces/default", `{"description":"d","ceilings":{"budget":1}}`, "ceilings.budget", "unexpected"},
-		{"PATCH", "workspaces/default", `{"description":"d","ceilings":7}`, "ceilings", "object"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":-1}}`, money, ">= 0, not -1"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":1.5}}`, money, "integer, not 1.5"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":9007199254740992}}`, money, "<= 9007199254740991, not 9007199254740992"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":9223372036854775808}}`, money, "<= 9007199254740991, not 9223372036854775808"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":1e400}}`, "", ""},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":"12"}}`, money, "integer"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":true}}`, money, "integer"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"user_daily_budget_micro_usd":-1}}`, "limits.user_daily_budget_micro_usd", ">= 0"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"spending_limit_micro_usd":9007199254740992}}`, "limits.spending_limit_micro_usd", "<="},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"monthly_run_limit":-1}}`, "limits.monthly_run_limit", ">= 0"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"monthly_run_limit":0.5}}`, "limits.monthly_run_limit", "integer"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"max_concurrent_runs":0}}`, "limits.max_concurrent_runs", ">= 1"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"max_concurrent_runs":2.5}}`, "limits.max_concurrent_runs", "integer"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"max_concurrent_runs":9223372036854775808}}`, "limits.max_concurrent_runs", "<="},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"ceilings":{"daily_budget_micro_usd":-1}}}`, "limits.ceilings.daily_budget_micro_usd", ">= 0"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"ceilings":{"budget":1}}}`, "limits.ceilings.budget", "unexpected"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"ceilings":7}}`, "limits.ceilings", "object"},
 		{"PATCH", "workspaces/default", `{"description":"d","plan":"gold"}`, "plan", "basic"},
 		{"PATCH", "workspaces/default", `{"description":"d","is_default":false}`, "is_default", "another"},
 		{"PATCH", "workspaces/default", `{"description":"d","daily_budget":1}`, "daily_budget", "unexpected"},
-		{"POST", "workspaces", `{"slug":"new","daily_budget_micro_usd":-1}`, money, ">= 0"},
-		{"POST", "workspaces", `{"slug":"new","max_concurrent_runs":0}`, "max_concurrent_runs", ">= 1"},
-		{"POST", "workspaces", `{"slug":"new","is_default":false}`, "is_default", "another"},
-		{"PATCH", "cluster", `{"name":"n","daily_budget_micro_usd":-1}`, money, ">= 0"},
-		{"PATCH", "cluster", `{"name":"n","max_concurrent_runs":0}`, "max_concurrent_runs", ">= 1"},
-		{"PATCH", "cluster", `{"name":"n","max_concurrent_runs":1.5}`, "max_concurrent_runs", "integer"},
+		{"POST", "workspaces", `{"slug":"new","limits":{"daily_budget_micro_usd":-1}}`, money, ">= 0"},
+		{"POST", "workspaces", `{"slug":"new","limits":{"max_concurrent_runs":0}}`, "limits.max_concurrent_runs", ">= 1"},
+		{"PATCH", "workspaces/default", `{"description":"d","daily_budget_micro_usd":1}`, "daily_budget_micro_usd", "unexpected"},
+		{"PATCH", "cluster", `{"name":"n","limits":{"daily_budget_micro_usd":-1}}`, money, ">= 0"},
+		{"PATCH", "cluster", `{"name":"n","limits":{"max_concurrent_runs":0}}`, "limits.max_concurrent_runs", ">= 1"},
+		{"PATCH", "cluster", `{"name":"n","limits":{"max_concurrent_runs":1.5}}`, "limits.max_concurrent_runs", "integer"},
 		{"PATCH", "cluster", `{"name":"n","new_workspace_defaults":{"plan":"gold"}}`, "new_workspace_defaults.plan", "basic"},
-		{"PATCH", "cluster", `{"name":"n","spending_limit_micro_usd":1}`, "spending_limit_micro_usd", "unexpected"},
+		{"PATCH", "cluster", `{"name":"n","limits":{"spending_limit_micro_usd":1}}`, "limits.spending_limit_micro_usd", "unexpected"},
 		{"POST", "workspaces/default/kill-switch", `{}`, "body", "required property active"},
 		{"POST", "workspaces/default/kill-switch", `{"active":"yes"}`, "active", "boolean"},
 		{"POST", "workspaces/default/kill-switch", `{"active":null}`, "active", "boolean"},
@@ -106,9 +106,9 @@ func TestEachLimit(t *testing.T) {
 			row        []string
 			exists     bool
 		}{
-			{"workspaces/default", `{%s}`, []string{"limits"}, true},
-			{"workspaces/default", `{"ceilings":{%s}}`, []string{"limits", "ceilings"}, l.HasCeiling()},
-			{"cluster", `{%s}`, []string{"limits"}, l.IsForCluster},
+			{"workspaces/default", `{"limits":{%s}}`, []string{"limits"}, true},
+			{"workspaces/default", `{"limits":{"ceilings":{%s}}}`, []string{"limits", "ceilings"}, l.HasCeiling()},
+			{"cluster", `{"limits":{%s}}`, []string{"limits"}, l.IsForCluster},
 			{"cluster", `{"new_workspace_defaults":{%s}}`, []string{"new_workspace_defaults"}, true},
 			{"cluster", `{"new_workspace_defaults":{"ceilings":{%s}}}`, []string{"new_workspace_defaults", "ceilings"}, l.HasCeiling()},
 		} {
@@ -138,8 +138,8 @@ func TestDefaultLimitsBind(t *testing.T) {
 		{"daily_budget_micro_usd":5000000,"max_concurrent_runs":4,"ceilings":{"max_concurrent_runs":8}}}`), 200)
 	mallory := access.Principal{User: "mallory", Role: model.RoleMember}
 	attempts := []string{
-		`"daily_budget_micro_usd":null`, `"daily_budget_micro_usd":5000001`, `"max_concurrent_runs":null`, `"max_concurrent_runs":9`,
-		`"ceilings":{"daily_budget_micro_usd":null},"daily_budget_micro_usd":null`, `"plan":"enterprise","daily_budget_micro_usd":null`,
+		`"limits":{"daily_budget_micro_usd":null}`, `"limits":{"daily_budget_micro_usd":5000001}`, `"limits":{"max_concurrent_runs":null}`, `"limits":{"max_concurrent_runs":9}`,
+		`"limits":{"ceilings":{"daily_budget_micro_usd":null},"daily_budget_micro_usd":null}`, `"plan":"enterprise","limits":{"daily_budget_micro_usd":null}`,
 	}
 	for _, limit := range attempts {
 		wantProblem(t, r.requestAs(mallory, "POST", "workspaces", `{"slug":"mine",`+limit+`}`), 403, model.CodeDenied)
@@ -148,13 +148,13 @@ func TestDefaultLimitsBind(t *testing.T) {
 	for _, limit := range attempts {
 		wantProblem(t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{`+limit+`}`), 403, model.CodeDenied)
 	}
-	w := decode[model.Workspace](t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{"daily_budget_micro_usd":1,"max_concurrent_runs":8}`), 200)
+	w := decode[model.Workspace](t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{"limits":{"daily_budget_micro_usd":1,"max_concurrent_runs":8}}`), 200)
 	if *w.Limits.DailyBudget != 1 || *w.Limits.MaxConcurrentRuns != 8 {
 		t.Errorf("limits below the ceilings: %+v", w.Limits)
 	}
 	// A cluster admin who sets a higher limit also raises the ceiling.
-	decode[model.Workspace](t, r.request("PATCH", "workspaces/mine", `{"daily_budget_micro_usd":7000000}`), 200)
-	wantProblem(t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{"daily_budget_micro_usd":7000001}`), 403, model.CodeDenied, "7.00 USD")
-	decode[model.Workspace](t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{"daily_budget_micro_usd":1}`), 200)
-	decode[model.Workspace](t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{"daily_budget_micro_usd":7000000}`), 200)
+	decode[model.Workspace](t, r.request("PATCH", "workspaces/mine", `{"limits":{"daily_budget_micro_usd":7000000}}`), 200)
+	wantProblem(t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{"limits":{"daily_budget_micro_usd":7000001}}`), 403, model.CodeDenied, "7.00 USD")
+	decode[model.Workspace](t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{"limits":{"daily_budget_micro_usd":1}}`), 200)
+	decode[model.Workspace](t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{"limits":{"daily_budget_micro_usd":7000000}}`), 200)
 }

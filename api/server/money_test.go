@@ -76,7 +76,7 @@ func TestUnpricedInStatus(t *testing.T) {
 	if told() {
 		t.Error("told though nothing costs anything")
 	}
-	decode[model.Workspace](t, r.request("PATCH", "workspaces/default", `{"daily_budget_micro_usd":1}`), 200)
+	decode[model.Workspace](t, r.request("PATCH", "workspaces/default", `{"limits":{"daily_budget_micro_usd":1}}`), 200)
 	if !told() {
 		t.Error("a budget needs prices")
 	}
@@ -94,27 +94,27 @@ func TestLimits(t *testing.T) {
 		t.Helper()
 		return decode[model.Workspace](t, r.request("PATCH", "workspaces/default", body), 200)
 	}
-	w := patch(`{"daily_budget_micro_usd":5,"user_daily_budget_micro_usd":4,"spending_limit_micro_usd":100,"monthly_run_limit":7,
-		"max_concurrent_runs":3,"ceilings":{"daily_budget_micro_usd":10,"max_concurrent_runs":4}}`)
+	w := patch(`{"limits":{"daily_budget_micro_usd":5,"user_daily_budget_micro_usd":4,"spending_limit_micro_usd":100,"monthly_run_limit":7,
+		"max_concurrent_runs":3,"ceilings":{"daily_budget_micro_usd":10,"max_concurrent_runs":4}}}`)
 	l := w.Limits
 	if *l.DailyBudget != 5 || *l.UserDailyBudget != 4 || l.Spending.Amount != 100 || l.Spending.Generation != 1 || *l.MonthlyRuns != 7 ||
 		*l.MaxConcurrentRuns != 3 || *l.Ceilings.DailyBudget != 10 || *l.Ceilings.MaxConcurrentRuns != 4 {
 		t.Errorf("%+v", l)
 	}
-	if l = patch(`{"daily_budget_micro_usd":null,"monthly_run_limit":null,"ceilings":null}`).Limits; l.DailyBudget != nil ||
+	if l = patch(`{"limits":{"daily_budget_micro_usd":null,"monthly_run_limit":null,"ceilings":null}}`).Limits; l.DailyBudget != nil ||
 		l.MonthlyRuns != nil || l.Ceilings != (model.LimitValues{}) || *l.UserDailyBudget != 4 || l.Spending == nil {
 		t.Errorf("%+v", l)
 	}
-	if l = patch(`{"spending_limit_micro_usd":null}`).Limits; l.Spending != nil {
+	if l = patch(`{"limits":{"spending_limit_micro_usd":null}}`).Limits; l.Spending != nil {
 		t.Errorf("null: %+v", l.Spending)
 	}
-	if l = patch(`{"spending_limit_micro_usd":5}`).Limits; l.Spending.Generation != 2 {
+	if l = patch(`{"limits":{"spending_limit_micro_usd":5}}`).Limits; l.Spending.Generation != 2 {
 		t.Errorf("a new one: %+v", l.Spending)
 	}
 	if w = patch(`{"plan":"basic"}`); w.Plan != model.PlanBasic || w.Limits.UserDailyBudget != nil || *w.Limits.MaxConcurrentRuns != 3 {
 		t.Errorf("basic: %+v", w)
 	}
-	wantProblem(t, r.request("PATCH", "workspaces/default", `{"description":"x","user_daily_budget_micro_usd":1}`), 403, model.CodeDenied, "plan pro")
+	wantProblem(t, r.request("PATCH", "workspaces/default", `{"description":"x","limits":{"user_daily_budget_micro_usd":1}}`), 403, model.CodeDenied, "plan pro")
 	wantProblem(t, r.request("PATCH", "workspaces/default", `{"description":"x","kill_switch":true}`), 403, model.CodeDenied, "plan scale")
 	if w = patch(`{}`); w.Description != nil {
 		t.Errorf("half done: %+v", w)
@@ -131,26 +131,26 @@ func TestNewWorkspaceBeginsWithLimits(t *testing.T) {
 		t.Errorf("the cluster's defaults: %+v", w)
 	}
 	w = decode[model.Workspace](t, r.request("POST", "workspaces",
-		`{"slug":"b","plan":"scale","daily_budget_micro_usd":null,"spending_limit_micro_usd":7,"is_default":true}`), 201)
+		`{"slug":"b","plan":"scale","limits":{"daily_budget_micro_usd":null,"spending_limit_micro_usd":7},"is_default":true}`), 201)
 	if w.Plan != model.PlanScale || w.Limits.DailyBudget != nil || w.Limits.Spending.Amount != 7 || !w.IsDefault {
 		t.Errorf("its own: %+v", w)
 	}
 	if old := decode[model.Workspace](t, r.request("GET", "workspaces/default", ""), 200); old.IsDefault {
 		t.Error("two default workspaces")
 	}
-	wantProblem(t, r.request("POST", "workspaces", `{"slug":"c","plan":"basic","max_concurrent_runs":9}`), 403, model.CodeDenied, "plan pro")
+	wantProblem(t, r.request("POST", "workspaces", `{"slug":"c","plan":"basic","limits":{"max_concurrent_runs":9}}`), 403, model.CodeDenied, "plan pro")
 	wantProblem(t, r.request("GET", "workspaces/c", ""), 404, model.CodeNotFound)
 }
 
 func TestCluster(t *testing.T) {
 	r := newRig(t)
 	tag := r.request("GET", "cluster", "").Header.Get("ETag")
-	c := decode[model.Cluster](t, r.request("PATCH", "cluster", `{"name":"lab","daily_budget_micro_usd":5,"max_concurrent_runs":2}`, "If-Match", tag), 200)
+	c := decode[model.Cluster](t, r.request("PATCH", "cluster", `{"name":"lab","limits":{"daily_budget_micro_usd":5,"max_concurrent_runs":2}}`, "If-Match", tag), 200)
 	if c.Name != "lab" || *c.Limits.DailyBudget != 5 || *c.Limits.MaxConcurrentRuns != 2 {
 		t.Errorf("%+v", c)
 	}
 	wantProblem(t, r.request("PATCH", "cluster", `{"name":"old"}`, "If-Match", tag), 412, model.CodeVersionMismatch)
-	if c = decode[model.Cluster](t, r.request("PATCH", "cluster", `{"daily_budget_micro_usd":null,"max_concurrent_runs":null}`), 200); c.Limits.DailyBudget != nil || c.Limits.MaxConcurrentRuns != nil || c.Name != "lab" {
+	if c = decode[model.Cluster](t, r.request("PATCH", "cluster", `{"limits":{"daily_budget_micro_usd":null,"max_concurrent_runs":null}}`), 200); c.Limits.DailyBudget != nil || c.Limits.MaxConcurrentRuns != nil || c.Name != "lab" {
 		t.Errorf("%+v", c)
 	}
 	wantProblem(t, r.request("PATCH", "cluster", `{"name":"No Label"}`), 422, model.CodeInvalid, "name")
@@ -228,7 +228,7 @@ func TestUsage(t *testing.T) {
 	r := newRig(t)
 	r.now = func() time.Time { return r.At }
 	decode[model.Price](t, r.request("PUT", "prices", `{"resource":"gpu","gpu_type":"*","amount_micro_usd_per_hour":3600000}`), 200)
-	decode[model.Workspace](t, r.request("PATCH", "workspaces/default", `{"daily_budget_micro_usd":100000000,"spending_limit_micro_usd":200000000}`), 200)
+	decode[model.Workspace](t, r.request("PATCH", "workspaces/default", `{"limits":{"daily_budget_micro_usd":100000000,"spending_limit_micro_usd":200000000}}`), 200)
 	inst := r.started("one")
 	r.lives(inst.Run, model.PhaseSucceeded, 10_000) // 10 s at 1 USD per 1000 s
 	const cost = 10_000
@@ -334,7 +334,7 @@ func TestPriceOfAnInstance(t *testing.T) {
 	r := newRig(t)
 	r.now = func() time.Time { return r.At }
 	r.request("PUT", "prices", `{"resource":"gpu","gpu_type":"a100","amount_micro_usd_per_hour":2500000}`)
-	r.request("PATCH", "workspaces/default", `{"daily_budget_micro_usd":10000000}`)
+	r.request("PATCH", "workspaces/default", `{"limits":{"daily_budget_micro_usd":10000000}}`)
 	check := func(what string, p *model.RunPrice) {
 		t.Helper()
 		if p == nil || p.Rate != 2_500_000 || p.PaidUntil.Sub(r.At).Round(time.Minute) != 4*time.Hour || p.Budget != "the daily budget of workspace default" {

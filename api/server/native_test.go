@@ -17,8 +17,10 @@ import (
 func TestOpenAPI(t *testing.T) {
 	r := newRig(t)
 	a := r.request("GET", "/openapi.json", "")
-	if strings.Contains(string(a.Body), "$schema") {
-		t.Error("the description has $schema")
+	for _, unwanted := range []string{"$schema", "ErrorModel", `["array","null"]`} {
+		if strings.Contains(string(a.Body), unwanted) {
+			t.Errorf("the description has %s", unwanted)
+		}
 	}
 	var doc struct {
 		OpenAPI    string
@@ -40,7 +42,7 @@ func TestOpenAPI(t *testing.T) {
 	// docs/openapi/native.json lists the routes: TestPublishedDocuments in dialects compares them.
 	for path, methods := range doc.Paths {
 		for method, op := range methods {
-			if !strings.Contains(string(op), "application/problem+json") || strings.Contains(string(op), "ErrorModel") {
+			if !strings.Contains(string(op), `"default":{"$ref":"#/components/responses/Problem"}`) {
 				t.Errorf("%s %s doesn't describe its problems: %s", method, path, op)
 			}
 		}
@@ -52,6 +54,10 @@ func TestOpenAPI(t *testing.T) {
 	if string(doc.Components.Schemas["UpdateWorkspaceRequest"].Properties["name"]) == "" ||
 		!strings.Contains(string(doc.Components.Schemas["UpdateWorkspaceRequest"].Properties["name"]), "null") {
 		t.Errorf("UpdateWorkspaceRequest.name %s", doc.Components.Schemas["UpdateWorkspaceRequest"].Properties["name"])
+	}
+	// Answers are open for later properties, and require the fields that are always there.
+	if key := doc.Components.Schemas["SSHKey"]; !slices.Contains(key.Required, "public_key") || key.AdditionalProperties != nil {
+		t.Errorf("SSHKey %+v", key)
 	}
 	if _, twice := doc.Components.Schemas["TemplateBody"]; twice {
 		t.Error("a template is described twice")

@@ -26,7 +26,7 @@ func TestWorkspaces(t *testing.T) {
 	patch := func(body string, header ...string) testResponse {
 		return r.request("PATCH", "workspaces/team-a", body, header...)
 	}
-	got := decode[model.Workspace](t, patch(`{"description":"d","max_concurrent_runs":4}`), 200)
+	got := decode[model.Workspace](t, patch(`{"description":"d","limits":{"max_concurrent_runs":4}}`), 200)
 	if *got.Name != "Team A" || *got.Description != "d" || *got.Limits.MaxConcurrentRuns != 4 {
 		t.Errorf("absent name: %+v", got)
 	}
@@ -40,7 +40,7 @@ func TestWorkspaces(t *testing.T) {
 	if p.Fields["name"] == "" {
 		t.Errorf("fields %v", p.Fields)
 	}
-	wantProblem(t, patch(`{"id":"b"}`), 422, model.CodeInvalid, "id: unexpected property")
+	wantProblem(t, patch(`{"id":"b"}`), 422, model.CodeInvalid, "id: can't be changed")
 	wantProblem(t, patch(`{"slug":"default"}`), 409, model.CodeExists)
 	if got = decode[model.Workspace](t, patch(`{"slug":"team-b"}`), 200); got.Slug != "team-b" {
 		t.Errorf("slug %+v", got)

@@ -73,7 +73,9 @@ func (r *rig) requestAs(p access.Principal, method, path, body string, header ..
 	if !strings.HasPrefix(path, "/") && !strings.HasPrefix(path, "http://") {
 		path = api.BasePath + "/" + path
 	}
-	return apitest.Request(access.WithPrincipal(r.T.Context(), p), r.api.Handler(), method, path, body, header...)
+	a := apitest.Request(access.WithPrincipal(r.T.Context(), p), r.api.Handler(), method, path, body, header...)
+	apitest.DocumentOf(r.T, r.api.Handler()).CheckAnswer(r.T, method, path, a)
+	return a
 }
 
 func decode[T any](t testing.TB, a testResponse, status int) T {

@@ -47,13 +47,9 @@ func New(c api.Config) (*API, error) {
 		return a, nil
 	}
 	mux := http.NewServeMux()
-	if err := s.ServeNative(mux, func(r *api.Router) { native.Register(r); images.Register(r) }); err != nil {
-		return nil, err
-	}
+	s.ServeNative(mux, func(r *api.Router) { native.Register(r); images.Register(r) })
 	for _, d := range c.Dialects {
-		if err := s.ServeDialect(mux, d); err != nil {
-			return nil, err
-		}
+		s.ServeDialect(mux, d)
 	}
 	a.registerHealth(mux, a.checkReady)
 	s.Gate.Register(mux)

@@ -8,6 +8,7 @@ import (
 
 	"berth/api"
 	"berth/api/access"
+	"berth/api/openapi"
 	"berth/cluster/connlimit"
 	"berth/model"
 )
@@ -28,7 +29,7 @@ func (a *API) serveWorker() {
 			api.WriteError(w, r, err)
 			return
 		}
-		writeJSON(w, a.WorkerStatus())
+		writeJSON(w, openapi.WithEmptyLists(a.WorkerStatus()))
 	})
 	own := a.withRequest(mux, "this host is a worker, whose control socket only serves berth status: set an API key (BERTH_TOKEN), and the worker forwards requests to a server; or run berth on a server")
 	servers := a.proxyToServer()

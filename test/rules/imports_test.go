@@ -86,10 +86,11 @@ var importMap = map[string][]string{
 	"api/sshgateway":        {"model", "runtime/process", "cluster/connlimit"},
 	"metrics":               {"model", "gpu", "state", "state/billing", "state/fit", "cluster/connlimit"},
 	"api/access":            {"model", "state", "cluster/connlimit", "api", "api/server"}, // api and api/server only in tests
-	"api":                   {"api/access", "model", "state", "cluster/stream"},
+	"api":                   {"api/access", "api/openapi", "model", "state", "cluster/stream"},
+	"api/openapi":           {"model"},
 	"api/images":            {"api", "model", "runtime/oci", "state", "cluster/stream"},
 	"api/native":            {"api", "api/access", "api/images", "model", "runtime/process", "runtime/oci", "gpu", "runtime/archive", "runtime/listing", "state", "state/backup", "cluster/stream"},
-	"api/server":            {"api", "api/access", "api/images", "api/native", "model", "runtime/process", "runtime/oci", "gpu", "runtime/archive", "runtime/listing", "state", "state/backup", "cluster/stream", "cluster/connlimit"},
+	"api/server":            {"api", "api/access", "api/images", "api/native", "api/openapi", "model", "runtime/process", "runtime/oci", "gpu", "runtime/archive", "runtime/listing", "state", "state/backup", "cluster/stream", "cluster/connlimit"},
 	"api/oidc":              {"model", "api/access"},
 	"api/apitest":           {"model", "runtime/process", "gpu", "state"},
 	"api/dialects":          {"model", "runtime/process", "runtime/oci", "gpu", "state", "api", "api/access", "api/server", "api/dialects/boltz", "api/dialects/crud", "api/dialects/exalsius", "api/dialects/policy"},

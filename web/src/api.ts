@@ -77,14 +77,14 @@ function unreachable(cause: unknown) {
 }
 
 function problemError(status: number, body: unknown) {
-  const problem = (body ?? {}) as Problem;
+  const problem = (body ?? {}) as Partial<Problem>;
   if (status === 401) sessionEnded(problem.detail);
   return new ApiError(problem.detail || `The server answered with status ${status}.`, problem.code ?? "", problem.fields);
 }
 
 interface Page<T> {
-  items?: T[] | null;
-  next_cursor?: string;
+  items: T[];
+  next_cursor: string;
 }
 
 /** The part of a query that chooses a page of a list. */
@@ -94,12 +94,12 @@ export interface PageQuery {
 }
 
 /** Reads all pages of a list. */
-export async function listAll<T>(readPage: (page: PageQuery) => Promise<Answer<Page<Partial<T>>>>): Promise<T[]> {
+export async function listAll<T>(readPage: (page: PageQuery) => Promise<Answer<Page<T>>>): Promise<T[]> {
   const all: T[] = [];
   let cursor: string | undefined;
   do {
     const page = await bodyOf(readPage({ cursor, limit: 500 }));
-    all.push(...((page.items ?? []) as T[]));
+    all.push(...page.items);
     cursor = page.next_cursor || undefined;
   } while (cursor);
   return all;

@@ -25,7 +25,7 @@ func Dialect() *api.Dialect {
 		Name: "boltz", Title: "Boltz workspaces, API keys and usage, as berth has them", Paths: []string{basePath},
 		UnknownPath: "berth has no predictions, designs, screens and share links, only the workspaces, API keys and usage of this API: GET /openapi/boltz.json lists the paths",
 		Register:    register, ErrorResponse: errorResponse,
-		FieldNames: strings.NewReplacer("spending_limit_micro_usd", "limit.amount"),
+		FieldNames: strings.NewReplacer("limits.spending_limit_micro_usd", "limit.amount"),
 	}
 }
 

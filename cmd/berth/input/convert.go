@@ -204,9 +204,13 @@ func kindText(n *yaml.Node) string {
 // jsonFields returns the types of a struct's fields by their JSON keys, including fields of embedded structs.
 func jsonFields(t reflect.Type) map[string]reflect.Type {
 	fields := map[string]reflect.Type{}
-	for _, f := range reflect.VisibleFields(t) {
-		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if f.IsExported() && name != "" && name != "-" {
+	for f := range t.Fields() {
+		switch name, _, _ := strings.Cut(f.Tag.Get("json"), ","); {
+		case f.Anonymous && name == "":
+			inner := jsonFields(f.Type)
+			maps.Copy(inner, fields) // outer fields hide inner fields
+			fields = inner
+		case f.IsExported() && name != "" && name != "-":
 			fields[name] = f.Type
 		}
 	}

@@ -166,7 +166,7 @@ func parseRetention(text string) (*model.Retention, error) {
 	if err != nil || units[unit] == "" {
 		return nil, fmt.Errorf("%q is invalid: use a number of days or hours, such as 7d or 36h", text)
 	}
-	return &model.Retention{Unit: units[unit], Value: value}, nil
+	return &model.Retention{Unit: model.RetentionUnit(units[unit]), Value: value}, nil
 }
 
 func workspaceSetCommand(a *cli.App) *cobra.Command {

@@ -6,7 +6,7 @@ import type { Server } from "../../model";
 import { href } from "../../router";
 
 export function Servers() {
-  const servers = useResource(async () => (await bodyOf(api.GET("/berth/v1/cluster/servers"))).servers as Server[], [], { polls: true });
+  const servers = useResource(async () => (await bodyOf(api.GET("/berth/v1/cluster/servers"))).items, [], { polls: true });
   const list = servers.value.value;
   if (!list) return null;
   return (

@@ -8,7 +8,7 @@ import { money } from "../../format";
 import { useResource } from "../../live";
 import { clusterLimits, workspaceLimits } from "../../forms.gen.json";
 import { me } from "../../me";
-import type { Cluster, Workspace } from "../../model";
+import type { Cluster } from "../../model";
 import { amountText, parseAmount } from "./amount";
 
 /** A limit, as the API document describes it. The build writes the lists of limits. */
@@ -38,7 +38,7 @@ function parseLimit({ title, isMoney }: Limit, text: string): number | null {
 
 /** The limits of all workspaces together, as a list. */
 export function ClusterFacts({ cluster }: { cluster: Cluster }) {
-  const values: Values = cluster.limits ?? {};
+  const values: Values = cluster.limits;
   const fact = ({ name, isMoney }: Limit) => (typeof values[name] !== "number" ? "unlimited" : isMoney ? money(values[name]) : values[name]);
   return (
     <dl class="facts">
@@ -60,10 +60,10 @@ interface LimitsProps {
 /** The limits of a workspace, given by its id. */
 export function WorkspaceLimits({ id, onClose, onSaved }: LimitsProps & { id: string }) {
   const params = { params: { path: { id } } };
-  const workspace = useResource(async () => (await bodyOf(api.GET("/berth/v1/workspaces/{id}", params))) as Workspace, [id]);
+  const workspace = useResource(() => bodyOf(api.GET("/berth/v1/workspaces/{id}", params)), [id]);
   const current = workspace.value.value;
-  const save = async (body: object) => {
-    await bodyOf(api.PATCH("/berth/v1/workspaces/{id}", { ...params, body }));
+  const save = async (limits: object) => {
+    await bodyOf(api.PATCH("/berth/v1/workspaces/{id}", { ...params, body: { limits } }));
     await onSaved();
   };
   return (
@@ -76,13 +76,13 @@ export function WorkspaceLimits({ id, onClose, onSaved }: LimitsProps & { id: st
 
 /** The limits of all workspaces together. */
 export function ClusterLimits({ cluster, onClose, onSaved }: LimitsProps & { cluster: Cluster }) {
-  const save = async (body: object) => {
-    await bodyOf(api.PATCH("/berth/v1/cluster", { body }));
+  const save = async (limits: object) => {
+    await bodyOf(api.PATCH("/berth/v1/cluster", { body: { limits } }));
     await onSaved();
   };
   return (
     <Dialog title="Limits of the cluster" onClose={onClose}>
-      <Form limits={clusterLimits} values={cluster.limits ?? {}} command="berth cluster set" save={save} onClose={onClose} />
+      <Form limits={clusterLimits} values={cluster.limits} command="berth cluster set" save={save} onClose={onClose} />
     </Dialog>
   );
 }

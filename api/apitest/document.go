@@ -1,0 +1,149 @@
+package apitest
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"mime"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/santhosh-tekuri/jsonschema/v6"
+)
+
+// Document checks requests and answers against the OpenAPI document of the native API. Its methods are safe for
+// concurrent use.
+type Document struct {
+	Paths map[string]map[string]*Operation // by path and by method in lower case
+
+	routes   *http.ServeMux
+	mu       sync.Mutex
+	compiler *jsonschema.Compiler
+}
+
+// Operation is the part of an operation in the document that tests read.
+type Operation struct {
+	RequestBody Body
+	Responses   map[string]Body
+}
+
+// Body describes the body of a request or an answer.
+type Body struct {
+	Content map[string]struct {
+		Schema struct {
+			Ref string `json:"$ref"`
+		}
+	}
+}
+
+// Schema returns the name of the schema of a JSON body; empty: there is no such body.
+func (b Body) Schema() string {
+	return strings.TrimPrefix(b.Content["application/json"].Schema.Ref, schemaPrefix)
+}
+
+const schemaPrefix = "#/components/schemas/"
+
+// NewDocument reads the text of an OpenAPI document.
+func NewDocument(text []byte) (*Document, error) {
+	d := &Document{routes: http.NewServeMux(), compiler: jsonschema.NewCompiler()}
+	var whole struct {
+		Components struct{ Schemas map[string]map[string]any }
+	}
+	for _, to := range []any{d, &whole} {
+		if err := json.Unmarshal(text, to); err != nil {
+			return nil, err
+		}
+	}
+	schemas := map[string]any{}
+	for name, s := range whole.Components.Schemas {
+		if s["properties"] != nil {
+			s["additionalProperties"] = false // the document must have every property
+		}
+		schemas[name] = s
+	}
+	for path, methods := range d.Paths {
+		for method := range methods {
+			d.routes.Handle(strings.ToUpper(method)+" "+path, http.NotFoundHandler())
+		}
+	}
+	d.compiler.AssertFormat()
+	return d, d.compiler.AddResource(documentURL, map[string]any{"components": map[string]any{"schemas": schemas}})
+}
+
+const documentURL = "urn:berth:openapi"
+
+var served struct {
+	once     sync.Once
+	document *Document
+	err      error
+}
+
+// DocumentOf returns the document that a server serves. All servers of a process have the same document.
+func DocumentOf(t testing.TB, server http.Handler) *Document {
+	t.Helper()
+	served.once.Do(func() {
+		served.document, served.err = NewDocument(Request(t.Context(), server, "GET", "/openapi.json", "").Body)
+	})
+	if served.err != nil {
+		t.Fatal(served.err)
+	}
+	return served.document
+}
+
+// Operation returns the operation for a request, or nil.
+func (d *Document) Operation(method, target string) *Operation {
+	_, pattern := d.routes.Handler(httptest.NewRequest(method, target, nil))
+	_, path, _ := strings.Cut(pattern, " ")
+	return d.Paths[path][strings.ToLower(method)]
+}
+
+// CheckAnswer fails a test if the document doesn't describe an answer. Requests outside of the document pass.
+func (d *Document) CheckAnswer(t testing.TB, method, target string, a Response) {
+	t.Helper()
+	if op := d.Operation(method, target); op != nil && a.Header.Get("Content-Encoding") == "" {
+		if err := d.checkAnswer(op, a); err != nil {
+			t.Errorf("%s %s: the answer with status %d differs from the OpenAPI document: %v\n%.2000s", method, target, a.Status, err, a.Body)
+		}
+	}
+}
+
+func (d *Document) checkAnswer(op *Operation, a Response) error {
+	if a.Status >= http.StatusBadRequest {
+		return d.Validate("Problem", a.Body)
+	}
+	described, ok := op.Responses[strconv.Itoa(a.Status)]
+	if !ok {
+		return fmt.Errorf("the statuses are %v", slices.Sorted(maps.Keys(op.Responses)))
+	}
+	kind, _, _ := mime.ParseMediaType(a.Header.Get("Content-Type")) // empty without a body
+	if kind != "application/json" && kind != "application/x-ndjson" {
+		return nil
+	}
+	for line := range bytes.Lines(a.Body) {
+		if err := d.Validate(strings.TrimPrefix(described.Content[kind].Schema.Ref, schemaPrefix), line); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Validate checks a JSON text against the schema with a name.
+func (d *Document) Validate(name string, text []byte) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	schema, err := d.compiler.Compile(documentURL + schemaPrefix + name)
+	if err != nil {
+		return err
+	}
+	value, err := jsonschema.UnmarshalJSON(bytes.NewReader(text))
+	if err != nil {
+		return err
+	}
+	return schema.Validate(value)
+}

@@ -1,0 +1,161 @@
+// Package openapi makes the OpenAPI document of the native API from the operations that huma has registered, and makes
+// requests and answers behave as the document says. api/DESIGN.md has the rules.
+package openapi
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+)
+
+const description = `berth hands out GPU workspaces on bare hosts.
+
+- **Compatibility.** Later versions may add operations, properties and values of enums. Clients must ignore unknown properties.
+- **Answers** always have the required properties. An optional property is absent if it has no value. Lists are never null.
+- **Changes.** You can edit the answer of GET and send it with PATCH or PUT to the same path. The server ignores read-only properties, except that it refuses another value for a property that identifies the object or that another operation changes. Unknown properties are errors. PATCH keeps absent properties. With the ETag of the answer in If-Match, the server refuses the change if the object has changed since.
+- **Pages.** A list with next_cursor has pages. Send next_cursor as the parameter cursor, until next_cursor is empty.
+- **Workspace.** The parameter workspace or the header X-Berth-Workspace selects a workspace. Without both, requests use the workspace of the API key, or else the default workspace, or else the caller's only workspace.
+- **Units** are part of the names, such as _mib, _seconds and _micro_usd. Times in answers are in UTC.
+- **Errors** are problems (RFC 9457). Decide by the property code.`
+
+var securitySchemes = map[string]*huma.SecurityScheme{
+	"bearer": {Type: "http", Scheme: "bearer", Description: "an API key (berth key create), or a token of the identity provider"},
+	"apiKey": {Type: "apiKey", In: "header", Name: "X-Api-Key", Description: "an API key, for clients that can't send the header Authorization"},
+}
+
+// Publish returns the document for clients. registered stays unchanged, because huma validates requests with its schemas.
+func Publish(registered *huma.OpenAPI) *huma.OpenAPI {
+	schemas := newSchemaSet(registered)
+	doc := &huma.OpenAPI{
+		OpenAPI: registered.OpenAPI,
+		Info:    &huma.Info{Title: registered.Info.Title, Version: registered.Info.Version, Description: description},
+		Servers: []*huma.Server{{URL: "/", Description: "the server that has sent this document"}},
+		Components: &huma.Components{
+			Schemas: schemas.published, SecuritySchemes: securitySchemes, Responses: registered.Components.Responses,
+		},
+	}
+	for _, name := range slices.Sorted(maps.Keys(securitySchemes)) {
+		doc.Security = append(doc.Security, map[string][]string{name: {}})
+	}
+	tags := map[string]bool{}
+	for _, op := range operationsOf(registered) {
+		doc.AddOperation(publishOperation(*op, schemas))
+		tags[op.Tags[0]] = true
+	}
+	for _, name := range slices.Sorted(maps.Keys(tags)) {
+		doc.Tags = append(doc.Tags, &huma.Tag{Name: name})
+	}
+	return doc
+}
+
+// operationsOf returns all operations in order of path.
+func operationsOf(doc *huma.OpenAPI) (all []*huma.Operation) {
+	for _, path := range slices.Sorted(maps.Keys(doc.Paths)) {
+		item := doc.Paths[path]
+		all = append(all, item.Get, item.Post, item.Put, item.Patch, item.Delete)
+	}
+	return slices.DeleteFunc(all, func(op *huma.Operation) bool { return op == nil })
+}
+
+func publishOperation(op huma.Operation, schemas *schemaSet) *huma.Operation {
+	op.Summary, op.Description = splitSummary(op.Summary, op.Description)
+	op.Parameters = slices.Clone(op.Parameters)
+	for i, p := range op.Parameters {
+		op.Parameters[i] = publishParameter(*p)
+	}
+	if body := requestSchema(&op); body != nil {
+		op.RequestBody = &huma.RequestBody{Required: op.RequestBody.Required,
+			Content: map[string]*huma.MediaType{jsonType: {Schema: schemas.convert(body, nil, inRequest)}}}
+	}
+	op.Responses = maps.Clone(op.Responses)
+	for status, r := range op.Responses {
+		if r.Ref == "" {
+			op.Responses[status] = publishResponse(*r, schemas)
+		}
+	}
+	return &op
+}
+
+// splitSummary moves all sentences but the first from the summary to the description.
+func splitSummary(summary, description string) (string, string) {
+	first, rest, hasMore := strings.Cut(summary, ". ")
+	if hasMore {
+		description = strings.TrimSpace(rest + ". " + description)
+	}
+	return first, description
+}
+
+func publishParameter(p huma.Param) *huma.Param {
+	s := *p.Schema
+	s.Nullable, s.Description = false, "" // the parameter has the description
+	p.Schema = &s
+	return &p
+}
+
+// publishResponse removes the header ETag from answers that have no modify index.
+func publishResponse(r huma.Response, schemas *schemaSet) *huma.Response {
+	r.Headers = maps.Clone(r.Headers)
+	if body := r.Content[jsonType]; body == nil || resolve(schemas.registered, body.Schema).Properties["modify_index"] == nil {
+		delete(r.Headers, "ETag")
+	}
+	return &r
+}
+
+const jsonType = "application/json"
+
+// requestSchema returns the schema of an operation's JSON body, or nil.
+func requestSchema(op *huma.Operation) *huma.Schema {
+	if op.RequestBody == nil || op.RequestBody.Content[jsonType] == nil {
+		return nil
+	}
+	return op.RequestBody.Content[jsonType].Schema
+}
+
+// answerSchema returns the schema of an operation's JSON answer with status 200, or nil. op may be nil.
+func answerSchema(op *huma.Operation) *huma.Schema {
+	if op == nil || op.Responses["200"] == nil || op.Responses["200"].Content[jsonType] == nil {
+		return nil
+	}
+	return op.Responses["200"].Content[jsonType].Schema
+}
+
+// resolve returns the schema to which s refers, or s itself if s is no reference.
+func resolve(registry huma.Registry, s *huma.Schema) *huma.Schema {
+	if s.Ref == "" {
+		return s
+	}
+	return registry.SchemaFromRef(s.Ref)
+}
+
+// AcceptAnswers lets each operation that changes the object at a path accept the answer of GET at this path. The request
+// gets the properties that only the answer has, as read-only properties. The handler never sees these properties, because
+// the Go type of the request has no fields for them.
+func AcceptAnswers(registered *huma.OpenAPI) {
+	registry := registered.Components.Schemas
+	for _, op := range operationsOf(registered) {
+		request, answer, object := requestSchema(op), answerSchema(op), answerSchema(registered.Paths[op.Path].Get)
+		if request != nil && answer != nil && object != nil && answer.Ref == object.Ref {
+			addReadOnly(registry, resolve(registry, request), resolve(registry, object), true)
+		}
+	}
+}
+
+// addReadOnly adds the properties of an answer to a request. An inner object gets only the properties with the tag
+// readOnly, because several answers share the schemas of inner objects, and use only some of the properties.
+func addReadOnly(registry huma.Registry, request, answer *huma.Schema, isOutermost bool) {
+	for name, p := range answer.Properties {
+		switch own := request.Properties[name]; {
+		case own != nil && own.Ref != "" && p.Ref != "":
+			addReadOnly(registry, resolve(registry, own), resolve(registry, p), false)
+		case own == nil && (isOutermost || p.ReadOnly):
+			// The schema has no type, so huma accepts every value.
+			request.Properties[name] = &huma.Schema{ReadOnly: true, Extensions: map[string]any{answerKey: answer}}
+		}
+	}
+	request.PrecomputeMessages()
+}
+
+// answerKey is the key of the extension in which a read-only property of a request has the schema of the answer.
+const answerKey = "answer"

@@ -1,0 +1,254 @@
+package openapi
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"path"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"berth/model"
+)
+
+const refPrefix = "#/components/schemas/"
+
+// NewRegistry returns a registry that gives the schemas the names of the document.
+func NewRegistry() huma.Registry { return huma.NewMapRegistry(refPrefix, schemaName) }
+
+// schemaName returns the name of a Go type, except for generic types and for types whose names need their package.
+func schemaName(t reflect.Type, hint string) string {
+	t = deref(t)
+	name := huma.DefaultSchemaNamer(t, hint)
+	switch pkg := path.Base(t.PkgPath()); {
+	case t == reflect.TypeFor[model.LimitValues]():
+		return "Limits"
+	case t == reflect.TypeFor[model.LimitChanges]():
+		return "LimitChanges"
+	case strings.HasPrefix(t.Name(), "Page["):
+		return strings.TrimPrefix(name, "Page") + "Page"
+	case t.Kind() == reflect.String && pkg == "gpu" && name != "Quantity" && name != "PCIeLink":
+		return "Device" + name
+	case t.Kind() == reflect.String && pkg == "listing":
+		return "File" + name
+	}
+	return name
+}
+
+func deref(t reflect.Type) reflect.Type {
+	for t != nil && t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t
+}
+
+// Values returns the constants of a string type, or nil for other types.
+func Values(t reflect.Type) []string { return enums[t.PkgPath()+"."+t.Name()] }
+
+// direction says whether a schema describes a part of a request or of an answer.
+type direction bool
+
+const (
+	inAnswer  direction = false
+	inRequest direction = true
+)
+
+// schemaSet converts huma's schemas to the schemas of the document.
+type schemaSet struct {
+	registered, published huma.Registry
+	answers               map[string]*huma.Schema // by name; only the objects that answers contain
+}
+
+// newSchemaSet publishes the schemas of all answers. The schemas of requests follow with their operations.
+func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
+	s := &schemaSet{registered: doc.Components.Schemas, published: NewRegistry(), answers: map[string]*huma.Schema{}}
+	inRequests := map[string]bool{}
+	for _, op := range operationsOf(doc) {
+		s.findReferences(requestSchema(op), inRequests)
+		for _, r := range op.Responses {
+			for _, body := range r.Content {
+				s.convert(body.Schema, nil, inAnswer)
+			}
+		}
+	}
+	// The remaining schemas are those of errors and of the messages of websockets, and huma's unused error types.
+	for name := range s.registered.Map() {
+		if ref := refPrefix + name; !inRequests[ref] && strings.HasPrefix(s.registered.TypeFromRef(ref).PkgPath(), "berth/") {
+			s.publishObject(ref, inAnswer)
+		}
+	}
+	return s
+}
+
+// findReferences adds all references below a schema to found. The schema may be nil.
+func (s *schemaSet) findReferences(schema *huma.Schema, found map[string]bool) {
+	if schema == nil {
+		return
+	}
+	found[schema.Ref] = true
+	schema = resolve(s.registered, schema)
+	s.findReferences(schema.Items, found)
+	for _, p := range schema.Properties {
+		s.findReferences(p, found)
+	}
+}
+
+// convert returns the published form of a schema. t is the Go type of the value; nil: unknown.
+func (s *schemaSet) convert(from *huma.Schema, t reflect.Type, d direction) *huma.Schema {
+	to := *from
+	switch t = deref(t); {
+	case to.Ref != "":
+		to.Ref = s.publishObject(to.Ref, d)
+	case t == nil:
+	case t == reflect.TypeFor[json.RawMessage]():
+		to.Type, to.AdditionalProperties = huma.TypeObject, true
+	case t == reflect.TypeFor[model.Day]():
+		to.Format = "date"
+	case t.Kind() == reflect.Slice && to.Items != nil:
+		to.Nullable, to.Items = false, s.convert(to.Items, t.Elem(), d)
+	case t.Kind() == reflect.Map:
+		to.AdditionalProperties = s.convert(to.AdditionalProperties.(*huma.Schema), t.Elem(), d)
+		if Values(t.Key()) != nil {
+			to.Extensions = map[string]any{"propertyNames": &huma.Schema{Ref: s.publishEnum(t.Key())}}
+		}
+	case Values(t) != nil && (to.Enum == nil || slices.Equal(to.Enum, enumOf(t))):
+		to.Ref, to.Type, to.Enum, to.Nullable = s.publishEnum(t), "", nil, false
+	}
+	return &to
+}
+
+func enumOf(t reflect.Type) (values []any) {
+	for _, v := range Values(t) {
+		values = append(values, v)
+	}
+	return values
+}
+
+// publishEnum adds the schema of a string type with constants, and returns the reference.
+func (s *schemaSet) publishEnum(t reflect.Type) string {
+	name := schemaName(t, "")
+	s.published.Map()[name] = &huma.Schema{Type: huma.TypeString, Enum: enumOf(t)}
+	return refPrefix + name
+}
+
+// publishObject adds the schema of a struct, and returns the reference. If requests and answers have the same struct with
+// different rules, the name of the schema for requests ends in Input.
+func (s *schemaSet) publishObject(ref string, d direction) string {
+	name := strings.TrimPrefix(ref, refPrefix)
+	answer := s.answers[name]
+	if d == inAnswer && answer != nil {
+		return ref
+	}
+	object := s.convertObject(ref, d)
+	switch {
+	case d == inAnswer:
+		s.answers[name] = object
+	case reflect.DeepEqual(object, answer):
+		return ref
+	case answer != nil:
+		name += "Input"
+	}
+	// Only requests forbid unknown properties: a client must accept the answers of later versions.
+	if d == inRequest {
+		object.AdditionalProperties = false
+	}
+	s.published.Map()[name] = object
+	return refPrefix + name
+}
+
+func (s *schemaSet) convertObject(ref string, d direction) *huma.Schema {
+	from, t := s.registered.SchemaFromRef(ref), s.registered.TypeFromRef(ref)
+	to := &huma.Schema{Type: huma.TypeObject, Nullable: from.Nullable, Properties: map[string]*huma.Schema{}}
+	fields := fieldsOf(t)
+	for _, name := range slices.Sorted(maps.Keys(from.Properties)) {
+		p, f := from.Properties[name], fields[name]
+		answer, isFromAnswer := p.Extensions[answerKey].(*huma.Schema)
+		switch {
+		case isFromAnswer:
+			to.Properties[name] = s.readOnlyProperty(answer, name)
+		case isInLayer(f, t):
+			to.Properties[name] = s.convertField(p, f, d)
+			if isRequired(f, d) {
+				to.Required = append(to.Required, name)
+			}
+		}
+	}
+	return to
+}
+
+// readOnlyProperty returns a property of an answer for the request that accepts the answer.
+func (s *schemaSet) readOnlyProperty(answer *huma.Schema, name string) *huma.Schema {
+	for answerName, published := range s.answers {
+		if s.registered.Map()[answerName] == answer {
+			p := *published.Properties[name]
+			p.ReadOnly = true
+			return &p
+		}
+	}
+	panic("openapi: no answer has the read-only property " + name)
+}
+
+func (s *schemaSet) convertField(from *huma.Schema, f reflect.StructField, d direction) *huma.Schema {
+	to := s.convert(from, f.Type, d)
+	if d == inAnswer {
+		// Generators of clients make read-only properties optional.
+		to.ReadOnly, to.Nullable = false, to.Nullable && !canBeAbsent(f)
+	}
+	if most, err := strconv.ParseFloat(f.Tag.Get("most"), 64); err == nil {
+		least, _ := strconv.ParseFloat(f.Tag.Get("least"), 64) // 0 without the tag
+		to.Minimum, to.Maximum = cmp.Or(to.Minimum, new(min(least, 0))), &most
+	}
+	return to
+}
+
+// canBeAbsent reports whether encoding/json leaves a field out if the field has no value.
+func canBeAbsent(f reflect.StructField) bool {
+	_, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+	return strings.Contains(options, "omitempty") || strings.Contains(options, "omitzero")
+}
+
+// isRequired reports whether each answer has a field, or whether each request must have the field.
+func isRequired(f reflect.StructField, d direction) bool {
+	switch {
+	case d == inAnswer:
+	case f.Tag.Get("required") != "":
+		return f.Tag.Get("required") == "true"
+	case f.Tag.Get("default") != "" || f.Tag.Get("readOnly") != "":
+		return false
+	}
+	return !canBeAbsent(f)
+}
+
+// layers has the values of the tag "in" (see model.Options) for the types that are layers of options.
+var layers = map[reflect.Type]string{
+	reflect.TypeFor[model.Template]():              "template",
+	reflect.TypeFor[model.CreateInstanceRequest](): "request",
+}
+
+// isInLayer reports whether the struct t may have an option. The result is true for all other fields.
+func isInLayer(f reflect.StructField, t reflect.Type) bool {
+	return f.Tag.Get("in") == "" || layers[t] == "" || layers[t] == f.Tag.Get("in")
+}
+
+// fieldsOf returns the fields of a struct by their names in JSON, including the fields of embedded structs.
+func fieldsOf(t reflect.Type) map[string]reflect.StructField {
+	fields := map[string]reflect.StructField{}
+	for f := range t.Fields() {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		switch {
+		case f.Anonymous && name == "":
+			for name, inner := range fieldsOf(deref(f.Type)) {
+				if _, isHidden := fields[name]; !isHidden {
+					fields[name] = inner
+				}
+			}
+		case f.IsExported() && name != "-":
+			fields[cmp.Or(name, f.Name)] = f
+		}
+	}
+	return fields
+}

@@ -1,0 +1,34 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"reflect"
+
+	"berth/model"
+)
+
+// RefuseChanges returns an error if the body of a request has one of the named read-only properties with another value
+// than the current object. The server ignores read-only properties; but a user who edits one of these properties expects a
+// change. advice says how to get the change.
+func RefuseChanges(ctx context.Context, current any, advice string, names ...string) error {
+	text, err := json.Marshal(current)
+	if err != nil {
+		return err
+	}
+	var has, sent map[string]any
+	if err := json.Unmarshal(text, &has); err != nil {
+		return err
+	}
+	if err := json.Unmarshal(RequestOf(ctx).Body, &sent); err != nil {
+		return err
+	}
+	for _, name := range names {
+		value, isSent := sent[name]
+		isStillEmpty := has[name] == nil && (value == nil || reflect.ValueOf(value).IsZero())
+		if isSent && !isStillEmpty && !reflect.DeepEqual(value, has[name]) {
+			return model.InvalidField(name, "can't be changed with this request: %s", advice)
+		}
+	}
+	return nil
+}
