@@ -49,15 +49,25 @@ func validateNotID(field, name string) error {
 // ValidateLabel checks that s is a DNS label of at most longest characters: a–z, 0–9 and inner
 // hyphens. Labels are names of objects, so s must not have the form of an id.
 func ValidateLabel(field, s string, longest int) error {
+	return validateWord(field, s, longest, "-", "a-z, 0-9 and hyphens")
+}
+
+// validateSlug checks the slug of a workspace: a DNS label that may also have inner underscores.
+func validateSlug(slug string) error {
+	return validateWord("slug", slug, MaxSlug, "-_", "a-z, 0-9, hyphens and underscores")
+}
+
+// validateWord checks that s has only a–z, 0–9 and inner separators. allowed names these characters for the error.
+func validateWord(field, s string, longest int, separators, allowed string) error {
 	switch {
 	case s == "":
 		return InvalidField(field, "is required")
 	case len(s) > longest:
 		return InvalidField(field, "%d characters; at most %d", len(s), longest)
-	case s[0] == '-' || s[len(s)-1] == '-':
+	case strings.Trim(s, separators) != s:
 		return InvalidField(field, "%q must begin and end with a letter or digit", s)
-	case strings.Trim(s, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
-		return InvalidField(field, "%q may hold a-z, 0-9 and hyphens only", s)
+	case strings.Trim(s, "abcdefghijklmnopqrstuvwxyz0123456789"+separators) != "":
+		return InvalidField(field, "%q may hold %s only", s, allowed)
 	}
 	return validateNotID(field, s)
 }

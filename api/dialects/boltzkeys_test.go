@@ -143,8 +143,8 @@ func TestBoltzGoClient(t *testing.T) {
 	for _, c := range []struct{ request, body, want string }{
 		{"POST /compute/v1/admin/workspaces", `{"data_retention":{"unit":"days","value":7},"name":"Team Alpha","spending_limit":{"limit":{"amount":1500,"currency":"MILLI_USD"},"type":"lifetime"}}`, `{"name":"Team Alpha"}`},
 		{"POST /compute/v1/admin/workspaces/TEAM", `{"name":null}`, `{"name":null}`},
-		{"PUT /compute/v1/admin/workspaces/TEAM/spending-limit", `{"limit":{"amount":9007199254740991,"currency":"MILLI_USD"},"type":"lifetime"}`, `null`},
-		{"GET /compute/v1/admin/workspaces/TEAM/spending-limit", "", `null`},
+		{"PUT /compute/v1/admin/workspaces/TEAM/spending-limit", `{"limit":{"amount":9007199254740991,"currency":"MILLI_USD"},"type":"lifetime"}`, `{"type":"lifetime"}`},
+		{"GET /compute/v1/admin/workspaces/TEAM/spending-limit", "", `{"type":"lifetime"}`},
 		{"GET /compute/v1/admin/workspaces?before_id=TEAM&limit=1", "", `{"has_more":true}`},
 		{"POST /compute/v1/admin/api-keys", `{"allowed_ips":[],"expires_in_days":30,"mode":"live","name":"ci","workspace_id":"TEAM"}`, `{}`},
 		{"GET /compute/v1/admin/api-keys?limit=100&workspace_id=TEAM", "", `{"has_more":false}`},

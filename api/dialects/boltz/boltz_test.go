@@ -16,11 +16,10 @@ func TestMoneyBoundaries(t *testing.T) {
 		}
 	}
 	const most = model.MaxMoney / microPerMilli
-	for amount, want := range map[int64]bool{most: true, most + 1: false, 4503599627370495: false, 4503599627370496: true, 1<<53 - 1: true} {
-		l := Limit{Limit: Money{Amount: amount}}
-		limit, err := l.change("")
-		if isNone := err == nil && limit.SpendingLimit.Value == nil; (err == nil) != want || isNone != (want && amount > most) {
-			t.Errorf("a limit of %d: %+v, %v", amount, limit, err)
+	for amount, nominal := range map[int64]int64{most: 0, most + 1: most + 1, 1<<52 - 1: 1<<52 - 1, 1 << 52: 1<<53 - 1, 1<<53 - 1: 1<<53 - 1} {
+		c := (&Limit{Limit: Money{Amount: amount}}).command("")
+		if limit := c.Limits.SpendingLimit; c.NominalLimit != nominal || !limit.Set || (limit.Value == nil) != (nominal != 0) {
+			t.Errorf("a limit of %d: %+v", amount, c)
 		}
 	}
 }

@@ -20,35 +20,36 @@ type Money struct {
 }
 
 const (
+	currency      = "MILLI_USD"
 	microPerMilli = 1000
-	// noLimit is the smallest amount that means "no limit". Boltz's clients send 2^53-1 to remove a limit.
-	noLimit = 1 << 52
+	// unlimited is the amount that means "count the spending, but never block". Boltz stores each amount from half of
+	// this amount up as this amount.
+	unlimited = 1<<53 - 1
 )
 
 func milliUSD(micro int64) Money {
-	return Money{Amount: (micro + microPerMilli - 1) / microPerMilli, Currency: "MILLI_USD"}
+	return Money{Amount: (micro + microPerMilli - 1) / microPerMilli, Currency: currency}
 }
 
 // Limit is the maximum spending of a workspace.
 type Limit struct {
 	Type  string `json:"type" required:"true" enum:"lifetime"`
-	Limit Money  `json:"limit" required:"true" doc:"4503599627370496 or more: no limit"`
+	Limit Money  `json:"limit" required:"true" doc:"an amount above 9007199254740 blocks nothing; 4503599627370496 or more is stored as 9007199254740991"`
 }
 
-// change converts the limit for the state. path is the path of the limit in the request
-// body, for errors.
-func (l *Limit) change(path string) (change model.LimitChanges, err error) {
-	amount := l.Limit.Amount
-	if amount >= noLimit {
-		change.SpendingLimit.Set = true
-		return change, nil
+// command returns the command that gives a workspace the limit.
+func (l *Limit) command(workspaceID string) *state.UpdateWorkspace {
+	c := &state.UpdateWorkspace{ID: workspaceID}
+	c.Limits.SpendingLimit.Set = true
+	switch amount := l.Limit.Amount; {
+	case amount > unlimited/2:
+		c.NominalLimit = unlimited
+	case amount > model.MaxMoney/microPerMilli:
+		c.NominalLimit = amount
+	default:
+		c.Limits.SpendingLimit = model.Some(amount * microPerMilli)
 	}
-	if amount > model.MaxMoney/microPerMilli {
-		return change, model.InvalidField(path+"limit.amount", "%d is above %d, the most that is counted; %d or more means no limit",
-			amount, model.MaxMoney/microPerMilli, int64(noLimit))
-	}
-	change.SpendingLimit = model.Some(amount * microPerMilli)
-	return change, nil
+	return c
 }
 
 // Spending is a limit and the amount that counts towards the limit.
@@ -69,16 +70,15 @@ func getLimit(_ context.Context, v *api.View, w *model.Workspace, _ *api.Workspa
 	r := &spendingResponse{}
 	if s := v.Money(v.At()).WithSpending(w).Limits.Spending; s != nil {
 		r.Body.Value = &Spending{"lifetime", milliUSD(s.Amount), milliUSD(s.Accrued)}
+	} else if l := w.NominalLimit; l != nil {
+		r.Body.Value = &Spending{"lifetime", Money{l.MilliUSD, currency}, milliUSD(v.Money(v.At()).Account(w.ID).Spent - l.SpentBefore)}
 	}
 	return r, nil
 }
 
 func setLimit(ctx context.Context, v *api.View, w *model.Workspace, in *setLimitInput) (*spendingResponse, error) {
-	limit, err := in.Body.change("")
+	w, err := native.ChangeWorkspace(ctx, v, in.Body.command(w.ID))
 	if err != nil {
-		return nil, err
-	}
-	if w, err = native.ChangeWorkspace(ctx, v, &state.UpdateWorkspace{ID: w.ID, Limits: limit}); err != nil {
 		return nil, err
 	}
 	return getLimit(ctx, v, w, nil)

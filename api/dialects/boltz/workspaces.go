@@ -51,11 +51,7 @@ func createWorkspace(ctx context.Context, v *api.View, in *createBoltzInput) (*w
 	b := &in.Body
 	create := &state.CreateWorkspace{Name: b.Name, Retention: b.Retention}
 	if b.SpendingLimit != nil {
-		limit, err := b.SpendingLimit.change("spending_limit.")
-		if err != nil {
-			return nil, err
-		}
-		create.With = &state.UpdateWorkspace{Limits: limit}
+		create.With = b.SpendingLimit.command("")
 	}
 	return changeWorkspace(ctx, v, create)
 }

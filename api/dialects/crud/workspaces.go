@@ -35,7 +35,7 @@ func workspaceOf(w *model.Workspace) Workspace {
 type createInput struct {
 	Body struct {
 		Name        string   `json:"name" required:"true"`
-		Slug        *string  `json:"slug,omitempty" nullable:"true" doc:"a-z, 0-9 and hyphens; a suffix is added to a slug that is taken; absent: made of the name"`
+		Slug        *string  `json:"slug,omitempty" nullable:"true" doc:"a-z, 0-9, hyphens and underscores; a suffix is added to a slug that is taken; absent: made of the name"`
 		Description *string  `json:"description,omitempty" nullable:"true"`
 		Settings    settings `json:"settings,omitempty"`
 	}

@@ -60,8 +60,8 @@ test('limits', async () => {
   assert.equal((await workspaces.setSpendingLimit(id, limitOf(0)))?.limit.amount, 0);
   for (const amount of [Number.MAX_SAFE_INTEGER, Math.ceil(Number.MAX_SAFE_INTEGER / 2)]) {
     assert.equal((await workspaces.setSpendingLimit(id, limitOf(2000)))?.limit.amount, 2000);
-    assert.equal(await workspaces.setSpendingLimit(id, limitOf(amount)), null);
-    assert.equal(await workspaces.retrieveSpendingLimit(id), null);
+    assert.equal((await workspaces.setSpendingLimit(id, limitOf(amount)))?.limit.amount, Number.MAX_SAFE_INTEGER);
+    assert.equal((await workspaces.retrieveSpendingLimit(id))?.limit.amount, Number.MAX_SAFE_INTEGER);
   }
   await workspaces.update(id, { name: 'Others' });
   await workspaces.retrieve(id);

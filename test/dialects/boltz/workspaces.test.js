@@ -62,8 +62,9 @@ if (process.env.LEADERLESS) {
     assert.equal(await client.get(limit), null);
     assert.deepEqual(await client.put(limit, { body: ask(1500) }), set);
     assert.deepEqual(await client.get(limit), set);
-    assert.equal(await client.put(limit, { body: ask(Number.MAX_SAFE_INTEGER) }), null);
-    assert.equal(await client.get(limit), null);
+    const unlimited = { ...set, ...ask(Number.MAX_SAFE_INTEGER) };
+    assert.deepEqual(await client.put(limit, { body: ask(Number.MAX_SAFE_INTEGER) }), unlimited);
+    assert.deepEqual(await client.get(limit), unlimited);
     await refused(() => client.put(limit, { body: ask(-1) }), Boltz.UnprocessableEntityError, 422, 'bad_request');
   });
 
