@@ -29,6 +29,7 @@ type pageKey struct {
 	list, cursor string
 	limit        int
 	caller       access.Principal
+	chosen       string // View.Chosen
 }
 
 func (p *pageCache) get(index uint64, id pageKey) any {
@@ -56,7 +57,7 @@ func (p *pageCache) put(index uint64, id pageKey, answer any, size int) {
 // PaginateCached is Paginate for a list that depends only on the state, the caller and the paging.
 func PaginateCached[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key func(*T) string,
 	show ...func(*T) *T) (*PageResponse[T], error) {
-	id := pageKey{list, in.Cursor, in.Limit, v.Caller}
+	id := pageKey{list, in.Cursor, in.Limit, v.Caller, v.Chosen}
 	if old, ok := v.pageCache.get(v.Index(), id).(*PageResponse[T]); ok {
 		answer := *old
 		answer.Meta = v.Meta()

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"net/http"
+	"net/url"
 	"regexp"
 	"strconv"
 	"strings"
@@ -104,6 +105,9 @@ type errorBody interface {
 func errorBodyOf(ctx context.Context, err error) errorBody {
 	p, req := ProblemOf(err), RequestOf(ctx)
 	p.RequestID, p.Instance = req.ID, req.Path
+	if ref := addressedWorkspace(ctx); ref != "" {
+		p.Instance = WorkspacePrefix + url.PathEscape(ref) + req.Path
+	}
 	if req.Dialect == nil {
 		return p
 	}

@@ -73,7 +73,7 @@ func (s *Service) view(ctx context.Context, options ReadOptions) (*View, error) 
 		problem := cmp.Or(s.Cluster.Status().LeaderProblem, "the cluster is being created: try again")
 		return nil, model.Errorf(model.CodeUnavailable, "%s", problem)
 	}
-	return v, nil
+	return v, v.chooseWorkspace(ctx)
 }
 
 // NewRequestCaller returns the caller for a command of the state, with a new request id.

@@ -13,6 +13,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
+	"berth/api/access"
 	"berth/cluster/stream"
 	"berth/model"
 )
@@ -70,8 +71,12 @@ func (s *Service) Stream(ctx context.Context, raw *RawConnection, contentType, o
 	if !response.End(model.ErrorOf(err)) {
 		return nil, err
 	}
-	if err != nil && RequestOf(ctx).IsFromBrowser {
-		panic(http.ErrAbortHandler) // browsers can't read trailers, but show a broken connection as a failed download
+	if err != nil && (RequestOf(ctx).IsFromBrowser || access.IsProxied(ctx)) {
+		// Browsers can't read trailers, and nginx drops them. Both report a broken connection as a failure.
+		if !errors.Is(err, context.Canceled) {
+			s.Log.Info("a response was interrupted by an error", "request_id", RequestOf(ctx).ID, "path", RequestOf(ctx).Path, "error", err)
+		}
+		panic(http.ErrAbortHandler)
 	}
 	return Answered(), nil
 }

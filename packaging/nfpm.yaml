@@ -37,6 +37,7 @@ contents:
   - {src: packaging/templates, dst: /usr/share/berth/templates, type: tree}
   - {src: packaging/grafana/berth.json, dst: /usr/share/berth/grafana/berth.json}
   - {src: packaging/prometheus/alerts.yml, dst: /usr/share/berth/prometheus/alerts.yml}
+  - {src: docs/examples/nginx.conf, dst: /usr/share/doc/berth/examples/nginx.conf}
   - {src: docs/examples/prometheus.yml, dst: /usr/share/doc/berth/examples/prometheus.yml}
   - {src: docs/metrics.md, dst: /usr/share/doc/berth/metrics.md}
   - {src: docs/operator-guide.md, dst: /usr/share/doc/berth/operator-guide.md}

@@ -6,7 +6,7 @@
 #   prepare.sh build   Go, a C compiler with libseccomp, because berthd calls the GPU driver's
 #                      library and runc is built too, and Node.js for the web page
 #   prepare.sh run     + root, git, iptables, nftables, iproute2, e2fsprogs, a static busybox
-#   prepare.sh test    + ssh, rsync, promtool, mmdebstrap, a Chromium
+#   prepare.sh test    + ssh, rsync, promtool, nginx, mmdebstrap, a Chromium
 #   prepare.sh vm      the same as run, and mmdebstrap and qemu
 #   prepare.sh image   the same as run, and mmdebstrap
 #
@@ -166,6 +166,8 @@ main() {
 		is_static /bin/busybox || is_static build/tools/busybox || unpack busybox-static /bin/busybox busybox
 		[[ $purpose != test ]] || command -v promtool >/dev/null || [[ -x build/tools/promtool ]] ||
 			unpack prometheus /usr/bin/promtool promtool
+		[[ $purpose != test ]] || command -v nginx >/dev/null || [[ -x build/tools/nginx ]] ||
+			unpack nginx /usr/sbin/nginx nginx # the installed package would start a web server
 		;;
 	*) fail "usage: prepare.sh build|run|test|vm|image" ;;
 	esac

@@ -28,6 +28,8 @@ type Config struct {
 	// PublicURL is the address of the API at the operator's domain, such as https://gpu.lab:7181. The pages
 	// of instances have host names below the domain; nil: only browsers on this host can open the pages by name.
 	PublicURL *url.URL
+	// Proxy is the operator's reverse proxy; nil: none.
+	Proxy *Proxy
 	// TokenVerifier accepts tokens of an identity provider. When TokenVerifier is nil, only API
 	// keys are accepted.
 	TokenVerifier TokenVerifier

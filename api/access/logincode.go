@@ -52,7 +52,11 @@ func (g *Gate) NewLoginCode(ctx context.Context) (*model.LoginCode, error) {
 		return nil, err
 	}
 	c := g.newCode(s)
-	return &model.LoginCode{Code: g.sealer.seal(codePurpose, c), ExpiresAt: c.ExpiresAt, URL: g.config.LocalURL.String()}, nil
+	base := g.config.LocalURL
+	if g.config.Proxy != nil {
+		base = g.config.Proxy.URL
+	}
+	return &model.LoginCode{Code: g.sealer.seal(codePurpose, c), ExpiresAt: c.ExpiresAt, URL: base.String()}, nil
 }
 
 func (g *Gate) newCode(from session) loginCode {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -188,11 +189,13 @@ func removeCredentials(h http.Header) {
 }
 
 // cleanPageResponse removes headers whose effect would go beyond the page of this instance: cookies of berth, the
-// domain of other cookies, and instructions to the browser about other host names or later instances.
+// domain of other cookies, instructions to the browser about other host names or later instances, and instructions to a
+// reverse proxy.
 func cleanPageResponse(h http.Header) {
 	for _, name := range []string{"Clear-Site-Data", "Service-Worker-Allowed", "Alt-Svc", "Strict-Transport-Security", "Nel", "Report-To", "X-Request-Id"} {
 		h.Del(name)
 	}
+	maps.DeleteFunc(h, func(name string, _ []string) bool { return strings.HasPrefix(name, "X-Accel-") })
 	cookies := slices.DeleteFunc(h.Values("Set-Cookie"), isBerthCookie)
 	h.Del("Set-Cookie")
 	for _, cookie := range cookies {

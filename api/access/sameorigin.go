@@ -13,7 +13,7 @@ import (
 // code of their owners, often on a neighbouring host name, so SameSite doesn't separate these pages
 // from the page of berth. The headers Sec-Fetch-Site and Origin separate them: no page can change these headers.
 
-var errCrossOrigin = model.Errorf(model.CodeDenied, "the request was caused by a page of another origin, so it can't use your session: open berth's own page, or send an API key")
+var errCrossOrigin = model.Errorf(model.CodeDenied, "the request was caused by a page of another origin, so it can't use your session: open berth's own page, or send an API key. If berth is behind a reverse proxy, %s", proxyAdvice)
 
 // isSameOrigin reports whether the request was caused by a page of this origin, or by a person who has typed
 // the address. Without the headers Sec-Fetch-Site and Origin, the result is false.
@@ -56,14 +56,20 @@ func isOwnHost(r *http.Request) bool {
 	return host == "localhost" || err == nil && address.IsLoopback()
 }
 
+// isForeignHost reports whether a request without TLS has the name of another site in its Host header. Programs send any
+// word as the name, such as http://berth/, but the name of a site has a dot.
+func isForeignHost(r *http.Request) bool {
+	return !isOwnHost(r) && strings.Contains(hostName(r.Host), ".")
+}
+
 // checkSocketRequest refuses requests that other sites cause through a control socket that is forwarded to a
 // port (ssh -L). After DNS rebinding, such a request differs from a request of berth's own page only by the name
-// of the host. Programs send any word as the name, such as http://berth/, but the name of a site has a dot.
+// of the host.
 func checkSocketRequest(r *http.Request) error {
 	if err := CheckOrigin(r); err != nil {
 		return err
 	}
-	if !isOwnHost(r) && strings.Contains(hostName(r.Host), ".") {
+	if isForeignHost(r) {
 		return model.Errorf(model.CodeDenied, "%.100q isn't a name of this host: use localhost or 127.0.0.1 in the address", r.Host)
 	}
 	return nil

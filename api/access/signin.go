@@ -3,6 +3,7 @@ package access
 import (
 	"encoding/json"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -39,6 +40,9 @@ func (g *Gate) Register(mux *http.ServeMux) {
 	if g.config.Page != nil {
 		mux.Handle("GET "+uiPath, withPageHeaders(g.config.Page))
 		mux.Handle("GET /{$}", http.RedirectHandler(uiPath, http.StatusFound))
+		toWorkspace := func(w http.ResponseWriter, r *http.Request) { redirect(w, r, WorkspacePage(r.PathValue("slug"))) }
+		mux.HandleFunc("GET /workspace/{slug}", toWorkspace)
+		mux.HandleFunc("GET /workspace/{slug}/{$}", toWorkspace)
 	}
 	if g.api.Cluster == nil {
 		return
@@ -53,6 +57,10 @@ func (g *Gate) Register(mux *http.ServeMux) {
 		handle(http.MethodGet, callbackPath, g.finishProviderLogin)
 	}
 }
+
+// WorkspacePage returns the path of the screen that shows a workspace. The workspace needn't exist: only the page tells
+// a person who has signed in whether it does.
+func WorkspacePage(ref string) string { return uiPath + "instances?workspace=" + url.QueryEscape(ref) }
 
 // pagePolicy allows berth's page only its own files and requests to its own origin. The terminal and the
 // plots set styles in the document.

@@ -184,9 +184,11 @@ func TestProblems(t *testing.T) {
 	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "request req-1") {
 		t.Errorf("an internal error doesn't name its request: %v", err)
 	}
-	c = daemon(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "hello", http.StatusBadGateway) }).client(t, Options{})
-	if _, err := c.Status(t.Context()); model.CodeOf(err) != model.CodeInternal || !strings.Contains(err.Error(), "isn't from berthd") {
-		t.Errorf("an answer of something else: %v", err)
+	for status, code := range map[int]model.Code{404: model.CodeInternal, 413: model.CodeInternal, 502: model.CodeUnavailable, 504: model.CodeUnavailable} {
+		c = daemon(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "hello", status) }).client(t, Options{})
+		if _, err := c.Status(t.Context()); model.CodeOf(err) != code || !strings.Contains(err.Error(), "isn't from berthd") {
+			t.Errorf("status %d of another program: %v", status, err)
+		}
 	}
 	c = daemon(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html>") }).client(t, Options{})
 	if _, err := c.Status(t.Context()); err == nil {

@@ -261,10 +261,22 @@ func decodeProblem(res *http.Response) error {
 	text, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
 	kind, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type"))
 	if err != nil || kind != "application/problem+json" || json.Unmarshal(text, &p) != nil || p.Code == "" {
-		return model.Errorf(model.CodeInternal, "the response (%s) isn't from berthd: check the address", res.Status)
+		return foreignResponseError(res)
 	}
 	if p.Code == model.CodeInternal && p.RequestID != "" {
 		p.Detail += " (request " + p.RequestID + " in berthd's log)"
 	}
 	return &model.Error{Code: p.Code, Message: p.Detail, Fields: p.Fields}
+}
+
+// foreignResponseError explains an unsuccessful response that another program has sent, such as a reverse proxy.
+func foreignResponseError(res *http.Response) error {
+	code, advice := model.CodeInternal, "check the address"
+	switch res.StatusCode {
+	case http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		code, advice = model.CodeUnavailable, "a proxy gets no answer from berthd: try again, or ask an operator whether berthd runs"
+	case http.StatusRequestEntityTooLarge:
+		advice = "a proxy limits the size of uploads: ask an operator to remove the limit"
+	}
+	return model.Errorf(code, "the response (%s) isn't from berthd: %s", res.Status, advice)
 }

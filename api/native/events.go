@@ -80,7 +80,7 @@ func eventKey(e *model.Event) string {
 // the event concerns that object.
 func showsEvent(v *api.View, e *model.Event, object string) bool {
 	about := []string{e.Object, e.Workspace, e.Instance, e.Run, e.Node}
-	return v.MayRead(v.Caller.StateCaller(), e) && (object == "" || slices.Contains(about, object))
+	return v.IsInScope(e.Workspace) && v.MayRead(v.Caller.StateCaller(), e) && (object == "" || slices.Contains(about, object))
 }
 
 // WorkspaceEvents returns the stored events of a workspace that the caller may see, latest first.
@@ -210,7 +210,7 @@ func visibleAudits(v *api.View, records iter.Seq[*model.AuditRecord]) iter.Seq[*
 	managed := map[string]bool{}
 	return api.Filter(records, func(rec *model.AuditRecord) bool {
 		if v.IsClusterAdmin() {
-			return true
+			return v.IsInScope(rec.Workspace)
 		}
 		sees, known := managed[rec.Workspace]
 		if !known {

@@ -68,6 +68,9 @@ func CreateKey(ctx context.Context, v *api.View, b *model.CreateKeyRequest) (*mo
 }
 
 func rotateKey(ctx context.Context, v *api.View, in *idInput) (*model.IssuedKey, error) {
+	if err := checkKeyScope(v, in.ID); err != nil {
+		return nil, err
+	}
 	secret := newKeySecret()
 	return issueKey(ctx, v, &state.RotateKey{ID: in.ID, Hash: model.HashKey(secret)}, secret)
 }
@@ -113,6 +116,8 @@ func VisibleKeys(v *api.View) iter.Seq[*model.Key] {
 // Cluster admins see all keys.
 func canSeeKey(v *api.View, k *model.Key) bool {
 	switch {
+	case !v.IsInScope(k.Workspace):
+		return false
 	case v.IsClusterAdmin():
 		return true
 	case v.Caller.Workspace != "" && v.Caller.Workspace != k.Workspace:
@@ -121,7 +126,18 @@ func canSeeKey(v *api.View, k *model.Key) bool {
 	return k.User == v.Caller.User || k.Workspace != "" && v.CanManage(k.Workspace)
 }
 
+// checkKeyScope refuses the key of a workspace if the address has chosen another workspace.
+func checkKeyScope(v *api.View, id string) error {
+	if k := v.Key(id); k != nil && !v.IsInScope(k.Workspace) {
+		return model.Errorf(model.CodeNotFound, "there is no API key %.40q in the workspace of this address", id)
+	}
+	return nil
+}
+
 func revokeKey(ctx context.Context, v *api.View, in *idInput) (*struct{}, error) {
+	if err := checkKeyScope(v, in.ID); err != nil {
+		return nil, err
+	}
 	_, err := v.Propose(ctx, &state.RevokeKey{ID: in.ID})
 	return nil, err
 }

@@ -77,11 +77,11 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 	if q.Since != 0 && q.Until != 0 && q.Until < q.Since {
 		return q, model.InvalidField("until", "%s is before since, %s", q.Until, q.Since)
 	}
-	ref := in.Ref()
-	if v.IsClusterAdmin() && (ref == "" || ref == "*") {
+	ref, seesAll := in.Ref(), v.IsClusterAdmin() && v.Chosen == ""
+	if seesAll && (ref == "" || ref == "*") {
 		return q, nil
 	}
-	if w := cmp.Or(v.Workspace(ref), v.WorkspaceBySlug(ref), deletedWorkspace(v, ref)); w != nil && v.IsClusterAdmin() {
+	if w := cmp.Or(v.Workspace(ref), v.WorkspaceBySlug(ref), deletedWorkspace(v, ref)); w != nil && seesAll {
 		q.Workspace = w.ID
 		return q, nil
 	}

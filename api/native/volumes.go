@@ -80,7 +80,7 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 	if found != nil || err != nil {
 		return found, err
 	}
-	w, err := v.FindWorkspace(workspaceRef)
+	w, err := v.FindWorkspaceOfName("volume", ref, workspaceRef)
 	if err != nil {
 		return nil, err
 	}

@@ -77,6 +77,9 @@ func archiveWorkspace(ctx context.Context, v *api.View, w *model.Workspace, _ *a
 
 // ChangeWorkspace proposes a command that creates or changes a workspace, and returns the workspace with its spending.
 func ChangeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*model.Workspace, error) {
+	if _, isNew := cmd.(*state.CreateWorkspace); isNew && v.Chosen != "" {
+		return nil, model.Errorf(model.CodeDenied, "this address is only for workspace %s: to create a workspace, use the address without %sWORKSPACE", v.Workspace(v.Chosen).Slug, api.WorkspacePrefix)
+	}
 	res, err := v.Propose(ctx, cmd)
 	if err != nil {
 		return nil, err

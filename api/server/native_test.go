@@ -71,7 +71,7 @@ func TestHealth(t *testing.T) {
 	r := newRig(t)
 	get := func(h http.Handler, path string) testResponse {
 		w := httptest.NewRecorder()
-		h.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+		h.ServeHTTP(w, httptest.NewRequest("GET", "http://127.0.0.1:7180"+path, nil))
 		return apitest.Recorded(w)
 	}
 	for path, want := range map[string]string{

@@ -53,7 +53,7 @@ func New(c api.Config) (*API, error) {
 	}
 	a.registerHealth(mux, a.checkReady)
 	s.Gate.Register(mux)
-	a.handler = a.withPages(a.withRequest(mux, "there is no such path: GET /openapi.json lists them"))
+	a.handler = a.withProxy(a.withPages(withWorkspacePrefix(a.withRequest(mux, "there is no such path: GET /openapi.json lists them"))))
 	return a, nil
 }
 

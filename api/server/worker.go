@@ -31,15 +31,15 @@ func (a *API) serveWorker() {
 		}
 		writeJSON(w, openapi.WithEmptyLists(a.WorkerStatus()))
 	})
-	own := a.withRequest(mux, "this host is a worker, whose control socket only serves berth status: set an API key (BERTH_TOKEN), and the worker forwards requests to a server; or run berth on a server")
+	own := withWorkspacePrefix(a.withRequest(mux, "this host is a worker, whose control socket only serves berth status: set an API key (BERTH_TOKEN), and the worker forwards requests to a server; or run berth on a server"))
 	servers := a.proxyToServer()
-	a.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	a.handler = a.withProxy(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if needsServer := !localPaths[r.URL.Path] && access.HasCredential(r); needsServer || a.Gate.IsPage(r) || access.IsSignIn(r.URL.Path) {
 			servers.ServeHTTP(w, r)
 			return
 		}
 		own.ServeHTTP(w, r)
-	})
+	}))
 }
 
 // localPaths are served by every host itself, also by workers.
@@ -57,7 +57,7 @@ const maxForwarded = 512
 func (a *API) proxyToServer() http.Handler {
 	slots := make(chan struct{}, maxForwarded)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		req := &api.Request{ID: requestID(r), Dialect: a.DialectOf(r.URL.Path)}
+		req := a.earlyRequest(r)
 		ctx, stop := a.WithShutdown(api.WithRequest(r.Context(), req), "")
 		defer stop()
 		select {

@@ -42,8 +42,11 @@ func New(maxAuthenticated int) *Limiter {
 }
 
 // Add counts a new connection until it is closed. It returns nil if the limiter is closed.
-func (l *Limiter) Add(conn net.Conn) *Conn {
-	c := &Conn{Conn: conn, limiter: l, address: NameOfAddress(conn.RemoteAddr().String())}
+func (l *Limiter) Add(conn net.Conn) *Conn { return l.add(conn, conn.RemoteAddr().String()) }
+
+// add is Add for a client at the address remote.
+func (l *Limiter) add(conn net.Conn, remote string) *Conn {
+	c := &Conn{Conn: conn, limiter: l, address: NameOfAddress(remote)}
 	if !l.move(c, &l.anonymous, c.address) {
 		conn.Close()
 		return nil

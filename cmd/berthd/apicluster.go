@@ -22,6 +22,7 @@ type apiCluster struct {
 	tls          TLSConfig
 	certificates []*certificateFiles
 	ssh          *model.SSHGateway
+	proxy        string // host and port of the reverse proxy; empty: none
 }
 
 func (c apiCluster) Status() api.ClusterStatus {
@@ -40,6 +41,9 @@ func (c apiCluster) Status() api.ClusterStatus {
 	}
 	if c.tls.API && c.tls.Certificate == "" {
 		out.Authority = c.AuthorityHash()
+	}
+	if c.proxy != "" {
+		out.Address, out.Authority = c.proxy, ""
 	}
 	if s.Leader == "" {
 		out.LeaderProblem = c.ExplainNoLeader()

@@ -51,8 +51,8 @@ func (p *components) openClusterNode() error {
 	if m.Role == trust.Server {
 		return p.openServer()
 	}
-	if p.config.TLS.API {
-		p.log.Warn("tls.api has no effect on a worker: only servers serve the API to other hosts")
+	if p.config.TLS.API || p.config.Proxy.URL != "" {
+		p.log.Warn("tls.api and [proxy] have no effect on a worker: only servers serve the API to other hosts")
 	}
 	w, err := cluster.OpenWorker(p.config.DataDir, componentLog(p.log, "cluster"))
 	ready := make(chan struct{})
@@ -121,7 +121,10 @@ func (p *components) newAPI() (err error) {
 		if err != nil {
 			return err
 		}
-		config.Cluster = apiCluster{p.cluster.server, p.leader, p.snapshots, p.config.TLS, configuredCertificates(p.config), gateway}
+		config.Cluster = apiCluster{p.cluster.server, p.leader, p.snapshots, p.config.TLS, configuredCertificates(p.config), gateway, p.config.Proxy.address()}
+		if config.Proxy, err = p.config.Proxy.load(); err != nil {
+			return err
+		}
 		if err := p.config.Auth.configure(&config); err != nil {
 			return fmt.Errorf("[auth]: %w", err)
 		}

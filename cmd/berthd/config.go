@@ -36,6 +36,7 @@ type Config struct {
 	LogLevel     string           `toml:"log_level" help:"debug, info, warn or error"`
 	LogFormat    string           `toml:"log_format" help:"text or json"`
 	TLS          TLSConfig        `toml:"tls"`
+	Proxy        ProxyConfig      `toml:"proxy"`
 	Auth         AuthConfig       `toml:"auth"`
 	Limits       LimitsConfig     `toml:"limits"`
 	Cluster      ClusterConfig    `toml:"cluster"`
@@ -64,6 +65,9 @@ func (c *Config) localURL() *url.URL {
 
 // publicURL returns the address of the API by its domain; nil: there is no domain.
 func (c *Config) publicURL() *url.URL {
+	if proxy := c.Proxy.url(); proxy != nil && c.Proxy.Pages {
+		return proxy
+	}
 	if c.TLS.Domain == "" {
 		return nil
 	}
@@ -213,6 +217,7 @@ func defaultConfig() Config {
 	return Config{
 		DataDir: "/var/lib/berth", RunDir: "/run/berth", Socket: "/run/berth/berth.sock", HTTPListen: "127.0.0.1:7180", TLSListen: ":7181",
 		LogLevel: "info", LogFormat: "text",
+		Proxy:      ProxyConfig{Pages: true},
 		Auth:       AuthConfig{UserClaim: "sub", Scopes: []string{"openid", "profile", "email"}},
 		Limits:     LimitsConfig{RequestsPerSecond: 200, Connections: 4096},
 		Cluster:    ClusterConfig{Name: "berth", RaftMultiplier: 1},
@@ -328,7 +333,7 @@ func (c *Config) validate() error {
 			return errors.New("config: [node] and [reserve] sizes can't be negative")
 		}
 	}
-	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.Auth.validate(), c.GPU.validate(), c.validateNetwork(),
+	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.validateProxy(), c.Auth.validate(), c.GPU.validate(), c.validateNetwork(),
 		c.Images.validate(), c.Logs.validate(), c.History.validate(), c.Snapshots.validate(), c.Metrics.validate(),
 		validateRegistries(c.Registries), c.validateShares())
 }

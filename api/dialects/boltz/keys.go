@@ -91,7 +91,7 @@ func listKeys(_ context.Context, v *api.View, in *listKeysInput) (*pageResponse[
 
 func revokeKey(ctx context.Context, v *api.View, in *api.Target) (*api.Response[*Key], error) {
 	id := strings.ToLower(in.ID)
-	if k := v.Key(id); k != nil && !isBoltzKey(k) {
+	if k := v.Key(id); k != nil && (!isBoltzKey(k) || !v.IsInScope(k.Workspace)) {
 		return nil, model.Errorf(model.CodeNotFound, "there is no API key %.40q of a workspace or a cluster admin", id)
 	}
 	if _, err := v.Propose(ctx, &state.RevokeKey{ID: id}); err != nil {

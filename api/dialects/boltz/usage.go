@@ -148,7 +148,7 @@ func (u *Usage) add(row *model.UsageRow) {
 // workspaces, also deleted ones.
 func (in *usageInput) workspaceIDs(v *api.View) (ids []string, err error) {
 	if len(in.Workspaces) == 0 {
-		if v.Caller.Role == model.RoleClusterAdmin {
+		if v.IsClusterAdmin() && v.Chosen == "" {
 			return []string{""}, nil
 		}
 		for w := range v.VisibleWorkspaces() {

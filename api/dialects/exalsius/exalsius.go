@@ -50,7 +50,7 @@ func register(r *api.Router) {
 	api.AddRoute(r, "GET "+logsPath, "getWorkspaceLogs", "What a workspace writes, as it comes", api.WithTarget(getLogs), errors,
 		api.ReturnContent("one JSON object per line", api.NDJSON, api.SchemaOf[Line](r)))
 	api.AddRoute(r, "GET /v1/management/workspace-templates", "listWorkspaceTemplates", "List all workspace templates", listTemplates, errors)
-	api.AddRoute(r, "GET "+sshKeysPath, "listSshKeys", "List your SSH keys", api.WithTarget(listSSHKeys), errors)
+	api.AddRoute(r, "GET "+sshKeysPath, "listSshKeys", "List your SSH keys", listSSHKeys, errors)
 	api.AddRoute(r, "POST "+sshKeysPath, "addSshKey", "Add an SSH key, which opens your workspaces", api.WithTarget(addSSHKey), api.ReturnCreated, errors)
 	api.AddRoute(r, "DELETE /v1/management/ssh-key/{ssh_key_id}", "deleteSshKey", "Delete an SSH key", deleteSSHKey, errors)
 	api.AddRoute(r, "GET /v1/clusters", "listClusters", "List all clusters: there is one", listClusters, errors)
@@ -82,7 +82,7 @@ var problemKinds = map[int]string{
 // invalid values 422 in lists of nodes and requests for SSH keys, and 400 in all other operations.
 func errorResponse(p *api.Problem) *api.ErrorResponse {
 	status, kind, text := p.Status, "bad-request", p.Detail
-	if p.Code == model.CodeInvalid && p.Instance != nodesPath && p.Instance != sshKeysPath {
+	if p.Code == model.CodeInvalid && !strings.HasSuffix(p.Instance, nodesPath) && !strings.HasSuffix(p.Instance, sshKeysPath) {
 		status = http.StatusBadRequest
 	}
 	if p.Code == model.CodeIdempotencyKeyReused {

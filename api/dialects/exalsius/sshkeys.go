@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"slices"
 	"strings"
 
 	"golang.org/x/crypto/ssh"
@@ -36,7 +37,7 @@ type newSSHKey struct {
 }
 
 type addSSHKeyInput struct {
-	Organization
+	api.WorkspaceChoice
 	Body newSSHKey
 }
 
@@ -47,15 +48,21 @@ type addedSSHKey struct {
 }
 
 type deleteSSHKeyInput struct {
-	Organization
+	api.WorkspaceChoice
 	ID string `path:"ssh_key_id"`
 }
 
-func listSSHKeys(_ context.Context, v *api.View, w *model.Workspace, _ *Organization) (*sshKeys, error) {
+func listSSHKeys(_ context.Context, v *api.View, in *api.WorkspaceChoice) (*sshKeys, error) {
+	organizations, err := in.FindAll(v)
+	if err != nil {
+		return nil, err
+	}
 	out := &sshKeys{}
 	out.Body.Keys = []SSHKey{}
-	for _, k := range native.SSHKeys(v, w.ID) {
-		out.Body.Keys = append(out.Body.Keys, SSHKey{ID: k.ID, Name: k.Name, Scope: "private"})
+	for _, w := range organizations {
+		for _, k := range native.SSHKeys(v, w.ID) {
+			out.Body.Keys = append(out.Body.Keys, SSHKey{ID: k.ID, Name: k.Name, Scope: "private"})
+		}
 	}
 	out.Body.Total = len(out.Body.Keys)
 	return out, nil
@@ -96,7 +103,19 @@ func publicKeyOf(encoded string) (string, error) {
 }
 
 func deleteSSHKey(ctx context.Context, v *api.View, in *deleteSSHKeyInput) (*struct{}, error) {
-	err := native.RemoveSSHKey(ctx, v, in.Workspace, in.ID)
+	organizations, err := in.FindAll(v)
+	if err != nil {
+		return nil, err
+	}
+	// An unknown id goes to the state too, because the request may repeat a successful deletion.
+	at := max(0, slices.IndexFunc(organizations, func(w *model.Workspace) bool {
+		return slices.ContainsFunc(native.SSHKeys(v, w.ID), func(k *model.SSHKey) bool { return k.ID == model.CanonicalID(in.ID) })
+	}))
+	workspace := ""
+	if len(organizations) > 0 {
+		workspace = organizations[at].ID
+	}
+	err = native.RemoveSSHKey(ctx, v, workspace, in.ID)
 	if model.CodeOf(err) == model.CodeNotFound {
 		err = model.Errorf(model.CodeNotFound, "you have no SSH key with the id %q: GET /v1/management/ssh-keys lists them", in.ID)
 	}

@@ -1,7 +1,9 @@
 package exalsius
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/google/uuid"
@@ -14,13 +16,13 @@ import (
 const workspaceHeader = "X-Berth-Workspace"
 
 type createInput struct {
-	Organization
+	api.WorkspaceChoice
 	Body New
 }
 
 type listInput struct {
 	Caller
-	Organization
+	api.WorkspaceChoice
 	ClusterID string `query:"cluster_id" doc:"only what is in this cluster"`
 }
 
@@ -41,16 +43,6 @@ func (t Target) Find(v *api.View) (*model.Instance, error) {
 		return inst, nil
 	}
 	return nil, noWorkspace(t.ID)
-}
-
-// Organization is the workspace of berth in which a request works.
-type Organization struct {
-	Workspace string `header:"X-Berth-Workspace"`
-}
-
-// Find returns the workspace of berth.
-func (o Organization) Find(v *api.View) (*model.Workspace, error) {
-	return v.FindWorkspace(o.Workspace)
 }
 
 // named is the response to every change. It has only the id of the changed workspace.
@@ -80,7 +72,7 @@ func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named,
 	if !isCluster(v, in.Body.ClusterID) {
 		return nil, model.InvalidField("cluster_id", "there is no cluster %q: GET /v1/clusters shows the one there is", in.Body.ClusterID)
 	}
-	if _, err := v.FindWorkspace(in.Workspace); model.CodeOf(err) == model.CodeNotFound {
+	if _, err := in.Find(v); model.CodeOf(err) == model.CodeNotFound {
 		// The published document has no 404 for this operation.
 		return nil, model.InvalidField(workspaceHeader, "%s", api.ProblemOf(err).Detail)
 	} else if err != nil {
@@ -126,19 +118,23 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 	if in.ClusterID != "" && uuid.Validate(in.ClusterID) != nil {
 		return nil, noCluster(in.ClusterID)
 	}
-	w, err := v.FindWorkspace(in.Workspace)
+	organizations, err := in.FindAll(v)
 	if err != nil {
 		return nil, err
 	}
+	if in.ClusterID != "" && !isCluster(v, in.ClusterID) {
+		organizations = nil
+	}
 	out := &list{}
 	out.Body.Workspaces = []Workspace{}
-	if in.ClusterID == "" || isCluster(v, in.ClusterID) {
+	for _, w := range organizations {
 		for inst := range v.Instances(w.ID, "") {
 			shown := native.PresentInstance(v, inst)
 			// Lists contain no secrets, so no endpoints.
 			out.Body.Workspaces = append(out.Body.Workspaces, workspaceOf(w, shown, accessOf(shown, in.knowsSSH(), nil)))
 		}
 	}
+	slices.SortStableFunc(out.Body.Workspaces, func(a, b Workspace) int { return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID)) })
 	out.Total = len(out.Body.Workspaces)
 	out.Body.Total = out.Total
 	return out, nil

@@ -34,7 +34,7 @@ func register(r *api.Router) {
 	api.AddRoute(r, "POST /v1/workspace/kill-switch", "set-kill-switch", "Stop all runs and let none start, or let them start again", api.WithTarget(setKillSwitch))
 	api.AddRoute(r, "GET /v1/usage/summary", "get-usage-summary", "What was spent, and how many runs there were", api.WithTarget(getUsage))
 	api.AddRoute(r, "POST /v1/runs/", "start-run", "Ask for permission to run a program. A denial is a response, not an error", api.WithTarget(startRun), api.ReturnCreated)
-	api.AddRoute(r, "GET /v1/runs/", "list-runs", "List the runs of this API, the latest first", api.WithTarget(listRuns))
+	api.AddRoute(r, "GET /v1/runs/", "list-runs", "List the runs of this API, the latest first", listRuns)
 	api.AddRoute(r, "GET /v1/runs/{id}", "get-run", "Get a run. The request renews the run's lease of a day", api.WithTarget(getRun))
 	api.AddRoute(r, "POST /v1/runs/{id}/end", "end-run", "Report the end of a run", api.WithTarget(endRun))
 	api.AddRoute(r, "POST /v1/runs/{id}/steps", "start-step", "Ask for permission for a step, such as a call of a language model. A denial is a response, not an error", api.WithTarget(startStep), api.ReturnCreated)
@@ -43,16 +43,6 @@ func register(r *api.Router) {
 	api.AddRoute(r, "PUT /v1/model-pricing/{model}", "set-model-pricing", "Set the price of a language model, or remove it with is_active false. Only for cluster admins", setPrice)
 	api.AddRoute(r, "GET /v1/api-keys/", "get-api-key", "Get the API key of the caller, without its secret", getKey)
 	api.AddRoute(r, "POST /v1/api-keys/regenerate", "regenerate-api-key", "Replace the secret of the caller's API key. The old secret stops working at once", regenerateKey)
-}
-
-// KeyWorkspace selects the workspace for keys that are valid in several workspaces.
-type KeyWorkspace struct {
-	Workspace string `header:"X-Berth-Workspace" doc:"id or slug, for a key that is good for several; absent: the default workspace"`
-}
-
-// Find returns the workspace.
-func (k KeyWorkspace) Find(v *api.View) (*model.Workspace, error) {
-	return v.FindWorkspace(k.Workspace)
 }
 
 // answer is the response with a workspace and its limits.
@@ -68,7 +58,7 @@ type answer struct {
 	}
 }
 
-func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *KeyWorkspace) (*answer, error) {
+func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *api.WorkspaceChoice) (*answer, error) {
 	out := &answer{}
 	b := &out.Body
 	b.ID, b.Name, b.Slug, b.KillSwitch = w.ID, *cmp.Or(w.Name, &w.Slug), w.Slug, w.KillSwitch
@@ -78,7 +68,7 @@ func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *KeyWork
 }
 
 type updatePolicyInput struct {
-	KeyWorkspace
+	api.WorkspaceChoice
 	Body struct {
 		Name              *string                     `json:"name,omitempty" doc:"null: as it is"`
 		DailyBudget       model.Optional[json.Number] `json:"daily_budget_usd,omitzero" minimum:"0" doc:"rounded to six decimals; null: unlimited"`
@@ -110,7 +100,7 @@ type KillSwitchChange struct {
 }
 
 type setKillSwitchInput struct {
-	KeyWorkspace
+	api.WorkspaceChoice
 	Body KillSwitchChange
 }
 

@@ -21,7 +21,7 @@ const renewAfter = time.Hour
 const codeRunEnded model.Code = "RUN_ALREADY_ENDED"
 
 type startPolicyInput struct {
-	KeyWorkspace
+	api.WorkspaceChoice
 	Body struct {
 		User     string        `json:"user_id,omitempty" doc:"user of the run; absent: the key's user"`
 		Metadata ignoredObject `json:"metadata,omitempty" doc:"isn't stored"`
@@ -94,7 +94,7 @@ type endAnswer struct {
 }
 
 type listRunsInput struct {
-	KeyWorkspace
+	api.WorkspaceChoice
 	Status string `query:"status" enum:"RUNNING,BLOCKED,COMPLETED,FAILED"`
 	User   string `query:"user_id"`
 	Limit  int    `query:"limit" minimum:"1" maximum:"500" default:"50"`
@@ -121,15 +121,21 @@ func startRun(ctx context.Context, v *api.View, w *model.Workspace, in *startPol
 	return out, nil
 }
 
-func listRuns(_ context.Context, v *api.View, w *model.Workspace, in *listRunsInput) (*runList, error) {
+func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*runList, error) {
+	workspaces, err := in.FindAll(v)
+	if err != nil {
+		return nil, err
+	}
 	var found []*model.Run
-	for run := range v.Runs(w.ID, "") {
-		status, _ := statusOf(v, run)
-		if run.Kind == model.KindExternal && (in.Status == "" || status == in.Status) && (in.User == "" || run.User == in.User) {
-			found = append(found, run)
+	for _, w := range workspaces {
+		for run := range v.Runs(w.ID, "") {
+			status, _ := statusOf(v, run)
+			if run.Kind == model.KindExternal && (in.Status == "" || status == in.Status) && (in.User == "" || run.User == in.User) {
+				found = append(found, run)
+			}
 		}
 	}
-	slices.Reverse(found)
+	slices.SortFunc(found, func(a, b *model.Run) int { return cmp.Compare(b.ID, a.ID) }) // ids are in the order of creation
 	out := &runList{Total: len(found), Body: []runDetails{}}
 	found = found[min(in.Offset, len(found)):]
 	for _, run := range found[:min(in.Limit, len(found))] {

@@ -41,7 +41,7 @@ type userSum struct {
 	Runs  int64  `json:"run_count"`
 }
 
-func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *KeyWorkspace) (*usageAnswer, error) {
+func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceChoice) (*usageAnswer, error) {
 	usage, out := v.Money(v.Now()).WorkspaceUsage(w.ID), &usageAnswer{}
 	b := &out.Body
 	b.Runs, b.RunsLimit, b.ByUser = usage.MonthlyRuns.Runs, usage.MonthlyRuns.Limit, []userSum{}

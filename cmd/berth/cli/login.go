@@ -45,6 +45,7 @@ same authority.
 Logins are saved in ~/.config/berth/config.toml, which only you can read.`,
 		Example: `  berth login
   berth login gpu.lab
+  berth login https://gpu.example.com
   berth login 10.0.0.1:7181 --ca-hash 3f1c… --name lab <key.txt`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) (err error) {
@@ -87,9 +88,10 @@ func SSHCommand(g *model.SSHGateway) string {
 }
 
 // parseClusterAddress completes the address that somebody typed: the default is HTTPS and the usual
-// port.
+// port. An address that begins with https:// has the port 443 by default, as in a browser.
 func parseClusterAddress(typed string) (string, error) {
-	if !strings.Contains(typed, "://") {
+	hasScheme := strings.Contains(typed, "://")
+	if !hasScheme {
 		typed = "https://" + typed
 	}
 	u, err := url.Parse(typed)
@@ -99,7 +101,7 @@ func parseClusterAddress(typed string) (string, error) {
 	if u.Scheme != "https" { // also for a loopback address, where any user can listen while berthd is stopped
 		return "", Usagef("%s would send your API key unencrypted, to whoever answers there: use https://, or berth login without an address on a host of the cluster", typed)
 	}
-	if u.Port() == "" {
+	if u.Port() == "" && !hasScheme {
 		u.Host = net.JoinHostPort(u.Hostname(), apiPort)
 	}
 	return u.Scheme + "://" + u.Host, nil

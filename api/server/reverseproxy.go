@@ -1,0 +1,33 @@
+package server
+
+import (
+	"net/http"
+
+	"berth/api"
+	"berth/api/access"
+	"berth/cluster/connlimit"
+)
+
+// withProxy gives next the requests of the operator's reverse proxy as their clients have sent them, and refuses the
+// requests of other proxies.
+func (a *API) withProxy(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		original, err := a.Gate.ResolveProxy(r)
+		switch {
+		case err != nil:
+			req := a.earlyRequest(r)
+			w.Header().Set("X-Request-Id", req.ID)
+			api.WriteError(w, r.WithContext(api.WithRequest(r.Context(), req)), err)
+		case access.IsProxied(original.Context()):
+			connlimit.ServeShared(next, w, original)
+		default:
+			next.ServeHTTP(w, original)
+		}
+	})
+}
+
+// earlyRequest describes a request for errors that come before withRequest.
+func (a *API) earlyRequest(r *http.Request) *api.Request {
+	_, path := cutWorkspacePrefix(r.URL.Path)
+	return &api.Request{ID: requestID(r), Path: r.URL.EscapedPath(), Dialect: a.DialectOf(path)}
+}

@@ -1,0 +1,144 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"slices"
+	"strings"
+
+	"berth/model"
+)
+
+// WorkspacePrefix and the id or slug of a workspace can stand before each path of all APIs, as in /w/vision/v1/workspaces.
+// The prefix chooses a workspace for clients that can't send the header X-Berth-Workspace. Unlike the header, the prefix
+// also hides the other workspaces. It is no limit of rights: the caller can leave it out.
+const WorkspacePrefix = "/w/"
+
+type addressedWorkspaceKey struct{}
+
+// WithAddressedWorkspace says that the path of a request had WorkspacePrefix with the id or slug ref.
+func WithAddressedWorkspace(ctx context.Context, ref string) context.Context {
+	return context.WithValue(ctx, addressedWorkspaceKey{}, ref)
+}
+
+// addressedWorkspace returns the ref of WithAddressedWorkspace; empty: none.
+func addressedWorkspace(ctx context.Context) string {
+	ref, _ := ctx.Value(addressedWorkspaceKey{}).(string)
+	return ref
+}
+
+// chooseWorkspace sets v.Chosen if the address of the request names a workspace.
+func (v *View) chooseWorkspace(ctx context.Context) error {
+	ref := addressedWorkspace(ctx)
+	if ref == "" {
+		return nil
+	}
+	w, err := v.FindWorkspace(ref)
+	if err == nil {
+		v.Chosen = w.ID
+	}
+	return err
+}
+
+// WorkspaceChoice selects the workspace of a request to a dialect whose paths have no workspace.
+type WorkspaceChoice struct {
+	Workspace string `header:"X-Berth-Workspace" doc:"id or slug of a workspace of berth; /w/WORKSPACE before the path chooses a workspace too"`
+}
+
+// Find returns the workspace for a request that needs exactly one workspace.
+func (c WorkspaceChoice) Find(v *View) (*model.Workspace, error) { return v.FindWorkspace(c.Workspace) }
+
+// FindAll returns the workspaces for a list: the chosen workspace, or all workspaces of the caller.
+func (c WorkspaceChoice) FindAll(v *View) ([]*model.Workspace, error) {
+	if c.Workspace == "" {
+		return slices.Collect(v.VisibleWorkspaces()), nil
+	}
+	w, err := c.Find(v)
+	return []*model.Workspace{w}, err
+}
+
+// implicitWorkspaces returns the workspaces that a request can mean if it names none: the workspace of the address or of
+// the key, or else the default workspace, or else all workspaces of the caller that aren't archived.
+func (v *View) implicitWorkspaces() (found []*model.Workspace) {
+	if id := cmp.Or(v.Chosen, v.Caller.Workspace); id != "" {
+		return v.appendIfVisible(nil, v.Workspace(id))
+	}
+	if found = v.appendIfVisible(nil, v.DefaultWorkspace()); found != nil {
+		return found
+	}
+	for m := range v.Memberships(v.Caller.User) {
+		if w := v.Workspace(m.Workspace); !w.IsArchived() {
+			found = v.appendIfVisible(found, w)
+		}
+	}
+	return found
+}
+
+func (v *View) appendIfVisible(all []*model.Workspace, w *model.Workspace) []*model.Workspace {
+	if w == nil || !v.isVisible(w) {
+		return all
+	}
+	return append(all, w)
+}
+
+func (v *View) isVisible(w *model.Workspace) bool { return w.DeletedAt.IsZero() && v.CanSee(w.ID) }
+
+// maxNamedWorkspaces limits the workspaces in an error message.
+const maxNamedWorkspaces = 10
+
+// FindWorkspace finds a workspace by id or slug. An empty ref selects the workspace of implicitWorkspaces. If there
+// are several such workspaces, the error has CodeInvalid.
+func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
+	w, err := Find(v, func() *model.Workspace { return v.VisibleWorkspace(ref) })
+	switch {
+	case w != nil || err != nil:
+		return w, err
+	case ref != "" && v.Chosen != "":
+		return nil, model.Errorf(model.CodeNotFound, "there is no workspace %q at this address, which is only for workspace %s", ref, v.Workspace(v.Chosen).Slug)
+	case ref != "" || v.Caller.Workspace != "":
+		return nil, model.Errorf(model.CodeNotFound, "there is no workspace %q: berth workspace ls shows them", cmp.Or(ref, v.Caller.Workspace))
+	}
+	var slugs []string
+	for _, w := range v.implicitWorkspaces() {
+		slugs = append(slugs, w.Slug)
+	}
+	if len(slugs) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "you aren't a member of a workspace: ask an admin to add you")
+	}
+	if len(slugs) > maxNamedWorkspaces {
+		slugs = append(slugs[:maxNamedWorkspaces], "…")
+	}
+	return nil, model.Errorf(model.CodeInvalid, "you are a member of several workspaces (%s), so choose one: add -w %s to the command of berth; in other clients, put %s%[2]s after the host and port of the address",
+		strings.Join(slugs, ", "), slugs[0], WorkspacePrefix)
+}
+
+// FindWorkspaceOfName returns the workspace in which ref is the name of an object, because no object of this kind has
+// the id ref. If the request must choose a workspace first, the object counts as missing.
+func (v *View) FindWorkspaceOfName(kind, ref, workspaceRef string) (*model.Workspace, error) {
+	w, err := v.FindWorkspace(workspaceRef)
+	if model.CodeOf(err) == model.CodeInvalid {
+		err = model.Errorf(model.CodeNotFound, "there is no %s with the id %q, and a name needs a workspace: %s", kind, ref, model.ErrorOf(err).Message)
+	}
+	return w, err
+}
+
+// VisibleWorkspace is FindWorkspace without errors: the result is nil for a workspace that is deleted or that the
+// caller may not see.
+func (v *View) VisibleWorkspace(ref string) *model.Workspace {
+	var found []*model.Workspace
+	if ref == "" {
+		found = v.implicitWorkspaces()
+	} else {
+		found = v.appendIfVisible(nil, cmp.Or(v.Workspace(ref), v.WorkspaceBySlug(ref)))
+	}
+	if len(found) != 1 {
+		return nil
+	}
+	return found[0]
+}
+
+// VisibleWorkspaces returns the workspaces that the caller may see, in order of id.
+func (v *View) VisibleWorkspaces() iter.Seq[*model.Workspace] {
+	return Filter(v.Workspaces(""), v.isVisible)
+}

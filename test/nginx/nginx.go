@@ -1,0 +1,110 @@
+// Package nginx runs a real nginx before berth, with the configuration of docs/examples/nginx.conf.
+package nginx
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// Proxy is an nginx with the names localhost and *.localhost.
+type Proxy struct {
+	URL         *url.URL
+	Secret      string
+	SecretFile  string
+	Certificate string // PEM file; the certificate is its own authority
+
+	t        *testing.T
+	dir      string
+	listener *net.TCPListener // nginx inherits the socket, so no other program can take the port
+}
+
+// New prepares the address, the secret and the certificate of a proxy.
+func New(t *testing.T) *Proxy {
+	t.Helper()
+	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	p := &Proxy{t: t, dir: t.TempDir(), listener: l, Secret: rand.Text() + rand.Text()}
+	p.URL = &url.URL{Scheme: "https", Host: fmt.Sprint("localhost:", l.Addr().(*net.TCPAddr).Port)}
+	p.SecretFile = p.write("secret", p.Secret+"\n")
+	p.write("berth-secret.conf", "proxy_set_header X-Berth-Proxy-Secret "+p.Secret+";\n")
+	p.writeCertificate()
+	return p
+}
+
+// Address returns the IP address and the port of the proxy.
+func (p *Proxy) Address() string { return p.listener.Addr().String() }
+
+// Start runs nginx before berth's API socket, until the end of the test. Clients can connect at once.
+func (p *Proxy) Start(socket string) {
+	p.t.Helper()
+	example, err := os.ReadFile("../../docs/examples/nginx.conf")
+	p.check(err)
+	p.write("berth.conf", strings.NewReplacer("listen 443", "listen "+p.Address(), "gpu.example.com", "localhost", "/run/berth/api.sock", socket,
+		"/etc/ssl/berth", p.dir, "/etc/nginx", p.dir, "/var/log/nginx", p.dir).Replace(string(example)))
+	account, err := user.Current()
+	p.check(err)
+	main := "user " + account.Username + " nogroup; daemon off; pid nginx.pid; error_log error.log; events {}\nhttp { include berth.conf;\n"
+	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
+		main += kind + "_temp_path " + kind + ";\n"
+	}
+	inherited, err := p.listener.File()
+	p.check(err)
+	defer inherited.Close()
+	cmd := exec.Command("nginx", "-p", p.dir, "-e", "error.log", "-c", p.write("nginx.conf", main+"}\n"))
+	cmd.Env, cmd.ExtraFiles = []string{"NGINX=3;"}, []*os.File{inherited} // the variable names the inherited sockets
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
+	p.check(cmd.Start())
+	p.check(p.listener.Close()) // clients are refused if nginx ends
+	p.t.Cleanup(func() {
+		_ = cmd.Process.Signal(syscall.SIGTERM) // also ends the worker process
+		_ = cmd.Wait()
+		if log, _ := os.ReadFile(filepath.Join(p.dir, "error.log")); p.t.Failed() {
+			p.t.Logf("log of nginx:\n%s", log)
+		}
+	})
+}
+
+func (p *Proxy) writeCertificate() {
+	p.t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	p.check(err)
+	template := &x509.Certificate{DNSNames: []string{"localhost", "*.localhost"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour)}
+	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	p.check(err)
+	private, err := x509.MarshalPKCS8PrivateKey(key)
+	p.check(err)
+	p.Certificate = p.write("proxy.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})))
+	p.write("proxy.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})))
+}
+
+// write creates a file in the directory of the proxy, and returns its path.
+func (p *Proxy) write(name, text string) string {
+	p.t.Helper()
+	path := filepath.Join(p.dir, name)
+	p.check(os.WriteFile(path, []byte(text), 0o600))
+	return path
+}
+
+func (p *Proxy) check(err error) {
+	p.t.Helper()
+	if err != nil {
+		p.t.Fatalf("nginx: %v", err)
+	}
+}
