@@ -16,8 +16,8 @@ readonly hosts='^berth/(runtime|test)(/|$)'
 readonly longest=(berth/test/{e2e,faults,gpufaults} berth/runtime/containerd berth/test/{attacks,web} berth/{cluster,cmd/berth,state,agent})
 
 # The long tests are left out of "make test": they compute for a minute, build an image with Jupyter,
-# or install the clients of other products from npm.
-readonly long='^Test(NothingLeaks|RollingUpgrade|Notebook|BoltzClients|ExalsiusClientsAsPublished|ProductClientsSurviveLeaderFailure)$'
+# install the clients of other products from npm, or compile a generator of clients.
+readonly long='^Test(NothingLeaks|RollingUpgrade|Notebook|BoltzClients|GeneratedClients|ExalsiusClientsAsPublished|ProductClientsSurviveLeaderFailure)$'
 # The race detector makes models several times slower. $models never run with it, and $sized do less
 # with the flag -short.
 readonly models='^Test(Mutants|BillerCatches|ModelFindsNaiveRules)$' sized='^Test(Model|Corruption)$'

@@ -30,7 +30,7 @@ func schemaName(t reflect.Type, hint string) string {
 	case t == reflect.TypeFor[model.LimitChanges]():
 		return "LimitChanges"
 	case strings.HasPrefix(t.Name(), "Page["):
-		return strings.TrimPrefix(name, "Page") + "Page"
+		return strings.TrimPrefix(name, "Page") + "List"
 	case t.Kind() == reflect.String && pkg == "gpu" && name != "Quantity" && name != "PCIeLink":
 		return "Device" + name
 	case t.Kind() == reflect.String && pkg == "listing":

@@ -207,7 +207,7 @@ func TestSingleObjects(t *testing.T) {
 // Each path that can be changed can be read, and TestSingleObjects knows each list of objects.
 func TestEachObjectHasGet(t *testing.T) {
 	doc := apitest.DocumentOf(t, newRig(t).api.Handler())
-	known := []string{"ReadingPage"} // measurements are no objects
+	known := []string{"ReadingList"} // measurements are no objects
 	for list := range singleObjects {
 		known = append(known, doc.Operation("GET", api.BasePath+"/"+list).Responses["200"].Schema())
 	}
@@ -217,7 +217,7 @@ func TestEachObjectHasGet(t *testing.T) {
 			if methods["patch"] != nil || methods["put"] != nil || methods["delete"] != nil {
 				t.Errorf("%s can be changed, but has no GET", path)
 			}
-		} else if name := get.Responses["200"].Schema(); strings.HasSuffix(name, "Page") && !slices.Contains(known, name) {
+		} else if name := get.Responses["200"].Schema(); strings.HasSuffix(name, "List") && !slices.Contains(known, name) {
 			t.Errorf("the items of %s need a GET, and a line in singleObjects", path)
 		}
 	}
