@@ -40,7 +40,7 @@ type Cluster interface {
 	// Members returns the servers of the cluster, as the leader sees them.
 	Members(ctx context.Context) ([]model.Server, error)
 	// Invite creates a join token and lets other hosts connect to this cluster.
-	Invite(ctx context.Context, by state.Caller, token model.CreateJoinTokenRequest) (model.IssuedJoinToken, error)
+	Invite(ctx context.Context, propose state.SecretProposer, token model.CreateJoinTokenRequest) (model.IssuedJoinToken, error)
 }
 
 // ClusterStatus is the knowledge of one server that isn't part of the replicated state.

@@ -10,12 +10,11 @@ import (
 )
 
 func TestCursorBoundary(t *testing.T) {
-	s := &Service{cursorKey: []byte("key")}
-	if key, err := s.openCursor("list", s.sealCursor("list", "")); key != "" || err != nil {
+	if key, err := decodeCursor("list", encodeCursor("list", "")); key != "" || err != nil {
 		t.Errorf("a cursor of an empty key: %q, %v", key, err)
 	}
-	if _, err := s.openCursor("list", strings.Repeat("A", 20)); model.CodeOf(err) != model.CodeMalformed { // 15 bytes
-		t.Errorf("a cursor shorter than its HMAC: %v", err)
+	if _, err := decodeCursor("list", strings.Repeat("A", 10)); model.CodeOf(err) != model.CodeMalformed { // 7 bytes
+		t.Errorf("a cursor shorter than its checksum: %v", err)
 	}
 }
 
@@ -23,6 +22,15 @@ func TestServerErrorBoundary(t *testing.T) {
 	for status, want := range map[int]model.Code{499: model.CodeMalformed, 500: model.CodeInternal} {
 		if got := problemOfHumaError(&huma.ErrorModel{Status: status}).Code; got != want {
 			t.Errorf("status %d has code %s, want %s", status, got, want)
+		}
+	}
+}
+
+// A body with text after its object isn't a repetition of the request with the object alone.
+func TestCanonicalJSON(t *testing.T) {
+	for body, want := range map[string]string{`{"b": 1, "a": 2}`: `{"a":2,"b":1}`, `{} {}`: `{} {}`, `{`: `{`} {
+		if got := string(canonicalJSON([]byte(body))); got != want {
+			t.Errorf("%s became %s", body, got)
 		}
 	}
 }

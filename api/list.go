@@ -1,7 +1,6 @@
 package api
 
 import (
-	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
 	"iter"
@@ -40,7 +39,7 @@ type PageResponse[T any] struct {
 // with the same name. The optional function show converts each row of the page for the response.
 func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key func(*T) string,
 	show ...func(*T) *T) (*PageResponse[T], error) {
-	after, err := v.openCursor(list, in.Cursor)
+	after, err := decodeCursor(list, in.Cursor)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +56,7 @@ func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key fu
 			}
 			answer.Body.Items, last = append(answer.Body.Items, row), k
 		case answer.Body.NextCursor == "":
-			answer.Body.NextCursor = v.sealCursor(list, last)
+			answer.Body.NextCursor = encodeCursor(list, last)
 		}
 	}
 	return answer, nil
@@ -74,27 +73,25 @@ func Filter[T any](rows iter.Seq[*T], fits func(*T) bool) iter.Seq[*T] {
 	}
 }
 
-const cursorMACSize = 16 // length of the HMAC in a cursor, in bytes
+const cursorChecksumSize = 8 // bytes
 
-// sealCursor returns the cursor for the rows after key: an HMAC, then the key. openCursor verifies the HMAC.
-func (s *Service) sealCursor(list, key string) string {
-	return base64.RawURLEncoding.EncodeToString(append(s.cursorMAC(list, key), key...))
+// encodeCursor returns the cursor for the rows after key: a checksum, then the key. A cursor depends on no secret and no
+// memory of a server, so all servers accept the cursor at any time. A forged cursor only selects a position among the
+// rows that the caller may see.
+func encodeCursor(list, key string) string {
+	sum := sha256.Sum256([]byte(list + "\x00" + key))
+	return base64.RawURLEncoding.EncodeToString(append(sum[:cursorChecksumSize], key...))
 }
 
-func (s *Service) openCursor(list, cursor string) (string, error) {
+// decodeCursor returns the key in a cursor. An empty cursor has the empty key.
+func decodeCursor(list, cursor string) (string, error) {
 	if cursor == "" {
 		return "", nil
 	}
-	raw, err := base64.RawURLEncoding.DecodeString(cursor)
-	if err != nil || len(raw) < cursorMACSize || !hmac.Equal(raw[:cursorMACSize], s.cursorMAC(list, string(raw[cursorMACSize:]))) {
-		return "", model.Errorf(model.CodeMalformed,
-			"the cursor isn't valid for this list: it is of another list or server, or this server has restarted since: list again without a cursor")
+	raw, _ := base64.RawURLEncoding.DecodeString(cursor) // the comparison below finds all errors
+	key := string(raw[min(len(raw), cursorChecksumSize):])
+	if encodeCursor(list, key) != cursor {
+		return "", model.Errorf(model.CodeMalformed, "the cursor isn't valid for this list: it is incomplete or of another list: list again without a cursor")
 	}
-	return string(raw[cursorMACSize:]), nil
-}
-
-func (s *Service) cursorMAC(list, key string) []byte {
-	h := hmac.New(sha256.New, s.cursorKey)
-	_, _ = h.Write([]byte(list + "\x00" + key))
-	return h.Sum(nil)[:cursorMACSize]
+	return key, nil
 }

@@ -31,6 +31,7 @@ func (s *Service) ServeNative(mux *http.ServeMux, register func(*Router)) {
 	schemas := r.OpenAPI().Components.Schemas
 	describeOptions(schemas)
 	describeLimits(schemas)
+	describeInstanceUpdate(schemas)
 	openapi.AcceptAnswers(r.OpenAPI())
 	serveOpenAPI(mux, "/openapi.json", func() *huma.OpenAPI { return openapi.Publish(r.OpenAPI()) })
 }
@@ -70,7 +71,9 @@ func (s *Service) newRouter(mux *http.ServeMux, title string, configure func(*hu
 	c.Transformers = []huma.Transformer{transformError}
 	configure(&c)
 	aliasOptionalTypes(c.Components.Schemas)
-	return &Router{API: humago.New(mux, c), service: s}
+	r := &Router{API: humago.New(mux, c), service: s}
+	r.UseMiddleware(ignoreAccept, normalizeQueryTimes)
+	return r
 }
 
 // serveOpenAPI serves an OpenAPI document. The first request calls document.
@@ -137,4 +140,14 @@ func describeLimits(schemas huma.Registry) {
 		s.PrecomputeMessages()
 	}
 	schemas.Schema(reflect.TypeFor[model.CeilingChanges](), false, "").Nullable = true // see CeilingChanges.UnmarshalJSON
+}
+
+// describeInstanceUpdate marks the fields of an instance that can change only while the instance is stopped.
+func describeInstanceUpdate(schemas huma.Registry) {
+	s := schemas.Schema(reflect.TypeFor[model.UpdateInstanceRequest](), false, "")
+	for _, field := range model.InstanceFields {
+		if p := s.Properties[field.Name]; field.NeedsStop {
+			p.Description = "only while the instance is stopped: " + p.Description
+		}
+	}
 }

@@ -10,8 +10,6 @@ import (
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
-
-	"berth/model"
 )
 
 // ReadOptions selects how current a response must be.
@@ -64,7 +62,11 @@ func AddObject[I, T any](r *Router, pattern, id, summary string, handle func(con
 		}
 		response := &objectResponse[T]{Meta: v.Meta(), Body: object}
 		if hasIndex {
-			response.ETag = strconv.Quote(strconv.FormatUint(reflect.ValueOf(object).Elem().FieldByIndex(field.Index).Uint(), 10))
+			index := reflect.ValueOf(object).Elem().FieldByIndex(field.Index).Uint()
+			if err := RequestOf(ctx).checkRead(index); err != nil {
+				return nil, err
+			}
+			response.ETag = strconv.Quote(strconv.FormatUint(index, 10))
 		}
 		return response, nil
 	}, options...)
@@ -79,6 +81,13 @@ func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(cont
 	// Only TakeStream sets RequestBody this early. huma describes all other bodies in huma.Register.
 	if op.RequestBody != nil {
 		r.service.streamedBodies[op.Method+" "+op.Path] = true
+	}
+	if reflect.TypeFor[O]() == reflect.TypeFor[huma.StreamResponse]() {
+		r.service.streamedResponses[op.Method+" "+op.Path] = true
+	}
+	handle = withPrecondition(&op, handle)
+	if r.basePath != "" && op.Method != http.MethodGet {
+		describeIdempotencyKey(&op)
 	}
 	if path, ok := strings.CutSuffix(op.Path, "/"); ok {
 		withoutSlash := r.newOperation(pattern, id, summary, options)
@@ -135,16 +144,3 @@ func withView[I, O any](s *Service, handle func(context.Context, *View, *I) (*O,
 
 // ReturnCreated makes an operation respond with status 201.
 func ReturnCreated(op *huma.Operation) { op.DefaultStatus = http.StatusCreated }
-
-// IfMatch returns the modify index in an If-Match header, or 0 when any index is accepted.
-func IfMatch(header string) (uint64, error) {
-	if header == "" || header == "*" {
-		return 0, nil
-	}
-	text := strings.Trim(strings.TrimPrefix(header, "W/"), `"`)
-	index, err := strconv.ParseUint(text, 10, 64)
-	if err != nil || index == 0 {
-		return 0, model.Errorf(model.CodeMalformed, "If-Match: %q is not an ETag of this API, such as \"120\"", header)
-	}
-	return index, nil
-}

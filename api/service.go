@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"strconv"
 	"sync"
@@ -25,9 +24,10 @@ type Service struct {
 	Streams       sync.WaitGroup // websockets, for which http.Server.Shutdown doesn't wait
 
 	pageCache      pageCache
-	cursorKey      []byte
 	slots          sync.Map        // name → chan struct{}; see Acquire
 	streamedBodies map[string]bool // patterns of routes whose handlers read the body themselves
+	// streamedResponses has the patterns of routes whose handlers write the response themselves.
+	streamedResponses map[string]bool
 }
 
 // NewService returns a service without a Gate, which the caller adds.
@@ -35,7 +35,7 @@ func NewService(c Config) (*Service, error) {
 	if c.Cluster == nil && (c.WorkerStatus == nil || c.ServerTransport == nil) || c.Log == nil || c.Explain == nil || c.DryRun == nil || c.NodeID == "" || c.Version == "" {
 		return nil, errors.New("api: Config needs Cluster, Version, NodeID, Log, Explain and DryRun")
 	}
-	s := &Service{Config: c, cursorKey: []byte(rand.Text()), streamedBodies: map[string]bool{}}
+	s := &Service{Config: c, streamedBodies: map[string]bool{}, streamedResponses: map[string]bool{}}
 	if s.CanMove == nil {
 		s.CanMove = func(state.View, *model.Run) bool { return true }
 	}
@@ -54,7 +54,7 @@ func (s *Service) view(ctx context.Context, options ReadOptions) (*View, error) 
 	if err != nil {
 		return nil, err
 	}
-	v := &View{Service: s, Caller: caller}
+	v := &View{Service: s, Caller: caller, responseHeader: RequestOf(ctx).ResponseHeader}
 	switch options.Consistency {
 	case "consistent":
 		if v.View, err = s.Cluster.Consistent(ctx); err != nil {
@@ -86,8 +86,12 @@ func (v *View) NewRequestCaller() state.Caller {
 // Propose applies a command through Raft in the caller's name, and then refreshes the view, so that the view contains
 // the change. If the state refuses the command, the error is a *model.Error.
 func (v *View) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
+	return v.propose(ctx, cmd, RequestOf(ctx).IdempotencyKey)
+}
+
+func (v *View) propose(ctx context.Context, cmd state.Command, key *state.IdempotencyKey) (state.Result, error) {
 	by := v.NewRequestCaller()
-	by.IdempotencyKey = RequestOf(ctx).IdempotencyKey
+	by.IdempotencyKey, by.Precondition = key, RequestOf(ctx).precondition
 	res, err := v.Service.Cluster.Propose(ctx, cmd, by)
 	v.Refresh()
 	return res, err
@@ -124,6 +128,9 @@ func mayRead(v state.View, caller access.Principal, objectID string) bool {
 
 // IsStreamed reports whether the handler of a route reads the request's body itself. The pattern is that of http.ServeMux.
 func (s *Service) IsStreamed(pattern string) bool { return s.streamedBodies[pattern] }
+
+// HasStreamedResponse reports whether the handler of a route writes the response itself. The pattern is that of http.ServeMux.
+func (s *Service) HasStreamedResponse(pattern string) bool { return s.streamedResponses[pattern] }
 
 // Acquire waits until fewer than limit requests hold the semaphore with a name. release must be called at the end of the work.
 func (s *Service) Acquire(ctx context.Context, name string, limit int) (release func(), err error) {

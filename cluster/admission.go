@@ -131,23 +131,23 @@ func (c *Cluster) issueCertificate(nodeID string, key crypto.PublicKey) (certifi
 
 // Invite creates a join token and opens this server's TLS port for other hosts. The port stays closed if the
 // caller may not create tokens.
-func (c *Cluster) Invite(ctx context.Context, caller state.Caller, in model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
+func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
 	var none model.IssuedJoinToken
 	if c.cfg.Listen == "" {
 		return none, model.Errorf(model.CodeConflict, "other hosts can't connect to this server, because tls_listen is empty: set tls_listen to :7181 and restart berthd")
 	}
 	token := trust.NewToken(in.Role, c.AuthorityHash())
-	if _, err := c.Propose(ctx, &state.CreateToken{
-		ID: token.ID, Role: in.Role, Hash: token.SecretHash(), Uses: in.Uses, TTLSeconds: in.TTLSeconds,
-	}, caller); err != nil {
+	res, secret, err := propose(&state.CreateToken{ID: token.ID, Role: in.Role, Hash: token.SecretHash(), Uses: in.Uses, TTLSeconds: in.TTLSeconds}, token.Secret)
+	if err != nil {
 		return none, err
 	}
+	token.ID, token.Secret = res.Object, secret // of the first request, if this request is a repetition
 	if err := c.openForHosts(ctx); err != nil {
 		_, revokeErr := c.Propose(ctx, &state.RevokeToken{ID: token.ID}, state.Caller{Role: model.RoleSystem})
 		return none, errors.Join(err, revokeErr)
 	}
 	created := c.View().Token(token.ID)
-	if created == nil {
+	if created == nil || !created.RevokedAt.IsZero() {
 		return none, model.Errorf(model.CodeConflict, "join token %s was revoked: create another", token.ID)
 	}
 	return model.IssuedJoinToken{JoinToken: *created, Token: token.Text(), Address: c.Address()}, nil

@@ -94,7 +94,10 @@ func (w *simWorld) writeOnce(ctx context.Context, q simWrite, at *simRunning) bo
 	ctx, cancel := context.WithTimeout(ctx, w.between(10*time.Millisecond, 20*time.Second))
 	defer cancel()
 	text, began := strconv.Itoa(q.value), time.Now()
-	res, err := at.Propose(ctx, &state.UpdateWorkspace{ID: q.of.id, Description: &text, IfIndex: q.after}, q.by)
+	if q.after != 0 {
+		q.by.Precondition = &state.Precondition{Match: &state.IndexSet{Indexes: []uint64{q.after}}}
+	}
+	res, err := at.Propose(ctx, &state.UpdateWorkspace{ID: q.of.id, Description: &text}, q.by)
 	if err != nil {
 		if model.CodeOf(err) != model.CodeUnavailable {
 			w.fail("%s answers write %d of %s with %v", at.cfg.NodeID, q.value, q.of.id, err)

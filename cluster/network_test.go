@@ -71,7 +71,7 @@ func startFirstServer(t testing.TB) *testServer {
 
 func (r *testServer) invite(role string, uses int) model.IssuedJoinToken {
 	r.t.Helper()
-	i, err := r.Invite(context.Background(), admin, model.CreateJoinTokenRequest{Role: role, Uses: uses, TTLSeconds: 3600})
+	i, err := inviteAs(context.Background(), r.Cluster, admin, model.CreateJoinTokenRequest{Role: role, Uses: uses, TTLSeconds: 3600})
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -342,7 +342,7 @@ func TestRepeatedJoin(t *testing.T) {
 // The port opens only after the state has accepted a join token.
 func TestRefusedTokenOpensNothing(t *testing.T) {
 	c := startFirstServer(t)
-	_, err := c.Invite(t.Context(), state.Caller{Principal: "eve", Role: model.RoleMember}, model.CreateJoinTokenRequest{Role: trust.Worker})
+	_, err := inviteAs(t.Context(), c.Cluster, state.Caller{Principal: "eve", Role: model.RoleMember}, model.CreateJoinTokenRequest{Role: trust.Worker})
 	wantCode(t, err, model.CodeDenied)
 	if m, err := LoadMembership(c.cfg.Dir); err != nil || m.Address != "" || c.Address() != "" || c.View().Node(c.cfg.NodeID) != nil {
 		t.Errorf("after a refusal the port is open: %+v, %v", m, err)
@@ -354,7 +354,7 @@ func TestRefusedTokenOpensNothing(t *testing.T) {
 	}
 	defer busy.Close()
 	c.network.cfg.Listen = busy.Addr().String()
-	_, err = c.Invite(t.Context(), admin, model.CreateJoinTokenRequest{Role: trust.Worker})
+	_, err = inviteAs(t.Context(), c.Cluster, admin, model.CreateJoinTokenRequest{Role: trust.Worker})
 	wantCode(t, err, model.CodeConflict)
 	for token := range c.View().Tokens() {
 		if token.RevokedAt.IsZero() {
@@ -487,4 +487,12 @@ func TestWorkerWithExpiredCertificate(t *testing.T) {
 	if err := w.callServer(ctx, pathCertificate, strings.Repeat("x", nodeapi.MaxQuestionBytes), nil); err == nil || !strings.Contains(err.Error(), "more than 4096 bytes") {
 		t.Errorf("a large request for a certificate: %v", err)
 	}
+}
+
+// inviteAs creates a join token in the name of a caller.
+func inviteAs(ctx context.Context, c *Cluster, by state.Caller, in model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
+	return c.Invite(ctx, func(cmd state.Command, secret string) (state.Result, string, error) {
+		res, err := c.Propose(ctx, cmd, by)
+		return res, secret, err
+	}, in)
 }

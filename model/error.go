@@ -24,7 +24,7 @@ const (
 	CodeUnauthorized         Code = "unauthorized" // the request has no valid credentials
 	CodeUnavailable          Code = "unavailable"  // a part that is needed doesn't work now, such as the leader: retry later
 	CodeIdempotencyKeyReused Code = "idempotency_key_reused"
-	CodeVersionMismatch      Code = "version_mismatch"  // the object changed since the index in If-Match
+	CodeVersionMismatch      Code = "version_mismatch"  // the condition in If-Match or If-None-Match is false
 	CodeTooManyRequests      Code = "too_many_requests" // the caller exceeds the request rate
 	CodeInternal             Code = "internal_error"
 	CodeMissingPrice         Code = "unpriced"      // a budget applies, and a requested resource has no price

@@ -161,6 +161,7 @@ type Result struct {
 	Run    string       `cbor:"3,keyasint,omitempty"` // id of the created run, if any
 	Err    *model.Error `cbor:"4,keyasint,omitempty"`
 	Cost   int64        `cbor:"5,keyasint,omitempty"` // cost that EndStep has charged, in micro-USD
+	Answer string       `cbor:"6,keyasint,omitempty"` // IdempotencyKey.Answer of the first request; only in replays
 	Replay bool         `cbor:"-"`                    // the result is that of an earlier entry for the same request
 }
 
@@ -218,7 +219,10 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	if err := cmp.Or(t.keys.checkCaller(), t.checkRequestSpace(), commandKinds[typeOf(cmd)].access(t)); err != nil {
 		return err
 	}
-	if err := cmd.apply(t); err != nil {
+	// The error of the command comes before that of the precondition, so that only a caller with the permission learns
+	// the version of the object. In both cases the writes of the command are rolled back.
+	mismatch := t.checkPrecondition(cmd)
+	if err := cmp.Or(cmd.apply(t), mismatch); err != nil {
 		return err
 	}
 	t.instances.stopGangs()
@@ -338,6 +342,9 @@ func (t *entryTx) storeOutcome(r Result) {
 	// again.
 	if idem := t.env.IdempotencyKey; idem != nil && !t.skipOutcome && (r.Err == nil || r.Err.Code == model.CodeInvalid) {
 		o := &outcome{ID: "key:" + idem.Scope, Body: idem.Body, Until: t.at.Add(idempotencyRetention).UnixMicro(), Result: r}
+		if r.Err == nil {
+			o.Result.Answer = idem.Answer
+		}
 		if t.env.Role.IsMember() {
 			o.User, o.Workspace = t.env.Principal, t.env.Workspace
 		}

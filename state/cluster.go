@@ -76,7 +76,6 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 type UpdateCluster struct {
 	Name       *string               `cbor:"1,keyasint,omitempty"`
 	KillSwitch *bool                 `cbor:"2,keyasint,omitempty"`
-	IfIndex    uint64                `cbor:"6,keyasint,omitempty"` // If-Match; 0: any version
 	Creation   *model.CreationPolicy `cbor:"7,keyasint,omitempty"`
 	Limits     model.LimitChanges    `cbor:"8,keyasint,omitzero"` // of all workspaces together
 	Defaults   model.DefaultsChange  `cbor:"9,keyasint,omitzero"`
@@ -84,9 +83,6 @@ type UpdateCluster struct {
 
 func (c *UpdateCluster) apply(t *entryTx) error {
 	old := t.cluster()
-	if err := checkIfIndex(c.IfIndex, old.ModifyIndex); err != nil {
-		return err
-	}
 	n := *old
 	if err := c.merge(&n); err != nil {
 		return err

@@ -73,7 +73,6 @@ var commandKinds = map[Type]commandKind{
 	32: forAll(&StopInstance{}),
 	33: forAll(&RestartInstance{}),
 	34: forAll(&DeleteInstance{}),
-	35: forAll(&ExtendInstance{}),
 	36: forAll(&CreateGang{}),
 	40: forSystem(&PlaceRuns{}),
 	41: forAll(&StartExternal{}),
@@ -123,7 +122,9 @@ var commandKinds = map[Type]commandKind{
 
 	131: forSystem(&EvictRuns{}),
 
+	135: forAll(&UpdateInstance{}),
 	136: forAdmins(&ResetNodeKey{}),
+	137: forAll(&StoreAnswer{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.

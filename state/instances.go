@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"berth/model"
@@ -197,32 +198,134 @@ func (t instanceRules) delete(inst *model.Instance, why string) {
 	t.afterRunEnded(n.ID)
 }
 
-// ExtendInstance changes the time at which an instance is deleted. Null: the instance isn't
-// deleted by time.
-type ExtendInstance struct {
+// UpdateInstance changes the settings of an instance. A nil or unset field stays as it is. model.InstanceFields says
+// which fields can change, and when.
+type UpdateInstance struct {
 	ID            string                    `cbor:"1,keyasint"`
-	ToBeDeletedAt model.Optional[time.Time] `cbor:"2,keyasint,omitzero"`
+	ToBeDeletedAt model.Optional[time.Time] `cbor:"2,keyasint,omitzero"` // null: the instance isn't deleted by time
+	Name          *string                   `cbor:"3,keyasint,omitempty"`
+	Description   *string                   `cbor:"4,keyasint,omitempty"`
+	Project       *string                   `cbor:"5,keyasint,omitempty"` // id; empty: none
+	Resources     model.ResourceRequest     `cbor:"6,keyasint,omitzero"`
+	Spec          model.Spec                `cbor:"7,keyasint,omitzero"`
+	Policies      model.PolicyRequest       `cbor:"8,keyasint,omitzero"`
 }
 
-func (c *ExtendInstance) apply(t *entryTx) error {
-	inst, err := t.instances.require(c.ID)
+func (c *UpdateInstance) apply(t *entryTx) error {
+	old, err := t.instances.require(c.ID)
 	if err != nil {
 		return err
 	}
-	n := *inst
-	n.ToBeDeletedAt, n.Warning = time.Time{}, nil
-	message := "instance " + n.Name + " isn't deleted by time any more, changed by " + t.env.Principal
-	if until := c.ToBeDeletedAt.Value; until != nil {
-		n.ToBeDeletedAt = until.UTC()
-		message = "instance " + n.Name + " is deleted at " + n.ToBeDeletedAt.Format(model.TimeLayout) + ", changed by " + t.env.Principal
-	}
-	if err := t.instances.checkLifetime(&n); err != nil {
+	n := c.merge(old, t.workspace(old.Workspace))
+	changed := old.ChangedFields(n)
+	err = cmp.Or(t.instances.checkChangeable(old, changed), n.Validate(), n.Spec.CheckIdleTimeout(&c.Spec, n.Resources.GPUCount), t.instances.checkUpdate(old, n))
+	if err != nil {
 		return err
 	}
 	t.result.Object = n.ID
-	t.instances.put(&n)
-	t.addEventOf("instance.extended", &n, "", message)
+	if len(changed) == 0 {
+		return nil
+	}
+	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
+		n.Warning = nil
+	}
+	if run := t.latestRun(n); run != nil && !run.Phase.IsTerminal() && run.Spec.Page != n.Spec.Page {
+		next := *run
+		next.Spec.Page = n.Spec.Page
+		t.runs.put(&next)
+	}
+	t.instances.put(n)
+	t.volumes.followInstance(n)
+	t.instances.addUpdateEvents(old, n, changed)
 	return nil
+}
+
+// merge returns a copy of an instance with the changes. An instance that gets its first GPU gets the idle timeout of
+// the workspace, as a new instance does. An instance without GPUs has no idle timeout.
+func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.Instance {
+	n := *old
+	n.Name, n.Description, n.Project = *cmp.Or(c.Name, &n.Name), *cmp.Or(c.Description, &n.Description), *cmp.Or(c.Project, &n.Project)
+	if c.ToBeDeletedAt.Set {
+		n.ToBeDeletedAt = cmp.Or(c.ToBeDeletedAt.Value, &time.Time{}).UTC()
+	}
+	model.Overlay(&n.Resources, &c.Resources)
+	switch had, has := old.Resources.GPUCount > 0, n.Resources.GPUCount > 0; {
+	case had && !has:
+		n.Spec.IdleTimeout, n.Spec.IdleWarn = 0, 0
+	case has && !had && n.Kind == model.KindInteractive && n.Spec.Stoppable && n.Spec.IdleTimeout == 0:
+		n.Spec.IdleTimeout, n.Spec.IdleWarn = w.IdleTimeout, w.IdleWarn
+	}
+	model.Overlay(&n.Spec, &c.Spec)
+	model.Overlay(&n.Policies, &c.Policies)
+	return &n
+}
+
+// checkChangeable refuses the change of a field that can't change, or can't change now.
+func (t instanceRules) checkChangeable(inst *model.Instance, changed []model.InstanceField) error {
+	run := t.latestRun(inst)
+	for _, field := range changed {
+		switch {
+		case !field.CanChange:
+			return model.InvalidField(field.Name, "can't be changed: delete the instance, and create a new instance with the volume of the old instance (berth up --recreate does both)")
+		case inst.Group != "" && (field.NeedsStop || field.Name == "restart_policy"):
+			return model.InvalidField(field.Name, "can't be changed, because instance %s is a member of a gang: submit a new gang", inst.Name)
+		case field.NeedsStop && run != nil && !run.Phase.IsTerminal():
+			return model.Errorf(model.CodeConflict, "%s can change only while instance %s is stopped, and its run is %s: stop the instance first, with berth stop %s --wait",
+				field.Name, inst.Name, run.Phase, inst.Name)
+		}
+	}
+	return nil
+}
+
+// checkUpdate checks the changed fields of an instance by the rules for a new instance.
+func (t instanceRules) checkUpdate(old, n *model.Instance) error {
+	w := t.workspace(n.Workspace)
+	if other := instances.Get(t, "name", n.Workspace, n.Name); other != nil && other.ID != n.ID {
+		return t.nameTakenError(w, other)
+	}
+	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
+		return model.InvalidField("resources.storage_mib", "%d is less than the %d of volume %s: a volume can't shrink", n.Resources.StorageMiB, v.SizeMiB, v.ID)
+	}
+	var problems []error
+	if n.Project != old.Project {
+		problems = append(problems, t.checkProject(w, n.Project))
+	}
+	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
+		problems = append(problems, t.checkLifetime(n))
+	}
+	// A cluster admin has granted a high priority for certain resources, not for more.
+	if n.Priority != old.Priority || n.Resources != old.Resources {
+		problems = append(problems, t.checkPriority(n.Priority))
+	}
+	return cmp.Or(problems...)
+}
+
+// checkProject refuses a project that isn't in the workspace. An empty id means no project.
+func (t instanceRules) checkProject(w *model.Workspace, id string) error {
+	if p := projects.Get(t, "id", id); id != "" && (p == nil || p.Workspace != w.ID) {
+		return model.InvalidField("project", "there is no project %.40q in workspace %s: berth project ls shows them", id, w.Slug)
+	}
+	return nil
+}
+
+// addUpdateEvents reports a new time of deletion, and the names of the other changed fields.
+func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.InstanceField) {
+	var names []string
+	for _, field := range changed {
+		switch {
+		case field.Name == "name":
+			names = append(names, "name (was "+old.Name+")")
+		case field.Name != "to_be_deleted_at":
+			names = append(names, field.Name)
+		case n.ToBeDeletedAt.IsZero():
+			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" isn't deleted by time any more, changed by "+t.env.Principal)
+		default:
+			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" is deleted at "+n.ToBeDeletedAt.Format(model.TimeLayout)+", changed by "+t.env.Principal)
+		}
+	}
+	if len(names) > 0 {
+		t.addEventOf("instance.updated", n, "", "instance "+n.Name+": "+strings.Join(names, ", ")+" changed by "+t.env.Principal)
+	}
 }
 
 // checkLifetime refuses a time of deletion in the past.
@@ -363,8 +466,8 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 		t.deniedWorkspace = w.ID
 		return denial
 	}
-	if p := projects.Get(t, "id", c.Project); c.Project != "" && (p == nil || p.Workspace != w.ID) {
-		return model.InvalidField("project", "there is no project %.40q in workspace %s: berth project ls shows them", c.Project, w.Slug)
+	if err := t.instances.checkProject(w, c.Project); err != nil {
+		return err
 	}
 	if err := checkNewID("instance", c.ID, instances.Get(t, "id", c.ID)); err != nil {
 		return err

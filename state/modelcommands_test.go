@@ -88,6 +88,10 @@ func (m *modelRun) caller(t *rapid.T, role model.Role) Caller {
 		c.RequestID = m.newID(t, "u", nil)
 	case 4:
 		c.IdempotencyKey = &IdempotencyKey{Scope: fmt.Sprint(upTo(t, 3, "scope")), Body: fmt.Sprint(upTo(t, 1, "body"))}
+	case 15:
+		if rarely(t, "if index") {
+			c.Precondition = &Precondition{Match: &IndexSet{Indexes: []uint64{m.index}}}
+		}
 	case 5:
 		c.IdempotencyKey = &IdempotencyKey{Scope: m.newID(t, "k", nil), Body: "b"}
 	}
@@ -218,11 +222,13 @@ func (m *modelRun) change(t *rapid.T) {
 	case 6:
 		cmd = &KeepInstance{ID: id, Until: unixMicro(m.now + m.skew + within(t, -1e6, 48*3600e6, "kept until"))}
 	case 7:
-		x := &ExtendInstance{ID: id, ToBeDeletedAt: model.Optional[time.Time]{Set: true}}
+		x := &UpdateInstance{ID: id, ToBeDeletedAt: model.Optional[time.Time]{Set: true}}
 		if rapid.Bool().Draw(t, "until a time") {
 			x.ToBeDeletedAt.Value = ptr(unixMicro(m.now + m.skew + within(t, -1e6, 48*3600e6, "until")))
 		}
 		cmd = x
+	case 8:
+		cmd = m.drawUpdate(t, id)
 	case 0, 1:
 		cmd = &StopInstance{ID: id}
 	case 2:
@@ -446,4 +452,24 @@ func (m *modelRun) host(t *rapid.T) {
 			}
 		}
 	})
+}
+
+// drawUpdate returns a change of one setting of an instance.
+func (m *modelRun) drawUpdate(t *rapid.T, id string) *UpdateInstance {
+	c := &UpdateInstance{ID: id}
+	switch upTo(t, 5, "setting") {
+	case 0:
+		c.Name = ptr(oneOf(t, append(m.instanceIDs(), "renamed")))
+	case 1:
+		c.Resources.GPUCount = ptr(upTo(t, 2, "GPUs"))
+	case 2:
+		c.Resources.StorageMiB = ptr(int64(upTo(t, 4, "storage")) * 100)
+	case 3:
+		c.Policies.StoragePolicy = one(t, []string{"retain", "delete", "retain:1", "for ever"}, "storage policy")
+	case 4:
+		c.Policies.RestartPolicy.Mode = one(t, []model.RestartMode{model.RestartNever, model.RestartAlways}, "restart")
+	default:
+		c.Spec.Page = model.PageMembers
+	}
+	return c
 }

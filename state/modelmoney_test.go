@@ -47,9 +47,6 @@ func (m *modelRun) changeLimits(t *rapid.T) {
 	for range one(t, []int{1, 1, 1, 2, 4}, "changes") {
 		m.drawLimit(t, c)
 	}
-	if rarely(t, "if index") {
-		c.IfIndex = m.index
-	}
 	m.do(t, c, m.caller(t, model.RoleClusterAdmin))
 }
 
@@ -188,7 +185,7 @@ func (m *modelRun) changeClusterLimits(t *rapid.T) {
 		c.Defaults.DailyBudget, c.Defaults.UserDailyBudget, c.Defaults.SpendingLimit = m.drawBudget(t, 0), m.drawBudget(t, 0), m.drawBudget(t, 0)
 		c.Defaults.MaxConcurrentRuns, c.Defaults.Ceilings.DailyBudget = some(int64(upTo(t, 5, "runs"))), m.drawBudget(t, 0)
 	default:
-		c.Name, c.IfIndex = ptr("berth"), m.index
+		c.Name = ptr("berth")
 	}
 	m.do(t, c, m.caller(t, model.RoleClusterAdmin))
 }

@@ -58,7 +58,7 @@ func (w *world) buildMoney(l *line) Command {
 	case "delete-workspace":
 		return &DeleteWorkspace{ID: l.word(0), Idle: l.has("idle")}
 	case "extend":
-		c := &ExtendInstance{ID: l.word(0), ToBeDeletedAt: model.Optional[time.Time]{Set: true}}
+		c := &UpdateInstance{ID: l.word(0), ToBeDeletedAt: model.Optional[time.Time]{Set: true}}
 		if v := l.get("until", ""); v != "" {
 			c.ToBeDeletedAt.Value = ptr(timeOf(l.t, v))
 		}

@@ -54,7 +54,6 @@ type UpdateProject struct {
 	Icon        *string         `cbor:"4,keyasint,omitempty"`
 	Status      *string         `cbor:"5,keyasint,omitempty"`
 	Settings    json.RawMessage `cbor:"6,keyasint,omitempty"` // replaced whole
-	IfIndex     uint64          `cbor:"7,keyasint,omitempty"` // If-Match; 0: any version
 	LeadType    *string         `cbor:"8,keyasint,omitempty"`
 	LeadID      *string         `cbor:"9,keyasint,omitempty"`
 }
@@ -62,9 +61,6 @@ type UpdateProject struct {
 func (c *UpdateProject) apply(t *entryTx) error {
 	old, err := t.workspaces.requireProject(c.ID)
 	if err != nil {
-		return err
-	}
-	if err := checkIfIndex(c.IfIndex, old.ModifyIndex); err != nil {
 		return err
 	}
 	p := *old

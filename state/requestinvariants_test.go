@@ -280,7 +280,7 @@ func objectOf(v View, cmd Command, by Caller) (ws, owner string) {
 		instance = c.ID
 	case *DeleteInstance:
 		instance = c.ID
-	case *ExtendInstance:
+	case *UpdateInstance:
 		instance = c.ID
 	case *KeepInstance:
 		instance = c.ID

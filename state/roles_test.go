@@ -20,7 +20,7 @@ type rolesAction struct {
 var rolesActions = []rolesAction{
 	{"create instances, jobs and gangs; start external runs", []string{"create new in=w1 run=new", "gang g in=w1 members=2 kind=job", "external new in=w1"}},
 	{"enter an instance, copy its files, read its output and secrets", []string{"read i-WHOSE"}},
-	{"start, stop, restart, extend, keep and delete an instance", []string{"start i-WHOSE run=new", "start i-WHOSE fresh run=new", "stop i-WHOSE",
+	{"start, stop, restart, change, extend, keep and delete an instance", []string{"start i-WHOSE run=new", "start i-WHOSE fresh run=new", "stop i-WHOSE",
 		"restart i-WHOSE run=new", "extend i-WHOSE", "KeepInstance ID=i-WHOSE", "delete i-WHOSE"}},
 	{"attach, keep and delete a detached volume", []string{"create new in=w1 home=/home volume=v-WHOSE", "keep-volume v-WHOSE policy=retain", "remove-volume v-WHOSE"}},
 	{"renew and end an external run; start and end its steps", []string{"renew-external x-WHOSE", "end-external x-WHOSE succeeded", "step new of=x-WHOSE", "end-step s-WHOSE of=x-WHOSE"}},
@@ -122,7 +122,7 @@ func (w *world) allowed(user string, a *rolesAction) string {
 func TestRoles(t *testing.T) {
 	const file, header = "../docs/operator-guide.md", "| action | member | admin | owner | cluster admin |\n|---|---|---|---|---|\n"
 	w := rolesWorld(t)
-	listed := map[Type]bool{}
+	listed := map[Type]bool{typeOf(&StoreAnswer{}): true} // the command changes nothing
 	var table strings.Builder
 	for i := range rolesActions {
 		a := &rolesActions[i]

@@ -34,7 +34,7 @@ func (l *line) buildTeam() Command {
 			Icon: text("icon"), LeadType: text("lead-type"), LeadID: text("lead"), Status: l.get("status", ""), Settings: settings}
 	case "update-project":
 		return &UpdateProject{ID: id, Title: text("title"), Description: text("description"), Icon: text("icon"), LeadType: text("lead-type"), LeadID: text("lead"), Status: text("status"),
-			Settings: settings, IfIndex: uint64(l.number("if-index", 0))}
+			Settings: settings}
 	case "delete-project":
 		return &DeleteProject{ID: id}
 	case "secret":

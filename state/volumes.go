@@ -149,6 +149,15 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	return nil
 }
 
+// followInstance copies the name and the storage policy of an instance to its volume.
+func (t volumeRules) followInstance(inst *model.Instance) {
+	if v := volumes.Get(t, "id", inst.Volume); v != nil && (v.Name != inst.Name || v.Policy != storagePolicy(inst)) {
+		n := *v
+		n.Name, n.Policy = inst.Name, storagePolicy(inst)
+		t.put(&n)
+	}
+}
+
 // removeFromInstance makes the instance of a volume forget the volume, so that its next run gets a new one.
 func (t volumeRules) removeFromInstance(v *model.Volume) {
 	if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {

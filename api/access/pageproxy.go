@@ -67,10 +67,28 @@ func (g *Gate) servePage(w http.ResponseWriter, r *http.Request, n pageName) err
 		return current != nil && mayVisit(v, caller, current)
 	})
 	defer stop()
+	if inst.Spec.Page != model.PageOwner {
+		go g.watchPageAccess(ctx, stop, inst)
+	}
 	// Without full duplex, Go reads a whole upload before the client sees an early error.
 	_ = http.NewResponseController(w).EnableFullDuplex()
 	g.pageProxy(run, port).ServeHTTP(w, r.WithContext(ctx))
 	return nil
+}
+
+// watchPageAccess cancels the request of a visitor, such as a websocket, when the owner closes the pages of an instance
+// to this visitor. watchPageAccess returns when ctx ends.
+func (g *Gate) watchPageAccess(ctx context.Context, cancel context.CancelFunc, inst *model.Instance) {
+	visitor, _ := ctx.Value(principalKey{}).(Principal) // the visitor of a public page has no name
+	for {
+		v := g.api.Cluster.View()
+		if current := v.Instance(inst.ID); current != nil && !mayVisit(v, visitor, current) {
+			cancel()
+		}
+		if ctx.Err() != nil || v.Wait(ctx, state.TopicInstances) != nil {
+			return
+		}
+	}
 }
 
 // isRootServiceWorker reports whether a browser loads a service worker that would control all paths of the page,
@@ -83,7 +101,7 @@ func isRootServiceWorker(r *http.Request) bool {
 func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n pageName, err error) {
 	status := g.api.StatusOf(err)
 	switch {
-	case r.Method != http.MethodGet || !strings.Contains(r.Header.Get("Accept"), "text/html"):
+	case r.Method != http.MethodGet || !strings.Contains(strings.ToLower(r.Header.Get("Accept")), "text/html"):
 		g.api.WriteError(w, r, err)
 	case errors.Is(err, errNoLogin):
 		redirect(w, r, g.berthOrigin(r)+openPath+"?"+url.Values{"page": {n.label}, "to": {r.URL.RequestURI()}}.Encode())

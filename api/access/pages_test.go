@@ -430,3 +430,14 @@ func TestOpenResponsesEndWithTheRights(t *testing.T) {
 	}
 	page.send("GET", "/events", "") // returns only if berth ends the request
 }
+
+// A response without an end stops when the owner closes a public page.
+func TestOpenResponsesEndWhenThePageCloses(t *testing.T) {
+	p := newPageRig(t, `,"page":"public"`)
+	p.request = func(*http.Request) {
+		p.As(model.RoleMember, "ann", &state.UpdateInstance{ID: p.nb.ID, Spec: model.Spec{Page: "owner"}})
+	}
+	stranger := &browser{rig: p.rig, url: "http://nb.localhost:7180"}
+	stranger.send("GET", "/events", "") // returns only if berth ends the request
+	wantProblem(t, stranger.send("GET", "/", ""), 401, model.CodeUnauthorized)
+}

@@ -79,7 +79,8 @@ func New(o Options) (*Client, error) {
 			c.options.Socket = DefaultAPISocket
 		}
 	}
-	c.base = "http://berthd" // the host is never looked up: the dialer goes to the socket
+	transport.DisableCompression = true // on one host, compression only costs time
+	c.base = "http://berthd"            // the host is never looked up: the dialer goes to the socket
 	transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		var d net.Dialer
 		return d.DialContext(ctx, "unix", c.options.Socket)

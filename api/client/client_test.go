@@ -105,16 +105,12 @@ func TestRequests(t *testing.T) {
 			_, err := c.Runs.List(ctx, ListOptions{Kind: "external", Latest: true})
 			return err
 		}},
-		{`POST /berth/v1/instances/i/extend {"to_be_deleted_at":"2026-01-02T02:04:05Z"}`, func(ctx context.Context, c *Client) error {
-			_, err := c.ExtendInstance(ctx, "i", time.Date(2026, 1, 2, 3, 4, 5, 0, time.FixedZone("CET", 3600)))
-			return err
-		}},
 		{`POST /berth/v1/instances/i/keep {"until":"2026-01-02T02:04:05Z"}`, func(ctx context.Context, c *Client) error {
 			_, err := c.KeepInstance(ctx, "i", time.Date(2026, 1, 2, 3, 4, 5, 0, time.FixedZone("CET", 3600)))
 			return err
 		}},
-		{`POST /berth/v1/instances/i/extend {"to_be_deleted_at":null}`, func(ctx context.Context, c *Client) error {
-			_, err := c.ExtendInstance(ctx, "i", time.Time{})
+		{`PATCH /berth/v1/instances/i {"to_be_deleted_at":null}`, func(ctx context.Context, c *Client) error {
+			_, err := c.Instances.Update(ctx, "i", model.UpdateInstanceRequest{ToBeDeletedAt: model.Optional[time.Time]{Set: true}}, 0)
 			return err
 		}},
 		{`GET /berth/v1/runs/r`, func(ctx context.Context, c *Client) error { _, err := c.Runs.Get(ctx, "r"); return err }},

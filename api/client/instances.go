@@ -135,15 +135,6 @@ func (c *Client) KeepInstance(ctx context.Context, ref string, until time.Time) 
 	return requestObject[model.Instance](ctx, c, request{method: http.MethodPost, path: path("instances", ref, "keep"), body: model.KeepInstanceRequest{Until: until.UTC()}})
 }
 
-// ExtendInstance sets the time at which an instance is deleted; the zero time means never.
-func (c *Client) ExtendInstance(ctx context.Context, ref string, until time.Time) (*model.Instance, error) {
-	body := model.ExtendInstanceRequest{ToBeDeletedAt: model.Optional[time.Time]{Set: true}}
-	if !until.IsZero() {
-		body.ToBeDeletedAt.Value = new(until.UTC())
-	}
-	return requestObject[model.Instance](ctx, c, request{method: http.MethodPost, path: path("instances", ref, "extend"), body: body})
-}
-
 // PutTemplate makes or replaces a template.
 func (c *Client) PutTemplate(ctx context.Context, t model.Template) (*model.Template, error) {
 	return requestObject[model.Template](ctx, c, request{method: http.MethodPut, path: path("templates", t.Name), body: t})

@@ -11,21 +11,20 @@ import (
 )
 
 type updateClusterInput struct {
-	IfMatch string `header:"If-Match" doc:"an ETag: the change is refused when the object has changed since"`
-	Body    model.UpdateClusterRequest
+	Body model.UpdateClusterRequest
 }
 
 type createJoinTokenInput struct{ Body model.CreateJoinTokenRequest }
 
 func registerCluster(r *api.Router) {
 	api.AddObject(r, "GET /cluster", "get-cluster", "Get the cluster with its limits", getCluster)
-	api.AddObject(r, "PATCH /cluster", "update-cluster", "Change the cluster's name, its limits or the defaults of new workspaces. Null removes a limit", updateCluster)
+	api.AddObject(r, "PATCH /cluster", "update-cluster", "Change the cluster's name, its limits or the defaults of new workspaces. Null removes a limit", updateCluster, api.Conditional)
 	api.AddRoute(r, "GET /cluster/servers", "list-servers", "List the servers in order of name, with their roles in Raft, and why a server has no vote", listServers)
 	api.AddObject(r, "GET /cluster/servers/{id}", "get-server", "Get a server with its role in Raft", getServer)
 	api.AddObject(r, "POST /cluster/tokens", "create-join-token", "Create a token with which hosts join the cluster", createJoinToken, api.ReturnCreated)
 	api.AddRoute(r, "GET /cluster/tokens", "list-tokens", "List the join tokens in order of id, also expired ones, without their secrets", listTokens)
 	api.AddObject(r, "GET /cluster/tokens/{id}", "get-join-token", "Get a join token without its secret", getToken)
-	api.AddRoute(r, "DELETE /cluster/tokens/{id}", "revoke-token", "Revoke a join token. Nodes that have joined with the token stay", revokeToken)
+	api.AddRoute(r, "DELETE /cluster/tokens/{id}", "revoke-token", "Revoke a join token. Nodes that have joined with the token stay", revokeToken, api.Conditional)
 }
 
 func getCluster(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Cluster, error) {
@@ -33,12 +32,8 @@ func getCluster(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Clus
 }
 
 func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*model.Cluster, error) {
-	index, err := api.IfMatch(in.IfMatch)
-	if err != nil {
-		return nil, err
-	}
 	b := &in.Body
-	change := &state.UpdateCluster{Name: b.Name, KillSwitch: b.KillSwitch, Limits: b.LimitTable, Defaults: b.Defaults, Creation: b.Creation, IfIndex: index}
+	change := &state.UpdateCluster{Name: b.Name, KillSwitch: b.KillSwitch, Limits: b.LimitTable, Defaults: b.Defaults, Creation: b.Creation}
 	if _, err := v.Propose(ctx, change); err != nil {
 		return nil, err
 	}
@@ -71,7 +66,7 @@ func getServer(ctx context.Context, v *api.View, in *nodeInput) (*model.Server, 
 }
 
 func createJoinToken(ctx context.Context, v *api.View, in *createJoinTokenInput) (*model.IssuedJoinToken, error) {
-	token, err := v.Service.Cluster.Invite(ctx, v.NewRequestCaller(), in.Body)
+	token, err := v.Service.Cluster.Invite(ctx, v.SecretProposer(ctx), in.Body)
 	v.Refresh()
 	return &token, err
 }

@@ -81,6 +81,7 @@ func openSecrets(v *api.View, inst *model.Instance) (map[string]string, error) {
 			return nil, fmt.Errorf("secret %s of instance %s: %w", name, inst.Name, err)
 		}
 		open[name] = secret.Reveal()
+		v.MarkSecret()
 	}
 	return open, nil
 }

@@ -2,7 +2,6 @@ package native
 
 import (
 	"context"
-	"time"
 
 	"berth/api"
 	"berth/api/images"
@@ -27,23 +26,18 @@ type startInput struct {
 	FreshRoot   bool `query:"fresh_root" doc:"start with the files of the image; changes outside of the data directory are set aside"`
 }
 
-type extendInput struct {
-	InstanceTarget
-	Body model.ExtendInstanceRequest
-}
-
 type keepInput struct {
 	InstanceTarget
 	Body model.KeepInstanceRequest
 }
 
 func registerInstanceActions(r *api.Router) {
-	api.AddObject(r, "POST /instances/{id}/start", "start-instance", "Start a stopped or failed instance", startInstance)
-	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance", "Stop an instance", onInstance(StopInstance))
-	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Stop an instance and start it again", onInstance(restartInstance))
-	api.AddObject(r, "POST /instances/{id}/extend", "extend-instance", "Change the time at which an instance is deleted", extendInstance)
-	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance", "Keep an idle instance running until a time", keepInstance)
-	api.AddObject(r, "DELETE /instances/{id}", "delete-instance", "Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteInstance))
+	api.AddObject(r, "POST /instances/{id}/start", "start-instance", "Start a stopped or failed instance", startInstance, api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance", "Stop an instance", onInstance(StopInstance), api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Stop an instance and start it again", onInstance(restartInstance), api.Conditional)
+	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Change an instance. Some fields can change only while the instance is stopped", updateInstance, api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance", "Keep an idle instance running until a time", keepInstance, api.Conditional)
+	api.AddObject(r, "DELETE /instances/{id}", "delete-instance", "Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteInstance), api.Conditional)
 	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance", "Wait until an instance is running, stopped or deleted", api.WithTarget(waitForInstance))
 	api.AddObject(r, "GET /instances/{id}/explain", "explain-instance", "Explain the status of an instance, and where its pending run would be placed", api.WithTarget(explainInstance))
 	api.AddObject(r, "POST /placements:dry-run", "dry-run", "Check whether runs would be placed now", dryRun)
@@ -120,32 +114,12 @@ func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Ins
 	})
 }
 
-func extendInstance(ctx context.Context, v *api.View, in *extendInput) (*model.Instance, error) {
-	at := in.Body.ToBeDeletedAt
-	if at.Value != nil {
-		end, err := storedTime("to_be_deleted_at", *at.Value)
-		if err != nil {
-			return nil, err
-		}
-		at.Value = &end
-	}
-	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
-		return &state.ExtendInstance{ID: inst.ID, ToBeDeletedAt: at}, nil
-	})
-}
-
 func keepInstance(ctx context.Context, v *api.View, in *keepInput) (*model.Instance, error) {
-	until, err := storedTime("until", in.Body.Until)
+	until, err := model.StoredTime("until", in.Body.Until)
 	if err != nil {
 		return nil, err
 	}
 	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
 		return &state.KeepInstance{ID: inst.ID, Until: until}, nil
 	})
-}
-
-// storedTime rounds down to microseconds, as the state stores times. Times that aren't in UTC
-// are refused.
-func storedTime(field string, at time.Time) (time.Time, error) {
-	return at.Truncate(time.Microsecond), model.ValidateUTC(field, at)
 }

@@ -91,7 +91,7 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	if err := cmp.Or(chooseIdleTimeout(&spec, w, t, b), addUpload(ctx, v, &spec, w, b)); err != nil {
 		return nil, err
 	}
-	end, err := storedTime("to_be_deleted_at", b.ToBeDeletedAt)
+	end, err := model.StoredTime("to_be_deleted_at", b.ToBeDeletedAt)
 	if err != nil {
 		return nil, err
 	}
@@ -136,23 +136,14 @@ func asInvalidField(field string, err error) error {
 // the template sets one. The time of the warning before the stop has the same default rule. An idle timeout for an
 // instance without GPUs is an error.
 func chooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) error {
-	hasGPUs := b.Resources.WithDefaults(t.Resources).GPUCount > 0
-	switch {
-	case b.IdleTimeout != nil && *b.IdleTimeout > 0 && !hasGPUs:
-		return model.InvalidField("idle_timeout_seconds", "only an instance with GPUs can be idle: set 0 for an instance without GPUs")
-	case b.IdleTimeout == nil && t.IdleTimeout == nil && hasGPUs && t.Kind == model.KindInteractive && spec.Stoppable:
+	gpus := b.Resources.WithDefaults(t.Resources).GPUCount
+	if b.IdleTimeout == nil && t.IdleTimeout == nil && gpus > 0 && t.Kind == model.KindInteractive && spec.Stoppable {
 		spec.IdleTimeout = w.IdleTimeout
 	}
-	hasOwnWarning := b.IdleWarn != nil && *b.IdleWarn > 0
-	switch {
-	case spec.IdleTimeout == 0 && hasOwnWarning:
-		return model.InvalidField("idle_warn_seconds", "the instance has no idle timeout, so there is no stop to warn of")
-	case hasOwnWarning && *b.IdleWarn >= spec.IdleTimeout:
-		return model.InvalidField("idle_warn_seconds", "%d isn't less than the idle timeout of %d", *b.IdleWarn, spec.IdleTimeout)
-	case spec.IdleTimeout > 0 && b.IdleWarn == nil && t.IdleWarn == nil:
+	if spec.IdleTimeout > 0 && b.IdleWarn == nil && t.IdleWarn == nil {
 		spec.IdleWarn = w.IdleWarn
 	}
-	return nil
+	return spec.CheckIdleTimeout(&b.Spec, gpus)
 }
 
 // instanceOrDeleted returns an instance after a change. When the instance is gone, the result

@@ -32,9 +32,9 @@ func registerKeys(r *api.Router) {
 	api.AddObject(r, "POST /keys", "create-key", "Create an API key. Only this response contains the secret", createKey, api.ReturnCreated)
 	api.AddRoute(r, "GET /keys", "list-keys", "List the API keys that you may revoke, in order of id, also expired ones", listKeys)
 	api.AddObject(r, "GET /keys/{id}", "get-key", "Get an API key that you may revoke, without its secret", getKey)
-	api.AddObject(r, "POST /keys/{id}/rotate", "rotate-key", "Replace the secret of an API key. The old secret stops working at once", rotateKey)
-	api.AddRoute(r, "DELETE /keys/{id}", "revoke-key", "Revoke an API key", revokeKey)
-	api.AddObject(r, "POST /login-codes", "create-login-code", "Create a one-time code, which signs a browser in with your rights", createLoginCode, api.ReturnCreated)
+	api.AddObject(r, "POST /keys/{id}/rotate", "rotate-key", "Replace the secret of an API key. The old secret stops working at once", rotateKey, api.Conditional)
+	api.AddRoute(r, "DELETE /keys/{id}", "revoke-key", "Revoke an API key", revokeKey, api.Conditional)
+	api.AddObject(r, "POST /login-codes", "create-login-code", "Create a one-time code, which signs a browser in with your rights", api.Once(createLoginCode), api.ReturnCreated)
 }
 
 func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*model.IssuedKey, error) {
@@ -46,6 +46,7 @@ func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*model.Iss
 }
 
 func createLoginCode(ctx context.Context, v *api.View, _ *struct{}) (*model.LoginCode, error) {
+	v.MarkSecret()
 	return v.Gate.NewLoginCode(ctx)
 }
 
@@ -82,18 +83,17 @@ func newKeySecret() string {
 	return hex.EncodeToString(b)
 }
 
-// issueKey returns a key with its secret. The secret is stored nowhere, so a replayed request
-// fails.
+// issueKey returns a key with its secret. A repeated request gets the secret of the first request.
 func issueKey(ctx context.Context, v *api.View, cmd state.Command, secret string) (*model.IssuedKey, error) {
-	res, err := v.Propose(ctx, cmd)
+	res, secret, err := v.SecretProposer(ctx)(cmd, secret)
 	if err != nil {
 		return nil, err
 	}
-	if res.Replay {
-		return nil, model.Errorf(model.CodeConflict, "API key %s was created by an earlier request with this Idempotency-Key, and only the first response contained the secret: rotate the key", res.Object)
+	k := v.Key(res.Object)
+	if k == nil || k.Hash != model.HashKey(secret) {
+		return nil, model.Errorf(model.CodeConflict, "API key %s was rotated after this request, so the secret of this request is invalid: rotate the key again", res.Object)
 	}
-	k := *v.Key(res.Object)
-	return &model.IssuedKey{Key: k, Secret: model.FormatKey(k.ID, secret)}, nil
+	return &model.IssuedKey{Key: *k, Secret: model.FormatKey(k.ID, secret)}, nil
 }
 
 func listKeys(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Key], error) {

@@ -33,7 +33,7 @@ func (r *LogRange) spec(now time.Time) (model.LogSpec, error) {
 	if r.Since == "" {
 		return spec, nil
 	}
-	at, err := time.Parse(time.RFC3339, r.Since)
+	at, err := model.ParseTime("since", r.Since)
 	if age, durationErr := time.ParseDuration(r.Since); durationErr == nil && age >= 0 {
 		at, err = now.Add(-age), nil
 	}

@@ -27,8 +27,7 @@ type createProjectInput struct {
 
 type updateProjectInput struct {
 	ProjectTarget
-	IfMatch string `header:"If-Match" doc:"an ETag: the change is refused when the object has changed since"`
-	Body    model.UpdateProjectRequest
+	Body model.UpdateProjectRequest
 }
 
 func registerProjects(r *api.Router) {
@@ -36,8 +35,8 @@ func registerProjects(r *api.Router) {
 	api.AddRoute(r, "GET /workspaces/{id}/projects", "list-projects", "List the projects of a workspace in order of creation", api.WithTarget(listProjects))
 	api.AddObject(r, "POST /workspaces/{id}/projects", "create-project", "Create a project", api.WithTarget(createProject), api.ReturnCreated)
 	api.AddObject(r, "GET "+one, "get-project", "Get a project", api.WithTarget(getProject))
-	api.AddObject(r, "PATCH "+one, "update-project", "Change a project", api.WithTarget(updateProject))
-	api.AddRoute(r, "DELETE "+one, "delete-project", "Delete a project without instances", deleteProject)
+	api.AddObject(r, "PATCH "+one, "update-project", "Change a project", api.WithTarget(updateProject), api.Conditional)
+	api.AddRoute(r, "DELETE "+one, "delete-project", "Delete a project without instances", deleteProject, api.Conditional)
 	api.AddObject(r, "GET "+one+"/stats", "get-project-stats", "Count the runs of a project by phase", api.WithTarget(projectStats))
 }
 
@@ -113,17 +112,13 @@ func getProject(_ context.Context, _ *api.View, p *model.Project, _ *projectInpu
 }
 
 func updateProject(ctx context.Context, v *api.View, p *model.Project, in *updateProjectInput) (*model.Project, error) {
-	index, err := api.IfMatch(in.IfMatch)
-	if err != nil {
-		return nil, err
-	}
 	if err := api.RefuseChanges(ctx, p, "a project keeps its id and its workspace", "id", "workspace"); err != nil {
 		return nil, err
 	}
 	b := &in.Body
 	return ChangeProject(ctx, v, p.Workspace, &state.UpdateProject{
 		ID: p.ID, Title: b.Title, Description: b.Description, Icon: b.Icon, Status: b.Status, Settings: b.Settings,
-		LeadType: b.LeadType, LeadID: b.LeadID, IfIndex: index,
+		LeadType: b.LeadType, LeadID: b.LeadID,
 	})
 }
 

@@ -39,8 +39,8 @@ type keepVolumeInput struct {
 func registerVolumes(r *api.Router) {
 	api.AddRoute(r, "GET /volumes", "list-volumes", "List the volumes of a workspace (* for all workspaces), oldest first", listVolumes)
 	api.AddObject(r, "GET /volumes/{id}", "get-volume", "Get a volume", getVolume)
-	api.AddObject(r, "POST /volumes/{id}/keep", "keep-volume", "Keep a detached volume longer than its storage policy says", api.WithTarget(keepVolume))
-	api.AddRoute(r, "DELETE /volumes/{id}", "remove-volume", "Delete a detached volume. Its id stays valid until the node has deleted the data", api.WithTarget(removeVolume))
+	api.AddObject(r, "POST /volumes/{id}/keep", "keep-volume", "Keep a detached volume longer than its storage policy says", api.WithTarget(keepVolume), api.Conditional)
+	api.AddRoute(r, "DELETE /volumes/{id}", "remove-volume", "Delete a detached volume. Its id stays valid until the node has deleted the data", removeVolume, api.Conditional)
 }
 
 func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.PageResponse[model.Volume], error) {
@@ -62,9 +62,9 @@ func keepVolume(ctx context.Context, v *api.View, volume *model.Volume, in *keep
 	return findVolume(v, volume.ID, "", false)
 }
 
-func removeVolume(ctx context.Context, v *api.View, volume *model.Volume, _ *VolumeTarget) (*struct{}, error) {
-	_, err := v.Propose(ctx, &state.RemoveVolume{ID: volume.ID})
-	return nil, err
+func removeVolume(ctx context.Context, v *api.View, in *VolumeTarget) (*struct{}, error) {
+	volume, findErr := in.Find(v)
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveVolume{ID: volume.ID} })
 }
 
 // findVolume finds a volume by its id, or by the name of its instance in a workspace. If an existing

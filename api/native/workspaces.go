@@ -23,17 +23,16 @@ type workspaceListInput struct {
 
 type updateWorkspaceInput struct {
 	api.WorkspaceTarget
-	IfMatch string `header:"If-Match" doc:"an ETag: the change is refused when the object has changed since"`
-	Body    model.UpdateWorkspaceRequest
+	Body model.UpdateWorkspaceRequest
 }
 
 func registerWorkspaces(r *api.Router) {
 	api.AddObject(r, "POST /workspaces", "create-workspace", "Create a workspace", createWorkspace, api.ReturnCreated)
 	api.AddRoute(r, "GET /workspaces", "list-workspaces", "List the workspaces in order of creation, also archived ones", listWorkspaces)
 	api.AddObject(r, "GET /workspaces/{id}", "get-workspace", "Get a workspace", api.WithTarget(getWorkspace))
-	api.AddObject(r, "PATCH /workspaces/{id}", "update-workspace", "Change a workspace. Null removes a limit", api.WithTarget(updateWorkspace))
-	api.AddObject(r, "POST /workspaces/{id}/archive", "archive-workspace", "Archive a workspace for good. Its runs are stopped", api.WithTarget(archiveWorkspace))
-	api.AddRoute(r, "DELETE /workspaces/{id}", "delete-workspace", "Archive a workspace and remove it from lists. Its ledger stays", deleteWorkspace)
+	api.AddObject(r, "PATCH /workspaces/{id}", "update-workspace", "Change a workspace. Null removes a limit", api.WithTarget(updateWorkspace), api.Conditional)
+	api.AddObject(r, "POST /workspaces/{id}/archive", "archive-workspace", "Archive a workspace for good. Its runs are stopped", api.WithTarget(archiveWorkspace), api.Conditional)
+	api.AddRoute(r, "DELETE /workspaces/{id}", "delete-workspace", "Archive a workspace and remove it from lists. Its ledger stays", deleteWorkspace, api.Conditional)
 }
 
 func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput) (*model.Workspace, error) {
@@ -56,16 +55,12 @@ func getWorkspace(_ context.Context, v *api.View, w *model.Workspace, _ *workspa
 }
 
 func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updateWorkspaceInput) (*model.Workspace, error) {
-	index, err := api.IfMatch(in.IfMatch)
-	if err != nil {
-		return nil, err
-	}
 	if err := api.RefuseChanges(ctx, w, "the body describes another workspace", "id"); err != nil {
 		return nil, err
 	}
 	b := &in.Body
 	return ChangeWorkspace(ctx, v, &state.UpdateWorkspace{
-		ID: w.ID, IfIndex: index, Name: b.Name.Value, ClearName: b.Name.Set && b.Name.Value == nil, Slug: b.Slug, Description: b.Description,
+		ID: w.ID, Name: b.Name.Value, ClearName: b.Name.Set && b.Name.Value == nil, Slug: b.Slug, Description: b.Description,
 		Settings: b.Settings, Retention: b.Retention, IdleTimeout: b.IdleTimeout, IdleWarn: b.IdleWarn,
 		Plan: b.Plan, Limits: b.LimitTable, Ceilings: b.Ceilings.LimitTable, KillSwitch: b.KillSwitch, IsDefault: b.IsDefault,
 	})

@@ -231,6 +231,9 @@ var layers = map[reflect.Type]string{
 
 // isInLayer reports whether the struct t may have an option. The result is true for all other fields.
 func isInLayer(f reflect.StructField, t reflect.Type) bool {
+	if t == reflect.TypeFor[model.UpdateInstanceRequest]() { // the state refuses the other options, with a clearer error than huma's
+		return f.Tag.Get("change") != ""
+	}
 	return f.Tag.Get("in") == "" || layers[t] == "" || layers[t] == f.Tag.Get("in")
 }
 

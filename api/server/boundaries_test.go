@@ -58,15 +58,6 @@ func TestRequestIDIsPrintable(t *testing.T) {
 	}
 }
 
-// A body with text after its object isn't a repetition of the request with the object alone.
-func TestCanonicalJSON(t *testing.T) {
-	for body, want := range map[string]string{`{"b": 1, "a": 2}`: `{"a":2,"b":1}`, `{} {}`: `{} {}`, `{`: `{`} {
-		if got := string(canonicalJSON([]byte(body))); got != want {
-			t.Errorf("%s became %s", body, got)
-		}
-	}
-}
-
 // A name selects the attached volume for reading, a detached one for changes, and never one of several.
 func TestVolumesOfOneName(t *testing.T) {
 	r := newRig(t)

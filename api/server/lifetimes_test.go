@@ -38,17 +38,15 @@ func TestBadLifetimes(t *testing.T) {
 	inst := r.instance("one")
 	of := func(fields string) string { return `{"name":"x","template":{"name":"demo"},` + fields + `}` }
 	for name, c := range map[string]struct{ method, path, body, field, says string }{
-		"negative":          {"POST", "instances", of(`"max_duration_seconds":-1`), "max_duration_seconds", ">= 0"},
-		"31 days":           {"POST", "instances", of(`"max_duration_seconds":2678400`), "max_duration_seconds", "(30 days)"},
-		"fraction":          {"POST", "instances", of(`"max_duration_seconds":1.5`), "max_duration_seconds", "integer"},
-		"template":          {"POST", "templates", `{"name":"t","image":"demo","max_duration_seconds":-5}`, "max_duration_seconds", ">= 0"},
-		"retries":           {"POST", "instances", of(`"restart_policy":{"max_restarts":-1}`), "restart_policy.max_restarts", ">= 0"},
-		"zone":              {"POST", "instances", of(`"to_be_deleted_at":"2030-01-02T15:04:05+02:00"`), "to_be_deleted_at", "2030-01-02T13:04:05Z"},
-		"zone of no offset": {"POST", "instances", of(`"to_be_deleted_at":"2030-01-02T15:04:05+00:00"`), "to_be_deleted_at", "end in Z"},
-		"no time":           {"POST", "instances", of(`"to_be_deleted_at":"tomorrow"`), "to_be_deleted_at", "date-time"},
-		"extend, zone":      {"POST", "instances/" + inst.ID + "/extend", `{"to_be_deleted_at":"2030-01-02T15:04:05-08:00"}`, "to_be_deleted_at", "2030-01-02T23:04:05Z"},
-		"extend, nothing":   {"POST", "instances/" + inst.ID + "/extend", `{}`, "", "to_be_deleted_at"},
-		"kind":              {"GET", "instances?kind=external", "", "query.kind", "interactive, job"},
+		"negative":   {"POST", "instances", of(`"max_duration_seconds":-1`), "max_duration_seconds", ">= 0"},
+		"31 days":    {"POST", "instances", of(`"max_duration_seconds":2678400`), "max_duration_seconds", "(30 days)"},
+		"fraction":   {"POST", "instances", of(`"max_duration_seconds":1.5`), "max_duration_seconds", "integer"},
+		"template":   {"POST", "templates", `{"name":"t","image":"demo","max_duration_seconds":-5}`, "max_duration_seconds", ">= 0"},
+		"retries":    {"POST", "instances", of(`"restart_policy":{"max_restarts":-1}`), "restart_policy.max_restarts", ">= 0"},
+		"no time":    {"POST", "instances", of(`"to_be_deleted_at":"tomorrow"`), "to_be_deleted_at", "date-time"},
+		"no zone":    {"PATCH", "instances/" + inst.ID, `{"to_be_deleted_at":"2030-01-02T15:04:05"}`, "to_be_deleted_at", "date-time"},
+		"year 10000": {"PATCH", "instances/" + inst.ID, `{"to_be_deleted_at":"9999-12-31T23:00:00-01:00"}`, "to_be_deleted_at", "years 1 to 9999"},
+		"kind":       {"GET", "instances?kind=external", "", "query.kind", "interactive, job"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := wantProblem(t, r.request(c.method, c.path, c.body), 422, model.CodeInvalid, c.says)
@@ -102,17 +100,17 @@ func TestExtend(t *testing.T) {
 	if len(ending) != 1 || ending[0].Name != "one" || ending[0].Reason != "lifetime" || ending[0].Run != inst.Run {
 		t.Errorf("ending %+v", ending)
 	}
-	wantProblem(t, r.request("POST", "instances/one/extend", `{"to_be_deleted_at":"2026-01-02T03:04:00Z"}`), 422, model.CodeInvalid, "has passed")
-	later := decode[model.Instance](t, r.request("POST", "instances/one/extend", `{"to_be_deleted_at":"2026-01-03T03:30:00Z"}`), 200)
+	wantProblem(t, r.request("PATCH", "instances/one", `{"to_be_deleted_at":"2026-01-02T03:04:00Z"}`), 422, model.CodeInvalid, "has passed")
+	later := decode[model.Instance](t, r.request("PATCH", "instances/one", `{"to_be_deleted_at":"2026-01-03T03:30:00Z"}`), 200)
 	if later.ToBeDeletedAt.Day() != 3 || later.Warnings != nil {
 		t.Errorf("extended %+v", later)
 	}
-	never := decode[model.Instance](t, r.request("POST", "instances/one/extend", `{"to_be_deleted_at":null}`), 200)
+	never := decode[model.Instance](t, r.request("PATCH", "instances/one", `{"to_be_deleted_at":null}`), 200)
 	if !never.ToBeDeletedAt.IsZero() {
 		t.Errorf("never is %s", never.ToBeDeletedAt)
 	}
 	eve := access.Principal{User: "eve", Role: model.RoleMember}
-	wantProblem(t, r.requestAs(eve, "POST", "instances/"+inst.ID+"/extend", `{"to_be_deleted_at":null}`), 404, model.CodeNotFound)
+	wantProblem(t, r.requestAs(eve, "PATCH", "instances/"+inst.ID, `{"to_be_deleted_at":null}`), 404, model.CodeNotFound)
 	wantProblem(t, r.request("POST", "instances", `{"name":"two","template":{"name":"demo"},"to_be_deleted_at":"2025-01-02T03:04:05Z"}`),
 		422, model.CodeInvalid, "has passed")
 }

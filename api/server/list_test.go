@@ -70,6 +70,7 @@ func TestCursorsAreOurs(t *testing.T) {
 		})
 	}
 	wantProblem(t, r.request("GET", "runs?cursor="+cursor, ""), 400, model.CodeMalformed, "for this list")
+	r.api = newAPI(t, r.Cluster, func(*api.Config) {}) // another server, or the same server after a restart
 	// Deleting a row between two pages doesn't shift the second page.
 	r.request("DELETE", "instances/a", "")
 	if p := decode[api.Page[model.Instance]](t, r.request("GET", "instances?cursor="+cursor, ""), 200); len(p.Items) != 1 || p.Items[0].Name != "b" {

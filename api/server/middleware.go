@@ -1,15 +1,8 @@
 package server
 
 import (
-	"bytes"
 	"cmp"
-	"crypto/hmac"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"runtime/debug"
@@ -20,18 +13,15 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/model"
-	"berth/state"
 )
-
-// bodyTimeout is the time that a client has to send the whole body.
-const bodyTimeout = 30 * time.Second
 
 // withRequest wraps a mux. The wrapper authenticates the caller, limits the rate and the body,
 // writes the log, and responds to unknown paths with a problem whose message ends in unknownPath.
 func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
+	compressed := withCompression(mux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		req := &api.Request{ID: requestID(r), Method: r.Method, Path: r.URL.EscapedPath(), Dialect: a.DialectOf(r.URL.Path),
-			IsFromBrowser: r.Header.Get("Sec-Fetch-Site") != ""}
+			IsFromBrowser: r.Header.Get("Sec-Fetch-Site") != "", Header: r.Header, ResponseHeader: w.Header()}
 		r = r.WithContext(api.WithRequest(a.Gate.Authenticate(r), req))
 		w.Header().Set("X-Request-Id", req.ID)
 		_, callerErr := access.PrincipalOf(r.Context())
@@ -45,6 +35,7 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 			api.WriteError(recorder, r, err)
 			return
 		}
+		normalizeHeaders(r.Header)
 		if wantsEventStream(r) {
 			r.URL = r.URL.JoinPath("stream")
 		}
@@ -61,18 +52,16 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 			api.WriteError(recorder, r, unknownRouteProblem(mux, recorder, r, unknownPath))
 			return
 		}
-		if !a.IsStreamed(pattern) {
-			limit := int64(api.MaxBody)
-			if access.IsSignIn(r.URL.Path) {
-				limit = access.MaxSignInBody
-			}
-			if err := readBody(recorder, r, req, limit); err != nil {
-				api.WriteError(recorder, r, err)
-				return
-			}
-			a.Gate.ChargeBody(r, len(req.Body))
+		if err := a.prepareBody(recorder, r, pattern); err != nil {
+			api.WriteError(recorder, r, err)
+			return
 		}
-		mux.ServeHTTP(recorder, r)
+		// The handlers of streams decide when bytes are sent. The pages of the sign-in contain codes.
+		if a.HasStreamedResponse(pattern) || access.IsSignIn(r.URL.Path) {
+			mux.ServeHTTP(recorder, r)
+			return
+		}
+		compressed.ServeHTTP(recorder, r)
 	})
 }
 
@@ -198,72 +187,4 @@ func requestID(r *http.Request) string {
 		return header
 	}
 	return api.NewID()
-}
-
-// readBody reads the whole body before the handler runs, so that a slow client can't block a
-// handler. It also computes the idempotency key.
-func readBody(w http.ResponseWriter, r *http.Request, req *api.Request, limit int64) error {
-	if r.Method == http.MethodGet || r.Method == http.MethodHead {
-		return nil
-	}
-	control := http.NewResponseController(w)
-	// Connections without deadlines, such as test recorders, return an error here.
-	_ = control.SetReadDeadline(time.Now().Add(bodyTimeout))
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
-	_ = control.SetReadDeadline(time.Time{})
-	var tooLarge *http.MaxBytesError
-	switch {
-	case errors.As(err, &tooLarge):
-		return api.NewProblem(http.StatusRequestEntityTooLarge, model.CodeMalformed,
-			fmt.Sprintf("the body is larger than %d KiB", limit>>10), nil)
-	case err != nil:
-		return model.Errorf(model.CodeMalformed, "the body can't be read: %v", err)
-	case !model.IsFlatJSON(body):
-		return model.Errorf(model.CodeMalformed, "the body has more than %d levels of nested objects and lists", model.MaxJSONDepth)
-	}
-	r.Body, req.Body = io.NopCloser(bytes.NewReader(body)), body
-	req.IdempotencyKey, err = newIdempotencyKey(r, body)
-	return err
-}
-
-// newIdempotencyKey returns the hashes that the Raft log stores for an Idempotency-Key. The body's
-// hash is an HMAC with the client's key, which the log doesn't contain: nobody can guess a
-// secret in the body from the log.
-func newIdempotencyKey(r *http.Request, body []byte) (*state.IdempotencyKey, error) {
-	header := r.Header.Get("Idempotency-Key")
-	if header == "" {
-		return nil, nil
-	}
-	if len(header) > 255 {
-		return nil, model.InvalidField("Idempotency-Key", "%d bytes; at most 255", len(header))
-	}
-	caller, err := access.PrincipalOf(r.Context())
-	if err != nil {
-		return nil, err
-	}
-	scope := sha256.New()
-	for _, part := range []string{caller.User, caller.Workspace, r.Method, r.URL.Path, header} {
-		// None of the parts can contain a zero byte.
-		_, _ = io.WriteString(scope, part+"\x00")
-	}
-	sum := hmac.New(sha256.New, []byte(header))
-	_, _ = io.WriteString(sum, r.URL.RawQuery+"\x00"+r.Header.Get("If-Match")+"\x00"+r.Header.Get("X-Berth-Workspace")+"\x00")
-	_, _ = sum.Write(canonicalJSON(body))
-	return &state.IdempotencyKey{Scope: hex.EncodeToString(scope.Sum(nil)), Body: hex.EncodeToString(sum.Sum(nil))}, nil
-}
-
-// canonicalJSON removes blanks and sorts keys. Text that isn't JSON stays as it is; the handler
-// refuses such a body.
-func canonicalJSON(body []byte) []byte {
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.UseNumber()
-	var v any
-	if d.Decode(&v) != nil || d.More() {
-		return body
-	}
-	out, err := json.Marshal(v)
-	if err != nil {
-		return body
-	}
-	return out
 }

@@ -40,10 +40,10 @@ func TestOtherMembers(t *testing.T) {
 		"GET instances/nb/access", "GET instances/nb/logs", "GET instances/nb/logs?run=" + inst.Run, "GET instances/nb/files?path=/", "PUT instances/nb/files?path=/",
 		"GET runs/" + inst.Run + "/results",
 		"GET instances/nb/exec", "GET instances/nb/forward?port=80",
-		"POST instances/nb/start", "POST instances/nb/start?fresh_volume=true", "POST instances/nb/stop", "POST instances/nb/restart", "POST instances/nb/extend", "DELETE instances/nb",
+		"POST instances/nb/start", "POST instances/nb/start?fresh_volume=true", "POST instances/nb/stop", "POST instances/nb/restart", "PATCH instances/nb", "DELETE instances/nb",
 	} {
 		method, path, _ := strings.Cut(request, " ")
-		body := map[string]string{"POST instances/nb/extend": `{"to_be_deleted_at":null}`}[request]
+		body := map[string]string{"PATCH instances/nb": `{"to_be_deleted_at":null}`}[request]
 		a := r.requestAs(eve, method, path, body, "Upgrade", "websocket")
 		wantProblem(t, a, 403, model.CodeDenied, "belongs to anna", "owners and admins of the workspace", "you are eve")
 	}

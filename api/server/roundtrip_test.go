@@ -92,6 +92,7 @@ func TestRoundTrips(t *testing.T) {
 		{by: labOwner, method: "PATCH", path: "workspaces/lab", property: "data_retention.value", value: 3.0},
 		{by: labOwner, method: "PATCH", path: "workspaces/lab/members/bob", property: "role", value: "admin"},
 		{by: labMember, method: "PATCH", path: "workspaces/lab/projects/p", property: "icon", value: "x"},
+		{by: labOwner, method: "PATCH", path: "instances/i?workspace=lab", property: "restart_policy.mode", value: "never"},
 		{by: labOwner, method: "PUT", path: "workspaces/lab/secrets/SHARED", property: "shared", value: true, secret: "value"},
 		{by: adminPrincipal, method: "PUT", path: "workspaces/lab/secrets/OWN", property: "shared", value: false, secret: "value"},
 		{by: adminPrincipal, method: "PUT", path: "registries/ghcr.io", property: "username", value: "other", secret: "password"},
@@ -114,7 +115,11 @@ func TestRoundTrips(t *testing.T) {
 		if err := doc.Validate(op.RequestBody.Schema(), []byte(encode(t, sent))); err != nil {
 			t.Errorf("%s: the document doesn't allow the answer as a request: %v", c.path, err)
 		}
-		decode[object](t, r.requestAs(c.by, c.method, target, encode(t, sent), "If-Match", read.Header.Get("ETag")), 200)
+		var condition []string
+		if tag := read.Header.Get("ETag"); tag != "" {
+			condition = []string{"If-Match", tag}
+		}
+		decode[object](t, r.requestAs(c.by, c.method, target, encode(t, sent), condition...), 200)
 		got := decode[object](t, r.requestAs(c.by, "GET", c.path, ""), 200)
 		for _, changes := range []string{"modify_index", "updated_at"} {
 			delete(got, changes)

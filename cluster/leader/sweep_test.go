@@ -64,7 +64,7 @@ func TestSweeperAfterADowntime(t *testing.T) {
 		l := newTestState(t)
 		l.instance("")
 		until := time.Now().Add(2 * time.Hour).UTC()
-		l.apply(model.RoleClusterAdmin, "root", &state.ExtendInstance{ID: "i", ToBeDeletedAt: model.Optional[time.Time]{Set: true, Value: &until}})
+		l.apply(model.RoleClusterAdmin, "root", &state.UpdateInstance{ID: "i", ToBeDeletedAt: model.Optional[time.Time]{Set: true, Value: &until}})
 		time.Sleep(3 * time.Hour)
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { _ = (&sweeper{l}).Run(ctx) }()

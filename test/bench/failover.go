@@ -185,7 +185,7 @@ func (h *host) openWorker(ctx context.Context, s *server, name string) (*cluster
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, "", err
 	}
-	token, err := s.Invite(ctx, user(""), model.CreateJoinTokenRequest{Role: trust.Worker, Uses: 1, TTLSeconds: 3600})
+	token, err := inviteAs(ctx, s.Cluster, user(""), model.CreateJoinTokenRequest{Role: trust.Worker, Uses: 1, TTLSeconds: 3600})
 	if err != nil {
 		return nil, "", err
 	}

@@ -100,7 +100,7 @@ func (h *host) openVoters(ctx context.Context, name string) (all voters, err err
 	if _, err := first.Propose(ctx, &state.UpdateWorkspace{ID: "lab", Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1_000_000))}}, user("")); err != nil {
 		return all, err
 	}
-	token, err := first.Invite(ctx, user(""), model.CreateJoinTokenRequest{Role: trust.Server, Uses: 2, TTLSeconds: 3600})
+	token, err := inviteAs(ctx, first.Cluster, user(""), model.CreateJoinTokenRequest{Role: trust.Server, Uses: 2, TTLSeconds: 3600})
 	if err != nil {
 		return all, err
 	}
@@ -171,4 +171,12 @@ func freePort() string {
 	}
 	defer l.Close()
 	return l.Addr().String()
+}
+
+// inviteAs creates a join token in the name of a caller.
+func inviteAs(ctx context.Context, c *cluster.Cluster, by state.Caller, in model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
+	return c.Invite(ctx, func(cmd state.Command, secret string) (state.Result, string, error) {
+		res, err := c.Propose(ctx, cmd, by)
+		return res, secret, err
+	}, in)
 }

@@ -36,6 +36,12 @@ func TestFromCreateToStop(t *testing.T) {
 
 	p.do("the stop", browser.ClickText("Stop"), browser.SeeText("STOPPED"))
 	d.WaitStatus("nb", model.StatusStopped, "stop_requested")
+
+	p.do("the change", browser.ClickText("Edit"), browser.Fill(`input[name="name"]`, "larger"), browser.Fill(`input[name="memory"]`, "0.25"),
+		browser.SeeText("--name larger --memory 0.25GiB"), browser.ClickText("Save"), browser.WaitFor(`!document.querySelector("dialog[open]")`))
+	if inst := d.WaitFor("larger", "stopped"); inst.Resources.MemoryMiB != 256 {
+		t.Errorf("changed to %+v", inst.Resources)
+	}
 }
 
 // A restart of berthd is a short notice. The page stays as it is, also what the user has typed, and then

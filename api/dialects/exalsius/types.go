@@ -112,10 +112,10 @@ func (b *New) request() (*model.CreateInstanceRequest, error) {
 	if b.ToBeDeletedAt == "" {
 		return n, nil
 	}
-	at, err := time.Parse(time.RFC3339, b.ToBeDeletedAt)
+	at, err := model.ParseTime("to_be_deleted_at", b.ToBeDeletedAt)
 	if err != nil {
 		// Python's isoformat writes no zone for a naive datetime.
-		at, err = time.Parse("2006-01-02T15:04:05", b.ToBeDeletedAt)
+		at, err = model.ParseTime("to_be_deleted_at", b.ToBeDeletedAt+"Z")
 	}
 	if err != nil {
 		return nil, model.InvalidField("to_be_deleted_at", "%.60q is no time such as 2026-01-31T12:00:00Z", b.ToBeDeletedAt)

@@ -176,7 +176,10 @@ func renewLease(ctx context.Context, v *api.View, run *model.Run) error {
 	}
 	// The state refuses to renew a run that has just ended, or while a kill switch is on. The
 	// response then shows the reason.
-	if _, err := v.Propose(ctx, &state.RenewExternal{Run: run.ID}); model.CodeOf(err) == model.CodeUnavailable {
+	// The renewal has no Idempotency-Key: the key of the request belongs to the command that follows.
+	_, err := v.Service.Cluster.Propose(ctx, &state.RenewExternal{Run: run.ID}, v.NewRequestCaller())
+	v.Refresh()
+	if model.CodeOf(err) == model.CodeUnavailable {
 		return err
 	}
 	return nil

@@ -23,7 +23,7 @@ import (
 func InstanceCommand(a *cli.App) *cobra.Command {
 	return a.Group("instance", "Manage instances: create, start, stop, inspect", []string{"instances", "inst", "i"}, nil,
 		instanceListCommand(a), instanceGetCommand(a), instanceCreateCommand(a),
-		instanceStartCommand(a), instanceStopCommand(a), instanceRestartCommand(a), instanceRemoveCommand(a), instanceExtendCommand(a), instanceKeepCommand(a), instanceWaitCommand(a), instanceExplainCommand(a),
+		instanceStartCommand(a), instanceStopCommand(a), instanceRestartCommand(a), instanceRemoveCommand(a), instanceSetCommand(a), instanceExtendCommand(a), instanceKeepCommand(a), instanceWaitCommand(a), instanceExplainCommand(a),
 		instanceAccessCommand(a), ExecCommand(a), LogsCommand(a), PortForwardCommand(a), CopyCommand(a))
 }
 

@@ -1,4 +1,4 @@
-// Buttons that start, stop, restart and delete an instance, or change the time of its deletion.
+// Buttons that start, stop, restart and delete an instance, or change its settings and the time of its deletion.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../api";
 import { berth } from "../commands";
@@ -6,6 +6,7 @@ import { absolute } from "../format";
 import { mayChange, me } from "../me";
 import type { Instance } from "../model";
 import { Action, Command, Dialog } from "./basics";
+import { Settings, update } from "./settings";
 
 const paramsOf = ({ id, workspace }: Instance) => ({ params: { path: { id }, query: { workspace } } });
 
@@ -28,7 +29,7 @@ interface LifecycleProps {
 
 /** The buttons that apply to the status of an instance. Users who may not change the instance see none. */
 export function Lifecycle({ instance, onChange }: LifecycleProps) {
-  const dialog = useSignal<"" | "stop" | "restart" | "remove" | "lifetime">("");
+  const dialog = useSignal<"" | "stop" | "restart" | "remove" | "lifetime" | "settings">("");
   if (!mayChange(instance) || instance.deleted_at) return null;
   const close = () => (dialog.value = "");
   const change = (verb: Verb) => async () => {
@@ -48,11 +49,15 @@ export function Lifecycle({ instance, onChange }: LifecycleProps) {
       <button type="button" onClick={() => (dialog.value = "lifetime")}>
         {instance.to_be_deleted_at ? "Extend" : "Lifetime"}
       </button>
+      <button type="button" onClick={() => (dialog.value = "settings")}>
+        Edit
+      </button>
       <button type="button" class="danger" onClick={() => (dialog.value = "remove")}>
         Delete
       </button>
       {dialog.value === "lifetime" && <Lifetime instance={instance} onClose={close} onChange={onChange} />}
-      {dialog.value && dialog.value !== "lifetime" && <Question instance={instance} verb={dialog.value} run={change(dialog.value)} onClose={close} />}
+      {dialog.value === "settings" && <Settings instance={instance} onClose={close} onChange={onChange} />}
+      {dialog.value && dialog.value !== "lifetime" && dialog.value !== "settings" && <Question instance={instance} verb={dialog.value} run={change(dialog.value)} onClose={close} />}
     </>
   );
 }
@@ -109,7 +114,7 @@ function Lifetime({ instance, onClose, onChange }: LifecycleProps & { onClose: (
   const set = (hours: number | undefined) => async () => {
     const from = end ? Date.parse(end) : Date.now();
     const to_be_deleted_at = hours ? new Date(from + hours * 3_600_000).toISOString() : null;
-    await bodyOf(api.POST("/berth/v1/instances/{id}/extend", { ...paramsOf(instance), body: { to_be_deleted_at } }));
+    await update(instance, { to_be_deleted_at });
     onChange?.();
     onClose();
   };

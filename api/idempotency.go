@@ -1,0 +1,193 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"hash"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"berth/api/access"
+	"berth/model"
+	"berth/state"
+)
+
+const (
+	idempotencyHeader = "Idempotency-Key"
+	maxIdempotencyKey = 255 // bytes
+)
+
+func describeIdempotencyKey(op *huma.Operation) {
+	op.Parameters = append(op.Parameters, headerParameter(idempotencyHeader,
+		"a random text of at most 255 bytes: for 24 hours, a repetition of the request with this text changes nothing more, and gets the same object"))
+}
+
+// idempotency computes the hashes that the Raft log stores for an Idempotency-Key. The hash of the body is an HMAC with
+// the client's key, which the log doesn't contain: nobody can guess a secret in the body from the log.
+type idempotency struct {
+	clientKey string
+	scope     string
+	body      hash.Hash
+	rest      io.Reader // the unread part of a streamed body, which passes through body; nil: the body isn't streamed
+}
+
+// ReadIdempotencyKey reads the Idempotency-Key of a request that changes something. req.Body must be set, unless the
+// body is streamed.
+func (req *Request) ReadIdempotencyKey(w http.ResponseWriter, r *http.Request) error {
+	clientKey := r.Header.Get(idempotencyHeader)
+	if clientKey == "" || req.isReading() {
+		return nil
+	}
+	if len(clientKey) > maxIdempotencyKey {
+		return model.InvalidField(idempotencyHeader, "%d bytes; at most %d", len(clientKey), maxIdempotencyKey)
+	}
+	caller, err := access.PrincipalOf(r.Context())
+	if err != nil {
+		return err
+	}
+	join := func(parts ...string) []byte { return []byte(strings.Join(parts, "\x00") + "\x00") } // no part contains a zero byte
+	scope := sha256.Sum256(join(caller.User, caller.Workspace, r.Method, r.URL.Path, clientKey))
+	i := &idempotency{clientKey: clientKey, scope: hex.EncodeToString(scope[:]), body: hmac.New(sha256.New, []byte(clientKey))}
+	_, _ = i.body.Write(join(r.URL.RawQuery, r.Header.Get(ifMatch), r.Header.Get(ifNoneMatch), r.Header.Get("X-Berth-Workspace")))
+	req.idempotency = i
+	if req.Body == nil {
+		r.Body = struct {
+			io.Reader
+			io.Closer
+		}{io.TeeReader(r.Body, i.body), r.Body}
+		i.rest = (&RawConnection{w, r}).Upload()
+		return nil
+	}
+	_, _ = i.body.Write(canonicalJSON(req.Body))
+	req.IdempotencyKey, err = i.finish()
+	return err
+}
+
+// finish reads the rest of a streamed body, and returns the hashes.
+func (i *idempotency) finish() (*state.IdempotencyKey, error) {
+	if i.rest != nil {
+		if _, err := io.Copy(io.Discard, i.rest); err != nil {
+			return nil, err
+		}
+	}
+	return &state.IdempotencyKey{Scope: i.scope, Body: hex.EncodeToString(i.body.Sum(nil))}, nil
+}
+
+// canonicalJSON removes blanks and sorts keys. Text that isn't JSON stays as it is; the handler
+// refuses such a body.
+func canonicalJSON(body []byte) []byte {
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.UseNumber()
+	var v any
+	if d.Decode(&v) != nil || d.More() {
+		return body
+	}
+	out, err := json.Marshal(v)
+	if err != nil {
+		return body
+	}
+	return out
+}
+
+// answerCipher returns the cipher for the stored answer to a request. Its key depends on three things:
+//   - the keyring, so that the log and snapshots don't reveal the answer
+//   - the client's Idempotency-Key, which no server stores
+//   - the caller with the credential, so that a weaker credential of the same user can't get the answer by guessing
+//     the Idempotency-Key
+func (v *View) answerCipher(i *idempotency) (cipher.AEAD, error) {
+	key := hmac.New(sha256.New, v.Service.Cluster.SessionKey())
+	if err := json.NewEncoder(key).Encode([]any{"stored answer", i.scope, []byte(i.clientKey), v.Caller}); err != nil {
+		return nil, fmt.Errorf("derive the key of a stored answer: %w", err)
+	}
+	block, err := aes.NewCipher(key.Sum(nil))
+	if err != nil {
+		return nil, fmt.Errorf("derive the key of a stored answer: %w", err)
+	}
+	return cipher.NewGCMWithRandomNonce(block)
+}
+
+// proposeWithAnswer proposes a command, and stores an answer for repetitions of the request. It returns the answer of
+// the first request.
+func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.Command, answer []byte) (state.Result, []byte, error) {
+	key, err := i.finish()
+	if err != nil {
+		return state.Result{}, nil, err
+	}
+	aead, err := v.answerCipher(i)
+	if err != nil {
+		return state.Result{}, nil, err
+	}
+	key.Answer = base64.RawStdEncoding.EncodeToString(aead.Seal(nil, nil, answer, nil))
+	res, err := v.propose(ctx, cmd, key)
+	// A command that has reached the leader twice is a replay too, but has no stored answer: it is the first request.
+	if err != nil || res.Answer == "" {
+		return res, answer, err
+	}
+	sealed, _ := base64.RawStdEncoding.DecodeString(res.Answer) // Open refuses a damaged text
+	if answer, err = aead.Open(nil, nil, sealed, nil); err != nil {
+		return res, nil, model.Errorf(model.CodeIdempotencyKeyReused,
+			"this Idempotency-Key was used in the last 24 h with another credential, and only that credential gets the answer: use a new Idempotency-Key")
+	}
+	return res, answer, nil
+}
+
+// SecretProposer returns the function that proposes a command that creates a secret, such as an API key.
+func (v *View) SecretProposer(ctx context.Context) state.SecretProposer {
+	return func(cmd state.Command, secret string) (state.Result, string, error) {
+		v.MarkSecret()
+		i := RequestOf(ctx).idempotency
+		if i == nil {
+			res, err := v.Propose(ctx, cmd)
+			return res, secret, err
+		}
+		res, first, err := v.proposeWithAnswer(ctx, i, cmd, []byte(secret))
+		return res, string(first), err
+	}
+}
+
+// Once makes a handler heed the Idempotency-Key, if the effect of the handler isn't a command or its body is streamed.
+// A repeated request gets the stored response, and handle isn't called. The response is stored after the effect, so
+// handle can run twice for requests that arrive at the same time; both requests get the same response.
+func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(context.Context, *View, *I) (*O, error) {
+	return func(ctx context.Context, v *View, in *I) (*O, error) {
+		i := RequestOf(ctx).idempotency
+		if i == nil {
+			return handle(ctx, v, in)
+		}
+		v.MarkSecret() // a stored response may contain a secret
+		var out *O
+		if _, isRepeated := v.Outcome(state.IdempotencyKey{Scope: i.scope}); !isRepeated {
+			var err error
+			if out, err = handle(ctx, v, in); err != nil {
+				return nil, err
+			}
+		}
+		answer, err := json.Marshal(out)
+		if err == nil {
+			_, answer, err = v.proposeWithAnswer(ctx, i, &state.StoreAnswer{}, answer)
+		}
+		if err != nil && out != nil { // an error would make the client repeat an effect that has happened
+			v.Log.Warn("the response to a request with an Idempotency-Key isn't stored", "request_id", RequestOf(ctx).ID, "error", err)
+			return out, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		var first *O
+		if err := json.Unmarshal(answer, &first); err != nil || first == nil { // nil: the stored response has just expired
+			return nil, model.Errorf(model.CodeIdempotencyKeyReused, "this Idempotency-Key was used 24 h ago: use a new key")
+		}
+		return first, nil
+	}
+}

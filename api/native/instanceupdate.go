@@ -1,0 +1,95 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"berth/api"
+	"berth/model"
+	"berth/state"
+)
+
+type updateInstanceInput struct {
+	InstanceTarget
+	Body model.UpdateInstanceRequest
+}
+
+func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (*model.Instance, error) {
+	return changeInstance(ctx, v, &in.InstanceTarget, func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+		shown := PresentInstance(v, inst)
+		err := cmp.Or(
+			api.RefuseChanges(ctx, shown, "start, stop or delete the instance", "desired"),
+			api.RefuseChanges(ctx, shown, "create a new instance", "id", "workspace", "owner", "kind", "template", "local_folder"),
+			checkStatusAndVolume(ctx, shown), checkNoNull(api.RequestOf(ctx).Body))
+		if err != nil {
+			return nil, err
+		}
+		return updateCommand(v, inst, &in.Body)
+	})
+}
+
+func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceRequest) (*state.UpdateInstance, error) {
+	cmd := &state.UpdateInstance{ID: inst.ID, Name: b.Name, ToBeDeletedAt: b.ToBeDeletedAt, Resources: b.Resources, Spec: b.Spec, Policies: b.PolicyRequest}
+	if b.Description.Set {
+		cmd.Description = new(model.TextOf(b.Description.Value))
+	}
+	if b.Project.Set {
+		id, err := findProjectID(v, v.Workspace(inst.Workspace), model.TextOf(b.Project.Value))
+		if err != nil {
+			return nil, err
+		}
+		cmd.Project = &id
+	}
+	if at := b.ToBeDeletedAt.Value; at != nil {
+		stored, err := model.StoredTime("to_be_deleted_at", *at)
+		if err != nil {
+			return nil, err
+		}
+		cmd.ToBeDeletedAt.Value = &stored
+	}
+	return cmd, nil
+}
+
+// checkStatusAndVolume refuses a request that tries to set the status or the volume. Both change without the user, so a
+// client that sends a whole instance back may have old values.
+func checkStatusAndVolume(ctx context.Context, shown *model.Instance) error {
+	var sent struct {
+		ModifyIndex uint64 `json:"modify_index"`
+	}
+	if json.Unmarshal(api.RequestOf(ctx).Body, &sent) == nil && sent.ModifyIndex != 0 && sent.ModifyIndex != shown.ModifyIndex {
+		return nil
+	}
+	return cmp.Or(api.RefuseChanges(ctx, shown, "start, stop or delete the instance", "status"),
+		api.RefuseChanges(ctx, shown, "create a new instance with this volume", "volume"))
+}
+
+// checkNoNull refuses null for a setting that can't be removed. In a JSON merge patch, null asks for the removal.
+func checkNoNull(body []byte) error {
+	var sent map[string]any
+	if err := json.Unmarshal(body, &sent); err != nil {
+		return err
+	}
+	for _, field := range model.InstanceFields {
+		if value, isSent := sent[field.Name]; isSent && !slices.Contains([]string{"description", "project", "to_be_deleted_at"}, field.Name) {
+			if path := findNull(field.Name, value); path != "" {
+				return model.InvalidField(path, "can't be removed with null: send a value, or leave the field out")
+			}
+		}
+	}
+	return nil
+}
+
+// findNull returns the path of the first null in a JSON value with a path, or "".
+func findNull(path string, value any) (found string) {
+	if value == nil {
+		return path
+	}
+	object, _ := value.(map[string]any)
+	for _, name := range slices.Sorted(maps.Keys(object)) {
+		found = cmp.Or(found, findNull(path+"."+name, object[name]))
+	}
+	return found
+}

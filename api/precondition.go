@@ -1,0 +1,111 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"berth/model"
+	"berth/state"
+)
+
+const (
+	ifMatch     = "If-Match"
+	ifNoneMatch = "If-None-Match"
+	// maxETags limits the list in a header, which becomes a part of a log entry.
+	maxETags = 64
+)
+
+// Conditional makes an operation heed If-Match and If-None-Match. The only effect of the operation must be one command,
+// for whose object the state can check a state.Precondition. All other operations that change something refuse these
+// headers.
+func Conditional(op *huma.Operation) {
+	op.Parameters = append(op.Parameters,
+		headerParameter(ifMatch, "ETags, or * for any ETag: the status is 412, and nothing changes, unless the object has one of these ETags"))
+	if op.Method == http.MethodPut {
+		op.Parameters = append(op.Parameters, headerParameter(ifNoneMatch, "*: the status is 412, and nothing changes, if the object exists"))
+	}
+}
+
+func headerParameter(name, description string) *huma.Param {
+	return &huma.Param{Name: name, In: "header", Description: description, Schema: &huma.Schema{Type: huma.TypeString}}
+}
+
+// withPrecondition returns a handler that stores the precondition of a request for View.Propose, or refuses the request.
+func withPrecondition[I, O any](op *huma.Operation, handle func(context.Context, *View, *I) (*O, error)) func(context.Context, *View, *I) (*O, error) {
+	if op.Method == http.MethodGet {
+		return handle
+	}
+	isConditional := slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.Name == ifMatch })
+	return func(ctx context.Context, v *View, in *I) (*O, error) {
+		req := RequestOf(ctx)
+		match, err := parseETags(req.Header, ifMatch)
+		if err != nil {
+			return nil, err
+		}
+		noneMatch, err := parseETags(req.Header, ifNoneMatch)
+		switch {
+		case err != nil:
+			return nil, err
+		case match == nil && noneMatch == nil:
+		case isConditional:
+			req.precondition = &state.Precondition{Match: match, NoneMatch: noneMatch}
+		case noneMatch == nil && match.Any && req.Method != http.MethodPut:
+			// Only PUT creates the object of its path. Other methods fail for a missing object, as If-Match: * demands.
+		default:
+			return nil, model.Errorf(model.CodeVersionMismatch, "%s %s changes no object with an ETag, so nothing was done: send the request without If-Match and If-None-Match", req.Method, req.Path)
+		}
+		return handle(ctx, v, in)
+	}
+}
+
+// checkRead checks If-Match of a request that reads an object with this modify index. If-None-Match has no effect on
+// reads: responses contain values that change without the index, such as costs.
+func (r *Request) checkRead(index uint64) error {
+	if !r.isReading() {
+		return nil
+	}
+	match, err := parseETags(r.Header, ifMatch)
+	if err != nil {
+		return err
+	}
+	return (&state.Precondition{Match: match}).Check(index)
+}
+
+var (
+	// firstETag matches the first item of a list of ETags. The quotes may be missing around a number, because a shell
+	// removes quotes easily.
+	firstETag = regexp.MustCompile(`^(?:(?:[Ww]/)?"([^"]*)"|(\d+))[ \t]*(?:,[ \t,]*|$)`)
+	// ownETag matches the text of an ETag of this API. Proxies that compress a response add a suffix such as -gzip.
+	ownETag = regexp.MustCompile(`^(\d+)(?:[-;]+[a-z]+)*$`)
+)
+
+// parseETags returns the modify indexes in a header, or nil if the header is absent. A weak ETag counts like a strong
+// ETag, because proxies that compress a response make its ETag weak. An ETag of another form matches no object.
+func parseETags(h http.Header, name string) (*state.IndexSet, error) {
+	lines := h.Values(name)
+	if lines == nil {
+		return nil, nil
+	}
+	text := strings.Trim(strings.Join(lines, ","), " \t,")
+	if text == "*" {
+		return &state.IndexSet{Any: true}, nil
+	}
+	set := &state.IndexSet{}
+	for rest, count := text, 0; rest != "" || count == 0; count++ {
+		tag := firstETag.FindStringSubmatch(rest)
+		if tag == nil || count == maxETags {
+			return nil, model.Errorf(model.CodeMalformed, `%s: %.60q is neither * nor a list of 1 to %d ETags such as "120"`, name, text, maxETags)
+		}
+		rest = rest[len(tag[0]):]
+		if index, err := strconv.ParseUint(ownETag.ReplaceAllString(tag[1]+tag[2], "$1"), 10, 64); err == nil {
+			set.Indexes = append(set.Indexes, index)
+		}
+	}
+	return set, nil
+}

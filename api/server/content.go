@@ -1,0 +1,120 @@
+package server
+
+import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/klauspost/compress/gzhttp"
+
+	"berth/api"
+	"berth/api/access"
+	"berth/model"
+)
+
+// bodyTimeout is the time that a client has to send the whole body.
+const bodyTimeout = 30 * time.Second
+
+// normalizeHeaders rewrites the headers with media types and content codings, so that later code can compare texts: the
+// names are in lower case and have no parameters. No parameter matters, because JSON is always UTF-8.
+func normalizeHeaders(h http.Header) {
+	for _, name := range []string{"Content-Type", "Content-Encoding", "Accept", "Accept-Encoding"} {
+		if lines := h.Values(name); lines != nil {
+			h.Set(name, strings.Join(listedNames(strings.Join(lines, ",")), ","))
+		}
+	}
+}
+
+var (
+	quotedText = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+	// zeroWeight matches the parameter with which a client refuses an item of a list.
+	zeroWeight = regexp.MustCompile(`(?:^|;)\s*q=0(?:\.0*)?\s*(?:;|$)`)
+)
+
+// listedNames returns the names in the value of a header, without the names that the client refuses.
+func listedNames(value string) (names []string) {
+	for item := range strings.SplitSeq(quotedText.ReplaceAllString(strings.ToLower(value), ""), ",") {
+		name, parameters, _ := strings.Cut(item, ";")
+		if name = strings.TrimSpace(name); name != "" && !zeroWeight.MatchString(parameters) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// maxPadding is the largest number of bytes that are added to a compressed response. The padding hides small
+// differences of the size, from which an attacker could guess parts of a response.
+const maxPadding = 32
+
+// withCompression compresses responses of 1 KiB or more with gzip, for clients that accept gzip. The ETag stays the
+// same, because an ETag names a version of an object. api.View.MarkSecret turns the compression off for a response.
+func withCompression(h http.Handler) http.Handler {
+	wrap, err := gzhttp.NewWrapper(gzhttp.EnableZstd(false), gzhttp.RandomJitter(maxPadding, 0, true))
+	if err != nil {
+		panic(err) // only for invalid options
+	}
+	return wrap(h)
+}
+
+// prepareBody reads the whole body before the handler runs, so that a slow client can't block a handler, unless the
+// route has a streamed body. It also reads the idempotency key.
+func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string) (err error) {
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		return nil
+	}
+	req, isStreamed := api.RequestOf(r.Context()), a.IsStreamed(pattern)
+	codings := []string{"identity", "gzip", "x-gzip"}
+	if isStreamed {
+		codings = codings[:1] // an archive has its own compression
+	}
+	if coding := r.Header.Get("Content-Encoding"); coding != "" && !slices.Contains(codings, coding) {
+		w.Header().Set("Accept-Encoding", strings.Join(codings, ", "))
+		return api.NewProblem(http.StatusUnsupportedMediaType, model.CodeMalformed,
+			fmt.Sprintf("the body of this request can't have the Content-Encoding %.40q: send the body without a Content-Encoding", coding), nil)
+	}
+	if !isStreamed {
+		if req.Body, err = readBody(w, r); err != nil {
+			return err
+		}
+		r.Body = io.NopCloser(bytes.NewReader(req.Body))
+		a.Gate.ChargeBody(r, len(req.Body))
+	}
+	return req.ReadIdempotencyKey(w, r)
+}
+
+// readBody returns the body, which is never nil. The limit of the size applies before and after decompression.
+func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	limit := int64(api.MaxBody)
+	if access.IsSignIn(r.URL.Path) {
+		limit = access.MaxSignInBody
+	}
+	control := http.NewResponseController(w)
+	// Connections without deadlines, such as test recorders, return an error here.
+	_ = control.SetReadDeadline(time.Now().Add(bodyTimeout))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
+	_ = control.SetReadDeadline(time.Time{})
+	if err == nil && len(body) > 0 && strings.HasSuffix(r.Header.Get("Content-Encoding"), "gzip") {
+		var plain *gzip.Reader
+		if plain, err = gzip.NewReader(bytes.NewReader(body)); err == nil {
+			body, err = io.ReadAll(http.MaxBytesReader(w, plain, limit))
+		}
+	}
+	var tooLarge *http.MaxBytesError
+	switch {
+	case errors.As(err, &tooLarge):
+		return nil, api.NewProblem(http.StatusRequestEntityTooLarge, model.CodeMalformed,
+			fmt.Sprintf("the body is larger than %d KiB", limit>>10), nil)
+	case err != nil:
+		return nil, model.Errorf(model.CodeMalformed, "the body can't be read: %v", err)
+	case !model.IsFlatJSON(body):
+		return nil, model.Errorf(model.CodeMalformed, "the body has more than %d levels of nested objects and lists", model.MaxJSONDepth)
+	}
+	return body, nil
+}

@@ -1,0 +1,35 @@
+package model
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+	"time"
+)
+
+// timeText matches a date, a time of day with optional seconds, and Z or an offset. The sign of the offset may be a
+// blank, because a + that isn't escaped in the query of a URL arrives as a blank.
+var timeText = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(:\d\d(?:[.,]\d+)?)?(?:Z|( ?[-+]| )(\d\d)(?::?(\d\d))?)$`)
+
+// ParseTime returns a time in UTC. It reads RFC 3339 with any offset, and the variants that date(1), Python and
+// PostgreSQL print, such as "2026-01-31 13:00:00+0100". A time without Z or an offset is an error with CodeInvalid.
+func ParseTime(field, text string) (time.Time, error) {
+	if m := timeText.FindStringSubmatch(strings.ToUpper(text)); m != nil {
+		sign := cmp.Or(strings.TrimSpace(m[4]), "+")
+		at, err := time.Parse(time.RFC3339, m[1]+"T"+m[2]+cmp.Or(m[3], ":00")+sign+cmp.Or(m[5], "00")+":"+cmp.Or(m[6], "00"))
+		if err == nil {
+			return at.UTC(), nil
+		}
+	}
+	return time.Time{}, InvalidField(field, "%.60q is not a time such as 2026-01-31T18:00:00Z or 2026-01-31T19:00:00+01:00", text)
+}
+
+// StoredTime returns a time as the state stores times: in UTC, and rounded down to microseconds. An offset can move a
+// time out of the years that JSON can express; such a time is an error with CodeInvalid.
+func StoredTime(field string, at time.Time) (time.Time, error) {
+	stored := at.UTC().Truncate(time.Microsecond)
+	if year := stored.Year(); year < 1 || year > 9999 {
+		return time.Time{}, InvalidField(field, "%s is outside the years 1 to 9999 in UTC", at.Format(time.RFC3339))
+	}
+	return stored, nil
+}
