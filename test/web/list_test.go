@@ -33,6 +33,12 @@ func TestLists(t *testing.T) {
 	q := newPage(t, d)
 	q.signIn(mary, "instances")
 	q.do("the list of another member", browser.SeeText("other"), browser.SeeText("RUNNING"), browser.WaitFor(`document.querySelector(".row-actions") === null`))
+
+	d.Run("workspace", "create", "my_team", "--slug", "my_team")
+	team := p.address("")
+	team.Path = "/workspace/my_team"
+	p.do("the page of a workspace", browser.Open(team), browser.SeeText("Instances in my_team"), browser.SeeText("No instances yet"))
+	p.do("the form for this workspace", browser.ClickText("New instance"), browser.WaitFor(`document.querySelector('select[name="workspace"]')?.value === "my_team"`))
 }
 
 // TestRefusedForm checks that the form shows the server's reason and keeps what was entered.

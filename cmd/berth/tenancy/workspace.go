@@ -140,7 +140,7 @@ the API; flags override the file.`,
 	}
 	f := c.Flags()
 	f.StringVarP(&file, "file", "f", "", "read the request from this file (-: standard input)")
-	f.StringVar(&r.Slug, "slug", "", "slug, of a-z, 0-9 and hyphens")
+	f.StringVar(&r.Slug, "slug", "", "slug, of a-z, 0-9, hyphens and underscores")
 	f.Var(quantity.TextFlag(&r.Description), "description", "description")
 	f.Var(quantity.WordFlag(&r.Plan, planNames...), "plan", strings.Join(planNames, ", "))
 	addWorkspaceFlags(c, &r.WorkspaceLimitsChange, &r.Retention, &r.IsDefault)

@@ -18,8 +18,8 @@ import { useRunReadings } from "./readings";
 type Kind = "interactive" | "job";
 
 const texts = {
-  interactive: { title: "Instances", create: "New instance", noun: "instance", path: "create", none: "No instances yet. An instance is a notebook, a shell or a desktop that keeps its files." },
-  job: { title: "Jobs", create: "New job", noun: "job", path: "create?kind=job", none: "No jobs yet. A job runs a command to its end, and waits until GPUs are free." },
+  interactive: { title: "Instances", create: "New instance", noun: "instance", none: "No instances yet. An instance is a notebook, a shell or a desktop that keeps its files." },
+  job: { title: "Jobs", create: "New job", noun: "job", none: "No jobs yet. A job runs a command to its end, and waits until GPUs are free." },
 };
 
 export function List({ kind }: { kind: Kind }) {
@@ -28,12 +28,14 @@ export function List({ kind }: { kind: Kind }) {
   const columns = useColumns(!me.value?.read_only);
   const all = value.value;
   const rows = useMemo(() => all?.filter(instanceFilter()), [all, query("q"), query("status"), query("mine")]);
+  const workspace = findWorkspace(query("workspace"));
+  const form = new URLSearchParams({ ...(kind === "job" && { kind }), ...(workspace && !workspace.default && { workspace: workspace.slug }) }).toString();
   return (
     <>
       <div class="title">
-        <h1>{text.title}</h1>
+        <h1>{workspace ? `${text.title} in ${workspace.slug}` : text.title}</h1>
         {!me.value?.read_only && (
-          <a class="button primary rest" href={href(text.path)}>
+          <a class="button primary rest" href={href(form ? `create?${form}` : "create")}>
             {text.create}
           </a>
         )}
