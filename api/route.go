@@ -78,6 +78,9 @@ func AddObject[I, T any](r *Router, pattern, id, summary string, handle func(con
 func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(context.Context, *View, *I) (*O, error),
 	options ...func(*huma.Operation)) {
 	op := r.newOperation(pattern, id, summary, options)
+	if returnsContents[I](&op) {
+		handle = requireContents(handle)
+	}
 	// Only TakeStream sets RequestBody this early. huma describes all other bodies in huma.Register.
 	if op.RequestBody != nil {
 		r.service.streamedBodies[op.Method+" "+op.Path] = true

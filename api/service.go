@@ -94,6 +94,9 @@ func (v *View) propose(ctx context.Context, cmd state.Command, key *state.Idempo
 	by.IdempotencyKey, by.Precondition = key, RequestOf(ctx).precondition
 	res, err := v.Service.Cluster.Propose(ctx, cmd, by)
 	v.Refresh()
+	if header := RequestOf(ctx).ResponseHeader; res.Notice != "" && header != nil {
+		header.Set(model.NoticeHeader, res.Notice)
+	}
 	return res, err
 }
 

@@ -111,7 +111,7 @@ func TestAmountsAsText(t *testing.T) {
 }
 
 func TestNetworksOfAKey(t *testing.T) {
-	key := &Key{AllowedIPs: []string{"10.0.0.0/16"}}
+	key := &Bounds{AllowedIPs: []string{"10.0.0.0/16"}}
 	for networks, want := range map[string]bool{
 		"10.0.0.0/16": true, "10.0.0.0/15": false, "10.0.3.4": true, "10.1.0.0/24": false, "10.0.3.4 10.1.0.0": false, "text": false, "": false,
 	} {

@@ -119,3 +119,7 @@ func CodeOf(err error) Code {
 	}
 	return CodeInternal
 }
+
+// NoticeHeader is the HTTP header with a sentence for people about a successful request that has done something other than
+// what was asked, such as a key that expires earlier.
+const NoticeHeader = "X-Berth-Notice"

@@ -31,6 +31,9 @@ type JoinToken struct {
 	// Hosts says from where each node joined, also after its removal. Nodes that joined before berth stored this are
 	// missing.
 	Hosts []JoinedHost `json:"hosts,omitempty" cbor:"11,keyasint,omitempty" doc:"the hosts that joined with it"`
+	// AllowedIPs and IssuedWith are as in Bounds.
+	AllowedIPs []string `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"addresses and networks from which hosts may join: those of the API key that has created the token; absent: all"`
+	IssuedWith []string `json:"issued_with,omitempty" cbor:"17,keyasint,omitempty" doc:"id of the API key that has created the token. Its revocation also revokes the token"`
 }
 
 // JoinedHost is a host that joined the cluster with a token.
@@ -62,7 +65,7 @@ func (j *JoinToken) Status(now time.Time) string {
 type CreateJoinTokenRequest struct {
 	Role       string `json:"role" enum:"server,worker" default:"worker"`
 	Uses       int    `json:"uses,omitempty" default:"1" minimum:"1" doc:"number of hosts that may join with the token"`
-	TTLSeconds int64  `json:"ttl_seconds,omitempty" default:"3600" minimum:"1" doc:"time until the token expires"`
+	TTLSeconds int64  `json:"ttl_seconds,omitempty" default:"3600" minimum:"1" doc:"time until the token expires. The token expires with the caller's credential at the latest"`
 }
 
 // IssuedJoinToken is a new join token together with its secret. No later answer contains the

@@ -3,8 +3,6 @@ package model
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"net/netip"
-	"slices"
 	"strings"
 	"time"
 )
@@ -30,13 +28,15 @@ type Key struct {
 	CreatedBy   string    `json:"created_by" cbor:"7,keyasint"`
 	CreatedAt   time.Time `json:"created_at" cbor:"8,keyasint"`
 	RotatedAt   time.Time `json:"rotated_at,omitzero" cbor:"9,keyasint,omitzero" doc:"time of the last change of the secret"`
-	ExpiresAt   time.Time `json:"expires_at,omitzero" cbor:"10,keyasint,omitzero"`
 	RevokedAt   time.Time `json:"revoked_at,omitzero" cbor:"11,keyasint,omitzero"`
 	LastUsedAt  time.Time `json:"last_used_at,omitzero" cbor:"12,keyasint,omitzero" doc:"precise to ten minutes"`
 	ModifyIndex uint64    `json:"modify_index" cbor:"13,keyasint"`
-	AllowedIPs  []string  `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"addresses and networks of the clients that may use the key; absent: all"`
-	ReadOnly    bool      `json:"read_only,omitempty" cbor:"15,keyasint,omitempty" doc:"the key can't change anything"`
+	ReadOnly    bool      `json:"read_only,omitempty" cbor:"15,keyasint,omitempty" doc:"the key changes nothing, and reads only metadata unless read_contents is set"`
 	Service     bool      `json:"service,omitempty" cbor:"16,keyasint,omitempty" doc:"the key belongs to a program: its user is a member of the workspace for as long as the key is valid"`
+	Bounds
+
+	ReadContents bool `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"the read-only key also reads contents: logs, files, results, commands, variables and snapshots"`
+	MaxRole      Role `json:"max_role,omitempty" cbor:"19,keyasint,omitempty" enum:"admin" doc:"admin: an admin of the workspace has issued the key for another user, so the key never has the rights of an owner"`
 }
 
 // Status returns "valid", "expired" or "revoked".
@@ -44,7 +44,7 @@ func (k *Key) Status(now time.Time) string {
 	switch {
 	case !k.RevokedAt.IsZero():
 		return "revoked"
-	case !k.ExpiresAt.IsZero() && !k.ExpiresAt.After(now):
+	case k.HasExpired(now):
 		return "expired"
 	}
 	return "valid"
@@ -56,11 +56,12 @@ type CreateKeyRequest struct {
 	Name       string  `json:"name,omitempty" doc:"purpose of the key"`
 	User       string  `json:"user,omitempty" doc:"user as whom the key acts; default: the caller"`
 	Workspace  string  `json:"workspace,omitempty" doc:"id or slug of the workspace of a workspace key; default: the caller's, or the default workspace"`
-	TTLSeconds int64   `json:"ttl_seconds,omitempty" minimum:"0" doc:"time until the key expires; 0: never"`
+	TTLSeconds int64   `json:"ttl_seconds,omitempty" minimum:"0" doc:"time until the key expires; 0: never. The key expires with the caller's credential at the latest"`
 
-	AllowedIPs []string `json:"allowed_ips,omitempty" doc:"only clients with these IP addresses, or in these networks such as 10.0.0.0/8, can use the key; absent: all clients"`
-	ReadOnly   bool     `json:"read_only,omitempty" doc:"the key only reads: it changes nothing, starts nothing and opens no terminal"`
-	Service    bool     `json:"service,omitempty" doc:"for a program: the workspace gets a new member, key-ID, with the role member, as whom the key acts until it is revoked. Only owners and admins create such keys"`
+	AllowedIPs   []string `json:"allowed_ips,omitempty" doc:"only clients with these IP addresses, or in these networks such as 10.0.0.0/8, can use the key; absent: all clients that may use the caller's credential"`
+	ReadOnly     bool     `json:"read_only,omitempty" doc:"the key only reads metadata, such as lists, states, costs and events: it changes nothing, opens no terminal and reads no contents"`
+	ReadContents bool     `json:"read_contents,omitempty" doc:"like read_only, but the key also reads contents: logs, files, results, commands, variables and snapshots. Contents can have secrets that open a terminal"`
+	Service      bool     `json:"service,omitempty" doc:"for a program: the workspace gets a new member, key-ID, with the role member, as whom the key acts until it is revoked. Only owners and admins create such keys"`
 }
 
 // IssuedKey is a new or rotated key together with its secret. No later answer contains the
@@ -97,60 +98,6 @@ func HashKey(secret string) string {
 // LoginAdvice says how a user who may not use the control socket of a host gets access.
 func LoginAdvice(user string) string {
 	return "to get an API key, ask an administrator to run berth member add " + user + " --key; then run berth login"
-}
-
-// MaxAllowedIPs is the largest number of addresses and networks of an API key.
-const MaxAllowedIPs = 100
-
-// parseNetwork accepts an IP address or a network such as 10.0.0.0/8. An address is a network
-// with one address.
-func parseNetwork(text string) (netip.Prefix, error) {
-	if ip, err := netip.ParseAddr(text); err == nil {
-		ip = ip.Unmap().WithZone("")
-		return netip.PrefixFrom(ip, ip.BitLen()), nil
-	}
-	network, err := netip.ParsePrefix(text)
-	return network.Masked(), err
-}
-
-// NormalizeNetworks returns the standard form of IP addresses and networks, each once. field is
-// the name of the list in errors.
-func NormalizeNetworks(field string, texts []string) (all []string, err error) {
-	if len(texts) > MaxAllowedIPs {
-		return nil, InvalidField(field, "%d addresses and networks; at most %d", len(texts), MaxAllowedIPs)
-	}
-	for _, text := range texts {
-		network, err := parseNetwork(text)
-		if err != nil {
-			return nil, InvalidField(field, "%.40q is neither an IP address nor a network such as 10.0.0.0/8", text)
-		}
-		standard := network.String()
-		if network.IsSingleIP() {
-			standard = network.Addr().String()
-		}
-		if !slices.Contains(all, standard) {
-			all = append(all, standard)
-		}
-	}
-	return all, nil
-}
-
-// Covers reports whether all clients with addresses in networks may use the key. If networks is empty, Covers reports
-// whether the key is allowed from any address.
-func (k *Key) Covers(networks []string) bool {
-	if len(k.AllowedIPs) == 0 {
-		return true
-	}
-	for _, text := range networks {
-		network, err := parseNetwork(text)
-		if err != nil || !slices.ContainsFunc(k.AllowedIPs, func(allowed string) bool {
-			outer, err := parseNetwork(allowed)
-			return err == nil && outer.Bits() <= network.Bits() && outer.Contains(network.Addr())
-		}) {
-			return false
-		}
-	}
-	return len(networks) > 0
 }
 
 // LoginCode is a one-time code with which a browser gets a session.

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"berth/runtime/process"
 )
 
 // MaxSSHKeys is the largest number of SSH keys that a user can store in a workspace.
@@ -19,6 +21,7 @@ type SSHKey struct {
 	Name      string    `json:"name" cbor:"2,keyasint"`
 	PublicKey string    `json:"public_key" cbor:"3,keyasint" doc:"type and key, as in authorized_keys"`
 	CreatedAt time.Time `json:"created_at" cbor:"4,keyasint"`
+	Bounds
 }
 
 // AuthorizedKeys are the SSH keys of a user in a workspace. The SSH server of an instance accepts
@@ -52,17 +55,43 @@ func (k *SSHKey) Fingerprint() string {
 	return "SHA256:" + base64.RawStdEncoding.EncodeToString(sum[:])
 }
 
-// Contains reports whether the user has stored a public key. A nil AuthorizedKeys is empty.
-func (a *AuthorizedKeys) Contains(publicKey string) bool {
-	return a != nil && slices.ContainsFunc(a.Keys, func(k SSHKey) bool { return k.PublicKey == publicKey })
+// Find returns the stored key with a public key, also an expired one; nil when there is none. A nil AuthorizedKeys is
+// empty.
+func (a *AuthorizedKeys) Find(publicKey string) *SSHKey {
+	if a == nil {
+		return nil
+	}
+	if i := slices.IndexFunc(a.Keys, func(k SSHKey) bool { return k.PublicKey == publicKey }); i >= 0 {
+		return &a.Keys[i]
+	}
+	return nil
 }
 
 // TextSize returns the number of bytes of all texts.
 func (a *AuthorizedKeys) TextSize() (n int) {
 	for i := range a.Keys {
-		n += len(a.Keys[i].ID) + len(a.Keys[i].Name) + len(a.Keys[i].PublicKey)
+		n += len(a.Keys[i].ID) + len(a.Keys[i].Name) + len(a.Keys[i].AuthorizedLine(a.Keys[i].PublicKey))
 	}
 	return n
+}
+
+// sshKeyVariable is the environment variable with public keys for berth's SSH server in one instance, one in each line.
+const sshKeyVariable = "BERTH_SSH_KEY"
+
+// SplitSSHKeys returns the public keys that the environment has for berth's SSH server, and the other variables.
+func (s *RunSpec) SplitSSHKeys() (publicKeys []string, others []process.EnvVar) {
+	for _, e := range s.Env {
+		if e.Name != sshKeyVariable {
+			others = append(others, e)
+			continue
+		}
+		for line := range strings.Lines(e.Value) {
+			if line = strings.TrimSpace(line); line != "" {
+				publicKeys = append(publicKeys, line)
+			}
+		}
+	}
+	return publicKeys, others
 }
 
 // AddSSHKeyRequest stores an SSH key of the caller.

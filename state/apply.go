@@ -162,6 +162,7 @@ type Result struct {
 	Err    *model.Error `cbor:"4,keyasint,omitempty"`
 	Cost   int64        `cbor:"5,keyasint,omitempty"` // cost that EndStep has charged, in micro-USD
 	Answer string       `cbor:"6,keyasint,omitempty"` // IdempotencyKey.Answer of the first request; only in replays
+	Notice string       `cbor:"7,keyasint,omitempty"` // for model.NoticeHeader
 	Replay bool         `cbor:"-"`                    // the result is that of an earlier entry for the same request
 }
 

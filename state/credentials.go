@@ -178,7 +178,8 @@ var authorizedKeys = memdb.NewTable("authorized_keys", func(a *model.AuthorizedK
 })
 
 // AddAuthorizedKey stores an SSH key of the caller. The key permits SSH logins to the caller's instances in the
-// workspace, also to running instances.
+// workspace, also to running instances, within the bounds of the caller. A stored key that expires earlier is replaced, and
+// expired keys are deleted.
 type AddAuthorizedKey struct {
 	ID        string `cbor:"1,keyasint"`
 	Workspace string `cbor:"2,keyasint"`
@@ -195,12 +196,14 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "workspace %s is archived: SSH keys can't be added in it any more", w.Slug)
 	}
 	n := model.SSHKey{ID: c.ID, Name: c.Name, PublicKey: c.PublicKey, CreatedAt: t.at}
-	if err := n.Validate(); err != nil {
+	if err := cmp.Or(n.Validate(), t.keys.confine("the SSH key", &n.Bounds)); err != nil {
 		return err
 	}
 	all := model.AuthorizedKeys{Workspace: w.ID, User: t.env.Principal}
 	if old := authorizedKeys.Get(t, "id", w.ID, t.env.Principal); old != nil {
-		all = *old
+		all.Keys = slices.DeleteFunc(slices.Clone(old.Keys), func(k model.SSHKey) bool {
+			return k.HasExpired(t.at) || k.PublicKey == n.PublicKey && n.Outlasts(&k.Bounds)
+		})
 	}
 	for _, old := range all.Keys {
 		switch {
@@ -216,7 +219,7 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 	if err := checkNewID("SSH key", c.ID, findSSHKey(&all, c.ID)); err != nil {
 		return err
 	}
-	all.Keys = append(slices.Clone(all.Keys), n)
+	all.Keys = append(all.Keys, n)
 	authorizedKeys.Put(t, &all)
 	t.result.Object = n.ID
 	return nil
@@ -238,14 +241,53 @@ func (c *RemoveAuthorizedKey) apply(t *entryTx) error {
 		return model.Errorf(model.CodeNotFound, "you have no SSH key %.40q in workspace %s: berth ssh-key ls shows them", c.ID, w.Slug)
 	}
 	t.result.Object = c.ID
-	if len(old.Keys) == 1 {
-		authorizedKeys.Delete(t, old)
-		return nil
+	t.keys.removeSSHKeysOf(old, func(k model.SSHKey) bool { return k.ID == c.ID })
+	return nil
+}
+
+// removeSSHKeysOf deletes some SSH keys of a user, and returns their number.
+func (t keyRules) removeSSHKeysOf(old *model.AuthorizedKeys, isRemoved func(model.SSHKey) bool) int {
+	if !slices.ContainsFunc(old.Keys, isRemoved) {
+		return 0
 	}
 	n := *old
-	n.Keys = slices.DeleteFunc(slices.Clone(old.Keys), func(k model.SSHKey) bool { return k.ID == c.ID })
-	authorizedKeys.Put(t, &n)
-	return nil
+	if n.Keys = slices.DeleteFunc(slices.Clone(old.Keys), isRemoved); len(n.Keys) == 0 {
+		authorizedKeys.Delete(t, old)
+	} else {
+		authorizedKeys.Put(t, &n)
+	}
+	return len(old.Keys) - len(n.Keys)
+}
+
+// removeSSHKeys deletes the stored SSH keys for whose Bounds.IssuedWith isIssued is true, and returns their number.
+func (t keyRules) removeSSHKeys(isIssued func(with []string) bool) (count int) {
+	for a := range authorizedKeys.Scan(t, "id") {
+		count += t.removeSSHKeysOf(a, func(k model.SSHKey) bool { return isIssued(k.IssuedWith) })
+	}
+	return count
+}
+
+// confineSSHKeys gives the bounds of the caller to the public keys in the environment of a new instance.
+func (t instanceRules) confineSSHKeys(inst *model.Instance) error {
+	if publicKeys, _ := inst.Spec.SplitSSHKeys(); len(publicKeys) == 0 {
+		return nil
+	}
+	return t.keys.confine("the SSH key of the instance", &inst.SSHKeyBounds)
+}
+
+// expireSSHKeys ends the public keys that some API keys have given to instances, and returns the number of instances.
+func (t instanceRules) expireSSHKeys(issuers []*model.Key) (count int) {
+	for _, k := range issuers {
+		for inst := range instances.Scan(t, "issuer", k.ID) {
+			if !inst.SSHKeyBounds.HasExpired(t.at) {
+				n := *inst
+				n.SSHKeyBounds.ExpiresAt = t.at
+				t.put(&n)
+				count++
+			}
+		}
+	}
+	return count
 }
 
 func findSSHKey(in *model.AuthorizedKeys, id string) *model.SSHKey {
@@ -271,7 +313,7 @@ func (t restorer) restoreSSHKeys(present View) {
 
 // UsersOfSSHKey returns the rows that contain a public key: the users who have stored the key, with the workspaces.
 func (v View) UsersOfSSHKey(publicKey string) iter.Seq[*model.AuthorizedKeys] {
-	return memdb.Filter(authorizedKeys.Scan(v.txn, "id"), func(a *model.AuthorizedKeys) bool { return a.Contains(publicKey) })
+	return memdb.Filter(authorizedKeys.Scan(v.txn, "id"), func(a *model.AuthorizedKeys) bool { return a.Find(publicKey) != nil })
 }
 
 // AuthorizedKeys returns the SSH keys of a user in a workspace; nil when there are none.

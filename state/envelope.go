@@ -31,6 +31,9 @@ type Caller struct {
 	IdempotencyKey *IdempotencyKey `cbor:"7,keyasint,omitempty"`
 	Workspace      string          `cbor:"9,keyasint,omitempty"` // id of the only workspace that the caller may use; empty: no such limit
 	Precondition   *Precondition   `cbor:"20,keyasint,omitempty"`
+	// GrantsUntil is the latest expiry of the credentials that a user of the identity provider creates; zero: no limit.
+	// For a caller with an API key, the bounds of the key apply.
+	GrantsUntil time.Time `cbor:"10,keyasint,omitzero"`
 }
 
 // IdempotencyKey marks requests that a client sends more than once but wants carried out once.

@@ -29,6 +29,13 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 		}
 		return memdb.Key(i.Spec.Upload.Node, i.Spec.Upload.ID, i.ID)
 	}},
+	// issuer: instances with public keys of their own, by the API key that has created the instance
+	{Name: "issuer", Key: func(i *model.Instance) []byte {
+		if len(i.SSHKeyBounds.IssuedWith) == 0 {
+			return nil
+		}
+		return memdb.Key(i.SSHKeyBounds.IssuedWith[0], i.ID)
+	}},
 	// due: by the time at which a Sweep has something to do
 	{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
 }}
@@ -481,7 +488,7 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 		CreatedAt: t.at, UpdatedAt: t.at,
 	}
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
-	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority), t.instances.checkSecrets(inst))
+	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority), t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst))
 	if err != nil {
 		return err
 	}

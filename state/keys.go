@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -25,10 +26,12 @@ type CreateKey struct {
 	Name       string        `cbor:"4,keyasint,omitempty"`
 	User       string        `cbor:"5,keyasint,omitempty"` // empty: the caller
 	Workspace  string        `cbor:"6,keyasint,omitempty"` // only for a workspace key
-	TTLSeconds int64         `cbor:"7,keyasint,omitempty"` // 0: the key doesn't expire
-	AllowedIPs []string      `cbor:"8,keyasint,omitempty"` // empty: all clients may use the key
+	TTLSeconds int64         `cbor:"7,keyasint,omitempty"` // 0: as long as the caller's credential
+	AllowedIPs []string      `cbor:"8,keyasint,omitempty"` // empty: those of the caller's credential
 	ReadOnly   bool          `cbor:"9,keyasint,omitempty"`
 	Service    bool          `cbor:"10,keyasint,omitempty"` // the key gets a user of its own
+	// ReadContents makes a read-only key that also reads contents.
+	ReadContents bool `cbor:"11,keyasint,omitempty"`
 }
 
 func (c *CreateKey) apply(t *entryTx) error {
@@ -36,7 +39,7 @@ func (c *CreateKey) apply(t *entryTx) error {
 		return err
 	}
 	n := &model.Key{ID: c.ID, Kind: c.Kind, Name: c.Name, User: cmp.Or(c.User, t.env.Principal), Workspace: c.Workspace, Hash: c.Hash,
-		CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index, ReadOnly: c.ReadOnly, Service: c.Service}
+		CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index, ReadOnly: c.ReadOnly || c.ReadContents, ReadContents: c.ReadContents, Service: c.Service}
 	if c.Service {
 		n.User = serviceUser(c.ID)
 	}
@@ -47,9 +50,10 @@ func (c *CreateKey) apply(t *entryTx) error {
 	if c.TTLSeconds > 0 {
 		n.ExpiresAt = t.at.Add(time.Duration(c.TTLSeconds) * time.Second)
 	}
-	if err := cmp.Or(t.keys.checkGrant(n), checkNewID("API key", c.ID, keys.Get(t, "id", c.ID))); err != nil {
+	if err := cmp.Or(t.keys.checkGrant(n), t.keys.confine("the API key", &n.Bounds), checkNewID("API key", c.ID, keys.Get(t, "id", c.ID))); err != nil {
 		return err
 	}
+	n.MaxRole = t.keys.maxRoleOf(n)
 	t.keys.prune()
 	if n.Service {
 		if err := (&SetMember{Workspace: n.Workspace, User: n.User, Role: model.RoleMember, New: true}).apply(t); err != nil {
@@ -86,16 +90,80 @@ func (c *CreateKey) validate() error {
 // serviceUser returns the name of the user that a service key gets.
 func serviceUser(keyID string) string { return "key-" + keyID }
 
-// checkGrant refuses a key that permits more, or expires later, than the caller's own key.
-func (t keyRules) checkGrant(n *model.Key) error {
-	if by := keys.Get(t, "id", t.env.Key); by != nil {
-		switch {
-		case !by.ExpiresAt.IsZero() && (n.ExpiresAt.IsZero() || n.ExpiresAt.After(by.ExpiresAt)):
-			return t.deniedError("a key can't be valid longer than the key that creates it, which expires on " + by.ExpiresAt.Format(model.TimeLayout))
-		case !by.Covers(n.AllowedIPs):
-			return t.deniedError("a key can't be valid for more clients than the key that creates it, which is for " + strings.Join(by.AllowedIPs, ", ") + " (allowed_ips)")
-		}
+// callerBounds returns the bounds of the caller's credential. IssuedWith is the caller's API key.
+func (t keyRules) callerBounds() *model.Bounds {
+	if k := keys.Get(t, "id", t.env.Key); k != nil {
+		return &model.Bounds{ExpiresAt: k.ExpiresAt, AllowedIPs: k.AllowedIPs, IssuedWith: []string{k.ID}}
 	}
+	return &model.Bounds{ExpiresAt: t.env.GrantsUntil.UTC()}
+}
+
+// callerCredential names the caller's credential in messages.
+func (t keyRules) callerCredential() string {
+	if t.env.Key != "" {
+		return "your API key"
+	}
+	return "your sign-in at the identity provider (auth.key_days)"
+}
+
+// confine puts a new credential within the bounds of the caller. Every command that creates a credential calls confine.
+// A later expiry is cut, and a credential without addresses gets those of the caller; the result of the entry says so.
+// Other addresses are refused. what names the new credential, such as "the API key".
+func (t keyRules) confine(what string, b *model.Bounds) error {
+	own := t.callerBounds()
+	if own.HasExpired(t.at) {
+		return model.Errorf(model.CodeUnauthorized, "your sign-in has expired: sign in again")
+	}
+	var limits []string
+	if b.Outlasts(own) {
+		b.ExpiresAt = own.ExpiresAt
+		limits = append(limits, "until "+own.ExpiresAt.Format("2006-01-02 15:04:05 UTC"))
+	}
+	if len(b.AllowedIPs) == 0 && len(own.AllowedIPs) > 0 {
+		b.AllowedIPs = own.AllowedIPs
+		limits = append(limits, "for clients at "+describeNetworks(own.AllowedIPs))
+	}
+	if len(limits) > 0 {
+		t.result.Notice = what + " is valid only " + strings.Join(limits, " and ") + ", the limit of " + t.callerCredential()
+	}
+	b.IssuedWith = own.IssuedWith
+	return t.checkBounds(what, b)
+}
+
+// checkBounds refuses a credential that is valid longer, or for more clients, than the caller's credential.
+func (t keyRules) checkBounds(what string, b *model.Bounds) error {
+	switch own := t.callerBounds(); {
+	case b.Outlasts(own):
+		return t.deniedError(what + " is valid longer than " + t.callerCredential() + ", which ends on " + own.ExpiresAt.Format(model.TimeLayout))
+	case !own.Covers(b.AllowedIPs):
+		return t.deniedError(what + " can't be valid for more clients than your API key, which is for " + describeNetworks(own.AllowedIPs) + " (allowed_ips)")
+	}
+	return nil
+}
+
+// describeNetworks returns the first addresses and networks of a list.
+func describeNetworks(all []string) string {
+	const shown = 3
+	if len(all) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(all[:shown], ", "), len(all)-shown)
+	}
+	return strings.Join(all, ", ")
+}
+
+// maxRoleOf returns the highest role of a key whose secret the caller gets; empty: no limit. Without the limit, an admin
+// of a workspace could keep the key of a member until the member becomes an owner.
+func (t keyRules) maxRoleOf(k *model.Key) model.Role {
+	if k.User != t.env.Principal && !k.Service && roleOf(t, t.env.Caller, k.Workspace) == model.RoleAdmin {
+		return model.RoleAdmin
+	}
+	if own := keys.Get(t, "id", t.env.Key); own != nil && !k.Service {
+		return own.MaxRole
+	}
+	return ""
+}
+
+// checkGrant refuses a key of a kind, a user or a workspace for which the caller may not have a key.
+func (t keyRules) checkGrant(n *model.Key) error {
 	switch n.Kind {
 	case model.KeyAdmin, model.KeyMetrics:
 		return t.requireAdmin()
@@ -142,6 +210,9 @@ func (t keyRules) checkRank(workspaceID, user string) error {
 	return err
 }
 
+// maxIssuers limits Bounds.IssuedWith.
+const maxIssuers = 16
+
 // RotateKey changes the secret of a key. The old secret is invalid at once.
 type RotateKey struct {
 	ID   string `cbor:"1,keyasint"`
@@ -156,23 +227,32 @@ func (c *RotateKey) apply(t *entryTx) error {
 	if status := old.Status(t.at); status != "valid" {
 		return model.Errorf(model.CodeConflict, "API key %s is %s: make another (berth key create)", old.ID, status)
 	}
-	if err := t.keys.checkGrant(old); err != nil {
+	// The caller gets the new secret, so the rules for a new key apply.
+	if err := cmp.Or(t.keys.checkGrant(old), t.keys.checkBounds("API key "+old.ID, &old.Bounds)); err != nil {
 		return err
 	}
 	if c.Hash == "" {
 		return model.InvalidField("hash", "is required: a key without a secret would let anyone in")
 	}
 	n := *old
-	n.Hash, n.RotatedAt, n.ModifyIndex = c.Hash, t.at, t.index
+	n.Hash, n.RotatedAt, n.ModifyIndex, n.MaxRole = c.Hash, t.at, t.index, t.keys.maxRoleOf(old)
+	if own := t.env.Key; own != "" && own != n.ID && !slices.Contains(n.IssuedWith, own) {
+		if len(n.IssuedWith) >= maxIssuers {
+			return model.Errorf(model.CodeConflict, "%d different API keys have issued the secrets of API key %s, and more aren't stored: revoke the key and create another", maxIssuers, n.ID)
+		}
+		n.IssuedWith = append(slices.Clone(n.IssuedWith), own)
+	}
 	keys.Put(t, &n)
 	t.result.Object = n.ID
 	t.keys.addKeyEvent(&n, "rotated")
 	return nil
 }
 
-// RevokeKey makes an API key invalid.
+// RevokeKey makes an API key invalid, and all credentials that were issued with the key, directly or through other keys.
+// The key may be revoked already.
 type RevokeKey struct {
-	ID string `cbor:"1,keyasint"`
+	ID         string `cbor:"1,keyasint"`
+	KeepIssued bool   `cbor:"2,keyasint,omitempty"` // only the key itself becomes invalid
 }
 
 func (c *RevokeKey) apply(t *entryTx) error {
@@ -181,8 +261,49 @@ func (c *RevokeKey) apply(t *entryTx) error {
 		return err
 	}
 	t.result.Object = old.ID
-	t.keys.revoke(old)
+	if c.KeepIssued {
+		t.keys.revoke(old)
+		return nil
+	}
+	family, otherKeys := t.keys.familyOf(old), 0
+	isInFamily := map[string]bool{}
+	for _, k := range family {
+		if k != old && k.Status(t.at) == "valid" {
+			otherKeys++
+		}
+		isInFamily[k.ID] = true
+		t.keys.revoke(k)
+	}
+	isIssued := func(with []string) bool {
+		return slices.ContainsFunc(with, func(id string) bool { return isInFamily[id] })
+	}
+	sshKeys, joinTokens := t.keys.removeSSHKeys(isIssued)+t.instances.expireSSHKeys(family), t.nodes.revokeTokens(isIssued)
+	if otherKeys+sshKeys+joinTokens > 0 {
+		t.result.Notice = fmt.Sprintf("what was issued with API key %s has ended too: %s, %s, %s", old.ID,
+			counted(otherKeys, "API key"), counted(sshKeys, "SSH key"), counted(joinTokens, "join token"))
+	}
 	return nil
+}
+
+// familyOf returns a key, then the keys that were issued with it, directly or through other keys. Two kinds of keys are
+// left out, with the keys that they have issued: keys that the caller may not revoke, so that a former admin can't lock a
+// team out, and the caller's own key, so that people can replace a key by a new one.
+func (t keyRules) familyOf(first *model.Key) []*model.Key {
+	issued := map[string][]*model.Key{}
+	for k := range keys.Scan(t, "id") {
+		for _, id := range k.IssuedWith {
+			issued[id] = append(issued[id], k)
+		}
+	}
+	family, isSeen := []*model.Key{first}, map[string]bool{first.ID: true, t.env.Key: true}
+	for i := 0; i < len(family); i++ {
+		for _, k := range issued[family[i].ID] {
+			if _, err := t.require(k.ID); err == nil && !isSeen[k.ID] {
+				family, isSeen[k.ID] = append(family, k), true
+			}
+		}
+	}
+	return family
 }
 
 func (t keyRules) revoke(old *model.Key) {

@@ -42,10 +42,16 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 	case !by.Role.IsMember() || by.Workspace != "" && by.Workspace != workspaceID:
 		return ""
 	}
-	if m := members.Get(in, "id", workspaceID, by.Principal); m != nil {
-		return m.Role // empty for a user who is only blocked
+	m := members.Get(in, "id", workspaceID, by.Principal)
+	if m == nil {
+		return ""
 	}
-	return ""
+	if m.Role == model.RoleOwner {
+		if k := keys.Get(in, "id", by.Key); k != nil && k.MaxRole != "" {
+			return k.MaxRole
+		}
+	}
+	return m.Role // empty for a user who is only blocked
 }
 
 // checkOwner refuses callers who may not change an object or read its contents. Members have access to their own

@@ -29,7 +29,7 @@ func (l *line) buildNode() Command {
 	case "rotate":
 		return &RotateKey{ID: id, Hash: l.get("hash", "other")}
 	case "revoke-key":
-		return &RevokeKey{ID: id}
+		return &RevokeKey{ID: id, KeepIssued: l.has("keep-issued")}
 	case "use":
 		return &NoteKeyUse{Used: map[string]int64{id: l.number("at", 0)}}
 	case "cordon", "uncordon":

@@ -121,6 +121,9 @@ func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToke
 	case !token.ExpiresAt.After(at):
 		return nil, model.Errorf(model.CodeDenied, "join token %s expired on %s, it is %s: %s", token.ID,
 			token.ExpiresAt.Format("2006-01-02 15:04:05 UTC"), at.Format("15:04:05"), createAnother)
+	case !(&model.Bounds{AllowedIPs: token.AllowedIPs}).Covers([]string{c.From}):
+		return nil, model.Errorf(model.CodeDenied, "join token %s isn't valid for a host at %s, because an API key with allowed_ips has created the token: on a server, %s",
+			token.ID, c.From, createAnother)
 	case token.Role != c.Role:
 		return nil, model.Errorf(model.CodeDenied, "join token %s is for a %s, this host wants to be a %.40q: join as a %s, or %s",
 			token.ID, token.Role, c.Role, token.Role, createAnother)
@@ -308,7 +311,8 @@ func (c *CreateToken) apply(t *entryTx) error {
 	case c.Hash == "":
 		return model.InvalidField("hash", "is required: a token without a secret would let anyone in")
 	}
-	if err := checkNewID("join token", c.ID, tokens.Get(t, "id", c.ID)); err != nil {
+	b := model.Bounds{ExpiresAt: t.at.Add(time.Duration(ttl) * time.Second)}
+	if err := cmp.Or(t.keys.confine("the join token", &b), checkNewID("join token", c.ID, tokens.Get(t, "id", c.ID))); err != nil {
 		return err
 	}
 	for old := range tokens.Scan(t, "id") {
@@ -316,7 +320,7 @@ func (c *CreateToken) apply(t *entryTx) error {
 			tokens.Delete(t, old)
 		}
 	}
-	n := &model.JoinToken{ID: c.ID, Role: c.Role, Hash: c.Hash, UsesLeft: uses, ExpiresAt: t.at.Add(time.Duration(ttl) * time.Second),
+	n := &model.JoinToken{ID: c.ID, Role: c.Role, Hash: c.Hash, UsesLeft: uses, ExpiresAt: b.ExpiresAt, AllowedIPs: b.AllowedIPs, IssuedWith: b.IssuedWith,
 		CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index}
 	tokens.Put(t, n)
 	t.result.Object = n.ID
@@ -355,14 +359,29 @@ func (c *RevokeToken) apply(t *entryTx) error {
 		return model.Errorf(model.CodeNotFound, "there is no join token %.40q: berth cluster token ls lists them", c.ID)
 	}
 	t.result.Object = old.ID
-	if !old.RevokedAt.IsZero() {
-		return nil
+	if old.RevokedAt.IsZero() {
+		t.nodes.revokeToken(old)
 	}
+	return nil
+}
+
+func (t nodeRules) revokeToken(old *model.JoinToken) {
 	n := *old
 	n.RevokedAt, n.ModifyIndex = t.at, t.index
 	tokens.Put(t, &n)
 	t.addEventOf("token.revoked", &n, "", "join token "+n.ID+" revoked by "+t.env.Principal)
-	return nil
+}
+
+// revokeTokens revokes the join tokens for whose IssuedWith isIssued is true, and returns their number. Tokens that are
+// used up are revoked too, because their hosts can repeat the join.
+func (t nodeRules) revokeTokens(isIssued func(with []string) bool) (count int) {
+	for j := range tokens.Scan(t, "id") {
+		if j.RevokedAt.IsZero() && j.ExpiresAt.After(t.at) && isIssued(j.IssuedWith) {
+			t.revokeToken(j)
+			count++
+		}
+	}
+	return count
 }
 
 // Token returns a join token, also an invalid one; nil when there is none.

@@ -63,6 +63,9 @@ type RestoreSnapshot struct {
 }
 
 func (c *RestoreSnapshot) apply(t *entryTx) error {
+	if t.keys.callerBounds().HasLimits() {
+		return t.deniedError("a snapshot can bring API keys without limits, but " + t.keys.callerCredential() + " expires or is for some clients only: restore as root on a server")
+	}
 	content, sum, n := []io.Reader{}, sha256.New(), uint64(0)
 	for p := range parts.Scan(t, "id") {
 		if p.Restore != c.Restore || p.Number != n {

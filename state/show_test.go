@@ -71,7 +71,7 @@ func (w *world) show(l *line) (string, bool) {
 	case "ssh-keys":
 		if a := v.AuthorizedKeys(id, l.get("of", "")); a != nil {
 			for _, k := range a.Keys {
-				fmt.Fprintf(&out, "%s %q %s\n", k.ID, k.Name, k.PublicKey)
+				fmt.Fprintf(&out, "%s %q %s\n", k.ID, k.Name, k.AuthorizedLine(k.PublicKey))
 			}
 		}
 	case "secret-of": // the value that an instance gets

@@ -77,7 +77,7 @@ type spaceUse struct {
 func spaceUseOf(row any) spaceUse {
 	switch r := row.(type) {
 	case *model.Instance:
-		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace + r.TextSize()}
+		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace + r.TextSize() + networkSpace*len(r.SSHKeyBounds.AllowedIPs)}
 	case *model.NamedSecret:
 		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace + len(r.Value.Ciphertext)}
 	case *model.AuthorizedKeys:

@@ -116,6 +116,9 @@ func (w *world) propose(cmd Command, by Caller) string {
 		out.WriteString(" (as before)")
 	}
 	out.WriteString("\n")
+	if res.Notice != "" {
+		out.WriteString("    notice: " + res.Notice + "\n")
+	}
 	if !res.Replay && res.Index == w.store.View().Index() {
 		out.WriteString(w.eventsFrom(fmt.Sprintf("%d.%d", res.Index-1, math.MaxInt64)))
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/subtle"
-	"net"
 	"net/http"
 	"strings"
 
@@ -75,7 +74,7 @@ func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, 
 	if err != nil {
 		return Principal{}, session{}, err
 	}
-	p := Principal{User: k.User, Role: model.RoleMember, Key: k.ID, Workspace: k.Workspace, ReadOnly: k.ReadOnly}
+	p := Principal{User: k.User, Role: model.RoleMember, Key: k.ID, Workspace: k.Workspace, ReadOnly: k.ReadOnly, ReadContents: k.ReadContents}
 	switch k.Kind {
 	case model.KeyAdmin:
 		p.Role = model.RoleClusterAdmin
@@ -102,7 +101,7 @@ func (g *Gate) validKey(r *http.Request, text string) (*model.Key, error) {
 	if status := k.Status(now); status != "valid" {
 		return nil, model.Errorf(model.CodeUnauthorized, "this API key is %s: create another with berth key create", status)
 	}
-	if client := clientIP(r); !k.Covers([]string{client}) {
+	if client := model.ClientIP(r.RemoteAddr); !k.Covers([]string{client}) {
 		return nil, model.Errorf(model.CodeDenied, "this API key isn't valid for clients at %s (allowed_ips): use another key", client)
 	}
 	g.keyUsage.record(k, now)
@@ -116,15 +115,6 @@ func checkReadOnly(r *http.Request, caller Principal) error {
 		return model.Errorf(model.CodeDenied, "this API key can only read: use another key to change something or to open a terminal")
 	}
 	return nil
-}
-
-// clientIP returns the IP address of a client. Clients of a Unix socket and clients at ::1 count as 127.0.0.1.
-func clientIP(r *http.Request) string {
-	ip, _, err := net.SplitHostPort(r.RemoteAddr)
-	if err != nil || ip == "::1" {
-		return "127.0.0.1"
-	}
-	return ip
 }
 
 // findKey returns nil when no key has this id and hash. Another server may have created the key

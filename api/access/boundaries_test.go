@@ -148,7 +148,7 @@ func TestKindsOfRequests(t *testing.T) {
 
 func TestAddressOfAClient(t *testing.T) {
 	for address, want := range map[string]string{"10.0.0.1:5": "10.0.0.1", "[::1]:5": "127.0.0.1", "@": "127.0.0.1", "[::2]:5": "::2"} {
-		if got := clientIP(&http.Request{RemoteAddr: address}); got != want {
+		if got := model.ClientIP(address); got != want {
 			t.Errorf("%s: %s, want %s", address, got, want)
 		}
 	}
@@ -235,7 +235,7 @@ func TestRolesOfTokens(t *testing.T) {
 	}
 }
 
-// A long request ends at the moment when its API key or its session ends, and not before.
+// A long request ends at the moment when its API key, its token or its session ends, and not before.
 func TestRightsEndInTime(t *testing.T) {
 	wait := func(*apitest.Cluster) { time.Sleep(time.Nanosecond) }
 	propose := func(cmd state.Command) func(*apitest.Cluster) {
@@ -243,25 +243,28 @@ func TestRightsEndInTime(t *testing.T) {
 	}
 	const id = "abcdefghijkl"
 	for name, c := range map[string]struct {
-		key          string
-		ttl          int64
-		isFromCookie bool
-		then         func(*apitest.Cluster)
-		wantsEnd     bool
+		key        string
+		ttl        int64
+		hasSession bool // the caller has a browser session or a token, for an hour
+		then       func(*apitest.Cluster)
+		wantsEnd   bool
 	}{
-		"the key expires":     {id, 3600, false, wait, true},
-		"the key is revoked":  {id, 0, false, propose(&state.RevokeKey{ID: id}), true},
-		"the key is rotated":  {id, 0, false, propose(&state.RotateKey{ID: id, Hash: model.HashKey("new")}), true},
-		"another key changes": {id, 0, false, propose(&state.CreateKey{ID: "bcdefghijklm", Kind: model.KeyAdmin, Hash: model.HashKey("b")}), false},
-		"the session ends":    {"", 0, true, wait, true},
-		"a token expires":     {"", 0, false, wait, false},
+		"the key expires":           {id, 3600, false, wait, true},
+		"the key is revoked":        {id, 0, false, propose(&state.RevokeKey{ID: id}), true},
+		"the key is rotated":        {id, 0, false, propose(&state.RotateKey{ID: id, Hash: model.HashKey("new")}), true},
+		"another key changes":       {id, 0, false, propose(&state.CreateKey{ID: "bcdefghijklm", Kind: model.KeyAdmin, Hash: model.HashKey("b")}), false},
+		"the session or token ends": {"", 0, true, wait, true},
+		"the control socket":        {"", 0, false, wait, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cluster := apitest.NewCluster(t)
 			cluster.As(model.RoleClusterAdmin, "root", &state.CreateKey{ID: id, Kind: model.KeyAdmin, Hash: model.HashKey("a"), TTLSeconds: c.ttl})
 			time.Sleep(time.Until(cluster.At))
 			g := &Gate{api: API{Cluster: cluster, Now: time.Now, Shutdown: t.Context()}}
-			caller, s := Principal{User: "root", Role: model.RoleClusterAdmin, Key: c.key}, session{ExpiresAt: cluster.At.Add(time.Hour), isFromCookie: c.isFromCookie}
+			caller, s := Principal{User: "root", Role: model.RoleClusterAdmin, Key: c.key}, session{}
+			if c.hasSession {
+				s.ExpiresAt = cluster.At.Add(time.Hour)
+			}
 			ctx, stop := g.WithRights(withCredential(t.Context(), caller, s), func(state.View, Principal) bool { return true })
 			defer stop()
 			time.Sleep(time.Hour - 1)
@@ -314,3 +317,16 @@ func TestForgedCallbacks(t *testing.T) {
 }
 
 func (annsProvider) Host() string { return "provider.example" }
+
+// A sign-in at the identity provider issues credentials for the time of its session.
+func TestBoundsOfASignIn(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	g := newGate(t, 1, &now)
+	g.config.LoginProvider = annsProvider{}
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, callbackPath+"?state=s&code=c", http.NoBody)
+	flow := flowCookie{LoginFlow: LoginFlow{State: "s"}, ExpiresAt: now.Add(flowTime)}
+	r.AddCookie(&http.Cookie{Name: cookieName(r, loginCookie), Value: g.sealer.seal(flowPurpose, flow)})
+	if _, s, err := g.readCallback(r); err != nil || !s.Principal.GrantsUntil.Equal(now.Add(maxSessionTime)) {
+		t.Errorf("the session %+v, %v", s, err)
+	}
+}

@@ -35,6 +35,9 @@ type Config struct {
 	TokenVerifier TokenVerifier
 	// LoginProvider signs browsers in; nil: the page asks for an API key.
 	LoginProvider LoginProvider
+	// KeyLifetime is how long the credentials that a user of the identity provider creates may be valid after the end of
+	// the user's token or session.
+	KeyLifetime time.Duration
 	// RequestsPerSecond limits the average rate of each API key; 0: no limit.
 	RequestsPerSecond int
 }

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// codeLifetime is how long a one-time code is valid.
+	// codeLifetime is how long a one-time code is valid, unless the credential of its creator ends earlier.
 	codeLifetime = time.Minute
 	codePurpose  = "login code"
 )
@@ -61,7 +61,11 @@ func (g *Gate) NewLoginCode(ctx context.Context) (*model.LoginCode, error) {
 
 func (g *Gate) newCode(from session) loginCode {
 	now := g.api.Now()
-	return loginCode{Session: from.limitTime(now), ID: rand.Text(), IssuedAt: now, ExpiresAt: now.Add(codeLifetime)}
+	c := loginCode{Session: from.limitTime(now), ID: rand.Text(), IssuedAt: now, ExpiresAt: now.Add(codeLifetime)}
+	if c.ExpiresAt.After(c.Session.ExpiresAt) {
+		c.ExpiresAt = c.Session.ExpiresAt
+	}
+	return c
 }
 
 // redeemCode returns the session in a one-time code for a purpose.
@@ -75,7 +79,7 @@ func (g *Gate) redeemCode(purpose, text string) (session, error) {
 	case !g.sealer.open(purpose, text, &c):
 		return session{}, model.Errorf(model.CodeUnauthorized, "the code is invalid: %s", advice)
 	case !c.ExpiresAt.After(now):
-		return session{}, model.Errorf(model.CodeUnauthorized, "the code has expired after a minute: %s", advice)
+		return session{}, model.Errorf(model.CodeUnauthorized, "the code has expired: %s", advice)
 	case c.IssuedAt.Before(g.codes.startedAt):
 		return session{}, model.Errorf(model.CodeUnauthorized, "the code is older than the last restart of this server: %s", advice)
 	case !g.codes.use(&c, now):

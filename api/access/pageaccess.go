@@ -35,7 +35,7 @@ func (g *Gate) findVisitor(r *http.Request, n pageName, inst *model.Instance) (P
 	if text := credential(r.Header); isAPIKey(text) {
 		return g.authenticateCredential(r, text)
 	}
-	s := session{isFromCookie: true}
+	var s session
 	if inst == nil || !g.openCookie(r, pageCookie, pagePurpose(r, n), &s) || !s.ExpiresAt.After(g.api.Now()) {
 		return Principal{}, session{}, errNoLogin
 	}

@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"time"
 
 	"berth/model"
 	"berth/state"
@@ -16,11 +17,22 @@ type Principal struct {
 	MetricsOnly bool       // the caller may only read /metrics
 	// ReadOnly callers can't change anything. They also get no secrets, because a notebook's token opens a terminal.
 	ReadOnly bool
+	// ReadContents permits a ReadOnly caller to read contents, such as logs and files.
+	ReadContents bool
+	GrantsUntil  time.Time // see state.Caller
+}
+
+// CheckContents refuses callers who may read only metadata.
+func (p Principal) CheckContents() error {
+	if p.ReadOnly && !p.ReadContents {
+		return model.Errorf(model.CodeDenied, "this API key can only read metadata: logs, files and other contents need a key without --read-only, or a key with --read-contents")
+	}
+	return nil
 }
 
 // StateCaller returns how the state knows the caller.
 func (p Principal) StateCaller() state.Caller {
-	return state.Caller{Principal: p.User, Key: p.Key, Role: p.Role, Workspace: p.Workspace}
+	return state.Caller{Principal: p.User, Key: p.Key, Role: p.Role, Workspace: p.Workspace, GrantsUntil: p.GrantsUntil}
 }
 
 type principalKey struct{}

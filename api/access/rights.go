@@ -11,7 +11,7 @@ import (
 // Causes of the end of long requests.
 var (
 	ErrShutdown    = model.Errorf(model.CodeUnavailable, "this server is shutting down: try again")
-	errRightsEnded = model.Errorf(model.CodeDenied, "your API key, your session or your permission has ended")
+	errRightsEnded = model.Errorf(model.CodeDenied, "your API key, your token, your session or your permission has ended")
 )
 
 // WithRights returns the context for a long request. The context also ends when the server shuts down, when the
@@ -23,8 +23,8 @@ func (g *Gate) WithRights(ctx context.Context, isAllowed func(state.View, Princi
 	return ctx, func() { unhook(); cancel(nil) }
 }
 
-// watchRights cancels a long request, such as a terminal or an event stream, when its API key or its browser session
-// becomes invalid, or when the caller isn't allowed any more. watchRights returns at once.
+// watchRights cancels a long request, such as a terminal or an event stream, when its API key, its token or its
+// browser session becomes invalid, or when the caller isn't allowed any more. watchRights returns at once.
 func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAllowed func(state.View, Principal) bool) {
 	caller, err := PrincipalOf(ctx)
 	if err != nil || g.api.Cluster == nil { // a worker passes requests on to a server, which checks the rights
@@ -35,7 +35,7 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 	if key != nil {
 		g.cancelAt(ctx, key.ExpiresAt, cancel)
 	}
-	if login, ok := ctx.Value(sessionKey{}).(session); ok && login.isFromCookie {
+	if login, ok := ctx.Value(sessionKey{}).(session); ok {
 		g.cancelAt(ctx, login.ExpiresAt, cancel)
 	}
 	go func() {

@@ -20,8 +20,6 @@ type session struct {
 	Key       string    `json:"key,omitempty"`
 	Principal Principal `json:"principal,omitzero"` // caller without an API key
 	ExpiresAt time.Time `json:"expires_at"`         // zero: no limit (see limitTime)
-	// isFromCookie says that the request has the session in a cookie. Then streams end with the session.
-	isFromCookie bool
 }
 
 // sessionKey is the context key of the session that the caller's credential allows. Requests without a
@@ -85,7 +83,7 @@ func (g *Gate) authenticateSession(r *http.Request) (Principal, session, error) 
 	if !isSameOrigin(r) || !isOwnHost(r) {
 		return Principal{}, session{}, errCrossOrigin
 	}
-	s := session{isFromCookie: true}
+	var s session
 	if !g.openCookie(r, sessionCookie, cookieName(r, sessionCookie), &s) {
 		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "the session isn't valid any more: sign in again")
 	}

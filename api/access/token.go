@@ -40,7 +40,7 @@ func (g *Gate) authenticateToken(ctx context.Context, token string) (Principal, 
 // callerOf returns the caller whom an identity provider has identified. When the provider names a
 // role, the provider decides the user's role, and callerOf updates the state.
 func (g *Gate) callerOf(ctx context.Context, claims TokenClaims) (Principal, error) {
-	p := Principal{User: claims.User, Role: model.RoleMember}
+	p := Principal{User: claims.User, Role: model.RoleMember, GrantsUntil: claims.ExpiresAt.Add(g.config.KeyLifetime)}
 	switch {
 	case claims.Admin:
 		p.Role = model.RoleClusterAdmin

@@ -41,6 +41,9 @@ type Client struct {
 	base    string
 	http    *http.Client
 
+	// OnNotice gets the text of model.NoticeHeader; nil: notices are ignored. Set OnNotice before the first request.
+	OnNotice func(text string)
+
 	Workspaces Collection[model.Workspace]   // in order of creation, also archived ones
 	Templates  Collection[model.Template]    // by name
 	Instances  Collection[model.Instance]    // of a workspace, oldest first; by id, or by name in the client's workspace

@@ -85,6 +85,11 @@ func (c Collection[T]) Delete(ctx context.Context, ref string) error {
 	return c.client.do(ctx, request{method: http.MethodDelete, path: path(c.parts...) + path(ref)})
 }
 
+// DeleteWith is Delete with parameters for the query.
+func (c Collection[T]) DeleteWith(ctx context.Context, ref string, query map[string]any) error {
+	return c.client.do(ctx, request{method: http.MethodDelete, path: path(c.parts...) + path(ref), query: query})
+}
+
 // ifMatch returns the If-Match header for a modify index, or nil for 0.
 func ifMatch(index uint64) http.Header {
 	if index == 0 {

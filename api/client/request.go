@@ -126,6 +126,9 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 			return nil, err
 		}
 		if res.StatusCode < 300 {
+			if text := res.Header.Get(model.NoticeHeader); text != "" && c.OnNotice != nil {
+				c.OnNotice(text)
+			}
 			return res, nil
 		}
 		pause, again := retryAfter(res)

@@ -35,7 +35,7 @@ func registerInstances(r *api.Router) {
 	api.AddObject(r, "POST /instances", "create-instance", "Create an instance and start it", createInstance, api.ReturnCreated)
 	api.AddRoute(r, "GET /instances", "list-instances", "List the instances of a workspace (* for all workspaces), oldest first", listInstances)
 	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance", api.WithTarget(getInstance))
-	api.AddRoute(r, "GET /instances/{id}/access", "get-access", "Get the URLs and commands that lead into an instance, with their secrets", api.WithTarget(getAccess))
+	api.AddRoute(r, "GET /instances/{id}/access", "get-access", "Get the URLs and commands that lead into an instance, with their secrets", api.WithTarget(getAccess), api.ReturnsContents)
 }
 
 func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (*model.Instance, error) {
@@ -81,7 +81,7 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		return nil, err
 	}
 	t = t.ForKind(b.Kind)
-	if len(SSHKeys(v, w.ID)) > 0 {
+	if len(ValidSSHKeys(v, w.ID)) > 0 {
 		t = t.WithStoredKeys()
 	}
 	spec, public, secrets, err := b.Render(t, rand.Text)

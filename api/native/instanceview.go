@@ -120,6 +120,7 @@ func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 	}
 	n := *inst
 	n.Template.Variables, n.Access, n.Spec.ImageDigest, n.LocalFolder = nil, nil, "", model.LocalFolder{}
+	n.SSHKeyBounds = model.Bounds{}
 	return &n
 }
 

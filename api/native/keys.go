@@ -28,12 +28,17 @@ type getByIDInput struct {
 	api.ReadOptions
 }
 
+type revokeKeyInput struct {
+	ID         string `path:"id"`
+	KeepIssued bool   `query:"keep_issued" doc:"the credentials that were issued with the key stay valid"`
+}
+
 func registerKeys(r *api.Router) {
-	api.AddObject(r, "POST /keys", "create-key", "Create an API key. Only this response contains the secret", createKey, api.ReturnCreated)
+	api.AddObject(r, "POST /keys", "create-key", "Create an API key. Only this response contains the secret. If the key gets limits from the caller's credential, the header X-Berth-Notice says so", createKey, api.ReturnCreated)
 	api.AddRoute(r, "GET /keys", "list-keys", "List the API keys that you may revoke, in order of id, also expired ones", listKeys)
 	api.AddObject(r, "GET /keys/{id}", "get-key", "Get an API key that you may revoke, without its secret", getKey)
 	api.AddObject(r, "POST /keys/{id}/rotate", "rotate-key", "Replace the secret of an API key. The old secret stops working at once", rotateKey, api.Conditional)
-	api.AddRoute(r, "DELETE /keys/{id}", "revoke-key", "Revoke an API key", revokeKey, api.Conditional)
+	api.AddRoute(r, "DELETE /keys/{id}", "revoke-key", "Revoke an API key, and the API keys, SSH keys and join tokens that were issued with it. The key of the request stays, unless the path names it", revokeKey, api.Conditional)
 	api.AddObject(r, "POST /login-codes", "create-login-code", "Create a one-time code, which signs a browser in with your rights", api.Once(createLoginCode), api.ReturnCreated)
 }
 
@@ -55,7 +60,7 @@ func createLoginCode(ctx context.Context, v *api.View, _ *struct{}) (*model.Logi
 func CreateKey(ctx context.Context, v *api.View, b *model.CreateKeyRequest) (*model.IssuedKey, error) {
 	secret := newKeySecret()
 	cmd := &state.CreateKey{ID: strings.ToLower(rand.Text()[:12]), Kind: b.Kind, Hash: model.HashKey(secret), Name: b.Name, User: b.User, TTLSeconds: b.TTLSeconds,
-		AllowedIPs: b.AllowedIPs, ReadOnly: b.ReadOnly, Service: b.Service}
+		AllowedIPs: b.AllowedIPs, ReadOnly: b.ReadOnly, ReadContents: b.ReadContents, Service: b.Service}
 	if b.Kind == model.KeyWorkspace {
 		w, err := v.FindWorkspace(b.Workspace)
 		if err != nil {
@@ -134,11 +139,11 @@ func checkKeyScope(v *api.View, id string) error {
 	return nil
 }
 
-func revokeKey(ctx context.Context, v *api.View, in *idInput) (*struct{}, error) {
+func revokeKey(ctx context.Context, v *api.View, in *revokeKeyInput) (*struct{}, error) {
 	if err := checkKeyScope(v, in.ID); err != nil {
 		return nil, err
 	}
-	_, err := v.Propose(ctx, &state.RevokeKey{ID: in.ID})
+	_, err := v.Propose(ctx, &state.RevokeKey{ID: in.ID, KeepIssued: in.KeepIssued})
 	return nil, err
 }
 

@@ -131,7 +131,7 @@ func visibleUsers(v *api.View) []*model.User {
 const maxIdentityWorkspaces = 1000
 
 func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Identity, error) {
-	me := &model.Identity{User: v.Caller.User, ClusterAdmin: v.IsClusterAdmin(), ReadOnly: v.Caller.ReadOnly,
+	me := &model.Identity{User: v.Caller.User, ClusterAdmin: v.IsClusterAdmin(), ReadOnly: v.Caller.ReadOnly, ReadContents: v.Caller.CheckContents() == nil,
 		Workspaces: []model.WorkspaceRole{}}
 	for w := range v.VisibleWorkspaces() {
 		if len(me.Workspaces) == maxIdentityWorkspaces {

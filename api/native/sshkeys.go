@@ -32,7 +32,7 @@ type removeSSHKeyInput struct {
 
 func registerSSHKeys(r *api.Router) {
 	api.AddRoute(r, "GET /workspaces/{id}/ssh-keys", "list-ssh-keys", "List the SSH keys of the caller in a workspace, the oldest first", api.WithTarget(listSSHKeys))
-	api.AddObject(r, "POST /workspaces/{id}/ssh-keys", "add-ssh-key", "Store an SSH key. It opens the caller's instances in the workspace, also running ones", api.WithTarget(addSSHKey), api.ReturnCreated)
+	api.AddObject(r, "POST /workspaces/{id}/ssh-keys", "add-ssh-key", "Store an SSH key. It opens the caller's instances in the workspace, also running ones, for as long and from the same addresses as the caller's credential", api.WithTarget(addSSHKey), api.ReturnCreated)
 	api.AddObject(r, "GET /workspaces/{id}/ssh-keys/{key}", "get-ssh-key", "Get an SSH key of the caller", api.WithTarget(getSSHKey))
 	api.AddRoute(r, "DELETE /workspaces/{id}/ssh-keys/{key}", "remove-ssh-key", "Delete an SSH key, and end its connections through the SSH gateway", removeSSHKey)
 }
@@ -66,6 +66,11 @@ func SSHKeys(v *api.View, workspaceID string) (keys []*model.SSHKey) {
 		}
 	}
 	return keys
+}
+
+// ValidSSHKeys returns the keys of SSHKeys that haven't expired.
+func ValidSSHKeys(v *api.View, workspaceID string) []*model.SSHKey {
+	return slices.DeleteFunc(SSHKeys(v, workspaceID), func(k *model.SSHKey) bool { return k.HasExpired(v.Now()) })
 }
 
 // AddSSHKey stores an SSH key of the caller in a workspace.

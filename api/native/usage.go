@@ -37,7 +37,7 @@ func registerUsage(r *api.Router) {
 	api.AddObject(r, "GET /workspaces/{id}/usage", "get-workspace-usage", "Get the usage of each limit of a workspace", api.WithTarget(getWorkspaceUsage))
 	api.AddObject(r, "GET /usage", "get-usage", "Sum up the ledger of a workspace or of all workspaces", getUsage)
 	api.AddRoute(r, "GET /ledger", "export-ledger", "Export the cost of each run on each day, as one JSON object per line. Entries that aren't final may still rise", exportLedger,
-		api.ReturnStream(api.NDJSON, api.SchemaOf[model.LedgerEntry](r)))
+		api.ReturnStream(api.NDJSON, api.SchemaOf[model.LedgerEntry](r)), api.ReturnsMetadata)
 }
 
 func getWorkspaceUsage(_ context.Context, v *api.View, w *model.Workspace, _ *workspaceInput) (*model.WorkspaceUsage, error) {

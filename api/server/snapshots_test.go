@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"berth/api"
 	"berth/api/access"
 	"berth/model"
 	"berth/state/backup"
@@ -30,7 +31,17 @@ func TestSnapshots(t *testing.T) {
 		method, path, _ := strings.Cut(ask, " ")
 		wantProblem(t, r.requestAs(access.Principal{User: "bob", Role: model.RoleMember}, method, path, string(file.Body)), 403, model.CodeDenied, "only a cluster admin may")
 	}
-	done := decode[model.RestoreResult](t, r.request("POST", "cluster/snapshot", string(file.Body)), 200)
+	r.now = func() time.Time { return r.At }
+	for _, limit := range []string{`"ttl_seconds":3600`, `"allowed_ips":["192.0.2.0/24","127.0.0.1"]`} {
+		limited := r.key(`{"kind":"admin",` + limit + `}`)
+		wantProblem(t, r.request("POST", "cluster/snapshot", string(file.Body), "X-Api-Key", limited.Secret), 403, model.CodeDenied, "without limits")
+	}
+	key := r.key(`{"kind":"admin","user":"olga"}`)
+	done := decode[model.RestoreResult](t, r.request("POST", "cluster/snapshot", string(file.Body), "X-Api-Key", key.Secret), 200)
+	if record := decode[api.Page[model.AuditRecord]](t, r.request("GET", "audit", ""), 200).Items[0]; record.Action != "restore_snapshot" ||
+		record.Result != "ok" || record.Actor != "olga" || record.Key != key.ID {
+		t.Errorf("the audit record of the restore: %+v", record)
+	}
 	if v := r.View(); !done.Applied || done.Incarnation != 2 || v.Cluster().Incarnation != 2 || v.Contents().Instances != 1 || v.HasSnapshotParts() {
 		t.Errorf("restored: %+v; the state has %+v", done, v.Contents())
 	}

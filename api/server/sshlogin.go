@@ -3,7 +3,9 @@ package server
 import (
 	"cmp"
 	"context"
+	"iter"
 	"strings"
+	"time"
 
 	"berth/api"
 	"berth/api/native"
@@ -15,11 +17,32 @@ import (
 
 // sshLogin is a user who has stored the SSH key of a connection in a workspace. The key gives access to the user's
 // instances. If the user manages the workspace, the key gives access to all its instances.
-type sshLogin struct{ key, user, workspace string }
+type sshLogin struct{ user, workspace string }
 
-func (l sshLogin) mayEnter(v state.View, inst *model.Instance) error {
-	if !v.AuthorizedKeys(l.workspace, l.user).Contains(l.key) {
-		return model.Errorf(model.CodeDenied, "the SSH key isn't stored any more")
+// sshClient is a client of the SSH gateway at a time.
+type sshClient struct {
+	publicKey, ip string
+	now           time.Time
+}
+
+func (a *API) newSSHClient(address, publicKey string) sshClient {
+	return sshClient{publicKey, model.ClientIP(address), a.Now()}
+}
+
+// users returns the users and workspaces for which the client's key is valid.
+func (c sshClient) users(v state.View) iter.Seq[*model.AuthorizedKeys] {
+	return api.Filter(v.UsersOfSSHKey(c.publicKey), func(a *model.AuthorizedKeys) bool { return a.Find(c.publicKey).Admits(c.ip, c.now) })
+}
+
+// storedKey returns the user's key with the client's public key; nil when there is none.
+func (l sshLogin) storedKey(v state.View, c sshClient) *model.SSHKey {
+	return v.AuthorizedKeys(l.workspace, l.user).Find(c.publicKey)
+}
+
+// mayEnter returns why the user can't enter an instance as this client.
+func (l sshLogin) mayEnter(v state.View, c sshClient, inst *model.Instance) error {
+	if k := l.storedKey(v, c); k == nil || !k.Admits(c.ip, c.now) {
+		return model.Errorf(model.CodeDenied, "the SSH key isn't valid any more")
 	}
 	if inst.Owner == l.user { // cluster admins own instances without being members
 		return nil
@@ -30,37 +53,37 @@ func (l sshLogin) mayEnter(v state.View, inst *model.Instance) error {
 // FindSSHUser returns the user with a stored SSH key. Another server may have stored the key a moment ago, so
 // FindSSHUser asks the leader for an unknown key. The rate limit of the client's address applies to such questions.
 func (a *API) FindSSHUser(ctx context.Context, client, publicKey, loginName string) (user string, err error) {
-	if user := userOfSSHKey(a.Cluster.View(), publicKey, loginName); user != "" {
+	if user := userOfSSHKey(a.Cluster.View(), a.newSSHClient(client, publicKey), loginName); user != "" {
 		return user, nil
 	}
 	if err := a.Gate.CountRequest(connlimit.NameOfAddress(client)); err != nil {
 		return "", err
 	}
-	if user := userOfSSHKey(a.Cluster.Current(ctx), publicKey, loginName); user != "" {
+	if user := userOfSSHKey(a.Cluster.Current(ctx), a.newSSHClient(client, publicKey), loginName); user != "" {
 		return user, nil
 	}
-	return "", model.Errorf(model.CodeUnauthorized, "nobody has stored this SSH key")
+	return "", model.Errorf(model.CodeUnauthorized, "nobody has stored this SSH key, or the key has expired or is for other clients")
 }
 
 // userOfSSHKey returns the user of the key who may enter the instance that loginName names. If there is no such
 // instance, the result is any user with the key, or "" for an unknown key. The key alone can't decide whose limits a
 // connection uses, because a user can store the public key of another user.
-func userOfSSHKey(v state.View, publicKey, loginName string) string {
-	if login, _, err := findSSHInstance(v, publicKey, loginName); err == nil {
+func userOfSSHKey(v state.View, c sshClient, loginName string) string {
+	if login, _, err := findSSHInstance(v, c, loginName); err == nil {
 		return login.user
 	}
-	for owner := range v.UsersOfSSHKey(publicKey) {
+	for owner := range c.users(v) {
 		return owner.User
 	}
 	return ""
 }
 
 // ServeSSH runs an SSH server for one client in the container of an instance. loginName is NAME or NAME.WORKSPACE.
-// ServeSSH ends when the server has ended, when the key is deleted, or when its user may not enter the instance
-// any more.
-func (a *API) ServeSSH(ctx context.Context, publicKey, loginName string, streams process.ExecStreams) error {
-	v := a.Cluster.Current(ctx)
-	login, inst, err := findSSHInstance(v, publicKey, loginName)
+// ServeSSH ends when the server has ended, when the key expires or is deleted, or when its user may not enter the
+// instance any more.
+func (a *API) ServeSSH(ctx context.Context, client, publicKey, loginName string, streams process.ExecStreams) error {
+	v, c := a.Cluster.Current(ctx), a.newSSHClient(client, publicKey)
+	login, inst, err := findSSHInstance(v, c, loginName)
 	if err != nil {
 		return err
 	}
@@ -73,10 +96,13 @@ func (a *API) ServeSSH(ctx context.Context, publicKey, loginName string, streams
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(a.Shutdown, cancel)()
+	if end := login.storedKey(v, c).ExpiresAt; !end.IsZero() {
+		defer time.AfterFunc(end.Sub(c.now), cancel).Stop()
+	}
 	go func() {
 		defer cancel()
 		for v.Wait(ctx, state.TopicMembers, state.TopicAuthorizedKeys) == nil {
-			if v = a.Cluster.View(); login.mayEnter(v, inst) != nil {
+			if v = a.Cluster.View(); login.mayEnter(v, c, inst) != nil {
 				return
 			}
 		}
@@ -91,10 +117,10 @@ func (a *API) ServeSSH(ctx context.Context, publicKey, loginName string, streams
 // findSSHInstance finds the instance that a login name stands for. The workspace can be left out if one instance
 // of this name accepts the key, and if the key belongs to one user: otherwise a user could store the public
 // key of another user, who would then enter an instance of the first user by mistake.
-func findSSHInstance(v state.View, publicKey, loginName string) (found sshLogin, inst *model.Instance, err error) {
+func findSSHInstance(v state.View, c sshClient, loginName string) (found sshLogin, inst *model.Instance, err error) {
 	name, workspace, _ := strings.Cut(loginName, ".")
 	users, names := map[string]bool{}, []string{}
-	for owner := range v.UsersOfSSHKey(publicKey) {
+	for owner := range c.users(v) {
 		users[owner.User] = true
 		w := v.Workspace(owner.Workspace)
 		if w == nil || workspace != "" && workspace != w.Slug {
@@ -104,8 +130,8 @@ func findSSHInstance(v state.View, publicKey, loginName string) (found sshLogin,
 		if candidate == nil {
 			continue
 		}
-		login := sshLogin{publicKey, owner.User, w.ID}
-		if refusal := login.mayEnter(v, candidate); refusal != nil {
+		login := sshLogin{owner.User, w.ID}
+		if refusal := login.mayEnter(v, c, candidate); refusal != nil {
 			err = cmp.Or(err, refusal)
 			continue
 		}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"berth/api"
 	"berth/api/access"
@@ -55,7 +57,7 @@ func TestSSHLogins(t *testing.T) {
 	r, _, eve := sshRig(t)
 	check := func(key, login, want string) {
 		t.Helper()
-		_, inst, err := findSSHInstance(r.View(), key, login)
+		_, inst, err := findSSHInstance(r.View(), r.api.newSSHClient("192.0.2.1:5", key), login)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = inst.Name + " of " + inst.Owner + " in " + r.View().Workspace(inst.Workspace).Slug
@@ -109,7 +111,7 @@ func TestSSHEndsWithTheKey(t *testing.T) {
 		key := sshKey("n")
 		stored := r.storeKey(eve, "default", key)
 		ended := make(chan error, 1)
-		go func() { ended <- r.api.ServeSSH(t.Context(), key, "box", process.ExecStreams{}) }()
+		go func() { ended <- r.api.ServeSSH(t.Context(), "192.0.2.1:5", key, "box", process.ExecStreams{}) }()
 		var ctx context.Context
 		select {
 		case ctx = <-began:
@@ -149,4 +151,39 @@ func TestUnknownSSHKeys(t *testing.T) {
 		}
 	}
 	t.Error("a client can try 100 keys at once")
+}
+
+// TestSSHKeyOfALimitedKey checks that the gateway accepts an SSH key only for the addresses and the time of the API key
+// that has stored it, also if another user has stored the same public key without limits.
+func TestSSHKeyOfALimitedKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, anna, eve := sshRig(t)
+		run := r.View().InstanceByName(r.View().DefaultWorkspace().ID, "box").Run
+		r.Place(run)
+		r.SetPhase(run, model.PhaseRunning, "running")
+		r.withAgent().exec = func(ctx context.Context, _ process.ExecSpec, _ process.ExecStreams) (int, error) {
+			<-ctx.Done()
+			return 0, nil
+		}
+		limited, key := r.key(`{"kind":"user","user":"eve","ttl_seconds":60,"allowed_ips":["192.0.2.1"]}`), sshKey("n")
+		eve.Key = limited.ID
+		r.storeKey(eve, "default", key)
+		time.Sleep(time.Until(r.At))
+		if user, err := r.api.FindSSHUser(t.Context(), "192.0.2.2:5", key, "box"); err == nil {
+			t.Errorf("a client at another address is %s", user)
+		}
+		r.storeKey(anna, "team", key)
+		serve := func(client string) error {
+			return r.api.ServeSSH(t.Context(), client, key, "box.default", process.ExecStreams{})
+		}
+		if serve("192.0.2.2:5") == nil {
+			t.Error("a client at another address has entered")
+		}
+		if err := serve("192.0.2.1:5"); err != nil || !time.Now().Equal(limited.ExpiresAt) {
+			t.Errorf("the connection has ended at %s, want %s: %v", time.Now(), limited.ExpiresAt, err)
+		}
+		if serve("192.0.2.1:5") == nil {
+			t.Error("an expired key has entered")
+		}
+	})
 }

@@ -30,7 +30,7 @@ type Instances interface {
 	// ServeSSH runs an SSH server for one client in the container of an instance, and returns when the server
 	// has ended, or when the user of the key may not enter the instance any more. loginName is NAME or
 	// NAME.WORKSPACE.
-	ServeSSH(ctx context.Context, publicKey, loginName string, streams process.ExecStreams) error
+	ServeSSH(ctx context.Context, client, publicKey, loginName string, streams process.ExecStreams) error
 }
 
 // Config configures a Gateway. All fields except MaxConnections are required.
@@ -118,7 +118,7 @@ func (g *Gateway) serveClient(ctx context.Context, conn *connlimit.Conn) {
 	}
 	identity := client.Conn.(*ssh.ServerConn).Permissions.Extensions
 	user := identity[userExtension]
-	instance, err := g.connect(ctx, identity[keyExtension], client.User())
+	instance, err := g.connect(ctx, conn.RemoteAddr().String(), identity[keyExtension], client.User())
 	if err == nil {
 		defer func() { _ = instance.Close() }()
 		if !conn.SetClient("the user " + user) {
@@ -157,7 +157,7 @@ func (g *Gateway) serverConfig(ctx context.Context) *ssh.ServerConfig {
 // explainRefusal tells people what to do when none of their keys is stored. Clients try this method after all
 // keys. The partial success removes the method, so that the client doesn't repeat it.
 func explainRefusal(_ ssh.ConnMetadata, show ssh.KeyboardInteractiveChallenge) (*ssh.Permissions, error) {
-	const advice = "berth doesn't know your SSH key. Store the public key on a host where you are logged in to berth: berth ssh-key add FILE.pub"
+	const advice = "berth doesn't know your SSH key, or the key has expired or is for other addresses. Store the public key on a host where you are logged in to berth: berth ssh-key add FILE.pub"
 	if _, err := show("", advice, nil, nil); err != nil {
 		return nil, err
 	}

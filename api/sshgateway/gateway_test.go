@@ -36,7 +36,7 @@ func (f *fakeInstances) FindSSHUser(_ context.Context, _, key, _ string) (string
 	return "anna", nil
 }
 
-func (f *fakeInstances) ServeSSH(ctx context.Context, _, login string, streams process.ExecStreams) error {
+func (f *fakeInstances) ServeSSH(ctx context.Context, _, _, login string, streams process.ExecStreams) error {
 	switch login {
 	case "off":
 		return model.Errorf(model.CodeConflict, "instance off is \x1b[2Jstopped")

@@ -23,7 +23,7 @@ const connectTimeout = 20 * time.Second
 
 // connect starts an SSH server in the container of an instance and returns a connection to it. connect generates a host
 // key for this connection only, and sends the seed of the key as the first line of the server's stdin.
-func (g *Gateway) connect(ctx context.Context, publicKey, loginName string) (*peer, error) {
+func (g *Gateway) connect(ctx context.Context, client, publicKey, loginName string) (*peer, error) {
 	seed := make([]byte, ed25519.SeedSize)
 	_, _ = rand.Read(seed) // never fails
 	host, err := ssh.NewSignerFromKey(ed25519.NewKeyFromSeed(seed))
@@ -36,7 +36,7 @@ func (g *Gateway) connect(ctx context.Context, publicKey, loginName string) (*pe
 	ended := make(chan error, 1)
 	go func() {
 		defer cancel()
-		err := g.cfg.Instances.ServeSSH(ctx, publicKey, loginName, process.ExecStreams{
+		err := g.cfg.Instances.ServeSSH(ctx, client, publicKey, loginName, process.ExecStreams{
 			Stdin: io.MultiReader(strings.NewReader(hex.EncodeToString(seed)+"\n"), server), Stdout: server,
 		})
 		ended <- err

@@ -147,7 +147,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	}
 	if keys := ownersKeys(view, run); keys != nil {
 		for i := range keys.Keys {
-			a.AuthorizedKeys = append(a.AuthorizedKeys, keys.Keys[i].PublicKey)
+			a.AuthorizedKeys = append(a.AuthorizedKeys, keys.Keys[i].AuthorizedLine(keys.Keys[i].PublicKey))
 		}
 	}
 	a.IsIdle = run.IdleWarning != nil
@@ -160,6 +160,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		return a, nil
 	}
 	a.Name, a.Owner = inst.Name, inst.Owner
+	confineSSHKeys(&a, run, &inst.SSHKeyBounds)
 	if inst.Warning != nil {
 		a.Warnings = append(a.Warnings, *inst.Warning)
 	}
@@ -167,6 +168,21 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		return a, nil
 	}
 	return a, cmp.Or(s.openSecrets(&a, inst, view), s.openLogin(&a, view))
+}
+
+// confineSSHKeys moves public keys with bounds from the environment of a run to the file authorized_keys. The file has
+// options for the bounds, and can change while the container runs.
+func confineSSHKeys(a *model.Assignment, run *model.Run, bounds *model.Bounds) {
+	if bounds.IsEmpty() {
+		return
+	}
+	publicKeys, others := run.Spec.SplitSSHKeys()
+	for _, key := range publicKeys {
+		a.AuthorizedKeys = append(a.AuthorizedKeys, bounds.AuthorizedLine(key))
+	}
+	if canStart(run) {
+		a.Spec.Env = others
+	}
 }
 
 // hardLease returns the unchanged lease of a run if the node must stop the run at the end of the lease; otherwise nil.

@@ -13,6 +13,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/runtime/process"
 	"berth/state"
 	"berth/state/statetest"
 )
@@ -557,4 +558,32 @@ func TestHeartbeatOfAnotherNode(t *testing.T) {
 		t.Errorf("%d heartbeats came, %v", len(c.heartbeats), err)
 	}
 	wantCode(t, c.server(testNode).Heartbeat(t.Context(), model.Heartbeat{Node: "node-2"}), model.CodeDenied)
+}
+
+// A node gets SSH keys with the bounds of the API key that has stored them or has given them to the instance, and
+// learns of the revocation of this API key.
+func TestBoundsOfSSHKeys(t *testing.T) {
+	c := newCluster(t, 2)
+	c.propose(&state.CreateKey{ID: "k", Kind: model.KeyAdmin, Hash: "h", TTLSeconds: 3600, AllowedIPs: []string{"192.0.2.7", "10.0.0.0/8"}}, admin)
+	limited := admin
+	limited.Key = "k"
+	c.propose(&state.AddAuthorizedKey{ID: "a", Workspace: "ws-default", Name: "a", PublicKey: "ssh-ed25519 a"}, limited)
+	create := createInstance("inst-0", nil)
+	create.Spec.Env = []process.EnvVar{{Name: "BERTH_SSH_KEY", Value: "ssh-ed25519 b\n\nssh-ed25519 c"}, {Name: "OTHER", Value: "x"}}
+	c.start(testNode, create, limited)
+	s := c.server(testNode)
+	var view model.AssignmentView
+	check := func(end func(*model.Key) time.Time, keys ...string) {
+		t.Helper()
+		view = assignments(t, s, view.At)
+		for i, key := range keys {
+			keys[i] = `expiry-time="` + end(c.View().Key("k")).Format("20060102150405") + `Z",from="192.0.2.7,10.0.0.0/8" ssh-ed25519 ` + key
+		}
+		if len(view.Upsert) != 1 || !slices.Equal(view.Upsert[0].AuthorizedKeys, keys) || !slices.Equal(view.Upsert[0].Spec.Env, create.Spec.Env[1:]) {
+			t.Errorf("the node got %+v, want the keys %q and one variable", view.Upsert, keys)
+		}
+	}
+	check(func(k *model.Key) time.Time { return k.ExpiresAt }, "a", "b", "c")
+	c.propose(&state.RevokeKey{ID: "k"}, admin)
+	check(func(k *model.Key) time.Time { return k.RevokedAt }, "b", "c")
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -63,7 +64,7 @@ func runSSHD(port, dir string) int {
 
 type sshServer struct {
 	config      *ssh.ServerConfig
-	explicit    []ssh.PublicKey
+	explicit    []authorizedKey
 	storedPath  string
 	fingerprint string
 	account     account
@@ -86,10 +87,10 @@ func newSSHServer(explicit, storedPath, dir string) (*sshServer, error) {
 	}
 	s := &sshServer{explicit: keys, storedPath: storedPath}
 	return s, s.prepare(host, &ssh.ServerConfig{
-		PublicKeyCallback: func(_ ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
+		PublicKeyCallback: func(client ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
 			for _, known := range s.allowedKeys() {
-				if bytes.Equal(known.Marshal(), key.Marshal()) {
-					return &ssh.Permissions{}, nil
+				if bytes.Equal(known.Marshal(), key.Marshal()) && known.isForClient(client.RemoteAddr()) {
+					return &ssh.Permissions{ExtraData: map[any]any{expiryOption: known.expiresAt}}, nil
 				}
 			}
 			return nil, errors.New("unknown key")
@@ -107,28 +108,11 @@ func (s *sshServer) prepare(host ssh.Signer, config *ssh.ServerConfig) error {
 	return os.Chdir(s.account.directory())
 }
 
-// allowedKeys returns the public keys with which clients can log in now. A missing file counts as empty.
-func (s *sshServer) allowedKeys() []ssh.PublicKey {
+// allowedKeys returns the keys that haven't expired. A missing file counts as empty.
+func (s *sshServer) allowedKeys() []authorizedKey {
 	text, _ := os.ReadFile(s.storedPath)
 	stored, _ := parseKeys(string(text))
-	return append(stored, s.explicit...)
-}
-
-// parseKeys parses lines of authorized_keys. parseKeys rejects lines with options,
-// because the server can't enforce them.
-func parseKeys(text string) ([]ssh.PublicKey, error) {
-	var keys []ssh.PublicKey
-	for rest := bytes.TrimSpace([]byte(text)); len(rest) > 0; {
-		key, _, options, after, err := ssh.ParseAuthorizedKey(rest)
-		if err != nil {
-			return keys, fmt.Errorf("key %d isn't a public key: %w", len(keys)+1, err)
-		}
-		if len(options) > 0 {
-			return keys, fmt.Errorf("options such as %s are not supported", options[0])
-		}
-		keys, rest = append(keys, key), bytes.TrimSpace(after)
-	}
-	return keys, nil
+	return slices.DeleteFunc(append(stored, s.explicit...), func(k authorizedKey) bool { return !k.expiresAt.IsZero() && !k.expiresAt.After(time.Now()) })
 }
 
 // serve accepts connections until ctx ends, and then ends all sessions.
@@ -166,7 +150,8 @@ func (s *sshServer) serveConn(ctx context.Context, conn net.Conn) {
 	if err != nil {
 		return
 	}
-	_ = conn.SetDeadline(time.Time{})
+	expiresAt, _ := client.Permissions.ExtraData[expiryOption].(time.Time)
+	_ = conn.SetDeadline(expiresAt) // the connection ends with its key; zero: never
 	s.serveClient(ctx, client, channels, requests)
 }
 

@@ -168,6 +168,32 @@ func TestStoredSSHKeys(t *testing.T) {
 	}
 }
 
+// The server enforces the options with which berth limits a key.
+func TestLimitedSSHKeys(t *testing.T) {
+	key := newKey(t)
+	server := startSSHD(t, t.TempDir(), authorized(newKey(t)))
+	for options, want := range map[string]bool{
+		`expiry-time="22000101000000Z",from="192.0.2.7,127.0.0.0/8"`: true,
+		`from="127.0.0.1"`:                  true,
+		`from="192.0.2.7,10.0.0.0/8"`:       false,
+		`from="192.0.2.7",from="127.0.0.1"`: false,
+		`from="*"`:                          false,
+		`expiry-time="20200101000000Z"`:     false,
+		`expiry-time="20200101000000Z",expiry-time="22000101000000Z"`: false,
+		`expiry-time="20200101000000Z" expiry-time="22000101000000Z"`: false,
+		`expiry-time="soon"`: false,
+	} {
+		noErrors(t, os.WriteFile(server.storedKeys(), []byte(options+" "+authorized(key)), 0o600))
+		client, err := server.dial(key)
+		if (err == nil) != want {
+			t.Errorf("login with %s: %v, want success: %t", options, err, want)
+		}
+		if err == nil {
+			client.Close()
+		}
+	}
+}
+
 func TestSSHDRefuses(t *testing.T) {
 	broken := t.TempDir()
 	noErrors(t, os.WriteFile(filepath.Join(broken, hostKeyName), []byte("broken"), 0o600))

@@ -88,7 +88,7 @@ func (a *AuthConfig) configure(config *api.Config) error {
 	if err != nil {
 		return err
 	}
-	config.TokenVerifier = verifier
+	config.TokenVerifier, config.KeyLifetime = verifier, time.Duration(a.KeyDays)*24*time.Hour
 	if a.ClientID == "" {
 		return nil
 	}

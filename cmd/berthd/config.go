@@ -102,6 +102,7 @@ type AuthConfig struct {
 	WorkspaceClaim string `toml:"workspace_claim" help:"claim with the id or slug of the only workspace that the token may use; empty: all workspaces of the user"`
 	RoleClaim      string `toml:"role_claim" help:"claim with the user's role in that workspace (owner, admin, member), which replaces the role set in berth; empty: roles are set in berth"`
 	AdminRole      string `toml:"admin_role" help:"value of role_claim for admins of the cluster; empty: no token makes an admin"`
+	KeyDays        int64  `toml:"key_days" help:"days for which the API keys, SSH keys and join tokens that users of the provider create may outlast the user's token or browser session, also if the provider blocks the user"`
 }
 
 // LimitsConfig limits the API's callers.

@@ -55,6 +55,7 @@ func TestConfigSaysWhatIsWrong(t *testing.T) {
 		{"the API nowhere", "tls_listen = \"\"\n[tls]\napi = true\n", nil, []string{"tls_listen"}},
 		{"tokens for anybody", "[auth]\nissuer = \"https://login.lab\"\n", nil, []string{"auth.audience"}},
 		{"tokens of nobody", "[auth]\naudience = \"berth\"\n", nil, []string{"issuer"}},
+		{"keys for ever", "[auth]\nissuer = \"https://login.lab\"\naudience = \"berth\"\nkey_days = 3651\n", nil, []string{"auth.key_days"}},
 		{"admins by no claim", "[auth]\nissuer = \"https://login.lab\"\naudience = \"berth\"\nadmin_role = \"root\"\n", nil, []string{"auth.role_claim"}},
 		{"a sign-in nowhere", "[auth]\njwks_file = \"/keys\"\naudience = \"berth\"\nclient_id = \"berth\"\n", nil, []string{"auth.client_id", "auth.issuer"}},
 		{"a secret for nobody", "[auth]\nissuer = \"https://login.lab\"\naudience = \"berth\"\nclient_secret_file = \"/s\"\n", nil, []string{"auth.client_secret_file", "auth.client_id"}},

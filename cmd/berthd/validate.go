@@ -82,6 +82,8 @@ func (a *AuthConfig) validate() error {
 		return errors.New("config: auth.client_secret_file needs auth.client_id")
 	case !slices.Contains(a.Scopes, "openid"):
 		return fmt.Errorf("config: auth.scopes %q: openid must be among them", a.Scopes)
+	case a.KeyDays < 0 || a.KeyDays > 3650:
+		return fmt.Errorf("config: auth.key_days %d: want 0 to 3650", a.KeyDays)
 	case a.AdminRole != "" && a.RoleClaim == "":
 		return errors.New("config: auth.admin_role needs auth.role_claim: set the claim that has the role")
 	}

@@ -22,7 +22,13 @@ func FreeAddress(t *testing.T) string {
 // As is Key, and returns a client with the key.
 func (d *Daemon) As(user string, role model.Role) *client.Client {
 	d.T.Helper()
-	c, err := client.New(client.Options{Addr: "http://" + d.HTTP, Token: d.Key(user, role)})
+	return d.WithKey(d.Key(user, role))
+}
+
+// WithKey returns a client that sends an API key.
+func (d *Daemon) WithKey(key string) *client.Client {
+	d.T.Helper()
+	c, err := client.New(client.Options{Addr: "http://" + d.HTTP, Token: key})
 	if err != nil {
 		d.T.Fatal(err)
 	}

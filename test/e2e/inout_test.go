@@ -49,6 +49,7 @@ func TestInAndOut(t *testing.T) {
 		"readings":     checkReadings,
 		"job":          checkJob,
 		"ssh":          checkSSH,
+		"key-bounds":   checkKeyOfInstance,
 	} {
 		t.Run(name, func(t *testing.T) {
 			here := *d

@@ -39,7 +39,8 @@ export function mayManage(workspace: string): boolean {
 }
 
 /** Whether the user may read the files and logs of an instance. */
-export const mayRead = (instance: Instance) => me.value?.user === instance.owner || !["member", undefined].includes(roleIn(instance.workspace));
+export const mayRead = (instance: Instance) =>
+  !!me.value?.read_contents && (me.value.user === instance.owner || !["member", undefined].includes(roleIn(instance.workspace)));
 
 /** Whether the user may stop, start and delete an instance, and open a terminal. */
 export const mayChange = (instance: Instance) => mayRead(instance) && !me.value?.read_only;

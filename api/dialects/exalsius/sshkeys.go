@@ -60,7 +60,7 @@ func listSSHKeys(_ context.Context, v *api.View, in *api.WorkspaceChoice) (*sshK
 	out := &sshKeys{}
 	out.Body.Keys = []SSHKey{}
 	for _, w := range organizations {
-		for _, k := range native.SSHKeys(v, w.ID) {
+		for _, k := range native.ValidSSHKeys(v, w.ID) {
 			out.Body.Keys = append(out.Body.Keys, SSHKey{ID: k.ID, Name: k.Name, Scope: "private"})
 		}
 	}

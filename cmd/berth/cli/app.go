@@ -53,7 +53,11 @@ func (a *App) client() (*client.Client, error) {
 	}
 	o.Token = cmp.Or(os.Getenv("BERTH_TOKEN"), o.Token)
 	o.Workspace = cmp.Or(a.workspace, os.Getenv("BERTH_WORKSPACE"), o.Workspace)
-	return client.New(o)
+	cl, err := client.New(o)
+	if err == nil {
+		cl.OnNotice = func(text string) { a.PrintNote("note: %s", text) }
+	}
+	return cl, err
 }
 
 // UseWorkspace is like the flag --workspace.

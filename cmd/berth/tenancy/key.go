@@ -33,16 +33,23 @@ func keyView(n *cli.NameResolver) output.View[model.Key] {
 			{Title: "NAME", Cell: func(k *model.Key) string { return k.Name }},
 			{Title: "LIMITS", Wide: true, Cell: keyLimits},
 			{Title: "CREATED BY", Wide: true, Cell: func(k *model.Key) string { return k.CreatedBy }},
+			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.Key) string { return strings.Join(k.IssuedWith, ",") }},
 			{Title: "AGE", Wide: true, Cell: func(k *model.Key) string { return quantity.Age(k.CreatedAt) }},
 		},
 	}
 }
 
-// keyLimits says which clients may use a key, and whether the key can only read.
+// keyLimits says which clients may use a key, and which rights the key lacks.
 func keyLimits(k *model.Key) string {
 	limits := slices.Clone(k.AllowedIPs)
-	if k.ReadOnly {
+	switch {
+	case k.ReadContents:
+		limits = append(limits, "read-contents")
+	case k.ReadOnly:
 		limits = append(limits, "read-only")
+	}
+	if k.MaxRole != "" {
+		limits = append(limits, "max-role-"+string(k.MaxRole))
 	}
 	return strings.Join(limits, ",")
 }
@@ -68,7 +75,10 @@ func keyCreateCommand(a *cli.App) *cobra.Command {
 		Long: `Creates an API key. By default the key is valid for one workspace (--workspace), with
 the permissions of its user there. On a terminal, the command prints the line with which
 the user logs in, and in scripts the secret alone. The secret is shown only once,
-because the cluster stores only a hash.`,
+because the cluster stores only a hash.
+
+The new key is never valid longer, or for more addresses, than the key or token with
+which you create it, and it ends when your key is revoked.`,
 		Example: `  berth key create ci --workspace research --ttl 720h
   berth key create --user anna --workspace research
   berth key create deploy --service --workspace research --allowed-ips 192.0.2.7,10.1.0.0/16
@@ -93,7 +103,8 @@ because the cluster stores only a hash.`,
 	c.Flags().StringVar(&key.User, "user", "", "user of the key (default: you)")
 	c.Flags().DurationVar(&lasts, "ttl", 0, "validity (default: until revoked)")
 	c.Flags().BoolVar(&key.Service, "service", false, "for a program: the workspace gets a new member, as whom the key acts")
-	c.Flags().BoolVar(&key.ReadOnly, "read-only", false, "the key can't change anything")
+	c.Flags().BoolVar(&key.ReadOnly, "read-only", false, "the key only reads metadata: lists, states, costs and events")
+	c.Flags().BoolVar(&key.ReadContents, "read-contents", false, "like --read-only, but also logs, files, commands and snapshots, which can contain secrets")
 	c.Flags().StringSliceVar(&key.AllowedIPs, "allowed-ips", nil, "IP addresses and networks of the clients that may use the key (default: all)")
 	return c
 }
@@ -147,10 +158,22 @@ func keyRotateCommand(a *cli.App) *cobra.Command {
 }
 
 func keyRevokeCommand(a *cli.App) *cobra.Command {
-	return cli.DeleteCommand(a, cobra.Command{
+	keepIssued := false
+	c := &cobra.Command{
 		Use:     "revoke ID...",
 		Aliases: []string{"rm", "delete"},
-		Short:   "Revoke API keys",
-		Example: `  berth key revoke k3tq7mzpw2ab`,
-	}, cli.Keys, "API key %s revoked")
+		Short:   "Revoke API keys, and what was issued with them",
+		Long: `Revokes API keys. The API keys, SSH keys and join tokens that were created or rotated with
+these keys end too, so that a thief keeps nothing. berth key ls -o wide shows with which key
+a key was issued. The key with which you are logged in stays valid, unless you name it.`,
+		Example: `  berth key revoke k3tq7mzpw2ab
+  berth key revoke k3tq7mzpw2ab --keep-issued`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			return a.ForEach(c.Context(), args, "API key %s revoked", func(id string) error {
+				return cl.Keys.DeleteWith(c.Context(), id, map[string]any{"keep_issued": keepIssued})
+			})
+		}),
+	}
+	c.Flags().BoolVar(&keepIssued, "keep-issued", false, "the key wasn't stolen: what was issued with the key stays valid")
+	return c
 }

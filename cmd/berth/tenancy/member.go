@@ -185,6 +185,9 @@ func identityDetail(me *model.Identity) []output.Section {
 	if me.ReadOnly {
 		rights += ", read only"
 	}
+	if !me.ReadContents {
+		rights += ", no contents"
+	}
 	if me.HasMore {
 		more = "berth workspace ls shows all workspaces"
 	}

@@ -113,7 +113,10 @@ func sshKeyView(*cli.NameResolver) output.View[model.SSHKey] {
 		Columns: []output.Column[model.SSHKey]{
 			{Title: "NAME", Cell: func(k *model.SSHKey) string { return k.Name }},
 			{Title: "FINGERPRINT", Cell: (*model.SSHKey).Fingerprint},
+			{Title: "EXPIRES", Cell: func(k *model.SSHKey) string { return cmp.Or(quantity.FormatTime(k.ExpiresAt), "never") }},
 			{Title: "AGE", Cell: func(k *model.SSHKey) string { return quantity.Age(k.CreatedAt) }},
+			{Title: "CLIENTS", Wide: true, Cell: func(k *model.SSHKey) string { return cmp.Or(strings.Join(k.AllowedIPs, ","), "all") }},
+			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.SSHKey) string { return strings.Join(k.IssuedWith, ",") }},
 		},
 	}
 }
@@ -135,7 +138,10 @@ func sshKeyAddCommand(a *cli.App) *cobra.Command {
 		Short: "Store a public SSH key from a file (-: standard input)",
 		Long: `Stores a public SSH key in the workspace. The key opens your instances there, also running
 ones, for computers without berth: through the SSH gateway if the operator has opened it
-(see berth status), and through an SSH server in the instance, as in the template ssh-dev.`,
+(see berth status), and through an SSH server in the instance, as in the template ssh-dev.
+
+The SSH key expires with your API key or token, works from the same addresses, and is
+deleted when your API key is revoked. To renew an SSH key, add it again with a newer login.`,
 		Example: `  berth ssh-key add ~/.ssh/id_ed25519.pub
   berth ssh-key add key.pub --name laptop`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {

@@ -5,6 +5,7 @@ import { Connect } from "../../components/connect";
 import { filesAfterDeletion, Lifecycle } from "../../components/lifecycle";
 import { Status } from "../../components/status";
 import { percent } from "../../format";
+import { me } from "../../me";
 import type { Instance } from "../../model";
 import { href } from "../../router";
 import { Facts } from "./facts";
@@ -25,7 +26,7 @@ export function Head({ instance, error, onChange }: HeadProps) {
         <Copy text={instance.id} label="id" />
         {!isGone && (
           <div class="rest">
-            {instance.status === "RUNNING" && <Connect instance={instance} kind="primary" />}
+            {instance.status === "RUNNING" && !me.value?.read_only && <Connect instance={instance} kind="primary" />}
             <Lifecycle instance={instance} onChange={onChange} />
           </div>
         )}

@@ -83,7 +83,7 @@ const scopes: Partial<Record<Key["kind"], string>> = { admin: "the whole cluster
 
 function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys"> & { apiKey: Key }) {
   const params = { params: { path: { id: key.id } } };
-  const limits = [key.read_only ? "read-only" : "", ...(key.allowed_ips ?? [])].filter(Boolean).join(", ");
+  const limits = [key.read_only && (key.read_contents ? "reads contents" : "read-only"), key.max_role && `at most ${key.max_role}`, ...(key.allowed_ips ?? [])].filter(Boolean).join(", ");
   const mayChange = !me.value?.read_only && (key.user === me.value?.user || me.value?.cluster_admin || (key.workspace !== undefined && mayManage(key.workspace)));
   const rotate = async () => onRotated((await bodyOf(api.POST("/berth/v1/keys/{id}/rotate", params))) as IssuedKey);
   const revoke = () => bodyOf(api.DELETE("/berth/v1/keys/{id}", params)).then(refresh);
@@ -104,7 +104,8 @@ function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys">
               The current secret of the key {key.name} of {key.user} becomes invalid at once. You get a new secret.
             </Confirm>
             <Confirm text="Revoke" title="Revoke the key?" command={`berth key revoke ${key.id}`} run={revoke}>
-              Whoever uses the key {key.name} of {key.user} is refused at once. A revoked key never becomes valid again.
+              Whoever uses the key {key.name} of {key.user} is refused at once. A revoked key never becomes valid again. The API keys, SSH keys and join tokens that
+              were issued with this key end too; the command keeps them with <code>--keep-issued</code>.
             </Confirm>
           </span>
         )}
@@ -132,10 +133,12 @@ function CreateKey({ workspace, onClose, onCreated }: CreateKeyProps) {
   const scope = useSignal<"user" | "workspace" | "service">("user");
   const days = useSignal(0);
   const isReadOnly = useSignal(false);
+  const readsContents = useSignal(false);
   const create = async () => {
     const kind: Key["kind"] = scope.value === "user" ? "user" : "workspace";
     const service = scope.value === "service";
-    const body = { kind, name: name.value.trim(), ttl_seconds: days.value * 86_400, read_only: isReadOnly.value, ...(kind === "workspace" && { workspace: workspace.id, service }) };
+    const rights = { read_only: isReadOnly.value, read_contents: isReadOnly.value && readsContents.value };
+    const body = { kind, name: name.value.trim(), ttl_seconds: days.value * 86_400, ...rights, ...(kind === "workspace" && { workspace: workspace.id, service }) };
     await onCreated((await bodyOf(api.POST("/berth/v1/keys", { body }))) as IssuedKey);
   };
   return (
@@ -151,7 +154,7 @@ function CreateKey({ workspace, onClose, onCreated }: CreateKeyProps) {
             {mayManage(workspace.id) && <option value="service">a program with its own user, in workspace {workspace.slug}</option>}
           </select>
         </Field>
-        <Field label="Expires">
+        <Field label="Expires" hint="At the latest when your own key or sign-in ends.">
           <select value={days} onChange={(event) => (days.value = Number(event.currentTarget.value))}>
             {validities.map(([title, value]) => (
               <option key={value} value={value}>
@@ -161,8 +164,13 @@ function CreateKey({ workspace, onClose, onCreated }: CreateKeyProps) {
           </select>
         </Field>
         <label class="check">
-          <input type="checkbox" checked={isReadOnly} onChange={(event) => (isReadOnly.value = event.currentTarget.checked)} /> The key can only read
+          <input type="checkbox" checked={isReadOnly} onChange={(event) => (isReadOnly.value = event.currentTarget.checked)} /> The key can only read lists, states and costs
         </label>
+        {isReadOnly.value && (
+          <label class="check">
+            <input type="checkbox" checked={readsContents} onChange={(event) => (readsContents.value = event.currentTarget.checked)} /> Also logs and files, which can contain secrets
+          </label>
+        )}
         <footer>
           <Action kind="primary" run={create}>
             Create

@@ -1,5 +1,5 @@
 // The secret of a new API key, with the lines by which its user logs in.
-import { Command } from "../../components/basics";
+import { Command, Time } from "../../components/basics";
 import { quote } from "../../commands";
 import { useStatus } from "../../data";
 import type { IssuedKey, Overview } from "../../model";
@@ -21,6 +21,12 @@ export function LoginLines({ issued, workspace }: { issued: IssuedKey; workspace
       <Line title={`On this host, ${issued.user} logs in with:`} text={`BERTH_TOKEN=${issued.key} berth login${name}`} />
       {remote && <Line title={`On other hosts, ${issued.user} logs in with:`} text={`BERTH_TOKEN=${issued.key} ${remote}${name}`} />}
       <Line title={`In a browser, ${issued.user} opens ${location.origin}/ui/ and signs in with the key:`} text={issued.key} />
+      {issued.expires_at && (
+        <p>
+          The key expires <Time at={issued.expires_at} />. A key never lasts longer than the key or sign-in with which it was created.
+        </p>
+      )}
+      {issued.allowed_ips && <p>The key works only for clients at {issued.allowed_ips.join(", ")}.</p>}
       <p class="warn">This is the only time that the key is shown. Send the line over a private channel: whoever has the key acts as {issued.user}.</p>
     </>
   );

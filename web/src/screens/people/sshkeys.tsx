@@ -2,7 +2,7 @@
 import { useSignal } from "@preact/signals";
 import { api, bodyOf, listAll } from "../../api";
 import { Action, Empty, Failure, Field, Time } from "../../components/basics";
-import { useResource } from "../../live";
+import { now, useResource } from "../../live";
 import { me } from "../../me";
 import type { OwnWorkspace, SSHKey } from "../../model";
 
@@ -27,6 +27,12 @@ export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }
               <strong>{key.name}</strong>{" "}
               <small>
                 added <Time at={key.created_at} />
+                {key.expires_at && (
+                  <>
+                    , {Date.parse(key.expires_at) <= now.value ? "expired" : "expires"} <Time at={key.expires_at} />
+                  </>
+                )}
+                {key.allowed_ips && `, for clients at ${key.allowed_ips.join(", ")}`}
               </small>
               <br />
               <code>{key.public_key}</code>
