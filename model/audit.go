@@ -44,25 +44,42 @@ func (r *AuditRecord) ChainHash(previousHash string) string {
 }
 
 // AuditVerifier checks a sequence of audit records. The zero value accepts any record as the
-// first.
+// first. Records may be repeated, because an export that was interrupted writes them again.
 type AuditVerifier struct {
-	previous *AuditRecord
+	first, latest *AuditRecord
+	digests       [][sha256.Size]byte // of all records from the first on
 }
 
-// Verify returns an error if the record doesn't follow the previous one, or was changed after
-// it was written.
+// Verify returns an error if the record neither follows the latest record nor equals an earlier record, or was changed
+// after it was written.
 func (c *AuditVerifier) Verify(r *AuditRecord) error {
-	last := c.previous
-	c.previous = r
+	digest := sha256.Sum256([]byte(r.ChainHash(r.Hash))) // covers all fields
 	switch {
-	case last == nil && r.Number == 1 && r.Hash != r.ChainHash(""):
+	case r.Number == 0:
+		return fmt.Errorf("an audit record has no number: the record was inserted or changed")
+	case c.first == nil && r.Number == 1 && r.Hash != r.ChainHash(""):
 		return fmt.Errorf("audit record 1 was changed after it was written")
-	case last == nil:
+	case c.first == nil:
+		c.first = r
+	case r.Number < c.first.Number:
+		return fmt.Errorf("audit record %d comes after record %d: the record was inserted, or earlier records were removed", r.Number, c.latest.Number)
+	case r.Number <= c.latest.Number && digest != c.digests[r.Number-c.first.Number]:
+		return fmt.Errorf("there are two different audit records with the number %d: one was inserted or changed", r.Number)
+	case r.Number <= c.latest.Number:
 		return nil
-	case r.Number != last.Number+1:
-		return fmt.Errorf("audit record %d is followed by %d: the records between them are missing", last.Number, r.Number)
-	case r.Hash != r.ChainHash(last.Hash):
+	case r.Number != c.latest.Number+1:
+		return fmt.Errorf("audit record %d is followed by %d: the records between them are missing", c.latest.Number, r.Number)
+	case r.Hash != r.ChainHash(c.latest.Hash):
 		return fmt.Errorf("audit record %d or the record before was changed after it was written", r.Number)
 	}
+	c.latest, c.digests = r, append(c.digests, digest)
 	return nil
+}
+
+// Verified returns the number of different records that Verify has accepted, and the number of the latest one.
+func (c *AuditVerifier) Verified() (count int, latest uint64) {
+	if c.latest == nil {
+		return 0, 0
+	}
+	return len(c.digests), c.latest.Number
 }

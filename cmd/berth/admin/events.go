@@ -2,11 +2,15 @@ package admin
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"reflect"
 	"slices"
 	"strconv"
 	"time"
@@ -199,18 +203,11 @@ func latestAudit(ctx context.Context, cl *client.Client, o client.ListOptions, l
 	return records, nil
 }
 
+// verifyAudit checks the chain of the exported records and the cluster's records. The two may overlap.
 func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string) error {
 	var chain model.AuditVerifier
-	var n, latest uint64
-	next := func(r *model.AuditRecord) error {
-		if r.Number <= latest { // already verified: the export and the cluster's records overlap
-			return nil
-		}
-		n, latest = n+1, r.Number
-		return chain.Verify(r)
-	}
 	if file != "" {
-		if err := eachAuditLine(file, next); err != nil {
+		if err := eachAuditLine(file, chain.Verify); err != nil {
 			return err
 		}
 	}
@@ -218,17 +215,46 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 	if err != nil {
 		return err
 	}
+	var latestInCluster uint64
 	for i := range records {
-		if err := next(&records[i]); err != nil {
+		if err := chain.Verify(&records[i]); err != nil {
 			return err
 		}
+		latestInCluster = records[i].Number
 	}
-	a.PrintLine("%d records up to number %d are unchanged", n, latest)
+	count, latest := chain.Verified()
+	if latest > latestInCluster { // the cluster never deletes its latest record
+		return fmt.Errorf("%s has audit records up to number %d, the cluster only up to %d: records were added to the file, or removed from the cluster", file, latest, latestInCluster)
+	}
+	a.PrintLine("%d records up to number %d are unchanged", count, latest)
 	return nil
 }
 
-// eachAuditLine calls next for each record of an exported audit log. A line that a crash left
-// incomplete is skipped: the export repeats its record.
+// parseAuditLine returns nil for a line that a crash has left incomplete: the export repeats its record.
+func parseAuditLine(line []byte) (*model.AuditRecord, error) {
+	line = bytes.Trim(line, "\x00\r\n") // a file system can leave zeros after a power failure
+	var fields, known map[string]any
+	if err := json.NewDecoder(bytes.NewReader(line)).Decode(&fields); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return nil, nil
+	}
+	r := &model.AuditRecord{}
+	if err := json.Unmarshal(line, r); err != nil {
+		return nil, fmt.Errorf("the line is no audit record: %w", err)
+	}
+	// Unmarshal ignores unknown fields and the case of names, so other programs could see values that no hash covers.
+	text, err := json.Marshal(r)
+	if err := cmp.Or(err, json.Unmarshal(text, &known)); err != nil {
+		return nil, fmt.Errorf("audit record %d: %w", r.Number, err)
+	}
+	for name, value := range fields {
+		if !reflect.DeepEqual(value, known[name]) {
+			return nil, fmt.Errorf("audit record %d was changed after it was written: berth hasn't written the field %.40q in this form", r.Number, name)
+		}
+	}
+	return r, nil
+}
+
+// eachAuditLine calls next for each record of an exported audit log.
 func eachAuditLine(file string, next func(*model.AuditRecord) error) error {
 	f, err := os.Open(file) // #nosec G304 -- the caller names it
 	if err != nil {
@@ -236,13 +262,14 @@ func eachAuditLine(file string, next func(*model.AuditRecord) error) error {
 	}
 	defer f.Close()
 	lines := bufio.NewReader(f)
-	for {
+	for number := 1; ; number++ {
 		line, readErr := lines.ReadBytes('\n')
-		var r model.AuditRecord
-		if json.Unmarshal(line, &r) == nil {
-			if err := next(&r); err != nil {
-				return fmt.Errorf("%s: %w", file, err)
-			}
+		r, err := parseAuditLine(line)
+		if r != nil {
+			err = next(r)
+		}
+		if err != nil {
+			return fmt.Errorf("%s:%d: %w", file, number, err)
 		}
 		switch readErr {
 		case nil:

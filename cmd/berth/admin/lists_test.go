@@ -45,9 +45,27 @@ func TestVerifyAudit(t *testing.T) {
 		records, lines, before = append(records, r), append(lines, string(line)), r.Hash
 	}
 	cl := clientOf(t, map[string]any{"/audit": page(records[2], records[1])})
+	// forge returns the line of a record of mallory with a correct hash.
+	forge := func(number uint64) string {
+		r := model.AuditRecord{Number: number, Actor: "mallory"}
+		r.Hash = r.ChainHash(records[number-2].Hash)
+		line, _ := json.Marshal(r)
+		return string(line)
+	}
+	join := func(lines ...string) string { return strings.Join(lines, "\n") }
 	for export, want := range map[string]string{
-		lines[0] + "\n{\"cut\n" + lines[1]:              "3 records up to number 3 are unchanged",
-		strings.Replace(lines[0], "anna", "mallory", 1): "was changed",
+		join(lines[0], lines[1], lines[0], lines[1], "\x00\x00", ""):              "3 records up to number 3 are unchanged",
+		join(lines[0], lines[1], strings.Replace(lines[0], "anna", "mallory", 1)): "audit.jsonl:3: there are two different audit records with the number 1",
+		join(lines[0], lines[1], forge(2)):                                        "two different audit records with the number 2",
+		join(lines[0], forge(2)):                                                  "two different audit records with the number 2",
+		join(lines[1], lines[0]):                                                  "record 1 comes after record 2",
+		join(lines[0], lines[1], lines[2], forge(4)):                              "the cluster only up to 3",
+		join(lines[0], `{"actor":"mallory"}`):                                     "has no number",
+		join(lines[0], `{"number":"1","actor":"mallory"}`):                        "no audit record",
+		join(lines[0], forge(2)+" x"):                                             "no audit record",
+		strings.Replace(lines[0], `"actor"`, `"actor":"mallory","ACTOR"`, 1):      "was changed",
+		lines[0] + "\n{\"cut\n" + lines[1]:                                        "3 records up to number 3 are unchanged",
+		strings.Replace(lines[0], "anna", "mallory", 1):                           "was changed",
 	} {
 		file := filepath.Join(t.TempDir(), "audit.jsonl")
 		if err := os.WriteFile(file, []byte(export), 0o600); err != nil {
