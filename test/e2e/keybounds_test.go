@@ -24,7 +24,7 @@ func checkKeyOfInstance(t *testing.T, d *daemon) {
 	}
 	key := testdaemon.RunJSON[model.IssuedKey](d.Daemon, "key", "create", "--admin", "--ttl", "24h")
 	_, err = d.WithKey(key.Secret).Instances.Create(t.Context(), model.CreateInstanceRequest{Name: "bounded",
-		Template:  model.TemplateRef{Name: "ssh-dev", Variables: map[string]string{"image": testdaemon.ImageName, "public_key": string(public)}},
+		Template:  model.TemplateChoice{Name: "ssh-dev", Variables: map[string]string{"image": testdaemon.ImageName, "public_key": string(public)}},
 		Resources: model.ResourceRequest{CPUMilli: new(int64(500)), MemoryMiB: new(int64(128)), StorageMiB: new(int64(64))}})
 	if err != nil {
 		t.Fatal(err)

@@ -77,4 +77,16 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 	p.signIn(d.As("mary", model.RoleMember), "instances/"+inst.ID)
 	p.do("the screen", browser.SeeText("RUNNING"), browser.ClickText("Events"), browser.SeeText("Why"),
 		browser.WaitFor(`!document.body.innerText.match(/Stop|Restart|Delete|Connect|Terminal|Logs|Files/)`))
+
+	// So does a read-only key of an owner of the workspace, which the page creates within the limits of the signed-in key.
+	d.Key("olga", model.RoleOwner)
+	q := newPage(t, d)
+	q.signIn(d.WithKey(daemon.RunJSON[model.IssuedKey](d, "key", "create", "--all", "--user", "olga", "--ttl", "24h").Secret), "people")
+	q.do("the form", browser.ClickText("API keys"), browser.ClickText("Create a key"), browser.Script(`document.querySelector('dialog input[type=checkbox]').click()`),
+		browser.SeeText("Also logs and files"))
+	q.do("the key", browser.Script(`document.querySelector('dialog footer button').click()`), browser.SeeText("The key expires"))
+	q.do("the read-only session", browser.Script(`fetch('/ui/session', {method: 'POST', body: JSON.stringify({key: document.querySelector('dialog').innerText.match(/berth_\w+/)[0]})})
+		.then(() => { window.isSignedIn = true })`), browser.WaitFor(`window.isSignedIn`),
+		browser.Open(q.address("instances/"+inst.ID)), browser.SeeText("RUNNING"), browser.ClickText("Events"), browser.SeeText("Why"),
+		browser.WaitFor(`!document.body.innerText.match(/Stop|Restart|Delete|Connect|Terminal|Logs|Files/)`))
 }
