@@ -128,6 +128,8 @@ type Device struct {
 	// gets no new runs because of such failures; zero: it gets runs.
 	RunFailures   RunFailures `json:"-" cbor:"24,keyasint,omitempty"`
 	RunsFailSince time.Time   `json:"runs_fail_since,omitzero" cbor:"25,keyasint,omitzero" doc:"since when the GPU gets no new runs, because runs failed there that work elsewhere; absent: it gets runs"`
+	// Unaccepted is set for a new or changed device of a worker, until a cluster admin accepts the hardware.
+	Unaccepted bool `json:"unaccepted,omitempty" cbor:"50,keyasint,omitempty" doc:"the GPU is new or has changed, and gets no runs until a cluster administrator accepts the hardware of its node"`
 }
 
 // Holder is a run (one execution of a container) that has a device, or a GPU share of the device. The run holds the

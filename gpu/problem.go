@@ -13,8 +13,9 @@ func (i *Info) NameOn(host string) string {
 
 // Reasons of problems for which IsIntended is true.
 const (
-	ReasonUnusable = "unusable"
-	ReasonBlocked  = "blocked"
+	ReasonUnusable   = "unusable"
+	ReasonBlocked    = "blocked"
+	ReasonUnaccepted = "unaccepted"
 )
 
 // ReasonMissing is the reason of the fault of a device that the driver doesn't list any more.
@@ -24,9 +25,11 @@ const ReasonMissing = "missing"
 const ReasonHeldByOther = "held_by_other"
 
 // IsIntended reports whether the problem of a device needs no warning. Either an operator has caused the problem, for
-// example with MIG mode or the node's configuration, or a quarantined container uses the device, and the node has a
-// warning about that container already.
-func (f Fault) IsIntended() bool { return f.Reason == ReasonUnusable || f.Reason == ReasonBlocked }
+// example with MIG mode or the node's configuration, or the node has a warning already: about a quarantined container
+// that uses the device, or about hardware that isn't accepted.
+func (f Fault) IsIntended() bool {
+	return f.Reason == ReasonUnusable || f.Reason == ReasonBlocked || f.Reason == ReasonUnaccepted
+}
 
 // Problem returns why no run can start on a device. The zero value means that runs can start.
 func (d *Device) Problem() Fault {
@@ -49,6 +52,8 @@ func (d *Device) Problem() Fault {
 		}
 	}
 	switch {
+	case d.Unaccepted:
+		return Fault{Reason: ReasonUnaccepted, Message: "the GPU is new or has changed, and isn't accepted yet: a cluster admin can run berth node accept " + d.Node}
 	case d.Unusable != "":
 		return Fault{Reason: ReasonUnusable, Message: d.Unusable}
 	case d.Blocked != "":

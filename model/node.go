@@ -53,6 +53,9 @@ type Node struct {
 	// cordoned the node; empty: an operator has cordoned the node, or the node isn't cordoned.
 	RunFailures  gpu.RunFailures `json:"-" cbor:"31,keyasint,omitempty"`
 	CordonReason string          `json:"cordon_reason,omitempty" cbor:"32,keyasint,omitempty" doc:"why the cluster has cordoned the node by itself"`
+	// Offers says which hardware of a worker is accepted; nil for a server. The API fills Waiting in answers.
+	Offers  *Offers          `json:"-" cbor:"50,keyasint,omitempty"`
+	Waiting *WaitingHardware `json:"waiting_hardware,omitempty" cbor:"-" doc:"new or changed hardware, which gets no runs until a cluster administrator accepts it; absent: none"`
 }
 
 // AfterStop says what follows when a drain of the node stops a run.
@@ -95,14 +98,16 @@ type DrainNodeRequest struct {
 
 // Reasons that result from an operator's action or from lost contact to a node.
 const (
-	ReasonNodeDrained     = "node_drained"     // stop reason of a run
-	ReasonNodeFenced      = "node_fenced"      // reason of a run in phase lost
-	ReasonNodeUnreachable = "node_unreachable" // reason of an instance whose node doesn't answer
-	ReasonDiskFull        = "disk_full"        // reason of a node whose containers are or will soon be frozen, and of its running instances
+	ReasonNodeDrained          = "node_drained"           // stop reason of a run
+	ReasonNodeFenced           = "node_fenced"            // reason of a run in phase lost
+	ReasonNodeUnreachable      = "node_unreachable"       // reason of an instance whose node doesn't answer
+	ReasonWaitingForAcceptance = "waiting_for_acceptance" // reason of a run that needs hardware that isn't accepted yet
+	ReasonDiskFull             = "disk_full"              // reason of a node whose containers are or will soon be frozen, and of its running instances
 )
 
 // NodeFacts describe a host, as reported by its agent. CPU, memory and storage are the capacity
-// for runs, without the part that the configuration reserves for the host.
+// for runs, without the part that the configuration reserves for the host. In the row of a worker, capacity and
+// settings are limited to the accepted Offers.
 type NodeFacts struct {
 	Name           string `json:"name" cbor:"1,keyasint" max:"name"`
 	BootID         string `json:"boot_id" cbor:"2,keyasint"`
@@ -126,6 +131,8 @@ type NodeFacts struct {
 	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"what a fault of a GPU means for runs without an own on_fault; absent: only jobs with retries leave a lost GPU"`
 	// RefusesMemberImages is set if images.workspace_gib is 0.
 	RefusesMemberImages bool `json:"refuses_member_images,omitempty" cbor:"33,keyasint,omitempty" doc:"whether the node can't store images that members have imported"`
+	// MaxStorageMiB is the value of StorageMiB while no other files fill the disk.
+	MaxStorageMiB int64 `json:"max_storage_mib,omitempty" cbor:"50,keyasint,omitempty" max:"capacity" doc:"storage for runs while no other files fill the disk"`
 }
 
 // NodeImage is a container image that is stored on a node.

@@ -70,7 +70,7 @@ func (d *demand) candidateOn(h *host) candidate {
 	d.freeDevices = d.freeDevices[:0]
 	for i := range h.devices {
 		info := &h.node.Devices[i]
-		if !d.matches(&info.Info) {
+		if info.Unaccepted || !d.matches(&info.Info) {
 			continue
 		}
 		if info.Missing {
@@ -116,7 +116,7 @@ func (d *demand) hasRoomOn(h *host, i int) bool {
 func (c *candidate) hasMatchingSlice(i int, mustHaveRoom bool) bool {
 	for j := range c.host.devices {
 		info := &c.host.node.Devices[j]
-		if c.host.devices[j].parent == i && !info.Missing && info.Unusable == "" && c.demand.matches(&info.Info) &&
+		if c.host.devices[j].parent == i && !info.Missing && !info.Unaccepted && info.Unusable == "" && c.demand.matches(&info.Info) &&
 			(!mustHaveRoom || c.demand.hasRoomOn(c.host, j)) {
 			return true
 		}

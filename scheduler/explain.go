@@ -35,6 +35,8 @@ const (
 	CodeWaitingForTurn      Code = "waiting_for_turn" // runs earlier in the queue come first
 	// CodeWaitingForOtherPlace: the previous run has just failed on the free host or GPU.
 	CodeWaitingForOtherPlace = Code(model.ReasonWaitingForOtherPlace)
+	// CodeWaitingForAcceptance: the run needs hardware of a worker that no cluster admin has accepted yet.
+	CodeWaitingForAcceptance = Code(model.ReasonWaitingForAcceptance)
 )
 
 // Reason says why a run isn't placed: a code for programs, a message for people.
@@ -55,13 +57,14 @@ func explain(hosts []host, d *demand) *Reason {
 	if len(hosts) == 0 {
 		return &Reason{Code: CodeWaitingForNode, Message: "no node is registered yet"}
 	}
-	if reason := explainImpossible(hosts, d); reason != nil {
-		return reason
+	reason := explainImpossible(hosts, d)
+	if reason == nil {
+		reason = explainVolume(hosts, d)
 	}
-	if reason := explainVolume(hosts, d); reason != nil {
-		return reason
+	if reason == nil {
+		reason = explainBusy(hosts, d)
 	}
-	return explainBusy(hosts, d)
+	return withUnaccepted(reason, hosts, d)
 }
 
 // explainImpossible returns why the run would fit on no host even if all hosts were idle and
@@ -132,7 +135,7 @@ func inventory(hosts []host) string {
 		for j := range hosts[i].node.Devices {
 			info := &hosts[i].node.Devices[j]
 			switch {
-			case info.Missing:
+			case info.Missing, info.Unaccepted:
 			case info.Unusable != "":
 				unusable[info.Type+" that can't be used ("+info.Unusable+")"]++
 			default:
@@ -294,7 +297,7 @@ func explainImpossibleRuns(hosts []host, d *demand, runs int) *Reason {
 	d.acceptsNewSlice = d.acceptsNewSlice && runs == 1
 	possible := 0
 	for i := range hosts {
-		if possible += d.maxRunsOn(&hosts[i]); possible >= runs {
+		if possible += d.maxRunsOn(hosts[i].ifAccepted()); possible >= runs {
 			return nil
 		}
 	}

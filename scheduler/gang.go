@@ -175,7 +175,7 @@ func (r *round) explainGang(d *demand, fit, size int) *Reason {
 			Message: fmt.Sprintf("only %d of the %d members of its gang fit now, and a gang starts as a whole; the next member: %s", fit, size, reason.Message),
 			Summary: fmt.Sprintf("all %d members of its gang start together, and some don't fit now: %s", size, cmp.Or(reason.Summary, reason.Message))}
 	}
-	return gangTooLarge(r.hosts, d, size, possible)
+	return cmp.Or(explainUnacceptedGang(r.hosts, d, size), gangTooLarge(r.hosts, d, size, possible))
 }
 
 // gangTooLarge says that the cluster is too small for a gang, of which only some members would fit

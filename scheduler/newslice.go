@@ -30,6 +30,9 @@ type sliceKind struct {
 
 func sliceKindsOf(devices []gpu.Device) (kinds []sliceKind) {
 	for i := range devices {
+		if devices[i].Unaccepted {
+			continue
+		}
 		for j := range devices[i].MIGProfiles {
 			p := &devices[i].MIGProfiles[j]
 			kinds = append(kinds, sliceKind{i, p, devices[i].NewSlice(p)})

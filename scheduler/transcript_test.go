@@ -115,7 +115,13 @@ func (s *scene) command(line string) string {
 	switch words[0] {
 	case "node":
 		_, refuses := args["no-member-images"]
-		s.node(words[1], number("gpus", 0), func(f *model.NodeFacts) { f.RefusesMemberImages = refuses })
+		s.node(words[1], number("gpus", 0), func(f *model.NodeFacts) { f.RefusesMemberImages, f.CPUMilli = refuses, 1000*int64(number("cpu", 64)) })
+	case "join": // a worker, whose reports follow with "node"
+		s.admin(&state.CreateToken{ID: words[1], Role: model.NodeWorker, Hash: "h"})
+		s.must(model.RoleSystem, "system", &state.AdmitNode{Token: words[1], Secret: "h", Node: words[1], Name: words[1], Role: model.NodeWorker, Key: "k"})
+	case "accept":
+		s.admin(&state.AcceptNode{Node: words[1]})
+		s.settle()
 	case "lose", "find": // a node that becomes unreachable, or reachable again
 		s.must(model.RoleSystem, "system", &state.SetReachable{Node: words[1], Reachable: words[0] == "find"})
 		s.settle()

@@ -35,6 +35,8 @@ type NodeInfo struct {
 	Images             []model.NodeImage
 	// RefusesMemberImages is true if images that members have imported can't be copied to the node.
 	RefusesMemberImages bool
+	// IfAccepted is the node with the hardware that waits for the acceptance of a cluster admin; nil: no hardware waits.
+	IfAccepted *NodeInfo
 }
 
 // Request asks for a node and devices for one run.
@@ -134,6 +136,7 @@ func newNodeInfo(n *model.Node, devices []gpu.Device, used fit.Capacity) NodeInf
 		RefusesMemberImages: n.Facts.RefusesMemberImages,
 		Shares:              n.Shares,
 		Images:              n.Images,
+		IfAccepted:          infoIfAccepted(n, devices, used),
 	}
 }
 

@@ -60,6 +60,9 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf func(*mod
 	if ahead := p.waits.describeQueue(run); ahead != "" {
 		parts = append(parts, ahead)
 	}
+	if text := describeUnaccepted(p.cache.hosts, d); text != "" {
+		parts = append(parts, text)
+	}
 	return strings.Join(parts, "; ")
 }
 
@@ -189,7 +192,7 @@ func (c candidate) describeGPUs() string {
 	broken := 0
 	for i := range h.devices {
 		info := &h.node.Devices[i]
-		if c.competesForGPUs(i) && h.devices[i].status&^fit.DeviceReleasing != 0 && info.Unusable == "" && !info.Missing {
+		if c.competesForGPUs(i) && h.devices[i].status&^fit.DeviceReleasing != 0 && info.Unusable == "" && !info.Missing && !info.Unaccepted {
 			broken++
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"reflect"
+	"slices"
 	"time"
 
 	"berth/gpu"
@@ -79,6 +80,7 @@ type UpdateCluster struct {
 	Creation   *model.CreationPolicy `cbor:"7,keyasint,omitempty"`
 	Limits     model.LimitChanges    `cbor:"8,keyasint,omitzero"` // of all workspaces together
 	Defaults   model.DefaultsChange  `cbor:"9,keyasint,omitzero"`
+	AutoAccept *model.AutoAccept     `cbor:"20,keyasint,omitempty"`
 }
 
 func (c *UpdateCluster) apply(t *entryTx) error {
@@ -91,6 +93,11 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	clusters.Put(t, &n)
 	t.result.Object = n.ID
 	t.addEventOf("cluster.updated", &n, "", "cluster "+n.Name+" updated")
+	for node := range nodes.Scan(t, "id") {
+		if n.AutoAccept == model.AutoAcceptAlways && node.HasWaitingHardware() {
+			t.nodes.acceptOffers(node, "by "+t.env.Principal+" (auto_accept)")
+		}
+	}
 	killSwitchEvent(t, n.ID, "", "the cluster", old.KillSwitch, n.KillSwitch)
 	if n.KillSwitch && !old.KillSwitch {
 		for w := range workspaces.Scan(t, "id") {
@@ -113,6 +120,12 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 			return model.InvalidField("workspace_creation", "%.40q is neither admin nor anyone", *c.Creation)
 		}
 		n.Creation = *c.Creation
+	}
+	if c.AutoAccept != nil {
+		if !slices.Contains([]model.AutoAccept{model.AutoAcceptJoining, model.AutoAcceptAlways, model.AutoAcceptNever}, *c.AutoAccept) {
+			return model.InvalidField("auto_accept", "%.40q is none of joining, always, never", *c.AutoAccept)
+		}
+		n.AutoAccept = *c.AutoAccept
 	}
 	if plan := c.Defaults.Plan; plan != nil {
 		if err := plan.Validate("new_workspace_defaults.plan"); err != nil {

@@ -119,6 +119,7 @@ var commandKinds = map[Type]commandKind{
 	113: forAll(&RemoveAuthorizedKey{}),
 
 	124: forAll(&KeepInstance{}),
+	125: forAdmins(&AcceptNode{}),
 
 	131: forSystem(&EvictRuns{}),
 

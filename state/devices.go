@@ -77,6 +77,8 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 		return "device_unusable", fmt.Sprintf("%s can't be used: %s", t.name(d), d.Unusable)
 	case problems&(fit.DeviceMissing|fit.DeviceUnhealthy|fit.DeviceFaulty) != 0:
 		return "device_unhealthy", fmt.Sprintf("%s can't be used: %s", t.name(d), d.Problem().Message)
+	case problems&fit.DeviceUnaccepted != 0:
+		return model.ReasonWaitingForAcceptance, fmt.Sprintf("%s is new or has changed, and a cluster admin must accept it first: berth node accept %s", t.name(d), nodeName(t, d.Node))
 	case problems&fit.DeviceBlocked != 0:
 		return "device_blocked", fmt.Sprintf("%s is held by the quarantined container %s", t.name(d), d.Blocked)
 	case problems&fit.DeviceRemoved != 0:
@@ -162,7 +164,7 @@ func (t deviceRules) updateUnreleased(run *model.Run) {
 }
 
 // put writes a device with the state that follows from the other fields, and with the time since which the device has
-// faults. A destroyed MIG device and a replaced GPU that nothing uses are deleted instead.
+// faults. A missing device that nothing uses is deleted instead if it is a MIG device, was replaced, or was never accepted.
 func (t deviceRules) put(d *gpu.Device) {
 	old := d.State
 	d.State = d.DeriveState()
@@ -175,7 +177,7 @@ func (t deviceRules) put(d *gpu.Device) {
 	case d.FaultySince.IsZero():
 		d.FaultySince = t.at
 	}
-	if d.Missing && (d.Parent != "" || d.ReplacedBy != "") && len(d.Holders) == 0 && d.Blocked == "" {
+	if d.Missing && (d.Parent != "" || d.ReplacedBy != "" || d.Unaccepted) && len(d.Holders) == 0 && d.Blocked == "" {
 		devices.Delete(t, d)
 		return
 	}
@@ -194,7 +196,7 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 	from := ""
 	for _, info := range inv.Devices {
 		listed[info.UUID] = true
-		n := gpu.Device{Info: info, Node: node.ID, Health: gpu.Healthy, Since: t.at}
+		n := gpu.Device{Info: info, Node: node.ID, Health: gpu.Healthy, Since: t.at, Unaccepted: node.Role == model.NodeWorker}
 		switch old := devices.Get(t, "id", info.UUID); {
 		case old == nil:
 			added[info.PCIBusID] = info.UUID
@@ -203,6 +205,7 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			n.Info, n.Missing, n.LeftHost, n.ReplacedBy = info, false, false, ""
 		case old.LeftHost && len(old.Holders) == 0:
 			moved, from = append(moved, info.UUID), old.Node
+			t.nodes.revokeGPU(old)
 			added[info.PCIBusID] = info.UUID
 		default:
 			foreign = append(foreign, info.UUID)
@@ -255,6 +258,7 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 		t.explainBroken(&n)
 		switch {
 		case n.ReplacedBy != "":
+			t.nodes.revokeGPU(&n)
 			t.addEvent(model.Event{Type: "device.replaced", Object: n.ReplacedBy, Node: node.ID,
 				Message: fmt.Sprintf("%s was replaced: %s is in the place of %s", t.name(&n), n.ReplacedBy, n.UUID)})
 		case !d.Missing && devices.Get(t, "id", d.UUID) != nil:
@@ -384,6 +388,7 @@ func (c *ForgetDevice) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "the quarantined container %s still holds %s: berth node reap %s %s", d.Blocked, name, nodeName(t, d.Node), d.Blocked)
 	}
 	devices.Delete(t, d)
+	t.nodes.revokeGPU(d)
 	t.addEventOf("device.forgotten", d, "", name+" was removed from the list by "+t.env.Principal)
 	return nil
 }

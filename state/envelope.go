@@ -118,7 +118,7 @@ func (t *entryTx) rowOf(cmd Command) any {
 		return instances.Get(t, "id", id)
 	case *KeepVolume, *RemoveVolume:
 		return volumes.Get(t, "id", id)
-	case *CordonNode, *DrainNode, *FenceNode, *ResetNodeKey, *RemoveNode, *ReapOrphan, *AdoptOrphan:
+	case *AcceptNode, *CordonNode, *DrainNode, *FenceNode, *ResetNodeKey, *RemoveNode, *ReapOrphan, *AdoptOrphan:
 		return nodes.Get(t, "id", id)
 	case *RotateKey, *RevokeKey:
 		return keys.Get(t, "id", id)

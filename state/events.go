@@ -134,9 +134,9 @@ var readersOf = func() map[string]eventReaders {
 		{readByMembers, "workspace", "archived created deleted updated"},
 		{readByManagers, "key", "created revoked rotated"},
 		{readByManagers, "run", "cost_refused"},
-		// The messages name runs of all workspaces, quarantined containers, logins or join tokens.
+		// The messages name runs of all workspaces, quarantined containers, shares, logins or join tokens.
 		{readByAdmins, "device", "released stuck"},
-		{readByAdmins, "node", "adopted joined reaped reaping"},
+		{readByAdmins, "node", "adopted hardware_accepted hardware_waiting joined reaped reaping"},
 		{readByAdmins, "registry", "removed set"},
 		{readByAdmins, "token", "created revoked"},
 	} {

@@ -211,7 +211,7 @@ const (
 func newEvictionLimit(in memdb.Reader, at time.Time) *evictionLimit {
 	l, total := &evictionLimit{}, 0
 	for d := range devices.Scan(in, "id") {
-		if d.Parent == "" && !d.LeftHost {
+		if d.Parent == "" && !d.LeftHost && !d.Unaccepted {
 			total++
 		}
 		if !d.EvictedAt.IsZero() && at.Sub(d.EvictedAt) < evictionWindow {

@@ -105,7 +105,7 @@ func devicesKept(before, after View, cmd Command) error {
 }
 
 // mayDelete reports whether a command may delete a device: with its node, by an operator as a
-// missing one, beyond the limit of a node, as a destroyed MIG device, or if another GPU took its place.
+// missing one, beyond the limit of a node, as a destroyed MIG device, as a GPU that wasn't accepted, or if another GPU took its place.
 func mayDelete(after View, cmd Command, d *gpu.Device) bool {
 	switch c := cmd.(type) {
 	case *RemoveNode:
@@ -117,9 +117,9 @@ func mayDelete(after View, cmd Command, d *gpu.Device) bool {
 		isReplaced := slices.ContainsFunc(collect(devices.Scan(after.txn, "node", d.Node)), func(other *gpu.Device) bool {
 			return other.PCIBusID != "" && other.PCIBusID == d.PCIBusID && other.ListedAtBoot != d.ListedAtBoot
 		})
-		return c.Node == d.Node && (isExcess || d.Parent != "" || isReplaced)
+		return c.Node == d.Node && (isExcess || d.Parent != "" || isReplaced || d.Unaccepted && len(d.Holders) == 0)
 	}
-	return d.Missing && (d.Parent != "" || d.ReplacedBy != "")
+	return d.Missing && (d.Parent != "" || d.ReplacedBy != "" || d.Unaccepted)
 }
 
 // devicesBlocked: exactly the devices of quarantined containers on the same node are blocked.

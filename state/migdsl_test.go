@@ -15,11 +15,15 @@ import (
 //
 // done and refused are the results of the present order for a GPU.
 func (w *world) addSlices(l *line, inventory *gpu.Inventory) {
+	for i := range inventory.Devices {
+		if l.args["slice"] != nil || l.args["sliceable"] != nil { // the types of slices follow from the model
+			inventory.Devices[i].Model = inventory.Devices[i].Type
+		}
+	}
 	for _, v := range l.all("slice") {
 		p := strings.FieldsFunc(v, func(c rune) bool { return c == ':' || c == '@' })
 		parent := inventory.Devices[slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == p[1] })]
 		layout := gpu.NewMIGLayout(gputest.A100Profiles())
-		parent.Model = parent.Type
 		slice := parent.NewSlice(layout.Profile(p[2]))
 		slice.UUID, slice.MIGStart = p[0], int(number(l.t, p[3]))
 		inventory.Devices = append(inventory.Devices, slice)

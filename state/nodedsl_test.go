@@ -136,3 +136,16 @@ func showOutlook(v View) (out string) {
 	}
 	return out
 }
+
+// showOffers prints what runs can use of a node besides GPUs, and what waits for acceptance.
+func showOffers(n *model.Node) string {
+	f := &n.Facts
+	out := fmt.Sprintf("cpu %d, memory %d, storage %d, sharing %q, on fault %q\n", f.CPUMilli, f.MemoryMiB, f.StorageMiB, f.Sharing, f.OnFault)
+	for _, s := range n.Shares {
+		out += fmt.Sprintf("share %s for %v\n", s.Name, s.Workspaces)
+	}
+	if w := n.WaitingHardware(); w != nil {
+		out += fmt.Sprintf("waiting since %d:\n    %s\n", w.Index, strings.Join(w.Items, "\n    "))
+	}
+	return out
+}

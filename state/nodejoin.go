@@ -69,8 +69,11 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	tokens.Put(t, &used)
 	n := model.Node{ID: c.Node, Reachable: true, Reason: "joining", CreatedAt: t.at, Since: t.at,
 		Message: "it was admitted and hasn't reported yet: is berthd running there?"}
-	if old != nil {
+	switch {
+	case old != nil: // a host that joins again as the same node keeps its accepted hardware, and gets no more
 		n = *old
+	case c.Role == model.NodeWorker:
+		n.Offers = &model.Offers{Unreported: model.AllReportParts}
 	}
 	n.Name, n.Role, n.Address, n.Key, n.JoinedFrom = c.Name, c.Role, c.Address, c.Key, c.From
 	t.nodes.put(&n)

@@ -104,6 +104,7 @@ func (t nodeRules) applyHostReport(old *model.Node, r *model.Report) {
 	if r.Orphans != nil || r.Devices != nil {
 		t.devices.setBlocked(r.Node, nodes.Get(t, "id", r.Node).Orphans)
 	}
+	t.reviewOffers(nodes.Get(t, "id", r.Node), r)
 }
 
 // applyReport updates the row of a node. The first report of the cluster's first server creates
@@ -237,6 +238,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 // will happen to them if the node is drained, unreachable or fenced.
 func (v View) DescribeNode(n *model.Node) *model.Node {
 	shown := *n
+	shown.Waiting = n.WaitingHardware()
 	for r := range v.NodeRuns(n.ID) {
 		shown.Runs = append(shown.Runs, describeNodeRun(v, n, r))
 	}

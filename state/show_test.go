@@ -36,6 +36,8 @@ func (w *world) show(l *line) (string, bool) {
 		for n := range v.Nodes() {
 			out.WriteString(showNode(n))
 		}
+	case "offers":
+		out.WriteString(showOffers(v.Node(id)))
 	case "outlook":
 		out.WriteString(showOutlook(v))
 	case "faults": // stays= is a run without another place

@@ -377,7 +377,8 @@ func countPeople(in memdb.Reader) int {
 func maySuspend(in memdb.Reader, p runPlace) bool {
 	if p.device != nil {
 		all := devices.Scan(in, "id")
-		return memdb.Count(all, func(d *gpu.Device) bool { return !d.RunsFailSince.IsZero() }) < max(1, countRows(all)/suspensionDivisor)
+		accepted := memdb.Count(all, func(d *gpu.Device) bool { return !d.Unaccepted })
+		return memdb.Count(all, func(d *gpu.Device) bool { return !d.RunsFailSince.IsZero() }) < max(1, accepted/suspensionDivisor)
 	}
 	all := nodes.Scan(in, "id")
 	return memdb.Count(all, func(n *model.Node) bool { return n.CordonReason != "" }) < max(1, countRows(all)/suspensionDivisor)

@@ -38,6 +38,8 @@ type Config struct {
 	// KeyLifetime is how long the credentials that a user of the identity provider creates may be valid after the end of
 	// the user's token or session.
 	KeyLifetime time.Duration
+	// ProviderHost is the host name of the identity provider; empty: none. No page of an instance gets a similar name.
+	ProviderHost string
 	// RequestsPerSecond limits the average rate of each API key; 0: no limit.
 	RequestsPerSecond int
 }

@@ -124,7 +124,7 @@ func (g *Gate) openPage(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	v := g.api.Cluster.View()
-	inst, port := n.find(v)
+	inst, port := g.findPage(v, n)
 	if inst == nil || !mayVisit(v, caller, inst) {
 		g.refuseVisitor(w, r, n, errNoPage)
 		return
@@ -145,7 +145,7 @@ func (g *Gate) finishPageLogin(w http.ResponseWriter, r *http.Request, n pageNam
 		return err
 	}
 	v := g.api.Cluster.View()
-	inst, port := n.find(v)
+	inst, port := g.findPage(v, n)
 	if inst == nil || !mayVisit(v, caller, inst) {
 		return errNoPage
 	}

@@ -94,9 +94,12 @@ func portSuffix(r *http.Request) string {
 	return ""
 }
 
-// find returns the instance and its port, or nil for both if one of them doesn't exist. A host name leads all
+// findPage returns the instance and its port, or nil for both if one of them doesn't exist or the name is reserved. A host name leads all
 // visitors to the same instance, because a browser stores cookies and scripts by host name.
-func (n pageName) find(v state.View) (*model.Instance, *model.Port) {
+func (g *Gate) findPage(v state.View, n pageName) (*model.Instance, *model.Port) {
+	if g.isReservedLabel(v, n) {
+		return nil, nil
+	}
 	inst := v.Instance(n.instance)
 	if inst == nil {
 		w := v.DefaultWorkspace()
@@ -145,16 +148,16 @@ func (g *Gate) PageURL(ctx context.Context, v state.View, inst *model.Instance, 
 	if at < 0 || base.Host == "" {
 		return ""
 	}
-	host := pageLabel(v, inst, &inst.Spec.Ports[at]) + "." + domain
+	host := g.pageLabel(v, inst, &inst.Spec.Ports[at]) + "." + domain
 	if base.Port() != "" {
 		host = net.JoinHostPort(host, base.Port())
 	}
 	return (&url.URL{Scheme: base.Scheme, Host: host}).String()
 }
 
-// pageLabel returns the shortest label that leads to a port. An instance whose name doesn't fit has its id
+// pageLabel returns the shortest label that leads to a port. An instance whose name doesn't fit or is reserved has its id
 // in the label.
-func pageLabel(v state.View, inst *model.Instance, port *model.Port) string {
+func (g *Gate) pageLabel(v state.View, inst *model.Instance, port *model.Port) string {
 	parts := []string{inst.Name}
 	if port.Name != pagePort(inst, "").Name {
 		parts = []string{port.Number, inst.Name}
@@ -166,7 +169,7 @@ func pageLabel(v state.View, inst *model.Instance, port *model.Port) string {
 	}
 	label := strings.Join(parts, "--")
 	if n, ok := parsePageName(label); ok {
-		if found, at := n.find(v); found != nil && found.ID == inst.ID && at.Name == port.Name {
+		if found, at := g.findPage(v, n); found != nil && found.ID == inst.ID && at.Name == port.Name {
 			return label
 		}
 	}

@@ -47,7 +47,7 @@ func (g *Gate) servePage(w http.ResponseWriter, r *http.Request, n pageName) err
 		return errNoPage
 	}
 	v := g.api.Cluster.View()
-	inst, port := n.find(v)
+	inst, port := g.findPage(v, n)
 	r, err := g.admitVisitor(r, n, inst)
 	if err != nil {
 		return err

@@ -53,6 +53,10 @@ func (g *Gate) callerOf(ctx context.Context, claims TokenClaims) (Principal, err
 	if w == nil || !w.DeletedAt.IsZero() {
 		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %q, which doesn't exist: ask a cluster admin to create it", claims.Workspace)
 	}
+	if claims.Workspace != w.ID && claims.Workspace != w.ConfirmedSlug() {
+		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %s, but a user has chosen this slug, so the workspace may not be that of your team. "+
+			"Ask a cluster admin to look at its owners, and then to give it another slug, or to run berth workspace set %s --confirm-slug", w.Slug, w.Slug)
+	}
 	p.Workspace = w.ID
 	m := view.Member(w.ID, claims.User)
 	if claims.Role == "" || m != nil && m.Role == claims.Role {

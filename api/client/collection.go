@@ -80,6 +80,11 @@ func (c Collection[T]) Do(ctx context.Context, ref, action string) (*T, error) {
 	return c.send(ctx, http.MethodPost, nil, nil, ref, action)
 }
 
+// DoWith carries out an action with parameters. The request has the type that the API describes, such as model.AcceptNodeRequest.
+func (c Collection[T]) DoWith(ctx context.Context, ref, action string, request any) (*T, error) {
+	return c.send(ctx, http.MethodPost, request, nil, ref, action)
+}
+
 // Delete removes an object.
 func (c Collection[T]) Delete(ctx context.Context, ref string) error {
 	return c.client.do(ctx, request{method: http.MethodDelete, path: path(c.parts...) + path(ref)})

@@ -15,6 +15,11 @@ type drainInput struct {
 	Body model.DrainNodeRequest
 }
 
+type acceptInput struct {
+	NodeTarget
+	Body model.AcceptNodeRequest
+}
+
 type removeNodeInput struct {
 	NodeTarget
 	LoseVolumes bool `query:"lose_volumes" doc:"remove the node even if volumes with data are there; the data is lost"`
@@ -36,6 +41,7 @@ type waitNodeInput struct {
 }
 
 func registerNodeActions(r *api.Router) {
+	api.AddObject(r, "POST /nodes/{id}/accept", "accept-node", "Let runs use the new or changed hardware of a worker", acceptNode, api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/cordon", "cordon-node", "Exclude a node from new runs. Existing runs continue",
 		onNode(func(node string) state.Command { return &state.CordonNode{Node: node, On: true} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/uncordon", "uncordon-node", "Allow new runs on a cordoned or fenced node again",
@@ -71,6 +77,10 @@ func onNode(command func(node string) state.Command) func(context.Context, *api.
 	return func(ctx context.Context, v *api.View, in *NodeTarget) (*model.Node, error) {
 		return changeNode(ctx, v, in.ID, command)
 	}
+}
+
+func acceptNode(ctx context.Context, v *api.View, in *acceptInput) (*model.Node, error) {
+	return changeNode(ctx, v, in.ID, func(node string) state.Command { return &state.AcceptNode{Node: node, IfIndex: in.Body.Index} })
 }
 
 func drainNode(ctx context.Context, v *api.View, in *drainInput) (*model.Node, error) {

@@ -74,6 +74,9 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 	for _, image := range images.Visible(v, n) {
 		shown.Images = append(shown.Images, image.NodeImage)
 	}
+	if shown.Waiting != nil && !v.IsClusterAdmin() { // the items name shares of other workspaces
+		shown.Waiting.Items = nil
+	}
 	for i := range shown.Orphans {
 		if o := &shown.Orphans[i]; !v.IsClusterAdmin() {
 			o.Container, o.Instance, o.Volume, o.Cluster = "", "", "", ""

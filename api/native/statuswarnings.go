@@ -34,6 +34,11 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 	if n.CordonReason != "" {
 		warn(s, failure, "node %s takes no new runs: %s", n.Name, n.CordonReason)
 	}
+	if n.Waiting != nil {
+		accept := note
+		accept.Command = "berth node accept " + n.Name
+		warn(s, accept, "node %s reports new or changed hardware, which gets no runs until a cluster admin accepts it: %s", n.Name, accept.Command)
+	}
 	for _, problem := range []string{n.Facts.CapacityNote, n.Facts.Weakness, n.Facts.DNSProblem} {
 		if problem != "" {
 			warn(s, note, "node %s: %s", n.Name, problem)

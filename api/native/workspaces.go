@@ -60,7 +60,7 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	}
 	b := &in.Body
 	return ChangeWorkspace(ctx, v, &state.UpdateWorkspace{
-		ID: w.ID, Name: b.Name.Value, ClearName: b.Name.Set && b.Name.Value == nil, Slug: b.Slug, Description: b.Description,
+		ID: w.ID, Name: b.Name.Value, ClearName: b.Name.Set && b.Name.Value == nil, Slug: b.Slug, SlugUnconfirmed: b.SlugUnconfirmed, Description: b.Description,
 		Settings: b.Settings, Retention: b.Retention, IdleTimeout: b.IdleTimeout, IdleWarn: b.IdleWarn,
 		Plan: b.Plan, Limits: b.LimitTable, Ceilings: b.Ceilings.LimitTable, KillSwitch: b.KillSwitch, IsDefault: b.IsDefault,
 	})

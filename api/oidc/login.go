@@ -35,10 +35,13 @@ func NewLogin(v *Verifier, c LoginConfig) (*Login, error) {
 }
 
 // Host implements access.LoginProvider.
-func (l *Login) Host() string {
-	u, err := url.Parse(l.verifier.c.Issuer)
+func (l *Login) Host() string { return l.verifier.Host() }
+
+// Host returns the host of the issuer, with its port; empty: there is no issuer.
+func (v *Verifier) Host() string {
+	u, err := url.Parse(v.c.Issuer)
 	if err != nil {
-		return l.verifier.c.Issuer
+		return v.c.Issuer
 	}
 	return u.Host
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"github.com/coreos/go-oidc/v3/oidc"
 
@@ -147,14 +148,11 @@ func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
 	if err := t.Claims(&claims); err != nil {
 		return access.TokenClaims{}, tokenError("its claims can't be read: %v", err)
 	}
-	user := claimStrings(claims[v.c.UserClaim])
-	if len(user) != 1 || user[0] == "" {
-		return access.TokenClaims{}, tokenError("the claim %s (auth.user_claim), which names the user, is missing", v.c.UserClaim)
+	user, err := v.userOf(claims)
+	if err != nil {
+		return access.TokenClaims{}, err
 	}
-	if verified := claims["email_verified"]; v.c.UserClaim == "email" && (verified == false || verified == "false") { // some providers send a text
-		return access.TokenClaims{}, tokenError("the provider hasn't checked the address %s", user[0]) // anyone can enter an unverified address
-	}
-	identity := access.TokenClaims{User: user[0], ExpiresAt: t.Expiry}
+	identity := access.TokenClaims{User: user, ExpiresAt: t.Expiry}
 	roles := claimStrings(claims[v.c.RoleClaim])
 	if v.c.AdminRole != "" && slices.Contains(roles, v.c.AdminRole) {
 		identity.Admin = true
@@ -176,6 +174,34 @@ func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
 		}
 	}
 	return identity, nil
+}
+
+// userPrefix separates the users of the provider from all other names in the cluster: logins on hosts such as root,
+// users with API keys, programs with service keys, nodes.
+const userPrefix = "oidc:"
+
+// userOf returns the name in berth of a token's user: a verified e-mail address as it is, any other name with userPrefix.
+func (v *Verifier) userOf(claims map[string]any) (string, error) {
+	claim := v.c.UserClaim
+	names := claimStrings(claims[claim])
+	if len(names) != 1 || names[0] == "" {
+		return "", tokenError("the claim %s (auth.user_claim), which names the user, is missing", claim)
+	}
+	user := userPrefix + names[0]
+	if strings.HasSuffix(claim, "email") { // also claims such as https://lab.example/email
+		if claims[claim+"_verified"] != true { // anyone can enter an unverified address
+			return "", tokenError("the provider hasn't checked the address %.80q: the claim %s_verified must be true. Confirm the address at the provider", names[0], claim)
+		}
+		if user = names[0]; strings.Index(user, "@") < 1 {
+			return "", tokenError("%.80q in the claim %s is no e-mail address", user, claim)
+		}
+	}
+	// The JSON decoder turns all invalid characters into unicode.ReplacementChar, so two users could get the same name.
+	isHidden := func(c rune) bool { return !unicode.IsPrint(c) || c == unicode.ReplacementChar }
+	if len(user) > model.MaxName || strings.ContainsFunc(user, isHidden) || strings.TrimSpace(names[0]) != names[0] {
+		return "", tokenError("%+.80q in the claim %s can't be the name of a user: it is too long, or has invisible characters", names[0], claim)
+	}
+	return user, nil
 }
 
 // claimStrings returns the texts of a claim that is a text or a list.

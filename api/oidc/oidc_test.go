@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -101,19 +102,20 @@ func TestClaims(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	member := &access.TokenClaims{User: "ann", Workspace: "lab", ExpiresAt: expiry}
+	member := &access.TokenClaims{User: "ann@lab", Workspace: "lab", ExpiresAt: expiry}
 	for _, c := range []struct {
 		claim string
 		value any
 		want  *access.TokenClaims // nil: the token is invalid
 	}{
 		{"email_verified", true, member}, {"email_verified", false, nil}, {"email_verified", "false", nil},
+		{"email_verified", nil, nil}, {"email_verified", "true", nil}, {"email_verified", 1, nil}, {"email", "root", nil}, {"email", "@lab", nil},
 		{"email", "", nil}, {"email", []string{"ann", "bob"}, nil}, {"team", "", nil}, {"team", []string{"lab", "other"}, nil},
 		{"iss", "https://other.example", nil}, {"aud", "other", nil}, {"exp", expiry.Unix() - 2, nil},
-		{"roles", "", member}, {"roles", "root", &access.TokenClaims{User: "ann", Admin: true, ExpiresAt: expiry}},
-		{"roles", []string{"member", "owner"}, &access.TokenClaims{User: "ann", Workspace: "lab", Role: model.RoleOwner, ExpiresAt: expiry}},
+		{"roles", "", member}, {"roles", "root", &access.TokenClaims{User: "ann@lab", Admin: true, ExpiresAt: expiry}},
+		{"roles", []string{"member", "owner"}, &access.TokenClaims{User: "ann@lab", Workspace: "lab", Role: model.RoleOwner, ExpiresAt: expiry}},
 	} {
-		claims := map[string]any{"iss": issuer.URL, "aud": "berth", "exp": expiry.Unix(), "email": "ann", "team": "lab"}
+		claims := map[string]any{"iss": issuer.URL, "aud": "berth", "exp": expiry.Unix(), "email": "ann@lab", "email_verified": true, "team": "lab"}
 		claims[c.claim] = c.value
 		token, err := jwt.Signed(signer).Claims(claims).Serialize()
 		if err != nil {
@@ -128,6 +130,23 @@ func TestClaims(t *testing.T) {
 	}
 	if n := fetched.Load(); n != 1 {
 		t.Errorf("the keys were fetched %d times", n)
+	}
+}
+
+// No name at the provider is the name of another user of the cluster.
+func TestUserNames(t *testing.T) {
+	longest := strings.Repeat("a", model.MaxName-len(userPrefix))
+	for name, want := range map[string]string{
+		"root": "oidc:root", "key-abc": "oidc:key-abc", "uid:0": "oidc:uid:0", "oidc:root": "oidc:oidc:root", "ann@lab": "oidc:ann@lab",
+		"Jürgen M": "oidc:Jürgen M", longest: userPrefix + longest, longest + "a": "", "ann ": "", " ann": "", "ann\n": "", "a\u200bnn": "", "ann\ufffd": "",
+	} {
+		if got, err := (&Verifier{c: Config{UserClaim: "sub"}}).userOf(map[string]any{"sub": name}); got != want || (err == nil) != (want != "") {
+			t.Errorf("%q is user %q, %v", name, got, err)
+		}
+	}
+	const claim = "https://lab.example/email"
+	if got, err := (&Verifier{c: Config{UserClaim: claim}}).userOf(map[string]any{claim: "ann@lab", "email_verified": true}); err == nil {
+		t.Errorf("the verification of another claim makes user %s", got)
 	}
 }
 

@@ -70,6 +70,11 @@ var enums = map[string][]string{
 		"waits",
 		"stays_stopped",
 	},
+	"berth/model.AutoAccept": {
+		"joining",
+		"always",
+		"never",
+	},
 	"berth/model.CheckStatus": {
 		"ok",
 		"warn",
@@ -123,6 +128,17 @@ var enums = map[string][]string{
 		"workspace",
 		"user",
 		"metrics",
+	},
+	"berth/model.OfferKind": {
+		"gpu",
+		"slices",
+		"cpu",
+		"memory",
+		"storage",
+		"sharing",
+		"faulty_gpus",
+		"member_images",
+		"share",
 	},
 	"berth/model.PageAccess": {
 		"members",

@@ -89,6 +89,7 @@ func (a *AuthConfig) configure(config *api.Config) error {
 		return err
 	}
 	config.TokenVerifier, config.KeyLifetime = verifier, time.Duration(a.KeyDays)*24*time.Hour
+	config.ProviderHost = verifier.Host()
 	if a.ClientID == "" {
 		return nil
 	}

@@ -98,7 +98,7 @@ type AuthConfig struct {
 	ClientSecretFile string   `toml:"client_secret_file" help:"file with the client's secret; empty: a public client"`
 	Scopes           []string `toml:"scopes" help:"scopes of the sign-in on the web page"`
 
-	UserClaim      string `toml:"user_claim" help:"claim with the user's name"`
+	UserClaim      string `toml:"user_claim" help:"claim with the user's name, which begins with oidc: in berth; email: the verified address is the name"`
 	WorkspaceClaim string `toml:"workspace_claim" help:"claim with the id or slug of the only workspace that the token may use; empty: all workspaces of the user"`
 	RoleClaim      string `toml:"role_claim" help:"claim with the user's role in that workspace (owner, admin, member), which replaces the role set in berth; empty: roles are set in berth"`
 	AdminRole      string `toml:"admin_role" help:"value of role_claim for admins of the cluster; empty: no token makes an admin"`

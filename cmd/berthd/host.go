@@ -84,7 +84,7 @@ func hostFacts(c Config) (model.NodeFacts, error) {
 	}
 	return model.NodeFacts{
 		Name: nodeName(c), BootID: boot, Version: version, Kernel: kernelRelease(), Arch: goruntime.GOARCH,
-		CPUMilli: sizes.CPUMilli, MemoryMiB: sizes.MemoryMiB, StorageMiB: sizes.StorageMiB, CapacityNote: note,
+		CPUMilli: sizes.CPUMilli, MemoryMiB: sizes.MemoryMiB, StorageMiB: sizes.StorageMiB, MaxStorageMiB: sizes.StorageMiB, CapacityNote: note,
 		Sharing: c.GPU.Sharing, OnFault: model.FaultPolicy(c.GPU.OnFault), RefusesMemberImages: c.Images.WorkspaceGiB == 0,
 	}, nil
 }

@@ -141,7 +141,7 @@ func clusterCapacity(view state.View) *state.ResourceTotals {
 		total.MemoryMiB += n.Facts.MemoryMiB
 	}
 	for d := range view.Devices() {
-		if d.Parent == "" && !d.Missing {
+		if d.Parent == "" && !d.Missing && !d.Unaccepted {
 			total.GPUMilli += gpu.MilliPerDevice
 		}
 	}

@@ -34,15 +34,16 @@ const (
 	DeviceUnusable Problems = 1 << (iota + 16) // [gpu.Info.Unusable] says why
 	DeviceMissing                              // the driver doesn't list the device any more
 	DeviceUnhealthy
-	DeviceBlocked   // a quarantined container has the device
-	DeviceReleasing // the release of an ended run isn't confirmed yet
-	DeviceStuck     // the node can't confirm the release of an ended run
-	DeviceMismatch  // wrong type, or too little memory
-	DeviceVendor    // wrong vendor
-	DeviceFull      // other runs hold too much of the device
-	DeviceRelated   // another run holds the parent of a MIG slice, or a slice of the device
-	DeviceFaulty    // the device has a fault with which a run may start ([model.FaultPolicy.AcceptsFaults])
-	DeviceRemoved   // the node is going to remove the MIG slice
+	DeviceBlocked    // a quarantined container has the device
+	DeviceReleasing  // the release of an ended run isn't confirmed yet
+	DeviceStuck      // the node can't confirm the release of an ended run
+	DeviceMismatch   // wrong type, or too little memory
+	DeviceVendor     // wrong vendor
+	DeviceFull       // other runs hold too much of the device
+	DeviceRelated    // another run holds the parent of a MIG slice, or a slice of the device
+	DeviceFaulty     // the device has a fault with which a run may start ([model.FaultPolicy.AcceptsFaults])
+	DeviceRemoved    // the node is going to remove the MIG slice
+	DeviceUnaccepted // no cluster admin has accepted the new or changed device of a worker
 )
 
 // Capacity is an amount of what runs need besides GPUs.
@@ -104,6 +105,7 @@ func DeviceStatus(d *gpu.Device) Problems {
 	state := d.DeriveState()
 	return when(d.Unusable != "", DeviceUnusable) |
 		when(d.Missing, DeviceMissing) |
+		when(d.Unaccepted, DeviceUnaccepted) |
 		when(d.Health != gpu.Healthy && !d.CanRunWithFault() || !d.RunsFailSince.IsZero(), DeviceUnhealthy) |
 		when(d.CanRunWithFault(), DeviceFaulty) |
 		when(d.Blocked != "", DeviceBlocked) |

@@ -26,7 +26,7 @@ func SharesOf(w *model.Workspace, mounts []model.ShareMount) Shares {
 	slices.Sort(names)
 	s := Shares{names: strings.Join(names, " ")}
 	if w != nil {
-		s.workspace, s.slug = w.ID, w.Slug
+		s.workspace, s.slug = w.ID, w.ConfirmedSlug()
 	}
 	return s
 }
@@ -36,7 +36,7 @@ func (s Shares) Names() []string { return strings.Fields(s.names) }
 
 // Allowed returns the shares of a node that the workspace may use.
 func (s Shares) Allowed(onNode []model.Share) (allowed []model.Share) {
-	w := &model.Workspace{ID: s.workspace, Slug: s.slug}
+	w := &model.Workspace{ID: s.workspace, Slug: s.slug, SlugUnconfirmed: s.slug == ""}
 	for i := range onNode {
 		if onNode[i].Allows(w) {
 			allowed = append(allowed, onNode[i])

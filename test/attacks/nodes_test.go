@@ -119,6 +119,68 @@ func TestForgedReports(t *testing.T) {
 	})
 }
 
+// A worker invents a GPU that no other host has, to get the runs of others with their secrets.
+func TestInventedHardware(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t, "--tls-listen", daemon.FreeAddress(t))
+	d.Up()
+	d.Prepare()
+	w, eve := startWorker(t, d, "eve")
+	report := model.Report{Node: eve, Stamp: model.BootTimestamp{BootID: "boot-1", BoottimeMS: 1}, Devices: &gpu.Inventory{}, Ready: &model.Readiness{Ready: true},
+		Facts: &model.NodeFacts{Name: "eve", GPUSource: "nvml", CPUMilli: 64_000, MemoryMiB: 1 << 20, StorageMiB: 1 << 20}}
+	for _, devices := range [][]gpu.Info{nil, {{UUID: "GPU-invented", Vendor: "NVIDIA", Type: "B900", MemoryMiB: 1 << 20}}} {
+		report.Devices.Devices = devices
+		if err := sendReport(d, w, report); err != nil {
+			t.Fatal(err)
+		}
+	}
+	d.Run("instance", "create", "victim", "--template", "demo", "--gpus", "1", "--gpu-type", "B900")
+	victim := d.WaitStatus("victim", model.StatusPending, model.ReasonWaitingForAcceptance)
+	for command, want := range map[string]string{
+		"status": "berth node accept eve", "explain victim": "berth node accept eve", "node get eve": "NVIDIA B900 with 1048576 MiB (GPU-invented)",
+		"device ls": "isn't accepted yet", "device get GPU-invented": "berth node accept " + eve, "events": "node.hardware_waiting",
+	} {
+		if out := d.Run(strings.Fields(command)...); !strings.Contains(out, want) {
+			t.Errorf("berth %s doesn't say %q:\n%s", command, want, out)
+		}
+	}
+	member := d.As("anna", model.RoleOwner)
+	if n, err := member.Nodes.Get(t.Context(), "eve"); err != nil || n.Waiting == nil || n.Waiting.Items != nil {
+		t.Errorf("a member sees %+v, %v", n, err)
+	}
+	if _, err := member.Nodes.DoWith(t.Context(), "eve", "accept", model.AcceptNodeRequest{}); model.CodeOf(err) != model.CodeDenied {
+		t.Errorf("a member accepts the hardware: %v", err)
+	}
+	var view model.AssignmentView
+	hasRuns := func(want int) func(context.Context) error {
+		return func(ctx context.Context) (err error) {
+			report.Stamp.BoottimeMS++
+			if err := w.Heartbeat(ctx, model.Heartbeat{Node: eve, Stamp: report.Stamp}); err != nil {
+				return err
+			}
+			view, err = w.Assignments(ctx, gpu.Epoch{})
+			if err == nil && len(view.Upsert) != want {
+				err = fmt.Errorf("the worker has %d runs", len(view.Upsert))
+			}
+			return err
+		}
+	}
+	d.Eventually("the worker has no run", hasRuns(0))
+	if r := d.RunWithInput("", "node", "accept", "eve"); r.Code != 0 || !strings.Contains(r.Stderr, "GPU-invented") {
+		t.Errorf("berth node accept: %+v", r)
+	}
+	d.Eventually("the worker has the run", hasRuns(1))
+
+	if _, err := d.Client.Instances.Do(t.Context(), victim.ID, "stop"); err != nil {
+		t.Fatal(err)
+	}
+	run := view.Upsert[0]
+	if err := sendReport(d, w, model.Report{Node: eve, Stamp: report.Stamp, Runs: []model.RunReport{{Run: run.Run, Epoch: run.Epoch, Phase: model.PhaseStopped}},
+		Released: []model.DeviceRelease{{Device: "GPU-invented", Run: run.Run, Epoch: run.Epoch}}}); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // size returns the size of all files below a directory.
 func size(t *testing.T, dir string) (bytes int64) {
 	t.Helper()

@@ -116,7 +116,7 @@ func TestLoginAtTheProvider(t *testing.T) {
 			t.Errorf("sign in and go to %q: at %s, %d %s", to, address, status, text)
 		}
 	}
-	if _, _, text := b.get("/ui/session"); !strings.Contains(text, `"user":"anna","role":"member"`) {
+	if _, _, text := b.get("/ui/session"); !strings.Contains(text, `"user":"oidc:anna","role":"member"`) {
 		t.Errorf("signed in: %s", text)
 	}
 	if _, status, text := b.get("/berth/v1/workspaces"); status != 200 {

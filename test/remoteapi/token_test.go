@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -123,7 +124,7 @@ func TestTokens(t *testing.T) {
 	p := newProvider(t)
 	p.down.Store(true)
 	admin, ask := startWithOIDC(t, oidc.Config{Issuer: p.URL, UserClaim: "email", RoleClaim: "roles", AdminRole: "gpu-admins"})
-	good := token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "anna@lab"})
+	good := token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "anna@lab", "email_verified": true})
 	if status, text := ask(good, "workspaces"); status != 503 || !strings.Contains(text, "out to lunch") {
 		t.Errorf("while the provider is down: %d %s", status, text)
 	}
@@ -135,7 +136,7 @@ func TestTokens(t *testing.T) {
 		says        string
 	}{
 		{"a good one", good, 200, `"items":[]`},
-		{"an admin's", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "root@lab", "roles": []string{"staff", "gpu-admins"}}), 200, "default"},
+		{"an admin's", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "root@lab", "email_verified": true, "roles": []string{"staff", "gpu-admins"}}), 200, "default"},
 		{"an expired one", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "a", "exp": 1}), 401, "it expired at 1970"},
 		{"for another program", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "a", "aud": "wiki"}), 401, "audience"},
 		{"of another provider", token(t, "https://evil.lab", jose.ES256, p.key, tokenClaims{"email": "a"}), 401, "issuer"},
@@ -145,6 +146,7 @@ func TestTokens(t *testing.T) {
 		{"of nobody", token(t, p.URL, jose.ES256, p.key, nil), 401, "email"},
 		{"of who says to be anna", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "anna@lab", "email_verified": false}), 401, "hasn't checked"},
 		{"with a text instead of a truth value", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "anna@lab", "email_verified": "false"}), 401, "hasn't checked"},
+		{"silent about the address", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "anna@lab"}), 401, "email_verified must be true"},
 		{"no token", "hello", 401, "token"},
 	} {
 		if status, text := ask(test.token, "workspaces"); status != test.status || !strings.Contains(text, test.says) {
@@ -178,7 +180,7 @@ func TestTokenDecidesMembership(t *testing.T) {
 			t.Errorf("as %s: %d", role, status)
 		}
 		_, text := ask(of("anna", "research", ""), "workspaces/research/members")
-		if !strings.Contains(text, `"user":"anna","role":"`+role+`"`) {
+		if !strings.Contains(text, `"user":"oidc:anna","role":"`+role+`"`) {
 			t.Errorf("a token that says %s leaves %s", role, text)
 		}
 	}
@@ -206,4 +208,65 @@ func TestTokenDecidesMembership(t *testing.T) {
 	if status, _ := ask(of("anna", "research", "admin"), "workspaces"); status != 200 {
 		t.Errorf("a token by the new key: %d", status)
 	}
+}
+
+// Whoever gets a name at the provider, or a slug in berth, doesn't get what belongs to others of this name.
+func TestNamesOfOthers(t *testing.T) {
+	p, ctx := newProvider(t), t.Context()
+	verifier, err := oidc.New(oidc.Config{Issuer: p.URL, Audience: "berth", WorkspaceClaim: "team", RoleClaim: "role"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, address, admin := startServer(t, func(a *api.Config) { a.TokenVerifier = verifier })
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	web := httpClient(t, "h2")
+	send := func(credential, method, path, body string, want int) {
+		t.Helper()
+		r, err := http.NewRequestWithContext(ctx, method, "https://"+address+"/berth/v1/"+path, strings.NewReader(body))
+		must(nil, err)
+		r.Header = http.Header{"Authorization": {"Bearer " + credential}, "Content-Type": {"application/json"}}
+		res, err := web.Do(r)
+		must(nil, err)
+		defer res.Body.Close()
+		if text, _ := io.ReadAll(res.Body); res.StatusCode != want {
+			t.Errorf("%s %s %s: %d %s, want %d", method, path, body, res.StatusCode, text, want)
+		}
+	}
+	of := func(user, team, role string) string {
+		return token(t, p.URL, jose.ES256, p.key, tokenClaims{"sub": user, "team": team, "role": role})
+	}
+	must(admin.Workspaces.Create(ctx, model.CreateWorkspaceRequest{Slug: "staff"}))
+	must(admin.Members("staff").Create(ctx, model.AddMemberRequest{User: "eve", Role: model.RoleOwner}))
+	status, err := admin.Status(ctx)
+	must(nil, err)
+	for _, user := range []string{status.User, "eve"} { // the user of the control socket, and a user with an API key
+		send(of(user, "staff", ""), "GET", "workspaces/staff", "", 404)
+	}
+
+	must(admin.UpdateCluster(ctx, model.UpdateClusterRequest{Creation: new(model.CreationByAnyone)}, 0))
+	eve, err := admin.CreateKey(ctx, model.CreateKeyRequest{Kind: model.KeyUser, User: "eve"})
+	must(nil, err)
+	send(eve.Secret, "POST", "workspaces", `{"slug":"vision"}`, 201)
+	send(eve.Secret, "PATCH", "workspaces/staff", `{"slug":"speech","slug_unconfirmed":false}`, 200)
+	for _, team := range []string{"vision", "speech"} {
+		send(eve.Secret, "PATCH", "workspaces/"+team, `{"slug_unconfirmed":false}`, 403)
+		send(of("anna", team, "member"), "GET", "workspaces", "", 403)
+		if members, err := admin.Members(team).List(ctx, client.ListOptions{}); err != nil || strings.Contains(fmt.Sprint(members), "anna") {
+			t.Errorf("the members of %s: %v, %v", team, members, err)
+		}
+	}
+	vision, err := admin.Workspaces.Get(ctx, "vision")
+	must(nil, err)
+	send(of("anna", vision.ID, "member"), "GET", "workspaces/vision", "", 200)
+	must(admin.Workspaces.Update(ctx, "speech", model.UpdateWorkspaceRequest{SlugUnconfirmed: new(false)}, 0))
+	send(eve.Secret, "PATCH", "workspaces/speech", `{"slug":"speech","description":"the slug stays"}`, 200)
+	send(of("anna", "speech", "member"), "GET", "workspaces/speech", "", 200)
+	send(eve.Secret, "DELETE", "workspaces/speech", "", 204)
+	send(eve.Secret, "POST", "workspaces", `{"slug":"speech"}`, 201)
+	send(of("anna", "speech", "member"), "GET", "workspaces", "", 403)
 }

@@ -1,7 +1,9 @@
 package web
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +13,8 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"berth/api/client"
+	"berth/cluster"
+	"berth/gpu"
 	"berth/model"
 	"berth/test/browser"
 	"berth/test/daemon"
@@ -53,6 +57,7 @@ func TestAddPerson(t *testing.T) {
 }
 
 // A shell runs the lines that the page shows for a new host, and the page says from where the host has joined.
+// Later, the host reports a new GPU, which an administrator accepts on the page.
 func TestAddHost(t *testing.T) {
 	t.Parallel()
 	d := daemon.New(t, "--tls-listen", daemon.FreeAddress(t))
@@ -64,13 +69,41 @@ func TestAddHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	shell := exec.CommandContext(t.Context(), "sh")
+	dir, shell := t.TempDir(), exec.CommandContext(t.Context(), "sh")
 	shell.Stdin = strings.NewReader(lines + "\n")
-	shell.Env = append(os.Environ(), "PATH="+filepath.Dir(daemon.Binary("berthd"))+":"+os.Getenv("PATH"), "BERTH_DATA_DIR="+t.TempDir(), "BERTH_NAME=host-2")
+	shell.Env = append(os.Environ(), "PATH="+filepath.Dir(daemon.Binary("berthd"))+":"+os.Getenv("PATH"), "BERTH_DATA_DIR="+dir, "BERTH_NAME=host-2")
 	if out, err := shell.CombinedOutput(); err != nil || !strings.Contains(lines, "<<END\nberth-worker-") {
 		t.Errorf("%s\n%s: %v", lines, out, err)
 	}
 	p.do("the new host", browser.SeeText("host-2 has joined the cluster from 127.0.0.1"))
+
+	p.signIn(d.Client, "hosts/"+reportNewGPU(t, d, dir))
+	p.do("the new GPU", browser.SeeText("NVIDIA H100 with 81559 MiB (GPU-new)"), browser.SeeText("not accepted"))
+	p.do("the acceptance", browser.ClickText("Accept…"), browser.ClickText("Accept the hardware of host-2"),
+		browser.WaitFor(`!document.body.innerText.match(/not accepted|isn't accepted/)`))
+}
+
+// reportNewGPU reports as the worker with this data directory: first no GPU, then one. It returns the id of the node.
+func reportNewGPU(t *testing.T, d *daemon.Daemon, dir string) string {
+	t.Helper()
+	node, err := cluster.LoadNodeID(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w, err := cluster.OpenWorker(dir, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.SetAgent(nil)
+	ended := make(chan error, 1)
+	go func() { ended <- w.Run(t.Context()) }()
+	t.Cleanup(func() { <-ended })
+	for _, devices := range [][]gpu.Info{nil, {{UUID: "GPU-new", Vendor: "NVIDIA", Type: "H100", MemoryMiB: 81559}}} {
+		d.Eventually("the server has the report", func(ctx context.Context) error {
+			return w.Report(ctx, model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot"}, Ready: &model.Readiness{Ready: true}, Devices: &gpu.Inventory{Devices: devices}})
+		})
+	}
+	return node
 }
 
 // The page says what a drain does to each run. After the drain is cancelled, runs can start again.

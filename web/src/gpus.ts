@@ -22,7 +22,7 @@ export function gpuState(device: Device): GpuState {
     case "held":
       return { tone: "busy", text: "in use", sign: "" };
     case "unavailable":
-      return { tone: "off", text: "not offered", sign: "" };
+      return { tone: "off", text: device.unaccepted ? "not accepted" : "not offered", sign: "" };
   }
   return { tone: "good", text: "free", sign: "" };
 }

@@ -20,7 +20,7 @@ import (
 
 func NodeCommand(a *cli.App) *cobra.Command {
 	return a.Group("node", "Manage the hosts of the cluster", []string{"nodes", "host", "hosts"}, cli.NodeNames, nodeListCommand(a), nodeGetCommand(a),
-		nodeCordonCommand(a), nodeUncordonCommand(a), nodeDrainCommand(a), nodeUndrainCommand(a), nodeVerifyCommand(a), nodeFenceCommand(a), nodeResetKeyCommand(a), nodeRemoveCommand(a), nodeOrphansCommand(a), nodeReapCommand(a), nodeAdoptCommand(a))
+		nodeAcceptCommand(a), nodeCordonCommand(a), nodeUncordonCommand(a), nodeDrainCommand(a), nodeUndrainCommand(a), nodeVerifyCommand(a), nodeFenceCommand(a), nodeResetKeyCommand(a), nodeRemoveCommand(a), nodeOrphansCommand(a), nodeReapCommand(a), nodeAdoptCommand(a))
 }
 
 func nodeView(n *cli.NameResolver) output.View[model.Node] {
@@ -73,7 +73,20 @@ func nodeStatus(w *model.Node) string {
 	case w.Cordoned:
 		status += ", cordoned"
 	}
+	if w.Waiting != nil {
+		status += ", hardware not accepted"
+	}
 	return status
+}
+
+// waitingHardwareSection lists the hardware of a node that waits for acceptance.
+func waitingHardwareSection(w *model.Node) output.Section {
+	s := output.Section{Label: "Not accepted"}
+	if w.Waiting != nil {
+		s.Text = "new or changed hardware gets no runs until a cluster admin accepts it: berth node accept " + w.Name
+		s.Rows = output.Map(w.Waiting.Items, func(item string) []string { return []string{item} })
+	}
+	return s
 }
 
 // nodeRunText returns the cells of a run on a node, with what a drain would do to the run.
@@ -104,6 +117,7 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		{Label: "Reason", Text: w.Reason},
 		{Label: "Message", Text: w.Message},
 		{Label: "Cordoned", Text: w.CordonReason},
+		waitingHardwareSection(w),
 		{Label: "Since", Text: quantity.FormatTimeAndAge(w.Since)},
 		{Label: "Outlook", Text: w.RunsMessage},
 		{Label: "Address", Text: w.Address},

@@ -49,6 +49,45 @@ func nodeMessage(n *model.Node, text string) string {
 	return "node " + n.Name + " " + text + ": " + n.RunsMessage
 }
 
+func nodeAcceptCommand(a *cli.App) *cobra.Command {
+	var waiting *model.WaitingHardware
+	return a.WithYesFlag(nodeActionCommand(a, cobra.Command{
+		Use:   "accept",
+		Short: "Let runs use the new or changed hardware of workers",
+		Long: `Shows the hardware that a worker has reported since its join or the last acceptance, and
+lets runs use it: GPUs, MIG slices, more cores, memory or storage, shares, GPU sharing.
+Until then, the worker gets only runs that fit on its accepted hardware.
+
+A run brings its secrets to its host, and an intruder on a worker can invent hardware to
+attract runs. So accept only changes that you know of. To accept all changes without
+this command, run berth cluster set --auto-accept always.`,
+		Example: `  berth node accept gpu-2`,
+	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
+		n, err := cl.Nodes.Get(ctx, ref)
+		if err != nil {
+			return nil, err
+		}
+		if waiting = n.Waiting; waiting == nil {
+			return n, nil
+		}
+		if len(waiting.Items) > 0 { // the server refuses callers who don't see the items
+			a.PrintNote("node %s reports:", n.Name)
+			for _, item := range waiting.Items {
+				a.PrintNote("  %s", item)
+			}
+			if err := a.ConfirmOnTerminal("Does the host of node %s really have this hardware?", n.Name); err != nil {
+				return nil, err
+			}
+		}
+		return cl.Nodes.DoWith(ctx, n.ID, "accept", model.AcceptNodeRequest{Index: waiting.Index})
+	}, func(n *model.Node) string {
+		if waiting == nil {
+			return "node " + n.Name + " has no hardware that waits for acceptance"
+		}
+		return "the hardware of node " + n.Name + " is accepted"
+	}))
+}
+
 func nodeCordonCommand(a *cli.App) *cobra.Command {
 	return nodeActionCommand(a, cobra.Command{
 		Use:   "cordon",

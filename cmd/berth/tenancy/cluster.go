@@ -17,7 +17,8 @@ func clusterDetail(c *model.Cluster) []output.Section {
 	if c.KillSwitch {
 		killSwitch = "ON: no run can start"
 	}
-	sections := []output.Section{{Label: "Name", Text: c.Name}, {Label: "ID", Text: c.ID}, {Label: "Kill switch", Text: killSwitch}}
+	sections := []output.Section{{Label: "Name", Text: c.Name}, {Label: "ID", Text: c.ID}, {Label: "Kill switch", Text: killSwitch},
+		{Label: "Auto-accept", Text: string(c.AutoAccept)}}
 	for _, l := range model.Limits {
 		if l.IsForCluster {
 			sections = append(sections, output.Section{Label: l.Title, Text: l.Format(*model.LimitIn(&c.Limits, l))})
@@ -72,6 +73,8 @@ is higher, or a cluster admin changes the workspace.`,
 	f.Var(quantity.TextFlag(&change.Name), "name", "new name")
 	addLimitFlags(f, "", "all workspaces together: ", &change.LimitTable, func(l *model.Limit) bool { return l.IsForCluster })
 	f.Var(quantity.TextFlag(&change.Creation, "admin", "anyone"), "workspace-creation", "who may create workspaces: admin (cluster admins) or anyone")
+	f.Var(quantity.TextFlag(&change.AutoAccept, "joining", "always", "never"), "auto-accept",
+		"which hardware of workers gets runs without berth node accept: joining (what a worker has at its join), always or never")
 	f.Var(quantity.TextFlag(&change.Defaults.Plan, planNames...), "default-plan", "plan of new workspaces")
 	addLimitFlags(f, "default-", "new workspaces: ", &change.Defaults.LimitTable, nil)
 	addLimitFlags(f, "default-ceiling-", "highest value that the owners of new workspaces may set: ", &change.Defaults.Ceilings.LimitTable, (*model.Limit).HasCeiling)

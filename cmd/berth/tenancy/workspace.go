@@ -60,7 +60,7 @@ func workspaceStatus(w *model.Workspace) string {
 
 func workspaceDetail(w *model.Workspace) []output.Section {
 	return slices.Concat([]output.Section{
-		{Label: "Slug", Text: w.Slug},
+		{Label: "Slug", Text: slugText(w)},
 		{Label: "Name", Text: model.TextOf(w.Name)},
 		{Label: "ID", Text: w.ID},
 		{Label: "Description", Text: model.TextOf(w.Description)},
@@ -199,10 +199,23 @@ spending limit can't be lower than the amount already spent and reserved.`,
 	f.Func("name", "new `name`", func(text string) error { return setName(&text) })
 	f.BoolFunc("no-name", "remove the name", func(string) error { return setName(nil) })
 	f.Var(quantity.TextFlag(&change.Slug), "slug", "new slug; other workspaces can then use the old one")
+	f.BoolFunc("confirm-slug", "let a slug that a user has chosen count in tokens of the identity provider and for shares (cluster admins)", func(text string) error {
+		isConfirmed, err := strconv.ParseBool(text)
+		change.SlugUnconfirmed = new(!isConfirmed)
+		return err
+	})
 	f.Var(quantity.TextFlag(&change.Description), "description", "new description")
 	f.Var(quantity.TextFlag(&change.Plan, planNames...), "plan", strings.Join(planNames, ", "))
 	f.Var(quantity.NumberFlag(&change.IdleTimeout, "seconds"), "idle-timeout", "stop new interactive instances when their GPUs are idle for this time, such as 2h (0: never)")
 	f.Var(quantity.NumberFlag(&change.IdleWarn, "seconds"), "idle-warn", "warn the owner this long before an idle instance is stopped, such as 30m (0: the default, 10m)")
 	addWorkspaceFlags(c, &change.WorkspaceLimitsChange, &change.Retention, &change.IsDefault)
 	return c
+}
+
+// slugText returns the slug of a workspace, with a note if a user has chosen the slug.
+func slugText(w *model.Workspace) string {
+	if w.SlugUnconfirmed {
+		return w.Slug + " (chosen by a user: it doesn't count for the identity provider and for shares)"
+	}
+	return w.Slug
 }

@@ -14,6 +14,7 @@ import { GpuCard } from "./gpu";
 import { GpuTable } from "./gputable";
 import { Orphans } from "./orphans";
 import { hostState, hostWarnings } from "./state";
+import { WaitingHardware } from "./waiting";
 
 export function HostScreen({ id }: { id: string }) {
   const node = useNode(id);
@@ -28,6 +29,7 @@ export function HostScreen({ id }: { id: string }) {
     <>
       <Title node={host} />
       <Failure error={node.error.value ?? devices.error.value ?? readings.error.value} />
+      <WaitingHardware node={host} />
       {gpus.length > 0 && <GpuTable devices={gpus} readings={readings.value.value} node={host} />}
       {selected && <GpuCard key={selected.uuid} device={selected} index={gpuIndex(selected, gpus)} refresh={devices.refresh} />}
       <Orphans node={host} />

@@ -11,6 +11,8 @@ interface HostState {
   isReady: boolean;
 }
 
+const waitingMessage = "The host reports new or changed hardware, which gets no runs until a cluster administrator accepts it.";
+
 export function hostState(node: Node): HostState {
   const message = [node.message, node.runs_message].filter(Boolean).join("; ");
   const state = (tone: Tone, text: string, standard = "") => ({ tone, text, message: message || standard, isReady: false });
@@ -19,6 +21,7 @@ export function hostState(node: Node): HostState {
   if (node.draining) return state("warn", node.runs?.length ? "Draining" : "Drained");
   if (!node.ready) return state("bad", "Not ready");
   if (node.cordoned) return state("off", "Cordoned", "New runs don't start on this host. Current runs continue.");
+  if (node.waiting_hardware) return { tone: "warn", text: "New hardware", message: waitingMessage, isReady: true };
   return { ...state("good", "Ready"), isReady: true };
 }
 

@@ -1,0 +1,62 @@
+package access
+
+import (
+	"slices"
+	"strings"
+
+	"berth/state"
+)
+
+// signInWords make a host name look like the sign-in of the lab, also as a part of a longer name such as gpu-login2.
+var signInWords = strings.Fields(`account accounts auth authentication berth idp login logon logout mfa oauth oidc openid
+	passwd password saml signin signon signup sso`)
+
+// serviceNames are host names that people and programs take for services of the operator. Browsers ask wpad for their
+// proxy, and mail programs ask autoconfig, autodiscover and mta-sts for their servers.
+var serviceNames = strings.Fields(`admin api autoconfig autodiscover console dashboard dns ftp gateway help helpdesk id identity imap
+	isatap ldap localhost mail mta-sts ns pop portal proxy registry root secure security smtp ssh status support ui vpn webmail wpad www`)
+
+// isReservedLabel reports whether the first label of a host name must not lead to the page of an instance, because
+// visitors would trust the page as a part of berth or of the lab. The label from idLabel is never reserved,
+// so each page has an address.
+func (g *Gate) isReservedLabel(v state.View, n pageName) bool {
+	if n.workspace == "" && v.Instance(n.instance) != nil {
+		return false
+	}
+	label := n.label
+	if strings.HasPrefix(label, "xn--") { // browsers show such a label in other alphabets, whose letters may look like any name
+		return true
+	}
+	if slices.Contains(serviceNames, withoutNumber(label)) || hasSignInWord(label) || isFirstLabel(label, g.config.ProviderHost) {
+		return true
+	}
+	for node := range v.Nodes() {
+		if isFirstLabel(label, node.Name) || isFirstLabel(label, node.Address) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasSignInWord reports whether a word of a label, or two words together as in sign-in, are among signInWords.
+func hasSignInWord(label string) bool {
+	previous := ""
+	for word := range strings.FieldsFuncSeq(label, func(c rune) bool { return c < 'a' || c > 'z' }) {
+		if slices.Contains(signInWords, word) || slices.Contains(signInWords, previous+word) {
+			return true
+		}
+		previous = word
+	}
+	return false
+}
+
+// withoutNumber returns www for www2 and for www-2.
+func withoutNumber(label string) string { return strings.TrimRight(label, "0123456789-") }
+
+// isFirstLabel reports whether a host name, which may have a port, begins with a label.
+func isFirstLabel(label, host string) bool {
+	if end := strings.IndexAny(host, ".:"); end >= 0 {
+		host = host[:end]
+	}
+	return strings.EqualFold(label, host)
+}

@@ -1,0 +1,81 @@
+package scheduler
+
+import (
+	"slices"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state/fit"
+)
+
+// infoIfAccepted returns a node as it would be if a cluster admin accepted its waiting hardware; nil: no hardware waits.
+func infoIfAccepted(n *model.Node, devices []gpu.Device, used fit.Capacity) *NodeInfo {
+	if !n.HasWaitingHardware() {
+		return nil
+	}
+	node := *n
+	node.Shares, node.Offers = n.Offers.Shares, nil
+	if n.Offers.Facts != nil {
+		node.Facts = *n.Offers.Facts
+	}
+	devices = slices.Clone(devices)
+	for i := range devices {
+		devices[i].Unaccepted = false
+	}
+	return new(newNodeInfo(&node, devices, used))
+}
+
+// ifAccepted returns the host with its waiting hardware. The result is only for explanations: no run is placed there.
+func (h *host) ifAccepted() *host {
+	if h.node.IfAccepted == nil {
+		return h
+	}
+	return new(newHost(h.node.IfAccepted))
+}
+
+// describeUnaccepted names a node whose waiting hardware would help a run; empty: there is no such node.
+func describeUnaccepted(hosts []host, d *demand) string {
+	for i := range hosts {
+		if hosts[i].node.IfAccepted == nil {
+			continue
+		}
+		now, accepted := &hosts[i], hosts[i].ifAccepted()
+		if d.maxRunsOn(now) == 0 && d.maxRunsOn(accepted) > 0 || d.fitsOn(accepted) && !d.fitsOn(new(newHost(now.node))) {
+			return unacceptedText(now.node)
+		}
+	}
+	return ""
+}
+
+func unacceptedText(n *NodeInfo) string {
+	return "node " + n.Name + " reports new hardware that the run could use, but a cluster admin must accept the hardware first: berth node accept " + n.Name
+}
+
+// explainUnacceptedGang returns the reason for a gang that fits only with waiting hardware; nil: the gang doesn't fit with
+// this hardware either. The gang must be too large for the accepted hardware.
+func explainUnacceptedGang(hosts []host, d *demand, size int) *Reason {
+	possible, text := 0, ""
+	for i := range hosts {
+		members := d.maxRunsOn(hosts[i].ifAccepted())
+		if possible = min(size, possible+members); members > d.maxRunsOn(&hosts[i]) {
+			text = unacceptedText(hosts[i].node)
+		}
+	}
+	if possible < size {
+		return nil
+	}
+	return &Reason{Code: CodeWaitingForAcceptance, Message: text}
+}
+
+// withUnaccepted adds to the reason of a run that waiting hardware would help. A run that needs this hardware waits,
+// and doesn't fail.
+func withUnaccepted(reason *Reason, hosts []host, d *demand) *Reason {
+	text := describeUnaccepted(hosts, d)
+	switch {
+	case text == "":
+		return reason
+	case !slices.ContainsFunc(hosts, func(h host) bool { return d.maxRunsOn(&h) > 0 }):
+		return &Reason{Code: CodeWaitingForAcceptance, Message: text}
+	}
+	return &Reason{Code: reason.Code, Message: reason.Message + "; " + text, Summary: reason.Summary}
+}
