@@ -44,6 +44,8 @@ type rules struct {
 	DNS                   []netip.Addr   // servers of the containers; allowed even in reserved networks
 	Uplinks, LANKinds     []string       // names and kinds of interfaces that lead to other hosts
 	Published, Anywhere   []published    // ports on one address of the host, and ports on all addresses
+	Targets               []published    // Published and Anywhere
+	CheckedMark           uint32
 	CountsConnections     bool
 	ConnectionRate        int // new connections of a container per second
 }
@@ -75,7 +77,7 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 	data := rules{
 		Table: n.firewall.tableName(), Bridge: n.bridge, Subnet: n.subnet,
 		Reserved: onlyIPv4(runtime.ReservedNetworks()), Allow: onlyIPv4(n.allow), Deny: onlyIPv4(n.deny),
-		DNS: servers, Uplinks: names, LANKinds: lanKinds,
+		DNS: servers, Uplinks: names, LANKinds: lanKinds, CheckedMark: checkedMark,
 		CountsConnections: n.firewall.countsConnections(ctx), ConnectionRate: connectionRate(),
 	}
 	for _, id := range slices.Sorted(maps.Keys(records)) { // the same records must give the same text
@@ -88,6 +90,7 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 			}
 		}
 	}
+	data.Targets = slices.Concat(data.Published, data.Anywhere)
 	var text strings.Builder
 	err = rulesTemplate.Execute(&text, data)
 	return text.String(), err

@@ -45,6 +45,20 @@ func findLink(name string) (netlink.Link, error) {
 	return link, nil
 }
 
+// listLinks returns the interfaces of this host. A change of the interfaces interrupts the netlink dump; then listLinks
+// tries again.
+func listLinks() ([]netlink.Link, error) {
+	for tries := 1; ; tries++ {
+		links, err := netlink.LinkList()
+		if err == nil {
+			return links, nil
+		}
+		if !errors.Is(err, netlink.ErrDumpInterrupted) || tries == 100 {
+			return nil, fmt.Errorf("list the interfaces of this host: %w", err)
+		}
+	}
+}
+
 // ensureBridge creates the missing parts of the bridge and returns their descriptions.
 func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err error) {
 	bridge, err = findLink(n.bridge)
@@ -282,7 +296,7 @@ func removeLink(name string) error {
 	if err != nil || link == nil {
 		return err
 	}
-	if err := netlink.LinkDel(link); err != nil {
+	if err := netlink.LinkDel(link); err != nil && !errors.Is(err, unix.ENODEV) { // ENODEV: removed with the namespace of its peer
 		return fmt.Errorf("remove interface %s: %w", name, err)
 	}
 	return nil

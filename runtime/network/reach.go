@@ -18,9 +18,9 @@ var lanKinds = []string{"bond", "hsr", "ipoib", "ipvlan", "macsec", "macvlan", "
 // interfaces with a default route, and interfaces, such as bridges, with a port that leads to a
 // physical network. Many hosts have their addresses on bridges.
 func uplinks() ([]string, error) {
-	links, err := netlink.LinkList()
+	links, err := listLinks()
 	if err != nil {
-		return nil, fmt.Errorf("list the interfaces of this host: %w", err)
+		return nil, err
 	}
 	routes, err := allRoutes()
 	if err != nil {

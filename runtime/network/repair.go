@@ -38,7 +38,7 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 
 // reconnect connects interfaces that are no longer part of the bridge.
 func (n *Networks) reconnect(bridge netlink.Link, records map[string]record) (missing []string, err error) {
-	links, err := netlink.LinkList()
+	links, err := listLinks()
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,79 @@
+package network
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+)
+
+// The gate is a traffic control filter on the bridge that drops each packet to a container unless berth's nftables table
+// has checked the packet. A reload of the host's firewall deletes the table, but not the filter. So the containers are
+// unreachable until the next Repair, instead of open to everybody.
+const (
+	checkedMark = 0x62657274 // packet mark that the table sets; processes without capabilities can't set marks
+	gateID      = 1          // priority and handle of the filter
+)
+
+// gateProgram returns the filter as classic BPF. ARP passes, because nftables doesn't see ARP.
+func gateProgram() []unix.SockFilter {
+	const (
+		load, jumpIfEqual = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
+		protocol, mark    = 0xfffff000, 0xfffff014 // SKF_AD_PROTOCOL and SKF_AD_MARK of linux/filter.h, plus SKF_AD_OFF
+	)
+	return []unix.SockFilter{
+		{Code: load, K: protocol},
+		{Code: jumpIfEqual, K: unix.ETH_P_ARP, Jt: 3},
+		{Code: load, K: mark},
+		{Code: jumpIfEqual, K: checkedMark, Jt: 1},
+		{Code: unix.BPF_RET, K: uint32(netlink.TC_ACT_SHOT)},
+		{Code: unix.BPF_RET, K: uint32(netlink.TC_ACT_OK)},
+	}
+}
+
+// ensureGate adds the gate to the bridge if the gate is missing. The gate is removed together with the bridge.
+func ensureGate(bridge netlink.Link) (wasMissing bool, err error) {
+	filters, _ := netlink.FilterList(bridge, netlink.HANDLE_MIN_EGRESS) // after an error, the gate is replaced
+	if slices.ContainsFunc(filters, func(f netlink.Filter) bool {
+		return f.Type() == "bpf" && f.Attrs().Priority == gateID && f.Attrs().Handle == gateID
+	}) {
+		return false, nil
+	}
+	index := bridge.Attrs().Index
+	err = netlink.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
+		LinkIndex: index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
+	}})
+	if err == nil || errors.Is(err, unix.EEXIST) {
+		err = addGate(index)
+	}
+	if err != nil {
+		return true, fmt.Errorf("add a packet filter to %s (needs the kernel's modules sch_ingress and cls_bpf): %w", bridge.Attrs().Name, err)
+	}
+	return true, nil
+}
+
+// addGate builds the request itself, because the package netlink doesn't support classic BPF.
+func addGate(index int) error {
+	program := gateProgram()
+	code, err := binary.Append(nil, binary.NativeEndian, program)
+	if err != nil {
+		return err
+	}
+	request := nl.NewNetlinkRequest(unix.RTM_NEWTFILTER, unix.NLM_F_CREATE|unix.NLM_F_ACK)
+	request.AddData(&nl.TcMsg{
+		Ifindex: int32(index), // #nosec G115 -- the index of an interface
+		Handle:  gateID, Parent: netlink.HANDLE_MIN_EGRESS, Info: netlink.MakeHandle(gateID, nl.Swap16(unix.ETH_P_ALL)),
+	})
+	request.AddData(nl.NewRtAttr(nl.TCA_KIND, nl.ZeroTerminated("bpf")))
+	options := nl.NewRtAttr(nl.TCA_OPTIONS, nil)
+	options.AddRtAttr(nl.TCA_BPF_OPS_LEN, nl.Uint16Attr(uint16(len(program)))) // #nosec G115 -- a few instructions
+	options.AddRtAttr(nl.TCA_BPF_OPS, code)
+	options.AddRtAttr(nl.TCA_BPF_FLAGS, nl.Uint32Attr(nl.TCA_BPF_FLAG_ACT_DIRECT))
+	request.AddData(options)
+	_, err = request.Execute(unix.NETLINK_ROUTE, 0)
+	return err
+}
