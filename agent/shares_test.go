@@ -27,7 +27,7 @@ func TestSharesOfTheHost(t *testing.T) {
 		})
 		answer := make(chan error)
 		h.SetShare("/srv/nfs", func() (runtime.ShareInfo, error) {
-			return runtime.ShareInfo{Type: "nfs4", IsPublicOnly: true}, <-answer
+			return runtime.ShareInfo{Type: "nfs4", IsPublicOnly: true, OpenSockets: "bpf is off"}, <-answer
 		})
 		needs := func(name string) func(*model.Assignment) {
 			return func(a *model.Assignment) { a.Spec.Shares = []model.ShareMount{{Name: name, Target: "/data"}} }
@@ -66,7 +66,7 @@ func TestSharesOfTheHost(t *testing.T) {
 		advance(retry.MaxBackoff)
 		check("nfs", "")
 		c.checkPhase(t, "run-2", model.PhaseRunning, reasonRunning)
-		if note := c.nodeReports().shares[1].Note; !strings.Contains(note, "nfs4 can't map owners") {
+		if note := c.nodeReports().shares[1].Note; !strings.Contains(note, "nfs4 can't map owners") || !strings.HasSuffix(note, "because bpf is off") {
 			t.Errorf("the note is %q", note)
 		}
 

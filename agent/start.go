@@ -137,6 +137,7 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 	w.writeFiles(in.assignment)
 	w.progress.resources.NoticeDir = filepath.Dir(a.noticePath(w.run))
 	spec := containerspec.New(in.clusterID, w.progress.image, a.LogPath(w.run), in.assignment, w.progress.resources)
+	spec.OwnCores, spec.NUMANodes = true, a.devices.NUMANodes(spec.Devices)
 	created, err := a.cfg.Runtime.Create(ctx, spec)
 	if err != nil {
 		w.progress.resources = nil // prepared again: volume or network may be gone

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"slices"
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
@@ -54,6 +55,22 @@ func (m *Manager) configure(ctx context.Context, inventory *gpu.Inventory) error
 	}
 	m.host.Reports.Add(report)
 	return nil
+}
+
+// NUMANodes returns the known NUMA nodes of devices. A MIG device has the node of its GPU.
+func (m *Manager) NUMANodes(devices []string) (nodes []int) {
+	inventory := m.inventory.Load()
+	if inventory == nil {
+		return nil
+	}
+	isUsed := func(device string) bool { return slices.Contains(devices, device) }
+	for i := range inventory.Devices {
+		if d := &inventory.Devices[i]; d.Parent == "" && d.NUMANode >= 0 && slices.ContainsFunc(m.withSlices(d.UUID), isUsed) {
+			nodes = append(nodes, d.NUMANode)
+		}
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
 }
 
 // withSlices returns a device and, if the device is a GPU, the MIG devices of the GPU.

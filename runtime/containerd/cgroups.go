@@ -82,7 +82,7 @@ func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error)
 // use a hundredth of a core. Start sets the limit before the first process of the container runs.
 const cpuLabel = "berth.dev/cpu-milli"
 
-// limitCPU applies the CPU limit from the container's cpuLabel to its cgroup. The error is runtime.ErrNotFound if the
+// limitCPU applies the container's cpuLabel and coresLabel to its cgroup. The error is runtime.ErrNotFound if the
 // container has no cgroup and therefore no process.
 func (r *Runtime) limitCPU(record containers.Container) error {
 	label := record.Labels[cpuLabel]
@@ -93,11 +93,16 @@ func (r *Runtime) limitCPU(record containers.Container) error {
 	if err != nil || milli <= 0 {
 		return fmt.Errorf("the label %s is %q, not a number of thousandths of a core", cpuLabel, label)
 	}
+	r.cpuMu.Lock()
+	defer r.cpuMu.Unlock()
 	err = r.cgroups.LimitCPU(r.recordedCgroupPath(record), milli)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", runtime.ErrNotFound, err)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return r.assignCores(record, milli)
 }
 
 // Freeze implements runtime.Runtime. Freeze doesn't need containerd if this Runtime has created or

@@ -22,6 +22,7 @@ import (
 	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/containerd/registry"
+	"berth/runtime/containerd/socketfilter"
 )
 
 // Config configures a Runtime. Address, Helper and Log are required.
@@ -73,6 +74,10 @@ type Runtime struct {
 	namespaces userNamespaces // for mounts with mapped ids
 
 	cgroupPaths sync.Map // container id → path of the cgroup, for all known containers
+
+	cpuMu sync.Mutex // held while a container gets its cores
+
+	socketFilter func() (*socketfilter.Filter, error) // socketfilter.Load, except in tests
 
 	mu      sync.Mutex
 	details map[digest.Digest]*imageDetails
@@ -137,6 +142,8 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 		rlimits:   limits,
 		isolation: isolation,
 		details:   map[digest.Digest]*imageDetails{},
+
+		socketFilter: socketfilter.Load,
 	}
 	r.closing, r.stop = context.WithCancel(context.WithoutCancel(ctx))
 	r.background.Go(func() { r.endAbandonedExecs(r.closing, abandoned) })

@@ -179,7 +179,8 @@ func (h *testHost) leftovers(t *testing.T, r *Runtime) []string {
 		}
 	}
 	pipes, _ := filepath.Glob(filepath.Join(h.execDir(), "*"))
-	left = append(left, pipes...)
+	cores, _ := filepath.Glob(r.coresPath("*"))
+	left = slices.Concat(left, pipes, cores)
 	left = append(left, h.processes()...)
 	slices.Sort(left)
 	return left

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -116,6 +117,13 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	if c.spec.Limits.CPUMilli > 0 {
 		labels[cpuLabel] = strconv.FormatInt(c.spec.Limits.CPUMilli, 10)
 	}
+	if c.spec.OwnCores {
+		nodes, _ := json.Marshal(c.spec.NUMANodes) // numbers can always be encoded
+		labels[coresLabel] = string(nodes)
+	}
+	if slices.ContainsFunc(c.spec.Mounts, func(m runtime.Mount) bool { return m.Share }) {
+		labels[sharesLabel] = "true"
+	}
 	if stop := stopSignalOf(c.details.config); stop != unix.SIGTERM && oci.Process.Args[0] != runtime.HelperPath {
 		labels[stopSignalLabel] = strconv.Itoa(int(stop))
 	}
@@ -157,6 +165,11 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, setA
 	}
 	if err := allowPrograms(root); err != nil {
 		return 0, false, err
+	}
+	if c.spec.OwnCores { // runc needs the file; Start writes the chosen cores
+		if err := r.writeCores(c.spec.ID, offeredCores()); err != nil {
+			return 0, false, err
+		}
 	}
 	unmountShares, err := r.mountShares(ctx, c.spec, oci.Process.User, c.ids)
 	if err != nil {
@@ -211,7 +224,7 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 			return r.client.WrapError(err, "remove the snapshot of container %s", record.ID)
 		}
 	}
-	if err := errors.Join(r.unmapDisk(record.ID), r.cgroups.Remove(path)); err != nil {
+	if err := errors.Join(r.unmapDisk(record.ID), r.cgroups.Remove(path), os.RemoveAll(r.coresPath(record.ID))); err != nil {
 		return err
 	}
 	if err := r.client.SandboxStore().Delete(ctx, record.ID); connection.IgnoreNotFound(err) != nil {

@@ -32,6 +32,9 @@ func (r *Runtime) Start(ctx context.Context, id string) (runtime.Process, error)
 	if err == nil {
 		err = r.limitCPU(record)
 	}
+	if err == nil {
+		err = r.filterSockets(record)
+	}
 	if err != nil {
 		return runtime.Process{}, r.client.WrapError(err, "start container %s", id)
 	}
@@ -189,7 +192,7 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 		StopSignal: recordedStopSignal(record),
 	}
 	for key, value := range record.Labels {
-		if !slices.Contains([]string{startedLabel, idLabel, stopSignalLabel, cpuLabel}, key) {
+		if !slices.Contains([]string{startedLabel, idLabel, stopSignalLabel, cpuLabel, coresLabel, sharesLabel}, key) {
 			c.Labels[key] = value
 		}
 	}

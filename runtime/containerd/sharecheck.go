@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -37,7 +38,7 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	}
 	info = runtime.ShareInfo{Type: mounted.FSType, Total: int64(disk.Blocks) * disk.Bsize, Free: int64(disk.Bavail) * disk.Bsize} // #nosec G115 -- sizes of a file system
 	if !readOnly {
-		if err := r.checkWritableShare(mounted, &stat); err != nil {
+		if err := cmp.Or(r.checkWritableShare(mounted, &stat), r.checkNoSockets(dir)); err != nil {
 			return info, err
 		}
 	} else if _, err := dir.Readdirnames(1); errors.Is(err, io.EOF) {
@@ -49,6 +50,9 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	}
 	defer unix.Close(tree)
 	info.IsPublicOnly = !isMapped
+	if _, err := r.socketFilter(); err != nil {
+		info.OpenSockets = err.Error()
+	}
 	switch {
 	case isMapped:
 	case !readOnly:
@@ -84,6 +88,29 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 	}
 	if stat.Uid == 0 || stat.Gid == 0 {
 		return errors.New("its directory belongs to root, and containers never write as root of the host: give it to a user without other rights (chown USER:GROUP)")
+	}
+	return nil
+}
+
+// checkNoSockets returns an error if containers could connect to a process of the host through a writable share. That is
+// possible on a host without the socket filter, for the sockets that belong to the owner of the share. checkNoSockets finds
+// the sockets that exist now and that were bound to a path below dir.
+func (r *Runtime) checkNoSockets(dir *os.File) error {
+	if _, err := r.socketFilter(); err == nil {
+		return nil
+	}
+	var owner unix.Stat_t
+	sockets, err := os.ReadFile("/proc/thread-self/net/unix") // without the sockets of containers, which have other namespaces
+	if err := cmp.Or(err, unix.Fstat(int(dir.Fd()), &owner)); err != nil {
+		return fmt.Errorf("its sockets can't be listed: %w", err)
+	}
+	for line := range strings.Lines(string(sockets)) {
+		_, name, isInside := strings.Cut(strings.TrimSuffix(line, "\n"), " "+filepath.Clean(dir.Name())+"/")
+		var stat unix.Stat_t
+		if isInside && filepath.IsLocal(name) && unix.Fstatat(int(dir.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW) == nil &&
+			stat.Mode&unix.S_IFMT == unix.S_IFSOCK && stat.Uid == owner.Uid && stat.Gid == owner.Gid {
+			return fmt.Errorf("containers could connect to a process of the host through the socket %q: move the socket out of the share, or set read_only = true", name)
+		}
 	}
 	return nil
 }

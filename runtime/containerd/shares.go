@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"strconv"
 
+	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
@@ -41,6 +43,9 @@ func openShare(dir string) (*os.File, error) {
 //
 // A read-only mount includes the file systems that are mounted below the directory. A writable mount
 // doesn't, because checkWritableShare checks only the file system of the directory.
+//
+// On a host without the socket filter, a read-only mount maps no group. The kernel then refuses to write to any file of
+// the mount, which includes connections to sockets.
 func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tree int, isMapped bool, err error) {
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(dir.Fd()), &stat); err != nil {
@@ -61,17 +66,39 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &attributes); err != nil {
 		return -1, false, errors.Join(fmt.Errorf("protect the mount, which needs Linux 5.12 or later: %w", err), unix.Close(tree))
 	}
-	if stat.Uid == 0 || stat.Gid == 0 {
-		return tree, false, nil
+	uid, gid, isOfRoot := stat.Uid, stat.Gid, stat.Uid == 0 || stat.Gid == 0
+	if isOfRoot {
+		uid, gid = unusedID, unusedID
 	}
-	namespace, err := r.namespaces.open(fmt.Sprintf("%d:%d:1", stat.Uid, user.UID), fmt.Sprintf("%d:%d:1", stat.Gid, user.GID))
+	if _, err := r.socketFilter(); err != nil && readOnly {
+		gid = unusedID
+	}
+	namespace, err := r.namespaces.open(fmt.Sprintf("%d:%d:1", uid, user.UID), fmt.Sprintf("%d:%d:1", gid, user.GID))
 	if err != nil {
 		return -1, false, errors.Join(err, unix.Close(tree))
 	}
 	defer namespace.Close()
 	mapped := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(namespace.Fd())}
 	err = unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &mapped)
-	return tree, err == nil, nil
+	return tree, err == nil && !isOfRoot, nil
+}
+
+// unusedID is a user and group id that no file has. A user namespace must map at least one id.
+const unusedID = math.MaxInt32 - 1
+
+// sharesLabel marks a container with shares.
+const sharesLabel = "berth.dev/shares"
+
+// filterSockets applies the socket filter to a created container with shares. If the host has no filter, the container
+// starts nevertheless; CheckShare tells the operator.
+func (r *Runtime) filterSockets(record containers.Container) error {
+	if record.Labels[sharesLabel] == "" {
+		return nil
+	}
+	if filter, err := r.socketFilter(); err == nil {
+		return filter.Attach(r.cgroups.UnifiedDir(r.recordedCgroupPath(record)))
+	}
+	return nil
 }
 
 // sharePath returns the path at which runc finds a share while it creates a container. i is the index of
@@ -131,6 +158,11 @@ func (r *Runtime) mountShare(m runtime.Mount, target string, user runtime.User) 
 		return err
 	}
 	defer dir.Close()
+	if !m.ReadOnly {
+		if err := r.checkNoSockets(dir); err != nil {
+			return err
+		}
+	}
 	tree, isMapped, err := r.cloneShare(dir, m.ReadOnly, user)
 	if err != nil {
 		return err

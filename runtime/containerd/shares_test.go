@@ -149,8 +149,7 @@ func TestMountsBelowAShare(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer share.Close()
-	r := &Runtime{}
-	defer r.namespaces.close()
+	r := shared.open(t)
 	for _, readOnly := range []bool{false, true} {
 		tree, _, err := r.cloneShare(share, readOnly, runtime.User{UID: 100000, GID: 100000})
 		if err != nil {

@@ -19,11 +19,12 @@ const everything = "*"
 // test/ share one row.
 var importMap = map[string][]string{
 	"runtime/containerd": {"runtime/durablefile", "runtime/crilog", "runtime/process", "gpu", "runtime", "runtime/advisory", "runtime/tenantfiles", "runtime/oci",
-		"runtime/containerd/cgroup", "runtime/containerd/connection", "runtime/containerd/imagestore", "runtime/containerd/registry"},
-	"runtime/containerd/cgroup":     {"runtime"},
-	"runtime/containerd/connection": {"runtime"},
-	"runtime/containerd/imagestore": {"runtime", "runtime/keylock", "runtime/oci", "runtime/containerd/connection", "runtime/containerd/registry"},
-	"runtime/containerd/registry":   {"runtime", "runtime/oci"},
+		"runtime/containerd/cgroup", "runtime/containerd/connection", "runtime/containerd/imagestore", "runtime/containerd/registry", "runtime/containerd/socketfilter"},
+	"runtime/containerd/socketfilter": {"runtime/containerd/cgroup"},
+	"runtime/containerd/cgroup":       {"runtime"},
+	"runtime/containerd/connection":   {"runtime"},
+	"runtime/containerd/imagestore":   {"runtime", "runtime/keylock", "runtime/oci", "runtime/containerd/connection", "runtime/containerd/registry"},
+	"runtime/containerd/registry":     {"runtime", "runtime/oci"},
 
 	"model":               {"gpu", "runtime/listing", "runtime/oci", "runtime/process"},
 	"runtime/oci":         {},

@@ -20,6 +20,9 @@ var steps = []step[*hostTest]{
 	{"berth doctor finds no problem", doctor},
 	{"an instance with 1 GPU, 1 core and 256 MiB runs", startBox},
 	{"the cgroup (v2) has the limits of the instance", checkLimits},
+	{"programs in the container see these limits, and can't change them", checkLimitsInside},
+	{"a container with a share reaches no Unix socket of the host", checkSocketFilter},
+	{"only root reaches the address of a container; after a flush of the firewall, nobody does", checkAddress},
 	{"the container has the AppArmor profile, and inherits no restriction of berthd's unit", checkProfile},
 	{"the container can open its own GPU and no other GPU", checkDevices},
 	{"systemctl daemon-reload changes no device and no limit of the container", daemonReload},
@@ -157,7 +160,7 @@ func daemonReload(ctx context.Context, h *hostTest) error {
 	if _, err := h.sh(ctx, "systemctl daemon-reload; systemctl daemon-reexec; systemctl daemon-reload"); err != nil {
 		return err
 	}
-	return errors.Join(checkLimits(ctx, h), checkDevices(ctx, h), h.checkSameContainer(ctx))
+	return errors.Join(checkLimits(ctx, h), checkLimitsInside(ctx, h), checkDevices(ctx, h), h.checkSameContainer(ctx))
 }
 
 func outOfMemory(ctx context.Context, h *hostTest) error {

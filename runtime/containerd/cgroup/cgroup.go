@@ -53,6 +53,10 @@ func (c FS) Dirs(path string) []string {
 	return dirs
 }
 
+// UnifiedDir returns the directory of a cgroup in the hierarchy of cgroup v2, which the hybrid mode has too. With
+// cgroup v1 alone, the directory doesn't exist.
+func (c FS) UnifiedDir(path string) string { return c.file("unified", path, "") }
+
 // tree returns the directories of a cgroup and of its descendants, each parent before its children.
 func (c FS) tree(path string) (dirs []string) {
 	for _, dir := range c.Dirs(path) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -58,6 +59,24 @@ func (c FS) setCFS(path string, quota, period, burst int64) error {
 		return nil
 	}
 	return err
+}
+
+// cpuLimit returns the limit of LimitCPU in thousandths of a core; 0: none.
+func (c FS) cpuLimit(path string) int64 {
+	names := []string{"cpu.cfs_quota_us", "cpu.cfs_period_us"}
+	if c.Unified {
+		names = []string{"cpu.max"}
+	}
+	var text string
+	for _, name := range names {
+		content, _ := os.ReadFile(c.file("cpu", path, name)) // a removed cgroup has no limit
+		text += " " + strings.TrimSpace(string(content))
+	}
+	var quota, period int64
+	if _, err := fmt.Sscan(text, &quota, &period); err != nil || quota <= 0 || period <= 0 {
+		return 0
+	}
+	return (quota*1000 + period/2) / period
 }
 
 // writeExisting replaces the content of a file. A missing file isn't created.

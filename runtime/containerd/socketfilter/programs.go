@@ -1,0 +1,95 @@
+package socketfilter
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/btf"
+	"golang.org/x/sys/unix"
+)
+
+// kernel makes programs for the running kernel, whose structures differ from those of other versions.
+type kernel struct {
+	types *btf.Spec
+	err   error // of fields that weren't found
+}
+
+// programs returns the programs by the name of their hook. A program gets the address of the hook's arguments in R1. A
+// program that reaches its last instructions refuses the call, with EPERM.
+func (k *kernel) programs() map[string]asm.Instructions {
+	const (
+		allow         = "allow"
+		readOnlyMount = 0x40 // MNT_READONLY of linux/mount.h
+	)
+	argument := func(to asm.Register, index int16) asm.Instruction { return asm.LoadMem(to, asm.R1, 8*index, asm.DWord) }
+	field := func(to, from asm.Register, path string, size asm.Size) asm.Instruction {
+		return asm.LoadMem(to, from, k.offset(path), size)
+	}
+	verdict := asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return(), asm.Mov.Imm(asm.R0, 1).WithSymbol(allow), asm.Return()}
+	sameNetwork := asm.Instructions{ // R2 and R3 point to a struct sock each
+		field(asm.R2, asm.R2, "sock.__sk_common.skc_net.net", asm.DWord),
+		field(asm.R3, asm.R3, "sock.__sk_common.skc_net.net", asm.DWord),
+		asm.JEq.Reg(asm.R2, asm.R3, allow),
+	}
+	return map[string]asm.Instructions{
+		"unix_stream_connect": slices.Concat(asm.Instructions{argument(asm.R2, 0), argument(asm.R3, 1)}, sameNetwork, verdict),
+		"unix_may_send": slices.Concat(asm.Instructions{
+			argument(asm.R2, 0), field(asm.R2, asm.R2, "socket.sk", asm.DWord),
+			argument(asm.R3, 1), field(asm.R3, asm.R3, "socket.sk", asm.DWord),
+		}, sameNetwork, verdict),
+		"file_open": slices.Concat(asm.Instructions{
+			argument(asm.R2, 0),
+			field(asm.R3, asm.R2, "file.f_inode", asm.DWord), field(asm.R3, asm.R3, "inode.i_mode", asm.Half),
+			asm.And.Imm(asm.R3, unix.S_IFMT), asm.JNE.Imm(asm.R3, unix.S_IFIFO, allow),
+			field(asm.R3, asm.R2, "file.f_path.mnt", asm.DWord), field(asm.R3, asm.R3, "vfsmount.mnt_flags", asm.Word),
+			asm.And.Imm(asm.R3, readOnlyMount), asm.JEq.Imm(asm.R3, 0, allow),
+		}, verdict),
+	}
+}
+
+// offset returns the position of a field in bytes. path is the name of a structure and of nested fields, with dots
+// between the names.
+func (k *kernel) offset(path string) int16 {
+	names := strings.Split(path, ".")
+	var root *btf.Struct
+	if err := k.types.TypeByName(names[0], &root); err != nil {
+		k.err = errors.Join(k.err, err)
+		return 0
+	}
+	current := btf.Member{Type: root}
+	for _, name := range names[1:] {
+		var ok bool
+		if current, ok = findMember(current, name); !ok {
+			k.err = errors.Join(k.err, fmt.Errorf("the kernel has no field %s", path))
+			return 0
+		}
+	}
+	return int16(current.Offset.Bytes()) // #nosec G115 -- the structures have less than 2 KiB
+}
+
+// findMember returns a member of parent, also from a structure or union without a name. The offset of the result
+// includes the offset of parent.
+func findMember(parent btf.Member, name string) (btf.Member, bool) {
+	var members []btf.Member
+	switch t := btf.UnderlyingType(parent.Type).(type) {
+	case *btf.Struct:
+		members = t.Members
+	case *btf.Union:
+		members = t.Members
+	}
+	for _, member := range members {
+		member.Offset += parent.Offset
+		if member.Name == name {
+			return member, true
+		}
+		if member.Name == "" {
+			if nested, ok := findMember(member, name); ok {
+				return nested, true
+			}
+		}
+	}
+	return btf.Member{}, false
+}

@@ -1,0 +1,167 @@
+// Package socketfilter keeps containers from talking to other processes through special files in a shared directory.
+// Linux has no mount option for that: even on a read-only mount, a process can connect to a Unix socket and open a named
+// pipe. So the package attaches programs of the kernel's security module bpf to the cgroup of a container:
+//   - a Unix socket reaches only sockets of its own network namespace, which are the sockets of the same container;
+//   - a named pipe on a read-only mount can't be opened.
+//
+// The programs need Linux 6.0 or later. They stay attached until the cgroup is removed, also without berthd.
+package socketfilter
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"unsafe"
+
+	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/btf"
+	"golang.org/x/sys/unix"
+
+	"berth/runtime/containerd/cgroup"
+)
+
+// Filter is the programs in the kernel. A Filter is safe for concurrent use.
+type Filter struct{ programs []*os.File }
+
+// Load returns the Filter of this process. The first call takes some tenths of a second. The error says what the host
+// lacks.
+var Load = sync.OnceValues(func() (*Filter, error) {
+	if err := checkModule(); err != nil {
+		return nil, err
+	}
+	types, err := btf.LoadSpec("/sys/kernel/btf/vmlinux")
+	if err != nil {
+		return nil, fmt.Errorf("the types of the kernel (BTF) can't be read: %w", err)
+	}
+	k, f := &kernel{types: types}, &Filter{}
+	for hook, instructions := range k.programs() {
+		program, err := k.load(hook, instructions)
+		if err != nil {
+			return nil, fmt.Errorf("the kernel refuses a BPF program for the security hook %s: %w", hook, err)
+		}
+		f.programs = append(f.programs, program)
+	}
+	if err := f.tryAttach(); err != nil {
+		return nil, err
+	}
+	return f, nil
+})
+
+// tryAttach attaches the filter to an empty cgroup, because some kernels load programs that they can't attach.
+func (f *Filter) tryAttach() error {
+	dir, err := os.MkdirTemp(cgroup.Host().UnifiedDir("/"), "berth-socketfilter-")
+	if err != nil {
+		return fmt.Errorf("cgroup v2 can't be used: %w", err)
+	}
+	return errors.Join(f.Attach(dir), os.Remove(dir))
+}
+
+// checkModule returns an error unless the security module bpf is active. Without the module, the kernel accepts the
+// programs but never runs them. The list of modules is in securityfs, which not all hosts have mounted.
+func checkModule() error {
+	modules, err := readModules()
+	if err != nil {
+		return fmt.Errorf("the security modules of the kernel can't be listed: %w", err)
+	}
+	if !slices.Contains(strings.Split(modules, ","), "bpf") {
+		return fmt.Errorf("the kernel's security module bpf is off: boot the host with lsm=%s,bpf", modules)
+	}
+	return nil
+}
+
+func readModules() (string, error) {
+	config, err := unix.Fsopen("securityfs", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return "", err
+	}
+	defer unix.Close(config)
+	if err := unix.FsconfigCreate(config); err != nil {
+		return "", err
+	}
+	root, err := unix.Fsmount(config, unix.FSMOUNT_CLOEXEC, unix.MOUNT_ATTR_RDONLY)
+	if err != nil {
+		return "", err
+	}
+	defer unix.Close(root)
+	fd, err := unix.Openat(root, "lsm", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return "", err
+	}
+	file := os.NewFile(uintptr(fd), "lsm") // #nosec G115 -- a file descriptor isn't negative
+	defer file.Close()
+	text, err := io.ReadAll(file)
+	return strings.TrimSpace(string(text)), err
+}
+
+// load loads a program for a hook of the security modules. load calls the kernel itself, because the package ebpf can't
+// load such programs for a cgroup.
+func (k *kernel) load(hook string, instructions asm.Instructions) (*os.File, error) {
+	var target *btf.Func
+	if err := errors.Join(k.err, k.types.TypeByName("bpf_lsm_"+hook, &target)); err != nil {
+		return nil, err
+	}
+	id, err := k.types.TypeID(target)
+	if err != nil {
+		return nil, err
+	}
+	var code bytes.Buffer
+	if err := instructions.Marshal(&code, binary.LittleEndian); err != nil {
+		return nil, err
+	}
+	license := []byte("Dual MIT/GPL\x00") // the kernel accepts only programs with a license that is compatible with its own
+	request := struct {                   // union bpf_attr for BPF_PROG_LOAD, on amd64 and arm64
+		programType, count uint32
+		code, license      *byte
+		_                  [24]byte
+		name               [unix.BPF_OBJ_NAME_LEN]byte
+		_, attachType      uint32
+		_                  [36]byte
+		target             btf.TypeID
+	}{
+		programType: unix.BPF_PROG_TYPE_LSM, attachType: unix.BPF_LSM_CGROUP, target: id, license: &license[0],
+		code: &code.Bytes()[0], count: uint32(code.Len() / asm.InstructionSize), // #nosec G115 -- a few instructions
+	}
+	copy(request.name[:], "berth_sockets")
+	for {
+		fd, err := call(unix.BPF_PROG_LOAD, &request)
+		if err == nil {
+			return os.NewFile(fd, hook), nil
+		}
+		if !errors.Is(err, unix.EAGAIN) { // EAGAIN: a signal has interrupted the kernel's verifier
+			return nil, err
+		}
+	}
+}
+
+// Attach applies the filter to all processes of a cgroup. dir is the directory of the cgroup in the hierarchy of cgroup
+// v2. Attach can be repeated.
+func (f *Filter) Attach(dir string) error {
+	target, err := os.Open(dir) // #nosec G304 -- a cgroup
+	if err != nil {
+		return err
+	}
+	defer target.Close()
+	for _, program := range f.programs {
+		// The request is a union bpf_attr for BPF_PROG_ATTACH. Without flags, the program replaces an earlier program.
+		request := struct{ cgroup, program, attachType uint32 }{uint32(target.Fd()), uint32(program.Fd()), unix.BPF_LSM_CGROUP} // #nosec G115 -- file descriptors
+		if _, err := call(unix.BPF_PROG_ATTACH, &request); err != nil {
+			return fmt.Errorf("attach the filter for %s: %w", program.Name(), err)
+		}
+	}
+	return nil
+}
+
+// call makes the system call bpf.
+func call[T any](command uintptr, request *T) (uintptr, error) {
+	result, _, errno := unix.Syscall(unix.SYS_BPF, command, uintptr(unsafe.Pointer(request)), unsafe.Sizeof(*request)) // #nosec G103
+	if errno != 0 {
+		return 0, errno
+	}
+	return result, nil
+}
