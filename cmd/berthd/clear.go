@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,14 +11,16 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"berth/agent"
 	"berth/agent/guard"
 	"berth/cluster"
-	"berth/runtime"
 	"berth/runtime/containerd"
+	"berth/runtime/containerd/cgroup"
+	"berth/runtime/network"
 )
 
 // clearCommand returns berthd clear, for hosts from which berth is removed, and for demos.
@@ -27,7 +30,8 @@ func clearCommand() *cobra.Command {
 		Long: `Ends all containers of this data directory, unmounts their volumes, and removes their
 networks and firewall rules. Also stops the guard, and berth's own containerd if there
 is one. Stop berthd first. All files stay, volumes too: when berthd starts again, it
-starts the runs again.
+starts the runs again. If anything is left, such as a volume that a process of the host
+still uses, the command says so and ends with 1.
 
 With --move-files, berthd also moves all files in the data directory to a folder there.
 Then the host is like a new one, and can join a cluster as a new node. The volumes are in
@@ -36,8 +40,12 @@ volumes/images of that folder, as files with a file system (mount -o loop FILE D
 	}
 	move := cmd.Flags().Bool("move-files", false, "also move all files, so that the host can become a new node")
 	return withConfig(cmd, whileStopped(func(cmd *cobra.Command, config Config) error {
-		if err := clearHost(cmd.Context(), config, newLog(config, cmd.ErrOrStderr())); err != nil || !*move {
+		if err := clearHost(cmd.Context(), config, newLog(config, cmd.ErrOrStderr())); err != nil {
 			return err
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "No container, mount or network of %s is left.\n", config.DataDir)
+		if !*move {
+			return nil
 		}
 		to, err := moveFiles(config.DataDir)
 		if err != nil {
@@ -72,29 +80,59 @@ func moveFiles(dir string) (to string, err error) {
 // clearHost ends the containers and removes everything else that berth has created on the host,
 // except files. After an error it continues, so that as much as possible is removed.
 func clearHost(ctx context.Context, c Config, log *slog.Logger) error {
+	c, err := withOwnRunDir(c)
+	if err != nil {
+		return err
+	}
 	errs := []error{clearContainers(ctx, c, log)}
 	if errs[0] == nil { // else the guard process stays, to end the remaining containers at their deadlines
 		errs = append(errs, guard.Shutdown(ctx, guard.NewClient(guardSocket(c))))
 	}
-	volumes, err := openVolumes(c, false /* isThin */, log)
-	if err != nil {
-		return errors.Join(append(errs, err)...)
+	errs = append(errs, containerd.ClearRunDirs(runtimeDirs(c)), clearVolumes(ctx, c, log), clearNetworks(ctx, c, log))
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("the host isn't clear; remove the causes and repeat the command:\n%w", err)
 	}
-	errs = append(errs, unmountAll(ctx, volumes), volumes.Close())
-	networks, err := openNetworks(ctx, c, log)
-	if err != nil {
-		return errors.Join(append(errs, err)...)
-	}
-	return errors.Join(append(errs, networks.Clear(ctx))...)
+	return os.RemoveAll(filepath.Join(c.RunDir, dataDirFile))
 }
 
-func unmountAll(ctx context.Context, volumes runtime.Volumes) error {
-	list, err := volumes.List(ctx)
-	errs := []error{err}
-	for _, v := range list {
-		errs = append(errs, volumes.Unmount(ctx, v.ID))
+// withOwnRunDir returns the configuration with the run directory that the last berthd of the data directory has used.
+func withOwnRunDir(c Config) (Config, error) {
+	recorded := recordedDir(filepath.Join(c.DataDir, runDirFile))
+	c.RunDir = cmp.Or(recorded, c.RunDir)
+	owner := recordedDir(filepath.Join(c.RunDir, dataDirFile))
+	ownerInfo, ownerErr := os.Stat(owner)
+	info, err := os.Stat(c.DataDir)
+	switch {
+	case err != nil:
+		return c, fmt.Errorf("data directory: %w", err)
+	case ownerErr != nil: // no berthd uses the run directory
+	case os.SameFile(ownerInfo, info):
+		c.DataDir = owner // processes and the bridge are marked with this spelling of the path
+	case recorded == "":
+		return c, fmt.Errorf("berthd has never run on %s, and %s belongs to the berthd of %s: name the data directory with --data-dir", c.DataDir, c.RunDir, owner)
+	default: // another berthd has taken over the run directory
+		c.RunDir = filepath.Join(c.DataDir, "unused-run-dir")
 	}
-	return errors.Join(errs...)
+	return c, nil
+}
+
+// unmountTimeout is the time that the kernel gets to release the volumes of the killed containers.
+const unmountTimeout = 10 * time.Second
+
+func clearVolumes(ctx context.Context, c Config, log *slog.Logger) error {
+	volumes, err := openVolumes(c, false /* isThin */, log)
+	if err != nil {
+		return err
+	}
+	return errors.Join(volumes.UnmountAll(ctx, unmountTimeout), volumes.Close())
+}
+
+func clearNetworks(ctx context.Context, c Config, log *slog.Logger) error {
+	networks, err := network.New(networkConfig(c, log))
+	if err != nil {
+		return err
+	}
+	return networks.Clear(ctx)
 }
 
 func clearContainers(ctx context.Context, c Config, log *slog.Logger) error {
@@ -121,6 +159,7 @@ func clearContainers(ctx context.Context, c Config, log *slog.Logger) error {
 			errs = append(errs, host.Kill(ctx, container.ID), host.Delete(ctx, container.ID))
 		}
 	}
+	cgroup.Host().RemoveEmpty(choice.CgroupParent)
 	return errors.Join(errs...)
 }
 

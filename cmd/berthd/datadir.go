@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"berth/runtime/durablefile"
 )
 
 const lockFile = "lock" // in the data directory
@@ -49,6 +51,30 @@ func whileStopped(run runFunc) runFunc {
 		defer unlock()
 		return run(cmd, config)
 	}
+}
+
+// The data directory and the run directory name each other in these files. So berthd clear finds the run directory
+// without the flags of berthd run, and never clears the run directory of another berthd.
+const (
+	runDirFile  = "run-dir"  // in the data directory
+	dataDirFile = "data-dir" // in the run directory
+)
+
+// recordDirs writes runDirFile and dataDirFile.
+func recordDirs(c Config) error {
+	var errs []error
+	for file, dir := range map[string]string{filepath.Join(c.DataDir, runDirFile): c.RunDir, filepath.Join(c.RunDir, dataDirFile): c.DataDir} {
+		if recordedDir(file) != dir {
+			errs = append(errs, durablefile.Write(file, []byte(dir+"\n")))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// recordedDir returns the directory that a file of recordDirs names; empty: none.
+func recordedDir(file string) string {
+	text, _ := os.ReadFile(file) // #nosec G304 -- below the operator's directories
+	return strings.TrimSuffix(string(text), "\n")
 }
 
 // makePrivateDirs creates the directories whose files only berthd and the containers of a run may read.

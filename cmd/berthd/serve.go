@@ -38,6 +38,9 @@ func serve(ctx context.Context, c Config, log *slog.Logger) (err error) {
 	if err := makePrivateDirs(c); err != nil {
 		return err
 	}
+	if err := recordDirs(c); err != nil {
+		log.Warn("berthd clear will need the same run_dir as this berthd", "error", err)
+	}
 	p := &components{config: c, log: log}
 	defer func() { err = errors.Join(err, p.close()) }()
 	if err := p.open(ctx); err != nil {

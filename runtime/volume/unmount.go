@@ -33,11 +33,32 @@ func (v *Volumes) Remove(ctx context.Context, id string) error {
 	return v.withVolume(ctx, id, func() error { return v.remove(ctx, id) })
 }
 
+// UnmountAll unmounts all volumes, also a volume whose image was deleted. Unlike Unmount, UnmountAll returns ErrInUse for
+// each file system that is still active after timeout; the message names a process that uses the volume.
+func (v *Volumes) UnmountAll(ctx context.Context, timeout time.Duration) error {
+	mountPoints, err := fs.ReadDir(v.mounts.FS(), ".")
+	volumes, listErr := v.List(ctx)
+	errs := []error{err, listErr}
+	for _, entry := range mountPoints {
+		if id := entry.Name(); validID.MatchString(id) {
+			errs = append(errs, v.Unmount(ctx, id))
+			// The removal of the mount point also removes the copies of the mount in other mount namespaces. A mount point
+			// with files stays.
+			_ = v.mounts.Remove(id)
+		}
+	}
+	deadline := time.Now().Add(timeout)
+	for _, volume := range volumes {
+		errs = append(errs, v.withVolume(ctx, volume.ID, func() error { return v.waitUnused(ctx, volume.ID, deadline) }))
+	}
+	return errors.Join(errs...)
+}
+
 func (v *Volumes) remove(ctx context.Context, id string) error {
 	if err := v.unmount(ctx, id); err != nil {
 		return err
 	}
-	if err := v.waitUnused(ctx, id); err != nil {
+	if err := v.waitUnused(ctx, id, time.Now().Add(removeTimeout)); err != nil {
 		return err
 	}
 	if err := v.images.RemoveAll(unfinishedPrefix + id); err != nil {
@@ -77,8 +98,8 @@ func (v *Volumes) unmount(ctx context.Context, id string) error {
 }
 
 // waitUnused waits until no process uses the file system of an unmounted volume. After
-// removeTimeout, waitUnused returns ErrInUse; the message names a process that uses the volume.
-func (v *Volumes) waitUnused(ctx context.Context, id string) error {
+// the deadline, waitUnused returns ErrInUse; the message names a process that uses the volume.
+func (v *Volumes) waitUnused(ctx context.Context, id string, deadline time.Time) error {
 	image, err := v.images.Open(id + imageSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -87,7 +108,7 @@ func (v *Volumes) waitUnused(ctx context.Context, id string) error {
 		return err
 	}
 	defer image.Close()
-	for deadline := time.Now().Add(removeTimeout); ; {
+	for {
 		device, err := findDeviceInUse(image)
 		if device == nil || err != nil {
 			return err

@@ -3,7 +3,9 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -15,7 +17,7 @@ import (
 )
 
 // TestOwnContainerdComesBack checks that berthd restarts its own containerd after a crash, that
-// the containers continue, and that the containers can be stopped afterwards.
+// the containers continue, and that the containers can be stopped afterwards. Then the test checks berthd clear.
 func TestOwnContainerdComesBack(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t, "--containerd-address", "")
@@ -51,6 +53,48 @@ func TestOwnContainerdComesBack(t *testing.T) {
 	}
 	d.WaitFor("box", "stopped")
 	d.allFree()
+	d.StartInstance("box")
+	d.checkClear()
+}
+
+// checkClear checks that berthd clear needs only the data directory, leaves the containers of another data directory
+// alone, says what it can't remove, and leaves nothing of a running container. berthd runs again afterwards.
+func (d *daemon) checkClear() {
+	t, runDir := d.T, filepath.Join(d.Dir, "run")
+	clearHost := func(args ...string) (string, error) {
+		out, err := exec.Command(testdaemon.Binary("berthd"), append([]string{"clear", "--config", "/dev/null"}, args...)...).CombinedOutput()
+		return string(out), err
+	}
+	run := d.WaitFor("box", "running").Run
+	d.Signal(syscall.SIGTERM)
+	mounts := d.Mounts()
+	out, err := clearHost("--data-dir", filepath.Join(d.Dir, "typo"), "--run-dir", runDir)
+	if err == nil || !strings.Contains(out, "belongs to the berthd of "+d.Data()) || d.Mounts() != mounts || len(d.Guards()) == 0 {
+		t.Errorf("with a wrong data directory: %v: %s", err, out)
+	}
+	obstacle := filepath.Join(runDir, "disks", "obstacle")
+	if err := os.MkdirAll(filepath.Join(obstacle, "file"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	link := filepath.Join(d.Dir, "link")
+	if err := os.Symlink(d.Data(), link); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := clearHost("--data-dir", link); err == nil || !strings.Contains(out, obstacle) || d.Shims() > 0 {
+		t.Errorf("with a directory that can't be removed: %v: %s", err, out)
+	}
+	if err := os.RemoveAll(obstacle); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := clearHost("--data-dir", d.Data()); err != nil {
+		t.Errorf("berthd clear: %v: %s", err, out)
+	}
+	_, noBridge := net.InterfaceByName(d.Bridge)
+	if d.Mounts() > 0 || d.Shims() > 0 || len(d.Guards()) > 0 || noBridge == nil || testdaemon.CgroupOf(t, "pids", run) != "" {
+		t.Errorf("left are %d mounts, %d shims, the guards %v, the bridge (%v), the cgroup %q",
+			d.Mounts(), d.Shims(), d.Guards(), noBridge, testdaemon.CgroupOf(t, "pids", run))
+	}
+	d.Up()
 }
 
 // serving returns the process ID of the containerd whose files are in a directory.
