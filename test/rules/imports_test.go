@@ -79,7 +79,7 @@ var importMap = map[string][]string{
 	"runtime/durablefile":   {},
 	"cluster/keyring":       {"model", "runtime/durablefile", "cluster/trust"},
 	"cluster/link":          {"model", "runtime/process", "runtime/oci", "gpu", "runtime/listing", "cluster/stream", "cluster/connlimit", "cluster/trust"},
-	"cluster/nodeapi":       {"model", "runtime/oci", "gpu", "state", "cluster/link"},
+	"cluster/nodeapi":       {"model", "runtime/process", "runtime/oci", "gpu", "state", "cluster/link"},
 	"cluster/raftstore":     {"runtime/durablefile"},
 	"cluster/trust":         {"model", "runtime/durablefile"},
 	"state/backup":          {"runtime/durablefile", "model", "state"},
