@@ -37,8 +37,14 @@ func TestFromCreateToStop(t *testing.T) {
 	p.do("the stop", browser.ClickText("Stop"), browser.SeeText("STOPPED"))
 	d.WaitStatus("nb", model.StatusStopped, "stop_requested")
 
-	p.do("the change", browser.ClickText("Edit"), browser.Fill(`input[name="name"]`, "larger"), browser.Fill(`input[name="memory"]`, "0.25"),
-		browser.SeeText("--name larger --memory 0.25GiB"), browser.ClickText("Save"), browser.WaitFor(`!document.querySelector("dialog[open]")`))
+	replace := func(name, text string) {
+		input := `input[name="` + name + `"]`
+		p.do("the new "+name, browser.See(input), browser.Script(`document.querySelector('`+input+`').select()`), browser.Fill(input, text))
+	}
+	p.do("the dialog", browser.ClickText("Edit"))
+	replace("name", "larger")
+	replace("memory", "0.25")
+	p.do("the change", browser.SeeText("--name larger --memory 0.25GiB"), browser.ClickText("Save"), browser.WaitFor(`!document.querySelector("dialog[open]")`))
 	if inst := d.WaitFor("larger", "stopped"); inst.Resources.MemoryMiB != 256 {
 		t.Errorf("changed to %+v", inst.Resources)
 	}
