@@ -327,6 +327,9 @@ func (c *fakeCluster) apply(report model.RunReport) {
 	if r.Phase == report.Phase {
 		r.reason, r.message = report.Reason, report.Message
 		r.access = report.Access
+		if shortage := (&model.Run{Phase: r.Phase, Reason: r.reason}).Shortage(); shortage != r.Shortage {
+			r.Shortage, r.modified = shortage, c.at.Index
+		}
 		return
 	}
 	if !r.Phase.CanBecome(report.Phase) {

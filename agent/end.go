@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/agent/shortage"
 	"berth/model"
 	"berth/runtime"
 )
@@ -18,14 +19,14 @@ const (
 	reasonStarting        = "starting"
 	reasonRunning         = "running"
 	reasonStopped         = "stopped"
-	reasonOOM             = "oom_killed"       // the main process was killed
-	reasonChildOOM        = "child_oom_killed" // another process was killed, and the main process failed
+	reasonOOM             = "oom_killed" // the main process was killed
 	reasonAwaitingProbe   = "waiting_for_probe"
 	reasonNotReady        = "not_ready"
 	reasonInUse           = "in_use"
 	reasonDeleting        = "deleting_files"
 	reasonPortMoved       = "port_moved"
 	reasonNoSpace         = "no_space"
+	reasonImageInvalid    = "image_invalid"
 	reasonNoShare         = "share_unavailable"
 	reasonUploadFailed    = "upload_failed"
 	reasonUpload          = "copying_upload"
@@ -99,7 +100,7 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 	case in.wasEndedByGuard():
 		end = in.expiryReport()
 	case exit.OOM && exit.Known && exit.Code != sigkillExitCode && exit.Code != 0:
-		end = newEndReport(a, model.PhaseFailed, reasonChildOOM, fmt.Sprintf(
+		end = newEndReport(a, model.PhaseFailed, model.ReasonChildOOM, fmt.Sprintf(
 			"it exceeded its memory limit of %d MiB: one of its processes was killed, and its main process ended "+
 				"with exit code %d after %s; give it more memory", a.Resources.MemoryMiB, exit.Code, formatSeconds(lifetime)))
 	case exit.OOM && (exit.Code != 0 || !exit.Known):
@@ -112,6 +113,9 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 		end = newEndReport(a, model.PhaseFailed, model.ReasonPidsLimit, fmt.Sprintf(
 			"it reached its limit of %d processes and threads, and ended with exit code %d after %s; allow more with --pids-limit, or start fewer",
 			a.Spec.MaxPids(a.Resources.CPUMilli), exit.Code, formatSeconds(lifetime)))
+	case exit.Disk != runtime.DiskHasSpace && exit.Code != 0:
+		end = newEndReport(a, model.PhaseFailed, model.ReasonStorageFull, fmt.Sprintf(
+			"exit code %d after %s: %s", exit.Code, formatSeconds(lifetime), shortage.DescribeDisk(a, exit.Disk)))
 	case exit.Code == 0:
 		end = newEndReport(a, model.PhaseSucceeded, model.ReasonExited, fmt.Sprintf("exit code 0 after %s", formatSeconds(lifetime)))
 		if exit.PidsExceeded {

@@ -86,7 +86,7 @@ func (w *worker) handlePrepareError(in input, f *failure) {
 	switch {
 	case errors.Is(f.err, errNoImageUser) && runtime.IsUnavailable(f.err):
 		w.retryRuntime(in, f.err)
-	case errors.Is(f.err, errNoImageUser):
+	case errors.Is(f.err, errNoImageUser) && errors.Is(f.err, runtime.ErrNotFound):
 		w.progress.image = "" // the image was removed: find or pull it again
 		w.failOrRetry(in, "read the image's user", f)
 	case f.canHostBeCause():

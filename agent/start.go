@@ -64,7 +64,7 @@ func (w *worker) execute(ctx context.Context, next action, in input) error {
 		return w.deleteContainer(actionCtx, next, in)
 	case doReportEnd:
 		w.agent.devices.ReportFaults(ctx, next.end, in.assignment.Devices)
-		w.reportEnd(next.end)
+		w.reportEndAndVolume(actionCtx, *next.end, in.assignment)
 	case doDetach:
 		w.detachNetwork(actionCtx, in)
 	case doUnmount:
@@ -166,7 +166,7 @@ func (w *worker) handleCreateError(in input, err error) {
 		w.reportDelay(in, reasonRuntimeInsecure, "the run starts when the node's container runtime is replaced: "+err.Error())
 		w.retryLater("create", err)
 	case errors.Is(err, tenantfiles.ErrIncomplete):
-		w.reportDelay(in, reasonDeleting, "the run starts when the files of the earlier run are deleted; there are very many")
+		w.reportDelay(in, reasonDeleting, "the run starts when the files of the earlier run are deleted, or belong to the user of the image; there are very many")
 		w.retryLater("create", err)
 	case runtime.IsUnavailable(err):
 		w.isContainerStale = true

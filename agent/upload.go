@@ -53,7 +53,7 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 		return &failure{err: err, reason: reasonUploadFailed, permanent: true,
 			message: fmt.Sprintf("the uploaded files don't fit on the disk of %d MiB: ask for more with --storage", p.diskSpec().SizeMiB)}
 	case err != nil:
-		return &failure{err: err, reason: reasonUploadFailed, message: "the uploaded files can't be unpacked"}
+		return &failure{err: err, reason: reasonUploadFailed, permanent: errors.Is(err, runtime.ErrInvalid), message: "the uploaded files can't be unpacked"}
 	}
 	return nil
 }

@@ -53,6 +53,7 @@ func TestUploadFailures(t *testing.T) {
 		archive, says, want string
 	}{
 		"too large": {"archive", "write: no space left on device", "--storage"},
+		"denied":    {"archive", "mkdir train: permission denied", "permission denied"},
 		"deleted":   {"", "", "don't exist any more"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -67,6 +68,9 @@ func TestUploadFailures(t *testing.T) {
 				advance(time.Minute)
 				if r := h.cluster.runState("run-1"); r.Phase != model.PhaseFailed || r.reason != "upload_failed" || !strings.Contains(r.message, test.want) {
 					t.Errorf("%s (%s: %s)", r.Phase, r.reason, r.message)
+				}
+				if h.cluster.runState("run-1").end.HasNoVolume {
+					t.Error("the volume exists, but the report denies that")
 				}
 				if left := h.containers(); len(left) != 0 {
 					t.Errorf("left: %v", left)

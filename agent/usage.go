@@ -4,17 +4,24 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"berth/agent/containerspec"
 	"berth/agent/readings"
+	"berth/agent/shortage"
 	"berth/gpu"
 	"berth/model"
 	"berth/runtime"
 )
 
-// measure measures GPUs and runs until ctx ends, and reports idle runs.
+// measure measures GPUs and runs until ctx ends, and reports idle runs and shortages.
 func (a *Agent) measure(ctx context.Context) {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() {
+		shortage.Watch(ctx, shortage.Config{Runs: a.runsWithoutStop, Measure: a.cfg.Runtime.Shortages, Report: a.reports.Add, Boottime: a.cfg.Boottime})
+	})
 	unused := map[string]time.Time{}
 	a.meter.Run(ctx, func(list []gpu.Reading) { unused = a.reportIdleRuns(list, unused) })
 }
@@ -54,6 +61,20 @@ func (a *Agent) running() []readings.Running {
 			r.Started = time.Now().Add(milliseconds(w.process.startedMS) - a.cfg.Boottime())
 		}
 		list = append(list, r)
+	}
+	return list
+}
+
+// runsWithoutStop returns the runs that the cluster knows as running, and that nobody stops.
+func (a *Agent) runsWithoutStop() (list []*model.Assignment) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for run, w := range a.workers {
+		assignment := a.view.assignments[run]
+		if assignment != nil && assignment.Phase == model.PhaseRunning && assignment.Desired == model.RunDesiredRunning &&
+			w.containerState == runtime.StateRunning && !w.isStopping {
+			list = append(list, assignment)
+		}
 	}
 	return list
 }

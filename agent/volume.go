@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,9 +22,6 @@ var errNoImageUser = errors.New("the image's user can't be read")
 // host.
 var errVolumeLost = errors.New("its file is missing")
 
-// temporaryDiskMiB is the size of the disk of a run that requests no storage.
-const temporaryDiskMiB = 256
-
 // mountDisk mounts the volume of the run, and creates the volume if it is new. A run without a volume gets a temporary
 // disk, so that no run writes to the disk of the host.
 func (p *preparer) mountDisk(ctx context.Context, image string, resources *containerspec.Resources) *failure {
@@ -42,6 +38,9 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 	node := p.agent.cfg.Facts.Name
 	f := &failure{err: err, reason: hostcheck.ReasonVolumeFailed, message: fmt.Sprintf("%s can't be mounted on node %s", name, node)}
 	switch {
+	case errors.Is(err, errNoImageUser):
+		f.permanent, f.reason = errors.Is(err, runtime.ErrInvalid), reasonImageInvalid
+		f.message = "image " + p.assignment.Spec.Image + " can't be used"
 	case errors.Is(err, errVolumeLost):
 		p.agent.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Deleted: true}}})
 		f.permanent, f.reason = true, model.ReasonVolumeLost
@@ -60,10 +59,21 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 
 // diskSpec describes the volume of the run, or its temporary disk.
 func (p *preparer) diskSpec() runtime.VolumeSpec {
-	if id := containerspec.VolumeID(p.assignment); id != "" {
-		return runtime.VolumeSpec{ID: id, SizeMiB: p.assignment.Volume.SizeMiB}
+	return runtime.VolumeSpec{ID: containerspec.DiskID(p.run, containerspec.VolumeID(p.assignment)), SizeMiB: containerspec.DiskMiB(p.assignment)}
+}
+
+// reportEndAndVolume reports the end of a run. If the run hasn't mounted its volume, the reports also free the storage
+// that the cluster has promised to the volume.
+func (w *worker) reportEndAndVolume(ctx context.Context, end model.RunReport, a *model.Assignment) {
+	id := containerspec.VolumeID(a)
+	if id != "" && !a.Volume.OnDisk {
+		list, err := w.agent.cfg.Volumes.List(ctx)
+		end.HasNoVolume = err == nil && !slices.ContainsFunc(list, func(v runtime.Volume) bool { return v.ID == id })
 	}
-	return runtime.VolumeSpec{ID: containerspec.DiskID(p.run, ""), SizeMiB: cmp.Or(p.assignment.Resources.StorageMiB, temporaryDiskMiB)}
+	w.reportEnd(&end)
+	if id != "" && w.progress.mountedDisk == "" { // otherwise the report follows the unmount
+		w.agent.reportIdleVolume(ctx, id)
+	}
 }
 
 func (p *preparer) tryMount(ctx context.Context, image string, resources *containerspec.Resources) error {

@@ -36,6 +36,8 @@ type Assignment struct {
 	Warnings []Warning `json:"warnings,omitempty"`
 	// IsIdle reports that the cluster has warned the owner of the run because its GPUs are idle.
 	IsIdle bool `json:"is_idle,omitempty"`
+	// Shortage is Run.Shortage as the cluster has recorded it.
+	Shortage string `json:"shortage,omitempty"`
 	// Unreleased reports that the run has ended and that the cluster waits for the node to
 	// release the devices.
 	Unreleased bool `json:"unreleased,omitempty"`
@@ -167,6 +169,8 @@ type RunReport struct {
 	LivedMS  int64        `json:"lived_ms,omitempty" cbor:"9,keyasint,omitempty"` // age of the process at the time of Report.Stamp, in milliseconds
 	// Unused has the parts of LivedMS in which GPUs of the run were broken or idle.
 	Unused UnusedTime `json:"unused,omitzero" cbor:"15,keyasint,omitzero"`
+	// HasNoVolume reports that the run has ended before the node has created the run's new volume.
+	HasNoVolume bool `json:"has_no_volume,omitempty" cbor:"16,keyasint,omitempty"`
 }
 
 // DeviceRelease confirms that the cgroup of a run is empty and that no process of the run uses

@@ -143,6 +143,10 @@ func (s *RunSpec) DataDir() string {
 	return s.VolumePath
 }
 
+// StartDir returns the directory in which relative paths of berth cp, berth ls and SSH begin: the chosen working
+// directory, which is in the data directory, or else the data directory. The result is empty without a data directory.
+func (s *RunSpec) StartDir() string { return cmp.Or(s.WorkDir, s.VolumePath) }
+
 // SetWorkDir sets the working directory to dir, which is relative to the data directory. An empty dir changes
 // nothing.
 func (s *RunSpec) SetWorkDir(dir string) error {

@@ -128,7 +128,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByMembers, "project", "created deleted updated"},
 		{readByMembers, "run", "assigned ends_soon failed gpu_faulty lost pending program_error pulling renewed"},
 		{readByMembers, "run", "restarts_exhausted results_deleted running starting stop_requested stopped stopping"},
-		{readByMembers, "run", "succeeded waiting"},
+		{readByMembers, "run", "shortage shortage_ended succeeded waiting"},
 		{readByMembers, "secret", "removed set"},
 		{readByMembers, "volume", "attached created detached lost purge_soon purge_waits purged purging retained"},
 		{readByMembers, "workspace", "archived created deleted updated"},

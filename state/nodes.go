@@ -175,15 +175,29 @@ func (t runRules) applyReport(node string, r *model.RunReport) {
 		if run.Reason != r.Reason || run.Message != r.Message {
 			n.Reason, n.Message = r.Reason, r.Message
 			t.put(&n)
+			t.addShortageEvent(run, &n)
 		}
 	case !run.Phase.CanBecome(r.Phase):
 	case r.Phase.IsTerminal():
 		n.ExitCode, n.OOM = r.ExitCode, r.OOM
+		if r.HasNoVolume {
+			t.volumes.discardUncreated(run.Volume)
+		}
 		reason, message := t.findFailureCause(run, r)
 		t.endAt(&n, lived, r.Phase, reason, message)
 	default:
 		t.publishAccess(&n, r)
 		t.setPhase(&n, r.Phase, r.Reason, r.Message)
+	}
+}
+
+// addShortageEvent reports that the container of a running run lacks a resource, or lacks none any more.
+func (t runRules) addShortageEvent(before, after *model.Run) {
+	switch {
+	case after.Shortage() != "":
+		t.addEventOf("run.shortage", after, after.Reason, after.Message)
+	case before.Shortage() != "":
+		t.addEventOf("run.shortage_ended", after, after.Reason, after.Message)
 	}
 }
 

@@ -164,6 +164,9 @@ func (t runRules) end(run *model.Run, phase model.Phase, reason, message string)
 	if m := billing.Meters.Get(t, run.ID); m != nil {
 		lived = m.ChargedMS
 	}
+	if run.Phase.CanBecome(model.PhaseStarting) {
+		t.volumes.releaseSpace(run.Volume)
+	}
 	t.endAt(run, lived, phase, reason, message)
 }
 

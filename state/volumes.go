@@ -158,6 +158,30 @@ func (t volumeRules) followInstance(inst *model.Instance) {
 	}
 }
 
+// releaseSpace frees the storage that is promised to a volume which its node isn't known to have created. If the node
+// has created the volume after all, the node reports the occupied space later.
+func (t volumeRules) releaseSpace(id string) {
+	if v := volumes.Get(t, "id", id); v != nil && !v.MayHaveData() {
+		n := *v
+		n.IdleMiB = 1 // 0 would mean that a run may use the volume
+		t.put(&n)
+	}
+}
+
+// discardUncreated deletes a volume that its node has never created. The next run of the instance gets a new volume, on
+// any node. As for each deletion, the row stays until the node has confirmed the deletion.
+func (t volumeRules) discardUncreated(id string) {
+	t.releaseSpace(id)
+	v := volumes.Get(t, "id", id)
+	if v == nil || v.MayHaveData() || v.Purging {
+		return
+	}
+	t.removeFromInstance(v)
+	n := *v
+	n.Detached = true
+	t.purge(&n, "its run has ended before the node has created it")
+}
+
 // removeFromInstance makes the instance of a volume forget the volume, so that its next run gets a new one.
 func (t volumeRules) removeFromInstance(v *model.Volume) {
 	if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
@@ -244,6 +268,9 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 		}
 	case r.OnDisk && (!v.OnDisk || v.IsLost()):
 		n.OnDisk, n.Reason, n.Message = true, "", ""
+		if user := volumeUser(t, v); r.IdleMiB != 0 && (user == nil || !user.Phase.IsActive()) {
+			n.IdleMiB = r.IdleMiB // the report of the creation was lost in a crash of the node
+		}
 		t.put(&n)
 		message := "the volume of instance " + n.Name + " was created on node " + nodeName(t, node)
 		if v.IsLost() {

@@ -13,9 +13,12 @@ import (
 	"berth/runtime/process"
 )
 
+// A process that a signal has ended has the exit code signalExitCode plus the number of the signal.
+const signalExitCode = 128
+
 // Unpack unpacks an archive in the data directory of a run that is about to start, within the limits of
 // the run. The caller has locked the disk. The error is runtime.ErrNoSpace if the files don't fit on the
-// disk, and the argument of CloseAll if CloseAll has ended Unpack.
+// disk, runtime.ErrInvalid if another try would fail too, and the argument of CloseAll if CloseAll has ended Unpack.
 func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image, disk string, archive io.Reader) error {
 	id := idPrefix + a.Run + "-upload"
 	ctx, end := context.WithCancelCause(ctx)
@@ -60,8 +63,10 @@ func (s *Server) runUnpacker(ctx context.Context, spec runtime.Spec, dir string,
 		return err
 	case code == 0:
 		return nil
+	case code > signalExitCode: // for example, the container was killed from outside
+		return fmt.Errorf("berth-helper was ended by signal %d", code-signalExitCode)
 	case strings.Contains(stderr.String(), "no space left"):
 		return fmt.Errorf("%.500s: %w", stderr.String(), runtime.ErrNoSpace)
 	}
-	return fmt.Errorf("the files can't be unpacked (exit code %d): %.500s", code, stderr.String())
+	return fmt.Errorf("%w: %.500s", runtime.ErrInvalid, strings.TrimSpace(stderr.String()))
 }

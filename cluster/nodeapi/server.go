@@ -150,7 +150,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 			a.AuthorizedKeys = append(a.AuthorizedKeys, keys.Keys[i].AuthorizedLine(keys.Keys[i].PublicKey))
 		}
 	}
-	a.IsIdle = run.IdleWarning != nil
+	a.IsIdle, a.Shortage = run.IdleWarning != nil, run.Shortage()
 	a.Warnings = run.Warnings()
 	if v := view.Volume(run.Volume); v != nil {
 		a.Volume = &model.AssignedVolume{ID: v.ID, SizeMiB: v.SizeMiB, OnDisk: v.MayHaveData()}

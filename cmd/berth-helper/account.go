@@ -2,15 +2,54 @@ package main
 
 import (
 	"cmp"
+	"encoding/json"
+	"fmt"
 	"os"
+	"os/exec"
 	"path"
 	"strconv"
 	"strings"
+	"syscall"
 
+	"github.com/moby/sys/user"
 	"golang.org/x/sys/unix"
+
+	"berth/runtime/diagnose"
 )
 
 const defaultShell = "/bin/sh"
+
+// startDirVariable names the directory in which relative paths of berth cp and of SSH begin.
+const startDirVariable = "BERTH_START_DIR"
+
+// findShell returns the path of bash, or of sh if the image has no bash. People write their command lines for bash: the
+// sh of Debian and Ubuntu doesn't even know "source".
+func findShell() string {
+	for _, name := range []string{"/bin/bash", "bash", defaultShell, "sh"} {
+		if found, err := exec.LookPath(name); err == nil {
+			return found
+		}
+	}
+	return defaultShell
+}
+
+// runShell replaces this process by the shell of findShell. runShell returns only after an error.
+func runShell(args []string) int {
+	shell := findShell()
+	err := syscall.Exec(shell, append([]string{shell}, args...), os.Environ()) // #nosec G204 -- the user's command in the user's container
+	fmt.Fprintf(os.Stderr, "berth: the image has no shell that can run (%s: %v): name a program and its arguments as separate words\n", shell, err)
+	return diagnose.ExitNotFound
+}
+
+// runUser looks up USER or USER:GROUP as Docker does, and prints a user.ExecUser as JSON, or the reason of a failure.
+func runUser(spec string) int {
+	found, err := user.GetExecUserPath(spec, &user.ExecUser{Home: "/"}, "/etc/passwd", "/etc/group")
+	if err != nil {
+		fmt.Println(err)
+		return 1
+	}
+	return exitCodeOf(json.NewEncoder(os.Stdout).Encode(found))
+}
 
 // account is the user of this process, and so of all its children and SSH sessions.
 type account struct {
@@ -29,8 +68,8 @@ func currentAccount() account {
 			break
 		}
 	}
-	if !isUsableShell(entry.shell) {
-		entry.shell = defaultShell
+	if !isUsableShell(entry.shell) || entry.shell == defaultShell { // useradd writes /bin/sh if nobody chooses a shell
+		entry.shell = findShell()
 	}
 	return account{name: cmp.Or(entry.name, os.Getenv("USER"), uid), home: cmp.Or(os.Getenv("HOME"), entry.home, "/"), shell: entry.shell}
 }
@@ -46,10 +85,12 @@ func (a account) environment() []string {
 	return append(os.Environ(), "USER="+a.name, "LOGNAME="+a.name, "HOME="+a.home, "SHELL="+a.shell)
 }
 
-// directory returns the working directory of new sessions: the home directory if it exists.
+// directory returns the working directory of new sessions: the start directory of the instance, or else the home directory.
 func (a account) directory() string {
-	if info, err := os.Stat(a.home); err == nil && info.IsDir() {
-		return a.home
+	for _, dir := range []string{os.Getenv(startDirVariable), a.home} {
+		if unix.Access(dir+"/.", unix.X_OK) == nil && dir != "" {
+			return dir
+		}
 	}
 	return "/"
 }

@@ -14,12 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-)
 
-// Exit codes of a shell for a command that can't be started.
-const (
-	exitCannotRun = 126
-	exitNotFound  = 127
+	"berth/runtime/diagnose"
 )
 
 // leftoverGrace is the time that the other processes have to end after the command has ended by
@@ -54,10 +50,18 @@ func runInit(stop unix.Signal, args []string) int {
 	signal.Notify(signals)
 	linkDriver("/")
 	child, code := spawn(args)
-	if code != 0 {
-		return code
+	if code == 0 {
+		c := &containerInit{command: child, stop: stop, seesAll: seesOwnProcesses()}
+		code = c.run(signals)
 	}
-	c := &containerInit{command: child, stop: stop, seesAll: seesOwnProcesses()}
+	if sentence := diagnose.Explain(args, code); sentence != "" {
+		fmt.Fprintln(os.Stderr, "berth:", sentence)
+	}
+	return code
+}
+
+// run handles signals until the container can end, and returns the exit code of the container.
+func (c *containerInit) run(signals <-chan os.Signal) int {
 	var ticks <-chan time.Time // nil while the container doesn't stop
 	for {
 		select {
@@ -178,11 +182,12 @@ func spawn(args []string) (pid, code int) {
 	if err == nil {
 		return pid, 0
 	}
-	fmt.Fprintf(os.Stderr, "berth: cannot run %q: %v; check the command of the template, and that the image contains the program\n", args[0], err)
 	if errors.Is(err, exec.ErrNotFound) || (path == "" && errors.Is(err, fs.ErrNotExist)) {
-		return 0, exitNotFound
+		fmt.Fprintf(os.Stderr, "berth: cannot run %q: %v; check the command, and that the image contains the program\n", args[0], err)
+		return 0, diagnose.ExitNotFound
 	}
-	return 0, exitCannotRun
+	fmt.Fprintf(os.Stderr, "berth: cannot run %q: %v\n", args[0], err)
+	return 0, diagnose.ExitCannotRun
 }
 
 // dropCapabilities makes the current thread find programs with the rights of the user, and keeps these programs from

@@ -5,6 +5,7 @@
 //   - log: writes the container's output; containerd's shim starts it
 //   - guard: ends runs at their deadline (package guard)
 //   - pause, list, tar-out, tar-in, sshd, ssh: tools for images that lack them
+//   - sh, user, diagnose: decide by the files of the container, which berthd doesn't read
 //
 // No role needs berthd or containerd to be running.
 package main
@@ -12,6 +13,9 @@ package main
 import (
 	"fmt"
 	"os"
+	"strconv"
+
+	"berth/runtime/diagnose"
 )
 
 // version is set by the linker.
@@ -22,6 +26,9 @@ const usage = `usage:
                                                run a command as PID 1
   berth-helper log MAXBYTES:FILE               write fd 3 and fd 4 to a file of bounded size
   berth-helper pause                           wait for TERM or INT
+  berth-helper sh [ARGUMENT...]                run bash, or sh if there is no bash
+  berth-helper user USER[:GROUP]               describe a user as JSON
+  berth-helper diagnose CODE COMMAND...        say why a command has ended with an exit code
   berth-helper list PATH                       describe a file or a directory as JSON
   berth-helper tar-out PATH                    write a file or directory to stdout as a tar
   berth-helper tar-in DIR                      unpack a tar from stdin in a directory
@@ -46,6 +53,15 @@ func run(args []string) int {
 		return runLog(args[1])
 	case len(args) == 1 && args[0] == "pause":
 		return runPause()
+	case len(args) > 0 && args[0] == "sh":
+		return runShell(args[1:])
+	case len(args) == 2 && args[0] == "user":
+		return runUser(args[1])
+	case len(args) > 2 && args[0] == "diagnose":
+		if code, err := strconv.Atoi(args[1]); err == nil {
+			fmt.Println(diagnose.Explain(args[2:], code))
+			return 0
+		}
 	case len(args) == 2 && args[0] == "list":
 		return exitCodeOf(runList(args[1], os.Stdout))
 	case len(args) == 2 && args[0] == "tar-out":

@@ -12,6 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/runtime/diagnose"
+
 	"berth/agent/guard"
 )
 
@@ -99,12 +101,10 @@ func (p *process) readSignals(status string, stop unix.Signal) {
 	p.isBackground = has(masks["SigIgn"], unix.SIGINT) || has(masks["SigIgn"], unix.SIGQUIT)
 }
 
-var shells = []string{"sh", "ash", "bash", "dash", "fish", "ksh", "mksh", "zsh"}
-
 // readCommand recognizes shells and SSH servers by /proc/PID/cmdline.
 func (p *process) readCommand(command string) {
 	name, rest, _ := strings.Cut(command, "\x00")
 	name = path.Base(strings.TrimPrefix(name, "-")) // a login shell begins with a minus sign
-	p.isShell = slices.Contains(shells, name)
+	p.isShell = diagnose.IsShell(name)
 	p.isSSHServer = strings.HasPrefix(name, "sshd") || name == "helper" && strings.HasPrefix(rest, "sshd\x00")
 }

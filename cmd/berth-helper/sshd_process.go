@@ -14,6 +14,8 @@ import (
 
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/sys/unix"
+
+	"berth/runtime/diagnose"
 )
 
 // terminalDrainTime limits reads of a terminal after the exit of its process. Other
@@ -120,9 +122,21 @@ func (p *sessionProcess) serve(channel ssh.Channel) {
 		output.Go(func() { _, _ = io.Copy(channel.Stderr(), p.stderr) })
 	}
 	_ = p.cmd.Wait() // sendStatus reads the result
+	p.explainFailure(channel)
 	p.sendStatus(channel)
 	if p.master != nil {
 		_ = p.master.SetReadDeadline(time.Now().Add(terminalDrainTime))
+	}
+}
+
+// explainFailure tells the client what is wrong with the scripts and programs of the ended command.
+func (p *sessionProcess) explainFailure(channel ssh.Channel) {
+	lineEnd := "\n"
+	if p.master != nil {
+		lineEnd = "\r\n"
+	}
+	if sentence := diagnose.Explain(p.cmd.Args, p.cmd.ProcessState.ExitCode()); sentence != "" {
+		fmt.Fprint(channel.Stderr(), "berth: ", sentence, lineEnd)
 	}
 }
 

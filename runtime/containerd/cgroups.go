@@ -42,13 +42,15 @@ func specCgroupPath(spec []byte, id string) string {
 	return name
 }
 
-// recordedCgroupPath returns the cgroup of an existing container, and caches the path.
+// recordedCgroupPath returns the cgroup of an existing container. recordedCgroupPath caches the paths of the cgroup and
+// of the disk, for calls without containerd.
 func (r *Runtime) recordedCgroupPath(record containers.Container) string {
 	name := specCgroupPath(record.Spec.GetValue(), record.ID)
 	if name == "" { // a crash during Create, or a container of another program
 		name = r.newCgroupPath(record.ID)
 	}
 	r.cgroupPaths.Store(record.ID, name)
+	r.disks.Store(record.ID, record.Labels[diskLabel])
 	return name
 }
 

@@ -74,6 +74,7 @@ type Runtime struct {
 	namespaces userNamespaces // for mounts with mapped ids
 
 	cgroupPaths sync.Map // container id → path of the cgroup, for all known containers
+	disks       sync.Map // container id → runtime.Spec.Disk, for all known containers
 
 	cpuMu sync.Mutex // held while a container gets its cores
 

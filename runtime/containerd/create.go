@@ -114,6 +114,9 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	if c.ids.isUsed() {
 		labels[idLabel] = strconv.FormatInt(c.ids.first, 10)
 	}
+	if c.spec.Disk != "" {
+		labels[diskLabel] = c.spec.Disk
+	}
 	if c.spec.Limits.CPUMilli > 0 {
 		labels[cpuLabel] = strconv.FormatInt(c.spec.Limits.CPUMilli, 10)
 	}
@@ -234,6 +237,7 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 		return r.client.WrapError(err, "delete container %s", record.ID)
 	}
 	r.cgroupPaths.Delete(record.ID)
+	r.disks.Delete(record.ID)
 	if r.ids != nil {
 		r.ids.release(record.ID)
 	}

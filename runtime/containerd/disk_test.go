@@ -1,6 +1,7 @@
 package containerd
 
 import (
+	"archive/tar"
 	"bytes"
 	"errors"
 	"fmt"
@@ -199,6 +200,33 @@ func TestRootInAContainer(t *testing.T) {
 	for _, want := range []string{"NoNewPrivs:\t0\n", "Seccomp:\t2\n", "4755 33\n", "can't open '/secret'", "stat_interval", "mount:", "mknod:"} {
 		if !strings.Contains(string(log), want) {
 			t.Errorf("the container's output lacks %q:\n%s", want, log)
+		}
+	}
+}
+
+// TestDataFollowsTheUser checks who owns the data directory when images with different users use a disk one after
+// another.
+func TestDataFollowsTheUser(t *testing.T) {
+	f := newFixture(t, ociarchive.Options{})
+	disk := newDisk(t, 64)
+	for i, step := range []struct {
+		user       string
+		imageOwner int // of /workspace in the image
+		want       string
+	}{
+		{"root", 999, "999 999"}, // the image of a database
+		{"berth", 0, "1000 1000"}, {"4321", 0, "4321 4321"}, {"root", 0, "0 0"},
+	} {
+		image := demoArchive(t, ociarchive.Options{User: step.user, Entries: []tar.Header{
+			{Typeflag: tar.TypeDir, Name: "workspace/", Mode: 0o555, Uid: step.imageOwner},
+			{Typeflag: tar.TypeReg, Name: "workspace/model", Mode: 0o600, Uid: step.imageOwner},
+		}})
+		if _, err := f.Import(t.Context(), bytes.NewReader(image), demoImage); err != nil {
+			t.Fatal(err)
+		}
+		script := "cd /workspace && echo >>model && touch $HOSTNAME && echo $(stat -c %u . model)"
+		if got := f.output(onDisk(fmt.Sprintf("user-%d", i), disk, script)); got != step.want+"\n" {
+			t.Errorf("step %d, as %s: %q, want %q", i, step.user, got, step.want)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/opencontainers/runtime-spec/specs-go"
@@ -26,7 +27,12 @@ func environment(image *imageDetails, spec runtime.Spec) []string {
 	if home == "/" {
 		home = cmp.Or(spec.HomeDir, home)
 	}
-	env := mergeEnv([]string{"PATH=" + defaultPath, "HOME=" + home}, image.config.Env, spec.Env)
+	// Python buffers output that goes to no terminal: the log would get the lines late, and lose them at a kill.
+	defaults := []string{"PATH=" + defaultPath, "HOME=" + home, "PYTHONUNBUFFERED=1"}
+	if image.isUserUnnamed { // without a name, Python's getpass.getuser fails, and with it the import of PyTorch's compiler
+		defaults = append(defaults, "USER="+strconv.Itoa(int(image.user.UID)))
+	}
+	env := mergeEnv(defaults, image.config.Env, spec.Env)
 	return slices.DeleteFunc(env, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		return gpu.IsRuntimeVariable(name)

@@ -38,11 +38,23 @@ func (r *Runtime) Exec(ctx context.Context, id string, spec process.ExecSpec, st
 	if err != nil {
 		return 0, err
 	}
-	process, err := execProcess(record.Spec.GetValue(), spec)
+	p, err := execProcess(record.Spec.GetValue(), spec)
 	if err != nil {
 		return 0, fmt.Errorf("exec in container %s: %w", id, err)
 	}
-	if spec.Terminal && streams.Stdin == nil {
+	if spec.User != "" {
+		if err := r.setUser(ctx, record, p, spec); err != nil {
+			return 0, err
+		}
+	}
+	code, err := r.runProcess(ctx, record, p, streams)
+	return code, r.explainFailure(ctx, record, p, streams, code, err)
+}
+
+// runProcess runs a process in a running container, as Exec describes.
+func (r *Runtime) runProcess(ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams) (int, error) {
+	id := record.ID
+	if p.Terminal && streams.Stdin == nil {
 		streams.Stdin = strings.NewReader("")
 	}
 	dir, err := makeExecDir(r.cfg.ExecDir, id)
@@ -50,10 +62,10 @@ func (r *Runtime) Exec(ctx context.Context, id string, spec process.ExecSpec, st
 		return 0, fmt.Errorf("exec in container %s: %w", id, err)
 	}
 	e := &execution{r: r, dir: dir, cgroup: r.recordedCgroupPath(record)}
-	if e.pipes, err = newPipes(dir.path, spec.Terminal, streams.Stdin != nil); err != nil {
+	if e.pipes, err = newPipes(dir.path, p.Terminal, streams.Stdin != nil); err != nil {
 		return 0, errors.Join(fmt.Errorf("exec in container %s: create the pipes: %w", id, err), dir.remove())
 	}
-	if err := e.start(ctx, process); err != nil {
+	if err := e.start(ctx, p); err != nil {
 		if err := r.emptyRuncLog(ctx, id); err != nil {
 			r.cfg.Log.Debug("the size of runc's log isn't known", "container", id, "error", err)
 		}

@@ -19,6 +19,9 @@ import (
 // maxPath is the kernel's limit for the length of a path in bytes.
 const maxPath = unix.PathMax - 1
 
+// maxUser limits the length of USER:GROUP in bytes.
+const maxUser = 512
+
 func validateExec(spec process.ExecSpec) error {
 	if len(spec.Command) == 0 || spec.Command[0] == "" {
 		return fmt.Errorf("%w: no command to run", runtime.ErrInvalid)
@@ -28,7 +31,10 @@ func validateExec(spec process.ExecSpec) error {
 	if len(spec.Command[0]) > maxPath || len(spec.Dir) > maxPath {
 		return fmt.Errorf("%w: the path of the command or of its directory has more than %d bytes", runtime.ErrInvalid, maxPath)
 	}
-	texts := append(slices.Clone(spec.Command), spec.Dir)
+	if len(spec.User) > maxUser {
+		return fmt.Errorf("%w: the user has more than %d bytes", runtime.ErrInvalid, maxUser)
+	}
+	texts := append(slices.Clone(spec.Command), spec.Dir, spec.User)
 	for _, v := range spec.Env {
 		if v.Name == "" || strings.ContainsRune(v.Name, '=') {
 			return fmt.Errorf("%w: %q can't be the name of an environment variable", runtime.ErrInvalid, v.Name)

@@ -2,7 +2,6 @@ package containerd
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/containerd/containerd/v2/core/mount"
-	continuity "github.com/containerd/continuity/fs"
 	"github.com/moby/sys/user"
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
@@ -67,63 +65,16 @@ func (c Config) removeStaleMounts() error {
 	return err
 }
 
-// createSources creates the missing Source directory of each mount that has FromImage set.
-func (r *Runtime) createSources(ctx context.Context, mounts []runtime.Mount, layers []mount.Mount, details *imageDetails) error {
-	for _, m := range mounts {
-		if _, err := os.Lstat(m.Source); !m.FromImage || err == nil {
-			continue
-		} else if !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		err := r.readFiles(layers, func(root string) error { return copyFromImage(ctx, root, m, details.user) })
-		if err != nil {
-			return fmt.Errorf("copy the image's files at %s to the disk: %w", m.Target, err)
-		}
-	}
-	return nil
-}
-
-// copyFromImage creates m.Source as a copy of the image's directory at m.Target. The image is
-// mounted at root. The copy gets its final name when the copy is complete and on disk, so that a
-// crash leaves no incomplete source.
-func copyFromImage(ctx context.Context, root string, m runtime.Mount, owner specs.User) error {
-	work := m.Source + ".new"
-	if err := removeTree(ctx, work); err != nil {
-		return err
-	}
-	target, err := tenantfiles.Resolve(root, m.Target)
-	if err != nil {
-		return err
-	}
-	from := filepath.Join(root, target)
-	if info, err := os.Lstat(from); err == nil && info.IsDir() && target != "/" {
-		if err := continuity.CopyDir(work, from); err != nil {
-			return errors.Join(err, removeTree(ctx, work))
-		}
-	} else if err := makeOwned(work, owner); err != nil {
-		return err
-	}
-	dir, err := os.Open(work) // #nosec G304 -- created above
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	if err := unix.Syncfs(int(dir.Fd())); err != nil {
-		return err
-	}
-	return os.Rename(work, m.Source)
-}
-
-// makeOwned creates a directory that belongs to owner. All users can read the directory.
-func makeOwned(dir string, owner specs.User) error {
+// makeRootDir creates a directory that belongs to root. All users can read the directory.
+func makeRootDir(dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil { // #nosec G301 -- a directory for all users of the container
 		return err
 	}
-	return errors.Join(os.Chmod(dir, 0o755), os.Chown(dir, int(owner.UID), int(owner.GID))) // #nosec G302 -- independent of the umask
+	return errors.Join(os.Chmod(dir, 0o755), os.Chown(dir, 0, 0)) // #nosec G302 -- independent of the umask
 }
 
-// readUser returns the user of an image and the home directory of this user, or "" if the user has
-// none. declared is the user in the configuration of the image; readUser looks up names in the
+// readUser returns the user of an image and the home directory of this user in /etc/passwd, or "" if the
+// file doesn't have the user. declared is the user in the configuration of the image; readUser looks up names in the
 // files of the image, which is mounted at root.
 func readUser(root, declared string) (found specs.User, home string, err error) {
 	passwd, err := readUserFile(root, "/etc/passwd")
@@ -143,6 +94,26 @@ func readUser(root, declared string) (found specs.User, home string, err error) 
 		found.AdditionalGids = append(found.AdditionalGids, uint32(gid)) // #nosec G115 -- as above
 	}
 	return found, u.Home, nil
+}
+
+// canWriteTo reports whether a user may create files in a directory of the image that is mounted at root. Root can
+// create a missing directory too.
+func canWriteTo(root, dir string, u specs.User) bool {
+	if u.UID == 0 {
+		return true
+	}
+	_, stat, ok := findDir(root, dir)
+	isInGroup := stat.Gid == u.GID || slices.Contains(u.AdditionalGids, stat.Gid)
+	return ok && (stat.Uid == u.UID || isInGroup && stat.Mode&unix.S_IWGRP != 0 || stat.Mode&unix.S_IWOTH != 0)
+}
+
+// findDir returns the path on the host of a directory of the image that is mounted at root. ok is false if the image
+// has no such directory, or if dir leads to the root directory.
+func findDir(root, dir string) (path string, stat unix.Stat_t, ok bool) {
+	resolved, err := tenantfiles.Resolve(root, dir)
+	path = filepath.Join(root, resolved)
+	ok = err == nil && resolved != "/" && unix.Lstat(path, &stat) == nil && stat.Mode&unix.S_IFMT == unix.S_IFDIR
+	return path, stat, ok
 }
 
 // readUserFile returns the content of /etc/passwd or /etc/group of an image. A missing file counts as

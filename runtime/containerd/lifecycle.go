@@ -90,7 +90,7 @@ func (r *Runtime) Wait(ctx context.Context, id string) (runtime.Exit, error) {
 	response, err := r.client.TaskService().Wait(ctx, &tasks.WaitRequest{ContainerID: id})
 	if err == nil {
 		path, _ := r.findCgroupPath(ctx, id)
-		return r.describeExit(path, response.ExitStatus, response.ExitedAt.AsTime()), nil
+		return r.describeExit(id, path, response.ExitStatus, response.ExitedAt.AsTime()), nil
 	}
 	if connection.IsUnavailable(err) || ctx.Err() != nil {
 		return runtime.Exit{}, r.client.WrapError(err, "wait for container %s", id)
@@ -106,10 +106,10 @@ func (r *Runtime) Wait(ctx context.Context, id string) (runtime.Exit, error) {
 	return c.Exit, nil
 }
 
-// describeExit combines an exit code with the counters of the container's cgroup. An empty path means
-// that the cgroup is unknown.
-func (r *Runtime) describeExit(path string, code uint32, at time.Time) runtime.Exit {
-	exit := runtime.Exit{Known: true, Code: int(code), At: at}
+// describeExit combines an exit code with the state of the container's disk and the counters of its cgroup. An empty
+// path means that the cgroup is unknown.
+func (r *Runtime) describeExit(id, path string, code uint32, at time.Time) runtime.Exit {
+	exit := runtime.Exit{Known: true, Code: int(code), At: at, Disk: r.diskShortage(id)}
 	if path != "" {
 		exit.OOM, exit.PidsExceeded = r.cgroups.OOMKills(path) > 0, r.cgroups.RefusedProcesses(path) > 0
 	}
@@ -192,7 +192,7 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 		StopSignal: recordedStopSignal(record),
 	}
 	for key, value := range record.Labels {
-		if !slices.Contains([]string{startedLabel, idLabel, stopSignalLabel, cpuLabel, coresLabel, sharesLabel}, key) {
+		if !slices.Contains([]string{startedLabel, idLabel, stopSignalLabel, diskLabel, cpuLabel, coresLabel, sharesLabel}, key) {
 			c.Labels[key] = value
 		}
 	}
@@ -203,7 +203,7 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 		c.State, c.Pid = runtime.StateRunning, int(process.Pid)
 	case tasktypes.Status_STOPPED:
 		c.State = runtime.StateExited
-		c.Exit = r.describeExit(path, process.ExitStatus, process.ExitedAt.AsTime())
+		c.Exit = r.describeExit(record.ID, path, process.ExitStatus, process.ExitedAt.AsTime())
 	default:
 		switch _, started := record.Labels[startedLabel]; {
 		case started && len(r.cgroups.Processes(path)) > 0:

@@ -12,7 +12,6 @@ import (
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/mount"
 	"github.com/containerd/containerd/v2/core/snapshots"
-	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
@@ -50,7 +49,7 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, s
 	if setAside, err = prepareRootLayer(ctx, spec.Disk, parent, spec.Root); err != nil {
 		return files, false, fmt.Errorf("prepare the root layer: %w", err)
 	}
-	if err := r.createSources(ctx, spec.Mounts, layers, c.details); err != nil {
+	if err := r.prepareDataDirs(ctx, spec.Mounts, layers, c.details.user); err != nil {
 		return files, false, err
 	}
 	disk := r.diskPath(spec, c.ids)
@@ -183,7 +182,7 @@ func removeTree(ctx context.Context, path string) error {
 
 func makeRootLayer(dir, chain string) error {
 	for _, name := range []string{"", upperDir, workDir} {
-		if err := makeOwned(filepath.Join(dir, name), specs.User{}); err != nil { // upper becomes the root directory of the container
+		if err := makeRootDir(filepath.Join(dir, name)); err != nil { // upper becomes the root directory of the container
 			return err
 		}
 	}

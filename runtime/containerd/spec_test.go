@@ -81,6 +81,22 @@ func TestHome(t *testing.T) {
 	}
 }
 
+// TestUnbufferedPython checks that Python writes its output at once, unless the image or the user says otherwise.
+func TestUnbufferedPython(t *testing.T) {
+	for _, test := range []struct {
+		image, user []string
+		want        string
+	}{
+		{nil, nil, "1"}, {[]string{"PYTHONUNBUFFERED=0"}, nil, "0"}, {[]string{"PYTHONUNBUFFERED=1"}, []string{"PYTHONUNBUFFERED="}, ""},
+	} {
+		image := &imageDetails{}
+		image.config.Env = test.image
+		if got := valueOf(environment(image, runtime.Spec{Env: test.user}), "PYTHONUNBUFFERED"); got != test.want {
+			t.Errorf("%+v: %q", test, got)
+		}
+	}
+}
+
 // TestOpenFiles checks the limit of open files: without a number, programs can raise the limit, and a host can refuse more
 // than it has.
 func TestOpenFiles(t *testing.T) {

@@ -3,12 +3,20 @@ package process
 
 import "io"
 
+// HelperPath is the path of the program berth-helper in every container.
+const HelperPath = "/.berth/helper"
+
+// ShellCommand returns the command that starts the shell of a container with the given arguments: bash if the image has
+// bash, otherwise sh.
+func ShellCommand(args ...string) []string { return append([]string{HelperPath, "sh"}, args...) }
+
 // ExecSpec describes a process to run in a container.
 type ExecSpec struct {
 	Command  []string     `json:"command,omitempty"`
 	SSH      bool         `json:"ssh,omitempty"` // serve SSH to one client on the standard streams, instead of a command
 	Env      []EnvVar     `json:"env,omitempty"` // overrides the environment of the container
 	Dir      string       `json:"dir,omitempty"` // working directory; empty means that of the container
+	User     string       `json:"user,omitempty" doc:"USER or USER:GROUP, each a name in the container or a number; default: the user of the image"`
 	Terminal bool         `json:"terminal,omitempty"`
 	Size     TerminalSize `json:"size,omitzero"`
 }

@@ -46,11 +46,12 @@ var _ runtime.Runtime = (*Fake)(nil)
 
 type container struct {
 	runtime.Container
-	args   []string
-	log    string
-	stuck  bool
-	frozen bool
-	ended  chan struct{} // closed when the container has ended
+	args      []string
+	log       string
+	stuck     bool
+	frozen    bool
+	shortages runtime.Shortages
+	ended     chan struct{} // closed when the container has ended
 }
 
 // New returns a Fake that has images with the given references.

@@ -100,6 +100,23 @@ func (f *Fake) Usage(ctx context.Context, id string) (runtime.Usage, error) {
 	return runtime.Usage{CPU: time.Since(c.StartedAt)/2 + time.Millisecond, Memory: 64 << 20}, nil
 }
 
+// SetShortages sets the result of Shortages for a container.
+func (f *Fake) SetShortages(id string, s runtime.Shortages) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.mustHave(id).shortages = s
+}
+
+// Shortages implements runtime.Runtime.
+func (f *Fake) Shortages(_ context.Context, id string) (runtime.Shortages, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if c := f.containers[id]; c != nil {
+		return c.shortages, nil
+	}
+	return runtime.Shortages{}, nil
+}
+
 // Wait implements runtime.Runtime.
 func (f *Fake) Wait(ctx context.Context, id string) (runtime.Exit, error) {
 	if err := f.enter(ctx, "Wait"); err != nil {

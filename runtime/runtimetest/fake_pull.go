@@ -180,8 +180,11 @@ func (f *Fake) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.B
 	return oci.BlobPart{}, fmt.Errorf("%w: blob %s of image %s", runtime.ErrNotFound, blob.Digest, blob.Image)
 }
 
-// ImageUser always returns root.
-func (f *Fake) ImageUser(_ context.Context, _, _ string) (runtime.User, error) {
+// ImageUser returns root for all images.
+func (f *Fake) ImageUser(ctx context.Context, _, _ string) (runtime.User, error) {
+	if err := f.enter(ctx, "ImageUser"); err != nil {
+		return runtime.User{}, err
+	}
 	return runtime.User{}, nil
 }
 

@@ -19,9 +19,9 @@ const namesPerRead = 1024
 // blocked that long.
 const maxDuration = 10 * time.Second
 
-// ErrIncomplete reports that RemoveAll has deleted only a part of the files within maxDuration. The next
+// ErrIncomplete reports that the time of RemoveAll or ChownAll was over before the last file. The next
 // call continues.
-var ErrIncomplete = errors.New("there are very many files, and their deletion isn't complete yet")
+var ErrIncomplete = errors.New("there are very many files, and only a part is done yet")
 
 // RemoveAll deletes the entry name of a directory, with all files below it. A missing entry is not an
 // error. RemoveAll needs the same memory and the same number of open files for every tree, and follows

@@ -1,4 +1,4 @@
-// Package tenantfiles reads and deletes files that a tenant controls: the files of images and of
+// Package tenantfiles reads, deletes and changes the owner of files that a tenant controls: the files of images and of
 // containers. Any part of such a path may be a symbolic link, and instead of a file there may be a
 // pipe, a device, a file without end, or a directory tree of any depth. All code that runs as root on
 // the host and uses such files does so through this package.

@@ -25,7 +25,7 @@ func TestImagesOfUsers(t *testing.T) {
 		{images.Program, "other-program", []string{"--entrypoint", "/bin/basename", "--", "/a/b"}, "b\n"},
 		{images.NoHome, "no-home", []string{"--", "echo $HOME; pwd"}, "/no/such/home\n/tmp\n"},
 		{images.UserName, "user-name", []string{"--", "id -un; echo $HOME; su -c 'id -u'"}, "berth\n/tmp\n0\n"},
-		{images.UserNumber, "user-number", []string{"--", "id -u; id -g; touch /workspace/x && stat -c %u /workspace/x"}, "4321\n44\n4321\n"},
+		{images.UserNumber, "user-number", []string{"--", "id -u; id -g; touch /workspace/x && stat -c %u /workspace/x; echo $USER"}, "4321\n44\n4321\n4321\n"},
 		{images.NoDir, "no-dir", []string{"--", "pwd"}, "/not/there\n"},
 		{images.Volume, "volume", []string{"--", "cat /data/model; chown -R 33:33 /data /workspace && stat -c %u /data/model /workspace"}, "weights33\n33\n"},
 		{images.UserNumber, "low-port", []string{"--", "nc -l -p 80 -e true & sleep 0.2; nc 127.0.0.1 80 </dev/null && echo connected"}, "connected\n"},

@@ -133,6 +133,9 @@ func (c *cluster) Exec(ctx context.Context, _ string, spec process.ExecSpec, str
 	case spec.Dir != "" && !path.IsAbs(spec.Dir):
 		return 0, model.InvalidField("dir", "%q must be an absolute path", spec.Dir)
 	}
+	if spec.Command[0] == process.HelperPath { // "sh" follows
+		spec.Command = spec.Command[1:]
+	}
 	p := exec.CommandContext(ctx, spec.Command[0], spec.Command[1:]...)
 	p.Dir = spec.Dir
 	p.Env = os.Environ()

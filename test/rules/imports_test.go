@@ -18,7 +18,7 @@ const everything = "*"
 // Every new package needs a row; docs/architecture.md explains the rows. All folders below
 // test/ share one row.
 var importMap = map[string][]string{
-	"runtime/containerd": {"runtime/durablefile", "runtime/crilog", "runtime/process", "gpu", "runtime", "runtime/advisory", "runtime/tenantfiles", "runtime/oci",
+	"runtime/containerd": {"runtime/diagnose", "runtime/durablefile", "runtime/crilog", "runtime/process", "gpu", "runtime", "runtime/advisory", "runtime/tenantfiles", "runtime/oci",
 		"runtime/containerd/cgroup", "runtime/containerd/connection", "runtime/containerd/imagestore", "runtime/containerd/registry", "runtime/containerd/socketfilter"},
 	"runtime/containerd/socketfilter": {"runtime/containerd/cgroup"},
 	"runtime/containerd/cgroup":       {"runtime"},
@@ -28,6 +28,7 @@ var importMap = map[string][]string{
 
 	"model":               {"gpu", "runtime/listing", "runtime/oci", "runtime/process"},
 	"runtime/oci":         {},
+	"runtime/diagnose":    {},
 	"runtime/process":     {},
 	"runtime/crilog":      {},
 	"gpu":                 {},
@@ -55,7 +56,7 @@ var importMap = map[string][]string{
 	"scheduler/score":     {"model", "gpu", "state/fit"},
 	"scheduler/topology":  {"gpu"},
 	"cluster/leader":      {"runtime/durablefile", "model", "runtime/process", "gpu", "state", "scheduler"},
-	"agent":               {"runtime/crilog", "model", "runtime/process", "runtime/oci", "gpu", "runtime/listing", "runtime", "runtime/tenantfiles", "agent/checkpoint", "agent/containerspec", "agent/devices", "agent/filecontainer", "agent/gc", "agent/guard", "agent/hostcheck", "agent/images", "agent/locks", "agent/readings", "agent/redact", "agent/reports", "agent/retry", "agent/runio", "agent/uploads", "agent/verifier"},
+	"agent":               {"runtime/crilog", "model", "runtime/process", "runtime/oci", "gpu", "runtime/listing", "runtime", "runtime/tenantfiles", "agent/checkpoint", "agent/containerspec", "agent/devices", "agent/filecontainer", "agent/gc", "agent/guard", "agent/hostcheck", "agent/images", "agent/locks", "agent/readings", "agent/redact", "agent/reports", "agent/retry", "agent/runio", "agent/shortage", "agent/uploads", "agent/verifier"},
 	"agent/checkpoint":    {"runtime/durablefile", "model", "gpu"},
 	"agent/containerspec": {"model", "gpu", "runtime"},
 	"agent/devices":       {"model", "gpu", "runtime", "agent/checkpoint", "agent/readings", "agent/reports", "agent/retry", "agent/verifier"},
@@ -68,6 +69,7 @@ var importMap = map[string][]string{
 	"agent/redact":        {"model"},
 	"agent/reports":       {"model", "agent/retry"},
 	"agent/retry":         {},
+	"agent/shortage":      {"model", "runtime", "agent/containerspec", "agent/retry"},
 	"agent/runio":         {"runtime/crilog", "model", "runtime/process", "runtime/listing", "runtime", "agent/retry"},
 	"agent/uploads":       {"model"},
 	"agent/verifier":      {"runtime/crilog", "model", "gpu", "runtime", "agent/containerspec"},
@@ -114,7 +116,7 @@ var importMap = map[string][]string{
 	"cmd/berth/quantity":    {"model"},
 	"cmd/berth/tenancy":     {"runtime/durablefile", "model", "gpu", "api/client", "cmd/berth/cli", "cmd/berth/output", "cmd/berth/quantity"},
 	"cmd/berth/workload":    {"runtime/archive", "runtime/listing", "model", "runtime/process", "gpu", "api/client", "cmd/berth/cli", "cmd/berth/folder", "cmd/berth/input", "cmd/berth/output", "cmd/berth/quantity"},
-	"cmd/berth-helper":      {"runtime/durablefile", "runtime/crilog", "agent/guard", "agent/retry", "runtime/archive", "runtime/listing"},
+	"cmd/berth-helper":      {"runtime/durablefile", "runtime/crilog", "runtime/diagnose", "agent/guard", "agent/retry", "runtime/archive", "runtime/listing"},
 	"cmd/berthd":            {everything},
 	"test":                  {everything},
 }

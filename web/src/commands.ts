@@ -14,3 +14,6 @@ export function workspaceOption(workspace: string): string {
 /** Returns a command about an instance, such as berth("logs", nb, "-f"). */
 export const berth = (verb: string, instance: Instance, rest = "") =>
   ["berth", verb, quote(instance.name), rest, workspaceOption(instance.workspace)].filter(Boolean).join(" ");
+
+/** Returns the command that starts the shell of a container: bash if the image has bash, otherwise sh. */
+export const shellCommand = (...args: string[]) => ["/.berth/helper", "sh", ...args];

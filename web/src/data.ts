@@ -43,11 +43,11 @@ export const useStatus = () =>
 /** Reads all runs of an instance, the oldest first. */
 export const readRuns = (id: string) => listAll<Run>((page) => api.GET("/berth/v1/instances/{id}/runs", { params: { path: { id }, query: page } }));
 
-/** Reads the data directory of an instance: its files are kept when the instance stops. */
-export async function readDataDirectory({ run }: Instance): Promise<string> {
+/** Reads the directory that "berth cp" and SSH begin in. Its files are kept when the instance stops. */
+export async function readStartDirectory({ run }: Instance): Promise<string> {
   if (!run) return "/";
   const { spec } = await bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id: run } } }));
-  return spec?.volume_path || "/";
+  return spec?.work_dir || spec?.volume_path || "/";
 }
 
 /** Returns what runs cost together, in micro-USD an hour. */

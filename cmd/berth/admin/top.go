@@ -80,10 +80,22 @@ func gpuLoadView(n *cli.NameResolver) output.View[gpuLoad] {
 			{Title: "POWER", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Power, 1, "W") }},
 			{Title: "TEMP", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Temperature, 1, "°C") }},
 			{Title: "IDLE", Cell: func(l *gpuLoad) string { return quantity.Age(l.IdleSince) }},
-			{Title: "HELD BY", Cell: func(l *gpuLoad) string { return cmp.Or(holderText(n, &l.Device), string(l.State)) }},
+			{Title: "HELD BY", Cell: func(l *gpuLoad) string {
+				return cmp.Or(holderText(n, &l.Device), string(l.State)) + shortagesText(n, l.Holders)
+			}},
 			{Title: "UUID", Wide: true, Cell: func(l *gpuLoad) string { return l.UUID }},
 		},
 	}
+}
+
+// shortagesText returns the resources that the holders of a GPU lack, such as " [storage_full]".
+func shortagesText(n *cli.NameResolver, holders []gpu.Holder) (text string) {
+	for _, h := range holders {
+		if shortage := n.Shortage(h.Run); shortage != "" {
+			text += " [" + shortage + "]"
+		}
+	}
+	return text
 }
 
 // instanceLoad is a running instance with its current measurements.
@@ -122,6 +134,7 @@ func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
 			{Title: "GPU MEMORY", Cell: func(l *instanceLoad) string {
 				return l.Values.gpuMemory(model.RunGPUMemoryUsed, l.Values[model.RunGPUMemoryTotal])
 			}},
+			{Title: "SHORTAGE", Cell: func(l *instanceLoad) string { return l.Shortage() }},
 			{Title: "ID", Wide: true, Cell: func(l *instanceLoad) string { return l.ID }},
 		},
 	}

@@ -21,11 +21,12 @@ type NameResolver struct {
 	instances  map[string]string       // by id of the instance, and by id of its latest run
 	devices    map[string][]gpu.Device // by node
 	projects   map[string]string
+	shortages  map[string]string // by id of the run; filled together with instances
 }
 
 // NewNameResolver returns a resolver for one output. ctx applies to all requests.
 func NewNameResolver(ctx context.Context, cl *client.Client) *NameResolver {
-	return &NameResolver{ctx: ctx, cl: cl}
+	return &NameResolver{ctx: ctx, cl: cl, shortages: map[string]string{}}
 }
 
 // Node returns the name of a node.
@@ -51,7 +52,16 @@ func (n *NameResolver) Project(id string) string {
 // Instance returns the name of an instance by its id, or by the id of its latest run.
 func (n *NameResolver) Instance(id string) string {
 	all := Instances.Where(&client.ListOptions{Workspace: "*"})
-	return findName(n, &n.instances, id, all, func(i *model.Instance) { n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name })
+	return findName(n, &n.instances, id, all, func(i *model.Instance) {
+		n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name
+		n.shortages[i.Run] = i.Shortage()
+	})
+}
+
+// Shortage returns the model.Instance.Shortage of the instance whose latest run has the id.
+func (n *NameResolver) Shortage(run string) string {
+	n.Instance(run)
+	return n.shortages[run]
 }
 
 // findName returns the name for an id, or the id if the name is unknown. *names is a cache. On the first use, findName

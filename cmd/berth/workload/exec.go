@@ -25,7 +25,11 @@ import (
 type execFlags struct {
 	sendStdin, allocateTTY bool
 	env                    envFlags
-	dir                    string
+	dir, user              string
+}
+
+func (e *execFlags) addUserFlag(c *cobra.Command) {
+	c.Flags().StringVarP(&e.user, "user", "u", "", "USER or USER:GROUP, each a name in the container or a number (default: the user of the image)")
 }
 
 func ExecCommand(a *cli.App) *cobra.Command {
@@ -35,7 +39,8 @@ func ExecCommand(a *cli.App) *cobra.Command {
 		Short: "Run a command in a running instance",
 		Long: `Runs a command in the container of a running instance, with the container's user and
 environment, and exits with the command's exit code. -i connects standard input, -t
-allocates a terminal. The default command is sh, on a terminal with -it.
+allocates a terminal. The default command is a shell, on a terminal with -it: bash if
+the image has it, else sh. A single argument with blanks is a line for this shell.
 
 The command and its programs end when berth exec ends or loses its connection, except
 programs under nohup, setsid or tmux.
@@ -45,6 +50,7 @@ command.`,
 		Example: `  berth exec nb
   berth exec nb -- nvidia-smi
   berth exec -it nb bash
+  berth exec --user root nb -- 'apt-get update && apt-get install -y git'
   berth exec -i nb -- sh -c 'cat >/workspace/in.csv' <in.csv`,
 		ValidArgsFunction: a.CompleteOne(cli.InstanceNames),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -60,6 +66,7 @@ command.`,
 	f.BoolVarP(&e.sendStdin, "stdin", "i", false, "connect standard input")
 	f.BoolVarP(&e.allocateTTY, "tty", "t", false, "allocate a terminal")
 	e.env.addFlags(c)
+	e.addUserFlag(c)
 	f.StringVar(&e.dir, "dir", "", "working directory (default: the container's)")
 	return c
 }
@@ -89,13 +96,13 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 		return err
 	}
 	if len(command) == 0 {
-		command = []string{"sh"}
+		command = process.ShellCommand()
 		if !e.sendStdin && !e.allocateTTY {
 			e.sendStdin = a.IsInteractive() && output.IsTerminal(a.Stdout)
 			e.allocateTTY = e.sendStdin
 		}
 	}
-	spec := process.ExecSpec{Command: command, Env: env, Dir: e.dir, Terminal: e.allocateTTY}
+	spec := process.ExecSpec{Command: programArguments(command), Env: env, Dir: e.dir, User: e.user, Terminal: e.allocateTTY}
 	streams := process.ExecStreams{Stdout: a.Stdout, Stderr: a.Stderr}
 	if e.sendStdin {
 		streams.Stdin = a.Stdin

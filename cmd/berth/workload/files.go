@@ -30,8 +30,9 @@ func CopyCommand(a *cli.App) *cobra.Command {
 		Short: "Copy files to, from and between instances",
 		Long: `Copies files and directories between this machine and an instance, or between two
 instances. INSTANCE:PATH is a path in an instance or a job, all other paths are local.
-A path that doesn't begin with / is below the data directory: /home/jovyan in notebooks,
-otherwise usually /workspace. Write ./ before a local path with a colon. If the
+A path that doesn't begin with / is below the start directory, in which ssh begins too:
+the uploaded directory, or else the data directory (/home/jovyan in notebooks, otherwise
+usually /workspace). Write ./ before a local path with a colon. If the
 destination is a directory, the copy is placed inside; otherwise the destination is the
 new name.
 
@@ -107,7 +108,7 @@ func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) 
 	for _, p := range paths {
 		switch {
 		case p.instance != "" && strings.HasPrefix(p.path, "~"):
-			return nil, to, cli.Usagef("%s: ~ has no meaning here: %s: is the data directory of the instance, and %s:/root/ an absolute path", p, p.instance, p.instance)
+			return nil, to, cli.Usagef("%s: ~ has no meaning here: %s: is the start directory of the instance, and %s:/root/ an absolute path", p, p.instance, p.instance)
 		case p.path == "-" && len(paths) > 2:
 			return nil, to, cli.Usagef("- is a whole archive: copy nothing else in the same command")
 		}
@@ -132,30 +133,34 @@ func parseCopyPath(text string) copyPath {
 	return copyPath{instance, inside}
 }
 
-// completePath returns a path in an instance as an absolute path. A relative path is below the data directory.
+// completePath returns a path in an instance as an absolute path. A relative path is below the start directory.
 func completePath(ctx context.Context, cl *client.Client, p copyPath) (copyPath, error) {
 	if p.instance == "" || path.IsAbs(p.path) {
 		return p, nil
 	}
-	inst, err := cl.Instances.Get(ctx, p.instance)
+	dir, err := findStartDir(ctx, cl, p.instance)
 	if err != nil {
 		return p, err
 	}
-	run := &model.Run{}
-	if inst.Run != "" {
-		if run, err = cl.Runs.Get(ctx, inst.Run); err != nil {
-			return p, err
-		}
-	}
-	dir := run.Spec.DataDir()
-	if dir == "" {
-		return p, cli.Usagef("%s: %s has no data directory, so the path must begin with /", p, inst.Name)
-	}
 	full := path.Join(dir, p.path)
 	if p.path == "" || strings.HasSuffix(p.path, "/") {
-		full += "/" // a copy is placed inside
+		full = strings.TrimSuffix(full, "/") + "/" // a copy is placed inside
 	}
 	return copyPath{p.instance, full}, nil
+}
+
+// findStartDir returns the directory in which the relative paths of an instance begin: / if the instance has no data
+// directory.
+func findStartDir(ctx context.Context, cl *client.Client, instance string) (string, error) {
+	inst, err := cl.Instances.Get(ctx, instance)
+	if err != nil || inst.Run == "" {
+		return "/", err
+	}
+	run, err := cl.Runs.Get(ctx, inst.Run)
+	if err != nil {
+		return "", err
+	}
+	return cmp.Or(run.Spec.StartDir(), "/"), nil
 }
 
 // transfer shows the progress and the result of one copy. Bytes that are written to a transfer count as progress.
@@ -364,10 +369,10 @@ func ListFilesCommand(a *cli.App) *cobra.Command {
 		Use:   "ls INSTANCE:PATH",
 		Short: "List the files of an instance",
 		Long: `Lists a directory of an instance or a job. A path that doesn't begin with / is below
-the data directory, as for berth cp; without a path, the command lists /. The instance
-may be stopped if it has a disk. A directory with very many files is listed only in
-part. berth ps lists instances.`,
-		Example: `  berth ls nb:/home/jovyan
+the start directory, as for berth cp; without a path, the command lists that directory.
+The instance may be stopped if it has a disk. A directory with very many files is listed
+only in part. berth ps lists instances.`,
+		Example: `  berth ls nb:
   berth ls nb:/workspace -o name`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
@@ -381,7 +386,6 @@ part. berth ps lists instances.`,
 			if at.instance == "" {
 				at = copyPath{instance: args[0]}
 			}
-			at.path = cmp.Or(at.path, "/")
 			at, err := completePath(c.Context(), cl, at)
 			if err != nil {
 				return err

@@ -6,6 +6,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/model"
+	"berth/runtime/process"
 )
 
 // VerbCommands returns the commands that users of docker and ssh type: ps, stop, start, restart, rm
@@ -50,11 +51,11 @@ func isActiveOrFailed(i *model.Instance) bool {
 }
 
 // loginShell starts the best shell of an image.
-var loginShell = []string{"/bin/sh", "-c", "command -v bash >/dev/null 2>&1 && exec bash -l; exec sh -l"}
+var loginShell = process.ShellCommand("-l")
 
 func shellCommand(a *cli.App) *cobra.Command {
 	e := &execFlags{sendStdin: true, allocateTTY: true}
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use:   "shell INSTANCE",
 		Short: "Open a shell in a running instance",
 		Long: `Opens a shell on this terminal in a running instance, with any image: bash if the image
@@ -65,4 +66,6 @@ has it, else sh. berth exec runs a single command, and berth ssh connects editor
 			return runExec(c.Context(), a, cl, args[0], loginShell, e)
 		}),
 	}
+	e.addUserFlag(c)
+	return c
 }

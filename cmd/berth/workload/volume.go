@@ -68,6 +68,17 @@ func spaceOnDisk(v *model.Volume) string {
 	return quantity.FormatSize(v.PromisedMiB())
 }
 
+// volumeToKeep returns the id of the volume that the replacement of an instance takes over. The result is empty if the
+// instance is starting and its node hasn't created the volume: such a volume ends with the run.
+func volumeToKeep(ctx context.Context, cl *client.Client, inst *model.Instance) string {
+	if inst.Status == model.StatusPending && inst.Volume != "" {
+		if v, err := cl.Volumes.Get(ctx, inst.Volume); err == nil && !v.MayHaveData() {
+			return ""
+		}
+	}
+	return inst.Volume
+}
+
 // volumeState returns the most important state of a volume.
 func volumeState(v *model.Volume) string {
 	switch {
@@ -258,11 +269,11 @@ func deleteInstance(a *cli.App) func(*client.Client, context.Context, string) (*
 }
 
 // keptFiles says until when the volume of a deleted instance is kept, and how a new instance can use the
-// volume. The text is empty if the volume is deleted too.
+// volume. The text is empty if the volume is deleted too, or was never created.
 func keptFiles(ctx context.Context, cl *client.Client, id string) string {
 	volumes, err := listDetached(ctx, cl)
 	at := slices.IndexFunc(volumes, func(v model.Volume) bool { return v.ID == id })
-	if err != nil || at < 0 {
+	if err != nil || at < 0 || !volumes[at].MayHaveData() {
 		return ""
 	}
 	name, until := volumeNames(volumes)[at], "until you delete them"

@@ -31,3 +31,14 @@ func (c FS) LimitAllProcesses(parent, procSysDir string) error {
 func (c FS) RefusedProcesses(path string) int64 {
 	return readCounter(c.file("pids", path, "pids.events"), "max")
 }
+
+// FirstProcess returns the PID of one process of the cgroup, or 0 if the cgroup has no process.
+func (c FS) FirstProcess(path string) (pid int) {
+	file, err := os.Open(c.file("pids", path, "cgroup.procs"))
+	if err != nil {
+		return 0
+	}
+	defer file.Close()
+	_, _ = fmt.Fscan(file, &pid) // fails for an empty file
+	return pid
+}

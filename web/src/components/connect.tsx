@@ -1,7 +1,7 @@
 // How a user connects to an instance: its pages, a terminal, ssh, and editors.
 import { api, bodyOf } from "../api";
 import { berth, quote } from "../commands";
-import { readDataDirectory } from "../data";
+import { readStartDirectory } from "../data";
 import { useResource } from "../live";
 import { findWorkspace, mayChange } from "../me";
 import type { Endpoint, Instance } from "../model";
@@ -51,7 +51,7 @@ function Connections({ instance }: { instance: Instance }) {
 /** Reads the endpoints of an instance, and the directory for editors. */
 async function readConnections(instance: Instance) {
   const { endpoints } = await bodyOf(api.GET("/berth/v1/instances/{id}/access", { params: { path: { id: instance.id } } }));
-  return { endpoints: endpoints ?? [], directory: await readDataDirectory(instance) };
+  return { endpoints: endpoints ?? [], directory: await readStartDirectory(instance) };
 }
 
 /** An endpoint as a link if this browser can open the endpoint, or else as a command. */

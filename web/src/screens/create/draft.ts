@@ -1,5 +1,5 @@
 // What a person has entered to create an instance or a job, and the request for the server.
-import { quote } from "../../commands";
+import { quote, shellCommand } from "../../commands";
 import { options } from "../../forms.gen.json";
 import type { CreateInstanceRequest, Template } from "../../model";
 
@@ -116,7 +116,7 @@ export function requestOf(draft: Draft, template: Template | undefined, now: num
     name: textOf(draft, "name"),
     workspace: draft.flags.workspace,
     template: known({ name: draft.flags.template, variables: known(enteredVariables(draft, template)) }),
-    command: line && (quote(line) === line ? [line] : ["/bin/sh", "-c", line]), // special characters are for the shell
+    command: line && (quote(line) === line ? [line] : shellCommand("-c", line)), // special characters are for the shell
     to_be_deleted_at: lifetime && new Date(now + numbers.seconds(lifetime) * 1000).toISOString().replace(/\.\d+/, ""),
     volume: draft.flags.volume,
   };

@@ -4,7 +4,7 @@ import { api, bodyOf } from "../../api";
 import { quote, workspaceOption } from "../../commands";
 import { Empty, Failure } from "../../components/basics";
 import { type Column, Table } from "../../components/table";
-import { readDataDirectory } from "../../data";
+import { readStartDirectory } from "../../data";
 import { absolute, bytes } from "../../format";
 import { useResource } from "../../live";
 import { mayChange } from "../../me";
@@ -25,14 +25,14 @@ const join = (folder: string, name: string) => `${folder === "/" ? "" : folder}/
 export const copyCommand = ({ name, workspace }: Instance) =>
   ["berth cp", quote(`${name}:${query("path") || "/"}`), ".", workspaceOption(workspace)].filter(Boolean).join(" ");
 
-/** The tab first shows the data directory. Uploads continue while the user looks at another tab. */
+/** The tab first shows the start directory. Uploads continue while the user looks at another tab. */
 export function Files({ instance, isShown }: TabProps) {
   const path = useTabQuery(isShown)("path");
   useEffect(() => {
     if (path || !isShown) return;
     let isLeft = false;
     const open = (folder: string) => !isLeft && setQuery({ path: folder });
-    readDataDirectory(instance).then(open, () => open("/"));
+    readStartDirectory(instance).then(open, () => open("/"));
     return () => void (isLeft = true);
   }, [path, isShown]);
   return path ? <Folder instance={instance} path={path} isShown={isShown} /> : null;

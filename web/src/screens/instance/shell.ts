@@ -1,6 +1,7 @@
 // The terminal emulator and its connection. This file is loaded with the first terminal.
 import { FitAddon } from "@xterm/addon-fit";
 import { type ITheme, Terminal } from "@xterm/xterm";
+import { shellCommand } from "../../commands";
 import { type Process, startProcess } from "../../exec";
 
 export interface Shell {
@@ -20,8 +21,8 @@ interface Handlers {
   onInput: () => void;
 }
 
-// "berth shell" starts the same command: the best shell of the image.
-const loginShell = ["/bin/sh", "-c", "command -v bash >/dev/null 2>&1 && exec bash -l; exec sh -l"];
+// "berth shell" starts the same command.
+const loginShell = shellCommand("-l");
 const env = [
   { name: "TERM", value: "xterm-256color" },
   { name: "COLORTERM", value: "truecolor" },

@@ -1,0 +1,135 @@
+// Package shortage tells the cluster when a running container lacks a resource of its own: memory, processes, space on
+// its disk or in /dev/shm. The container continues in these cases, so its user would only see a program that dies or
+// fails. The shortage becomes the reason and the message of the run.
+package shortage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"berth/agent/containerspec"
+	"berth/agent/retry"
+	"berth/model"
+	"berth/runtime"
+)
+
+const (
+	// Interval is the time between two measurements.
+	Interval = 2 * time.Second
+	// ShownFor is how long a killed or refused process counts as a shortage.
+	ShownFor = time.Hour
+	// MaxPause limits the time between two reports about a run. The pause doubles with each report, because each report
+	// is an entry in the Raft log, and a program can cause changes without end.
+	MaxPause = time.Minute
+)
+
+// Config configures Watch. All fields are required.
+type Config struct {
+	Runs     func() []*model.Assignment // returns the runs to measure
+	Measure  func(ctx context.Context, run string) (runtime.Shortages, error)
+	Report   func(model.Report)
+	Boottime func() time.Duration
+}
+
+// Watch measures the runs at each Interval until ctx ends, and reports changes.
+func Watch(ctx context.Context, cfg Config) {
+	runs := map[string]*runState{}
+	for ctx.Err() == nil {
+		current := map[string]*runState{}
+		for _, a := range cfg.Runs() {
+			s := cmp.Or(runs[a.Run], &runState{})
+			current[a.Run] = s
+			measured, err := cfg.Measure(ctx, a.Run)
+			if err != nil {
+				continue // the agent reports a container runtime that doesn't answer
+			}
+			if report := s.update(a, measured, cfg.Boottime()); report != nil {
+				cfg.Report(model.Report{Runs: []model.RunReport{*report}})
+			}
+		}
+		runs = current
+		retry.Sleep(ctx, Interval, nil)
+	}
+}
+
+// runState is what Watch remembers of a run. Times are on the boot clock.
+type runState struct {
+	isMeasured         bool
+	oomKills, refusals counter
+	message            string        // of the latest report; empty: no shortage
+	pause, nextReport  time.Duration // after the latest report, and the end of this pause
+}
+
+// counter follows a counter of the kernel.
+type counter struct {
+	value      int64
+	when       string // of the latest increase, in words
+	shownUntil time.Duration
+}
+
+// set stores the present value, and reports whether the counter has increased within ShownFor.
+func (c *counter) set(value int64, when string, now time.Duration) bool {
+	if value > c.value {
+		*c = counter{value, when, now + ShownFor}
+	}
+	return now < c.shownUntil
+}
+
+// update returns the report that follows from a measurement; nil: the cluster is up to date, or the report must wait.
+func (s *runState) update(a *model.Assignment, measured runtime.Shortages, now time.Duration) *model.RunReport {
+	reason, message := s.describe(a, measured, now)
+	if !s.isMeasured && reason == a.Shortage { // an earlier daemon has reported the shortage, with the right time
+		s.message = message
+	}
+	s.isMeasured = true
+	if reason == a.Shortage && message == s.message || now < s.nextReport {
+		return nil
+	}
+	if now > s.nextReport+MaxPause {
+		s.pause = 0
+	}
+	s.message, s.pause = message, min(max(2*s.pause, Interval), MaxPause)
+	s.nextReport = now + s.pause
+	return &model.RunReport{
+		Run: a.Run, Epoch: a.Epoch, Phase: model.PhaseRunning, Reason: cmp.Or(reason, "running"), Message: cmp.Or(message, "its container is running"),
+	}
+}
+
+// describe returns the most urgent shortage of a run, and a message with all shortages. Both are empty without a
+// shortage.
+func (s *runState) describe(a *model.Assignment, measured runtime.Shortages, now time.Duration) (reason, message string) {
+	var parts []string
+	add := func(partReason, text string) { reason, parts = cmp.Or(reason, partReason), append(parts, text) }
+	when := "earlier" // the counters may be older than this daemon
+	if s.isMeasured {
+		when = time.Now().UTC().Format("at 15:04:05 UTC")
+	}
+	if measured.Disk != runtime.DiskHasSpace {
+		add(model.ReasonStorageFull, DescribeDisk(a, measured.Disk))
+	}
+	if measured.IsShmFull {
+		add(model.ReasonShmFull, fmt.Sprintf("its /dev/shm of %d MiB is full, so programs end with a bus error: delete files there, or ask for more with --shm-size",
+			a.Spec.ShmSize(a.Resources.MemoryMiB)))
+	}
+	if s.oomKills.set(measured.OOMKills, when, now) {
+		add(model.ReasonChildOOM, fmt.Sprintf("%s it exceeded its memory limit of %d MiB, and one of its processes was killed (%d since its start): use less, or ask for more with --memory",
+			s.oomKills.when, a.Resources.MemoryMiB, s.oomKills.value))
+	}
+	if s.refusals.set(measured.RefusedProcesses, when, now) {
+		add(model.ReasonPidsLimit, fmt.Sprintf("%s it reached its limit of %d processes and threads: start fewer, or allow more with --pids-limit",
+			s.refusals.when, a.Spec.MaxPids(a.Resources.CPUMilli)))
+	}
+	return reason, strings.Join(parts, "; ")
+}
+
+// DescribeDisk says what the disk of a run lacks, and what to do.
+func DescribeDisk(a *model.Assignment, disk runtime.DiskShortage) string {
+	problem := "is full"
+	if disk == runtime.DiskOutOfInodes {
+		problem = "has too many files (no free inodes)"
+	}
+	return fmt.Sprintf("its disk of %d MiB %s: delete files, or ask for more with --storage", containerspec.DiskMiB(a), problem)
+}

@@ -1,0 +1,125 @@
+package containerd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"github.com/containerd/containerd/v2/core/mount"
+	continuity "github.com/containerd/continuity/fs"
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+
+	"berth/runtime"
+	"berth/runtime/tenantfiles"
+)
+
+// userAttribute is the extended attribute of a data directory with the user id of the latest image that has used the
+// directory. Containers can neither read nor change attributes of the class "trusted".
+const userAttribute = "trusted.berth.user"
+
+// prepareDataDirs prepares the Source of each mount that has FromImage set for the user of the image.
+func (r *Runtime) prepareDataDirs(ctx context.Context, mounts []runtime.Mount, layers []mount.Mount, user specs.User) error {
+	for _, m := range mounts {
+		if !m.FromImage || recordedUser(m.Source) == strconv.Itoa(int(user.UID)) {
+			continue
+		}
+		if err := r.readFiles(layers, func(root string) error { return prepareDataDir(ctx, root, m, user) }); err != nil {
+			return fmt.Errorf("prepare the data directory %s: %w", m.Target, err)
+		}
+	}
+	return nil
+}
+
+// recordedUser returns the userAttribute of a directory; empty: the directory or the attribute is missing.
+func recordedUser(dir string) string {
+	value := make([]byte, 16)
+	n, err := unix.Lgetxattr(dir, userAttribute, value)
+	if err != nil {
+		return ""
+	}
+	return string(value[:n])
+}
+
+// prepareDataDir creates m.Source if necessary, and gives the files there to the user of the image that is mounted at
+// root.
+//
+// An image whose user is root may start its program as another user, as the images of databases do. Such an image has
+// prepared the directory for that user. So for root, a new copy keeps its owners, and the files of an earlier user get
+// the owner of the image's directory.
+func prepareDataDir(ctx context.Context, root string, m runtime.Mount, user specs.User) error {
+	from, stat, isInImage := findDir(root, m.Target)
+	if _, err := os.Lstat(m.Source); errors.Is(err, fs.ErrNotExist) {
+		if err := createDataDir(ctx, m.Source, from, isInImage); err != nil {
+			return fmt.Errorf("copy the image's files to the disk: %w", err)
+		}
+	}
+	owner := user
+	if user.UID == 0 && isInImage {
+		owner = specs.User{UID: stat.Uid, GID: stat.Gid}
+	}
+	if user.UID != 0 || recordedUser(m.Source) != "" {
+		if err := handOver(ctx, m.Source, owner); err != nil {
+			return err
+		}
+	}
+	return recordUser(m.Source, strconv.Itoa(int(user.UID)))
+}
+
+// recordUser sets the userAttribute of a directory. A full disk is no error: the container must start, so that its
+// user can delete files.
+func recordUser(dir, value string) error {
+	if err := unix.Lsetxattr(dir, userAttribute, []byte(value), 0); err != nil && !errors.Is(err, unix.ENOSPC) {
+		return fmt.Errorf("store the user of the directory: %w", err)
+	}
+	return nil
+}
+
+// handOver gives a directory with all its files to owner, who may then write to the directory.
+func handOver(ctx context.Context, dir string, owner specs.User) error {
+	if err := recordUser(dir, "changing"); err != nil { // after an interruption, the next image of any user continues
+		return err
+	}
+	parent, err := os.Open(filepath.Dir(dir))
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	if err := tenantfiles.ChownAll(ctx, parent, filepath.Base(dir), owner.UID, owner.GID); err != nil {
+		return err
+	}
+	info, err := os.Lstat(dir) // a mount point of containers, which can't replace the directory
+	if err != nil {
+		return err
+	}
+	return os.Chmod(dir, info.Mode()|0o700)
+}
+
+// createDataDir creates dir as a copy of the image's directory from, or empty. The directory gets its final name when
+// the copy is complete and on disk, so that a crash leaves no incomplete directory.
+func createDataDir(ctx context.Context, dir, from string, isInImage bool) error {
+	work := dir + ".new"
+	if err := removeTree(ctx, work); err != nil {
+		return err
+	}
+	if isInImage {
+		if err := continuity.CopyDir(work, from); err != nil {
+			return errors.Join(err, removeTree(ctx, work))
+		}
+	} else if err := makeRootDir(work); err != nil {
+		return err
+	}
+	file, err := os.Open(work) // #nosec G304 -- created above
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if err := unix.Syncfs(int(file.Fd())); err != nil {
+		return err
+	}
+	return os.Rename(work, dir)
+}

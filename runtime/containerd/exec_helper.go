@@ -1,0 +1,109 @@
+package containerd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/containerd/containerd/v2/core/containers"
+	"github.com/moby/sys/user"
+	"github.com/opencontainers/runtime-spec/specs-go"
+
+	"berth/runtime"
+	"berth/runtime/diagnose"
+	"berth/runtime/process"
+)
+
+// Limits of askHelper.
+const (
+	helperTimeout   = 30 * time.Second
+	maxHelperOutput = 16 << 10 // bytes
+)
+
+// askHelper runs berth-helper with the user, the directory and the environment of p, and returns the output. berthd
+// doesn't read the files of a running container itself, because the container can replace them at any moment. Programs
+// of the container can change the output.
+func (r *Runtime) askHelper(ctx context.Context, record containers.Container, p specs.Process, args ...string) (output string, code int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, helperTimeout)
+	defer cancel()
+	p.Args, p.Terminal, p.ConsoleSize = append([]string{runtime.HelperPath}, args...), false, nil
+	var out helperOutput
+	code, err = r.runProcess(ctx, record, &p, process.ExecStreams{Stdout: &out})
+	return strings.TrimSpace(string(out)), code, err
+}
+
+// helperOutput is a buffer that refuses more than maxHelperOutput bytes.
+type helperOutput []byte
+
+func (o *helperOutput) Write(p []byte) (int, error) {
+	if len(*o)+len(p) > maxHelperOutput {
+		return 0, errors.New("the output of berth-helper is too long")
+	}
+	*o = append(*o, p...)
+	return len(p), nil
+}
+
+// setUser gives p the user of spec, with the groups and the home directory that the container's files have for this
+// user now.
+func (r *Runtime) setUser(ctx context.Context, record containers.Container, p *specs.Process, spec process.ExecSpec) error {
+	lookUp := *p
+	lookUp.Cwd = "/" // the container's user may have no access to the directory of p
+	output, code, err := r.askHelper(ctx, record, lookUp, "user", spec.User)
+	if err != nil {
+		return err
+	}
+	var found user.ExecUser
+	if code != 0 || json.Unmarshal([]byte(output), &found) != nil {
+		return fmt.Errorf("%w: user %q can't be looked up (exit code %d): %.300s", runtime.ErrInvalid, spec.User, code, output)
+	}
+	var ids []uint32
+	for _, id := range append([]int{found.Uid, found.Gid}, found.Sgids...) {
+		if id < 0 || id >= idsPerContainer {
+			return fmt.Errorf("%w: user %q has the user or group id %d; containers have the ids 0 to %d", runtime.ErrInvalid, spec.User, id, idsPerContainer-1)
+		}
+		ids = append(ids, uint32(id))
+	}
+	if ids[0] != p.User.UID {
+		name, _, _ := strings.Cut(spec.User, ":")
+		for _, v := range []process.EnvVar{{Name: "HOME", Value: found.Home}, {Name: "USER", Value: name}} {
+			if !slices.ContainsFunc(spec.Env, func(own process.EnvVar) bool { return own.Name == v.Name }) {
+				p.Env = mergeEnv(p.Env, []string{v.Name + "=" + v.Value})
+			}
+		}
+	}
+	p.User = specs.User{UID: ids[0], GID: ids[1], AdditionalGids: ids[2:]}
+	return nil
+}
+
+// explainFailure says what is wrong with the scripts and programs of a process that has ended with code and err. The
+// sentences are added to err if the process couldn't start, and otherwise to the output of the process.
+func (r *Runtime) explainFailure(ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams, code int, err error) error {
+	out, lineEnd := streams.Stderr, "\n"
+	if p.Terminal {
+		out, lineEnd = streams.Stdout, "\r\n"
+	}
+	if errors.Is(err, runtime.ErrInvalid) {
+		code = diagnose.ExitCannotRun
+	} else if err != nil || out == nil {
+		return err
+	}
+	if !diagnose.HasSuspects(p.Args, code) {
+		return err
+	}
+	// Without an answer, the result of the process stays as it is.
+	sentence, _, _ := r.askHelper(ctx, record, *p, append([]string{"diagnose", strconv.Itoa(code)}, p.Args...)...)
+	switch {
+	case sentence == "":
+	case err != nil:
+		return fmt.Errorf("%w; %s", err, sentence)
+	default:
+		_, err = io.WriteString(out, "berth: "+sentence+lineEnd)
+	}
+	return err
+}

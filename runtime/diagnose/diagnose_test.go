@@ -1,0 +1,75 @@
+package diagnose
+
+import (
+	"debug/elf"
+	"encoding/binary"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+func TestExplain(t *testing.T) {
+	program, err := os.ReadFile("/bin/true")
+	if err != nil {
+		t.Fatal(err)
+	}
+	foreign := []byte(string(program))
+	binary.LittleEndian.PutUint16(foreign[18:], uint16(elf.EM_PPC64))
+	t.Chdir(t.TempDir())
+	if err := os.Mkdir("sub", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for name, content := range map[string]string{
+		"good.sh": "#!/bin/sh\nexit 1\n", "crlf.sh": "#!/bin/sh\r\ntrue\r\n", "sub/in.sh": "#!/bin/sh\ntrue\r\n", "it's.sh": "#!/bin/sh\r\n",
+		"crlf.py": "#!/usr/bin/env python3\r\n", "body.py": "#!/bin/cat\nprint()\r\n", "plain.sh": "true\n", "no-x.sh": "#!/bin/sh\n",
+		"env.py": "#!/usr/bin/env python0\n", "path.py": "#!/opt/python0 -u\n", "mac": "\xcf\xfa\xed\xfe\x00", "foreign": string(foreign),
+		"musl": strings.Replace(string(program), "/ld-linux", "/no-linux", 1),
+	} {
+		mode := os.FileMode(0o700)
+		if name == "no-x.sh" {
+			mode = 0o600
+		}
+		if err := os.WriteFile(name, []byte(content), mode); err != nil {
+			t.Fatal(err)
+		}
+	}
+	line := func(text string) []string { return []string{"/entry", "/.berth/helper", "sh", "-ec", text} }
+	for _, test := range []struct {
+		command []string
+		code    int
+		want    string // a part of the sentence; empty: no sentence
+	}{
+		{[]string{"./good.sh"}, 127, ""},
+		{[]string{"./missing"}, 127, ""},
+		{[]string{"/bin/true"}, 126, ""},
+		{[]string{"./crlf.sh"}, 126, "crlf.sh has Windows line ends"},
+		{[]string{"/entry", "./crlf.sh"}, 127, "Windows line ends"},
+		{[]string{"bash", "-x", "crlf.sh"}, 0, "Windows line ends"},
+		{[]string{"./crlf.py"}, 127, "Windows line ends"},
+		{[]string{"python3", "./crlf.py"}, 1, ""},
+		{[]string{"./body.py"}, 1, ""},
+		{line(`source venv/bin/activate && cd sub && A=1 exec "./in.sh" 3`), 2, "sub/in.sh has Windows line ends"},
+		{line(". ./crlf.sh; true"), 0, "Windows line ends"},
+		{line("cat crlf.sh; false"), 1, ""},
+		{line("./no-x.sh"), 126, "chmod +x no-x.sh"},
+		{line("./no-x.sh || true"), 0, ""},
+		{line("sh no-x.sh"), 1, ""},
+		{[]string{"good.sh"}, 127, "write ./good.sh"},
+		{[]string{"./plain.sh"}, 126, "doesn't begin with #!"},
+		{line("./plain.sh"), 1, ""},
+		{[]string{"./env.py"}, 127, "interpreter python0, which the image doesn't have"},
+		{[]string{"./path.py"}, 126, "interpreter /opt/python0,"},
+		{[]string{"./mac"}, 126, "no program for Linux"},
+		{[]string{"./foreign"}, 126, "a program for ppc64le"},
+		{[]string{"./musl"}, 126, "needs the loader /lib"},
+	} {
+		if got := Explain(test.command, test.code); !strings.Contains(got, test.want) || test.want == "" && got != "" {
+			t.Errorf("%q with exit code %d: %q, want %q", test.command, test.code, got, test.want)
+		}
+	}
+	_, advice, _ := strings.Cut(Explain([]string{"./it's.sh"}, 126), "convert the file with ")
+	if output, err := exec.Command("sh", "-c", advice).CombinedOutput(); err != nil || advice == "" || Explain([]string{"./it's.sh"}, 126) != "" {
+		t.Errorf("the advice %q doesn't help: %s, %v", advice, output, err)
+	}
+}
