@@ -23,15 +23,18 @@ func TestProgramsSeeTheirLimits(t *testing.T) {
 		spec.Limits, spec.OwnCores = runtime.Limits{CPUMilli: 1000, MemoryMiB: 48}, true
 		return spec
 	}
-	cores := offeredCores().List()
-	want := func(i int) string {
-		return fmt.Sprintf("1\n%[1]d\n50331648\n%[2]s\n%[1]d\n", cores[i%len(cores)], wantCPU)
+	// checkView returns the core that the output of look names. The choice depends on the other containers of the host.
+	checkView := func(who, prefix, got string) (core string) {
+		lines := strings.Split(strings.TrimSpace(got), "\n")
+		core = lines[len(lines)-1]
+		if want := prefix + fmt.Sprintf("1\n%[1]s\n50331648\n%[2]s\n%[1]s\n", core, wantCPU); got != want {
+			t.Errorf("%s sees\n%swant\n%s", who, got, want)
+		}
+		return core
 	}
 
 	f.start(limited("first", "sleep 600"))
-	if got := f.output(limited("second", look)); got != want(1) {
-		t.Errorf("the second container sees\n%swant\n%s", got, want(1))
-	}
+	second := checkView("the second container", "", f.output(limited("second", look)))
 	attack := `cd /sys/fs/cgroup
 		for file in $(find . -type f) ` + onlineCores + `; do (: >>$file) 2>/dev/null && echo writes $file; done
 		for dir in . */; do
@@ -42,8 +45,9 @@ func TestProgramsSeeTheirLimits(t *testing.T) {
 		unshare -UrmC true 2>/dev/null && echo has namespaces
 		find . -mindepth 2 -type d; cut -d: -f3 /proc/self/cgroup | sort -u
 		taskset -p ffffffff $$ >/dev/null; `
-	if got := f.inside("first", attack+look); got != "/\n"+want(0) {
-		t.Errorf("a command in the first container sees\n%swant\n/\n%s", got, want(0))
+	first := checkView("a command in the first container", "/\n", f.inside("first", attack+look))
+	if first == second && offeredCores().Size() > 1 {
+		t.Errorf("both containers have the core %s", first)
 	}
 	for line := range strings.Lines(f.inside("first", "grep ^cgroup /proc/self/mounts")) {
 		if !strings.Contains(line, " ro,") {

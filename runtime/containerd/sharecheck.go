@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -92,9 +93,12 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 	return nil
 }
 
+// boundPath matches a line of /proc/net/unix that has a path in the last column.
+var boundPath = regexp.MustCompile(`(?m)^(?:\S+ +){7}(.+)$`)
+
 // checkNoSockets returns an error if containers could connect to a process of the host through a writable share. That is
 // possible on a host without the socket filter, for the sockets that belong to the owner of the share. checkNoSockets finds
-// the sockets that exist now and that were bound to a path below dir.
+// the sockets that exist now and that were bound to a path below dir or relative to dir.
 func (r *Runtime) checkNoSockets(dir *os.File) error {
 	if _, err := r.socketFilter(); err == nil {
 		return nil
@@ -104,10 +108,10 @@ func (r *Runtime) checkNoSockets(dir *os.File) error {
 	if err := cmp.Or(err, unix.Fstat(int(dir.Fd()), &owner)); err != nil {
 		return fmt.Errorf("its sockets can't be listed: %w", err)
 	}
-	for line := range strings.Lines(string(sockets)) {
-		_, name, isInside := strings.Cut(strings.TrimSuffix(line, "\n"), " "+filepath.Clean(dir.Name())+"/")
+	for _, match := range boundPath.FindAllStringSubmatch(string(sockets), -1) {
+		name := strings.TrimPrefix(filepath.Clean(match[1]), filepath.Clean(dir.Name())+"/")
 		var stat unix.Stat_t
-		if isInside && filepath.IsLocal(name) && unix.Fstatat(int(dir.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW) == nil &&
+		if filepath.IsLocal(name) && unix.Fstatat(int(dir.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW) == nil &&
 			stat.Mode&unix.S_IFMT == unix.S_IFSOCK && stat.Uid == owner.Uid && stat.Gid == owner.Gid {
 			return fmt.Errorf("containers could connect to a process of the host through the socket %q: move the socket out of the share, or set read_only = true", name)
 		}

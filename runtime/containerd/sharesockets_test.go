@@ -115,6 +115,15 @@ func checkSocketsWithoutFilter(f *fixture, dir string) {
 			t.Errorf("a writable share with a socket of the host: %v", err)
 		}
 	}
+	inner := filepath.Join(dir, "inner")
+	if err := errors.Join(os.Mkdir(inner, 0o700), os.Chown(inner, ownerOfShare, ownerOfShare)); err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir(inner)
+	makeSpecialFiles(t, ".")
+	if _, err := f.CheckShare(inner, false); err == nil || !strings.Contains(err.Error(), `through the socket "host.`) {
+		t.Errorf("a writable share with a socket that was bound to a relative path: %v", err)
+	}
 	secret := filepath.Join(dir, "secret")
 	if err := errors.Join(os.WriteFile(secret, []byte("of the owner\n"), 0o600), os.Chown(secret, ownerOfShare, ownerOfShare)); err != nil {
 		t.Fatal(err)

@@ -102,11 +102,6 @@ func (n *Networks) ensureHost(ctx context.Context) (bridge netlink.Link, missing
 	if err != nil {
 		return nil, nil, err
 	}
-	if wasMissing, err := ensureGate(bridge); err != nil {
-		return nil, nil, err
-	} else if wasMissing {
-		missing = append(missing, "packet filter of "+n.bridge)
-	}
 	changed, err := n.ensureSysctls()
 	if err != nil {
 		return nil, nil, err

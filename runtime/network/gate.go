@@ -11,9 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The gate is a traffic control filter on the bridge that drops each packet to a container unless berth's nftables table
-// has checked the packet. A reload of the host's firewall deletes the table, but not the filter. So the containers are
-// unreachable until the next Repair, instead of open to everybody.
+// The gate is a traffic control filter that drops each packet to a container unless berth's nftables table has checked
+// the packet. A reload of the host's firewall deletes the table, but not the filter. So the containers are unreachable
+// until the next Repair, instead of open to everybody. The gate is on the host's end of each veth pair, not on the
+// bridge: every user can bind a socket to that interface, and so send broadcasts past the bridge.
 const (
 	checkedMark = 0x62657274 // packet mark that the table sets; processes without capabilities can't set marks
 	gateID      = 1          // priority and handle of the filter
@@ -35,25 +36,27 @@ func gateProgram() []unix.SockFilter {
 	}
 }
 
-// ensureGate adds the gate to the bridge if the gate is missing. The gate is removed together with the bridge.
-func ensureGate(bridge netlink.Link) (wasMissing bool, err error) {
-	filters, _ := netlink.FilterList(bridge, netlink.HANDLE_MIN_EGRESS) // after an error, the gate is replaced
-	if slices.ContainsFunc(filters, func(f netlink.Filter) bool {
+// hasGate reports whether the host's end of a veth pair has the gate. After an error, the result is false.
+func hasGate(link netlink.Link) bool {
+	filters, _ := netlink.FilterList(link, netlink.HANDLE_MIN_EGRESS)
+	return slices.ContainsFunc(filters, func(f netlink.Filter) bool {
 		return f.Type() == "bpf" && f.Attrs().Priority == gateID && f.Attrs().Handle == gateID
-	}) {
-		return false, nil
-	}
-	index := bridge.Attrs().Index
-	err = netlink.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
+	})
+}
+
+// setGate adds or replaces the gate of the host's end of a veth pair. The gate is removed together with the interface.
+func setGate(link netlink.Link) error {
+	index := link.Attrs().Index
+	err := netlink.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
 		LinkIndex: index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
 	}})
 	if err == nil || errors.Is(err, unix.EEXIST) {
 		err = addGate(index)
 	}
 	if err != nil {
-		return true, fmt.Errorf("add a packet filter to %s (needs the kernel's modules sch_ingress and cls_bpf): %w", bridge.Attrs().Name, err)
+		return fmt.Errorf("add a packet filter to %s (needs the kernel's modules sch_ingress and cls_bpf): %w", link.Attrs().Name, err)
 	}
-	return true, nil
+	return nil
 }
 
 // addGate builds the request itself, because the package netlink doesn't support classic BPF.

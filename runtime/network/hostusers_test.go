@@ -59,6 +59,15 @@ func sendUDP(t *testing.T, address, device, text string) {
 	_ = unix.Sendto(socket, []byte(text), 0, &unix.SockaddrInet4{Port: 9, Addr: mustAddr(address).As4()})
 }
 
+// sendEveryWay sends datagrams to all addresses of the container "a", through the bridge and past the bridge.
+func sendEveryWay(t *testing.T, n *Networks, a runtime.Attachment) {
+	for _, device := range []string{n.bridge, n.linkName("a")} {
+		for _, address := range []string{a.Address, "10.89.0.255", "255.255.255.255", "224.0.0.1"} {
+			sendUDP(t, address, device, "user to "+address+" through "+device)
+		}
+	}
+}
+
 // TestUsersOfTheHost checks that users of the host reach published ports only, and that root reaches all ports.
 func TestUsersOfTheHost(t *testing.T) {
 	n := newNetworks(t, nil)
@@ -79,9 +88,7 @@ func TestUsersOfTheHost(t *testing.T) {
 				t.Errorf("for a user of the host, %s gives %q, %v; want a refusal", address, got, err)
 			}
 		}
-		for _, address := range []string{a.Address, "10.89.0.255", "255.255.255.255", "224.0.0.1"} {
-			sendUDP(t, address, n.bridge, "user to "+address)
-		}
+		sendEveryWay(t, n, a)
 	})
 	denied(t, internetNS, at(uplinkAddress, 8080))
 	reaches(t, "", at(a.Address, 8888), "notebook")
@@ -102,7 +109,7 @@ func TestFlushedFirewall(t *testing.T) {
 
 	asUser(func() {
 		denied(t, "", at(a.Address, 80))
-		sendUDP(t, a.Address, n.bridge, "user")
+		sendEveryWay(t, n, a)
 	})
 	for _, ns := range []string{docker, b.NetNS} {
 		if err := inNetNS(ns, func() error { sendUDP(t, a.Address, "", ns); return nil }); err != nil {

@@ -53,7 +53,7 @@ func TestRepair(t *testing.T) {
 			{"nft", "delete", "table", "inet", n.firewall.tableName()},
 			{"nft", "add table inet " + n.firewall.tableName() + "; add set inet " + n.firewall.tableName() + " published { type ipv4_addr; }"},
 		}, "rules of nftables"},
-		{"gate gone", [][]string{{"tc", "filter", "del", "dev", n.bridge, "egress"}}, "packet filter of btest0"},
+		{"gate gone", [][]string{{"tc", "filter", "del", "dev", veth, "egress"}}, "interface of a"},
 		{"forwarding off", [][]string{{"sh", "-c", "echo 0 >/proc/sys/net/ipv4/ip_forward"}}, "ip_forward"},
 		{"localnet off", [][]string{{"sh", "-c", "echo 0 >/proc/sys/net/ipv4/conf/btest0/route_localnet"}}, "route_localnet"},
 		{"IPv6 on", [][]string{{"sh", "-c", "echo 0 >/proc/sys/net/ipv6/conf/btest0/disable_ipv6"}}, "disable_ipv6"},

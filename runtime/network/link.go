@@ -207,6 +207,9 @@ func (n *Networks) connect(bridge netlink.Link, r record) error {
 // the host. The address behind the port is set statically and never learned, so a container can't take over the address
 // of another.
 func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr) error {
+	if err := setGate(outer); err != nil { // before packets can flow
+		return err
+	}
 	err := errors.Join(
 		netlink.LinkSetMaster(outer, bridge),
 		netlink.LinkSetIsolated(outer, true),

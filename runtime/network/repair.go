@@ -36,7 +36,7 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 	return slices.Concat(rules, missing, links), err
 }
 
-// reconnect connects interfaces that are no longer part of the bridge.
+// reconnect connects interfaces that are no longer part of the bridge, or that have lost their gate.
 func (n *Networks) reconnect(bridge netlink.Link, records map[string]record) (missing []string, err error) {
 	links, err := listLinks()
 	if err != nil {
@@ -44,7 +44,7 @@ func (n *Networks) reconnect(bridge netlink.Link, records map[string]record) (mi
 	}
 	isConnected := map[string]bool{}
 	for _, link := range links {
-		isConnected[link.Attrs().Name] = isPluggedIn(link, bridge)
+		isConnected[link.Attrs().Name] = isPluggedIn(link, bridge) && hasGate(link)
 	}
 	for id, r := range records {
 		if isConnected[n.linkName(id)] || !isNetNS(n.nsPath(id)) || !n.isUsable(r.Address) {

@@ -23,7 +23,7 @@ type claim struct {
 }
 
 // AssignCores restricts a cgroup to as many cores as milli thousandths of a core need, and returns the cores. The cores
-// are a part of offered, and of near if possible. The kernel is the only record: a core is in use while a sibling of the
+// are a part of offered, and of near if possible. The kernel is the only record: a core is in use while another
 // cgroup has the core, a limit of LimitCPU, and processes. So the caller must not start two containers at the same time.
 // On a host without the controller cpuset, the result is offered.
 func (c FS) AssignCores(path string, milli int64, offered, near cpuset.CPUSet) (cpuset.CPUSet, error) {
@@ -32,7 +32,8 @@ func (c FS) AssignCores(path string, milli int64, offered, near cpuset.CPUSet) (
 		all = both
 	}
 	if err == nil {
-		chosen := chooseCores(milli, all, near, coreLoads(c.siblingClaims(path, all)))
+		siblings, host := c.otherClaims(path, all)
+		chosen := chooseCores(milli, all, near, coreLoads(siblings), coreLoads(host))
 		if err = writeExisting(c.file("cpuset", path, "cpuset.cpus"), chosen.String()); err == nil {
 			return chosen, nil
 		}
@@ -61,23 +62,33 @@ func ReadCores(file string) (cpuset.CPUSet, error) {
 	return cpuset.Parse(strings.TrimSpace(string(text)))
 }
 
-// siblingClaims returns the claims of the cgroups beside path. A cgroup with all cores loads no core more than another,
-// and is left out.
-func (c FS) siblingClaims(path string, all cpuset.CPUSet) (claims []claim) {
-	parent := filepath.Dir(path)
-	entries, _ := os.ReadDir(c.file("cpuset", parent, "")) // a cgroup that is being removed has no claim
-	for _, entry := range entries {
-		sibling := filepath.Join(parent, entry.Name())
-		if !entry.IsDir() || sibling == path {
-			continue
+// otherClaims returns the claims of the cgroups beside path, and of all cgroups of the host except path. A cgroup with
+// all cores loads no core more than another, and is left out.
+func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim) {
+	var visit func(group string)
+	visit = func(group string) {
+		cores, err := c.cores(group)
+		if err != nil || group == path { // err: the cgroup was removed, or neither it nor its children have the controller
+			return
 		}
-		cores, err := c.cores(sibling)
-		processes, _ := os.ReadFile(c.file("cpuset", sibling, "cgroup.procs"))
-		if err == nil && len(processes) > 0 && !cores.IsEmpty() && !all.IsSubsetOf(cores) {
-			claims = append(claims, claim{cores, c.cpuLimit(sibling)})
+		if !cores.IsEmpty() && !all.IsSubsetOf(cores) {
+			if processes, _ := os.ReadFile(c.file("cpuset", group, "cgroup.procs")); len(processes) > 0 {
+				found := claim{cores, c.cpuLimit(group)}
+				host = append(host, found)
+				if filepath.Dir(group) == filepath.Dir(path) {
+					siblings = append(siblings, found)
+				}
+			}
+		}
+		entries, _ := os.ReadDir(c.file("cpuset", group, ""))
+		for _, entry := range entries {
+			if entry.IsDir() {
+				visit(filepath.Join(group, entry.Name()))
+			}
 		}
 	}
-	return claims
+	visit("/")
+	return siblings, host
 }
 
 // coreLoads returns the load of each core in thousandths. A container with 2.5 cores has two whole cores, and half of
@@ -100,13 +111,14 @@ func coreLoads(claims []claim) map[int]int64 {
 	return loads
 }
 
-// chooseCores returns the cores for milli thousandths of a core. Cores with enough free time come first, and among
-// these the near cores. A fraction goes to the fullest such core, so that whole cores stay free. The lowest numbers win
-// a tie: Linux numbers one hardware thread of each physical core first.
-func chooseCores(milli int64, all, near cpuset.CPUSet, loads map[int]int64) cpuset.CPUSet {
+// chooseCores returns the cores for milli thousandths of a core. Cores on which the siblings leave enough time come first,
+// among these the cores on which the whole host leaves enough time, and among these the near cores. A fraction goes to the
+// fullest such core, so that whole cores stay free. The lowest numbers win a tie: Linux numbers one hardware thread of each
+// physical core first.
+func chooseCores(milli int64, all, near cpuset.CPUSet, siblingLoads, hostLoads map[int]int64) cpuset.CPUSet {
 	var chosen []int
 	for free := all.List(); milli > 0 && len(free) > 0; milli -= wholeCore {
-		overload := func(core int) int64 { return max(0, loads[core]+min(milli, wholeCore)-wholeCore) }
+		overload := func(load int64) int64 { return max(0, load+min(milli, wholeCore)-wholeCore) }
 		distance := func(core int) int {
 			if near.Contains(core) {
 				return 0
@@ -114,7 +126,9 @@ func chooseCores(milli int64, all, near cpuset.CPUSet, loads map[int]int64) cpus
 			return 1
 		}
 		best := slices.MinFunc(free, func(a, b int) int {
-			return cmp.Or(cmp.Compare(overload(a), overload(b)), distance(a)-distance(b), cmp.Compare(loads[b], loads[a]), a-b)
+			return cmp.Or(
+				cmp.Compare(overload(siblingLoads[a]), overload(siblingLoads[b])), cmp.Compare(overload(hostLoads[a]), overload(hostLoads[b])),
+				distance(a)-distance(b), cmp.Compare(hostLoads[b], hostLoads[a]), a-b)
 		})
 		chosen, free = append(chosen, best), slices.DeleteFunc(free, func(core int) bool { return core == best })
 	}

@@ -23,7 +23,9 @@ func TestAssignCores(t *testing.T) {
 		if got, err := c.AssignCores("/berth/a", 1000, offered, cpuset.New()); err != nil || !got.Equals(offered) {
 			t.Errorf("without the controller: %s, %v", got, err)
 		}
-		write("cpuset", "/berth", effective, "0-7\n")
+		for _, parent := range []string{"/", "/berth", "/other", "/other/berth"} {
+			write("cpuset", parent, effective, "0-7\n")
+		}
 		for _, step := range []struct {
 			name, ended string
 			milli       int64
@@ -39,11 +41,14 @@ func TestAssignCores(t *testing.T) {
 			{name: "small", milli: 10, want: "5"},
 			{name: "beside-small", milli: 900, want: "5"},
 			{name: "overbooked", milli: 1000, want: "5"},
+			{name: "../other/berth/elsewhere", ended: "too-few-near", milli: 1000, want: "3"},
+			{name: "avoids-other-berth", milli: 1000, want: "6"},
+			{name: "rather-other-berth-than-sibling", milli: 1000, want: "3"},
 		} {
 			if step.ended != "" {
 				write("cpuset", "/berth/"+step.ended, "cgroup.procs", "")
 			}
-			path := "/berth/" + step.name
+			path := filepath.Join("/berth", step.name)
 			write("cpuset", path, "cpuset.cpus", "")
 			write("cpuset", path, "cgroup.procs", "77\n")
 			for _, name := range []string{"cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"} {
