@@ -87,7 +87,7 @@ func (r *round) waitForOtherPlace(d *demand, h *host, chosen []int) *Reason {
 		return nil
 	}
 	return &Reason{Code: CodeWaitingForOtherPlace, Message: fmt.Sprintf(
-		"run %d failed on %s, so it waits for another place until %s; berth start starts it there now", failed.Latest.Attempt, where, until.Format(timeFormat))}
+		"run %d failed on %s, so it waits for another place until %s; berth start %s starts it there now", failed.Latest.Attempt, where, until.Format(timeFormat), anyInstance)}
 }
 
 // fitsElsewhere reports whether a run would fit on a host or on GPUs where its instance hasn't failed, if no other runs

@@ -3,6 +3,7 @@ package scheduler_test
 import (
 	"fmt"
 	"hash/fnv"
+	"strings"
 	"testing"
 	"time"
 
@@ -225,6 +226,9 @@ func TestRetryGoesElsewhere(t *testing.T) {
 			}
 			if test.want != model.ReasonWaitingForOtherPlace {
 				return
+			}
+			if message := r.View().Instance("job").Message; !strings.Contains(message, "berth start job starts") {
+				t.Errorf("the message lacks the command with the name of the instance: %s", message)
 			}
 			now = now.Add(model.MaxRestartDelay - model.MinRestartDelay - time.Second)
 			r.apply(model.RoleSystem, "", &state.Sweep{})

@@ -181,8 +181,8 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	}
 	if closed := statusText(c.host.node.Status); closed != "" {
 		return &Reason{Code: CodeWaitingForVolume, Message: fmt.Sprintf(
-			"its volume is on node %s, which is %s: it waits for that node, or starts elsewhere with an empty one (berth instance start --fresh-volume)",
-			c.host.node.Name, closed)}
+			"its volume is on node %s, which is %s: it waits for that node, or starts elsewhere with an empty one (berth instance start %s --fresh-volume)",
+			c.host.node.Name, closed, anyInstance)}
 	}
 	return nil
 }
@@ -233,7 +233,7 @@ func summaryOf(f *filter, d *demand) string {
 	case CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage:
 		return "it waits for " + f.format(f.requested(d)) + " on one node"
 	case CodeWaitingForImage:
-		return "no free node has its image " + d.request.Image.name + ", which was imported: import it on other nodes too (berth image import --node)"
+		return "no free node has its image " + d.request.Image.name + ", which was imported: import it on other nodes too (berth image import FILE --node NODE)"
 	case CodeWaitingForTurn:
 		return "the free places are reserved for runs before it in the queue"
 	case CodeWaitingForNode:

@@ -202,7 +202,7 @@ func TestReasons(t *testing.T) {
 			CodeWaitingForVolume, "its volume is on node a, which is not in the cluster; bring the node back, or start with a fresh volume"},
 		{"volume on a node that takes no runs", []NodeInfo{withChange(newTestNode("a", h100, 8), func(n *NodeInfo) { n.Status = fit.NodeDraining }), newTestNode("b", h100, 8)},
 			Request{Resources: gpus(2, "h100"), Node: "a"}, CodeWaitingForVolume,
-			"its volume is on node a, which is draining: it waits for that node, or starts elsewhere with an empty one (berth instance start --fresh-volume)"},
+			"its volume is on node a, which is draining: it waits for that node, or starts elsewhere with an empty one (berth instance start INSTANCE --fresh-volume)"},
 		{"volume where it can never run", []NodeInfo{newTestNode("a", t4, 8), newTestNode("b", h100, 8)}, Request{Resources: gpus(2, "h100"), Node: "a"},
 			CodeWaitingForVolume, "its volume is on node a, which can never run it (without H100, even when idle); ask for less, move the volume, or start with a fresh one"},
 	} {

@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"berth/model"
@@ -102,12 +103,12 @@ func (r *round) place(request *Request) Decision {
 	}
 	key := request.withoutOwner()
 	if reason := r.unplaceable[key]; reason != nil {
-		return Decision{Run: request.Run, Reason: reason}
+		return r.refuse(request, reason)
 	}
 	d := newDemand(request)
 	if h, chosen := findBest(r.hosts, r.scores, d); h != nil {
 		if reason := r.waitForOtherPlace(d, h, chosen); reason != nil {
-			return Decision{Run: request.Run, Reason: reason}
+			return r.refuse(request, reason)
 		}
 		decision := r.admit(newDecision(d, h, chosen))
 		if decision.Reason == nil {
@@ -141,6 +142,22 @@ func (r *round) place(request *Request) Decision {
 		}
 	}
 	r.unplaceable[key] = reason
+	return r.refuse(request, reason)
+}
+
+// anyInstance stands for the name of the instance in the command that a reason suggests. Equal requests share a reason, so
+// a reason can't have the name before refuse.
+const anyInstance = "INSTANCE"
+
+// refuse returns the decision that a run waits, with the name of the run's instance in the reason.
+func (r *round) refuse(request *Request, reason *Reason) Decision {
+	if before, after, found := strings.Cut(reason.Message, " start "+anyInstance); found {
+		if run := r.view.Run(request.Run); run != nil && r.view.Instance(run.Instance) != nil {
+			named := *reason
+			named.Message = before + " start " + r.view.Instance(run.Instance).Name + after
+			reason = &named
+		}
+	}
 	return Decision{Run: request.Run, Reason: reason}
 }
 

@@ -151,7 +151,7 @@ func (c *SetMember) apply(t *entryTx) error {
 	}
 	switch {
 	case c.New && was != "":
-		return model.Errorf(model.CodeExists, "%s is a member of workspace %s already, with role %s: change the role instead", c.User, w.Slug, was)
+		return model.Errorf(model.CodeExists, "%s is a member of workspace %s already, with role %s: to change the role, run berth member set %s --role ROLE", c.User, w.Slug, was, model.ShellWord(c.User))
 	case !c.New && was == "":
 		return notMemberError(w, c.User)
 	}

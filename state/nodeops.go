@@ -237,7 +237,7 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 	if lost := t.volumes.describeOn(n.ID); len(lost) > 0 && !loseVolumes {
 		return model.Errorf(model.CodeConflict,
 			"node %s has %s with data, which would be lost: %s. If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host repairs it, and the volumes stay. "+
-				"Only if the host is gone for good, or you have copied the data (berth cp), run berth node remove %s --lose-volumes",
+				"Only if the host is gone for good, or you have copied the data (berth cp INSTANCE:PATH DIRECTORY), run berth node remove %s --lose-volumes",
 			n.Name, counted(len(lost), "volume"), shortList(lost), n.Name)
 	}
 	return nil

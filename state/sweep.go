@@ -189,7 +189,7 @@ func (t instanceRules) sweep(warns bool) bool {
 		why = ", not at " + i.ToBeDeletedAt.Format(model.TimeLayout) + ", because there was no warning before"
 	}
 	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt, Message: fmt.Sprintf(
-		"it is deleted at %s%s: berth instance extend %s changes that", n.ToBeDeletedAt.Format(model.TimeLayout), why, i.Name)}
+		"it is deleted at %s%s: berth instance extend %s --by 1d changes that", n.ToBeDeletedAt.Format(model.TimeLayout), why, i.Name)}
 	t.put(&n)
 	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, "instance "+n.Name+": "+n.Warning.Message)
 	return true

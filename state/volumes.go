@@ -53,11 +53,11 @@ func VolumeBlocker(in memdb.Reader, run *model.Run) (reason, message string) {
 	node := nodeName(in, v.Node)
 	if v.IsLost() && removedNodes.Get(in, "id", v.Node) != nil {
 		return model.ReasonVolumeLost, fmt.Sprintf(
-			"its volume %s was lost with node %s, which was removed from the cluster: start the instance with an empty one (berth instance start --fresh-volume)", v.ID, node)
+			"its volume %s was lost with node %s, which was removed from the cluster: start the instance with an empty one (berth instance start %s --fresh-volume)", v.ID, node, instanceName(in, run))
 	}
 	if v.IsLost() {
 		return model.ReasonVolumeLost, fmt.Sprintf(
-			"its volume %s isn't on node %s any more: attach the disk again, or start the instance with an empty one (berth instance start --fresh-volume)", v.ID, node)
+			"its volume %s isn't on node %s any more: attach the disk again, or start the instance with an empty one (berth instance start %s --fresh-volume)", v.ID, node, instanceName(in, run))
 	}
 	if user := volumeUser(in, v); user != nil {
 		return reasonVolume, fmt.Sprintf("its volume is in use by run %s, which is %s: it waits until node %s has confirmed the end of that run",

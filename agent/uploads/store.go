@@ -110,7 +110,7 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 		size += n
 		switch {
 		case size > model.MaxUploadBytes:
-			return size, model.Errorf(model.CodeInvalid, "the uploaded files have more than %d MiB, compressed: copy large data with berth cp", model.MaxUploadBytes>>20)
+			return size, model.Errorf(model.CodeInvalid, "the uploaded files have more than %d MiB, compressed: copy large data with berth cp DIRECTORY INSTANCE:", model.MaxUploadBytes>>20)
 		case size > quota:
 			return size, model.Errorf(model.CodeConflict, "your uploads for instances that haven't started yet take %d MiB, which is the maximum: delete some of these instances", model.MaxUploadsOfUser>>20)
 		case together > model.MaxUploadsTogether:

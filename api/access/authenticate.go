@@ -99,7 +99,7 @@ func (g *Gate) validKey(r *http.Request, text string) (*model.Key, error) {
 	}
 	now := g.api.Now()
 	if status := k.Status(now); status != "valid" {
-		return nil, model.Errorf(model.CodeUnauthorized, "this API key is %s: create another with berth key create", status)
+		return nil, model.Errorf(model.CodeUnauthorized, "this API key is %s: %s", status, model.LoginAdvice(k.User))
 	}
 	if client := model.ClientIP(r.RemoteAddr); !k.Covers([]string{client}) {
 		return nil, model.Errorf(model.CodeDenied, "this API key isn't valid for clients at %s (allowed_ips): use another key", client)

@@ -50,7 +50,7 @@ func WithAuthError(ctx context.Context, why error) context.Context {
 	return context.WithValue(ctx, authErrorKey{}, why)
 }
 
-var errMetricsOnly = model.Errorf(model.CodeDenied, "this API key is valid for /metrics only: create another with berth key create")
+var errMetricsOnly = model.Errorf(model.CodeDenied, "this API key is valid for /metrics only: use an API key of another kind")
 
 // PrincipalOf returns the caller of a request. The error says why the request has no caller who may use the API.
 func PrincipalOf(ctx context.Context) (Principal, error) {

@@ -329,7 +329,7 @@ func TestCertificateAdvice(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	for reason, want := range map[x509.InvalidReason]string{x509.Expired: "renew the certificate", x509.NotAuthorizedToSign: "run berth login"} {
+	for reason, want := range map[x509.InvalidReason]string{x509.Expired: "renew the certificate", x509.NotAuthorizedToSign: "berth login https://gpu.lab --ca-file FILE"} {
 		err := c.connectionError(t.Context(), &tls.CertificateVerificationError{Err: x509.CertificateInvalidError{Cert: &x509.Certificate{}, Reason: reason}})
 		if !strings.Contains(err.Error(), want) || model.CodeOf(err) != model.CodeUnauthorized {
 			t.Errorf("reason %d: %v, want %q", reason, err, want)

@@ -200,13 +200,16 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, errAuthorityChanged):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s is not the expected one: %v. Nothing was sent. If the cluster was reinstalled, run berth login %s again; otherwise this may be an attack", c.options.displayAddress(), err, c.options.displayAddress())
+			"the certificate of %s is not the expected one: %v. Nothing was sent. If the cluster was reinstalled or has a new certificate, log in with the line that berth status on a server shows; otherwise this may be an attack", c.options.displayAddress(), err)
 	case errors.As(err, &unverified) && isOutsideValidity(unverified.Err):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s isn't valid now: %v. If the clock of this host is right, an administrator must renew the certificate on the server; berth status there names the file", c.options.displayAddress(), unverified.Err)
+			"the certificate of %s isn't valid now: %v. If the clock of this host is right, an administrator must renew the certificate (berth status on a server names the file)", c.options.displayAddress(), unverified.Err)
+	case errors.As(err, &unverified) && errors.As(unverified.Err, new(x509.HostnameError)):
+		return model.Errorf(model.CodeUnauthorized,
+			"the certificate of %s can't be verified: %v: log in with a name that the certificate has, as in the line that berth status on a server shows", c.options.displayAddress(), unverified.Err)
 	case errors.As(err, &unverified):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s can't be verified: %v: run berth login %s to accept a cluster's own authority, or name an authority with --ca-file", c.options.displayAddress(), unverified.Err, c.options.displayAddress())
+			"the certificate of %s can't be verified: %v: log in with the line that berth status on a server shows, or name the certificate's authority: berth login %s --ca-file FILE", c.options.displayAddress(), unverified.Err, c.options.displayAddress())
 	case c.options.Addr != "":
 		hint = "check the address, and that berthd runs there"
 	case errors.Is(err, os.ErrPermission):

@@ -158,7 +158,7 @@ func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) strin
 			switch {
 			case err != nil || reference.Name() != missing.Name() || reference.Digest() != "" || slices.Contains(names, name) || !isInScope(scopes, has):
 			case reference == missing:
-				return fmt.Sprintf(". Node %s has an image of this name, which counts only after berth image import", n.Name)
+				return fmt.Sprintf(". Node %s has an image of this name, which counts only after berth image import FILE", n.Name)
 			default:
 				names = append(names, name)
 			}

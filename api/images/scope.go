@@ -52,7 +52,7 @@ func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 	if creator == "" || len(others) < maxWorkspacesPerUser {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "node %s has images of %d other workspaces that %s has created, and more aren't allowed: remove the images of one (berth image rm), or ask a cluster admin to import the image",
+	return model.Errorf(model.CodeConflict, "node %s has images of %d other workspaces that %s has created, and more aren't allowed: remove the images of one (berth image rm IMAGE), or ask a cluster admin to import the image",
 		n.Name, len(others), creator)
 }
 

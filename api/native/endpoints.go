@@ -22,7 +22,9 @@ type accessResponse struct {
 }
 
 func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*accessResponse, error) {
-	if err := v.CheckOwner(inst); err != nil {
+	if err := v.CheckOwner(inst); err != nil && inst.Spec.Page != model.PageOwner {
+		return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: sharedPages(ctx, v, inst)}, nil
+	} else if err != nil {
 		return nil, err
 	}
 	secrets, err := openSecrets(v, inst)
@@ -37,6 +39,18 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instan
 		}
 	}
 	return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: out}, nil
+}
+
+// sharedPages returns what the other members of the workspace learn about an instance whose pages are open to these members:
+// only the addresses of the pages, without paths and secrets.
+func sharedPages(ctx context.Context, v *api.View, inst *model.Instance) *model.InstanceEndpoints {
+	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name, Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: map[string]string{}, PageAccess: inst.Spec.Page}
+	for _, port := range inst.Spec.Ports {
+		if page := v.Gate.PageURL(ctx, v.View, inst, port.Name); page != "" && inst.Status == model.StatusRunning {
+			out.Endpoints = append(out.Endpoints, model.Endpoint{Name: port.Name, Protocol: port.Protocol, Page: page})
+		}
+	}
+	return out
 }
 
 // allEndpoints returns how to reach each port of a running instance, first the published ports.

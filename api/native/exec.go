@@ -65,7 +65,7 @@ func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, port int
 	w, r := in.HTTP()
 	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
 		return nil, api.NewProblem(http.StatusUpgradeRequired, model.CodeMalformed,
-			"this path needs a websocket: use berth exec or berth port-forward", nil)
+			"this path needs a websocket: use berth exec INSTANCE or berth port-forward INSTANCE PORT", nil)
 	}
 	if err := access.CheckOrigin(r); err != nil {
 		return nil, err

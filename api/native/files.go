@@ -124,7 +124,7 @@ func (f *instanceFiles) sendFile(ctx context.Context, name string, d *stream.Res
 	}()
 	file, err := archive.OpenSingle(packed)
 	if errors.Is(err, archive.ErrNotRegular) {
-		return model.InvalidField("path", "%s isn't a file that can be read: get a directory as an archive, berth cp does so", name)
+		return model.InvalidField("path", "%s isn't a file that can be read: get a directory as an archive, as berth cp INSTANCE:PATH DIRECTORY does", name)
 	}
 	if err != nil {
 		return err

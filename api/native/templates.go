@@ -46,7 +46,7 @@ func createTemplate(ctx context.Context, v *api.View, in *createTemplateInput) (
 	}
 	t.Kind = cmp.Or(t.Kind, model.KindInteractive)
 	if existing := v.Template(t.Name); replay == nil && existing != nil && !sameTemplate(*existing, *t) {
-		return nil, model.Errorf(model.CodeExists, "template %q exists: choose another name, or replace it (PUT)", existing.Name)
+		return nil, model.Errorf(model.CodeExists, "template %q exists: choose another name, or replace it (--replace; in the API: PUT)", existing.Name)
 	}
 	return writeTemplate(ctx, v, t)
 }

@@ -80,7 +80,7 @@ func checkPhase(inst *model.Instance, phase string) (bool, error) {
 	}
 	switch inst.Status {
 	case model.StatusFailed:
-		return false, unreachablePhase(inst, "berth instance explain says more")
+		return false, unreachablePhase(inst, "berth instance explain "+inst.Name+" says more")
 	case model.StatusDeleted:
 		return false, unreachablePhase(inst, "it is being deleted")
 	}

@@ -206,3 +206,20 @@ func TestRightsThatEndEarly(t *testing.T) {
 		cancel()
 	}
 }
+
+// TestAccessOfSharedPages checks that other members learn nothing but the pages of an instance that is open to them.
+func TestAccessOfSharedPages(t *testing.T) {
+	r := newRig(t)
+	anna, eve := r.twoMembers()
+	r.putTemplate(notebookTemplate())
+	for _, page := range []model.PageAccess{model.PageMembers, model.PagePublic} {
+		body := `{"name":"` + string(page) + `","page":"` + string(page) + `","resources":{"gpu_count":0},"template":{"name":"notebook","variables":{"token":"hunter2"}}}`
+		inst := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", body), 201)
+		r.Place(inst.Run)
+		r.SetPhase(inst.Run, model.PhaseRunning, "running")
+		a := r.requestAs(eve, "GET", "instances/"+inst.ID+"/access", "")
+		if got := decode[model.InstanceEndpoints](t, a, 200); got.PageAccess != page || len(got.Secrets) > 0 || strings.Contains(string(a.Body), "hunter2") || strings.Contains(string(a.Body), "5432") {
+			t.Errorf("another member gets %s", a.Body)
+		}
+	}
+}

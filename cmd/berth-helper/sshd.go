@@ -56,7 +56,7 @@ func runSSHD(port, dir string) int {
 	defer stop()
 	fmt.Fprintf(os.Stderr, "berth: SSH server listens on %s, its host key is %s\n", listener.Addr(), server.fingerprint)
 	if len(server.allowedKeys()) == 0 {
-		fmt.Fprintln(os.Stderr, "berth: nobody can log in yet: add your SSH key with berth ssh-key add")
+		fmt.Fprintln(os.Stderr, "berth: nobody can log in yet: add your SSH key with berth ssh-key add FILE.pub")
 	}
 	server.serve(ctx, listener)
 	return 0

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -13,49 +15,136 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"berth/cmd/berth/cli"
 	"berth/test/arguments"
 )
 
 // sentences are the words after the name berth that begin no command, but continue a sentence.
-var sentences = strings.Fields("and before belong can chooses client connects doesn has hasn in isn itself keeps metrics must needs now on " +
-	"package reads sets shows stores talks then to user uses works")
+var sentences = strings.Fields("and as asks at before belong can chooses client connects counts doesn does hands has hasn idp in is isn itself keeps metrics must needs now on " +
+	"package reads sets shows stores talks then to uses with works")
 
-var advice = regexp.MustCompile("\\bberth ([a-z][^\"`\n]*)")
+// textKind says how complete the commands in a text must be.
+type textKind int
 
-// TestPrintedCommands checks that the command lines in all messages and help texts exist: the commands, and their
-// long flags.
+const (
+	message textKind = iota // suggests commands, which must have all their arguments
+	example                 // has only commands for a shell
+	help                    // also mentions commands without their arguments
+)
+
+var advice = regexp.MustCompile("(?:^|[^:\\w./-])berth ([a-z-][^`\n]*)")
+
+// TestPrintedCommands parses the command lines in all messages, help texts and screens with the real commands: each
+// command and flag exists, and a suggested command has its arguments and the values of its flags.
 func TestPrintedCommands(t *testing.T) {
-	found := 0
+	root, found := newRootCommand(&cli.App{}), 0
+	root.PersistentFlags().StringP("output", "o", "", "") // as cli.Execute does
+	root.PersistentFlags().BoolP("help", "h", false, "")
+	check := func(path, text string, kind textKind) {
+		for ; ; found++ {
+			match := advice.FindStringSubmatchIndex(text)
+			if match == nil {
+				return
+			}
+			if err := checkCommandLine(root, text[match[2]:match[3]], kind); err != nil {
+				t.Errorf("%s: %q: %v", path, "berth "+text[match[2]:match[3]], err)
+			}
+			text = text[match[2]:]
+		}
+	}
 	err := filepath.WalkDir("../..", func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() && slices.Contains([]string{"test", "build", "bin", ".git", "node_modules"}, entry.Name()) {
+		switch {
+		case err != nil || entry.IsDir() && slices.Contains([]string{"test", "build", "bin", ".git", "node_modules"}, entry.Name()):
 			return filepath.SkipDir
-		}
-		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
-			return nil
-		}
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-		if err != nil {
+		case strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go"):
+			file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+			if err == nil {
+				visitTexts(file, message, func(text string, kind textKind) { check(path, text, kind) })
+			}
+			return err
+		case strings.Contains(path, "web/src/") && strings.Contains(path, ".ts") && !strings.Contains(path, ".test.") && !strings.HasSuffix(path, ".d.ts"):
+			text, err := os.ReadFile(path)
+			for _, command := range pageCommand.FindAllString(pageValue.ReplaceAllString(pageComment.ReplaceAllString(string(text), ""), "%s"), -1) {
+				check(path, strings.Replace(command[1:], `berth("`, "berth ", 1), help)
+			}
 			return err
 		}
-		ast.Inspect(file, func(n ast.Node) bool {
-			if literal, ok := n.(*ast.BasicLit); ok && literal.Kind == token.STRING {
-				text, _ := strconv.Unquote(literal.Value)
-				for _, match := range advice.FindAllStringSubmatch(text, -1) {
-					found++
-					if problem := checkCommandLine(newRootCommand(&cli.App{}), strings.Fields(match[1])); problem != "" {
-						t.Errorf("%s: %q: %s", path, "berth "+match[1], problem)
-					}
-				}
-			}
-			return true
-		})
 		return nil
 	})
-	if err != nil || found < 300 {
+	if err != nil || found < 600 {
 		t.Errorf("only %d command lines were found: %v", found, err)
 	}
+}
+
+// Parts of the source of the web page.
+var (
+	pageComment = regexp.MustCompile(`(?m)^\s*(//|/?\*).*$`)
+	pageValue   = regexp.MustCompile(`\$\{[^{}]*\}`)
+	pageCommand = regexp.MustCompile("[\"`>]berth [^\"`<]*|.berth\\(\"[^\"]*")
+)
+
+// TestCommandsOfPage checks that the web page adds -w to the same commands in messages as the command line does.
+func TestCommandsOfPage(t *testing.T) {
+	var names []string
+	for _, c := range newRootCommand(&cli.App{}).Commands() {
+		if cli.ScopeOf(c) == cli.ScopeWorkspace && !c.Hidden {
+			names = append(names, c.Name())
+		}
+	}
+	want := `const workspaceCommands = "` + strings.Join(names, " ") + `"`
+	if text, err := os.ReadFile("../../web/src/commands.ts"); err != nil || !strings.Contains(string(text), want) {
+		t.Errorf("web/src/commands.ts lacks the line %s (%v)", want, err)
+	}
+}
+
+// visitTexts calls visit for each text below a node. A sum of texts is one text, with %s for the parts that aren't literals.
+func visitTexts(node ast.Node, kind textKind, visit func(string, textKind)) {
+	ast.Inspect(node, func(n ast.Node) bool {
+		inner := kind
+		switch n := n.(type) {
+		case *ast.KeyValueExpr:
+			if key := fmt.Sprint(n.Key); key == "Long" || key == "Short" {
+				inner = help
+			} else if key == "Example" {
+				inner = example
+			}
+		case *ast.AssignStmt:
+			if field, ok := n.Lhs[0].(*ast.SelectorExpr); ok && field.Sel.Name == "Example" {
+				inner = example
+			}
+		case *ast.Field: // the tags
+			inner = help
+		case *ast.CallExpr:
+			if method, ok := n.Fun.(*ast.SelectorExpr); ok && strings.Contains(method.Sel.Name, "Var") { // defines a flag
+				inner = help
+			} else if fmt.Sprint(n.Fun) == "shortCommand" {
+				inner = example
+			} else if fmt.Sprint(n.Fun) == "gauge" { // the help of a metric
+				inner = help
+			}
+		case *ast.BasicLit, *ast.BinaryExpr:
+			visit(textOf(n, func(part ast.Node) { visitTexts(part, kind, visit) }), kind)
+			return false
+		}
+		if inner != kind {
+			visitTexts(n, inner, visit)
+		}
+		return inner == kind
+	})
+}
+
+func textOf(n ast.Node, visitPart func(ast.Node)) string {
+	switch n := n.(type) {
+	case *ast.BasicLit:
+		text, _ := strconv.Unquote(n.Value) // empty for a number
+		return text
+	case *ast.BinaryExpr:
+		return textOf(n.X, visitPart) + textOf(n.Y, visitPart)
+	}
+	visitPart(n)
+	return "%s"
 }
 
 // TestNoSecretArguments requires that secrets come from files, the environment or standard input. The value of --secret
@@ -66,39 +155,72 @@ func TestNoSecretArguments(t *testing.T) {
 	}
 }
 
+var (
+	shellWord = regexp.MustCompile(`(?:'[^']*'|"[^"]*"|\S)+`)
+	// valueWord matches the words of a sentence that are arguments: values of the message, placeholders and paths.
+	valueWord = regexp.MustCompile(`%|^[A-Z]{2}|[0-9/:$]|^-`)
+)
+
 // checkCommandLine returns what is wrong with a command line that may continue as a sentence.
-func checkCommandLine(command *cobra.Command, words []string) string {
-	isName := true
-	for _, word := range words {
-		text := strings.TrimRight(word, ",.;:)'…")
-		switch next := subcommand(command, text); {
-		case isName && next != nil:
-			command = next
-		case isName && !command.HasParent() && slices.Contains(sentences, text):
-			return ""
-		case isName && !command.Runnable() && regexp.MustCompile("^[a-z-]+$").MatchString(text):
-			return "there is no command " + text
-		case strings.HasPrefix(text, "--") && len(text) > 2 && text != "--help" && !strings.Contains(text, "%"):
-			name, _, _ := strings.Cut(text[2:], "=")
-			if command.Flag(name) == nil && command.InheritedFlags().Lookup(name) == nil {
-				return "there is no flag --" + name
-			}
-			isName = false
-		default:
-			isName = false
+func checkCommandLine(root *cobra.Command, line string, kind textKind) error {
+	var words []string
+	for _, word := range shellWord.FindAllString(line, -1) {
+		text := word
+		if kind != example {
+			text = strings.TrimRight(word, ",.;:)'\"…")
 		}
-		if text != word || word == "--" || word == "|" {
-			return ""
+		if word == "--" || strings.ContainsAny(word[:1], "|<>#&(") {
+			break
+		}
+		if words = append(words, text); text != word {
+			break
 		}
 	}
-	return ""
+	if len(words) > 0 && words[0] == "-w" {
+		words = words[min(2, len(words)):]
+	}
+	c, rest := cli.FindCommand(root, words)
+	switch {
+	case len(rest) == 0 || !c.HasSubCommands() || valueWord.MatchString(rest[0]):
+	case c == root && slices.Contains(sentences, strings.Split(rest[0], "'")[0]):
+		return nil
+	default:
+		return fmt.Errorf("%s has no command %s", c.CommandPath(), rest[0])
+	}
+	if c.HasSubCommands() {
+		return nil
+	}
+	return checkArguments(c, rest, kind)
 }
 
-func subcommand(command *cobra.Command, name string) *cobra.Command {
-	for _, c := range command.Commands() {
-		if c.Name() == name || c.HasAlias(name) {
-			return c
+// checkArguments checks the words after the name of a command, up to the first word that continues the sentence.
+func checkArguments(c *cobra.Command, words []string, kind textKind) error {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.AddFlagSet(c.LocalFlags())
+	flags.AddFlagSet(c.InheritedFlags())
+	flags.SetInterspersed(c.Args != nil) // commands such as exec pass the flags after their first argument on
+	literals := strings.FieldsFunc(c.Use, func(r rune) bool { return r == ' ' || r == '|' })
+	for i, word := range words {
+		isValue := i > 0 && strings.HasPrefix(words[i-1], "-")
+		if kind != example && !isValue && !valueWord.MatchString(word) && !slices.Contains(literals, word) {
+			words = words[:i]
+			break
 		}
 	}
-	return nil
+	words = slices.Clone(words)
+	for i := range words {
+		words[i] = strings.Replace(words[i], "--%s", "--workspace", 1) // stands for a flag with a value
+	}
+	err := flags.ParseAll(words, func(*pflag.Flag, string) error { return nil })
+	switch {
+	case kind == help && (err == nil || strings.Contains(err.Error(), "needs an argument")), slices.Contains(words, "--help"):
+		return nil
+	case err != nil:
+		return err
+	}
+	args := flags.Args()
+	if kind == message && len(args) > 0 && !valueWord.MatchString(args[len(args)-1]) && c.ValidateArgs(args) != nil {
+		args = args[:len(args)-1] // the word after a flag without a value continues the sentence
+	}
+	return c.ValidateArgs(args)
 }

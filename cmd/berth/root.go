@@ -58,6 +58,9 @@ Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
 	addToGroup(root, groupCluster, admin.StatusCommand(a), admin.NodeCommand(a), admin.DeviceCommand(a), workload.PlacementCommand(a), clusterCommand(a), tenancy.PriceCommand(a), tenancy.UsageCommand(a), tenancy.LedgerCommand(a),
 		admin.RegistryCommand(a), tenancy.KeyCommand(a), admin.AuditCommand(a), admin.EventsCommand(a), admin.DoctorCommand(a))
 	addToGroup(root, groupOther, cli.LoginCommand(a), cli.ContextCommand(a), tenancy.WhoamiCommand(a), versionCommand(a), completionCommand(), manCommand())
+	cli.SetScope(root, cli.ScopeHost, "login", "context", "doctor", "completion")
+	cli.SetScope(root, cli.ScopeCluster, "status", "node", "device", "cluster", "price", "registry", "template", "user", "whoami", "version",
+		"workspace ls", "workspace create", "workspace set", "workspace kill-switch", "key ls", "key rotate", "key revoke")
 	a.AddDefaults(root, workload.FlagCompletions(a))
 	return root
 }

@@ -36,11 +36,10 @@ func (c apiCluster) Status() api.ClusterStatus {
 			out.Warnings = append(out.Warnings, warning)
 		}
 	}
-	if c.tls.API {
-		out.Address = c.Address()
-	}
 	if c.tls.API && c.tls.Certificate == "" {
-		out.Authority = c.AuthorityHash()
+		out.Address, out.Authority = c.Address(), c.AuthorityHash()
+	} else if c.tls.API {
+		out.Address, out.Authority = c.certificates[0].describeLogin(c.Address(), c.tls.Domain) // the API's certificate is the first
 	}
 	if c.proxy != "" {
 		out.Address, out.Authority = c.proxy, ""

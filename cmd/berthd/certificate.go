@@ -1,9 +1,16 @@
 package main
 
 import (
+	"crypto/sha256"
 	"crypto/tls"
+	"crypto/x509"
+	"encoding/hex"
+	"errors"
 	"fmt"
+	"net"
 	"os"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -32,6 +39,7 @@ type certificateFiles struct {
 	mu         sync.Mutex
 	loaded     *tls.Certificate
 	modifiedAt time.Time // of the files when loaded was read
+	authority  string    // result of unknownAuthority for loaded
 }
 
 // loadCertificate returns a tls.Config.GetCertificate, or an error if the files are invalid.
@@ -62,9 +70,59 @@ func (f *certificateFiles) load() (*tls.Certificate, error) {
 	}
 	pair, err := tls.LoadX509KeyPair(f.cert, f.key)
 	if err == nil {
-		f.loaded, f.modifiedAt = &pair, modifiedAt
+		f.loaded, f.modifiedAt, f.authority = &pair, modifiedAt, unknownAuthority(&pair)
 	}
 	return f.loaded, err
+}
+
+// describeLogin returns the arguments of berth login with which a client accepts the certificate. advertised is the address
+// of this host for other nodes, which usually has an IP address that the certificate lacks.
+func (f *certificateFiles) describeLogin(advertised, domain string) (address, authority string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	host, port, err := net.SplitHostPort(advertised)
+	if f.loaded == nil || err != nil {
+		return advertised, ""
+	}
+	leaf := f.loaded.Leaf
+	machine, _ := os.Hostname() // empty after an error
+	short, _, _ := strings.Cut(machine, ".")
+	names := []string{domain, host, machine}
+	for _, name := range leaf.DNSNames { // the certificate may be for several servers: prefer a name of this host
+		if strings.HasPrefix(name, short+".") {
+			names = append(names, name)
+		}
+	}
+	names = append(names, leaf.DNSNames...)
+	for _, name := range leaf.DNSNames {
+		names = append(names, strings.Replace(name, "*", short, 1))
+	}
+	for _, ip := range leaf.IPAddresses {
+		names = append(names, ip.String())
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return strings.Contains(name, "*") || leaf.VerifyHostname(name) != nil })
+	for _, name := range names {
+		if name != "localhost" && !net.ParseIP(name).IsLoopback() {
+			return net.JoinHostPort(name, port), f.authority
+		}
+	}
+	return net.JoinHostPort(append(names, host)[0], port), f.authority
+}
+
+// unknownAuthority returns the fingerprint of the last certificate of a chain, or "" if this host trusts the chain. The
+// clients probably don't trust such a chain either, for example a self-signed certificate, so they need --ca-hash.
+func unknownAuthority(chain *tls.Certificate) string {
+	options := x509.VerifyOptions{Intermediates: x509.NewCertPool(), CurrentTime: chain.Leaf.NotAfter} // berth status warns about the expiry
+	for _, der := range chain.Certificate[1:] {
+		if c, err := x509.ParseCertificate(der); err == nil {
+			options.Intermediates.AddCert(c)
+		}
+	}
+	if _, err := chain.Leaf.Verify(options); !errors.As(err, new(x509.UnknownAuthorityError)) {
+		return ""
+	}
+	sum := sha256.Sum256(chain.Certificate[len(chain.Certificate)-1])
+	return hex.EncodeToString(sum[:])
 }
 
 // maxExpiryNotice is how long before the expiry of a certificate berth status begins to warn, at most.

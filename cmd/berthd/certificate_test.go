@@ -1,6 +1,10 @@
 package main
 
 import (
+	"crypto/tls"
+	"crypto/x509"
+	"net"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -35,4 +39,27 @@ func TestCertificateWarnings(t *testing.T) {
 	check(end, " expired at ")
 	writeTestFile(t, cert, "no certificate")
 	check(now, "can't use the present files of the certificate "+cert)
+}
+
+// TestLoginAddress checks that the address for berth login has a name of the certificate.
+func TestLoginAddress(t *testing.T) {
+	machine, _ := os.Hostname()
+	short, _, _ := strings.Cut(machine, ".")
+	for _, c := range []struct{ names, ip, domain, want string }{
+		{"other.lab gpu.lab *.gpu.lab", "10.0.0.1", "gpu.lab", "gpu.lab:7181"},
+		{"gpu.lab", "10.0.0.1", "", "10.0.0.1:7181"},
+		{"localhost *.gpu.lab gpu.lab", "10.0.0.2", "", "gpu.lab:7181"},
+		{"other.lab " + short + ".lab", "", "", short + ".lab:7181"},
+		{"*.gpu.lab", "", "", short + ".gpu.lab:7181"},
+		{"", "10.0.0.2", "", "10.0.0.2:7181"},
+	} {
+		leaf := &x509.Certificate{DNSNames: strings.Fields(c.names)}
+		if c.ip != "" {
+			leaf.IPAddresses = []net.IP{net.ParseIP(c.ip)}
+		}
+		f := &certificateFiles{loaded: &tls.Certificate{Leaf: leaf}}
+		if got, _ := f.describeLogin("10.0.0.1:7181", c.domain); got != c.want {
+			t.Errorf("%+v: the address is %s", c, got)
+		}
+	}
 }

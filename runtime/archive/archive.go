@@ -38,6 +38,8 @@ type Source struct {
 	// IsIgnored reports whether a file or directory is left out, given its path relative to Path. nil: nothing is left
 	// out.
 	IsIgnored func(below string, isDir bool) bool
+	// LinkTargets replaces the targets of links. The keys are the paths of the links in the archive.
+	LinkTargets map[string]string
 }
 
 // Pack writes files and directories as a tar archive. If the path of a source is a link, Pack copies the link's target.
@@ -75,7 +77,7 @@ func (p *packer) addSource(source Source) error {
 	if !info.IsDir() {
 		return nil
 	}
-	source.Path = top
+	source.Path, p.linkTargets = top, source.LinkTargets
 	if source.Root == nil {
 		if source.Root, err = os.OpenRoot(top); err != nil {
 			return p.leaveOut(err)
@@ -145,6 +147,8 @@ type packer struct {
 	buffer []byte // for the content of files
 	report func(error)
 	stats  Stats
+
+	linkTargets map[string]string // of the present source
 }
 
 // leaveOut reports a file that can't be read.
@@ -171,7 +175,7 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 			if err != nil {
 				return p.leaveOut(withPath(err, file))
 			}
-			return p.writeHeader(tar.TypeSymlink, info, name, target)
+			return p.writeHeader(tar.TypeSymlink, info, name, cmp.Or(p.linkTargets[name], target))
 		default:
 			return nil
 		}

@@ -204,11 +204,11 @@ func (l *budget) remedy(w *model.Workspace, day model.Day) string {
 	resets := "wait until " + (day + 1).Start().Format(model.TimeLayout)
 	switch l.kind {
 	case SpendingLimit:
-		return "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + " --spending-limit"
+		return "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + " --spending-limit AMOUNT"
 	case ClusterDaily:
-		return resets + ", or ask a cluster admin to raise the budget: berth cluster set --daily-budget"
+		return resets + ", or ask a cluster admin to raise the budget: berth cluster set --daily-budget AMOUNT"
 	case UserDaily:
-		return resets + ", or raise the budget: berth workspace set " + w.Slug + " --user-daily-budget"
+		return resets + ", or raise the budget: berth workspace set " + w.Slug + " --user-daily-budget AMOUNT"
 	}
-	return resets + ", or raise the budget: berth workspace set " + w.Slug + " --daily-budget"
+	return resets + ", or raise the budget: berth workspace set " + w.Slug + " --daily-budget AMOUNT"
 }

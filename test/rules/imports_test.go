@@ -110,7 +110,7 @@ var importMap = map[string][]string{
 	"cmd/berth":             {"runtime/archive", "runtime/listing", "model", "runtime/process", "runtime/oci", "gpu", "agent/guard", "api/client", "cmd/berth/doctor", "runtime", "cluster/stream", "state", "state/backup", "cmd/berth/admin", "cmd/berth/cli", "cmd/berth/folder", "cmd/berth/input", "cmd/berth/output", "cmd/berth/quantity", "cmd/berth/tenancy", "cmd/berth/workload"},
 	"cmd/berth/admin":       {"runtime/durablefile", "model", "runtime/oci", "gpu", "agent/guard", "api/client", "cmd/berth/doctor", "runtime", "state/backup", "cmd/berth/cli", "cmd/berth/output", "cmd/berth/quantity"},
 	"cmd/berth/input":       {"model", "runtime/process", "cmd/berth/output"},
-	"cmd/berth/folder":      {"cmd/berth/output"},
+	"cmd/berth/folder":      {"cmd/berth/output", "runtime/archive"},
 	"cmd/berth/cli":         {"model", "gpu", "api/client", "cmd/berth/input", "cmd/berth/output", "cmd/berth/quantity"},
 	"cmd/berth/output":      {"runtime/durablefile", "model"},
 	"cmd/berth/quantity":    {"model"},

@@ -78,7 +78,14 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 	p.do("the screen", browser.SeeText("RUNNING"), browser.ClickText("Events"), browser.SeeText("Why"),
 		browser.WaitFor(`!document.body.innerText.match(/Stop|Restart|Delete|Connect|Terminal|Logs|Files/)`))
 
-	// So does a read-only key of an owner of the workspace, which the page creates within the limits of the signed-in key.
+	d.CreateInstance("shared", "demo", func(r *model.CreateInstanceRequest) {
+		r.Page, r.Ports = model.PageMembers, []model.Port{{Name: "web", Number: "8080", Protocol: "HTTP"}}
+	})
+	p.do("a page for members", browser.Open(p.address("instances/"+d.WaitFor("shared", "running").ID)), browser.ClickText("Open"),
+		browser.SeeText("http://shared.localhost:"), browser.See(`a[href="/ui/open?page=shared"]`))
+
+	// A read-only key of an owner of the workspace sees as little as another member. The page creates the key
+	// within the limits of the signed-in key.
 	d.Key("olga", model.RoleOwner)
 	q := newPage(t, d)
 	q.signIn(d.WithKey(daemon.RunJSON[model.IssuedKey](d, "key", "create", "--all", "--user", "olga", "--ttl", "24h").Secret), "people")

@@ -1,14 +1,14 @@
 // Commands of the command line that do the same as the page.
-import { findWorkspace } from "./me";
+import { findWorkspace, openWorkspaces } from "./me";
 import type { Instance } from "./model";
 
 /** Returns a text as one word of a shell. */
 export const quote = (text: string) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
 
-/** Returns the option that selects a workspace, or an empty text for the default workspace. */
+/** Returns the option that selects a workspace, or an empty text if the user has only the default workspace. */
 export function workspaceOption(workspace: string): string {
   const found = findWorkspace(workspace);
-  return found?.default ? "" : `-w ${quote(found?.slug ?? workspace)}`;
+  return found?.default && openWorkspaces().length === 1 ? "" : `-w ${quote(found?.slug ?? workspace)}`;
 }
 
 /** Returns a command about an instance, such as berth("logs", nb, "-f"). */
@@ -17,3 +17,12 @@ export const berth = (verb: string, instance: Instance, rest = "") =>
 
 /** Returns the command that starts the shell of a container: bash if the image has bash, otherwise sh. */
 export const shellCommand = (...args: string[]) => ["/.berth/helper", "sh", ...args];
+
+/** The commands that depend on a workspace. A test of the command line compares the list with the real commands. */
+const workspaceCommands = "audit cp down events exec explain image instance job key ledger logs ls member placement port-forward project ps restart rm run runs secret share shell ssh ssh-config ssh-key start stop top ui up usage volume workspace".split(" ");
+
+/** Adds the workspace of an object to the commands in a message of the server about this object. */
+export function withWorkspace(workspace: string | undefined, message: string | undefined): string {
+  const option = workspace && workspaceOption(workspace);
+  return (message ?? "").replace(/(?<=^|[ (`])berth (?=([a-z-]+))/g, (program, word: string) => (option && workspaceCommands.includes(word) ? `berth ${option} ` : program));
+}

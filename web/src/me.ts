@@ -44,3 +44,6 @@ export const mayRead = (instance: Instance) =>
 
 /** Whether the user may stop, start and delete an instance, and open a terminal. */
 export const mayChange = (instance: Instance) => mayRead(instance) && !me.value?.read_only;
+
+/** Whether the owner of an instance has opened its pages to the user. */
+export const mayVisit = ({ page_access: access }: Instance) => access === "public" || (access === "members" && !me.value?.read_only);

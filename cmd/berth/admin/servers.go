@@ -76,7 +76,7 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 
 func tokenCreateCommand(a *cli.App) *cobra.Command {
 	var token model.CreateJoinTokenRequest
-	var lasts time.Duration
+	lasts := new(model.DefaultJoinTokenTTL)
 	c := &cobra.Command{
 		Use:   "create",
 		Short: "Create a join token and print the join command",
@@ -107,7 +107,7 @@ users of a host can read: berthd join reads it from standard input.`,
 	}
 	c.Flags().StringVar(&token.Role, "role", model.NodeWorker, "role of the new node: worker or server")
 	c.Flags().IntVar(&token.Uses, "uses", model.DefaultJoinTokenUses, "number of hosts that can join with the token")
-	c.Flags().DurationVar(&lasts, "ttl", model.DefaultJoinTokenTTL, "validity of the token")
+	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "validity of the token, such as 30m or 7d (default: "+quantity.FormatExactDuration(*lasts)+")")
 	return c
 }
 

@@ -93,7 +93,7 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		return err
 	}
 	for _, e := range s.EndingSoon {
-		a.PrintLine("ENDS SOON: %s %s", cmp.Or(e.Name, e.Run), quantity.WarningText(e.Warning))
+		a.PrintLine("ENDS SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, quantity.WarningText(e.Warning)))
 	}
 	return nil
 }

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,7 +28,8 @@ func TopCommand(a *cli.App) *cobra.Command {
 		Use:   "top",
 		Short: "Show how busy each GPU is, and who uses it",
 		Long: `Shows the load, memory, power and temperature of each GPU, the instances that hold the
-GPU, and for how long they have left it idle. On a terminal the values change in place
+GPU with their owners, and for how long they have left it idle. You don't see the names
+in workspaces of which you aren't a member. On a terminal the values change in place
 until Ctrl-C. A dash means that a value can't be measured or that the node doesn't answer.`,
 		Example: `  berth top
   berth top --instances     # CPU, memory and GPUs of each running instance
@@ -48,6 +51,7 @@ type gpuLoad struct {
 	gpu.Device
 	Values    load      `json:"values"`
 	IdleSince time.Time `json:"idle_since,omitzero"`
+	Owners    []string  `json:"owners,omitempty"` // of the instances that hold the GPU, without those of other workspaces
 }
 
 func fetchGPULoad(ctx context.Context, cl *client.Client) ([]gpuLoad, error) {
@@ -63,8 +67,15 @@ func fetchGPULoad(ctx context.Context, cl *client.Client) ([]gpuLoad, error) {
 	for _, r := range list {
 		readings[r.UUID] = r
 	}
+	n := cli.NewNameResolver(ctx, cl)
 	return output.Map(devices, func(d gpu.Device) gpuLoad {
-		return gpuLoad{Device: d, Values: readings[d.UUID].Values, IdleSince: readings[d.UUID].IdleSince}
+		l := gpuLoad{Device: d, Values: readings[d.UUID].Values, IdleSince: readings[d.UUID].IdleSince}
+		for _, h := range d.Holders {
+			if owner := n.HolderOwner(h.Run); owner != "" && !slices.Contains(l.Owners, owner) {
+				l.Owners = append(l.Owners, owner)
+			}
+		}
+		return l
 	}), nil
 }
 
@@ -80,6 +91,7 @@ func gpuLoadView(n *cli.NameResolver) output.View[gpuLoad] {
 			{Title: "POWER", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Power, 1, "W") }},
 			{Title: "TEMP", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Temperature, 1, "°C") }},
 			{Title: "IDLE", Cell: func(l *gpuLoad) string { return quantity.Age(l.IdleSince) }},
+			{Title: "OWNER", Cell: func(l *gpuLoad) string { return strings.Join(l.Owners, ", ") }},
 			{Title: "HELD BY", Cell: func(l *gpuLoad) string {
 				return cmp.Or(holderText(n, &l.Device), string(l.State)) + shortagesText(n, l.Holders)
 			}},

@@ -27,6 +27,8 @@ type App struct {
 	context      string
 	workspace    string
 	request      *input.Document // the file that ReadRequest has read; nil: none
+	root         *cobra.Command
+	args         []string // the command line, without the name of the program
 }
 
 // client connects to the daemon that the flags name, or else the environment, or else the current context (a saved

@@ -27,6 +27,7 @@ func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, st
 	out := &checkedFile{File: stdout}
 	a := &App{Printer: &output.Printer{Stdout: out}, Console: input.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()}}
 	root := newRoot(a)
+	a.root, a.args, a.CompleteCommands = root, args, a.completeCommands
 	root.Args, root.RunE = cobra.ArbitraryArgs, helpOrUnknown
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.CompletionOptions = cobra.CompletionOptions{DisableDefaultCmd: true}
@@ -40,12 +41,14 @@ func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, st
 	root.SetIn(stdin)
 	root.SetOut(out)
 	root.SetErr(stderr)
-	err := root.ExecuteContext(ctx)
+	err := root.ExecuteContext(context.WithValue(ctx, rootKey{}, root))
 	if err == nil && out.writeErr != nil {
 		err = fmt.Errorf("write the output: %w", out.writeErr)
 	}
 	if err != nil {
-		printError(stderr, err, a.request)
+		var text strings.Builder
+		printError(&text, err, a.request)
+		fmt.Fprint(stderr, a.completeCommands(text.String()))
 	}
 	return exitCode(err)
 }

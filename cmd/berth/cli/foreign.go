@@ -4,24 +4,26 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
 
 // foreignCommands maps commands of docker, kubectl, Slurm and similar programs to the commands of
 // berth with the same purpose.
 var foreignCommands = map[string]string{
-	"apply": "berth instance create -f FILE", "attach": "berth logs -f NAME", "build": "berth image import, after docker build and docker save",
+	"apply": "berth instance create -f FILE", "attach": "berth logs -f NAME", "build": "berth image import FILE, after docker build and docker save",
 	"cancel": "berth job cancel NAME", "commit": "berth stop NAME: the disk keeps all changes", "connect": "berth shell NAME",
 	"cost": "berth usage", "create": "berth instance create NAME", "delete": "berth rm NAME", "describe": "berth instance get NAME",
-	"enter": "berth shell NAME", "env": "berth instance get NAME", "forward": "berth port-forward NAME", "get": "berth instance get NAME",
+	"enter": "berth shell NAME", "env": "berth instance get NAME", "forward": "berth port-forward NAME PORT", "get": "berth instance get NAME",
 	"history": "berth runs ls", "images": "berth image ls", "import": "berth image import FILE", "info": "berth status",
 	"inspect": "berth instance get NAME", "kill": "berth stop NAME", "launch": "berth instance create NAME", "list": "berth ps",
 	"load": "berth image import FILE", "nodes": "berth node ls", "nvidia-smi": "berth top",
 	"open": "berth instance access NAME", "pause": "berth stop NAME", "port": "berth instance access NAME", "pull": "berth image pull NAME",
-	"push": "berth image import, on a host with the image's archive", "queue": "berth job ls --status PENDING", "quota": "berth workspace usage",
+	"push": "berth image import FILE, on a host with the image's archive", "queue": "berth job ls --status PENDING", "quota": "berth workspace usage",
 	"resume": "berth start NAME", "rmi": "berth image rm NAME", "sacct": "berth job ls", "salloc": "berth run -it IMAGE",
 	"sbatch": "berth job submit NAME", "scancel": "berth job cancel NAME", "scontrol": "berth job get NAME", "sinfo": "berth node ls",
 	"squeue": "berth job ls", "srun": "berth run IMAGE", "stats": "berth top", "submit": "berth job submit NAME",
@@ -34,20 +36,40 @@ var foreignFlags = map[string]string{
 	"ntasks": "use --members", "partition": "use --gpu-type", "time": "use --max-duration", "user": "the image decides the user",
 	"array": "a loop in your shell submits several jobs, such as: for i in 1 2 3; do berth job submit train-$i -- python train.py $i; done",
 	"after": afterHint, "dependency": afterHint, "depends-on": afterHint,
-	"token":    "all users of this host can read a key on the command line: set BERTH_TOKEN, or log in with berth login, and replace this key (berth key rotate)",
+	"token":    "all users of this host can read a key on the command line: set BERTH_TOKEN, or log in with berth login, and replace this key (berth key rotate ID)",
 	"password": "all users of this host can read a password on the command line: pass it on standard input or type it when asked, and replace this one",
 	"network":  "each instance has a network of its own", "privileged": "containers are never privileged; root in a container may install packages",
 }
 
-const volumeHint = "the disk of an instance keeps its files; berth cp copies files"
+const volumeHint = "the disk of an instance keeps its files; berth cp FILE INSTANCE: copies files"
 
-const afterHint = "wait for the first job, such as: berth job wait prepare && berth job submit train -- python train.py"
+const afterHint = "wait for the first job, such as: berth job wait FIRST && berth job submit SECOND -- python train.py"
 
 // flagSynonyms maps short or singular names of flags to the names in the help.
 var flagSynonyms = map[string]string{"gpu": "gpus", "cpu": "cpus", "mem": "memory", "disk": "storage", "port": "ports", "publish": "ports"}
 
 func normalizeFlag(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 	return pflag.NormalizedName(cmp.Or(flagSynonyms[name], name))
+}
+
+// sameFlags are groups of names that different commands, or other programs, use for the same thing.
+var sameFlags = [][]string{
+	{"stdin", "interactive"}, {"tail", "last"}, {"status", "state", "phase"}, {"file", "from-file"}, {"dir", "workdir"},
+	{"policy", "storage-policy"}, {"node", "nodes"},
+}
+
+// addSameFlags lets a command that has one flag of a group in sameFlags accept the other names too.
+func addSameFlags(c *cobra.Command) {
+	f := c.Flags()
+	for _, names := range sameFlags {
+		at := slices.IndexFunc(names, func(name string) bool { return f.Lookup(name) != nil })
+		for _, name := range names {
+			if at >= 0 && f.Lookup(name) == nil {
+				f.Func(name, "", func(value string) error { return f.Set(names[at], value) })
+				f.Lookup(name).Hidden, f.Lookup(name).NoOptDefVal = true, f.Lookup(names[at]).NoOptDefVal
+			}
+		}
+	}
 }
 
 // flagValues describes the values of flags by the type that pflag gives them.

@@ -43,16 +43,17 @@ func ListCommand[T any](a *App, c cobra.Command, fetch Fetcher[T], view ViewFunc
 func GetCommand[T any](a *App, c cobra.Command, get func(context.Context, *client.Client, string) (*T, error), view ViewFunc[T]) *cobra.Command {
 	w := addWatchFlags(&c)
 	c.RunE = a.WithClient(func(cmd *cobra.Command, cl *client.Client, args []string) error {
+		ref := strings.Join(args, "") // empty if the argument is optional
 		if w.enabled {
 			return watch(cmd.Context(), a, cl, w.timeout, func(ctx context.Context, cl *client.Client) ([]T, error) {
-				item, err := get(ctx, cl, args[0])
+				item, err := get(ctx, cl, ref)
 				if err != nil {
 					return nil, err
 				}
 				return []T{*item}, nil
 			}, view)
 		}
-		item, err := get(cmd.Context(), cl, args[0])
+		item, err := get(cmd.Context(), cl, ref)
 		if err != nil {
 			return err
 		}

@@ -22,11 +22,13 @@ type NameResolver struct {
 	devices    map[string][]gpu.Device // by node
 	projects   map[string]string
 	shortages  map[string]string // by id of the run; filled together with instances
+	owners     map[string]string // by id of the latest run of an instance
+	current    string            // slug or id of the workspace of the call; empty: not requested yet
 }
 
 // NewNameResolver returns a resolver for one output. ctx applies to all requests.
 func NewNameResolver(ctx context.Context, cl *client.Client) *NameResolver {
-	return &NameResolver{ctx: ctx, cl: cl, shortages: map[string]string{}}
+	return &NameResolver{ctx: ctx, cl: cl, shortages: map[string]string{}, owners: map[string]string{}}
 }
 
 // Node returns the name of a node.
@@ -54,7 +56,7 @@ func (n *NameResolver) Instance(id string) string {
 	all := Instances.Where(&client.ListOptions{Workspace: "*"})
 	return findName(n, &n.instances, id, all, func(i *model.Instance) {
 		n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name
-		n.shortages[i.Run] = i.Shortage()
+		n.shortages[i.Run], n.owners[i.Run] = i.Shortage(), i.Owner
 	})
 }
 
@@ -80,20 +82,30 @@ func findName[T any](n *NameResolver, names *map[string]string, id string, fetch
 	return cmp.Or((*names)[id], id)
 }
 
-// HolderName returns the name of the instance that a run belongs to.
+// HolderName returns the name of the instance that a run belongs to. The daemon hides the id of a run in a workspace that
+// the caller can't see.
 func (n *NameResolver) HolderName(run string) string {
 	if run == "" {
-		return ""
+		return "another workspace"
 	}
 	if name := n.Instance(run); name != run {
 		return name
 	}
 	name := run
 	if r, err := n.cl.Runs.Get(n.ctx, run); err == nil && r.Instance != "" { // run isn't the latest of its instance
-		name = n.Instance(r.Instance)
+		name, n.owners[run] = n.Instance(r.Instance), r.User
 	}
 	n.instances[run] = name
 	return name
+}
+
+// HolderOwner returns the owner of the instance that a run belongs to, or "" if the caller can't see the run.
+func (n *NameResolver) HolderOwner(run string) string {
+	if run == "" {
+		return ""
+	}
+	n.HolderName(run) // requests the instances
+	return n.owners[run]
 }
 
 // AllDevices returns devices sorted by node and index, and MIG slices after their GPU.

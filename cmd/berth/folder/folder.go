@@ -1,5 +1,6 @@
 // Package folder handles a local folder for which berth up creates an instance. The package gives the folder an id,
-// opens files only inside of the folder, and stores what the user has allowed each image to get, such as secrets.
+// opens files only inside of the folder, and stores what the user has allowed each image to get, such as secrets. The
+// package also selects the files of an upload, and finds the files that have changed since an upload.
 package folder
 
 import (
@@ -129,10 +130,8 @@ func openInside[T any](f *Folder, path string, open func(*os.Root, string) (T, e
 	if err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return opened, err
 	}
-	if target, linkErr := filepath.EvalSymlinks(path); linkErr == nil {
-		if below, relErr := filepath.Rel(f.Path, target); relErr != nil || !filepath.IsLocal(below) {
-			return opened, fmt.Errorf("%s is %w %s", target, ErrOutside, f.Path)
-		}
+	if target, linkErr := filepath.EvalSymlinks(path); linkErr == nil && !f.Contains(target) {
+		return opened, fmt.Errorf("%s is %w %s", target, ErrOutside, f.Path)
 	}
 	return opened, err
 }

@@ -37,6 +37,8 @@ type Section struct {
 	Label string
 	Text  string
 	Rows  [][]string
+	// IsVerbatim means that the section has data of users, such as the output of a program, and no suggested commands.
+	IsVerbatim bool
 }
 
 // Printer writes the results of commands to Stdout in the format of the flag --output.
@@ -44,11 +46,22 @@ type Printer struct {
 	Stdout    io.Writer
 	Format    string // table, wide, json, yaml or name
 	NoHeaders bool
+	// CompleteCommands adds global flags, such as the workspace, to the commands that a text suggests; nil: no flags.
+	CompleteCommands func(text string) string
+}
+
+// Sprintf formats a text for people, with the commands in the text completed.
+func (p *Printer) Sprintf(format string, args ...any) string {
+	text := fmt.Sprintf(format, args...)
+	if p == nil || p.CompleteCommands == nil {
+		return text
+	}
+	return p.CompleteCommands(text)
 }
 
 // NewTable returns a table for several calls of PrintChanges.
 func (p *Printer) NewTable() *table {
-	return &table{w: p.Stdout, header: !p.NoHeaders, colorize: stateColorizer(p.Stdout)}
+	return &table{w: p.Stdout, printer: p, header: !p.NoHeaders, colorize: stateColorizer(p.Stdout)}
 }
 
 // IsMachineReadable reports whether the format is JSON or YAML.
@@ -132,7 +145,11 @@ func (p *Printer) PrintResult(object any, name, format string, args ...any) erro
 
 // PrintLine writes a line to standard output.
 func (p *Printer) PrintLine(format string, args ...any) {
-	fmt.Fprintln(p.Stdout, Sanitize(fmt.Sprintf(format, args...)))
+	text := fmt.Sprintf(format, args...)
+	if p.IsForPeople() {
+		text = p.Sprintf("%s", text)
+	}
+	fmt.Fprintln(p.Stdout, Sanitize(text))
 }
 
 // WriteSections writes the page of an object.
@@ -145,14 +162,20 @@ func (p *Printer) WriteSections(sections []Section) {
 	}
 	paint := stateColorizer(p.Stdout)
 	for _, s := range sections {
+		show := func(text string) string {
+			if !s.IsVerbatim {
+				text = p.Sprintf("%s", text)
+			}
+			return cellText(text)
+		}
 		switch {
 		case s.Text != "":
-			writeAligned(p.Stdout, widths, [][]string{{s.Label + ":", Sanitize(s.Text)}}, paint)
+			writeAligned(p.Stdout, widths, [][]string{{s.Label + ":", show(s.Text)}}, paint)
 		case len(s.Rows) > 0:
 			fmt.Fprintf(p.Stdout, "%s:\n", s.Label)
 		}
 		rows := Map(s.Rows, func(cells []string) []string {
-			cells = Map(cells, cellText)
+			cells = Map(cells, show)
 			cells[0] = "  " + cells[0]
 			return cells
 		})

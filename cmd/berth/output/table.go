@@ -20,6 +20,7 @@ type Column[T any] struct {
 // stay aligned.
 type table struct {
 	w        io.Writer
+	printer  *Printer
 	header   bool                // whether the header has yet to be written
 	colorize func(string) string // colours a cell; nil without colours
 	widths   []int
@@ -32,7 +33,7 @@ func writeRows[T any](t *table, columns []Column[T], rows []T) {
 		lines = append(lines, Map(columns, func(c Column[T]) string { return c.Title }))
 	}
 	for i := range rows {
-		lines = append(lines, Map(columns, func(c Column[T]) string { return cellText(c.Cell(&rows[i])) }))
+		lines = append(lines, Map(columns, func(c Column[T]) string { return cellText(t.printer.Sprintf("%s", c.Cell(&rows[i]))) }))
 	}
 	t.widths = growWidths(t.widths, lines)
 	writeAligned(t.w, t.widths, lines, t.colorize)

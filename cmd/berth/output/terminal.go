@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -115,12 +116,15 @@ func (p *Progress) ShowState(reason, text string) {
 	fmt.Fprintf(p.w, "\r\x1b[K%s\n", strings.Join(wrap(text, width-1), "\n"))
 }
 
+var wordOrCommand = regexp.MustCompile(`\(?(sudo )?berth [^;)]*[;)]?\S*|\S+`)
+
 // wrap divides a text between words into lines of at most width characters. Later lines are indented. A
-// longer word has a line of its own.
+// longer word has a line of its own. A suggested command counts as one word, because a line break would end the command
+// when people paste the command.
 func wrap(text string, width int) []string {
 	var lines []string
 	line := ""
-	for _, word := range strings.Fields(text) {
+	for _, word := range wordOrCommand.FindAllString(text, -1) {
 		switch {
 		case line == "":
 			line = word

@@ -100,6 +100,21 @@ func FormatDuration(d time.Duration) string {
 	return fmt.Sprintf("%dd", int(d.Hours()/24))
 }
 
+// FormatExactDuration returns a duration as people type it, without rounding and without units that are 0: 7d, 1h30m.
+func FormatExactDuration(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch text := d.String(); {
+	case d > day && d%day == 0:
+		return fmt.Sprintf("%dd", d/day)
+	case d > 0 && d%time.Hour == 0:
+		return strings.TrimSuffix(text, "0m0s")
+	case d > 0 && d%time.Minute == 0:
+		return strings.TrimSuffix(text, "0s")
+	default:
+		return text
+	}
+}
+
 // TimeFormatMillis is the layout of times in UTC with milliseconds.
 const TimeFormatMillis = "2006-01-02T15:04:05.000Z"
 

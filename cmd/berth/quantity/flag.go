@@ -91,7 +91,7 @@ type unit struct {
 }
 
 var units = map[string]unit{
-	"seconds": {"duration", parseSeconds, func(n int64) string { return (time.Duration(n) * time.Second).String() }},
+	"seconds": {"duration", parseSeconds, func(n int64) string { return FormatExactDuration(time.Duration(n) * time.Second) }},
 	"MiB":     {"size", parseSize, FormatSize},
 	"cores":   {"cores", parseCores, FormatCores},
 	"percent": {"percent", parseGPUShare, func(milli int64) string { return strconv.FormatInt(milli/10, 10) + "%" }},

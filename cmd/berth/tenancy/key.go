@@ -67,7 +67,7 @@ func keyListCommand(a *cli.App) *cobra.Command {
 
 func keyCreateCommand(a *cli.App) *cobra.Command {
 	var key model.CreateKeyRequest
-	var lasts time.Duration
+	lasts := new(time.Duration)
 	kinds := map[model.KeyKind]*bool{model.KeyAdmin: new(bool), model.KeyUser: new(bool), model.KeyMetrics: new(bool)}
 	c := &cobra.Command{
 		Use:   "create [NAME]",
@@ -79,7 +79,7 @@ because the cluster stores only a hash.
 
 The new key is never valid longer, or for more addresses, than the key or token with
 which you create it, and it ends when your key is revoked.`,
-		Example: `  berth key create ci --workspace research --ttl 720h
+		Example: `  berth key create ci --workspace research --ttl 30d
   berth key create --user anna --workspace research
   berth key create deploy --service --workspace research --allowed-ips 192.0.2.7,10.1.0.0/16
   berth key create --admin -o json`,
@@ -101,7 +101,7 @@ which you create it, and it ends when your key is revoked.`,
 	c.Flags().BoolVar(kinds[model.KeyMetrics], "metrics", false, "valid only for reading /metrics")
 	c.MarkFlagsMutuallyExclusive("admin", "all", "metrics")
 	c.Flags().StringVar(&key.User, "user", "", "user of the key (default: you)")
-	c.Flags().DurationVar(&lasts, "ttl", 0, "validity (default: until revoked)")
+	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "validity, such as 8h or 30d (default: until revoked)")
 	c.Flags().BoolVar(&key.Service, "service", false, "for a program: the workspace gets a new member, as whom the key acts")
 	c.Flags().BoolVar(&key.ReadOnly, "read-only", false, "the key only reads metadata: lists, states, costs and events")
 	c.Flags().BoolVar(&key.ReadContents, "read-contents", false, "like --read-only, but also logs, files, commands and snapshots, which can contain secrets")
@@ -130,6 +130,10 @@ func printLogin(ctx context.Context, a *cli.App, cl *client.Client, made *model.
 	name := ""
 	if made.Kind == model.KeyWorkspace && workspace != "" {
 		name = " --name " + model.ShellWord(workspace)
+	} else if workspace != "" { // the user may be in several workspaces
+		if w, err := cl.Workspaces.Get(ctx, workspace); err == nil && !w.IsDefault {
+			name = " -w " + model.ShellWord(w.Slug)
+		}
 	}
 	remote := cli.RemoteLogin(status)
 	if cl.Address() == "" {

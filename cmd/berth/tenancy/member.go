@@ -1,6 +1,7 @@
 package tenancy
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"strings"
@@ -47,16 +48,34 @@ from the workspace (berth workspace block).`,
 	}, cli.Members.All(), memberView)
 }
 
-const roleFlag = "owner, admin or member"
+// addRoleFlag adds --role to a command. The returned function returns the role of the flag, or of the argument after USER;
+// empty: the command line has no role.
+func addRoleFlag(c *cobra.Command, help string) (roleOf func(args []string) (model.Role, error)) {
+	var role model.Role
+	value := quantity.WordFlag(&role, "owner", "admin", "member")
+	c.Flags().Var(value, "role", "owner, admin or member"+help)
+	return func(args []string) (model.Role, error) {
+		if len(args) == 1 {
+			return role, nil
+		}
+		if role != "" {
+			return "", cli.Usagef("the role is set twice: %s and --role %s", args[1], role)
+		}
+		if err := value.Set(args[1]); err != nil {
+			return "", cli.Usagef("the role %v", err)
+		}
+		return role, nil
+	}
+}
 
 func memberAddCommand(a *cli.App) *cobra.Command {
-	role, withKey := model.RoleMember, false
+	withKey := false
 	c := &cobra.Command{
-		Use:   "add USER",
+		Use:   "add USER [ROLE]",
 		Short: "Add a user to a workspace",
 		Long: `Adds a user to a workspace. A member may start instances. An admin also manages
 members and limits. An owner also appoints admins and owners. USER is a login name or
-the user of an API key.
+the user of an API key. ROLE is the same as --role.
 
 With --key, the user also gets an API key, and the command prints the line with which the
 user logs in. This also works for a user who is a member already. A key from a
@@ -65,18 +84,22 @@ the workspace is valid only for this workspace.`,
 		Example: `  berth member add anna --key
   berth member add olga --role owner -w vision`,
 		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
-			m, err := cl.Members(ref).Create(c.Context(), model.AddMemberRequest{User: args[0], Role: role})
-			switch {
-			case withKey && (err == nil || model.CodeOf(err) == model.CodeExists && !c.Flags().Changed("role")):
-				return createLogin(c.Context(), a, cl, ref, args[0])
-			case err != nil:
-				return err
-			}
-			return a.PrintResult(m, m.User, "%s added to workspace %s with role %s", m.User, ref, m.Role)
-		}),
 	}
-	c.Flags().Var(quantity.WordFlag(&role, "owner", "admin", "member"), "role", roleFlag)
+	roleOf := addRoleFlag(c, " (default: member)")
+	c.RunE = a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
+		role, err := roleOf(args)
+		if err != nil {
+			return err
+		}
+		m, err := cl.Members(ref).Create(c.Context(), model.AddMemberRequest{User: args[0], Role: cmp.Or(role, model.RoleMember)})
+		switch {
+		case withKey && (err == nil || model.CodeOf(err) == model.CodeExists && role == ""):
+			return createLogin(c.Context(), a, cl, ref, args[0])
+		case err != nil:
+			return err
+		}
+		return a.PrintResult(m, m.User, "%s added to workspace %s with role %s", m.User, ref, m.Role)
+	})
 	c.Flags().BoolVar(&withKey, "key", false, "also create an API key, and show how to log in with it")
 	return c
 }
@@ -96,19 +119,25 @@ func createLogin(ctx context.Context, a *cli.App, cl *client.Client, workspace, 
 }
 
 func memberSetCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
-		Use:     "set USER ROLE",
+	c := &cobra.Command{
+		Use:     "set USER [ROLE]",
 		Short:   "Change the role of a member",
-		Long:    `Changes the role of a member to ` + roleFlag + `.`,
-		Example: `  berth member set anna admin -w vision`,
-		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
-			m, err := cl.Members(ref).Update(c.Context(), args[0], model.UpdateMemberRequest{Role: model.Role(args[1])}, 0)
-			if err != nil {
-				return err
-			}
-			return a.PrintResult(m, m.User, "%s now has role %s in workspace %s", m.User, m.Role, ref)
-		}),
+		Long:    `Changes the role of a member. ROLE is the same as --role.`,
+		Example: `  berth member set anna --role admin -w vision`,
 	}
+	roleOf := addRoleFlag(c, "")
+	c.RunE = a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
+		role, err := roleOf(args)
+		if err = cmp.Or(err, cli.RequireChange(c, role)); err != nil {
+			return err
+		}
+		m, err := cl.Members(ref).Update(c.Context(), args[0], model.UpdateMemberRequest{Role: role}, 0)
+		if err != nil {
+			return err
+		}
+		return a.PrintResult(m, m.User, "%s now has role %s in workspace %s", m.User, m.Role, ref)
+	})
+	return c
 }
 
 func memberRemoveCommand(a *cli.App) *cobra.Command {

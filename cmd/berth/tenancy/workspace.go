@@ -4,6 +4,7 @@ package tenancy
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -94,16 +95,22 @@ func workspaceListCommand(a *cli.App) *cobra.Command {
 		Example: `  berth workspace ls
   berth workspace ls --all`,
 	}, cli.Workspaces.All().Only(func(w *model.Workspace) bool { return archived || !w.IsArchived() }), workspaceView)
-	c.Flags().BoolVar(&archived, "all", false, "include archived workspaces")
+	c.Flags().BoolVarP(&archived, "all", "a", false, "include archived workspaces")
 	return c
 }
 
 func workspaceGetCommand(a *cli.App) *cobra.Command {
 	return cli.GetCommand(a, cobra.Command{
-		Use:     "get SLUG",
+		Use:     "get [SLUG]",
 		Short:   "Show one workspace and its limits",
 		Example: `  berth workspace get default -o json`,
-	}, cli.Workspaces.Get, workspaceView)
+	}, func(ctx context.Context, cl *client.Client, slug string) (*model.Workspace, error) {
+		ref, err := cli.WorkspaceRef(ctx, cl, strings.Fields(slug))
+		if err != nil {
+			return nil, err
+		}
+		return cl.Workspaces.Get(ctx, ref)
+	}, workspaceView)
 }
 
 func workspaceCreateCommand(a *cli.App) *cobra.Command {

@@ -22,7 +22,10 @@ func instanceAccessCommand(a *cli.App) *cobra.Command {
 		Short: "Show the endpoints of an instance with their secrets",
 		Long: `Shows how to reach a running instance: the addresses of its pages, which need a login at
 berth, commands for its other ports, the addresses of published ports with their tokens,
-and generated secrets. Anybody with the tokens can access published ports.`,
+and generated secrets. Anybody with the tokens can access published ports.
+
+Other members of the workspace see the addresses of the pages, if the instance has
+--page members or --page public.`,
 		Example: `  berth instance access nb
   berth instance access nb -o json | jq -r '.endpoints[0].page'`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -31,12 +34,15 @@ and generated secrets. Anybody with the tokens can access published ports.`,
 				return err
 			}
 			if len(access.Endpoints) == 0 && !a.IsMachineReadable() {
-				a.PrintNote("%s is %s and has no endpoints; berth exec and berth port-forward work without endpoints while it runs", access.Name, access.Status)
+				a.PrintNote("%s is %s and has no endpoints; while it runs, its owner needs none for berth exec %s and berth port-forward %s PORT", access.Name, access.Status, access.Name, access.Name)
 			}
 			if err := output.PrintObject(a.Printer, access, access.Name, accessDetail); err != nil || !a.IsForPeople() {
 				return err
 			}
-			return suggestPortForward(c.Context(), a, cl, access)
+			if advice := portForwardAdvice(c.Context(), cl, access); advice != "" {
+				a.PrintLine("%s", advice)
+			}
+			return nil
 		}),
 	}
 }
@@ -47,8 +53,8 @@ func accessDetail(x *model.InstanceEndpoints) []output.Section {
 		{Label: "Status", Text: string(x.Status)},
 		{Label: "Pages", Rows: output.Map(pagesOf(x), func(w model.Endpoint) []string { return []string{w.Name, w.Page} })},
 		{Label: "Pages open to", Text: string(x.PageAccess)},
-		{Label: "Endpoints", Rows: output.Map(x.Endpoints, func(w model.Endpoint) []string { return []string{w.Name, w.Protocol, endpointText(w)} })},
-		{Label: "Secrets", Rows: variableRows(x.Secrets)},
+		{Label: "Endpoints", Rows: output.Map(directEndpoints(x), func(w model.Endpoint) []string { return []string{w.Name, w.Protocol, endpointText(w)} })},
+		{Label: "Secrets", IsVerbatim: true, Rows: variableRows(x.Secrets)},
 	}
 }
 
@@ -62,39 +68,43 @@ func endpointText(w model.Endpoint) string {
 	return cmp.Or(w.URL, w.Command, fmt.Sprintf("%s:%d", w.Host, w.Port))
 }
 
-// printAccess shows the endpoints of an instance that has started and the command for a shell, or
-// the commands that show them later. A caller without the right to see the secrets gets only the addresses.
-func printAccess(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
+// accessLines returns the endpoints of an instance that has started and the command for a shell, or the commands that
+// show the endpoints later. A caller without the right to see the secrets gets only the addresses.
+func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (lines []string) {
 	switch {
 	case inst.Desired != model.DesiredRunning || inst.Kind == model.KindJob:
 		return nil
 	case inst.Status == model.StatusPending:
-		a.PrintLine("  when it runs: berth exec %s for a shell, berth instance access %s for its addresses", inst.Name, inst.Name)
-		return nil
+		return []string{fmt.Sprintf("when it runs: berth exec %s for a shell, berth instance access %s for its addresses", inst.Name, inst.Name)}
 	case inst.Status != model.StatusRunning:
 		return nil
 	}
 	access, err := cl.InstanceAccess(ctx, inst.ID)
 	if err != nil {
-		for _, i := range inst.Access {
-			a.PrintLine("  %s", withName(i.Name, accessURL(i)))
-		}
-		return nil
+		return output.Map(inst.Access, func(i model.AccessInfo) string { return withName(i.Name, accessURL(i)) })
 	}
 	pages := pagesOf(access)
-	for _, w := range pages {
-		a.PrintLine("  %s", withName(w.Name, w.Page))
-	}
+	lines = output.Map(pages, func(w model.Endpoint) string { return withName(w.Name, w.Page) })
 	for _, w := range access.Endpoints {
 		if w.Page == "" || w.Port != 0 { // a page needs no port-forward
-			a.PrintLine("  %s", withName(w.Name, endpointText(w)))
+			lines = append(lines, withName(w.Name, endpointText(w)))
 		}
 	}
 	if len(pages) > 0 {
-		a.PrintLine("  berth ui %s", inst.Name)
+		lines = append(lines, "berth ui "+inst.Name)
 	}
-	a.PrintLine("  berth exec %s", inst.Name)
-	return suggestPortForward(ctx, a, cl, access)
+	if len(pages) == 0 || len(directEndpoints(access)) > 0 { // other members get only pages, and no shell
+		lines = append(lines, "berth exec "+inst.Name)
+	}
+	if advice := portForwardAdvice(ctx, cl, access); advice != "" {
+		lines = append(lines, advice)
+	}
+	return lines
+}
+
+// directEndpoints returns the endpoints that have another address than a page, or a command.
+func directEndpoints(x *model.InstanceEndpoints) []model.Endpoint {
+	return slices.DeleteFunc(slices.Clone(x.Endpoints), func(w model.Endpoint) bool { return w.Command == "" && w.Port == 0 })
 }
 
 // withName puts the name of an endpoint before its address or command, so that the rest of the line can
@@ -106,12 +116,12 @@ func withName(name, address string) string {
 	return name + ": " + address
 }
 
-// suggestPortForward prints a port-forward command if the instance listens only on the loopback
+// portForwardAdvice returns a port-forward command if the instance listens only on the loopback
 // address of another host.
-func suggestPortForward(ctx context.Context, a *cli.App, cl *client.Client, access *model.InstanceEndpoints) error {
+func portForwardAdvice(ctx context.Context, cl *client.Client, access *model.InstanceEndpoints) string {
 	local := slices.IndexFunc(access.Endpoints, func(w model.Endpoint) bool { return cli.IsLoopback(w.Host) })
 	if local < 0 || !runsOnAnotherHost(ctx, cl, access.Instance) {
-		return nil
+		return ""
 	}
 	var names []string
 	for _, w := range access.Endpoints {
@@ -119,8 +129,7 @@ func suggestPortForward(ctx context.Context, a *cli.App, cl *client.Client, acce
 			names = append(names, model.ShellWord(w.Name))
 		}
 	}
-	a.PrintLine("This address works only on the instance's host. From here, use: berth port-forward %s %s", access.Name, cmp.Or(strings.Join(names, " "), "PORT"))
-	return nil
+	return fmt.Sprintf("This address works only on the instance's host. From here, use: berth port-forward %s %s", access.Name, cmp.Or(strings.Join(names, " "), "PORT"))
 }
 
 func runsOnAnotherHost(ctx context.Context, cl *client.Client, instance string) bool {

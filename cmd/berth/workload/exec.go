@@ -91,7 +91,7 @@ func splitInstanceAndCommand(c *cobra.Command, args []string) (instance string, 
 }
 
 func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string, command []string, e *execFlags) error {
-	env, err := e.env.read(a.Stderr)
+	env, err := e.env.read(a)
 	if err != nil {
 		return err
 	}

@@ -376,7 +376,7 @@ only in part. berth ps lists instances.`,
   berth ls nb:/workspace -o name`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return cli.Usagef("berth ls lists the files of one instance, such as berth ls nb:/workspace; to list instances, use berth ps")
+				return cli.Usagef("this command lists the files of one instance, such as berth ls nb:/workspace; to list instances, use berth ps")
 			}
 			return nil
 		},

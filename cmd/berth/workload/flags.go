@@ -1,19 +1,16 @@
 package workload
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -21,6 +18,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
+	"berth/cmd/berth/input"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
@@ -96,7 +94,7 @@ func parseShare(text string) ([]model.ShareMount, error) {
 	return []model.ShareMount{m}, nil
 }
 
-// changeText describes a change, such as "idle-timeout 1h0m0s → 2h0m0s" or "env LR".
+// changeText describes a change, such as "idle-timeout 1h → 2h" or "env LR".
 func changeText(c model.Change) string {
 	if c.Item != "" {
 		return c.Flag + " " + c.Item
@@ -108,130 +106,100 @@ func changeText(c model.Change) string {
 		}
 	}
 	text := func(value any) string {
-		if n, isNumber := value.(float64); isNumber { // encoding/json decodes numbers as float64
+		switch n, isNumber := value.(float64); { // encoding/json decodes numbers as float64
+		case isNumber && n == 0 && unit == "seconds":
+			return "none"
+		case isNumber:
 			return quantity.FormatNumber(int64(n), unit)
+		}
+		if span, err := time.ParseDuration(fmt.Sprint(value)); err == nil && c.Flag == "lifetime" {
+			return quantity.FormatExactDuration(span)
 		}
 		return cmp.Or(fmt.Sprint(value), "none")
 	}
 	return fmt.Sprintf("%s %s → %s", c.Flag, text(c.Has), text(c.Wants))
 }
 
-// envFlags are the flags for environment variables. They work like the flags of docker run.
+// envFlags are the flags for environment variables. --env works as with docker run, and the files are read as
+// Docker Compose reads .env.
 type envFlags struct {
 	variables []string
 	files     []string
 	project   *folder.Folder // directory of berth.yaml, which must contain the files; nil: typed flags, any path
 
 	// Names of variables, set by read:
-	ofFiles       []string // all variables of the files
-	ofHostInFiles []string // variables of the files that take their value from this machine
-	ofHost        []string // variables of --env that take their value from this machine
+	ofFiles []string // all variables of the files
+	ofHost  []string // variables of this machine whose values the flags or the files use
 }
 
 func (e *envFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringArrayVarP(&e.variables, "env", "e", nil, "environment variable as NAME=VALUE, or NAME for its value on this host; can be repeated")
-	f.StringArrayVar(&e.files, "env-file", nil, "file with environment variables, one NAME=VALUE a line; can be repeated")
+	f.StringArrayVar(&e.files, "env-file", nil, "file with environment variables, such as .env, in the format of Docker Compose; can be repeated")
 }
 
 // read returns the variables of all flags. Later flags override earlier flags, and --env overrides
 // --env-file.
-func (e *envFlags) read(notes io.Writer) ([]process.EnvVar, error) {
-	reader := &envReader{notes: notes}
+func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
+	for _, name := range e.files {
+		file, err := e.readFile(a, name)
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range file.Variables {
+			if err := model.ValidateEnvName(v.Place, v.Name); err != nil {
+				return nil, err
+			}
+			env, e.ofFiles = append(env, v.EnvVar), append(e.ofFiles, v.Name)
+		}
+		e.ofHost = append(e.ofHost, file.OfHost...)
+	}
+	for _, text := range e.variables {
+		name, value, hasValue := strings.Cut(text, "=")
+		if err := model.ValidateEnvName("--env", name); err != nil {
+			return nil, err
+		}
+		if hasValue && secretName.MatchString(name) {
+			a.PrintNote("all users of this host can read %s on the command line: use -e %s, which takes the value from your environment, or a secret (berth secret set %s)", name, name, name)
+		}
+		if !hasValue {
+			if value, hasValue = os.LookupEnv(name); !hasValue {
+				a.PrintNote("--env: %s has no value on this host, so the container doesn't get it", name)
+				continue
+			}
+			e.ofHost = append(e.ofHost, name)
+		}
+		env = append(env, process.EnvVar{Name: name, Value: value})
+	}
+	return env, nil
+}
+
+// readFile reads a file of --env-file, and says which variables of this machine the file uses or misses.
+func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	open := os.Open
 	if e.project != nil {
 		open = e.project.OpenFile
 	}
-	for _, name := range e.files {
-		file, err := open(name)
-		if err != nil {
-			return nil, fmt.Errorf("read --env-file: %w", err)
-		}
-		err = reader.readFile(name, file)
-		file.Close()
-		if err != nil {
-			return nil, err
-		}
+	opened, err := open(name)
+	if err != nil {
+		return nil, fmt.Errorf("read --env-file: %w", err)
 	}
-	e.ofFiles = output.Map(reader.env, func(v process.EnvVar) string { return v.Name })
-	e.ofHostInFiles, reader.ofHost = reader.ofHost, nil
-	for _, text := range e.variables {
-		if err := reader.add(envFlag, text); err != nil {
-			return nil, err
-		}
+	defer opened.Close()
+	file, err := input.ReadEnvFile(name, opened)
+	if err != nil {
+		return nil, cli.Usagef("%v", err)
 	}
-	e.ofHost = reader.ofHost
-	return reader.env, nil
+	for _, v := range file.Unset {
+		a.PrintNote("%s: %s has no value on this host, so the container doesn't get it (a $ that is part of a value needs single quotes)", v.Place, v.Name)
+	}
+	if len(file.OfHost) > 0 && e.project == nil { // for berth.yaml, the question of berth up has the names
+		a.PrintNote("%s uses variables of this machine: %s", name, strings.Join(file.OfHost, ", "))
+	}
+	return file, nil
 }
-
-const envFlag = "--env"
 
 // secretName matches the usual names of variables with secrets, such as HF_TOKEN, PGPASSWORD or WANDB_API_KEY.
 var secretName = regexp.MustCompile(`(?i)(token|secret|password|passwd|credentials?|(api|access|private|secret)_?key)$`)
-
-// envReader collects environment variables.
-type envReader struct {
-	notes  io.Writer // gets a line about each variable without a value
-	env    []process.EnvVar
-	ofHost []string // names of the variables with the value of this machine
-}
-
-// maxEnvLine is the longest line of a file in bytes. The limit is far above the size of a valid variable, so that the
-// user normally gets the clearer error about a variable that is too long, not the scanner's error.
-const maxEnvLine = 1 << 20
-
-// readFile reads a file in the format of docker run --env-file: empty lines and lines that begin
-// with # are ignored, and quotes are part of the value.
-func (e *envReader) readFile(path string, file io.Reader) error {
-	lines := bufio.NewScanner(file) // removes CR LF as well as LF
-	lines.Buffer(nil, maxEnvLine)
-	number := 0
-	for lines.Scan() {
-		number++
-		source := fmt.Sprintf("%s:%d", path, number)
-		text := lines.Text()
-		if number == 1 {
-			text = strings.TrimPrefix(text, "\uFEFF")
-		}
-		if !utf8.ValidString(text) {
-			return cli.Usagef("%s: the line isn't in UTF-8: save the file in this encoding", source)
-		}
-		text = strings.TrimLeftFunc(text, unicode.IsSpace)
-		if text == "" || strings.HasPrefix(text, "#") {
-			continue
-		}
-		if err := e.add(source, text); err != nil {
-			return err
-		}
-	}
-	if err := lines.Err(); err != nil {
-		return fmt.Errorf("%s:%d: %w", path, number+1, err)
-	}
-	return nil
-}
-
-// add adds NAME=VALUE, or NAME with the value of this host. source names the flag or the line, for errors.
-func (e *envReader) add(source, text string) error {
-	name, value, hasValue := strings.Cut(text, "=")
-	if plain, ok := strings.CutPrefix(name, "export "); ok {
-		return cli.Usagef("%s: remove the word export before %s: no shell reads the line", source, plain)
-	}
-	if err := model.ValidateEnvName(source, name); err != nil {
-		return err
-	}
-	if hasValue && source == envFlag && secretName.MatchString(name) {
-		fmt.Fprintf(e.notes, "all users of this host can read %s on the command line: use -e %s, which takes the value from your environment, or a secret (berth secret set %s)\n", name, name, name)
-	}
-	if !hasValue {
-		if value, hasValue = os.LookupEnv(name); !hasValue {
-			fmt.Fprintf(e.notes, "%s: %s has no value on this host, so the container doesn't get it\n", source, name)
-			return nil
-		}
-		e.ofHost = append(e.ofHost, name)
-	}
-	e.env = append(e.env, process.EnvVar{Name: name, Value: value})
-	return nil
-}
 
 func envRows(env []process.EnvVar) [][]string {
 	return output.Map(env, func(v process.EnvVar) []string { return []string{v.Name, v.Value} })

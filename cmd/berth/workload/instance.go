@@ -53,7 +53,7 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 			{Title: "REASON", Cell: reasonText},
 		}, own, []output.Column[model.Instance]{
 			{Title: "ID", Wide: true, Cell: func(i *model.Instance) string { return i.ID }},
-			{Title: "MESSAGE", Wide: true, Cell: func(i *model.Instance) string { return i.Message }},
+			{Title: "MESSAGE", Wide: true, Cell: func(i *model.Instance) string { return n.InWorkspace(i.Workspace, i.Message) }},
 		}),
 		Detail: func(i *model.Instance) []output.Section { return instanceDetail(n, i) },
 	}
@@ -93,15 +93,16 @@ func gpusText(r *model.Resources) string {
 func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 	state := []output.Section{
 		{Label: "Name", Text: i.Name},
-		{Label: "Description", Text: i.Description},
+		{Label: "Description", IsVerbatim: true, Text: i.Description},
 		{Label: "ID", Text: i.ID},
 		{Label: "Workspace", Text: n.Workspace(i.Workspace)},
 		{Label: "Project", Text: n.Project(i.Project)},
 		{Label: "Owner", Text: i.Owner},
+		{Label: "Pages open to", Text: string(i.PageAccess)},
 		{Label: "Directory", Text: i.LocalFolder.Path},
 		{Label: "Status", Text: statusText(i)},
 		{Label: "Reason", Text: i.Reason},
-		{Label: "Message", Text: i.Message},
+		{Label: "Message", Text: n.InWorkspace(i.Workspace, i.Message)},
 		{Label: "Since", Text: quantity.FormatTimeAndAge(i.Since)},
 		{Label: "Desired state", Text: string(i.Desired)},
 		{Label: "Gang", Text: gangText(i.Gang)},
@@ -109,7 +110,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 	request := []output.Section{
 		{Label: "Access", Rows: output.Map(i.Access, accessCells)},
 		{Label: "Template", Text: i.Template.Name},
-		{Label: "Variables", Rows: variableRows(i.Template.Variables)},
+		{Label: "Variables", IsVerbatim: true, Rows: variableRows(i.Template.Variables)},
 		{Label: "Resources", Text: resourcesText(&i.Resources)},
 		{Label: "Storage policy", Text: i.StoragePolicy},
 		{Label: "Restart policy", Text: restartText(i.RestartPolicy)},
@@ -137,13 +138,13 @@ func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	sections := []output.Section{
 		{Label: "Run", Text: fmt.Sprintf("%s (attempt %d, %s)", run.ID, run.Attempt, run.Phase)},
 		{Label: "Image", Text: run.Spec.Image},
-		{Label: "Command", Text: commandText(&run.Spec)},
+		{Label: "Command", IsVerbatim: true, Text: commandText(&run.Spec)},
 		{Label: "Node", Text: n.Node(run.Node)},
 		{Label: "Devices", Rows: deviceRows(n, run)},
 		{Label: "Limits", Text: containerLimitsText(run)},
 		{Label: "On GPU fault", Text: string(run.Spec.OnFault)},
 		{Label: "Pages open to", Text: string(run.Spec.Page)},
-		{Label: "Environment", Rows: specEnvRows(&run.Spec)},
+		{Label: "Environment", IsVerbatim: true, Rows: specEnvRows(&run.Spec)},
 		{Label: "Shares", Rows: shareRows(run)},
 		{Label: "Exit code", Text: exitText(run.Summary())},
 		{Label: "Rate", Text: cmp.Or(priceText(i.Price), rateText(run))},

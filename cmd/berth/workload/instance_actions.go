@@ -33,7 +33,7 @@ func (w *waitFlags) addFlags(c *cobra.Command, end string) {
 func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, phase string, timeout time.Duration) (*model.Instance, error) {
 	p := output.NewProgress(a.Stderr)
 	defer p.Clear()
-	inst, err := cl.Wait(ctx, ref, phase, timeout, func(i *model.Instance) { showProgress(p, i) })
+	inst, err := cl.Wait(ctx, ref, phase, timeout, func(i *model.Instance) { showProgress(a, p, i) })
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("interrupted: the operation on %s continues in the background", ref)
 	}
@@ -56,13 +56,17 @@ func stateText(i *model.Instance) string {
 	return text
 }
 
-// showProgress shows stateText, or a progress bar on a terminal while the image is pulled.
-func showProgress(p *output.Progress, i *model.Instance) {
+// showProgress shows stateText, or a progress bar on a terminal while the image is pulled. Each new run waits a
+// moment for the scheduler, which is no news.
+func showProgress(a *cli.App, p *output.Progress, i *model.Instance) {
+	if i.Reason == model.ReasonWaitingForPlacement {
+		return
+	}
 	if run := i.LatestRun; run != nil && run.PullPercent != nil && p.IsLive {
 		p.Show(i.Name + ": " + output.Bar(*run.PullPercent) + " " + i.Message)
 		return
 	}
-	p.ShowState(i.Reason, stateText(i))
+	p.ShowState(i.Reason, a.Sprintf("%s", stateText(i)))
 }
 
 // instanceAction is a command that changes instances, such as stop.
@@ -99,13 +103,17 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 // printState prints the status of an instance, and for people also its price and its addresses.
 func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	inst = awaitScheduler(ctx, cl, inst)
-	if err := a.PrintResult(inst, inst.Name, "%s", stateText(inst)); err != nil || !a.IsForPeople() {
+	n := cli.NewNameResolver(ctx, cl)
+	if err := a.PrintResult(inst, inst.Name, "%s", n.InWorkspace(inst.Workspace, stateText(inst))); err != nil || !a.IsForPeople() {
 		return err
 	}
 	if price := priceText(inst.Price); price != "" && inst.Desired == model.DesiredRunning {
 		a.PrintLine("  %s", price)
 	}
-	return printAccess(ctx, a, cl, inst)
+	for _, line := range accessLines(ctx, cl, inst) {
+		a.PrintLine("  %s", n.InWorkspace(inst.Workspace, line))
+	}
+	return nil
 }
 
 // schedulerTimeout is how long a command waits for the scheduler, which normally needs a hundredth of a second.
@@ -295,7 +303,7 @@ func maxDurationText(r *model.Run) string {
 	if r.Spec.MaxDuration == 0 {
 		return ""
 	}
-	text := (time.Duration(r.Spec.MaxDuration) * time.Second).String()
+	text := quantity.FormatExactDuration(time.Duration(r.Spec.MaxDuration) * time.Second)
 	if end := r.LatestEnd(); !end.IsZero() && !r.Phase.IsTerminal() {
 		text += ", over at " + quantity.FormatTimeAndRemaining(end)
 	}
@@ -306,8 +314,8 @@ func maxDurationText(r *model.Run) string {
 func warningSections(n *cli.NameResolver, warnings []model.Warning, name, workspaceID string) []output.Section {
 	var sections []output.Section
 	for _, w := range warnings {
-		sections = append(sections, output.Section{Label: "Warning", Text: quantity.WarningText(w)},
-			output.Section{Label: "Fix", Text: warningFix(n, w.Reason, name, workspaceID)})
+		sections = append(sections, output.Section{Label: "Warning", Text: n.InWorkspace(workspaceID, quantity.WarningText(w))},
+			output.Section{Label: "Fix", Text: n.InWorkspace(workspaceID, warningFix(n, w.Reason, name, workspaceID))})
 	}
 	return sections
 }

@@ -132,7 +132,7 @@ func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, 
 		return err
 	}
 	if s.wait.enabled || s.wait.logs {
-		return waitForJob(c.Context(), a, cl, inst.ID, s.wait)
+		return waitForJob(c.Context(), a, cl, inst, s.wait)
 	}
 	text := stateText(inst)
 	if inst.Size > 0 {
@@ -183,7 +183,7 @@ error. The exit code is the same as that of berth job submit --wait.`,
 			if err != nil {
 				return err
 			}
-			return waitForJob(c.Context(), a, cl, j.ID, w)
+			return waitForJob(c.Context(), a, cl, j, w)
 		}),
 	}
 	c.Flags().DurationVar(&w.timeout, "timeout", 0, "how long to wait (0: without end)")
@@ -196,13 +196,14 @@ const maxJobWait = 10 * 365 * 24 * time.Hour
 
 // waitForJob waits for the end of a job, prints the result and returns the job's exit code as an
 // error.
-func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, id string, w jobWaitFlags) error {
+func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, w jobWaitFlags) error {
+	id, again := job.ID, "berth job wait "+job.Name
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	out := &jobOutput{a: a, cl: cl, id: id, seen: map[string]bool{}}
 	p := output.NewProgress(a.Stderr)
 	_, err := cl.Wait(waiting, id, "stopped", maxJobWait, func(i *model.Instance) {
-		showProgress(p, i)
+		showProgress(a, p, i)
 		if w.logs && i.Status == model.StatusRunning {
 			p.Clear()
 			out.show(waiting)
@@ -211,11 +212,11 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, id string, w
 	p.Clear()
 	switch {
 	case ctx.Err() != nil:
-		return fmt.Errorf("interrupted: the job continues in the background (berth job wait)")
+		return fmt.Errorf("interrupted: the job continues in the background (%s)", again)
 	case waiting.Err() != nil:
-		return model.Errorf(model.CodeUnavailable, "the job hasn't ended after %s: it continues in the background (berth job wait)", w.timeout)
+		return model.Errorf(model.CodeUnavailable, "the job hasn't ended after %s: it continues in the background (%s)", w.timeout, again)
 	case model.CodeOf(err) == model.CodeUnavailable:
-		return fmt.Errorf("%w. The job continues in the background (berth job wait)", err)
+		return fmt.Errorf("%w. The job continues in the background (%s)", err, again)
 	case err != nil && model.CodeOf(err) != model.CodeConflict:
 		return err
 	}

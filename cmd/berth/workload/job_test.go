@@ -90,7 +90,7 @@ func TestShellQuote(t *testing.T) {
 	for text, want := range map[string]string{
 		"azAZ09-_./:=,+@%": "azAZ09-_./:=,+@%", "": "''", "$x": "'$x'", "a b": "'a b'", "a\n": "'a\n'", "it's": `'it'\''s'`, "{": "'{'",
 	} {
-		if got := shellQuote(text); got != want {
+		if got := cli.ShellQuote(text); got != want {
 			t.Errorf("%q: %s, want %s", text, got, want)
 		}
 	}

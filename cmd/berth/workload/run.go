@@ -37,7 +37,7 @@ func runView(n *cli.NameResolver) output.View[model.Run] {
 			{Title: "ENDS", Cell: runEndText},
 			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.Run) string { return n.Workspace(r.Workspace) }},
 			{Title: "USER", Wide: true, Cell: func(r *model.Run) string { return r.User }},
-			{Title: "MESSAGE", Wide: true, Cell: func(r *model.Run) string { return r.Message }},
+			{Title: "MESSAGE", Wide: true, Cell: func(r *model.Run) string { return n.InWorkspace(r.Workspace, r.Message) }},
 		},
 		Detail: func(r *model.Run) []output.Section { return runDetail(n, r) },
 	}
@@ -60,12 +60,12 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		{Label: "Kind", Text: string(r.Kind)},
 		{Label: "Phase", Text: string(r.Phase)},
 		{Label: "Reason", Text: r.Reason},
-		{Label: "Message", Text: r.Message},
+		{Label: "Message", Text: n.InWorkspace(r.Workspace, r.Message)},
 		{Label: "Since", Text: quantity.FormatTimeAndAge(r.Since)},
 		{Label: "Desired state", Text: string(r.Desired)},
 		{Label: "Stop reason", Text: r.StopReason},
 		{Label: "Image", Text: imageText(&r.Spec)},
-		{Label: "Environment", Rows: specEnvRows(&r.Spec)},
+		{Label: "Environment", IsVerbatim: true, Rows: specEnvRows(&r.Spec)},
 		{Label: "Resources", Text: resources},
 		{Label: "Limits", Text: containerLimitsText(r)},
 		{Label: "Shares", Rows: shareRows(r)},
@@ -267,8 +267,8 @@ func failureSections(n *cli.NameResolver, r *model.Run, name string) []output.Se
 		return nil
 	}
 	return []output.Section{
-		{Label: "Last output", Rows: output.Map(lines, func(line string) []string { return []string{line} })},
-		{Label: "All output", Text: "berth logs " + name},
+		{Label: "Last output", IsVerbatim: true, Rows: output.Map(lines, func(line string) []string { return []string{line} })},
+		{Label: "All output", Text: n.InWorkspace(r.Workspace, "berth logs "+name)},
 	}
 }
 
@@ -293,7 +293,7 @@ func printLastOutput(ctx context.Context, a *cli.App, cl *client.Client, ref str
 	}
 	a.PrintNote("The last output of %s; berth logs %s shows all:", inst.Name, inst.Name)
 	for _, line := range lines {
-		a.PrintNote("  %s", line)
+		a.Console.PrintNote("  %s", line) // as the program has written the line
 	}
 }
 

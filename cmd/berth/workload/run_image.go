@@ -101,7 +101,7 @@ func runImage(c *cobra.Command, a *cli.App, cl *client.Client, r *runFlags, args
 	case r.isInteractive():
 		err = runAttached(c.Context(), a, cl, r, inst, command)
 	default:
-		err = waitForJob(c.Context(), a, cl, inst.ID, jobWaitFlags{logs: true})
+		err = waitForJob(c.Context(), a, cl, inst, jobWaitFlags{logs: true})
 	}
 	ctx := context.WithoutCancel(c.Context())
 	if !r.remove || !r.isInteractive() && !hasJobEnded(ctx, cl, inst.ID) {

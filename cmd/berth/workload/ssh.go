@@ -240,7 +240,7 @@ func sshOptions(a *cli.App, start bool) ([]sshOption, error) {
 		proxy = append(proxy, "--start")
 	}
 	for i, argument := range proxy {
-		proxy[i] = strings.ReplaceAll(shellQuote(argument), "%", "%%")
+		proxy[i] = strings.ReplaceAll(cli.ShellQuote(argument), "%", "%%")
 	}
 	return []sshOption{
 		{"ProxyCommand", strings.Join(proxy, " ") + " -- '%h'"}, // quoted: a git repository can supply any host name

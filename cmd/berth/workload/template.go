@@ -61,16 +61,16 @@ func templateDetail(t *model.Template) []output.Section {
 	full, spec := (&model.ResourceRequest{}).WithDefaults(t.Resources), t.WithDefaults()
 	return []output.Section{
 		{Label: "Name", Text: t.Name},
-		{Label: "Description", Text: t.Description},
+		{Label: "Description", IsVerbatim: true, Text: t.Description},
 		{Label: "Image", Text: t.Image},
 		{Label: "Entrypoint", Text: strings.Join(t.Entrypoint, " ")},
-		{Label: "Command", Text: strings.Join(t.Command, " ")},
+		{Label: "Command", IsVerbatim: true, Text: strings.Join(t.Command, " ")},
 		{Label: "Init", Text: initText(t.Init)},
 		{Label: "Kind", Text: string(t.Kind)},
-		{Label: "Variables", Rows: output.Map(t.Variables, func(v model.Variable) []string {
+		{Label: "Variables", IsVerbatim: true, Rows: output.Map(t.Variables, func(v model.Variable) []string {
 			return []string{variableText(v), string(v.Type), v.Default, strings.Join(v.Options, "|"), v.Description}
 		})},
-		{Label: "Environment", Rows: envRows(t.Env)},
+		{Label: "Environment", IsVerbatim: true, Rows: envRows(t.Env)},
 		{Label: "Ports", Rows: output.Map(t.Ports, func(p model.Port) []string { return []string{p.Name, p.Number, p.Protocol} })},
 		{Label: "Volume path", Text: t.VolumePath},
 		{Label: "Shares", Text: strings.Join(output.Map(t.Shares, func(m model.ShareMount) string { return m.Name + ":" + m.Target }), " ")},

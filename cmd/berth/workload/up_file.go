@@ -20,6 +20,7 @@ import (
 	"berth/cmd/berth/folder"
 	"berth/cmd/berth/input"
 	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
 	"berth/model"
 )
 
@@ -49,7 +50,7 @@ func (u *upFlags) readProject() error {
 			flags.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
 			return cli.Usagef("%s: there is no setting %q: it can be %s", s.Place, s.Name, strings.Join(names, ", "))
 		}
-		if s.Name == "upload" || s.Name == "env-file" {
+		if s.Name == "upload" || s.Name == "env-file" || s.Name == "follow-links" {
 			s.Values = output.Map(s.Values, func(path string) string { return absolutePath(u.folder.Path, path) })
 		}
 		if !isList(flag) {
@@ -65,7 +66,7 @@ func (u *upFlags) readProject() error {
 }
 
 // layOverProject makes the settings of the file the base of the request (u.below), which the flags override.
-func (u *upFlags) layOverProject(a *cli.App) error {
+func (u *upFlags) layOverProject(a *cli.App) (err error) {
 	if err := u.chooseName(); err != nil {
 		return err
 	}
@@ -81,9 +82,10 @@ func (u *upFlags) layOverProject(a *cli.App) error {
 		u.below.IdleTimeout, u.below.IdleWarn = nil, nil
 	}
 	if u.upload.dir == "" {
-		u.upload = u.project.upload
+		u.upload.dir, u.upload.project = u.project.upload.dir, u.folder
 	}
-	return nil
+	u.upload.followedByFile, err = checkFollowed(u.folder, u.project.upload.followed)
+	return err
 }
 
 // withoutNames removes variables, NAME=VALUE or NAME, whose names are also in others.
@@ -133,7 +135,7 @@ func readFound(file string, isAbove bool) ([]byte, error) {
 	}
 	text, err := folder.ReadOwnFile(file)
 	if errors.Is(err, folder.ErrOtherOwner) {
-		return nil, cli.Usagef("%v, so the settings in %s aren't used. If you trust this user, name the file: -f %s", err, file, shellQuote(file))
+		return nil, cli.Usagef("%v, so the settings in %s aren't used. If you trust this user, name the file: -f %s", err, file, cli.ShellQuote(file))
 	}
 	return text, err
 }
@@ -259,10 +261,11 @@ func (u *upFlags) grantsOfFile(t *model.Template) (grants []grant) {
 		dir, err := filepath.Rel(u.folder.Path, u.upload.dir)
 		add(grantOfFiles, cmp.Or(dir, fmt.Sprint(err)))
 	}
+	add("targets of links into", u.upload.followedByFile...)
 	env := &u.project.env
-	add(grantOfEnvFile, without(env.ofFiles, env.ofHostInFiles)...)
+	add(grantOfEnvFile, without(env.ofFiles, env.ofHost)...)
 	const ofHost = "variables of this machine"
-	add(ofHost, slices.Concat(env.ofHost, env.ofHostInFiles)...)
+	add(ofHost, env.ofHost...)
 	add(ofHost, slices.DeleteFunc(slices.Clone(u.project.variables), func(text string) bool { return strings.Contains(text, "=") })...)
 	secretName, shareName := func(r model.SecretRef) string { return r.Name }, func(m model.ShareMount) string { return m.Name }
 	add("secrets", without(output.Map(file.Secrets, secretName), output.Map(typed.Secrets, secretName))...)
@@ -279,6 +282,12 @@ func (u *upFlags) grantsOfFile(t *model.Template) (grants []grant) {
 		add("priority over the runs of others", strconv.Itoa(*p))
 	}
 	add("ports open to everybody in the network", u.openPorts(t)...)
+	if u.project.lifetime != nil && u.lifetime == nil {
+		add("a lifetime, after which the instance is deleted", quantity.FormatExactDuration(*u.project.lifetime))
+	}
+	if file.StoragePolicy != "" && typed.StoragePolicy == "" {
+		add("a storage-policy for its files after the deletion", file.StoragePolicy)
+	}
 	return grants
 }
 

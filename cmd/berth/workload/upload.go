@@ -14,12 +14,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/git-pkgs/gitignore"
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
+	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
 	"berth/runtime/archive"
@@ -31,32 +31,48 @@ type uploadFlags struct {
 	project *folder.Folder // directory of berth.yaml, which must contain dir; nil: dir was typed and may be any path
 	// isNameChecked means that the command has chosen a free name, or replaces the instance with the name.
 	isNameChecked bool
+
+	// The targets of links are copied if the targets are in these directories.
+	followed       []string // typed
+	followedByFile []string // of berth.yaml; checkFollowed has checked these paths
+
+	isRecorded bool           // send sets sent
+	sent       *folder.Upload // nil: nothing was uploaded
 }
 
 func (u *uploadFlags) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&u.dir, "upload", "", "copy this directory, such as ., to the disk before the first start, and start the command in it")
+	c.Flags().StringArrayVar(&u.followed, "follow-links", nil, "with --upload, copy the targets of the links that lead into this directory, such as .dvc/cache; can be repeated")
 	cli.Must(c.MarkFlagDirname("upload"))
+	cli.Must(c.MarkFlagDirname("follow-links"))
 }
 
-// send uploads the directory without the files that ignoreRules exclude, and adds the upload to the request.
+// send uploads the directory without the files that git or a .berthignore ignores, and adds the upload to the request.
 func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r *model.CreateInstanceRequest) error {
 	if u.dir == "" {
 		return nil
 	}
-	source, err := u.open()
+	files, followed, err := u.selectFiles()
 	if err != nil {
 		return err
 	}
+	source := files.Sources[0]
 	defer source.Root.Close()
 	if !u.isNameChecked {
 		if err := checkNameIsFree(ctx, cl, r); err != nil {
 			return err
 		}
 	}
+	if u.isRecorded { // before the upload, so that a change during the upload counts as a change
+		u.sent = &folder.Upload{Dir: source.Path, Followed: followed, Files: files.Manifest()}
+	}
 	t := newTransfer(a)
+	for _, note := range slices.Concat(files.Warnings, output.Map(files.Dead, deadLinksText)) {
+		t.addNote(note, false /* isFileIncomplete */)
+	}
 	err = pipe(func(w io.Writer) error {
 		compressed, _ := gzip.NewWriterLevel(io.MultiWriter(w, t), gzip.BestSpeed) // the level is valid
-		return errors.Join(t.pack(compressed, *source), compressed.Close())
+		return errors.Join(t.pack(compressed, files.Sources...), compressed.Close())
 	}, func(archive io.Reader) (err error) {
 		r.Upload, err = cl.Upload(ctx, archive)
 		return err
@@ -71,13 +87,67 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 	return nil
 }
 
-// open opens the directory to upload, with symbolic links in its path resolved and with the ignore rules. The caller
-// closes the Root of the result.
-func (u *uploadFlags) open() (*archive.Source, error) {
-	dir, err := filepath.Abs(u.dir)
-	if err == nil {
-		dir, err = filepath.EvalSymlinks(dir)
+// deadLinksText says which links won't work in the instance, and how to copy their targets. For a place that seems to have
+// secrets, such as ~/.ssh, the text has no flag that people could add without a thought.
+func deadLinksText(d folder.DeadLinks) string {
+	text := fmt.Sprintf("the link %s leads to %s, which isn't uploaded", summarizeNames(d.Names[:1]), d.Place)
+	if len(d.Names) > 1 {
+		text = fmt.Sprintf("%s and %s lead to %s, which isn't uploaded", summarizeNames(d.Names[:1]), quantity.Pluralize(len(d.Names)-1, "other link"), d.Place)
 	}
+	home, _ := os.UserHomeDir()
+	hasHome := strings.HasPrefix(home+"/", strings.TrimSuffix(d.Place, "/")+"/")
+	if hasHome || filepath.Base(d.Place) == ".git" || slices.ContainsFunc(strings.Split(d.Place, "/"), privateName.MatchString) {
+		return text + " and may have secrets"
+	}
+	return text + ": to copy the files, add --follow-links " + cli.ShellQuote(d.Place)
+}
+
+// selectFiles returns the files to upload, and the resolved directories of --follow-links. The caller closes the Root of the
+// first source.
+func (u *uploadFlags) selectFiles() (files *folder.Selection, followed []string, err error) {
+	followed = slices.Clone(u.followedByFile)
+	for _, dir := range u.followed {
+		if dir, err = resolvePath(dir); err != nil {
+			return nil, nil, cli.Usagef("--follow-links: %v", err)
+		}
+		followed = append(followed, dir)
+	}
+	source, err := u.open()
+	if err != nil {
+		return nil, nil, err
+	}
+	return folder.Select(*source, followed), followed, nil
+}
+
+// checkFollowed resolves the directories in follow-links of berth.yaml, which must be inside of the project. Directories that
+// don't exist are dropped: a fresh clone has no cache yet.
+func checkFollowed(project *folder.Folder, dirs []string) (resolved []string, err error) {
+	for _, dir := range dirs {
+		if dir, err = resolvePath(dir); errors.Is(err, fs.ErrNotExist) {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		if !project.Contains(dir) {
+			return nil, cli.Usagef("%s can follow only links into its own directory, and %s is outside of %s. If you want to upload the files, name the directory on the command line: --follow-links DIRECTORY", projectFile, dir, project.Path)
+		}
+		resolved = append(resolved, dir)
+	}
+	return resolved, nil
+}
+
+// resolvePath returns a path as an absolute path without symbolic links.
+func resolvePath(path string) (string, error) {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(path)
+}
+
+// open opens the directory to upload, with symbolic links in its path resolved. The caller closes the Root of the result.
+func (u *uploadFlags) open() (*archive.Source, error) {
+	dir, err := resolvePath(u.dir)
 	if err != nil {
 		return nil, fmt.Errorf("--upload: %w", err)
 	}
@@ -98,7 +168,7 @@ func (u *uploadFlags) open() (*archive.Source, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--upload: %w", err)
 	}
-	return &archive.Source{Path: dir, Name: filepath.Base(dir), Root: root, IsIgnored: newIgnoreRules(dir).isIgnored}, nil
+	return &archive.Source{Path: dir, Name: filepath.Base(dir), Root: root}, nil
 }
 
 // nameOnDisk returns the name that the directory gets on the disk of the instance.
@@ -117,37 +187,34 @@ const maxNamedFiles = 12
 const maxShownName = 60
 
 // privateName matches the usual names of files with secrets, such as .env, id_ed25519 or credentials.json.
-var privateName = regexp.MustCompile(`(?i)(^\.(env|netrc|npmrc|pypirc|aws|ssh|kube)|^id_[a-z0-9]+$|secret|credential|password|tokens?(\.[a-z]+)?$|\.(pem|key|p12)$)`)
+var privateName = regexp.MustCompile(`(?i)(^\.(env|netrc|npmrc|pypirc|aws|ssh|kube)|^id_[a-z0-9]+$|secret|credential|password|tokens?(\.[a-z]+)?$|\.(pem|key|p12)$|^\.(gnupg|config|docker)$)`)
 
 // summarize returns the number and size of the files to upload, and some names in this order: files that may have
 // secrets, hidden files, and files at the top level of the directory.
 func (u *uploadFlags) summarize() (string, error) {
-	source, err := u.open()
+	files, _, err := u.selectFiles()
 	if err != nil {
 		return "", err
 	}
+	source := files.Sources[0]
 	defer source.Root.Close()
 	var done archive.Stats
 	var private, hidden, top []string
-	err = source.Walk(func(below string, entry fs.DirEntry, err error) error {
-		if err != nil || below == "." {
-			return nil //nolint:nilerr // the upload reports what can't be read
-		}
-		if info, err := entry.Info(); err == nil && info.Mode().IsRegular() {
+	for _, e := range files.Entries {
+		if e.Info.Mode().IsRegular() {
 			done.Files++
-			done.Bytes += info.Size()
+			done.Bytes += e.Info.Size()
 		}
-		switch name := path.Base(below); {
+		switch name := path.Base(e.Name); {
 		case privateName.MatchString(name):
-			private = append(private, below)
+			private = append(private, e.Name)
 		case strings.HasPrefix(name, "."):
-			hidden = append(hidden, below)
-		case !strings.Contains(below, "/"):
-			top = append(top, below)
+			hidden = append(hidden, e.Name)
+		case !strings.Contains(e.Name, "/"):
+			top = append(top, e.Name)
 		}
-		return nil
-	})
-	return fmt.Sprintf("%d (%s) of %s: %s", done.Files, quantity.FormatBytes(done.Bytes), source.Path, summarizeNames(slices.Concat(private, hidden, top))), err
+	}
+	return fmt.Sprintf("%d (%s) of %s: %s", done.Files, quantity.FormatBytes(done.Bytes), source.Path, summarizeNames(slices.Concat(private, hidden, top))), nil
 }
 
 // summarizeNames returns the first names, and shortens long names, so that a list can't move other lines out of the window.
@@ -171,75 +238,13 @@ func checkNameIsFree(ctx context.Context, cl *client.Client, r *model.CreateInst
 	if r.Workspace != "" || r.Members > 0 {
 		return nil
 	}
-	if inst, err := cl.Instances.Get(ctx, r.Name); err == nil && inst.Name == r.Name {
-		return model.Errorf(model.CodeExists, "%s has an instance %s already: choose another name, or delete the instance (berth rm %s)", inst.Owner, inst.Name, inst.Name)
+	inst, _ := findByName(ctx, cl, r.Name) // error ignored: the server checks the name again
+	if inst == nil || inst.Name != r.Name {
+		return nil
 	}
-	return nil
-}
-
-// ignoreRules says which files of a directory aren't uploaded: .git, and files that a .gitignore or a
-// .berthignore names. Both have the same format.
-type ignoreRules struct {
-	matcher *gitignore.Matcher
-	root    string // of the git repository, or else the uploaded directory
-	top     string // the uploaded directory, below root
-}
-
-// newIgnoreRules reads the ignore files from the root of the git repository down to dir.
-func newIgnoreRules(dir string) *ignoreRules {
-	parents := []string{dir}
-	for root := dir; ; root = filepath.Dir(root) {
-		if _, err := os.Lstat(filepath.Join(root, ".git")); err == nil {
-			break
-		}
-		if root == filepath.Dir(root) { // there is no repository
-			parents = parents[:1]
-			break
-		}
-		parents = append(parents, filepath.Dir(root))
+	remedy := "choose another name"
+	if me, err := cl.Identity(ctx); err == nil && me.User == inst.Owner {
+		remedy += ", or delete the instance (berth rm " + inst.Name + ")"
 	}
-	r := readIgnoreFiles(parents)
-	if r.matcher.MatchPath(r.top, true) { // git ignores the whole directory, but the user has named it
-		return readIgnoreFiles(parents[:1])
-	}
-	return r
-}
-
-// readIgnoreFiles reads the ignore files of the directories in parents. parents begins with the uploaded directory and
-// goes up to the root of the rules.
-func readIgnoreFiles(parents []string) *ignoreRules {
-	root := parents[len(parents)-1]
-	r := &ignoreRules{matcher: gitignore.New(root), root: root}
-	for i := len(parents) - 1; i >= 0; i-- {
-		r.top, _ = filepath.Rel(root, parents[i]) // never fails for a parent
-		r.top = filepath.ToSlash(r.top)
-		r.addFiles(r.top)
-	}
-	return r
-}
-
-func (r *ignoreRules) addFiles(dir string) {
-	scope := dir
-	if scope == "." {
-		scope = ""
-	}
-	for _, name := range []string{".gitignore", ".berthignore"} {
-		file := filepath.Join(r.root, filepath.FromSlash(dir), name)
-		if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() { // reading a pipe or /dev/zero has no end
-			r.matcher.AddFromFile(file, scope)
-		}
-	}
-}
-
-// isIgnored reports whether a path below the uploaded directory is left out. isIgnored must be called for
-// a directory before its files, because the call reads the ignore files in the directory.
-func (r *ignoreRules) isIgnored(below string, isDir bool) bool {
-	name := path.Join(r.top, below)
-	if path.Base(name) == ".git" || r.matcher.MatchPath(name, isDir) {
-		return true
-	}
-	if isDir {
-		r.addFiles(name)
-	}
-	return false
+	return model.Errorf(model.CodeExists, "%s has an instance %s already: %s", inst.Owner, inst.Name, remedy)
 }

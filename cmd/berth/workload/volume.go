@@ -37,7 +37,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 			{Title: "DELETION", Cell: volumeEnd},
 			{Title: "AGE", Cell: func(v *model.Volume) string { return quantity.Age(v.CreatedAt) }},
 			{Title: "ID", Wide: true, Cell: func(v *model.Volume) string { return v.ID }},
-			{Title: "MESSAGE", Wide: true, Cell: func(v *model.Volume) string { return v.Message }},
+			{Title: "MESSAGE", Wide: true, Cell: func(v *model.Volume) string { return n.InWorkspace(v.Workspace, v.Message) }},
 		},
 		Detail: func(v *model.Volume) []output.Section {
 			return []output.Section{
@@ -50,7 +50,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 				{Label: "On disk", Text: spaceOnDisk(v)},
 				{Label: "State", Text: volumeState(v)},
 				{Label: "Reason", Text: v.Reason},
-				{Label: "Message", Text: v.Message},
+				{Label: "Message", Text: n.InWorkspace(v.Workspace, v.Message)},
 				{Label: "Storage policy", Text: v.Policy},
 				{Label: "To be deleted", Text: quantity.FormatTimeAndAge(v.PurgeAt)},
 				{Label: "Created", Text: quantity.FormatTimeAndAge(v.CreatedAt)},

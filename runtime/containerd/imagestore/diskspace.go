@@ -177,7 +177,7 @@ func (m *diskSpace) check(more int64) error {
 		}
 		now := freeBytes(&stat)
 		if now-more < disk.keepFree {
-			return fmt.Errorf("%w: %s has %d MiB free, and %d MiB must stay free; remove images (berth image rm), or other files",
+			return fmt.Errorf("%w: %s has %d MiB free, and %d MiB must stay free; remove images (berth image rm IMAGE), or other files",
 				runtime.ErrNoSpace, disk.path, now/mib, disk.keepFree/mib)
 		}
 		if stat.Ffree < disk.keepInodes {

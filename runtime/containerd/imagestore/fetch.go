@@ -244,7 +244,7 @@ func (s *Store) unpackError(ctx, watched context.Context, image images.Image, er
 		return err
 	case ctx.Err() == nil && connection.IsDiskFull(err):
 		s.cfg.Log.Warn("an image can't be unpacked, because the disk is full", "image", image.Name, "error", err)
-		return fmt.Errorf("%w: the disk of the images is full; remove some (berth image rm)", runtime.ErrNoSpace)
+		return fmt.Errorf("%w: the disk of the images is full; remove some (berth image rm IMAGE)", runtime.ErrNoSpace)
 	case ctx.Err() != nil, connection.IsUnavailable(err):
 		return s.client.WrapError(err, "unpack image %s", image.Name)
 	}

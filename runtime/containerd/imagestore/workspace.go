@@ -189,9 +189,9 @@ func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, found 
 	case left <= 0:
 		return 0, s.newWorkspaceSpaceError()
 	case own+len(found) > maxWorkspaceImages:
-		return 0, fmt.Errorf("%w: the workspace has %d images there, and at most %d are allowed; remove some (berth image rm)", runtime.ErrNoSpace, own, maxWorkspaceImages)
+		return 0, fmt.Errorf("%w: the workspace has %d images there, and at most %d are allowed; remove some (berth image rm IMAGE)", runtime.ErrNoSpace, own, maxWorkspaceImages)
 	case all+len(found) > s.MaxAllWorkspaceImages:
-		return 0, fmt.Errorf("%w: %w: at most %d are allowed; remove some (berth image rm)", runtime.ErrNoSpace, errManyImages, s.MaxAllWorkspaceImages)
+		return 0, fmt.Errorf("%w: %w: at most %d are allowed; remove some (berth image rm IMAGE)", runtime.ErrNoSpace, errManyImages, s.MaxAllWorkspaceImages)
 	}
 	return left, nil
 }
@@ -201,7 +201,7 @@ func isReplaced(image images.Image, found []images.Image) bool {
 }
 
 func (s *Store) newWorkspaceSpaceError() error {
-	return fmt.Errorf("%w: the images of the workspace may need %d MiB there (images.workspace_gib); remove some (berth image rm)",
+	return fmt.Errorf("%w: the images of the workspace may need %d MiB there (images.workspace_gib); remove some (berth image rm IMAGE)",
 		runtime.ErrNoSpace, s.cfg.MaxWorkspaceBytes/mib)
 }
 

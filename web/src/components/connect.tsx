@@ -1,9 +1,9 @@
 // How a user connects to an instance: its pages, a terminal, ssh, and editors.
 import { api, bodyOf } from "../api";
-import { berth, quote } from "../commands";
+import { berth, quote, withWorkspace } from "../commands";
 import { readStartDirectory } from "../data";
 import { useResource } from "../live";
-import { findWorkspace, mayChange } from "../me";
+import { findWorkspace, mayChange, mayVisit, openWorkspaces } from "../me";
 import type { Endpoint, Instance } from "../model";
 import { instanceHref } from "../router";
 import { Action, Command, Failure } from "./basics";
@@ -12,7 +12,7 @@ import { Menu } from "./menu";
 
 /** A menu with the connections to a running instance. A stopped instance has a button that starts the instance. */
 export function Connect({ instance, kind }: { instance: Instance; kind?: "primary" }) {
-  if (!mayChange(instance)) return null;
+  if (!mayChange(instance)) return <SharedPages instance={instance} kind={kind} />;
   if (instance.status === "RUNNING") {
     return (
       <Menu text="Connect" kind={kind} label={`Connect to ${instance.name}`}>
@@ -22,6 +22,35 @@ export function Connect({ instance, kind }: { instance: Instance; kind?: "primar
   }
   if (instance.kind === "job" || !["STOPPED", "FAILED"].includes(instance.status)) return null;
   return <Action run={() => start(instance)}>Start</Action>;
+}
+
+/** A menu with the pages that the owner of a running instance has opened to the other members. */
+function SharedPages({ instance, kind }: { instance: Instance; kind?: "primary" }) {
+  if (instance.status !== "RUNNING" || !mayVisit(instance)) return null;
+  return (
+    <Menu text="Open" kind={kind} label={`Open a page of ${instance.name}`}>
+      {() => <Pages instance={instance} />}
+    </Menu>
+  );
+}
+
+function Pages({ instance }: { instance: Instance }) {
+  const { value, error } = useResource(() => readEndpoints(instance), [instance.id, instance.run]);
+  const pages = value.value?.filter(({ page }) => page);
+  return (
+    <>
+      {pages?.map((endpoint) => (
+        <>
+          <EndpointLink instance={instance} endpoint={endpoint} />
+          <p>
+            <Command text={endpoint.page ?? ""} />
+          </p>
+        </>
+      ))}
+      {pages?.length === 0 && <small>{instance.name} has no page with an address here.</small>}
+      <Failure error={error.value} />
+    </>
+  );
 }
 
 function Connections({ instance }: { instance: Instance }) {
@@ -50,8 +79,12 @@ function Connections({ instance }: { instance: Instance }) {
 
 /** Reads the endpoints of an instance, and the directory for editors. */
 async function readConnections(instance: Instance) {
+  return { endpoints: await readEndpoints(instance), directory: await readStartDirectory(instance) };
+}
+
+async function readEndpoints(instance: Instance) {
   const { endpoints } = await bodyOf(api.GET("/berth/v1/instances/{id}/access", { params: { path: { id: instance.id } } }));
-  return { endpoints: endpoints ?? [], directory: await readStartDirectory(instance) };
+  return endpoints ?? [];
 }
 
 /** An endpoint as a link if this browser can open the endpoint, or else as a command. */
@@ -77,7 +110,7 @@ function EndpointLink({ instance, endpoint }: { instance: Instance; endpoint: En
   }
   return (
     <p>
-      <Command text={command || `${host}:${port}`} />
+      <Command text={withWorkspace(instance.workspace, command) || `${host}:${port}`} />
     </p>
   );
 }
@@ -90,5 +123,5 @@ const isReachable = (host: string) => !isLoopback(host) || isLoopback(location.h
 /** Returns the name of an instance for ssh, as "berth ssh-config" defines it. */
 function sshHost({ name, workspace }: Instance): string {
   const found = findWorkspace(workspace);
-  return !found || found.default ? `${name}.berth` : `${name}.${found.slug}.berth`;
+  return !found || (found.default && openWorkspaces().length === 1) ? `${name}.berth` : `${name}.${found.slug}.berth`;
 }

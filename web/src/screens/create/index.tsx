@@ -83,13 +83,11 @@ function Form({ kind }: { kind: Draft["kind"] }) {
   );
 }
 
-/**
- * Returns the slug of the first workspace of a user who doesn't belong to the default workspace; otherwise
- * an empty text.
- */
+/** Returns the slug of the default workspace, or else of the first workspace; empty: the user has only the default workspace. */
 function standardWorkspace(): string {
   const workspaces = openWorkspaces();
-  return workspaces.some((workspace) => workspace.default) ? "" : (workspaces[0]?.slug ?? "");
+  const standard = workspaces.find((workspace) => workspace.default) ?? workspaces[0];
+  return !standard || (standard.default && workspaces.length === 1) ? "" : standard.slug;
 }
 
 const standardTemplate = { interactive: "jupyter-notebook", job: "job" };
@@ -114,7 +112,7 @@ function Basics(form: FormProps) {
     <fieldset>
       <Text form={form} name="name" label="Name" required autofocus placeholder={isJob ? "train" : "nb"} hint="small letters, digits and hyphens" />
       {workspaces.length > 1 && (
-        <Choice form={form} name="workspace" label="Workspace" options={workspaces.map(({ slug, default: isDefault }) => [isDefault ? "" : slug, slug])} />
+        <Choice form={form} name="workspace" label="Workspace" options={workspaces.map(({ slug }) => [slug, slug])} />
       )}
       {isJob ? (
         <Choice form={form} name="max-duration" label="Time limit" options={[["", limit ? duration(limit * 1000) : "none"], ...spans]} />

@@ -1,4 +1,5 @@
 // The head of the screen: what the instance is, how the instance is doing and why, and what can be done.
+import { withWorkspace } from "../../commands";
 import type { ApiError } from "../../api";
 import { Copy, Failure, Meter, Time } from "../../components/basics";
 import { Connect } from "../../components/connect";
@@ -38,7 +39,7 @@ export function Head({ instance, error, onChange }: HeadProps) {
       ) : (
         <p class="reason">
           <span role="status">
-            <Status instance={instance} /> {instance.message || instance.reason}
+            <Status instance={instance} /> {withWorkspace(instance.workspace, instance.message) || instance.reason}
           </span>{" "}
           <span class="faint">{instance.since && <Time at={instance.since} />}</span>
         </p>
@@ -48,7 +49,7 @@ export function Head({ instance, error, onChange }: HeadProps) {
       )}
       {instance.warnings?.map((warning) => (
         <p key={warning.message} class="warn">
-          {warning.message} {warning.ends_at && <Time at={warning.ends_at} />}
+          {withWorkspace(instance.workspace, warning.message)} {warning.ends_at && <Time at={warning.ends_at} />}
         </p>
       ))}
       {error?.code !== "unreachable" && !isGone && <Failure error={error} />}

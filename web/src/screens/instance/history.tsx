@@ -1,4 +1,5 @@
 // Why the instance has its status, what has happened, and all of its runs.
+import { withWorkspace } from "../../commands";
 import { api, bodyOf, listAll } from "../../api";
 import { Badge, Card, Empty, Failure, Time, type Tone } from "../../components/basics";
 import { readRuns } from "../../data";
@@ -36,7 +37,7 @@ function Why({ instance }: InstanceProps) {
   return (
     <Card title="Why">
       <Failure error={explanation.error.value} />
-      <p>{answer?.message || answer?.reason}</p>
+      <p>{withWorkspace(instance.workspace, answer?.message) || answer?.reason}</p>
       {placement?.fits && <p class="good">{placement.message || "The instance starts now."}</p>}
       {placement?.impossible && <p class="bad">No host of the cluster can ever run this instance, so that waiting doesn't help. Create an instance with fewer resources.</p>}
       {price?.paid_until && (
@@ -78,7 +79,7 @@ function Runs({ instance }: InstanceProps) {
           <li key={run.id} class="run">
             <b>{run.attempt}</b>
             <div>
-              <Badge tone={tones[run.phase] ?? "warn"}>{run.phase}</Badge> {run.message}
+              <Badge tone={tones[run.phase] ?? "warn"}>{run.phase}</Badge> {withWorkspace(run.workspace, run.message)}
               <small>
                 <Time at={run.times?.created} /> · ran {runTime(run)}{run.times?.ended && ` · ${money(run.cost_micro_usd)}`}
                 {run.exit_code !== undefined && ` · exit code ${run.exit_code}`}
@@ -118,7 +119,7 @@ function Events({ instance }: InstanceProps) {
             <small>
               <Time at={event.at} />
             </small>
-            <span>{event.message || event.type}</span>
+            <span>{withWorkspace(event.workspace, event.message) || event.type}</span>
           </li>
         ))}
       </ol>

@@ -1,6 +1,7 @@
 // The cells of the lists of instances and jobs.
 import type { ReadonlySignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
+import { withWorkspace } from "../../commands";
 import { Elapsed, Meter, Time } from "../../components/basics";
 import { endReason, Status } from "../../components/status";
 import { cores, money, partOf, percent, size } from "../../format";
@@ -27,8 +28,9 @@ export function NameCell({ instance }: CellProps) {
 
 /** The status with its reason, or with the time since the last change of the status. */
 export function StatusCell({ instance }: CellProps) {
-  const { warnings, status, reason: code, message, since, latest_run: run } = instance;
-  const warning = warnings?.[0]?.message;
+  const { warnings, status, reason: code, since, latest_run: run } = instance;
+  const message = withWorkspace(instance.workspace, instance.message);
+  const warning = withWorkspace(instance.workspace, warnings?.[0]?.message);
   const pulled = run?.phase === "pulling" && run.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of the image` : "";
   const reason = warning || pulled || (status === "RUNNING" && code === "running" ? "" : message);
   return (

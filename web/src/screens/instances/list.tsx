@@ -100,7 +100,7 @@ function useColumns(hasActions: boolean): Column<Instance>[] {
 const actions: Column<Instance> = { title: "Actions", width: "136px", align: "right", cell: (instance) => <Actions instance={instance} /> };
 
 function Actions({ instance }: { instance: Instance }) {
-  if (!mayChange(instance)) return null;
+  if (!mayChange(instance)) return <Connect instance={instance} />;
   return (
     <span class="row-actions">
       <Connect instance={instance} />

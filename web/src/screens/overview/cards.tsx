@@ -1,4 +1,5 @@
 // Cards of the overview: what waits, what is left of the budgets, and what ends soon.
+import { withWorkspace } from "../../commands";
 import type { ComponentChildren } from "preact";
 import { Card, Elapsed, Empty, Meter, Time } from "../../components/basics";
 import { money } from "../../format";
@@ -16,7 +17,7 @@ export function Waiting({ status }: { status: Status | undefined }) {
           </a>{" "}
           of {run.user}, for <Elapsed since={run.since} />
           <br />
-          {run.message}
+          {withWorkspace(run.workspace, run.message)}
         </p>
       ) : (
         <Empty>{status ? "Nothing waits for resources." : "…"}</Empty>
@@ -70,7 +71,7 @@ export function EndingSoon({ status }: { status: Status | undefined }) {
           <li key={object.instance ?? object.run}>
             {object.instance ? <a href={href(`instances/${object.instance}`)}>{object.name}</a> : object.name} <Time at={object.ends_at} />
             <br />
-            <small>{object.message}</small>
+            <small>{withWorkspace(object.workspace, object.message)}</small>
           </li>
         ))}
       </ul>

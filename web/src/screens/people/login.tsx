@@ -2,6 +2,7 @@
 import { Command, Time } from "../../components/basics";
 import { quote } from "../../commands";
 import { useStatus } from "../../data";
+import { findWorkspace } from "../../me";
 import type { IssuedKey, Overview } from "../../model";
 
 /** Returns the login command for other hosts, or an empty text if the API isn't open to other hosts. */
@@ -14,7 +15,9 @@ function remoteLogin({ address, authority }: Pick<Overview, "address" | "authori
 export function LoginLines({ issued, workspace }: { issued: IssuedKey; workspace: string }) {
   const status = useStatus().value.value;
   const remote = status && remoteLogin(status);
-  const name = issued.kind === "workspace" ? ` --name ${quote(workspace)}` : "";
+  // The user of a key for all workspaces may be in several workspaces.
+  const choice = issued.kind === "user" && !findWorkspace(workspace)?.default ? ` -w ${quote(workspace)}` : "";
+  const name = issued.kind === "workspace" ? ` --name ${quote(workspace)}` : choice;
   if (issued.kind === "metrics") return <Line title="The key for reading /metrics:" text={issued.key} />;
   return (
     <>

@@ -1,0 +1,176 @@
+package cli
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// Messages of the client and of the daemon suggest commands, such as "berth start nb". No message needs to know how the
+// user has called berth: completeCommands adds the workspace, the cluster and sudo to each command that is printed.
+
+// Scope says which global flags a command needs when a message suggests the command.
+type Scope string
+
+const (
+	ScopeWorkspace Scope = ""        // the flags for the daemon and for the workspace
+	ScopeCluster   Scope = "cluster" // only the flags for the daemon
+	ScopeHost      Scope = "host"    // no flags
+)
+
+const scopeAnnotation = "scope"
+
+// SetScope sets the scope of commands and their subcommands. A path is such as "workspace ls".
+func SetScope(root *cobra.Command, scope Scope, paths ...string) {
+	for _, path := range paths {
+		c, rest := FindCommand(root, strings.Fields(path))
+		if len(rest) > 0 {
+			panic("there is no command " + path)
+		}
+		if c.Annotations == nil {
+			c.Annotations = map[string]string{}
+		}
+		c.Annotations[scopeAnnotation] = string(scope)
+	}
+}
+
+// ScopeOf returns the scope of a command.
+func ScopeOf(c *cobra.Command) Scope {
+	for ; c != nil; c = c.Parent() {
+		if scope, ok := c.Annotations[scopeAnnotation]; ok {
+			return Scope(scope)
+		}
+	}
+	return ScopeWorkspace
+}
+
+// FindCommand returns the subcommand that the first words name, and the other words. Aliases don't count, because
+// messages don't use aliases, and some aliases are common words.
+func FindCommand(c *cobra.Command, words []string) (found *cobra.Command, rest []string) {
+	for _, sub := range c.Commands() {
+		if len(words) > 0 && sub.Name() == words[0] {
+			return FindCommand(sub, words[1:])
+		}
+	}
+	return c, words
+}
+
+var (
+	// programName matches the name berth as a word of its own, with the blank after the name.
+	programName = regexp.MustCompile("(^|[ (`'])berth ")
+	// commandWords matches the words that may be names of commands.
+	commandWords = regexp.MustCompile(`^[a-z][a-z -]*`)
+	// needsNoFlags matches the rest of a command that shows a help text, or that the user must type on another host.
+	needsNoFlags = regexp.MustCompile(`^[^,;:()]*( --help| on a server)`)
+)
+
+// rewriteCommands replaces the word "berth" at the beginning of each command in a text by the result of program. program
+// gets the scope of the command, and whether the command has the flag -w already.
+func rewriteCommands(root *cobra.Command, text string, program func(scope Scope, hasWorkspace bool) string) string {
+	var out strings.Builder
+	done := 0
+	for _, match := range programName.FindAllStringIndex(text, -1) {
+		start, rest := match[1]-len("berth "), text[match[1]:]
+		after, hasWorkspace := strings.CutPrefix(rest, "-w ")
+		if hasWorkspace {
+			_, rest, _ = strings.Cut(after, " ")
+		}
+		c, _ := FindCommand(root, strings.Fields(commandWords.FindString(rest)))
+		if c == root || needsNoFlags.MatchString(rest) {
+			continue
+		}
+		out.WriteString(text[done:start] + program(ScopeOf(c), hasWorkspace) + " ")
+		done = match[1]
+	}
+	return out.String() + text[done:]
+}
+
+// completeCommands makes the commands in a text use the daemon and the workspace of this call. The flags come directly
+// after "berth", because commands such as exec take no flags after their arguments. BERTH_WORKSPACE and BERTH_CONTEXT
+// become flags too, because people often set these variables for a single command.
+func (a *App) completeCommands(text string) string {
+	return rewriteCommands(a.root, text, func(scope Scope, hasWorkspace bool) string {
+		if scope == ScopeHost {
+			return "berth"
+		}
+		words := []string{"berth"}
+		if program, _, _ := strings.Cut(os.Getenv("SUDO_COMMAND"), " "); filepath.Base(program) == "berth" {
+			words = []string{"sudo", "berth"}
+		}
+		add := func(flag, value string) {
+			if value != "" {
+				words = append(words, flag, ShellQuote(value))
+			}
+		}
+		add("--socket", a.Socket)
+		add("--addr", a.Addr)
+		add("--context", a.context)
+		if a.Socket+a.Addr+a.context+os.Getenv("BERTH_SOCKET")+os.Getenv("BERTH_ADDR") == "" {
+			add("--context", os.Getenv("BERTH_CONTEXT"))
+		}
+		if scope == ScopeWorkspace && !hasWorkspace {
+			add("-w", cmp.Or(a.workspace, os.Getenv("BERTH_WORKSPACE")))
+		}
+		return strings.Join(words, " ")
+	})
+}
+
+// PrintNote writes a line to standard error, with the commands in the line completed.
+func (a *App) PrintNote(format string, args ...any) {
+	a.Console.PrintNote("%s", a.Sprintf(format, args...))
+}
+
+// InWorkspace makes the commands in a text about an object use the workspace of this object. The workspace of the call may
+// be another workspace: lists and events cover several workspaces, and ids are valid everywhere.
+func (n *NameResolver) InWorkspace(workspaceID, text string) string {
+	if workspaceID == "" || !programName.MatchString(text) {
+		return text
+	}
+	slug := n.Workspace(workspaceID)
+	if n.current == "" {
+		n.current, _ = WorkspaceRef(n.ctx, n.cl, nil) // error ignored: the commands then name the workspace
+	}
+	root, _ := n.ctx.Value(rootKey{}).(*cobra.Command)
+	if root == nil || n.current == slug || n.current == workspaceID {
+		return text
+	}
+	return rewriteCommands(root, text, func(scope Scope, hasWorkspace bool) string {
+		if scope != ScopeWorkspace || hasWorkspace {
+			return "berth"
+		}
+		return "berth -w " + ShellQuote(slug)
+	})
+}
+
+// rootKey is the key of the root command in the context of a command.
+type rootKey struct{}
+
+// VisitTypedFlags calls visit for each flag on the command line, in the order of the command line, with the value as the
+// user has typed the value. Global flags are left out.
+func (a *App) VisitTypedFlags(c *cobra.Command, visit func(flag *pflag.Flag, value string)) {
+	flags := pflag.NewFlagSet(c.Name(), pflag.ContinueOnError)
+	flags.SetNormalizeFunc(normalizeFlag)
+	flags.AddFlagSet(c.Flags())
+	_ = flags.ParseAll(a.args, func(flag *pflag.Flag, value string) error { // cobra has parsed the same arguments already
+		if c.Root().PersistentFlags().Lookup(flag.Name) == nil {
+			visit(flag, value)
+		}
+		return nil
+	})
+}
+
+// plainArgument matches the arguments that need no quotes in a shell.
+var plainArgument = regexp.MustCompile(`^[\w./:=,+@%-]+$`)
+
+// ShellQuote quotes an argument for a shell. Unlike model.ShellWord, ShellQuote leaves options and paths as they are.
+func ShellQuote(argument string) string {
+	if plainArgument.MatchString(argument) {
+		return argument
+	}
+	return "'" + strings.ReplaceAll(argument, "'", `'\''`) + "'"
+}

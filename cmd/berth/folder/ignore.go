@@ -1,0 +1,172 @@
+package folder
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/git-pkgs/gitignore"
+)
+
+// ignoreRules decide which files of a directory aren't uploaded. The first rule that applies decides:
+//
+//  1. .git is left out.
+//  2. A .berthignore, which has the format of .gitignore, leaves a file out or includes the file.
+//  3. A file in git's index is uploaded.
+//  4. A file that git ignores is left out.
+//
+// All paths are absolute and without symbolic links.
+type ignoreRules struct {
+	own          *gitignore.Matcher     // of the files .berthignore
+	repositories map[string]*repository // by each directory that enter has got
+	warnings     []string
+}
+
+// repository has the rules of a git repository, or of a directory outside of all repositories. A submodule is a repository
+// of its own: the rules of the outer repository don't apply in a submodule.
+type repository struct {
+	root     string
+	matcher  *gitignore.Matcher
+	tracked  map[string]bool // files in the index, and their directories
+	indexErr error           // why tracked is unknown; nil after the warning about this error
+}
+
+// newIgnoreRules returns the rules for the files below dir.
+func newIgnoreRules(dir string) *ignoreRules {
+	dirs := []string{dir} // from the root of the repository down to dir
+	for !isRepository(dirs[0]) {
+		parent := filepath.Dir(dirs[0])
+		if parent == dirs[0] {
+			return readRules(dir)
+		}
+		dirs = slices.Insert(dirs, 0, parent)
+	}
+	r := readRules(dirs...)
+	if len(dirs) > 1 && (r.own.MatchPath(dir[1:], true) || r.repositories[dir].matches(dir, true)) {
+		return readRules(dir) // the rules name the whole directory, but the user has named the directory too
+	}
+	return r
+}
+
+func readRules(dirs ...string) *ignoreRules {
+	r := &ignoreRules{own: gitignore.New(""), repositories: map[string]*repository{}}
+	for _, dir := range dirs {
+		r.enter(dir)
+	}
+	return r
+}
+
+func isRepository(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, ".git"))
+	return err == nil
+}
+
+// enter reads the ignore files of a directory.
+func (r *ignoreRules) enter(dir string) {
+	repo := r.repositories[filepath.Dir(dir)]
+	if repo == nil || isRepository(dir) {
+		repo = openRepository(dir)
+	}
+	r.repositories[dir] = repo
+	addRules(repo.matcher, filepath.Join(dir, ".gitignore"), strings.TrimPrefix(dir[len(repo.root):], "/"))
+	addRules(r.own, filepath.Join(dir, ".berthignore"), dir[1:])
+}
+
+// addRules reads an ignore file whose rules apply below the directory scope.
+func addRules(m *gitignore.Matcher, file, scope string) {
+	if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() { // reading a pipe or /dev/zero has no end
+		m.AddFromFile(file, scope)
+	}
+}
+
+// isIgnored reports whether a file is left out. isIgnored must be called for a directory before its files.
+func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
+	name := file[1:]
+	if isDir {
+		name += "/"
+	}
+	own, repo := r.own.MatchDetail(name), r.repositories[filepath.Dir(file)]
+	if filepath.Base(file) == ".git" || own.Ignored {
+		return true
+	}
+	if !own.Matched && !repo.tracked[file] && repo.matches(file, isDir) && !r.isInIncludedDir(file, repo) {
+		if repo.indexErr != nil {
+			r.warnings = append(r.warnings, fmt.Sprintf("files that .gitignore names are left out even if they are committed, because git can't list the files of %s: %v", repo.root, repo.indexErr))
+			repo.indexErr = nil
+		}
+		return true
+	}
+	if isDir {
+		r.enter(file)
+	}
+	return false
+}
+
+// isInIncludedDir reports whether a file is below a directory that git ignores and a .berthignore includes.
+func (r *ignoreRules) isInIncludedDir(file string, repo *repository) bool {
+	for dir := filepath.Dir(file); len(dir) > len(repo.root); dir = filepath.Dir(dir) {
+		if r.own.MatchDetail(dir[1:]+"/").Negate && repo.matches(dir, true) {
+			return true
+		}
+	}
+	return false
+}
+
+func (repo *repository) matches(file string, isDir bool) bool {
+	return repo.matcher.MatchPath(strings.TrimPrefix(file[len(repo.root):], "/"), isDir)
+}
+
+// openRepository reads the index of a repository, and the rules that aren't in its files .gitignore.
+func openRepository(root string) *repository {
+	// Without a directory, gitignore.New reads only the global rules of the user. With the root, the function would
+	// read .gitignore also if this file is a link to a device.
+	repo := &repository{root: root, matcher: gitignore.New(os.DevNull), tracked: map[string]bool{}}
+	if !isRepository(root) {
+		return repo
+	}
+	exclude := filepath.Join(".git", "info", "exclude")
+	if path, err := runGit(root, "rev-parse", "--git-path", "info/exclude"); err == nil { // is elsewhere for worktrees and submodules
+		exclude = strings.TrimSuffix(path, "\n")
+	}
+	if !filepath.IsAbs(exclude) {
+		exclude = filepath.Join(root, exclude)
+	}
+	addRules(repo.matcher, exclude, "")
+	var names string
+	names, repo.indexErr = runGit(root, "ls-files", "-z", "--cached")
+	for name := range strings.SplitSeq(names, "\x00") {
+		for file := filepath.Join(root, name); len(file) > len(root) && !repo.tracked[file]; file = filepath.Dir(file) {
+			repo.tracked[file] = true
+		}
+	}
+	return repo
+}
+
+// gitTimeout ends a call of git that reads a pipe in place of a file of the repository.
+const gitTimeout = time.Minute
+
+// runGit returns the output of a git command that only reads. The repository may come from an archive of a stranger, with
+// a configuration that names programs. git would start such a program as a monitor of the file system, as a hook, or to
+// fetch missing objects, so runGit switches these features off.
+func runGit(dir string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), gitTimeout)
+	defer cancel()
+	git := exec.CommandContext(ctx, "git", append([]string{"--no-pager", "-c", "core.fsmonitor=", "-c", "core.hooksPath=" + os.DevNull}, args...)...)
+	git.Dir = dir
+	git.Env = slices.DeleteFunc(git.Environ(), func(variable string) bool { // in a hook of git, these variables name another repository
+		return strings.HasPrefix(variable, "GIT_") && !strings.HasPrefix(variable, "GIT_CONFIG")
+	})
+	git.Env = append(git.Env, "GIT_ALLOW_PROTOCOL=", "GIT_NO_LAZY_FETCH=1", "GIT_OPTIONAL_LOCKS=0")
+	out, err := git.Output()
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok && len(failed.Stderr) > 0 {
+		firstLine, _, _ := strings.Cut(string(failed.Stderr), "\n")
+		err = fmt.Errorf("%.200s", firstLine)
+	}
+	return string(out), err
+}

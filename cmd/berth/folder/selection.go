@@ -1,0 +1,126 @@
+package folder
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"berth/runtime/archive"
+)
+
+// Selection is what an upload of a directory contains.
+type Selection struct {
+	Sources  []archive.Source // the directory, then the targets of the links that are followed
+	Entries  []Entry          // all files, directories and links below the directory
+	Dead     []DeadLinks
+	Warnings []string
+
+	names   map[string]string // paths in the archive, by the path on this machine
+	targets map[string]string // new targets of links, by the path of the link in the archive
+}
+
+// Entry is a file, directory or link of an upload.
+type Entry struct {
+	Name string // below the uploaded directory
+	Info fs.FileInfo
+	file string // absolute path on this machine
+}
+
+// DeadLinks are links that work on this machine, but whose targets aren't uploaded.
+type DeadLinks struct {
+	Place string   // file or directory with the targets
+	Names []string // below the uploaded directory
+}
+
+// Select returns the upload of a directory, without the files that ignoreRules leave out. Links stay links, and a link to
+// an uploaded file works in the copy, even if the link is absolute. The target of another link is copied in place of the
+// link only if the target is in a directory of followed, because a link in a stranger's repository may lead to ~/.ssh.
+// dir.Path and the paths of followed must be absolute and without links.
+func Select(dir archive.Source, followed []string) *Selection {
+	s := &Selection{names: map[string]string{}, targets: map[string]string{}}
+	rules := newIgnoreRules(dir.Path)
+	s.addSource(dir, rules.isIgnored)
+	s.Warnings = rules.warnings
+	for i := 0; i < len(s.Entries); i++ { // a followed link adds entries
+		if link := s.Entries[i]; link.Info.Mode().Type() == fs.ModeSymlink {
+			s.addLink(link, followed)
+		}
+	}
+	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool { return e.Info.Mode().Type() == fs.ModeSymlink && s.names[e.file] == "" })
+	return s
+}
+
+// addSource adds a directory or a file. The source later packs only the files that addSource has seen.
+func (s *Selection) addSource(source archive.Source, isIgnored func(file string, isDir bool) bool) {
+	source.IsIgnored = func(below string, isDir bool) bool {
+		file := filepath.Join(source.Path, below)
+		return s.names[file] != "" || isIgnored(file, isDir) // a followed directory may contain an earlier source
+	}
+	_ = source.Walk(func(below string, entry fs.DirEntry, err error) error { // Pack reports the files that can't be read
+		file, name := filepath.Join(source.Path, below), path.Join(source.Name, below)
+		s.names[file] = name
+		if _, inside, isBelow := strings.Cut(name, "/"); err == nil && isBelow {
+			if info, err := entry.Info(); err == nil {
+				s.Entries = append(s.Entries, Entry{inside, info, file})
+			}
+		}
+		return nil
+	})
+	source.IsIgnored = func(below string, _ bool) bool {
+		return s.names[filepath.Join(source.Path, below)] != path.Join(source.Name, below)
+	}
+	source.LinkTargets = s.targets
+	s.Sources = append(s.Sources, source)
+}
+
+// addLink decides what becomes of a link.
+func (s *Selection) addLink(link Entry, followed []string) {
+	name := s.names[link.file]
+	written, _ := os.Readlink(link.file) // EvalSymlinks fails too
+	target, err := filepath.EvalSymlinks(link.file)
+	switch {
+	case err != nil: // the link is dead here, but may be meant for the container, such as a link to /shares/imagenet
+	case !path.IsAbs(written) && s.names[filepath.Join(filepath.Dir(link.file), written)] == path.Join(path.Dir(name), written):
+	case s.names[target] != "":
+		s.targets[name], _ = filepath.Rel(path.Dir(name), s.names[target]) // never fails for two relative paths
+	case slices.ContainsFunc(followed, func(dir string) bool { return isInside(dir, target) }):
+		delete(s.names, link.file)
+		s.addSource(archive.Source{Path: target, Name: name}, func(file string, _ bool) bool { return filepath.Base(file) == ".git" })
+	default:
+		place := s.placeOf(target)
+		at := slices.IndexFunc(s.Dead, func(d DeadLinks) bool { return d.Place == place })
+		if at < 0 {
+			at, s.Dead = len(s.Dead), append(s.Dead, DeadLinks{Place: place})
+		}
+		s.Dead[at].Names = append(s.Dead[at].Names, link.Name)
+	}
+}
+
+// linkCache matches the caches into which DVC and git-annex make links.
+var linkCache = regexp.MustCompile(`^(.+)/files/md5/|^(.+/annex)/objects/`)
+
+// placeOf returns the directory under which messages list the target of a dead link: a cache, or the ignored directory that
+// contains the target. Otherwise the place is the target itself, because a parent such as the home directory contains more
+// than the user wants to upload.
+func (s *Selection) placeOf(target string) string {
+	if cache := linkCache.FindStringSubmatch(target); cache != nil {
+		return cache[1] + cache[2]
+	}
+	for isInside(s.Sources[0].Path, filepath.Dir(target)) && s.names[filepath.Dir(target)] == "" {
+		target = filepath.Dir(target)
+	}
+	return target
+}
+
+// isInside reports whether a file is dir, or is below dir.
+func isInside(dir, file string) bool {
+	below, err := filepath.Rel(dir, file)
+	return err == nil && filepath.IsLocal(below)
+}
+
+// Contains reports whether a path without links is in the folder.
+func (f *Folder) Contains(path string) bool { return isInside(f.Path, path) }

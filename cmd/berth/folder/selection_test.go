@@ -1,0 +1,205 @@
+package folder
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"berth/runtime/archive"
+)
+
+func writeFiles(t *testing.T, dir string, files map[string]string) {
+	t.Helper()
+	for name, content := range files {
+		path := filepath.Join(dir, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(content), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func selectAll(dir string, followed ...string) *Selection {
+	return Select(archive.Source{Path: dir, Name: filepath.Base(dir)}, followed)
+}
+
+// uploaded returns the files of a directory that aren't ignored.
+func uploaded(dir string) (files []string) {
+	for _, e := range selectAll(dir).Entries {
+		if !e.Info.IsDir() {
+			files = append(files, e.Name)
+		}
+	}
+	slices.Sort(files)
+	return files
+}
+
+// shell runs a script in a directory, with a configuration of git that allows commits.
+func shell(t *testing.T, dir, script string) string {
+	t.Helper()
+	sh := exec.Command("sh", "-ec", `git() { command git -c user.name=a -c user.email=a@b -c protocol.file.allow=always -c init.defaultBranch=main "$@"; }; `+script)
+	sh.Dir = dir
+	out, err := sh.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return string(out)
+}
+
+// newHome sets an empty home directory, and returns the directory.
+func newHome(t *testing.T) string {
+	t.Helper()
+	home := makeFolders(t)
+	t.Setenv("HOME", home)
+	t.Setenv("XDG_CONFIG_HOME", "")
+	return home
+}
+
+// TestIgnoredFilesAsGit compares the rules with those of git, also for a part of a repository.
+func TestIgnoredFilesAsGit(t *testing.T) {
+	dir := makeFolders(t)
+	writeFiles(t, newHome(t), map[string]string{".config/git/ignore": "*.swp\n"})
+	writeFiles(t, dir, map[string]string{
+		".gitignore":     "*.log\n!keep.log\n/data/*\n!/data/small.csv\nout/\n\\#odd\n**/cache/**/x\n[ab]?.tmp\ntrailing\\ \n",
+		"sub/.gitignore": "!b.log\n/only-here\n", "a.log": "", "keep.log": "", "data/big.bin": "", "data/small.csv": "", "out/x": "", "sub/out/x": "",
+		"#odd": "", "sub/cache/1/2/x": "", "sub/cache/y": "", "a1.tmp": "", "c1.tmp": "", "trailing ": "", "sub/b.log": "", "sub/a.log": "",
+		"sub/only-here": "", "sub/deep/only-here": "", "train.py": "", "out.py": "", "sub/data/z": "",
+		"a.swp": "", "committed.swp": "", "out/deep/committed": "", "out/deep/other": "", "sub/committed.log": "", "local": "",
+	})
+	shell(t, dir, "git init -q; echo local >.git/info/exclude; git add -f committed.swp out/deep/committed sub/committed.log")
+	for _, part := range []string{".", "sub"} {
+		want := strings.Split(strings.TrimSuffix(shell(t, dir, "git ls-files -z --cached --others --exclude-standard "+part), "\x00"), "\x00")
+		var got []string
+		for _, file := range uploaded(filepath.Join(dir, part)) {
+			got = append(got, filepath.Join(part, file))
+		}
+		slices.Sort(got)
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: uploaded %q\ngit sees %q", part, got, want)
+		}
+	}
+}
+
+func TestBerthIgnore(t *testing.T) {
+	newHome(t)
+	dir := makeFolders(t)
+	writeFiles(t, dir, map[string]string{
+		".gitignore": "*.bin\nbuild/\nsets/\n", ".berthignore": "!model.bin\ndata/\n!sets\n", "sets/a/b": "", "other.bin": "", "model.bin": "", "data/x": "",
+		"sub/.berthignore": "*.md\n", "sub/a.md": "", "b.md": "", "build/made": "", "sub/.git": "gitdir: elsewhere",
+	})
+	shell(t, dir, "git init -q; git add data/x")
+	want := []string{".berthignore", ".gitignore", "b.md", "model.bin", "sets/a/b", "sub/.berthignore"}
+	if got := uploaded(dir); !slices.Equal(got, want) {
+		t.Errorf("uploaded %q, want %q", got, want)
+	}
+	// The user has named a directory that git ignores.
+	if got := uploaded(filepath.Join(dir, "build")); !slices.Equal(got, []string{"made"}) {
+		t.Errorf("of an ignored directory, %q was uploaded", got)
+	}
+}
+
+// TestSubmodulesAndWorktrees checks that each repository has its own index and its own rules.
+func TestSubmodulesAndWorktrees(t *testing.T) {
+	top := newHome(t)
+	writeFiles(t, top, map[string]string{
+		"lib/.gitignore": "*.o\n", "lib/committed.o": "", "main/.gitignore": "*.log\n", "main/committed.log": "",
+	})
+	shell(t, top, `for name in lib main; do git -C $name init -q; git -C $name add -f .; git -C $name commit -qm first; done
+		cd main; git worktree add -q ../tree; git submodule -q add ../lib; echo local >.git/info/exclude
+		touch lib/new.o lib/new.log new.log ../tree/new.log ../tree/local`)
+	t.Setenv("GIT_DIR", filepath.Join(top, "lib/.git")) // as in a hook of git
+	for dir, want := range map[string]string{
+		"main": ".gitignore .gitmodules committed.log lib/.gitignore lib/committed.o lib/new.log",
+		"tree": ".gitignore committed.log",
+	} {
+		if got := strings.Join(uploaded(filepath.Join(top, dir)), " "); got != want {
+			t.Errorf("%s: uploaded %s, want %s", dir, got, want)
+		}
+	}
+
+	t.Setenv("PATH", "")
+	s := selectAll(filepath.Join(top, "tree"))
+	if len(s.Warnings) != 1 || !strings.Contains(s.Warnings[0], "left out even if they are committed") {
+		t.Errorf("without git, the warnings are %q", s.Warnings)
+	}
+}
+
+// TestHostileRepository checks that an upload runs no program that the configuration of a repository names, and reads no
+// pipe in place of .gitignore.
+func TestHostileRepository(t *testing.T) {
+	dir := newHome(t)
+	shell(t, dir, `git init -q; touch code; git add code; mkfifo pipe; ln -s pipe .gitignore
+		git config core.fsmonitor "touch $PWD/attacked; false"`)
+	if s := selectAll(dir); len(s.Warnings) > 0 {
+		t.Error(s.Warnings)
+	}
+	if _, err := os.Stat(filepath.Join(dir, "attacked")); err == nil {
+		t.Error("git has run the program of the repository")
+	}
+	shell(t, dir, "rm .gitignore; git ls-files; test -e attacked") // the attack works with plain git
+}
+
+// TestLinks unpacks uploads, and reads through their links.
+func TestLinks(t *testing.T) {
+	home := newHome(t)
+	writeFiles(t, home, map[string]string{
+		".ssh/id": "private", "sets/cats/1": "cat", "p/code": "code", "p/.gitignore": "/build\n",
+		"p/build/x/made": "made", "p/.dvc/.gitignore": "/cache\n", "p/.dvc/cache/files/md5/ab/cd": "a", "p/.dvc/cache/files/md5/ef/01": "b",
+	})
+	dir := filepath.Join(home, "p")
+	shell(t, dir, `ln -s code relative; ln -s $PWD/code absolute; ln -s ../../$(basename $HOME)/p/code around; ln -s /shares/none later
+		ln -s ../.ssh/id key; ln -s ../sets/cats cats; ln -s $HOME/.ssh ../sets/cats/keys; ln -s . ../sets/cats/loop; ln -s build/x/made made
+		ln -s $PWD/.dvc/cache/files/md5/ab/cd dvc-a; ln -s .dvc/cache/files/md5/ef/01 dvc-b`)
+	for _, c := range []struct {
+		followed   []string
+		read, dead string
+	}{
+		{nil, "absolute=code around=code relative=code", "[{~/sets/cats [cats]} {~/p/.dvc/cache [dvc-a dvc-b]} {~/.ssh/id [key]} {~/p/build [made]}]"},
+		{
+			[]string{filepath.Join(home, "sets"), filepath.Join(dir, ".dvc/cache")}, "absolute=code around=code cats/loop/1=cat dvc-a=a dvc-b=b relative=code",
+			"[{~/.ssh/id [key]} {~/p/build [made]} {~/.ssh [cats/keys]}]",
+		},
+	} {
+		s := selectAll(dir, c.followed...)
+		if got := strings.ReplaceAll(fmt.Sprint(s.Dead), home, "~"); got != c.dead {
+			t.Errorf("with %q, the dead links are %s, want %s", c.followed, got, c.dead)
+		}
+		var packed bytes.Buffer
+		if _, err := archive.Pack(&packed, func(err error) { t.Error(err) }, s.Sources...); err != nil || bytes.Contains(packed.Bytes(), []byte("private")) {
+			t.Fatalf("the archive has the private key, or an error: %v", err)
+		}
+		other := makeFolders(t)
+		writeFiles(t, other, map[string]string{"p.tar": packed.String()})
+		got := shell(t, other, `tar xf p.tar; cd p; test $(readlink later) = /shares/none
+			for name in absolute around cats/loop/1 dvc-a dvc-b key made relative; do
+				case $(readlink -e $name) in $PWD/*) echo $name=$(cat $name);; esac
+			done`)
+		if got = strings.Join(strings.Fields(got), " "); got != c.read {
+			t.Errorf("with %q, the copy has %s, want %s", c.followed, got, c.read)
+		}
+	}
+}
+
+func TestChangesSince(t *testing.T) {
+	dir := newHome(t)
+	writeFiles(t, dir, map[string]string{".gitignore": "*.log\n", "same-size": "1", "touched": "1", "deleted": "", "grown": ""})
+	before := selectAll(dir).Manifest()
+	writeFiles(t, dir, map[string]string{"same-size": "2", "grown": "1", "sub/new": "", "new.log": ""})
+	later := time.Now().Add(time.Hour)
+	if err := errors.Join(os.Chtimes(filepath.Join(dir, "touched"), later, later), os.Chtimes(filepath.Join(dir, "same-size"), later, later), os.Remove(filepath.Join(dir, "deleted"))); err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.Join(selectAll(dir).ChangesSince(before), " "); got != "grown same-size sub/new deleted" {
+		t.Errorf("the changes are %s", got)
+	}
+}

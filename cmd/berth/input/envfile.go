@@ -1,0 +1,123 @@
+package input
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/sirupsen/logrus"
+
+	"berth/runtime/process"
+)
+
+// EnvFile is the content of a file with environment variables.
+type EnvFile struct {
+	Variables []EnvLine
+	OfHost    []string  // names of the variables of this machine whose values the file uses
+	Unset     []EnvLine // variables without a value that the file uses; Value is empty
+}
+
+// EnvLine is a variable with its place for messages, such as .env:3.
+type EnvLine struct {
+	process.EnvVar
+	Place string
+}
+
+// Limits of a file with variables, which may come from a stranger's repository.
+const (
+	maxEnvFile    = 1 << 20 // bytes of the file, and bytes that all references to variables insert together
+	maxValueLines = 1000
+	// maxUnsetNames limits the names in a line that are left to the parser. The parser finds the variables that the same
+	// line has set, and doesn't limit their growth.
+	maxUnsetNames = 12
+)
+
+// ReadEnvFile reads a file as Docker Compose reads .env, with the parser of Compose: quotes, escapes, comments, the word
+// export, and values of several lines. ${NAME}, and a line with only a name, take the value of this machine, or else
+// the value of an earlier line.
+func ReadEnvFile(name string, file io.Reader) (*EnvFile, error) {
+	content, err := io.ReadAll(io.LimitReader(file, maxEnvFile+1))
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", name, err)
+	case len(content) > maxEnvFile:
+		return nil, fmt.Errorf("%s is larger than %d KiB: check that this is the right file", name, maxEnvFile>>10)
+	case !utf8.Valid(content):
+		return nil, fmt.Errorf("%s isn't in UTF-8: save the file in this encoding", name)
+	}
+	logrus.SetOutput(io.Discard) // the parser logs unset variables without their places; the result has the places
+	lines := strings.Split(strings.ReplaceAll(strings.TrimPrefix(string(content), "\uFEFF"), "\r\n", "\n"), "\n")
+	p := &envParser{earlier: map[string]string{}}
+	for at := 0; at < len(lines); {
+		place := fmt.Sprintf("%s:%d", name, at+1)
+		count, err := p.readStatement(place, lines[at:min(len(lines), at+maxValueLines)])
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", place, err)
+		}
+		at += count
+	}
+	return &p.EnvFile, nil
+}
+
+// envParser gives the parser of Compose one statement at a time, because this parser returns neither the order nor the
+// lines of the variables.
+type envParser struct {
+	EnvFile
+	earlier  map[string]string
+	inserted int      // bytes of the values that lookUp has returned
+	unset    []string // names in the present statement that lookUp hasn't found
+}
+
+var lineNumber = regexp.MustCompile(`^line \d+: `)
+
+// readStatement reads the first statement of lines, and returns the number of its lines.
+func (p *envParser) readStatement(place string, lines []string) (count int, err error) {
+	text := ""
+	for i, line := range lines {
+		text, p.unset = text+line+"\n", nil
+		values, err := dotenv.UnmarshalWithLookup(text, p.lookUp)
+		switch {
+		case err != nil && strings.Contains(err.Error(), "unterminated quoted value"):
+			continue
+		case err != nil:
+			return 0, errors.New(lineNumber.ReplaceAllString(err.Error(), ""))
+		case p.inserted > maxEnvFile:
+			return 0, fmt.Errorf("the references to other variables insert more than %d KiB", maxEnvFile>>10)
+		}
+		for _, name := range slices.Sorted(maps.Keys(values)) {
+			p.earlier[name] = values[name]
+			p.Variables = append(p.Variables, EnvLine{process.EnvVar{Name: name, Value: values[name]}, place})
+		}
+		for _, name := range p.unset {
+			if hasDefault := regexp.MustCompile(`\$\{` + regexp.QuoteMeta(name) + `:?[-+]`).MatchString(text); !hasDefault {
+				p.Unset = append(p.Unset, EnvLine{process.EnvVar{Name: name}, place})
+			}
+		}
+		return i + 1, nil
+	}
+	return 0, errors.New("the quote that ends the value is missing")
+}
+
+// lookUp returns the value of a variable that the file refers to.
+func (p *envParser) lookUp(name string) (value string, isSet bool) {
+	if value, isSet = os.LookupEnv(name); !isSet {
+		value, isSet = p.earlier[name]
+	} else if !slices.Contains(p.OfHost, name) {
+		p.OfHost = append(p.OfHost, name)
+	}
+	if !isSet {
+		p.unset = append(p.unset, name)
+		return "", len(p.unset) > maxUnsetNames
+	}
+	if p.inserted += len(value); p.inserted > maxEnvFile {
+		return "", true // readStatement returns an error
+	}
+	return value, true
+}
