@@ -119,7 +119,7 @@ func TestRunKeepsActiveJob(t *testing.T) {
 		forward.ServeHTTP(w, r)
 	}))
 	defer proxy.Close()
-	if code := run([]string{"--addr", proxy.URL, "run", "--rm", "--name", "train", "demo:latest", "true"}, os.Stdin, os.Stdout, os.Stderr); code != 1 {
+	if code := run([]string{"--addr", proxy.URL, "run", "--rm", "--name", "train", "demo:latest", "true"}, os.Stdin, os.Stdout, os.Stderr); code != 6 {
 		t.Errorf("berth run ends with %d", code)
 	}
 	if inst := instanceOf(t, "train"); inst.Desired != model.DesiredRunning {
