@@ -11,7 +11,7 @@ import (
 // Paging selects a page of a list.
 type Paging struct {
 	ReadOptions
-	Limit  int    `query:"limit" minimum:"1" maximum:"500" default:"50"`
+	Limit  int    `query:"limit" minimum:"1" maximum:"500" default:"50" doc:"largest number of items on the page"`
 	Cursor string `query:"cursor" doc:"next_cursor of the previous page"`
 }
 

@@ -46,17 +46,17 @@ func (i *Inventory) GPUOf(uuid string) string {
 
 // Info describes the hardware of one device.
 type Info struct {
-	UUID      string `json:"uuid" cbor:"1,keyasint"`   // "GPU-…" or "MIG-…"
-	Index     int    `json:"index" cbor:"2,keyasint"`  // as the tools of the vendor show it; it can change at every boot
-	Minor     int64  `json:"minor" cbor:"3,keyasint"`  // minor number of the device node
-	Model     string `json:"model" cbor:"4,keyasint"`  // name from the driver, such as "NVIDIA A100-SXM4-80GB"
-	Type      string `json:"type" cbor:"5,keyasint"`   // TypeName(Model); of a MIG device it ends with -MIG-<PROFILE>
-	Vendor    string `json:"vendor" cbor:"6,keyasint"` // "NVIDIA"
+	UUID      string `json:"uuid" cbor:"1,keyasint" doc:"GPU-… or MIG-…"`
+	Index     int    `json:"index" cbor:"2,keyasint" doc:"as the tools of the vendor show it; it can change at every boot"`
+	Minor     int64  `json:"minor" cbor:"3,keyasint" doc:"minor number of the device node"`
+	Model     string `json:"model" cbor:"4,keyasint" doc:"name from the driver, such as NVIDIA A100-SXM4-80GB"`
+	Type      string `json:"type" cbor:"5,keyasint" doc:"name for requests and prices; of a MIG device it ends with -MIG-PROFILE"`
+	Vendor    string `json:"vendor" cbor:"6,keyasint" doc:"such as NVIDIA"`
 	MemoryMiB int64  `json:"memory_mib" cbor:"7,keyasint" max:"capacity"`
-	PCIBusID  string `json:"pci_bus_id,omitempty" cbor:"8,keyasint,omitempty"` // "00000000:07:00.0"
-	NUMANode  int    `json:"numa_node" cbor:"9,keyasint"`                      // -1: unknown
-	Parent    string `json:"parent,omitempty" cbor:"10,keyasint,omitempty"`    // of a MIG device: UUID of its GPU
-	Profile   string `json:"profile,omitempty" cbor:"11,keyasint,omitempty"`   // of a MIG device, such as "3g.40gb"
+	PCIBusID  string `json:"pci_bus_id,omitempty" cbor:"8,keyasint,omitempty" doc:"such as 00000000:07:00.0"`
+	NUMANode  int    `json:"numa_node" cbor:"9,keyasint" doc:"-1: unknown"`
+	Parent    string `json:"parent,omitempty" cbor:"10,keyasint,omitempty" doc:"of a MIG device: UUID of its GPU"`
+	Profile   string `json:"profile,omitempty" cbor:"11,keyasint,omitempty" doc:"of a MIG device, such as 3g.40gb"`
 	Simulated bool   `json:"simulated,omitempty" cbor:"12,keyasint,omitempty"`
 	// Capability is the CUDA compute capability, such as "8.0".
 	Capability string `json:"cuda_compute_capability,omitempty" cbor:"13,keyasint,omitempty"`
@@ -70,9 +70,9 @@ type Info struct {
 
 // Link describes the connection of two devices of a host.
 type Link struct {
-	A      string   `json:"a" cbor:"1,keyasint"` // the smaller UUID
+	A      string   `json:"a" cbor:"1,keyasint" doc:"the smaller UUID"`
 	B      string   `json:"b" cbor:"2,keyasint"`
-	NVLink int      `json:"nvlink" cbor:"3,keyasint" max:"capacity"` // number of NVLinks
+	NVLink int      `json:"nvlink" cbor:"3,keyasint" max:"capacity" doc:"number of NVLinks"`
 	PCIe   PCIeLink `json:"pcie,omitempty" cbor:"4,keyasint" doc:"absent: unknown"`
 }
 
@@ -92,15 +92,15 @@ const (
 // Device is a device in the state of the cluster.
 type Device struct {
 	Info    `cbor:"1,keyasint"`
-	Node    string    `json:"node" cbor:"2,keyasint"`  // id of its node
-	State   State     `json:"state" cbor:"3,keyasint"` // see DeriveState
+	Node    string    `json:"node" cbor:"2,keyasint" doc:"id of its node"`
+	State   State     `json:"state" cbor:"3,keyasint" doc:"free: runs can get the GPU"`
 	Health  Health    `json:"health" cbor:"4,keyasint"`
-	Reason  string    `json:"reason,omitempty" cbor:"5,keyasint,omitempty"` // why the device is unhealthy; see Problem
+	Reason  string    `json:"reason,omitempty" cbor:"5,keyasint,omitempty" doc:"why no run can start on the GPU"`
 	Message string    `json:"message,omitempty" cbor:"6,keyasint,omitempty"`
-	Since   time.Time `json:"since" cbor:"7,keyasint"`                          // last change of State or Health
-	Missing bool      `json:"missing,omitempty" cbor:"8,keyasint,omitempty"`    // not in the latest inventory of its node
-	Blocked string    `json:"blocked_by,omitempty" cbor:"9,keyasint,omitempty"` // id of the quarantined container on the device
-	Holders []Holder  `json:"holders" cbor:"10,keyasint"`
+	Since   time.Time `json:"since" cbor:"7,keyasint" doc:"last change of state or health"`
+	Missing bool      `json:"missing,omitempty" cbor:"8,keyasint,omitempty" doc:"not in the latest inventory of its node"`
+	Blocked string    `json:"blocked_by,omitempty" cbor:"9,keyasint,omitempty" doc:"id of the quarantined container on the device"`
+	Holders []Holder  `json:"holders" cbor:"10,keyasint" doc:"runs that have the GPU or a share of the GPU"`
 	// ListedAtBoot is the boot id of the node when the node listed the device last.
 	ListedAtBoot string `json:"-" cbor:"11,keyasint,omitempty"`
 	// LeftHost reports that the driver of the node lists other devices after a boot, but not this
@@ -108,7 +108,7 @@ type Device struct {
 	LeftHost bool `json:"left_host,omitempty" cbor:"12,keyasint,omitempty" doc:"the driver lists other GPUs of the node since a boot, but not this one"`
 	// ReplacedBy is the UUID of the GPU that was found at the PCI address of this device when the host booted.
 	// The device is deleted when no run holds the device any more.
-	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty"`
+	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty" doc:"UUID of the GPU that is at the same PCI address now"`
 	// Cleared is the position in the Raft log of the latest "berth device clear", with which an operator ends the
 	// faults of the device.
 	Cleared Epoch `json:"-" cbor:"13,keyasint,omitzero"`
@@ -136,18 +136,18 @@ type Device struct {
 // device until the node reports the release, the host reboots, or an operator confirms that the host is off (fencing).
 type Holder struct {
 	Run       string `json:"run" cbor:"1,keyasint"`
-	Milli     int    `json:"milli" cbor:"2,keyasint"` // thousandths of the device
+	Milli     int    `json:"milli" cbor:"2,keyasint" doc:"thousandths of the device"`
 	Epoch     Epoch  `json:"epoch" cbor:"3,keyasint"`
-	Releasing bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty"` // the run has ended, but the release isn't reported yet
-	Stuck     bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty"`     // the node can't release the device
-	Message   string `json:"message,omitempty" cbor:"6,keyasint,omitempty"`   // why the device is stuck
+	Releasing bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty" doc:"the run has ended, but the release isn't reported yet"`
+	Stuck     bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty" doc:"the node can't release the device"`
+	Message   string `json:"message,omitempty" cbor:"6,keyasint,omitempty" doc:"why the device is stuck"`
 }
 
 // Epoch is a position in the Raft log, such as that of the entry that placed a run. Incarnation increases with each
 // restore of the cluster from a backup, because Raft indexes may start again after a restore.
 type Epoch struct {
 	Incarnation uint64 `json:"incarnation" cbor:"1,keyasint"`
-	Index       uint64 `json:"index" cbor:"2,keyasint"` // Raft index of the log entry
+	Index       uint64 `json:"index" cbor:"2,keyasint" doc:"Raft index of the log entry"`
 }
 
 // Less reports whether e came before o.

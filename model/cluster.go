@@ -9,11 +9,11 @@ import (
 type Cluster struct {
 	ID          string `json:"id" cbor:"1,keyasint"`
 	Name        string `json:"name" cbor:"2,keyasint"`
-	Incarnation uint64 `json:"incarnation" cbor:"3,keyasint"`     // increased by each restore and recovery
-	Version     uint64 `json:"cluster_version" cbor:"4,keyasint"` // feature version that all servers support
-	KillSwitch  bool   `json:"kill_switch" cbor:"5,keyasint"`
+	Incarnation uint64 `json:"incarnation" cbor:"3,keyasint" doc:"increased by each restore and recovery"`
+	Version     uint64 `json:"cluster_version" cbor:"4,keyasint" doc:"feature version that all servers support"`
+	KillSwitch  bool   `json:"kill_switch" cbor:"5,keyasint" doc:"while the switch is on, no run starts in any workspace"`
 	// Limits apply to all workspaces together.
-	Limits      LimitValues       `json:"limits" cbor:"12,keyasint,omitzero"`
+	Limits      LimitValues       `json:"limits" cbor:"12,keyasint,omitzero" doc:"of all workspaces together; an absent limit means unlimited"`
 	Defaults    WorkspaceDefaults `json:"new_workspace_defaults" cbor:"7,keyasint"`
 	Creation    CreationPolicy    `json:"workspace_creation,omitempty" cbor:"8,keyasint,omitempty" doc:"who may create workspaces; absent: admin"`
 	AutoAccept  AutoAccept        `json:"auto_accept,omitempty" cbor:"50,keyasint,omitempty" doc:"which hardware of workers gets runs without the acceptance of a cluster administrator; absent: joining, the hardware that a worker has at its join"`
@@ -34,15 +34,15 @@ const (
 
 // Event records a change in the cluster. The state keeps the latest 10 000 events.
 type Event struct {
-	ID        string    `json:"id" cbor:"1,keyasint"` // <raft index>.<number within the log entry>
+	ID        string    `json:"id" cbor:"1,keyasint" doc:"LOG_INDEX.NUMBER"`
 	At        time.Time `json:"at" cbor:"2,keyasint"`
-	Type      string    `json:"type" cbor:"3,keyasint"`   // such as run.running
-	Object    string    `json:"object" cbor:"4,keyasint"` // id of the object that changed
+	Type      string    `json:"type" cbor:"3,keyasint" doc:"such as run.running"`
+	Object    string    `json:"object" cbor:"4,keyasint" doc:"id of the object that changed"`
 	Workspace string    `json:"workspace,omitempty" cbor:"5,keyasint,omitempty"`
 	Instance  string    `json:"instance,omitempty" cbor:"6,keyasint,omitempty"`
 	Run       string    `json:"run,omitempty" cbor:"7,keyasint,omitempty"`
 	Node      string    `json:"node,omitempty" cbor:"8,keyasint,omitempty"`
-	Principal string    `json:"principal,omitempty" cbor:"9,keyasint,omitempty"`
+	Principal string    `json:"principal,omitempty" cbor:"9,keyasint,omitempty" doc:"user or part of the cluster that has caused the event"`
 	Reason    string    `json:"reason,omitempty" cbor:"10,keyasint,omitempty"`
 	Message   string    `json:"message" cbor:"11,keyasint"`
 }
@@ -84,19 +84,19 @@ func (g RaftGroup) HasReplaced(other RaftGroup) bool { return slices.Contains(g.
 
 // SnapshotHeader is the first part of a snapshot file and describes its content.
 type SnapshotHeader struct {
-	Cluster     string    `json:"cluster"` // id of the cluster
-	Name        string    `json:"name"`    // name of the cluster
+	Cluster     string    `json:"cluster" doc:"id of the cluster"`
+	Name        string    `json:"name" doc:"name of the cluster"`
 	Incarnation uint64    `json:"incarnation"`
-	Version     uint64    `json:"version"` // feature version that all servers support
-	Index       uint64    `json:"index"`   // of the last log entry in the snapshot
+	Version     uint64    `json:"version" doc:"feature version that all servers support"`
+	Index       uint64    `json:"index" doc:"of the last log entry in the snapshot"`
 	Term        uint64    `json:"term"`
 	TakenAt     time.Time `json:"taken_at"`
 	// Keys are the ids of the encryption keys (in secret.key) that the secrets in the snapshot
 	// need.
 	Keys     []string    `json:"keys"`
 	Contents StateCounts `json:"contents"`
-	Bytes    int64       `json:"bytes"`  // size of the state, which follows the header
-	SHA256   string      `json:"sha256"` // of the state
+	Bytes    int64       `json:"bytes" doc:"size of the state, which follows the header"`
+	SHA256   string      `json:"sha256" doc:"of the state"`
 }
 
 // StateCounts counts the objects in a cluster's state.
@@ -106,7 +106,7 @@ type StateCounts struct {
 	LiveRuns      int   `json:"live_runs"`
 	Nodes         int   `json:"nodes"`
 	Volumes       int   `json:"volumes"`
-	SpentMicroUSD int64 `json:"spent_micro_usd"` // total of all workspaces since the cluster was created
+	SpentMicroUSD int64 `json:"spent_micro_usd" doc:"total of all workspaces since the cluster was created"`
 }
 
 // RestoreResult describes the effect of restoring a snapshot. With Applied false, nothing was
@@ -114,16 +114,16 @@ type StateCounts struct {
 type RestoreResult struct {
 	Snapshot    *SnapshotHeader `json:"snapshot"`
 	Applied     bool            `json:"applied"`
-	Incarnation uint64          `json:"incarnation"` // of the cluster after the restore
-	Index       uint64          `json:"index"`       // of the replaced state
-	ReplacedAt  time.Time       `json:"replaced_at"` // cluster time of the replaced state
-	Replaced    StateCounts     `json:"replaced"`    // objects in the replaced state
+	Incarnation uint64          `json:"incarnation" doc:"of the cluster after the restore"`
+	Index       uint64          `json:"index" doc:"of the replaced state"`
+	ReplacedAt  time.Time       `json:"replaced_at" doc:"cluster time of the replaced state"`
+	Replaced    StateCounts     `json:"replaced" doc:"objects in the replaced state"`
 	// The Lost fields name objects that exist now but not in the snapshot. RestoredInstances
 	// names instances that were deleted since the snapshot. An instance is named
 	// WORKSPACE/NAME.
 	LostWorkspaces    []string `json:"lost_workspaces"`
 	LostInstances     []string `json:"lost_instances"`
-	LostVolumes       []string `json:"lost_volumes"` // the data stays on the disk of the node
+	LostVolumes       []string `json:"lost_volumes" doc:"the data stays on the disk of the node"`
 	RestoredInstances []string `json:"restored_instances"`
 	// Quarantined are containers that keep running but belong to no run of the snapshot.
 	Quarantined []StoppedRun `json:"quarantined"`
@@ -131,7 +131,7 @@ type RestoreResult struct {
 
 // ClockReset is the result of setting the cluster time back to the clock of the leader.
 type ClockReset struct {
-	Reset  bool      `json:"reset"` // false if the cluster time was not ahead
+	Reset  bool      `json:"reset" doc:"false if the cluster time was not ahead"`
 	Before time.Time `json:"before"`
 	Now    time.Time `json:"now"`
 }

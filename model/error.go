@@ -68,8 +68,8 @@ func (c Code) IsAdmission() bool {
 // Error is the error type that packages and processes exchange.
 type Error struct {
 	Code    Code              `json:"code" cbor:"1,keyasint"`
-	Message string            `json:"message" cbor:"2,keyasint"`                    // what happened, to which object, what to do
-	Fields  map[string]string `json:"fields,omitempty" cbor:"3,keyasint,omitempty"` // path of an invalid field → what is wrong with the value
+	Message string            `json:"message" cbor:"2,keyasint" doc:"what happened, to which object, what to do"`
+	Fields  map[string]string `json:"fields,omitempty" cbor:"3,keyasint,omitempty" doc:"path of an invalid field → what is wrong with the value"`
 }
 
 func (e *Error) Error() string { return string(e.Code) + ": " + e.Message }

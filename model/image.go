@@ -71,7 +71,7 @@ type BlobRequest struct {
 // Registry is the login for an image registry. The password is encrypted and no answer contains
 // it.
 type Registry struct {
-	Host        string       `json:"host" cbor:"1,keyasint"` // such as ghcr.io or registry.lab:5000
+	Host        string       `json:"host" cbor:"1,keyasint" doc:"such as ghcr.io or registry.lab:5000"`
 	Username    string       `json:"username" cbor:"2,keyasint"`
 	Password    SealedSecret `json:"-" cbor:"3,keyasint"`
 	CreatedAt   time.Time    `json:"created_at" cbor:"4,keyasint"`

@@ -17,6 +17,27 @@ type UpdateInstanceRequest struct {
 	PolicyRequest
 }
 
+// ChangeableOptions has the options with the tag change, so that answers show what an UpdateInstanceRequest can set.
+type ChangeableOptions Spec
+
+// Changeable returns the options that can change, without the options that are 0 or empty.
+func (s *RunSpec) Changeable() *ChangeableOptions {
+	shown := &ChangeableOptions{StopGrace: new(s.StopGrace)} // an absent grace time would mean the default, not 0
+	from, to := reflect.ValueOf(*s), reflect.ValueOf(shown).Elem()
+	for i, o := range layerTypes[from.Type()] {
+		if o.change == "" || o.see != "members" || from.Field(i).IsZero() {
+			continue
+		}
+		field := to.Field(i)
+		if field.Type() != from.Field(i).Type() { // a layer has pointers to numbers
+			field.Set(reflect.New(field.Type().Elem()))
+			field = field.Elem()
+		}
+		field.Set(from.Field(i))
+	}
+	return shown
+}
+
 // InstanceField is a field of an UpdateInstanceRequest.
 type InstanceField struct {
 	Name      string // in JSON

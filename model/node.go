@@ -9,40 +9,40 @@ import (
 // Node is a host of the cluster.
 type Node struct {
 	ID   string `json:"id" cbor:"1,keyasint"`
-	Name string `json:"name" cbor:"2,keyasint"` // host name
+	Name string `json:"name" cbor:"2,keyasint" doc:"host name"`
 	Role string `json:"role" cbor:"3,keyasint" enum:"server,worker"`
 	// Address is the host:port at which other nodes connect. Empty means that the node only
 	// opens connections itself.
-	Address string `json:"address,omitempty" cbor:"4,keyasint,omitempty"`
+	Address string `json:"address,omitempty" cbor:"4,keyasint,omitempty" doc:"host:port at which other nodes connect; absent: the node only opens connections"`
 	// Key is the hash of the public key in the node's certificate. Empty means that the node
 	// was never in a cluster with other hosts.
 	Key       string      `json:"-" cbor:"5,keyasint,omitempty"`
 	Facts     NodeFacts   `json:"facts" cbor:"6,keyasint"`
 	Images    []NodeImage `json:"images" cbor:"7,keyasint"`
 	Links     []gpu.Link  `json:"links,omitempty" cbor:"8,keyasint,omitempty"`
-	Reachable bool        `json:"reachable" cbor:"9,keyasint"`
-	Ready     bool        `json:"ready" cbor:"10,keyasint"` // the container runtime answers and the node accepts runs
+	Reachable bool        `json:"reachable" cbor:"9,keyasint" doc:"the node sends heartbeats"`
+	Ready     bool        `json:"ready" cbor:"10,keyasint" doc:"the container runtime answers and the node accepts runs"`
 	Reason    string      `json:"reason,omitempty" cbor:"11,keyasint,omitempty"`
 	Message   string      `json:"message,omitempty" cbor:"12,keyasint,omitempty"`
-	Since     time.Time   `json:"since" cbor:"13,keyasint"` // last change of Ready or Reachable
-	Cordoned  bool        `json:"cordoned" cbor:"14,keyasint"`
-	Draining  bool        `json:"draining" cbor:"15,keyasint"`
+	Since     time.Time   `json:"since" cbor:"13,keyasint" doc:"last change of ready or reachable"`
+	Cordoned  bool        `json:"cordoned" cbor:"14,keyasint" doc:"no new run starts on the node"`
+	Draining  bool        `json:"draining" cbor:"15,keyasint" doc:"no new run starts on the node, and its runs are stopped at drain_deadline"`
 	// DrainDeadline is the time at which the remaining runs of a draining node are stopped.
 	// DrainDeadlinePassed reports that those runs were stopped.
 	DrainDeadline       time.Time `json:"drain_deadline,omitzero" cbor:"16,keyasint,omitzero"`
 	DrainDeadlinePassed bool      `json:"drain_deadline_passed,omitempty" cbor:"17,keyasint,omitempty"`
 	// FencedAt is the time at which an operator confirmed that no run is left on the host. A
 	// reboot or an uncordon resets the field.
-	FencedAt time.Time `json:"fenced_at,omitzero" cbor:"18,keyasint,omitzero"`
+	FencedAt time.Time `json:"fenced_at,omitzero" cbor:"18,keyasint,omitzero" doc:"when an operator has confirmed that no run is left on the host"`
 	// Runs are the live runs of the node. RunsMessage says what will happen to the runs of a
 	// node that is drained, unreachable or fenced. Free is the CPU, memory and storage that new runs can get.
 	// The API fills these fields in answers.
-	Runs        []NodeRun     `json:"runs,omitempty" cbor:"-"`
-	RunsMessage string        `json:"runs_message,omitempty" cbor:"-"`
-	Free        FreeCapacity  `json:"free" cbor:"-"`
-	Orphans     []Orphan      `json:"orphans,omitempty" cbor:"19,keyasint,omitempty"` // quarantined containers
-	Stamp       BootTimestamp `json:"stamp" cbor:"20,keyasint"`                       // of the latest applied report
-	PastBoots   []string      `json:"-" cbor:"21,keyasint,omitempty"`                 // latest boot ids before the current one
+	Runs        []NodeRun     `json:"runs,omitempty" cbor:"-" doc:"runs whose containers or GPUs the node hasn't released yet"`
+	RunsMessage string        `json:"runs_message,omitempty" cbor:"-" doc:"what happens to the runs of a node that is drained, unreachable or fenced"`
+	Free        FreeCapacity  `json:"free" cbor:"-" doc:"what new runs can get"`
+	Orphans     []Orphan      `json:"orphans,omitempty" cbor:"19,keyasint,omitempty" doc:"quarantined containers"`
+	Stamp       BootTimestamp `json:"stamp" cbor:"20,keyasint" doc:"of the latest applied report"`
+	PastBoots   []string      `json:"-" cbor:"21,keyasint,omitempty"` // latest boot ids before the current one
 	CreatedAt   time.Time     `json:"created_at" cbor:"22,keyasint"`
 	UpdatedAt   time.Time     `json:"updated_at" cbor:"23,keyasint"`
 	ModifyIndex uint64        `json:"modify_index" cbor:"24,keyasint"`
@@ -114,11 +114,11 @@ type NodeFacts struct {
 	Version        string `json:"version" cbor:"3,keyasint"`
 	Kernel         string `json:"kernel" cbor:"4,keyasint"`
 	Arch           string `json:"arch" cbor:"5,keyasint"`
-	Runtime        string `json:"runtime" cbor:"6,keyasint" max:"message"` // name and version, such as "containerd 2.4.3, runc 1.5.3"
+	Runtime        string `json:"runtime" cbor:"6,keyasint" max:"message" doc:"name and version, such as containerd 2.4.3, runc 1.5.3"`
 	CPUMilli       int64  `json:"cpu_milli" cbor:"7,keyasint" max:"capacity"`
 	MemoryMiB      int64  `json:"memory_mib" cbor:"8,keyasint" max:"capacity"`
 	StorageMiB     int64  `json:"storage_mib" cbor:"9,keyasint" max:"capacity"`
-	CapacityNote   string `json:"capacity_note,omitempty" cbor:"10,keyasint,omitempty" max:"message"` // set if the configuration offers more than the host has
+	CapacityNote   string `json:"capacity_note,omitempty" cbor:"10,keyasint,omitempty" max:"message" doc:"set if the configuration offers more than the host has"`
 	GPUSource      string `json:"gpu_source" cbor:"11,keyasint"`
 	GPUMessage     string `json:"gpu_message,omitempty" cbor:"12,keyasint,omitempty" max:"message"`
 	DriverVersion  string `json:"driver_version,omitempty" cbor:"13,keyasint,omitempty"`
@@ -149,13 +149,13 @@ type Orphan struct {
 	Container string        `json:"container" cbor:"1,keyasint"`
 	Cluster   string        `json:"cluster" cbor:"2,keyasint"`
 	Epoch     gpu.Epoch     `json:"epoch" cbor:"3,keyasint"`
-	Devices   []string      `json:"devices,omitempty" cbor:"4,keyasint,omitempty" max:"gpus"` // UUIDs of the GPUs that the container uses
-	Reason    string        `json:"reason" cbor:"5,keyasint" max:"message"`
+	Devices   []string      `json:"devices,omitempty" cbor:"4,keyasint,omitempty" max:"gpus" doc:"UUIDs of the GPUs that the container uses"`
+	Reason    string        `json:"reason" cbor:"5,keyasint" max:"message" doc:"why the container belongs to no run"`
 	Milli     int           `json:"gpu_share,omitempty" cbor:"6,keyasint,omitempty" doc:"share of each device in thousandths"`
 	Instance  string        `json:"instance,omitempty" cbor:"7,keyasint,omitempty" doc:"from the label of the container; may be unknown to the cluster"`
 	Volume    string        `json:"volume,omitempty" cbor:"8,keyasint,omitempty"`
 	Started   BootTimestamp `json:"started,omitzero" cbor:"9,keyasint,omitzero" doc:"start of the process on the clock of the node; absent: the container isn't running"`
-	Reaping   bool          `json:"reaping,omitempty" cbor:"-"` // an operator has ordered to kill the container; filled in answers
+	Reaping   bool          `json:"reaping,omitempty" cbor:"-" doc:"an operator has ordered to kill the container"`
 }
 
 // FreeCapacity is the part of a node's capacity that no run and no volume uses.
@@ -175,7 +175,7 @@ type VerifyNodeRequest struct {
 
 // NodeVerification has the results of a test of the GPUs of a node.
 type NodeVerification struct {
-	Node string               `json:"node"` // id
+	Node string               `json:"node" doc:"id of the node"`
 	Name string               `json:"name"`
 	GPUs []DeviceVerification `json:"gpus"`
 }

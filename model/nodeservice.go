@@ -123,7 +123,7 @@ const (
 // measured are missing.
 type RunReading struct {
 	Run      string                   `json:"run"`
-	Instance string                   `json:"instance"` // id
+	Instance string                   `json:"instance"`
 	At       time.Time                `json:"at"`
 	Values   map[gpu.Quantity]float64 `json:"values"`
 }

@@ -19,14 +19,14 @@ type LedgerEntry struct {
 	User           string  `json:"user" cbor:"4,keyasint"`
 	Project        string  `json:"project,omitempty" cbor:"5,keyasint,omitempty"`
 	Kind           RunKind `json:"kind" cbor:"6,keyasint"`
-	GPUType        string  `json:"gpu_type,omitempty" cbor:"7,keyasint,omitempty"` // empty for a run without GPUs
+	GPUType        string  `json:"gpu_type,omitempty" cbor:"7,keyasint,omitempty" doc:"absent for a run without GPUs"`
 	Day            Day     `json:"day" cbor:"8,keyasint"`
-	Generation     uint64  `json:"generation" cbor:"9,keyasint"` // 0 if the workspace had no spending limit
+	Generation     uint64  `json:"generation" cbor:"9,keyasint" doc:"0 if the workspace had no spending limit"`
 	Rate           int64   `json:"rate_micro_usd_per_hour" cbor:"10,keyasint"`
 	Amount         int64   `json:"amount_micro_usd" cbor:"11,keyasint"`
-	MS             int64   `json:"charged_ms" cbor:"12,keyasint"`         // part of the run's age that this entry charges
-	ChargedThrough int64   `json:"charged_through_ms" cbor:"13,keyasint"` // age of the run up to which all entries together charge; prevents double charges
-	Final          bool    `json:"final" cbor:"14,keyasint"`              // the amount doesn't change any more
+	MS             int64   `json:"charged_ms" cbor:"12,keyasint" doc:"part of the run's age that this entry charges"`
+	ChargedThrough int64   `json:"charged_through_ms" cbor:"13,keyasint" doc:"age of the run up to which all entries together charge; prevents double charges"`
+	Final          bool    `json:"final" cbor:"14,keyasint" doc:"the amount doesn't change any more"`
 	// Model is the language model or tool that the steps called. Entries with a Model charge no running time.
 	Model            string `json:"model,omitempty" cbor:"15,keyasint,omitempty"`
 	PromptTokens     int64  `json:"prompt_tokens,omitempty" cbor:"16,keyasint,omitempty"`
@@ -138,7 +138,7 @@ type UsageRow struct {
 
 // Warning announces that an instance or a run will end soon.
 type Warning struct {
-	Reason  string    `json:"reason" cbor:"1,keyasint"` // such as WORKSPACE_DAILY_BUDGET_EXCEEDED, lifetime or max_duration
+	Reason  string    `json:"reason" cbor:"1,keyasint" doc:"such as WORKSPACE_DAILY_BUDGET_EXCEEDED, lifetime or max_duration"`
 	Message string    `json:"message" cbor:"2,keyasint"`
 	EndsAt  time.Time `json:"ends_at" cbor:"3,keyasint"`
 }

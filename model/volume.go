@@ -15,18 +15,18 @@ import (
 type Volume struct {
 	ID             string    `json:"id" cbor:"1,keyasint"`
 	Workspace      string    `json:"workspace" cbor:"2,keyasint"`
-	Instance       string    `json:"instance" cbor:"3,keyasint"` // id of the current or last instance
-	Name           string    `json:"instance_name" cbor:"4,keyasint"`
+	Instance       string    `json:"instance" cbor:"3,keyasint" doc:"id of the current or last instance"`
+	Name           string    `json:"instance_name" cbor:"4,keyasint" doc:"name of the current or last instance"`
 	Node           string    `json:"node" cbor:"5,keyasint"`
 	SizeMiB        int64     `json:"size_mib" cbor:"6,keyasint"`
-	Policy         string    `json:"storage_policy" cbor:"7,keyasint"`
-	OnDisk         bool      `json:"on_disk" cbor:"8,keyasint"`  // exists on the disk of its node
-	Detached       bool      `json:"detached" cbor:"9,keyasint"` // the instance was deleted or got another volume
-	Purging        bool      `json:"purging" cbor:"10,keyasint"` // the node was ordered to delete the volume and has not confirmed so yet
+	Policy         string    `json:"storage_policy" cbor:"7,keyasint" doc:"retain, delete or retain:DAYS"`
+	OnDisk         bool      `json:"on_disk" cbor:"8,keyasint" doc:"exists on the disk of its node"`
+	Detached       bool      `json:"detached" cbor:"9,keyasint" doc:"the instance was deleted or got another volume"`
+	Purging        bool      `json:"purging" cbor:"10,keyasint" doc:"the node was ordered to delete the volume and has not confirmed so yet"`
 	Reason         string    `json:"reason,omitempty" cbor:"11,keyasint,omitempty"`
-	Message        string    `json:"message,omitempty" cbor:"12,keyasint,omitempty"` // why the node can't delete the volume yet
-	PurgeAt        time.Time `json:"purge_at,omitzero" cbor:"13,keyasint,omitzero"`  // deletion of a detached volume; zero means never
-	PurgeAnnounced bool      `json:"-" cbor:"14,keyasint,omitempty"`                 // an event has announced the deletion
+	Message        string    `json:"message,omitempty" cbor:"12,keyasint,omitempty" doc:"why the node can't delete the volume yet"`
+	PurgeAt        time.Time `json:"purge_at,omitzero" cbor:"13,keyasint,omitzero" doc:"when a detached volume is deleted; absent: never"`
+	PurgeAnnounced bool      `json:"-" cbor:"14,keyasint,omitempty"` // an event has announced the deletion
 	CreatedAt      time.Time `json:"created_at" cbor:"15,keyasint"`
 	UpdatedAt      time.Time `json:"updated_at" cbor:"16,keyasint"`
 

@@ -225,7 +225,7 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 	}
 	n := c.merge(old, t.workspace(old.Workspace))
 	changed := old.ChangedFields(n)
-	err = cmp.Or(t.instances.checkChangeable(old, changed), n.Validate(), n.Spec.CheckIdleTimeout(&c.Spec, n.Resources.GPUCount), t.instances.checkUpdate(old, n))
+	err = cmp.Or(t.instances.checkChangeable(old, changed), n.Validate(), c.checkIdleTimeout(old, n), t.instances.checkUpdate(old, n))
 	if err != nil {
 		return err
 	}
@@ -265,6 +265,19 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	model.Overlay(&n.Spec, &c.Spec)
 	model.Overlay(&n.Policies, &c.Policies)
 	return &n
+}
+
+// checkIdleTimeout checks the idle times that the command changes. An instance can have times without an effect from its
+// template or workspace, and a client may send these times back.
+func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
+	requested := c.Spec
+	if n.Spec.IdleWarn == old.Spec.IdleWarn {
+		requested.IdleWarn = nil
+	}
+	if n.Spec.IdleTimeout == old.Spec.IdleTimeout && n.Resources.GPUCount == old.Resources.GPUCount {
+		requested.IdleTimeout = nil
+	}
+	return n.Spec.CheckIdleTimeout(&requested, n.Resources.GPUCount)
 }
 
 // checkChangeable refuses the change of a field that can't change, or can't change now.

@@ -37,7 +37,7 @@ type imageInput struct {
 
 type removeImageInput struct {
 	api.Scope
-	Reference string `query:"reference" required:"true"`
+	Reference string `query:"reference" required:"true" doc:"such as python:3.12"`
 	Owner     string `query:"owner" doc:"user to whom the image belongs; absent: the caller, then the workspace"`
 	Node      string `query:"node" doc:"id or host name; absent: the host that receives the request"`
 }

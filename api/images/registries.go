@@ -26,7 +26,7 @@ func registerRegistries(r *api.Router) {
 	api.AddRoute(r, "GET /registries", "list-registries", "List the logins to image registries in order of host", listRegistries)
 	api.AddObject(r, "GET /registries/{host}", "get-registry", "Get the login to an image registry, without its password", getRegistry)
 	api.AddObject(r, "PUT /registries/{host}", "set-registry", "Store the login to an image registry", setRegistry, api.Conditional)
-	api.AddRoute(r, "DELETE /registries/{host}", "remove-registry", "Delete the login to an image registry", removeRegistry, api.Conditional)
+	api.AddRoute(r, "DELETE /registries/{host}", "delete-registry", "Delete the login to an image registry", removeRegistry, api.Conditional)
 }
 
 func listRegistries(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Registry], error) {

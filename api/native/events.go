@@ -39,7 +39,7 @@ func registerEvents(r *api.Router) {
 	api.AddRoute(r, "GET /events/stream", "stream-events", "Stream events as they happen (server-sent events)", streamEvents,
 		api.ReturnContent("the data of each event is an Event; Last-Event-ID resumes the stream", "text/event-stream",
 			&huma.Schema{Type: "string"}))
-	api.AddRoute(r, "GET /audit", "list-audit", "List changes and refused changes, latest first. Cluster admins see all of them, other callers those of workspaces that they manage", listAudit)
+	api.AddRoute(r, "GET /audit", "list-audit-records", "List changes and refused changes, latest first. Cluster admins see all of them, other callers those of workspaces that they manage", listAudit)
 	api.AddObject(r, "GET /audit/{number}", "get-audit-record", "Get a record of the audit log", getAuditRecord)
 }
 

@@ -27,7 +27,7 @@ type forwardInput struct {
 }
 
 func registerExec(r *api.Router) {
-	api.AddRoute(r, "GET /instances/{id}/exec", "exec", "Run a process in an instance's container (websocket)", exec, returnWebSocket(r, execFrames))
+	api.AddRoute(r, "GET /instances/{id}/exec", "exec-in-instance", "Run a process in an instance's container (websocket)", exec, returnWebSocket(r, execFrames))
 	api.AddRoute(r, "GET /instances/{id}/forward", "forward-port", "Connect to a port of an instance's container (websocket)", forward, returnWebSocket(r, forwardFrames))
 }
 

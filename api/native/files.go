@@ -26,8 +26,8 @@ type filesInput struct {
 const filesPath = "/instances/{id}/files"
 
 func registerFiles(r *api.Router) {
-	api.AddRoute(r, "GET "+filesPath, "copy-from", "Get a file or directory of an instance as a tar archive. The instance may be stopped", copyFrom, api.ReturnStream(api.TarType, api.Binary()))
-	api.AddRoute(r, "PUT "+filesPath, "copy-to", "Unpack a tar archive into a directory of an instance. The instance may be stopped", copyTo,
+	api.AddRoute(r, "GET "+filesPath, "copy-from-instance", "Get a file or directory of an instance as a tar archive. The instance may be stopped", copyFrom, api.ReturnStream(api.TarType, api.Binary()))
+	api.AddRoute(r, "PUT "+filesPath, "copy-to-instance", "Unpack a tar archive into a directory of an instance. The instance may be stopped", copyTo,
 		api.TakeStream("a tar archive, streamed", api.TarType, api.BinaryType),
 		func(op *huma.Operation) { op.DefaultStatus = http.StatusNoContent })
 	api.AddRoute(r, "GET "+filesPath+"/list", "list-files", "Describe a file or directory of an instance, and the files in the directory. The instance may be stopped", listFiles)

@@ -40,7 +40,7 @@ func registerInstanceActions(r *api.Router) {
 	api.AddObject(r, "DELETE /instances/{id}", "delete-instance", "Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteInstance), api.Conditional)
 	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance", "Wait until an instance is running, stopped or deleted", api.WithTarget(waitForInstance))
 	api.AddObject(r, "GET /instances/{id}/explain", "explain-instance", "Explain the status of an instance, and where its pending run would be placed", api.WithTarget(explainInstance))
-	api.AddObject(r, "POST /placements:dry-run", "dry-run", "Check whether runs would be placed now", dryRun)
+	api.AddObject(r, "POST /placements:dry-run", "dry-run-placement", "Check whether runs would be placed now", dryRun)
 }
 
 // An InstanceCommand returns the command that changes an instance. It is called after the check of permissions.

@@ -13,16 +13,16 @@ import (
 )
 
 type createInstanceInput struct {
-	WorkspaceHeader string `header:"X-Berth-Workspace"`
+	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"id or slug, when the body has no workspace"`
 	Body            model.CreateInstanceRequest
 }
 
 type listInstancesInput struct {
 	api.Scope
 	api.Paging
-	Status string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED"`
-	Name   string `query:"name"`
-	Kind   string `query:"kind" enum:"interactive,job"`
+	Status string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED" doc:"only instances with this status"`
+	Name   string `query:"name" doc:"only the instance with this name"`
+	Kind   string `query:"kind" enum:"interactive,job" doc:"only this kind"`
 	Mine   bool   `query:"mine" doc:"only instances of the caller"`
 }
 
@@ -35,7 +35,7 @@ func registerInstances(r *api.Router) {
 	api.AddObject(r, "POST /instances", "create-instance", "Create an instance and start it", createInstance, api.ReturnCreated)
 	api.AddRoute(r, "GET /instances", "list-instances", "List the instances of a workspace (* for all workspaces), oldest first", listInstances)
 	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance", api.WithTarget(getInstance))
-	api.AddRoute(r, "GET /instances/{id}/access", "get-access", "Get the URLs and commands that lead into an instance, with their secrets", api.WithTarget(getAccess), api.ReturnsContents)
+	api.AddRoute(r, "GET /instances/{id}/access", "get-instance-access", "Get the URLs and commands that lead into an instance, with their secrets", api.WithTarget(getAccess), api.ReturnsContents)
 }
 
 func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (*model.Instance, error) {

@@ -16,7 +16,7 @@ import (
 // consequences of an unreachable node or a full disk, and warnings.
 func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	out := *withoutContents(v, inst)
-	out.Warnings, out.PageAccess = warnings(v, inst), inst.Spec.Page
+	out.Warnings, out.ChangeableOptions = warnings(v, inst), inst.Spec.Changeable()
 	addLatestRun(v, &out)
 	addPullProgress(v, &out)
 	addHolders(v, &out)

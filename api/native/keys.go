@@ -14,7 +14,7 @@ import (
 )
 
 type createKeyInput struct {
-	WorkspaceHeader string `header:"X-Berth-Workspace"`
+	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"id or slug, when the body has no workspace"`
 	Body            model.CreateKeyRequest
 }
 

@@ -14,7 +14,7 @@ import (
 // MemberTarget is a user of a workspace in the path of a request.
 type MemberTarget struct {
 	api.WorkspaceTarget
-	User string `path:"user" minLength:"1"`
+	User string `path:"user" minLength:"1" doc:"name of the user"`
 }
 
 type memberInput struct {
@@ -23,7 +23,7 @@ type memberInput struct {
 }
 
 type userInput struct {
-	User string `path:"user"`
+	User string `path:"user" doc:"name of the user"`
 	api.ReadOptions
 }
 
@@ -44,7 +44,7 @@ func registerMembers(r *api.Router) {
 	api.AddRoute(r, "GET /workspaces/{id}/members", "list-members", "List the members of a workspace and blocked users, in order of name", api.WithTarget(listMembers))
 	api.AddObject(r, "POST /workspaces/{id}/members", "add-member", "Add a user to a workspace", api.WithTarget(addMember), api.ReturnCreated)
 	api.AddObject(r, "GET /workspaces/{id}/members/{user}", "get-member", "Get a member of a workspace, or a blocked user", api.WithTarget(getMember))
-	api.AddObject(r, "PATCH /workspaces/{id}/members/{user}", "change-member", "Change the role of a member", api.WithTarget(changeMember))
+	api.AddObject(r, "PATCH /workspaces/{id}/members/{user}", "update-member", "Change the role of a member", api.WithTarget(changeMember))
 	api.AddRoute(r, "DELETE /workspaces/{id}/members/{user}", "remove-member", "Remove a user from a workspace. Running instances of the user continue", api.WithTarget(removeMember))
 	api.AddObject(r, "POST /workspaces/{id}/members/{user}/block", "block-user", "Block a user in a workspace: the user can't start new runs. Running instances continue", setBlocked(true))
 	api.AddObject(r, "POST /workspaces/{id}/members/{user}/unblock", "unblock-user", "Allow a blocked user to start runs again", setBlocked(false))
@@ -58,7 +58,7 @@ func getMember(_ context.Context, v *api.View, w *model.Workspace, in *memberInp
 	if m := v.Member(w.ID, in.User); m != nil {
 		return m, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "%q is no member of workspace %s: berth member ls -w %s shows the members", in.User, w.Slug, w.Slug)
+	return nil, model.Errorf(model.CodeNotFound, "%q is no member of workspace %s: berth member ls shows the members", in.User, w.Slug)
 }
 
 func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemberInput) (*model.Member, error) {

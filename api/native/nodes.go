@@ -24,7 +24,7 @@ type nodeInput struct {
 
 type listDevicesInput struct {
 	api.NodePaging
-	State string `query:"state" enum:"free,held,releasing,stuck,unavailable"`
+	State string `query:"state" enum:"free,held,releasing,stuck,unavailable" doc:"only GPUs in this state"`
 }
 
 // DeviceTarget is a GPU in the path of a request.
@@ -49,7 +49,7 @@ func registerNodes(r *api.Router) {
 	api.AddRoute(r, "GET /nodes", "list-nodes", "List the nodes in order of id", listNodes)
 	api.AddObject(r, "GET /nodes/{id}", "get-node", "Get a node", api.WithTarget(getNode))
 	api.AddRoute(r, "GET /devices", "list-devices", "List the GPUs in order of UUID", listDevices)
-	api.AddRoute(r, "GET /devices/readings", "list-readings", "List what the GPUs measure now, in order of UUID", listReadings)
+	api.AddRoute(r, "GET /devices/readings", "list-device-readings", "List what the GPUs measure now, in order of UUID", listReadings)
 	api.AddObject(r, "GET /devices/{uuid}", "get-device", "Get a GPU", api.WithTarget(getDevice))
 	api.AddObject(r, "GET /devices/{uuid}/readings", "get-device-readings", "Get what a GPU has measured in the last hour", api.WithTarget(getDeviceReadings))
 	api.AddObject(r, "POST /devices/{uuid}/clear", "clear-device", "End the faults of a GPU that the driver has reported as events", clearDevice)

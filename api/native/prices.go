@@ -21,7 +21,7 @@ type priceInput struct {
 
 type removePriceInput struct {
 	Resource string `query:"resource" required:"true" enum:"gpu,cpu,memory"`
-	GPUType  string `query:"gpu_type"`
+	GPUType  string `query:"gpu_type" doc:"as in the price"`
 	Node     string `query:"node" doc:"id or host name; absent: the price for all nodes"`
 }
 
@@ -29,7 +29,7 @@ func registerPrices(r *api.Router) {
 	api.AddObject(r, "GET /prices", "list-prices", "List all prices", listPrices)
 	api.AddObject(r, "GET /prices/{resource}", "get-price", "Get a price", getPrice)
 	api.AddObject(r, "PUT /prices", "set-price", "Set the hourly price of a resource, for runs that are placed from now on", setPrice)
-	api.AddRoute(r, "DELETE /prices", "remove-price", "Remove a price", removePrice)
+	api.AddRoute(r, "DELETE /prices", "delete-price", "Remove a price", removePrice)
 }
 
 func listPrices(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.PriceBook, error) {

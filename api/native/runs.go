@@ -12,9 +12,9 @@ type listRunsInput struct {
 	api.Scope
 	api.Paging
 	Instance string `query:"instance" doc:"id"`
-	Phase    string `query:"phase" enum:"pending,assigned,pulling,starting,running,stopping,succeeded,failed,stopped,lost"`
+	Phase    string `query:"phase" enum:"pending,assigned,pulling,starting,running,stopping,succeeded,failed,stopped,lost" doc:"only runs in this phase"`
 	Node     string `query:"node" doc:"id or host name"`
-	Kind     string `query:"kind" enum:"interactive,job,external"`
+	Kind     string `query:"kind" enum:"interactive,job,external" doc:"only this kind"`
 	Latest   bool   `query:"latest" doc:"only the latest run of each existing instance, and external runs"`
 }
 

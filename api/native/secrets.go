@@ -32,7 +32,7 @@ func registerSecrets(r *api.Router) {
 	api.AddRoute(r, "GET /workspaces/{id}/secrets", "list-secrets", "List the secrets of a workspace, then those of the caller, without their values", api.WithTarget(listSecrets))
 	api.AddObject(r, "GET /workspaces/{id}/secrets/{name}", "get-secret", "Get a secret without its value", api.WithTarget(getSecret))
 	api.AddObject(r, "PUT /workspaces/{id}/secrets/{name}", "set-secret", "Create or replace a secret. Containers get the value at their next start", api.WithTarget(setSecret), api.Conditional)
-	api.AddRoute(r, "DELETE /workspaces/{id}/secrets/{name}", "remove-secret", "Delete a secret. Instances that need it can't start any more", api.WithTarget(removeSecret), api.Conditional)
+	api.AddRoute(r, "DELETE /workspaces/{id}/secrets/{name}", "delete-secret", "Delete a secret. Instances that need it can't start any more", api.WithTarget(removeSecret), api.Conditional)
 }
 
 func listSecrets(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.NamedSecret], error) {
@@ -50,7 +50,7 @@ func getSecret(_ context.Context, v *api.View, w *model.Workspace, in *secretInp
 	if s := cmp.Or(findSecret(v, w, in.Name, in.Shared), findSecret(v, w, in.Name, true)); s != nil {
 		return s, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no secret %q in workspace %s: berth secret ls -w %s shows them", in.Name, w.Slug, w.Slug)
+	return nil, model.Errorf(model.CodeNotFound, "there is no secret %q in workspace %s: berth secret ls shows them", in.Name, w.Slug)
 }
 
 // findSecret returns a secret of the workspace or of the caller, or nil.

@@ -47,7 +47,7 @@ func getSSHKey(_ context.Context, v *api.View, w *model.Workspace, in *sshKeyInp
 			return k, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "you have no SSH key %q in workspace %s: berth ssh-key ls -w %s shows your keys", in.Key, w.Slug, w.Slug)
+	return nil, model.Errorf(model.CodeNotFound, "you have no SSH key %q in workspace %s: berth ssh-key ls shows your keys", in.Key, w.Slug)
 }
 
 func addSSHKey(ctx context.Context, v *api.View, w *model.Workspace, in *addSSHKeyInput) (*model.SSHKey, error) {

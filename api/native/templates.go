@@ -30,7 +30,7 @@ type deleteTemplateInput struct {
 
 func registerTemplates(r *api.Router) {
 	api.AddObject(r, "POST /templates", "create-template", "Create a template", createTemplate, api.ReturnCreated)
-	api.AddObject(r, "PUT /templates/{name}", "put-template", "Create or replace a template", putTemplate, api.Conditional)
+	api.AddObject(r, "PUT /templates/{name}", "set-template", "Create or replace a template", putTemplate, api.Conditional)
 	api.AddRoute(r, "GET /templates", "list-templates", "List the templates in order of name", listTemplates)
 	api.AddObject(r, "GET /templates/{name}", "get-template", "Get a template", getTemplate)
 	api.AddRoute(r, "DELETE /templates/{name}", "delete-template", "Delete a template. Instances that were created from the template stay", deleteTemplate, api.Conditional)

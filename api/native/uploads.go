@@ -18,7 +18,7 @@ type uploadInput struct {
 const gzipMagic = "\x1f\x8b"
 
 func registerUploads(r *api.Router) {
-	api.AddObject(r, "POST /uploads", "upload-files", "Store the files for a new instance. They are deleted after an hour if no instance is created with them", api.Once(storeUpload),
+	api.AddObject(r, "POST /uploads", "create-upload", "Store the files for a new instance. They are deleted after an hour if no instance is created with them", api.Once(storeUpload),
 		api.ReturnCreated, api.TakeStream("a tar archive compressed with gzip, with at most 1 GiB", api.BinaryType))
 }
 

@@ -11,7 +11,7 @@ import (
 
 type waitInput struct {
 	InstanceTarget
-	Phase   string `query:"phase" enum:"running,stopped,deleted" default:"running"`
+	Phase   string `query:"phase" enum:"running,stopped,deleted" default:"running" doc:"state to wait for; after the timeout, the answer has the instance as it is"`
 	Timeout string `query:"timeout" default:"60s" doc:"such as 60s; at most 10m"`
 	After   uint64 `query:"after" doc:"modify_index of the known version; the response comes as soon as the instance changes"`
 }

@@ -3,6 +3,7 @@
 package openapi
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -89,7 +90,8 @@ func splitSummary(summary, description string) (string, string) {
 
 func publishParameter(p huma.Param) *huma.Param {
 	s := *p.Schema
-	s.Nullable, s.Description = false, "" // the parameter has the description
+	p.Description = cmp.Or(p.Description, s.Description)
+	s.Nullable, s.Description = false, ""
 	p.Schema = &s
 	return &p
 }
@@ -97,6 +99,9 @@ func publishParameter(p huma.Param) *huma.Param {
 // publishResponse removes the header ETag from answers that have no modify index.
 func publishResponse(r huma.Response, schemas *schemaSet) *huma.Response {
 	r.Headers = maps.Clone(r.Headers)
+	for name, h := range r.Headers {
+		r.Headers[name] = publishParameter(*h)
+	}
 	if body := r.Content[jsonType]; body == nil || resolve(schemas.registered, body.Schema).Properties["modify_index"] == nil {
 		delete(r.Headers, "ETag")
 	}

@@ -172,12 +172,22 @@ func (s *schemaSet) convertObject(ref string, d direction) *huma.Schema {
 			to.Properties[name] = s.readOnlyProperty(answer, name)
 		case isInLayer(f, t):
 			to.Properties[name] = s.convertField(p, f, d)
+			to.Properties[name].Description = cmp.Or(p.Description, commonDescriptions[name])
 			if isRequired(f, d) {
 				to.Required = append(to.Required, name)
 			}
 		}
 	}
 	return to
+}
+
+// commonDescriptions describe properties that many objects have. The tag doc of a field takes precedence.
+var commonDescriptions = map[string]string{
+	"workspace": "id of the workspace", "project": "id of the project", "instance": "id of the instance", "run": "id of the run",
+	"node": "id of the node", "volume": "id of the volume", "user": "name of the user",
+	"modify_index": "version of the object, which increases with each change; also the ETag",
+	"reason":       "the cause as a word for programs; later versions add words",
+	"message":      "a text for people",
 }
 
 // readOnlyProperty returns a property of an answer for the request that accepts the answer.
@@ -232,6 +242,9 @@ var layers = map[reflect.Type]string{
 // isInLayer reports whether the struct t may have an option. The result is true for all other fields.
 func isInLayer(f reflect.StructField, t reflect.Type) bool {
 	if t == reflect.TypeFor[model.UpdateInstanceRequest]() { // the state refuses the other options, with a clearer error than huma's
+		return f.Tag.Get("change") != ""
+	}
+	if t == reflect.TypeFor[model.Instance]() && f.Tag.Get("see") != "" { // a field of model.ChangeableOptions
 		return f.Tag.Get("change") != ""
 	}
 	return f.Tag.Get("in") == "" || layers[t] == "" || layers[t] == f.Tag.Get("in")

@@ -40,7 +40,7 @@ func newLab(t *testing.T) *rig {
 		{"POST", "cluster/tokens", `{}`},
 		{"PUT", "registries/ghcr.io", `{"username":"u","password":"p"}`},
 		{"PUT", "prices", `{"resource":"gpu","gpu_type":"A100","amount_micro_usd_per_hour":5}`},
-		{"POST", "templates", `{"name":"own","image":"demo","volume_path":"/data","ports":[{"name":"web","number":"80","protocol":"HTTP"}],"restart_policy":{"mode":"always"}}`},
+		{"POST", "templates", `{"name":"own","image":"demo","volume_path":"/data","idle_timeout_seconds":600,"idle_warn_seconds":700,"max_duration_seconds":900,"ports":[{"name":"web","number":"80","protocol":"HTTP"}],"restart_policy":{"mode":"always"}}`},
 		{"POST", "instances", `{"workspace":"lab","name":"i","template":{"name":"own"}}`},
 	} {
 		if a := r.request(request[0], request[1], request[2]); a.Status > 201 {
@@ -93,6 +93,7 @@ func TestRoundTrips(t *testing.T) {
 		{by: labOwner, method: "PATCH", path: "workspaces/lab/members/bob", property: "role", value: "admin"},
 		{by: labMember, method: "PATCH", path: "workspaces/lab/projects/p", property: "icon", value: "x"},
 		{by: labOwner, method: "PATCH", path: "instances/i?workspace=lab", property: "restart_policy.mode", value: "never"},
+		{by: labOwner, method: "PATCH", path: "instances/i?workspace=lab", property: "page", value: "members"},
 		{by: labOwner, method: "PUT", path: "workspaces/lab/secrets/SHARED", property: "shared", value: true, secret: "value"},
 		{by: adminPrincipal, method: "PUT", path: "workspaces/lab/secrets/OWN", property: "shared", value: false, secret: "value"},
 		{by: adminPrincipal, method: "PUT", path: "registries/ghcr.io", property: "username", value: "other", secret: "password"},
@@ -133,6 +134,34 @@ func TestRoundTrips(t *testing.T) {
 		for _, method := range []string{"patch", "put"} {
 			if op := methods[method]; op != nil && op.RequestBody.Schema() != "" && !tested[op] {
 				t.Errorf("%s %s has no case in this test", method, path)
+			}
+		}
+	}
+}
+
+// The answer of PATCH and PUT has each property that the request can set, except secrets.
+func TestWritablePropertiesCanBeRead(t *testing.T) {
+	r := newRig(t)
+	var doc struct {
+		Components struct {
+			Schemas map[string]struct {
+				Properties map[string]struct{ WriteOnly bool }
+			}
+		}
+	}
+	if err := json.Unmarshal(r.request("GET", "/openapi.json", "").Body, &doc); err != nil {
+		t.Fatal(err)
+	}
+	for path, methods := range apitest.DocumentOf(t, r.api.Handler()).Paths {
+		for _, op := range []*apitest.Operation{methods["patch"], methods["put"]} {
+			if op == nil {
+				continue
+			}
+			answer := doc.Components.Schemas[op.Responses["200"].Schema()]
+			for name, p := range doc.Components.Schemas[op.RequestBody.Schema()].Properties {
+				if _, canBeRead := answer.Properties[name]; canBeRead == p.WriteOnly {
+					t.Errorf("%s: the property %s is write-only: %t, and in the answer: %t", path, name, p.WriteOnly, canBeRead)
+				}
 			}
 		}
 	}

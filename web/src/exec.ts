@@ -1,5 +1,5 @@
 // A process in a container over a websocket. Each binary message is a frame: one byte with the channel,
-// then the content. The operation "exec" in the OpenAPI document describes the protocol.
+// then the content. The operation "exec-in-instance" in the OpenAPI document describes the protocol.
 
 export interface Size {
   columns: number;

@@ -98,7 +98,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Workspace", Text: n.Workspace(i.Workspace)},
 		{Label: "Project", Text: n.Project(i.Project)},
 		{Label: "Owner", Text: i.Owner},
-		{Label: "Pages open to", Text: string(i.PageAccess)},
+		{Label: "Pages open to", Text: string(cmp.Or(i.ChangeableOptions, &model.ChangeableOptions{}).Page)},
 		{Label: "Directory", Text: i.LocalFolder.Path},
 		{Label: "Status", Text: statusText(i)},
 		{Label: "Reason", Text: i.Reason},
