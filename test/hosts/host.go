@@ -123,13 +123,13 @@ func (h *Host) run(cmd *exec.Cmd) (string, error) {
 
 // Berth runs the command-line client on the host and returns its output.
 func (h *Host) Berth(ctx context.Context, args ...string) (string, error) {
-	return h.run(h.command(ctx, "berth", append([]string{"--socket", h.socket()}, args...)...))
+	return h.BerthWithKey(ctx, "", args...)
 }
 
-// BerthWithKey is like Berth, with the rights of an API key.
+// BerthWithKey is like Berth, with the rights of an API key; empty: of root.
 func (h *Host) BerthWithKey(ctx context.Context, key string, args ...string) (string, error) {
-	cmd := h.command(ctx, "berth", append([]string{"--socket", h.socket()}, args...)...)
-	cmd.Env = append(cmd.Env, "BERTH_TOKEN="+key)
+	cmd := h.command(ctx, "berth", args...)
+	cmd.Env = append(cmd.Env, "BERTH_SOCKET="+h.socket(), "BERTH_TOKEN="+key)
 	return h.run(cmd)
 }
 

@@ -69,6 +69,9 @@ var (
 	needsNoFlags = regexp.MustCompile(`^[^,;:()]*( --help| on a server)`)
 )
 
+// forAdministrator precedes a command that another person must run, who has other logins.
+const forAdministrator = "ask an administrator to run "
+
 // rewriteCommands replaces the word "berth" at the beginning of each command in a text by the result of program. program
 // gets the scope of the command, and whether the command has the flag -w already.
 func rewriteCommands(root *cobra.Command, text string, program func(scope Scope, hasWorkspace bool) string) string {
@@ -81,7 +84,7 @@ func rewriteCommands(root *cobra.Command, text string, program func(scope Scope,
 			_, rest, _ = strings.Cut(after, " ")
 		}
 		c, _ := FindCommand(root, strings.Fields(commandWords.FindString(rest)))
-		if c == root || needsNoFlags.MatchString(rest) {
+		if c == root || needsNoFlags.MatchString(rest) || strings.HasSuffix(text[:start], forAdministrator) {
 			continue
 		}
 		out.WriteString(text[done:start] + program(ScopeOf(c), hasWorkspace) + " ")
