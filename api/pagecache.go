@@ -14,8 +14,8 @@ import (
 // pageCacheBytes limits the size of all cached pages.
 const pageCacheBytes = 16 << 20
 
-// pageCache keeps encoded pages of lists until the state changes. Clients read lists much more
-// often than the lists change.
+// pageCache keeps the encoded first pages of lists until the state changes. Clients read lists much more often than the
+// lists change. Later pages aren't cached, because a client can invent any number of long cursors.
 type pageCache struct {
 	mu    sync.Mutex
 	index uint64 // log index of the state
@@ -26,10 +26,10 @@ type pageCache struct {
 
 // pageKey contains everything besides the state that a page depends on.
 type pageKey struct {
-	list, cursor string
-	limit        int
-	caller       access.Principal
-	chosen       string // View.Chosen
+	list   string
+	limit  int
+	caller access.Principal
+	chosen string // View.Chosen
 }
 
 func (p *pageCache) get(index uint64, id pageKey) any {
@@ -57,7 +57,10 @@ func (p *pageCache) put(index uint64, id pageKey, answer any, size int) {
 // PaginateCached is Paginate for a list that depends only on the state, the caller and the paging.
 func PaginateCached[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key func(*T) string,
 	show ...func(*T) *T) (*PageResponse[T], error) {
-	id := pageKey{list, in.Cursor, in.Limit, v.Caller, v.Chosen}
+	if in.Cursor != "" {
+		return Paginate(v, list, in, rows, key, show...)
+	}
+	id := pageKey{list, in.Limit, v.Caller, v.Chosen}
 	if old, ok := v.pageCache.get(v.Index(), id).(*PageResponse[T]); ok {
 		answer := *old
 		answer.Meta = v.Meta()

@@ -35,3 +35,13 @@ func TestCachedPagesAreNotMadeAgain(t *testing.T) {
 		t.Errorf("the rows were read %d times", made)
 	}
 }
+
+// Everybody can compute the checksum of a cursor.
+func TestInventedCursorsAreNotCached(t *testing.T) {
+	v := &View{View: statetest.New().View(), Service: &Service{pageCache: pageCache{pages: map[pageKey]any{}}}}
+	in := &Paging{Limit: 1, Cursor: encodeCursor("users", "invented")}
+	page, err := PaginateCached(v, "users", in, slices.Values([]*model.User{{Name: "anna"}, {Name: "vera"}}), func(u *model.User) string { return u.Name })
+	if err != nil || len(v.pageCache.pages) != 0 || len(page.Body.Items) != 1 {
+		t.Errorf("%+v, %v; %d pages are cached", page, err, len(v.pageCache.pages))
+	}
+}

@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -164,6 +165,18 @@ type Result struct {
 	Answer string       `cbor:"6,keyasint,omitempty"` // IdempotencyKey.Answer of the first request; only in replays
 	Notice string       `cbor:"7,keyasint,omitempty"` // for model.NoticeHeader
 	Replay bool         `cbor:"-"`                    // the result is that of an earlier entry for the same request
+}
+
+// textSize returns the number of bytes of the texts whose length a user can choose.
+func (r *Result) textSize() int {
+	size := len(r.Answer) + len(r.Notice)
+	if r.Err != nil {
+		size += len(r.Err.Message)
+		for _, field := range slices.Sorted(maps.Keys(r.Err.Fields)) {
+			size += len(field) + len(r.Err.Fields[field])
+		}
+	}
+	return size
 }
 
 // PutRow writes a row and updates what is derived from the rows of its table.

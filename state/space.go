@@ -110,7 +110,7 @@ func spaceUseOf(row any) spaceUse {
 		}
 	case *outcome:
 		if r.User != "" {
-			return spaceUse{r.Workspace, r.User, spaceRequests, outcomeSpace + len(r.Result.Answer)}
+			return spaceUse{r.Workspace, r.User, spaceRequests, outcomeSpace + r.Result.textSize()}
 		}
 	}
 	return spaceUse{}

@@ -211,6 +211,22 @@ func TestRequestsWithAKeyAreLimited(t *testing.T) {
 	}
 }
 
+// The stored result of a request counts with its texts: an error may quote the request.
+func TestStoredResultsCountWithTheirTexts(t *testing.T) {
+	setSpaceLimit(t, spaceRequests, 4*outcomeSpace)
+	long := strings.Repeat("x", 2*outcomeSpace)
+	for answer, cmd := range map[string]Command{long + long: &StoreAnswer{}, "": &CreateInstance{ID: "i1", Workspace: "w0", Name: "one", Kind: model.RunKind(long)}} {
+		w, _ := newCrowdedWorld(t)
+		by := annCaller
+		by.IdempotencyKey = &IdempotencyKey{Scope: "first", Answer: answer}
+		w.apply(cmd, by)
+		by.IdempotencyKey = &IdempotencyKey{Scope: "second"}
+		if err := w.apply(&StoreAnswer{}, by).Err; err == nil || !strings.Contains(err.Message, "Idempotency-Key") {
+			t.Errorf("after %T with a long result: %v", cmd, err)
+		}
+	}
+}
+
 // setSpaceLimit changes a limit until the end of the test.
 func setSpaceLimit(t *testing.T, kind spaceKind, bytes int64) {
 	before := spaceLimits[kind]
