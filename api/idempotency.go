@@ -15,6 +15,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -62,16 +63,31 @@ func (req *Request) ReadIdempotencyKey(w http.ResponseWriter, r *http.Request) e
 	_, _ = i.body.Write(join(r.URL.RawQuery, r.Header.Get(ifMatch), r.Header.Get(ifNoneMatch), r.Header.Get("X-Berth-Workspace")))
 	req.idempotency = i
 	if req.Body == nil {
-		r.Body = struct {
-			io.Reader
-			io.Closer
-		}{io.TeeReader(r.Body, i.body), r.Body}
+		r.Body = &hashedBody{ReadCloser: r.Body, hash: i.body}
 		i.rest = (&RawConnection{w, r}).Upload()
 		return nil
 	}
 	_, _ = i.body.Write(canonicalJSON(req.Body))
 	req.IdempotencyKey, err = i.finish()
 	return err
+}
+
+// hashedBody writes a streamed body to a hash. Read is safe for concurrent use: a node can answer before the end of an
+// archive, and then the goroutine that sends the archive to the node may still be in Read while finish reads the rest.
+type hashedBody struct {
+	io.ReadCloser
+	mu   sync.Mutex
+	hash hash.Hash
+}
+
+func (b *hashedBody) Read(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	n, err := b.ReadCloser.Read(p)
+	if n > 0 { // after the end of the body, finish reads the hash without the lock
+		_, _ = b.hash.Write(p[:n])
+	}
+	return n, err
 }
 
 // finish reads the rest of a streamed body, and returns the hashes.
