@@ -255,6 +255,9 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	if c.ToBeDeletedAt.Set {
 		n.ToBeDeletedAt = cmp.Or(c.ToBeDeletedAt.Value, &time.Time{}).UTC()
 	}
+	if count := c.Resources.GPUCount; count != nil && *count != 1 && old.Resources.IsShared() {
+		n.Resources.GPUShare = 0 // only a single GPU can be shared
+	}
 	model.Overlay(&n.Resources, &c.Resources)
 	switch had, has := old.Resources.GPUCount > 0, n.Resources.GPUCount > 0; {
 	case had && !has:
@@ -313,11 +316,21 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
 		problems = append(problems, t.checkLifetime(n))
 	}
-	// A cluster admin has granted a high priority for certain resources, not for more.
-	if n.Priority != old.Priority || n.Resources != old.Resources {
-		problems = append(problems, t.checkPriority(n.Priority))
+	return cmp.Or(append(problems, t.checkChangeAtPriority(old, n))...)
+}
+
+// checkChangeAtPriority refuses a high priority that no cluster admin has granted. An admin grants a priority for
+// certain resources and a certain time, so the settings that limit both can't change either.
+func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
+	denial := t.checkPriority(n.Priority)
+	switch {
+	case denial == nil || n.Priority != old.Priority:
+		return denial
+	case n.Resources == old.Resources && n.Preemptible == old.Preemptible && n.Spec.MaxDuration == old.Spec.MaxDuration && n.Spec.IdleTimeout == old.Spec.IdleTimeout:
+		return nil
 	}
-	return cmp.Or(problems...)
+	return t.deniedError(fmt.Sprintf("instance %s has the priority %d, so only cluster admins may change its resources, its time limits and whether it is preemptible: "+
+		"ask a cluster admin, or also set the priority to 0", old.Name, old.Priority))
 }
 
 // checkProject refuses a project that isn't in the workspace. An empty id means no project.

@@ -67,11 +67,19 @@ func TestUpdateInstance(t *testing.T) {
 		t.Errorf("event %+v", e)
 	}
 
-	// A priority from a cluster admin doesn't extend to more resources.
+	// A priority from a cluster admin doesn't extend to more resources or more time.
 	r.request("POST", "instances/two/stop", "")
-	decode[model.Instance](t, r.request("PATCH", "instances/two", `{"priority":5}`), 200)
-	wantProblem(t, patch(`{"resources":{"cpu_milli":4000}}`), 403, model.CodeDenied, "priority")
+	decode[model.Instance](t, r.request("PATCH", "instances/two", `{"priority":5,"preemptible":true,"max_duration_seconds":3600}`), 200)
+	for _, body := range []string{`{"resources":{"cpu_milli":4000}}`, `{"preemptible":false}`, `{"max_duration_seconds":0}`, `{"idle_timeout_seconds":0}`} {
+		wantProblem(t, patch(body), 403, model.CodeDenied, "has the priority 5", "also set the priority to 0")
+	}
 	decode[model.Instance](t, patch(`{"description":"d"}`), 200)
+	decode[model.Instance](t, patch(`{"priority":0,"resources":{"gpu_share":250}}`), 200)
+
+	wantProblem(t, patch(`{"resources":{"gpu_count":2,"gpu_share":250}}`), 422, model.CodeInvalid, "gpu_share")
+	if got := decode[model.Instance](t, patch(`{"resources":{"gpu_count":0}}`), 200); got.Resources.GPUCount != 0 || got.Resources.GPUShare != 0 {
+		t.Errorf("from a share to no GPU: %+v", got.Resources)
+	}
 
 	job := state.CreateInstance{Workspace: inst.Workspace, Name: "g", Kind: model.KindJob, Resources: inst.Resources, Spec: model.RunSpec{Image: "demo"}, Start: true}
 	r.As(model.RoleClusterAdmin, admin, &state.CreateGang{Job: job, Members: []state.GangMember{{ID: "g0", Run: "r0"}, {ID: "g1", Run: "r1"}}})

@@ -35,7 +35,7 @@ func (d *daemon) volumes() []model.Volume {
 }
 
 // TestVolumeKeepsData checks that a full volume affects only its own container, and that the
-// data survives stops and a killed daemon.
+// data survives stops, a killed daemon and the growth of the volume.
 func TestVolumeKeepsData(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)
@@ -65,7 +65,12 @@ func TestVolumeKeepsData(t *testing.T) {
 	if again := d.Execute("box", "md5sum /data/kept /data/fill"); again != sum {
 		t.Errorf("after a stop and a start:\n%s\nbefore:\n%s", again, sum)
 	}
-	d.Execute("box", "rm /data/fill && echo more >/data/more")
+	d.StopInstance("box")
+	d.Run("instance", "set", "box", "--storage", "160MiB", "--name", "large")
+	d.StartInstance("large")
+	d.Run("instance", "set", "large", "--page", "members") // doesn't disturb the container
+	equal(t, "after the volume has grown", d.Execute("large", "md5sum /data/kept /data/fill"), sum)
+	d.Execute("large", "dd if=/dev/zero of=/data/second bs=1M count=60 && rm /data/fill && echo more >/data/more")
 }
 
 // TestDiskOfAnInstance checks that everything a user changes is there after a stop and a start, that

@@ -79,6 +79,25 @@ func volumeToKeep(ctx context.Context, cl *client.Client, inst *model.Instance) 
 	return inst.Volume
 }
 
+// keepVolumeSize raises the storage of the request to the size of an instance's volume, which berth instance set may have
+// enlarged. changes are the differences between the instance and the request; the result has the differences that remain.
+func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Client, volume string, changes []model.Change) ([]model.Change, error) {
+	at := slices.IndexFunc(changes, func(c model.Change) bool { return c.Flag == "storage" })
+	if at < 0 || volume == "" {
+		return changes, nil
+	}
+	v, err := cl.Volumes.Get(ctx, volume)
+	if err != nil {
+		return nil, err
+	}
+	if wanted, _ := changes[at].Wants.(float64); int64(wanted) >= v.SizeMiB { // encoding/json decodes numbers as float64
+		return changes, nil
+	}
+	a.PrintNote("The disk of %s keeps its size of %s, because a disk can't shrink", v.Name, quantity.FormatSize(v.SizeMiB))
+	u.request.Resources.StorageMiB = &v.SizeMiB
+	return slices.Delete(changes, at, at+1), nil
+}
+
 // volumeState returns the most important state of a volume.
 func volumeState(v *model.Volume) string {
 	switch {
