@@ -94,3 +94,17 @@ func TestVolumeOfARunWithoutImage(t *testing.T) {
 		d.stop(t)
 	})
 }
+
+// The cluster takes a volume for empty until the report of its creation. The next daemon repeats a report that was lost.
+func TestLostReportOfANewVolume(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		h.startPrepared(t, nil).stop(t)
+		h.cluster.edit("run-1", func(r *clusterRun) { r.Volume = &model.AssignedVolume{ID: r.Volume.ID, SizeMiB: r.Volume.SizeMiB} })
+		d := h.startDaemon("")
+		advance(time.Second)
+		if r := h.cluster.runState("run-1"); r.Phase != model.PhaseRunning || !r.Volume.OnDisk {
+			t.Errorf("%s with the volume %+v", r.Phase, r.Volume)
+		}
+		d.stop(t)
+	})
+}

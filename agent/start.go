@@ -166,7 +166,7 @@ func (w *worker) handleCreateError(in input, err error) {
 		w.reportDelay(in, reasonRuntimeInsecure, "the run starts when the node's container runtime is replaced: "+err.Error())
 		w.retryLater("create", err)
 	case errors.Is(err, tenantfiles.ErrIncomplete):
-		w.reportDelay(in, reasonDeleting, "the run starts when the files of the earlier run are deleted, or belong to the user of the image; there are very many")
+		w.reportDelay(in, reasonDeleting, "the disk has very many files of an earlier run; the run starts when they are deleted, or given to the user of the image")
 		w.retryLater("create", err)
 	case runtime.IsUnavailable(err):
 		w.isContainerStale = true
@@ -220,6 +220,9 @@ func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error 
 
 // reportRunning reports the run as running, unless it has a probe.
 func (w *worker) reportRunning(in input) {
+	if w.progress.resources == nil { // an earlier daemon has mounted the volume, and may have crashed before its report
+		w.agent.reportNewVolume(in.assignment)
+	}
 	if !in.needsProbe() {
 		w.reportPhase(in, model.PhaseRunning, reasonRunning, "its container is running"+w.progress.movedPorts)
 	}

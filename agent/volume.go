@@ -100,9 +100,7 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 	if err != nil {
 		return err
 	}
-	if !a.Volume.OnDisk {
-		p.agent.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: a.Volume.ID, OnDisk: true}}})
-	}
+	p.agent.reportNewVolume(a)
 	resources.Disk = dir
 	results, err := makeResultsDir(dir, p.run, user)
 	if err != nil { // the run starts all the same, so that its user can free space or remove a file in the way
@@ -110,6 +108,13 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 	}
 	resources.Results = results
 	return nil
+}
+
+// reportNewVolume reports that the mounted volume of a run exists, unless the cluster knows that.
+func (a *Agent) reportNewVolume(run *model.Assignment) {
+	if id := containerspec.VolumeID(run); id != "" && !run.Volume.OnDisk {
+		a.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, OnDisk: true}}})
+	}
 }
 
 // makeResultsDir creates the directory for a run's output files ($BERTH_RESULTS), owned by the image's user.

@@ -143,7 +143,7 @@ func (s *RunSpec) DataDir() string {
 	return s.VolumePath
 }
 
-// StartDir returns the directory in which relative paths of berth cp, berth ls and SSH begin: the chosen working
+// StartDir returns the directory in which relative paths of berth cp and berth ls begin: the chosen working
 // directory, which is in the data directory, or else the data directory. The result is empty without a data directory.
 func (s *RunSpec) StartDir() string { return cmp.Or(s.WorkDir, s.VolumePath) }
 

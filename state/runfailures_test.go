@@ -137,6 +137,7 @@ func TestRunsFailOnOnePlace(t *testing.T) {
 		{"failures after a long time", three, repeated(5, eachOf(three, job{on: "n1/GPU-0", then: "n1/GPU-1", lived: "2m"})...), ""},
 		{"failures just before", three, eachOf(three, job{on: "n1/GPU-0", then: "n1/GPU-1", lived: "1m59s"}), "GPU-0"},
 		{"the limit of processes", three, repeated(5, eachOf(three, job{on: "n1/GPU-0", then: "n1/GPU-1", reason: "pids_limit_reached"})...), ""},
+		{"a full volume", three, repeated(5, eachOf(three, job{on: "n1/GPU-0", then: "n1/GPU-1", reason: "storage_full"})...), ""},
 		{"a run works in between", three, append(eachOf(three[:2], elsewhere), job{user: "carla", on: "n1/GPU-2", then: "n1/GPU-0"}, job{user: "carla", on: "n1/GPU-0", then: "n1/GPU-1"}), ""},
 		{"different GPUs of a host", three, []job{{user: "anna", on: "n1/GPU-0", then: "n2/GPU-4"}, {user: "ben", on: "n1/GPU-1", then: "n2/GPU-4"}, {user: "carla", on: "n1/GPU-2", then: "n2/GPU-4"}}, "n1"},
 		{"containers of a host", three, eachOf(three, job{on: "n1", then: "n2", reason: "create_failed"}), "n1"},

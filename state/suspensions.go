@@ -119,7 +119,7 @@ func (t runRules) noteOutcome(run *model.Run, lived time.Duration) {
 // known faults of GPUs are other reasons.
 func mayPlaceBeCause(run *model.Run) bool {
 	return run.Phase == model.PhaseFailed && !run.OOM &&
-		!slices.Contains([]string{model.ReasonPidsLimit, model.ReasonMaxDuration, model.ReasonGPUFailed}, run.Reason)
+		!slices.Contains([]string{model.ReasonPidsLimit, model.ReasonStorageFull, model.ReasonMaxDuration, model.ReasonGPUFailed}, run.Reason)
 }
 
 // Bounds of the failures that a place remembers. The failures of one person can't replace all failures of other people.

@@ -19,9 +19,6 @@ import (
 
 const defaultShell = "/bin/sh"
 
-// startDirVariable names the directory in which relative paths of berth cp and of SSH begin.
-const startDirVariable = "BERTH_START_DIR"
-
 // findShell returns the path of bash, or of sh if the image has no bash. People write their command lines for bash: the
 // sh of Debian and Ubuntu doesn't even know "source".
 func findShell() string {
@@ -85,12 +82,11 @@ func (a account) environment() []string {
 	return append(os.Environ(), "USER="+a.name, "LOGNAME="+a.name, "HOME="+a.home, "SHELL="+a.shell)
 }
 
-// directory returns the working directory of new sessions: the start directory of the instance, or else the home directory.
+// directory returns the working directory of new sessions: the home directory if the user can enter it. Clients rely on
+// this rule of OpenSSH: scp sends ~/x as the relative path x.
 func (a account) directory() string {
-	for _, dir := range []string{os.Getenv(startDirVariable), a.home} {
-		if unix.Access(dir+"/.", unix.X_OK) == nil && dir != "" {
-			return dir
-		}
+	if unix.Access(a.home+"/.", unix.X_OK) == nil {
+		return a.home
 	}
 	return "/"
 }

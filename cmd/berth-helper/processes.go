@@ -12,9 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/runtime/diagnose"
-
 	"berth/agent/guard"
+	"berth/runtime/diagnose"
 )
 
 // process is a process of the container, as proc(5) describes it.

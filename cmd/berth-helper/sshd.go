@@ -99,7 +99,7 @@ func newSSHServer(explicit, storedPath, dir string) (*sshServer, error) {
 }
 
 // prepare completes the server with a host key and a configuration. It also changes the working directory of
-// this process to the directory in which all sessions begin.
+// this process to the home directory, in which all sessions begin.
 func (s *sshServer) prepare(host ssh.Signer, config *ssh.ServerConfig) error {
 	config.ServerVersion = "SSH-2.0-berth"
 	config.AddHostKey(host)

@@ -136,7 +136,7 @@ func (x *session) serveStarted(request string) {
 
 func (x *session) serveSFTP() {
 	defer func() { _ = x.channel.Close() }()
-	// Relative paths begin at account.directory, which is the working directory of this process. Don't use the option
+	// Relative paths begin at the home directory, which is the working directory of this process. Don't use the option
 	// WithServerWorkingDirectory: it would make the targets of new symbolic links absolute.
 	server, err := sftp.NewServer(x.channel)
 	if err != nil {

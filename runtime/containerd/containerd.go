@@ -75,6 +75,7 @@ type Runtime struct {
 
 	cgroupPaths sync.Map // container id → path of the cgroup, for all known containers
 	disks       sync.Map // container id → runtime.Spec.Disk, for all known containers
+	chowns      sync.Map // data directory → *tenantfiles.Chown that was interrupted
 
 	cpuMu sync.Mutex // held while a container gets its cores
 

@@ -22,13 +22,17 @@ import (
 // directory. Containers can neither read nor change attributes of the class "trusted".
 const userAttribute = "trusted.berth.user"
 
+// changingUser is the userAttribute while the files get another owner. After an interruption, the next container
+// completes a change to its own user.
+const changingUser = "changing"
+
 // prepareDataDirs prepares the Source of each mount that has FromImage set for the user of the image.
 func (r *Runtime) prepareDataDirs(ctx context.Context, mounts []runtime.Mount, layers []mount.Mount, user specs.User) error {
 	for _, m := range mounts {
 		if !m.FromImage || recordedUser(m.Source) == strconv.Itoa(int(user.UID)) {
 			continue
 		}
-		if err := r.readFiles(layers, func(root string) error { return prepareDataDir(ctx, root, m, user) }); err != nil {
+		if err := r.readFiles(layers, func(root string) error { return r.prepareDataDir(ctx, root, m, user) }); err != nil {
 			return fmt.Errorf("prepare the data directory %s: %w", m.Target, err)
 		}
 	}
@@ -51,7 +55,7 @@ func recordedUser(dir string) string {
 // An image whose user is root may start its program as another user, as the images of databases do. Such an image has
 // prepared the directory for that user. So for root, a new copy keeps its owners, and the files of an earlier user get
 // the owner of the image's directory.
-func prepareDataDir(ctx context.Context, root string, m runtime.Mount, user specs.User) error {
+func (r *Runtime) prepareDataDir(ctx context.Context, root string, m runtime.Mount, user specs.User) error {
 	from, stat, isInImage := findDir(root, m.Target)
 	if _, err := os.Lstat(m.Source); errors.Is(err, fs.ErrNotExist) {
 		if err := createDataDir(ctx, m.Source, from, isInImage); err != nil {
@@ -63,7 +67,7 @@ func prepareDataDir(ctx context.Context, root string, m runtime.Mount, user spec
 		owner = specs.User{UID: stat.Uid, GID: stat.Gid}
 	}
 	if user.UID != 0 || recordedUser(m.Source) != "" {
-		if err := handOver(ctx, m.Source, owner); err != nil {
+		if err := r.handOver(ctx, m.Source, owner); err != nil {
 			return err
 		}
 	}
@@ -80,8 +84,13 @@ func recordUser(dir, value string) error {
 }
 
 // handOver gives a directory with all its files to owner, who may then write to the directory.
-func handOver(ctx context.Context, dir string, owner specs.User) error {
-	if err := recordUser(dir, "changing"); err != nil { // after an interruption, the next image of any user continues
+func (r *Runtime) handOver(ctx context.Context, dir string, owner specs.User) error {
+	stored, _ := r.chowns.LoadAndDelete(dir)
+	chown, ok := stored.(*tenantfiles.Chown)
+	if !ok || chown.UID != owner.UID || recordedUser(dir) != changingUser {
+		chown = &tenantfiles.Chown{UID: owner.UID, GID: owner.GID}
+	}
+	if err := recordUser(dir, changingUser); err != nil {
 		return err
 	}
 	parent, err := os.Open(filepath.Dir(dir))
@@ -89,7 +98,8 @@ func handOver(ctx context.Context, dir string, owner specs.User) error {
 		return err
 	}
 	defer parent.Close()
-	if err := tenantfiles.ChownAll(ctx, parent, filepath.Base(dir), owner.UID, owner.GID); err != nil {
+	if err := chown.Continue(ctx, parent, filepath.Base(dir)); err != nil {
+		r.chowns.Store(dir, chown)
 		return err
 	}
 	info, err := os.Lstat(dir) // a mount point of containers, which can't replace the directory

@@ -5,6 +5,7 @@ package diagnose
 import (
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -58,7 +59,8 @@ func suspectsOf(command []string, code int) []suspect {
 	found := slices.DeleteFunc(filesOf(command, "", executed), func(s suspect) bool {
 		return s.use != readByShell && !isNotStarted && (!hasFailed || !strings.Contains(s.name, "/"))
 	})
-	if isNotStarted && len(command) > 1 && strings.Contains(command[1], "/") && !IsShell(command[0]) {
+	// runc starts no entrypoint, and many programs end with the code of runc: Python does so for sys.exit(-1).
+	if isNotStarted && code != exitOfRunc && len(command) > 1 && strings.Contains(command[1], "/") && !IsShell(command[0]) {
 		found = append(found, suspect{name: command[1], use: executedByShell}) // the command after an entrypoint
 	}
 	return found[:min(len(found), maxSuspects)]
@@ -109,18 +111,44 @@ func filesOfShell(args []string, dir string) []suspect {
 	return nil
 }
 
-// filesOfLine returns the files that a line for the shell runs. filesOfLine only knows separators and cd. A word that
-// the shell would expand names no file, so Explain says nothing about the word.
+// filesOfLine returns the files that a line for the shell runs. Of the commands of the shell, filesOfLine only knows cd.
 func filesOfLine(line, dir string) (found []suspect) {
-	line = strings.NewReplacer(`"`, "", "'", "", " ~/", " "+os.Getenv("HOME")+"/").Replace(" " + line)
-	for command := range strings.FieldsFuncSeq(line, func(r rune) bool { return strings.ContainsRune(";&|()\n", r) }) {
-		if words := strings.Fields(command); len(words) == 2 && words[0] == "cd" {
+	for _, words := range splitLine(line) {
+		if len(words) == 2 && words[0] == "cd" {
 			dir = resolve(dir, words[1])
 		} else {
 			found = append(found, filesOf(words, dir, executedByShell)...)
 		}
 	}
 	return found
+}
+
+var (
+	// token matches a separator of commands, the start of a here-document, or a word with its quotes.
+	token = regexp.MustCompile(`(?s)[;&|()\n]|<<|(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s;&|()<'"\\])+`)
+	// quoted matches a part of a word in quotes or after a backslash. One of the groups has the text.
+	quoted = regexp.MustCompile(`(?s)'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)`)
+)
+
+// splitLine returns the words of each simple command of a line for the shell, up to the first here-document. Only ~/ is
+// expanded: other words that the shell would expand name no file, so Explain says nothing about them.
+func splitLine(line string) (commands [][]string) {
+	var words []string
+	for _, text := range token.FindAllString(strings.ReplaceAll(line, "\\\n", ""), -1) {
+		if text == "<<" {
+			break
+		}
+		if strings.ContainsAny(text[:1], ";&|()\n") {
+			commands, words = append(commands, words), nil
+			continue
+		}
+		word := quoted.ReplaceAllString(text, "$1$2$3")
+		if strings.HasPrefix(text, "~/") {
+			word = os.Getenv("HOME") + word[1:]
+		}
+		words = append(words, word)
+	}
+	return append(commands, words)
 }
 
 // resolve returns the path of name for a process in dir.

@@ -19,7 +19,7 @@ const namesPerRead = 1024
 // blocked that long.
 const maxDuration = 10 * time.Second
 
-// ErrIncomplete reports that the time of RemoveAll or ChownAll was over before the last file. The next
+// ErrIncomplete reports that the time of RemoveAll or Chown.Continue was over before the last file. The next
 // call continues.
 var ErrIncomplete = errors.New("there are very many files, and only a part is done yet")
 

@@ -128,13 +128,13 @@ func (u *sshUser) copyFiles() {
 	if err := os.WriteFile(filepath.Join(u.home, "large"), []byte(content), 0o600); err != nil {
 		u.T.Fatal(err)
 	}
-	u.run("", "scp", "large", "box.berth:one") // to the data directory, as berth cp
+	u.run("", "scp", "large", "box.berth:~/one") // scp sends the relative path "one"
 	u.run("put large /data/two\nsymlink two /data/link\n", "sftp", "-b", "-", "box.berth")
 	u.run("", "scp", "box.berth:/data/two", "back")
 	if back, err := os.ReadFile(filepath.Join(u.home, "back")); err != nil || string(back) != content {
 		u.T.Errorf("%d bytes came back, %v", len(back), err)
 	}
-	equal(u.T, "the copied files", u.run("", "ssh", "box.berth", "cmp /data/one two && readlink link"), "two\n")
+	equal(u.T, "the copied files", u.run("", "ssh", "box.berth", "cmp ~/one one && cd /data && cmp ~/one two && readlink link"), "two\n")
 }
 
 // connectEditor connects as VS Code does: a script on standard input of sh starts a server in the background,

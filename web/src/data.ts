@@ -43,7 +43,7 @@ export const useStatus = () =>
 /** Reads all runs of an instance, the oldest first. */
 export const readRuns = (id: string) => listAll<Run>((page) => api.GET("/berth/v1/instances/{id}/runs", { params: { path: { id }, query: page } }));
 
-/** Reads the directory that "berth cp" and SSH begin in. Its files are kept when the instance stops. */
+/** Reads the directory in which relative paths of "berth cp" begin. Its files are kept when the instance stops. */
 export async function readStartDirectory({ run }: Instance): Promise<string> {
   if (!run) return "/";
   const { spec } = await bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id: run } } }));

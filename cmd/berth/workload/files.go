@@ -30,11 +30,10 @@ func CopyCommand(a *cli.App) *cobra.Command {
 		Short: "Copy files to, from and between instances",
 		Long: `Copies files and directories between this machine and an instance, or between two
 instances. INSTANCE:PATH is a path in an instance or a job, all other paths are local.
-A path that doesn't begin with / is below the start directory, in which ssh begins too:
-the uploaded directory, or else the data directory (/home/jovyan in notebooks, otherwise
-usually /workspace). Write ./ before a local path with a colon. If the
-destination is a directory, the copy is placed inside; otherwise the destination is the
-new name.
+A path that doesn't begin with / is below the start directory: the uploaded directory,
+or else the data directory (/home/jovyan in notebooks, otherwise usually /workspace).
+Write ./ before a local path with a colon. If the destination is a directory, the copy
+is placed inside; otherwise the destination is the new name.
 
 The instance may be stopped, and the job may have ended, if it has a disk: berth then
 opens the disk on its node, which needs no GPU and costs nothing. A start of the
