@@ -107,6 +107,10 @@ func (g *Gate) openPage(w http.ResponseWriter, r *http.Request) {
 		g.api.WriteError(w, r, errNoPage)
 		return
 	}
+	if r.TLS != nil && g.config.PublicURL.Host == "" {
+		g.api.WriteError(w, r, model.Errorf(model.CodeNotFound, "the pages of instances have no host names for other hosts: use berth port-forward, or ask an operator for a domain"))
+		return
+	}
 	if !isSameOrigin(r) && !query.Has("again") {
 		// The session cookie is SameSite=Strict, so a request from another site lacks it. Send a page that loads this
 		// address again: the second request is same-origin and has the cookie.

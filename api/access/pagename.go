@@ -73,7 +73,7 @@ func (g *Gate) pageNameOf(r *http.Request) (pageName, bool) {
 // pageOrigin returns the address of a page for the browser that has sent a request to berth itself.
 func (g *Gate) pageOrigin(r *http.Request, label string) string {
 	if r.TLS != nil {
-		return "https://" + label + "." + g.config.PublicURL.Hostname() + portSuffix(r)
+		return "https://" + label + "." + g.publicHost(r)
 	}
 	return "http://" + label + "." + localDomain + portSuffix(r)
 }
@@ -81,10 +81,23 @@ func (g *Gate) pageOrigin(r *http.Request, label string) string {
 // berthOrigin returns the address of berth itself for the browser that has sent a request to a page.
 func (g *Gate) berthOrigin(r *http.Request) string {
 	if r.TLS != nil {
-		return "https://" + g.config.PublicURL.Hostname() + portSuffix(r)
+		return "https://" + g.publicHost(r)
 	}
 	host := cmp.Or(g.config.LocalURL.Hostname(), "127.0.0.1") // without LocalURL, the browser uses a socket through ssh -L
 	return "http://" + strings.TrimSuffix(net.JoinHostPort(host, ""), ":") + portSuffix(r)
+}
+
+// publicHost returns the operator's domain with the port at which the browser of a request with TLS finds the pages.
+func (g *Gate) publicHost(r *http.Request) string {
+	if g.config.Proxy != nil { // the request may have come to the proxy while the pages are at the TLS port, or the reverse
+		return g.config.PublicURL.Host
+	}
+	return g.config.PublicURL.Hostname() + portSuffix(r)
+}
+
+// hasLocalPages reports whether the caller opens the pages of instances below localhost.
+func (g *Gate) hasLocalPages(ctx context.Context) bool {
+	return g.config.PublicURL.Host == "" && g.config.LocalURL.Host != "" && ctx.Value(remoteKey{}) == nil
 }
 
 func portSuffix(r *http.Request) string {
@@ -141,7 +154,7 @@ func pagePort(inst *model.Instance, ref string) *model.Port {
 // no address for browsers.
 func (g *Gate) PageURL(ctx context.Context, v state.View, inst *model.Instance, port string) string {
 	base, domain := g.config.PublicURL, g.config.PublicURL.Hostname()
-	if domain == "" && ctx.Value(remoteKey{}) == nil {
+	if g.hasLocalPages(ctx) {
 		base, domain = g.config.LocalURL, localDomain
 	}
 	at := slices.IndexFunc(inst.Spec.Ports, func(p model.Port) bool { return p.Name == port && p.HasPage() })

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/http/httputil"
 	"net/url"
 	"slices"
@@ -124,7 +125,7 @@ func (g *Gate) pageProxy(run *model.Run, port *model.Port) http.Handler {
 			p.SetXForwarded()
 			removeCredentials(p.Out.Header)
 		},
-		Transport:      g.pageTransport,
+		Transport:      finalResponses{g.pageTransport},
 		FlushInterval:  -1, // events are sent at once
 		ModifyResponse: func(res *http.Response) error { cleanPageResponse(res.Header); return nil },
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
@@ -134,6 +135,17 @@ func (g *Gate) pageProxy(run *model.Run, port *model.Port) http.Handler {
 			g.refuseVisitor(w, r, pageName{}, err)
 		},
 	}
+}
+
+// finalResponses drops the interim responses (status 1xx) of a container. httputil.ReverseProxy would pass their headers
+// on without cleanPageResponse, and nginx takes an interim response for the final response.
+type finalResponses struct{ http.RoundTripper }
+
+func (t finalResponses) RoundTrip(r *http.Request) (*http.Response, error) {
+	if trace := httptrace.ContextClientTrace(r.Context()); trace != nil { // httputil.ReverseProxy creates a trace for each request
+		trace.Got1xxResponse = nil
+	}
+	return t.RoundTripper.RoundTrip(r)
 }
 
 // newPageTransport returns the transport to containers. A container's certificate can't be verified; the

@@ -15,7 +15,7 @@ import (
 )
 
 // Proxy is the operator's reverse proxy, such as nginx. The proxy ends the TLS connections of clients, and passes their
-// requests to any port or socket of the API except the control socket.
+// requests to the API socket or the TLS port.
 type Proxy struct {
 	URL *url.URL // address of berth for clients, such as https://gpu.example.com
 	// Secret is the value of the header proxySecretHeader in each request of the proxy. An address couldn't identify the
@@ -60,8 +60,9 @@ func (g *Gate) ResolveProxy(r *http.Request) (*http.Request, error) {
 	return r, nil
 }
 
-// checkLocalRequest keeps an unknown proxy on this host from giving its clients the rights of local clients: metrics
-// without a key, keys that are limited to 127.0.0.1, and the identity of the control socket.
+// checkLocalRequest refuses the requests of an unknown proxy on this host. The clients of such a proxy would have the rights
+// of local clients: metrics without a key, keys that are limited to 127.0.0.1, and the identity of the control socket.
+// A request with the name of another site in its header Host becomes the request of a remote client.
 func checkLocalRequest(r *http.Request) (*http.Request, error) {
 	switch {
 	case r.Context().Value(remoteKey{}) != nil: // the client is known to be remote, and may be behind a proxy of its own

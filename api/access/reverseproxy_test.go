@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 
@@ -81,6 +82,37 @@ func TestRateOfAClientOfTheProxy(t *testing.T) {
 	}
 	if same, other := guess(1), guess(2); same != 429 || other != 401 {
 		t.Errorf("the same client gets status %d, another client %d", same, other)
+	}
+}
+
+// A browser may sign in at the proxy while the pages are at the TLS port of a server, or the other way round.
+func TestPagesBesideTheProxy(t *testing.T) {
+	p := newPageRig(t, "")
+	open := func(b *browser) testResponse {
+		b.signInWithKey(p.key(`{"kind":"user","user":"ann"}`).Secret)
+		return b.send("GET", "/ui/open?page=nb", "")
+	}
+	throughProxy := []string{secretHeader, "secret", "X-Forwarded-For", "192.0.2.1"}
+	for pages, b := range map[string]*browser{
+		"gpu.example.com": {rig: p.rig, url: "https://gpu-1.example.com:7181"},
+		"gpu.lab:7181":    {rig: p.rig, url: proxied, header: throughProxy},
+	} {
+		p.restart(withProxy, func(c *api.Config) { c.PublicURL, c.RequestsPerSecond = &url.URL{Scheme: "https", Host: pages}, 0 })
+		if to := open(b).Header.Get("Location"); !strings.HasPrefix(to, "https://"+p.nb.ID+"."+pages+"/") {
+			t.Errorf("%s leads to %s, but the pages are at %s", b.url, to, pages)
+		}
+	}
+
+	// Without a domain for the pages, only browsers on this host can open them.
+	const local = "127.0.0.1:7180"
+	p.restart(withProxy, func(c *api.Config) { c.LocalURL, c.RequestsPerSecond = &url.URL{Scheme: "http", Host: local}, 0 })
+	remote := &browser{rig: p.rig, url: proxied, header: throughProxy}
+	wantProblem(t, open(remote), 404, model.CodeNotFound, "berth port-forward")
+	if got := remote.code().URL; got != "http://"+local {
+		t.Errorf("berth ui on the server prints %s", got)
+	}
+	if got := decode[model.LoginCode](t, remote.send("POST", api.BasePath+"/login-codes", ""), 201).URL; got != "https://gpu.example.com" {
+		t.Errorf("a client of the proxy gets a code for %s", got)
 	}
 }
 

@@ -141,6 +141,21 @@ func TestMemberOfTwoWorkspaces(t *testing.T) {
 	}
 }
 
+// The requests of exls, for a member of two workspaces: only the creation needs a workspace in the address.
+func TestExlsInTwoWorkspaces(t *testing.T) {
+	r, owner := newTeamsRig(t), memberPrincipal("owner")
+	for _, prefix := range []string{"", "/w/blue"} {
+		for _, path := range []string{
+			"clusters", "cluster/CLUSTER", "cluster/CLUSTER/nodes", "cluster/CLUSTER/resources", "nodes", "management/workspace-templates",
+			"workspaces?cluster_id=CLUSTER", "workspace/BLUE_INSTANCE",
+		} {
+			r.want(r.send(owner, "GET "+prefix+"/v1/"+path, ""), prefix+" "+path, 200)
+		}
+		id := decode[map[string]string](t, r.send(owner, "POST /w/blue/v1/workspaces", exalsiusBody), 201)["workspace_id"]
+		r.want(r.send(owner, "DELETE "+prefix+"/v1/workspace/"+id, ""), prefix+" delete", 200, id)
+	}
+}
+
 // cutOffCluster is a server that can't reach the leader.
 type cutOffCluster struct{ testCluster }
 

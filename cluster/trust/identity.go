@@ -78,7 +78,7 @@ func (i *Identity) IsDue(now time.Time) bool {
 	return now.Before(i.leaf.NotBefore) || !now.Before(issued.Add(i.leaf.NotAfter.Sub(issued)/2))
 }
 
-// ReadKeyFile reads a file with private keys, to which only its owner may have access. afterLeak says what to do if
+// ReadKeyFile reads a file with private keys or another secret, to which only its owner may have access. afterLeak says what to do if
 // somebody else has read the keys.
 func ReadKeyFile(path, afterLeak string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o077 != 0 {

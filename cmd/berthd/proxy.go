@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"strings"
 
 	"berth/api/access"
+	"berth/cluster/trust"
 )
 
 // ProxyConfig describes a reverse proxy, through which clients reach the API and the pages.
@@ -60,7 +60,7 @@ func (p *ProxyConfig) load() (*access.Proxy, error) {
 	if p.URL == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(p.SecretFile)
+	text, err := trust.ReadKeyFile(p.SecretFile, "replace the secret in this file and in the proxy")
 	if err != nil {
 		return nil, fmt.Errorf("proxy.secret_file: %w", err)
 	}

@@ -42,5 +42,11 @@ func TestProxySecret(t *testing.T) {
 		if p, err := c.load(); (err == nil) != isValid || isValid && p.Secret != secret {
 			t.Errorf("%q: %+v, %v", text, p, err)
 		}
+		if err := os.Chmod(c.SecretFile, 0o644); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.load(); err == nil || !strings.Contains(err.Error(), "other users can read") {
+			t.Errorf("a secret that all users can read: %v", err)
+		}
 	}
 }

@@ -79,6 +79,9 @@ func echoHeaders(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path != "/redirected" {
 		w.Header().Set("X-Accel-Redirect", "/redirected")
 	}
+	if r.URL.Path == "/hints" { // nginx takes an interim response for the final response
+		w.WriteHeader(http.StatusEarlyHints)
+	}
 	fmt.Fprintln(w, "instance", r.URL.Path)
 	_ = r.Header.Write(w)
 }
@@ -187,6 +190,7 @@ func (n *behindNginx) testPages(t *testing.T) {
 		t.Errorf("the container gets these headers: %s", text)
 	}
 	byID := "https://" + must[*model.Instance](t)(n.remote.Instances.Get(t.Context(), "nb")).ID + "." + n.proxy.URL.Host
+	v.want(200, "instance /hints", "GET", byID+"/hints", "")
 	if status := v.upgrade(byID+"/kernel", byID); status != 101 {
 		t.Errorf("a WebSocket of the page: status %d", status)
 	}

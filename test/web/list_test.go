@@ -39,6 +39,9 @@ func TestLists(t *testing.T) {
 	team.Path = "/workspace/my_team"
 	p.do("the page of a workspace", browser.Open(team), browser.SeeText("Instances in my_team"), browser.SeeText("No instances yet"))
 	p.do("the form for this workspace", browser.ClickText("New instance"), browser.WaitFor(`document.querySelector('select[name="workspace"]')?.value === "my_team"`))
+	team.Path = "/workspace/default"
+	p.do("the form for the default workspace", browser.Open(team), browser.SeeText("Instances in default"), browser.ClickText("New instance"),
+		browser.WaitFor(`document.querySelector('select[name="workspace"]')?.value === "default"`))
 }
 
 // TestRefusedForm checks that the form shows the server's reason and keeps what was entered.

@@ -29,7 +29,7 @@ export function List({ kind }: { kind: Kind }) {
   const all = value.value;
   const rows = useMemo(() => all?.filter(instanceFilter()), [all, query("q"), query("status"), query("mine")]);
   const workspace = findWorkspace(query("workspace"));
-  const form = new URLSearchParams({ ...(kind === "job" && { kind }), ...(workspace && !workspace.default && { workspace: workspace.slug }) }).toString();
+  const form = new URLSearchParams({ ...(kind === "job" && { kind }), ...(workspace && { workspace: workspace.slug }) }).toString();
   return (
     <>
       <div class="title">
