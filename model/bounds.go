@@ -60,7 +60,7 @@ func (b *Bounds) AuthorizedLine(publicKey string) string {
 	return strings.TrimSpace(strings.Join(options, ",") + " " + publicKey)
 }
 
-// MaxAllowedIPs is the largest number of addresses and networks of an API key.
+// MaxAllowedIPs is the largest number of addresses and networks of a credential.
 const MaxAllowedIPs = 100
 
 // parseNetwork accepts an IP address or a network such as 10.0.0.0/8. An address is a network

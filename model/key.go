@@ -3,6 +3,7 @@ package model
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"iter"
 	"strings"
 	"time"
 )
@@ -48,6 +49,25 @@ func (k *Key) Status(now time.Time) string {
 		return "expired"
 	}
 	return "valid"
+}
+
+// Family returns the key, then the keys that were issued with the key, directly or through other keys in all.
+func (k *Key) Family(all iter.Seq[*Key]) []*Key {
+	issued := map[string][]*Key{}
+	for other := range all {
+		for _, id := range other.IssuedWith {
+			issued[id] = append(issued[id], other)
+		}
+	}
+	family, isSeen := []*Key{k}, map[string]bool{k.ID: true}
+	for i := 0; i < len(family); i++ {
+		for _, other := range issued[family[i].ID] {
+			if !isSeen[other.ID] {
+				family, isSeen[other.ID] = append(family, other), true
+			}
+		}
+	}
+	return family
 }
 
 // CreateKeyRequest creates an API key.

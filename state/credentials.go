@@ -298,7 +298,8 @@ func findSSHKey(in *model.AuthorizedKeys, id string) *model.SSHKey {
 }
 
 // restoreSSHKeys replaces the SSH keys of a snapshot by the keys of the state before the restore: a key that was
-// deleted after the snapshot must not permit a login again. If the snapshot is of another cluster, its keys stay.
+// deleted after the snapshot must not permit a login again, nor a key of an instance that has ended with an API key.
+// If the snapshot is of another cluster, its keys stay.
 func (t restorer) restoreSSHKeys(present View) {
 	if present.Cluster().ID != t.cluster().ID {
 		return
@@ -307,6 +308,17 @@ func (t restorer) restoreSSHKeys(present View) {
 	for a := range authorizedKeys.Scan(present.txn, "id") {
 		if w := t.workspace(a.Workspace); w != nil && w.DeletedAt.IsZero() {
 			authorizedKeys.Put(t, a)
+		}
+	}
+	for inst := range instances.Scan(t, "issuer") {
+		n := *inst
+		if current := present.Instance(inst.ID); current != nil {
+			n.SSHKeyBounds = current.SSHKeyBounds
+		} else if k := present.Key(inst.SSHKeyBounds.IssuedWith[0]); k == nil || !k.RevokedAt.IsZero() {
+			n.SSHKeyBounds.ExpiresAt = t.at
+		}
+		if !n.SSHKeyBounds.ExpiresAt.Equal(inst.SSHKeyBounds.ExpiresAt) {
+			t.instances.put(&n)
 		}
 	}
 }

@@ -245,6 +245,9 @@ func (c *RotateKey) apply(t *entryTx) error {
 	keys.Put(t, &n)
 	t.result.Object = n.ID
 	t.keys.addKeyEvent(&n, "rotated")
+	if t.keys.findIssuers()[n.ID] {
+		t.result.Notice = "what was issued with the old secret stays valid. If the secret was stolen, end that too: berth key revoke " + n.ID
+	}
 	return nil
 }
 
@@ -265,11 +268,11 @@ func (c *RevokeKey) apply(t *entryTx) error {
 		t.keys.revoke(old)
 		return nil
 	}
-	family, otherKeys := t.keys.familyOf(old), 0
+	family, endedKeys := t.keys.findRevocable(old), 0
 	isInFamily := map[string]bool{}
 	for _, k := range family {
 		if k != old && k.Status(t.at) == "valid" {
-			otherKeys++
+			endedKeys++
 		}
 		isInFamily[k.ID] = true
 		t.keys.revoke(k)
@@ -278,32 +281,67 @@ func (c *RevokeKey) apply(t *entryTx) error {
 		return slices.ContainsFunc(with, func(id string) bool { return isInFamily[id] })
 	}
 	sshKeys, joinTokens := t.keys.removeSSHKeys(isIssued)+t.instances.expireSSHKeys(family), t.nodes.revokeTokens(isIssued)
-	if otherKeys+sshKeys+joinTokens > 0 {
-		t.result.Notice = fmt.Sprintf("what was issued with API key %s has ended too: %s, %s, %s", old.ID,
-			counted(otherKeys, "API key"), counted(sshKeys, "SSH key"), counted(joinTokens, "join token"))
-	}
+	t.result.Notice = t.keys.describeRevocation(old, endedKeys, sshKeys, joinTokens)
 	return nil
 }
 
-// familyOf returns a key, then the keys that were issued with it, directly or through other keys. Two kinds of keys are
-// left out, with the keys that they have issued: keys that the caller may not revoke, so that a former admin can't lock a
-// team out, and the caller's own key, so that people can replace a key by a new one.
-func (t keyRules) familyOf(first *model.Key) []*model.Key {
-	issued := map[string][]*model.Key{}
+// findRevocable returns the part of Key.Family that ends with a key. Two kinds of keys are left out, with the keys that
+// they have issued: keys that the caller may not revoke, so that a former admin can't lock a team out, and the caller's
+// own key, so that people can replace a key by a new key.
+func (t keyRules) findRevocable(first *model.Key) []*model.Key {
+	return first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool {
+		_, err := t.require(k.ID)
+		return err == nil && k.ID != t.env.Key
+	}))
+}
+
+// describeRevocation says what has ended with a key, and how many keys stay because the caller may not revoke them.
+func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTokens int) string {
+	var sentences []string
+	if apiKeys+sshKeys+joinTokens > 0 {
+		sentences = append(sentences, fmt.Sprintf("what was issued with API key %s has ended too: %s, %s, %s", first.ID,
+			counted(apiKeys, "API key"), counted(sshKeys, "SSH key"), counted(joinTokens, "join token")))
+	}
+	if sshKeys > 0 {
+		sentences = append(sentences, "To use an SSH key again, its user stores the key again with berth ssh-key add FILE.pub")
+	}
+	others := first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool { return k.ID != t.env.Key }))[1:]
+	if n := memdb.Count(slices.Values(others), func(k *model.Key) bool { return k.Status(t.at) == "valid" }); n > 0 {
+		sentences = append(sentences, fmt.Sprintf("API key %s has issued %s that you may not revoke. If the key was stolen, ask a cluster admin to run berth key revoke %[1]s",
+			first.ID, counted(n, "valid key")))
+	}
+	return strings.Join(sentences, ". ")
+}
+
+// findIssuers returns the ids of the API keys with which valid credentials were issued, directly or through other keys.
+func (t keyRules) findIssuers() map[string]bool {
+	var ids []string
+	add := func(isValid bool, issuedWith []string) {
+		if isValid {
+			ids = append(ids, issuedWith...)
+		}
+	}
 	for k := range keys.Scan(t, "id") {
-		for _, id := range k.IssuedWith {
-			issued[id] = append(issued[id], k)
+		add(k.Status(t.at) == "valid", k.IssuedWith)
+	}
+	for a := range authorizedKeys.Scan(t, "id") {
+		for i := range a.Keys {
+			add(!a.Keys[i].HasExpired(t.at), a.Keys[i].IssuedWith)
 		}
 	}
-	family, isSeen := []*model.Key{first}, map[string]bool{first.ID: true, t.env.Key: true}
-	for i := 0; i < len(family); i++ {
-		for _, k := range issued[family[i].ID] {
-			if _, err := t.require(k.ID); err == nil && !isSeen[k.ID] {
-				family, isSeen[k.ID] = append(family, k), true
-			}
+	for inst := range instances.Scan(t, "issuer") {
+		add(inst.DeletedAt.IsZero() && !inst.SSHKeyBounds.HasExpired(t.at), inst.SSHKeyBounds.IssuedWith)
+	}
+	for j := range tokens.Scan(t, "id") {
+		add(j.RevokedAt.IsZero() && j.ExpiresAt.After(t.at), j.IssuedWith)
+	}
+	isIssuer := map[string]bool{}
+	for i := 0; i < len(ids); i++ {
+		if k := keys.Get(t, "id", ids[i]); k != nil && !isIssuer[k.ID] {
+			isIssuer[k.ID], ids = true, append(ids, k.IssuedWith...)
 		}
 	}
-	return family
+	return isIssuer
 }
 
 func (t keyRules) revoke(old *model.Key) {
@@ -343,10 +381,12 @@ func (t keyRules) require(id string) (*model.Key, error) {
 	return nil, model.Errorf(model.CodeNotFound, "there is no API key %.40q: berth key ls lists them", id)
 }
 
-// prune deletes keys that expired or were revoked longer than keyRetention ago.
+// prune deletes keys that expired or were revoked longer than keyRetention ago. The issuers of valid credentials stay,
+// because RevokeKey finds these credentials only through their issuers.
 func (t keyRules) prune() {
+	isIssuer := t.findIssuers()
 	for k := range keys.Scan(t, "id") {
-		if end := cmp.Or(k.RevokedAt, k.ExpiresAt); !end.IsZero() && end.Add(keyRetention).Before(t.at) {
+		if end := cmp.Or(k.RevokedAt, k.ExpiresAt); !end.IsZero() && end.Add(keyRetention).Before(t.at) && !isIssuer[k.ID] {
 			t.removeServiceUser(k)
 			keys.Delete(t, k)
 		}

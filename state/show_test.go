@@ -76,6 +76,12 @@ func (w *world) show(l *line) (string, bool) {
 				fmt.Fprintf(&out, "%s %q %s\n", k.ID, k.Name, k.AuthorizedLine(k.PublicKey))
 			}
 		}
+	case "ssh-keys-of": // the keys that were given to an instance
+		inst := v.Instance(id)
+		publicKeys, _ := inst.Spec.SplitSSHKeys()
+		for _, key := range publicKeys {
+			fmt.Fprintln(&out, inst.SSHKeyBounds.AuthorizedLine(key))
+		}
 	case "secret-of": // the value that an instance gets
 		if s, err := v.Secret(v.Instance(id), l.word(1)); err != nil {
 			fmt.Fprintln(&out, err)

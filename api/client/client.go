@@ -41,6 +41,8 @@ type Client struct {
 	base    string
 	http    *http.Client
 
+	// KeyID is the id of the API key in Options.Token; empty: none.
+	KeyID string
 	// OnNotice gets the text of model.NoticeHeader; nil: notices are ignored. Set OnNotice before the first request.
 	OnNotice func(text string)
 
@@ -66,6 +68,7 @@ type Client struct {
 func New(o Options) (*Client, error) {
 	transport := &http.Transport{MaxIdleConnsPerHost: 8, ExpectContinueTimeout: continueTimeout}
 	c := &Client{options: o, base: strings.TrimRight(o.Addr, "/"), http: &http.Client{Transport: transport}}
+	c.KeyID, _, _ = model.ParseKey(o.Token)
 	c.addCollections()
 	if o.Addr != "" {
 		u, err := url.Parse(o.Addr)

@@ -55,7 +55,7 @@ func runSSHD(port, dir string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 	defer stop()
 	fmt.Fprintf(os.Stderr, "berth: SSH server listens on %s, its host key is %s\n", listener.Addr(), server.fingerprint)
-	if len(server.allowedKeys()) == 0 {
+	if !slices.ContainsFunc(server.knownKeys(), func(k authorizedKey) bool { return !k.hasExpired() }) {
 		fmt.Fprintln(os.Stderr, "berth: nobody can log in yet: add your SSH key with berth ssh-key add FILE.pub")
 	}
 	server.serve(ctx, listener)
@@ -86,16 +86,23 @@ func newSSHServer(explicit, storedPath, dir string) (*sshServer, error) {
 		return nil, err
 	}
 	s := &sshServer{explicit: keys, storedPath: storedPath}
-	return s, s.prepare(host, &ssh.ServerConfig{
-		PublicKeyCallback: func(client ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
-			for _, known := range s.allowedKeys() {
-				if bytes.Equal(known.Marshal(), key.Marshal()) && known.isForClient(client.RemoteAddr()) {
-					return &ssh.Permissions{ExtraData: map[any]any{expiryOption: known.expiresAt}}, nil
-				}
-			}
-			return nil, errors.New("unknown key")
-		},
-	})
+	return s, s.prepare(host, &ssh.ServerConfig{PublicKeyCallback: s.checkKey})
+}
+
+// checkKey accepts a known key within its limits. The client of a known key is told why the key is refused.
+func (s *sshServer) checkKey(client ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
+	banner := ""
+	for _, known := range s.knownKeys() {
+		if !bytes.Equal(known.Marshal(), key.Marshal()) {
+			continue
+		}
+		why := known.explainRefusal(client.RemoteAddr())
+		if why == "" {
+			return &ssh.Permissions{ExtraData: map[any]any{expiryOption: known.expiresAt}}, nil
+		}
+		banner += "berth: " + why + "\n"
+	}
+	return nil, &ssh.BannerError{Err: errors.New("the key is refused"), Message: banner}
 }
 
 // prepare completes the server with a host key and a configuration. It also changes the working directory of
@@ -108,11 +115,11 @@ func (s *sshServer) prepare(host ssh.Signer, config *ssh.ServerConfig) error {
 	return os.Chdir(s.account.directory())
 }
 
-// allowedKeys returns the keys that haven't expired. A missing file counts as empty.
-func (s *sshServer) allowedKeys() []authorizedKey {
+// knownKeys returns all keys, also expired keys. A missing file counts as empty.
+func (s *sshServer) knownKeys() []authorizedKey {
 	text, _ := os.ReadFile(s.storedPath)
 	stored, _ := parseKeys(string(text))
-	return slices.DeleteFunc(append(stored, s.explicit...), func(k authorizedKey) bool { return !k.expiresAt.IsZero() && !k.expiresAt.After(time.Now()) })
+	return append(stored, s.explicit...)
 }
 
 // serve accepts connections until ctx ends, and then ends all sessions.

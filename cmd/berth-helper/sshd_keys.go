@@ -70,8 +70,19 @@ func (k *authorizedKey) setOption(option string) bool {
 	return false
 }
 
-// isForClient reports whether the client at an address may use the key.
-func (k *authorizedKey) isForClient(address net.Addr) bool {
+func (k *authorizedKey) hasExpired() bool {
+	return !k.expiresAt.IsZero() && !k.expiresAt.After(time.Now())
+}
+
+// explainRefusal says why the client at an address can't use the key; empty: the client can use the key.
+func (k *authorizedKey) explainRefusal(address net.Addr) string {
 	client, _ := netip.ParseAddrPort(address.String()) // an invalid address is in no network
-	return len(k.from) == 0 || slices.ContainsFunc(k.from, func(network netip.Prefix) bool { return network.Contains(client.Addr()) })
+	switch {
+	case k.hasExpired():
+		return "your SSH key has expired on " + k.expiresAt.Format("2006-01-02 15:04:05 UTC") +
+			", with the API key or sign-in that has stored the key. Log in to berth and store the key again: berth ssh-key add FILE.pub"
+	case len(k.from) > 0 && !slices.ContainsFunc(k.from, func(network netip.Prefix) bool { return network.Contains(client.Addr()) }):
+		return "your SSH key isn't valid for a client at " + client.Addr().String() + ", because an API key with allowed_ips has stored the key"
+	}
+	return ""
 }

@@ -194,6 +194,31 @@ func TestLimitedSSHKeys(t *testing.T) {
 	}
 }
 
+// A connection ends when its key expires, and the next login gets the reason.
+func TestSSHKeyExpires(t *testing.T) {
+	t.Parallel()
+	key := newKey(t)
+	server := startSSHD(t, t.TempDir(), authorized(newKey(t)))
+	var client *ssh.Client
+	for lifetime := 2 * time.Second; client == nil; lifetime *= 2 { // on a slow host, the key can expire before the login
+		expiry := time.Now().Add(lifetime).UTC().Format("20060102150405Z")
+		noErrors(t, os.WriteFile(server.storedKeys(), []byte(`expiry-time="`+expiry+`" `+authorized(key)), 0o600))
+		var err error
+		if client, err = server.dial(key); err != nil && lifetime > time.Minute {
+			t.Fatal(err)
+		}
+	}
+	_ = client.Wait()
+	var banner string
+	_, err := ssh.Dial("tcp", server.address, &ssh.ClientConfig{
+		Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: func(string, net.Addr, ssh.PublicKey) error { return nil },
+		BannerCallback: func(text string) error { banner += text; return nil },
+	})
+	if err == nil || !strings.Contains(banner, "has expired on") || !strings.Contains(banner, "berth ssh-key add") {
+		t.Errorf("login with an expired key: %v, banner %q", err, banner)
+	}
+}
+
 func TestSSHDRefuses(t *testing.T) {
 	broken := t.TempDir()
 	noErrors(t, os.WriteFile(filepath.Join(broken, hostKeyName), []byte("broken"), 0o600))

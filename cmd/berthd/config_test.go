@@ -7,10 +7,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"berth/api"
 	"berth/model"
 	"berth/runtime/containerd"
 )
@@ -295,6 +297,14 @@ func TestURLsAndPaths(t *testing.T) {
 		if isBelowRoot(path) != want {
 			t.Errorf("%s is below the root: %t", path, !want)
 		}
+	}
+}
+
+func TestKeyDays(t *testing.T) {
+	var config api.Config
+	auth := AuthConfig{Issuer: "https://login.lab", Audience: "berth", UserClaim: "sub", KeyDays: 30}
+	if err := auth.configure(&config); err != nil || config.KeyLifetime != 30*24*time.Hour {
+		t.Errorf("30 days are %s: %v", config.KeyLifetime, err)
 	}
 }
 

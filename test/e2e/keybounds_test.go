@@ -2,10 +2,11 @@ package e2e
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"testing"
 
@@ -14,7 +15,7 @@ import (
 )
 
 // checkKeyOfInstance checks that an SSH key which an API key has given to an instance opens the instance's SSH port
-// until the API key is revoked.
+// until the API key is revoked, and that a stored SSH key opens the port only for the clients of its API key.
 func checkKeyOfInstance(t *testing.T, d *daemon) {
 	file := filepath.Join(t.TempDir(), "key")
 	runIn(t, filepath.Dir(file), nil, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", file)
@@ -31,17 +32,36 @@ func checkKeyOfInstance(t *testing.T, d *daemon) {
 	}
 	d.WaitFor("bounded", "running")
 	port := testdaemon.RunJSON[model.InstanceEndpoints](d.Daemon, "instance", "access", "bounded").Endpoints[0]
-	login := func(ctx context.Context) error {
-		return exec.CommandContext(ctx, "ssh", "-F", "none", "-i", file, "-p", strconv.Itoa(port.Port), "-o", "BatchMode=yes",
-			"-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null", "root@"+port.Host, "true").Run()
+	var output []byte // of the last login
+	login := func(ctx context.Context) (err error) {
+		output, err = exec.CommandContext(ctx, "ssh", "-F", "none", "-i", file, "-p", strconv.Itoa(port.Port), "-o", "BatchMode=yes",
+			"-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null", "root@"+port.Host, "true").CombinedOutput()
+		return err
+	}
+	expectRefusal := func(reason string) (match [][]byte) {
+		d.Eventually("the SSH key is refused: "+reason, func(ctx context.Context) error {
+			err := login(ctx)
+			if match = regexp.MustCompile(reason).FindSubmatch(output); err == nil || match == nil {
+				return fmt.Errorf("ssh has printed %q", output)
+			}
+			return nil
+		})
+		return match
+	}
+	storeKey := func(ttl, clients string) model.IssuedKey {
+		issuer := testdaemon.RunJSON[model.IssuedKey](d.Daemon, "key", "create", "--admin", "--ttl", ttl, "--allowed-ips", "127.0.0.1,"+clients)
+		if _, err := d.WithKey(issuer.Secret).SSHKeys("default").Create(t.Context(), model.AddSSHKeyRequest{Name: "bounded", PublicKey: string(public)}); err != nil {
+			t.Fatal(err)
+		}
+		return issuer
 	}
 	d.Eventually("the SSH key opens the instance", login)
 	d.Run("key", "revoke", key.ID)
-	d.Eventually("the SSH key is refused", func(ctx context.Context) error {
-		if login(ctx) == nil || ctx.Err() != nil {
-			return errors.New("the key opens the instance")
-		}
-		return nil
-	})
+	expectRefusal("your SSH key has expired")
+	storeKey("24h", "192.0.2.7")
+	client := expectRefusal(`isn't valid for a client at ([0-9.]+)`)[1]
+	key = storeKey("48h", string(client))
+	d.Eventually("the stored SSH key opens the instance", login)
+	d.Run("key", "revoke", key.ID)
 	d.Run("instance", "rm", "bounded", "--yes", "--wait")
 }

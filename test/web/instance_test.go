@@ -89,7 +89,11 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 	d.Key("olga", model.RoleOwner)
 	q := newPage(t, d)
 	q.signIn(d.WithKey(daemon.RunJSON[model.IssuedKey](d, "key", "create", "--all", "--user", "olga", "--ttl", "24h").Secret), "people")
-	q.do("the form", browser.ClickText("API keys"), browser.ClickText("Create a key"), browser.Script(`document.querySelector('dialog input[type=checkbox]').click()`),
+	q.do("a revocation can keep what the key has issued", browser.ClickText("API keys"), browser.ClickText("Revoke"), browser.SeeText("Keep them"),
+		browser.Script(`document.querySelector('dialog input[type=checkbox]').click()`), browser.SeeText("--keep-issued"),
+		browser.WaitFor(`[...document.querySelectorAll("dialog p")].every((p) => p.scrollWidth <= p.clientWidth)`)) // the warning is not cut off
+	q.do("no revocation", browser.Script(`document.querySelector('dialog').close()`), browser.WaitFor(`!document.querySelector('dialog')`))
+	q.do("the form", browser.ClickText("Create a key"), browser.Script(`document.querySelector('dialog input[type=checkbox]').click()`),
 		browser.SeeText("Also logs and files"))
 	q.do("the key", browser.Script(`document.querySelector('dialog footer button').click()`), browser.SeeText("The key expires"))
 	q.do("the read-only session", browser.Script(`fetch('/ui/session', {method: 'POST', body: JSON.stringify({key: document.querySelector('dialog').innerText.match(/berth_\w+/)[0]})})

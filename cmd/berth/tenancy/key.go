@@ -151,8 +151,10 @@ func printLogin(ctx context.Context, a *cli.App, cl *client.Client, made *model.
 
 func keyRotateCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use:     "rotate ID",
-		Short:   "Replace the secret of an API key; the old secret becomes invalid",
+		Use:   "rotate ID",
+		Short: "Replace the secret of an API key; the old secret becomes invalid",
+		Long: `Replaces the secret of an API key. The API keys, SSH keys and join tokens that were issued
+with the old secret stay valid. So after a theft, use berth key revoke instead.`,
 		Example: `  berth key rotate k3tq7mzpw2ab`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			made, err := cl.RotateKey(c.Context(), args[0])
@@ -169,15 +171,55 @@ func keyRevokeCommand(a *cli.App) *cobra.Command {
 		Short:   "Revoke API keys, and what was issued with them",
 		Long: `Revokes API keys. The API keys, SSH keys and join tokens that were created or rotated with
 these keys end too, so that a thief keeps nothing. berth key ls -o wide shows with which key
-a key was issued. The key with which you are logged in stays valid, unless you name it.`,
+a key was issued. The key with which you are logged in stays valid, unless you name it.
+On a terminal, the command asks before it ends the keys of other users.`,
 		Example: `  berth key revoke k3tq7mzpw2ab
   berth key revoke k3tq7mzpw2ab --keep-issued`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			if !keepIssued && !a.Yes && a.IsInteractive() {
+				if err := confirmRevocation(c.Context(), a, cl, args); err != nil {
+					return err
+				}
+			}
 			return a.ForEach(c.Context(), args, "API key %s revoked", func(id string) error {
 				return cl.Keys.DeleteWith(c.Context(), id, map[string]any{"keep_issued": keepIssued})
 			})
 		}),
 	}
 	c.Flags().BoolVar(&keepIssued, "keep-issued", false, "the key wasn't stolen: what was issued with the key stays valid")
-	return c
+	return a.WithYesFlag(c)
+}
+
+// confirmRevocation asks for a confirmation if the keys of other users end with the keys that ids names.
+func confirmRevocation(ctx context.Context, a *cli.App, cl *client.Client, ids []string) error {
+	keys, err := cli.Keys.All()(ctx, cl)
+	if err != nil {
+		return err
+	}
+	var others []*model.Key // the key of the request stays valid, with the keys that it has issued
+	for i := range keys {
+		if keys[i].ID != cl.KeyID {
+			others = append(others, &keys[i])
+		}
+	}
+	var effects []string
+	for _, first := range keys {
+		if !slices.Contains(ids, first.ID) {
+			continue
+		}
+		var users []string
+		for _, k := range first.Family(slices.Values(others)) {
+			if k.User != first.User && k.Status(time.Now()) == "valid" && !slices.Contains(users, k.User) {
+				users = append(users, k.User)
+			}
+		}
+		if slices.Sort(users); len(users) > 0 {
+			effects = append(effects, "API key "+first.ID+" has issued keys of "+strings.Join(users, ", ")+
+				", which end too; if the key wasn't stolen, keep them: berth key revoke "+first.ID+" --keep-issued")
+		}
+	}
+	if len(effects) == 0 {
+		return nil
+	}
+	return a.ConfirmEffects(effects, "Revoke the keys of these users too?")
 }

@@ -86,7 +86,8 @@ function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys">
   const limits = [key.read_only && (key.read_contents ? "reads contents" : "read-only"), key.max_role && `at most ${key.max_role}`, ...(key.allowed_ips ?? [])].filter(Boolean).join(", ");
   const mayChange = !me.value?.read_only && (key.user === me.value?.user || me.value?.cluster_admin || (key.workspace !== undefined && mayManage(key.workspace)));
   const rotate = async () => onRotated((await bodyOf(api.POST("/berth/v1/keys/{id}/rotate", params))) as IssuedKey);
-  const revoke = () => bodyOf(api.DELETE("/berth/v1/keys/{id}", params)).then(refresh);
+  const keepsIssued = useSignal(false);
+  const revoke = () => bodyOf(api.DELETE("/berth/v1/keys/{id}", { params: { ...params.params, query: { keep_issued: keepsIssued.value } } })).then(refresh);
   return (
     <tr>
       <td class="text">
@@ -101,11 +102,16 @@ function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys">
         {mayChange && (
           <span class="buttons">
             <Confirm text="New secret" title="Replace the secret?" command={`berth key rotate ${key.id}`} run={rotate}>
-              The current secret of the key {key.name} of {key.user} becomes invalid at once. You get a new secret.
+              The current secret of the key {key.name} of {key.user} becomes invalid at once. You get a new secret. What was issued with the old secret stays valid, so revoke a
+              stolen key instead.
             </Confirm>
-            <Confirm text="Revoke" title="Revoke the key?" command={`berth key revoke ${key.id}`} run={revoke}>
+            <Confirm text="Revoke" title="Revoke the key?" command={`berth key revoke ${key.id}${keepsIssued.value ? " --keep-issued" : ""}`} run={revoke}>
               Whoever uses the key {key.name} of {key.user} is refused at once. A revoked key never becomes valid again. The API keys, SSH keys and join tokens that
-              were issued with this key end too; the command keeps them with <code>--keep-issued</code>.
+              were issued with this key end too, also those of other users.
+              <br />
+              <label class="check">
+                <input type="checkbox" checked={keepsIssued} onChange={(event) => (keepsIssued.value = event.currentTarget.checked)} /> Keep them: the key wasn't stolen
+              </label>
             </Confirm>
           </span>
         )}

@@ -43,7 +43,7 @@ export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }
       </ul>
       {!me.value?.read_only && (
         <>
-          <Field label="Add a public key" hint="One line, such as the content of ~/.ssh/id_ed25519.pub.">
+          <Field label="Add a public key" hint="One line, such as the content of ~/.ssh/id_ed25519.pub. The key expires with your own API key or sign-in: to renew the key, add it again.">
             <textarea rows={3} value={text} spellcheck={false} placeholder="ssh-ed25519 AAAA… you@laptop" onInput={(event) => (text.value = event.currentTarget.value)} />
           </Field>
           <div>
