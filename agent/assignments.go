@@ -25,6 +25,7 @@ type clusterView struct {
 	imagesToDelete  []string
 	orphansToKill   []string
 	neededUploads   []string
+	acceptCommand   string
 }
 
 // watchAssignments keeps the assignments up to date until ctx ends.
@@ -83,7 +84,7 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		}
 	}
 	a.view.assignments, a.view.clusterID, a.view.at, a.view.isReceived = next, view.Cluster, view.At, true
-	a.view.orphansToKill, a.view.neededUploads = view.KillOrphans, view.Uploads
+	a.view.orphansToKill, a.view.neededUploads, a.view.acceptCommand = view.KillOrphans, view.Uploads, view.AcceptCommand
 	if !slices.Equal(a.view.volumesToDelete, view.PurgeVolumes) || view.Snapshot {
 		a.view.volumesToDelete = view.PurgeVolumes
 		for _, volume := range view.PurgeVolumes {

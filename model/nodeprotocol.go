@@ -76,6 +76,8 @@ type NodeOrders struct {
 	ClearedDevices map[string]gpu.Epoch `json:"cleared_devices,omitempty"`
 	// SliceOrders has the MIG slices to make, by the UUID of the GPU.
 	SliceOrders map[string]gpu.SliceOrder `json:"slice_orders,omitempty"`
+	// AcceptCommand accepts the waiting hardware of the node; empty: none waits. The node shows the command to its operator.
+	AcceptCommand string `json:"accept_command,omitempty"`
 }
 
 // RunResults locates the results of an ended run: its log files, and the directory results/<id> on

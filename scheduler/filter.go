@@ -227,7 +227,11 @@ func explainMissingDirs(hosts []host, d *demand) *Reason {
 	names := d.request.Shares.Names()
 	for _, name := range names {
 		if len(hostsByDir[name]) == 0 {
-			return &Reason{Code: CodeShareAbsent, Message: fmt.Sprintf("no node has the share %s for this workspace; %s", name, sharedDirsText(slices.Sorted(maps.Keys(hostsByDir)), hostsByDir))}
+			message := fmt.Sprintf("no node has the share %s for this workspace; %s", name, sharedDirsText(slices.Sorted(maps.Keys(hostsByDir)), hostsByDir))
+			if slug := d.request.Shares.UnconfirmedSlug(); slug != "" { // also if no such share exists: the shares of others are hidden
+				message += fmt.Sprintf(". A user has chosen the slug %s, so shares for this slug count only after a cluster admin has checked the owners: berth workspace set %[1]s --confirm-slug", slug)
+			}
+			return &Reason{Code: CodeShareAbsent, Message: message}
 		}
 	}
 	return &Reason{Code: CodeShareAbsent, Message: fmt.Sprintf("no node has all shares of the run; %s", sharedDirsText(names, hostsByDir))}

@@ -31,6 +31,9 @@ func TestPlacementByShares(t *testing.T) {
 		{"there are none", []NodeInfo{withShares("a")}, "", []string{"coco"}, "", CodeShareAbsent, "no node has the share coco for this workspace; there are no shares for it"},
 		{"for another workspace", []NodeInfo{withShares("a", faces)}, "audio", []string{"faces"}, "", CodeShareAbsent,
 			"no node has the share faces for this workspace; there are no shares for it"},
+		{"for a slug that a user has chosen", []NodeInfo{withShares("a", model.Share{Name: "faces", Workspaces: []string{"chosen"}})}, "chosen", []string{"faces"}, "", CodeShareAbsent,
+			"no node has the share faces for this workspace; there are no shares for it. A user has chosen the slug chosen, " +
+				"so shares for this slug count only after a cluster admin has checked the owners: berth workspace set chosen --confirm-slug"},
 		{"apart", []NodeInfo{withShares("a", imagenet), withShares("b", faces)}, "vision", []string{"imagenet", "faces"}, "", CodeShareAbsent,
 			"no node has all shares of the run; faces is on b; imagenet is on a"},
 		{"unavailable", []NodeInfo{withShares("a"), withShares("b", broken)}, "", []string{"imagenet"}, "", CodeWaitingForShare,
@@ -41,7 +44,7 @@ func TestPlacementByShares(t *testing.T) {
 		for _, name := range test.needs {
 			mounts = append(mounts, model.ShareMount{Name: name})
 		}
-		request := Request{Run: "r", Shares: fit.SharesOf(&model.Workspace{ID: "w1", Slug: test.slug}, mounts)}
+		request := Request{Run: "r", Shares: fit.SharesOf(&model.Workspace{ID: "w1", Slug: test.slug, SlugUnconfirmed: test.slug == "chosen"}, mounts)}
 		got := placeAll(clusterInfo{Nodes: test.nodes}, []Request{request})[0]
 		if got.Reason == nil {
 			got.Reason = &Reason{}

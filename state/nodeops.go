@@ -306,13 +306,19 @@ func (c *AcceptNode) apply(t *entryTx) error {
 
 // acceptOffers accepts all waiting offers of a worker. by says in the event who has accepted them.
 func (t nodeRules) acceptOffers(n *model.Node, by string) {
-	t.addEventOf("node.hardware_accepted", n, "", fmt.Sprintf("hardware of node %s was accepted %s: %s", n.Name, by, shortList(model.DescribeOffers(n.Offers.Waiting))))
+	t.addAcceptedEvent(n, by, n.Offers.Waiting)
 	t.storeOffers(n, *n.Offers, model.AllReportParts)
+}
+
+func (t nodeRules) addAcceptedEvent(n *model.Node, by string, offers []model.Offer) {
+	t.addEventOf("node.hardware_accepted", n, "", fmt.Sprintf("hardware of node %s was accepted %s: %s", n.Name, by, shortList(model.DescribeOffers(offers))))
 }
 
 // reviewOffers compares a worker with its accepted offers, after the report was applied to the node and its devices.
 func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
-	if n.Role != model.NodeWorker || r.Parts() == 0 && r.Ready == nil { // after a restore, the report of readiness checks the restored devices
+	// A report with only the readiness counts too: a restore brings back old rows of devices, and the node gets runs
+	// again after such a report.
+	if n.Role != model.NodeWorker || r.Parts() == 0 && r.Ready == nil {
 		return
 	}
 	old := *cmp.Or(n.Offers, &model.Offers{})
@@ -328,10 +334,14 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	if policy != model.AutoAcceptNever && !t.at.After(n.CreatedAt.Add(model.JoiningTime)) {
 		first = offers.Unreported & r.Parts()
 	}
-	if offers.Unreported &^= r.Parts(); n.Ready {
+	offers.Unreported &^= r.Parts()
+	if n.Ready {
 		offers.Unreported = 0
 	}
 	n = t.storeOffers(n, offers, first)
+	if joined := fit.NewAccepted(old.Accepted).Uncovered(n.Offers.Accepted); len(joined) > 0 {
+		t.addAcceptedEvent(n, "with its join", joined)
+	}
 	added := slices.DeleteFunc(slices.Clone(n.Offers.Waiting), fit.NewAccepted(old.Waiting).Covers)
 	switch {
 	case n.HasWaitingHardware() && policy == model.AutoAcceptAlways:

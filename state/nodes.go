@@ -239,6 +239,9 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 		orders.KillOrphans = append(orders.KillOrphans, r.Container)
 	}
 	if n := v.Node(node); n != nil {
+		if n.HasWaitingHardware() {
+			orders.AcceptCommand = "berth node accept " + n.Name
+		}
 		for _, image := range n.Images {
 			if w := v.Workspace(oci.WorkspaceOf(image.Reference)); w != nil && !w.DeletedAt.IsZero() {
 				orders.DeleteImages = append(orders.DeleteImages, image.Reference)

@@ -107,8 +107,8 @@ func portSuffix(r *http.Request) string {
 	return ""
 }
 
-// findPage returns the instance and its port, or nil for both if one of them doesn't exist or the name is reserved. A host name leads all
-// visitors to the same instance, because a browser stores cookies and scripts by host name.
+// findPage returns the instance and its port, or nil for both if one of them doesn't exist or the name is reserved.
+// A host name leads all visitors to the same instance, because a browser stores cookies and scripts by host name.
 func (g *Gate) findPage(v state.View, n pageName) (*model.Instance, *model.Port) {
 	if g.isReservedLabel(v, n) {
 		return nil, nil

@@ -8,8 +8,10 @@ import (
 )
 
 // signInWords make a host name look like the sign-in of the lab, also as a part of a longer name such as gpu-login2.
-var signInWords = strings.Fields(`account accounts auth authentication berth idp login logon logout mfa oauth oidc openid
-	passwd password saml signin signon signup sso`)
+var signInWords = strings.Fields(`account accounts auth authentication berth idp logout mfa oauth oidc openid passwd saml signon signup sso`)
+
+// signInAffixes are such words that also count at the beginning or end of a longer word, as in gpulogin.
+var signInAffixes = strings.Fields(`login logon password signin`)
 
 // serviceNames are host names that people and programs take for services of the operator. Browsers ask wpad for their
 // proxy, and mail programs ask autoconfig, autodiscover and mta-sts for their servers.
@@ -38,16 +40,21 @@ func (g *Gate) isReservedLabel(v state.View, n pageName) bool {
 	return false
 }
 
-// hasSignInWord reports whether a word of a label, or two words together as in sign-in, are among signInWords.
+// hasSignInWord reports whether a word of a label, or two words together as in sign-in, look like a sign-in.
 func hasSignInWord(label string) bool {
 	previous := ""
 	for word := range strings.FieldsFuncSeq(label, func(c rune) bool { return c < 'a' || c > 'z' }) {
-		if slices.Contains(signInWords, word) || slices.Contains(signInWords, previous+word) {
+		if isSignInWord(word) || isSignInWord(previous+word) {
 			return true
 		}
 		previous = word
 	}
 	return false
+}
+
+func isSignInWord(word string) bool {
+	return slices.Contains(signInWords, word) ||
+		slices.ContainsFunc(signInAffixes, func(affix string) bool { return strings.HasPrefix(word, affix) || strings.HasSuffix(word, affix) })
 }
 
 // withoutNumber returns www for www2 and for www-2.

@@ -26,6 +26,7 @@ func TestReservedPageNames(t *testing.T) {
 	}
 	for name, want := range map[string]bool{
 		"login": false, "gpu-login2": false, "sign-in": false, "sso": false, "berth-ui": false, "www": false, "www2": false, "api": false, "wpad": false,
+		"gpulogin": false, "loginpage": false, "resetpassword": false, "designing": true,
 		"keycloak": false, "host1": false, "nb": true, "my-api": true, "author": true, "lasso": true, "host12": true,
 	} {
 		if inst := create(name, ""); leadsToPage(name) != want || !leadsToPage(inst.ID) {

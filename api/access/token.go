@@ -53,8 +53,8 @@ func (g *Gate) callerOf(ctx context.Context, claims TokenClaims) (Principal, err
 	if w == nil || !w.DeletedAt.IsZero() {
 		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %q, which doesn't exist: ask a cluster admin to create it", claims.Workspace)
 	}
-	if claims.Workspace != w.ID && claims.Workspace != w.ConfirmedSlug() {
-		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %s, but a user has chosen this slug, so the workspace may not be that of your team. "+
+	if claims.Workspace != w.ID && w.SlugUnconfirmed {
+		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %s, but a user has chosen this slug, so the workspace may not belong to your team. "+
 			"Ask a cluster admin to look at its owners, and then to give it another slug, or to run berth workspace set %s --confirm-slug", w.Slug, w.Slug)
 	}
 	p.Workspace = w.ID

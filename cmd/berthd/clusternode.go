@@ -103,6 +103,10 @@ func (p *components) workerOverview() model.Overview {
 		}
 		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityError, Kind: "cluster", Message: message})
 	}
+	if command := p.agent.AcceptCommand(); command != "" {
+		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityWarning, Kind: "node", ID: p.node, Command: command,
+			Message: "new or changed hardware of this host gets no runs until a cluster admin accepts it: run " + command + " on a server"})
+	}
 	return o
 }
 

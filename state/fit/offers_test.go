@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"berth/gpu"
 	"berth/model"
 )
 
@@ -20,6 +21,32 @@ func TestImagesOfMembersNeedAcceptance(t *testing.T) {
 	accepted := NewAccepted(OffersOf(&model.NodeFacts{RefusesMemberImages: true}, nil, nil))
 	if !accepted.LimitFacts(model.NodeFacts{}).RefusesMemberImages {
 		t.Error("the worker gets the images of members")
+	}
+}
+
+func TestOtherVendorNeedsAcceptance(t *testing.T) {
+	of := func(vendor string) []model.Offer {
+		return OffersOf(nil, nil, []*gpu.Device{{Info: gpu.Info{UUID: "GPU-1", Vendor: vendor}}})
+	}
+	if len(NewAccepted(of("NVIDIA")).Uncovered(of("AMD"))) != 1 {
+		t.Error("the GPU gets the runs for another vendor")
+	}
+}
+
+// An operator who takes a workspace from a share needs no acceptance, also while another workspace waits.
+func TestAcceptedWorkspacesOfShare(t *testing.T) {
+	share := func(workspaces ...string) []model.Share { return []model.Share{{Name: "data", Workspaces: workspaces}} }
+	for _, c := range []struct {
+		accepted, reported []model.Share
+		want               string
+	}{
+		{share(), share("a"), "[a]"},
+		{share("a", "b"), share("b", "c"), "[b]"},
+	} {
+		got := NewAccepted(OffersOf(nil, c.accepted, nil)).LimitShares(c.reported)
+		if len(got) != 1 || fmt.Sprint(got[0].Workspaces) != c.want {
+			t.Errorf("accepted %v, reported %v: runs get %v", c.accepted, c.reported, got)
+		}
 	}
 }
 

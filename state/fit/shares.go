@@ -12,6 +12,7 @@ import (
 type Shares struct {
 	names           string // separated by spaces; empty: the run needs none
 	workspace, slug string
+	slugUnconfirmed bool
 }
 
 // SharesOf returns the shares that a run of a workspace needs. w may be nil.
@@ -26,7 +27,7 @@ func SharesOf(w *model.Workspace, mounts []model.ShareMount) Shares {
 	slices.Sort(names)
 	s := Shares{names: strings.Join(names, " ")}
 	if w != nil {
-		s.workspace, s.slug = w.ID, w.ConfirmedSlug()
+		s.workspace, s.slug, s.slugUnconfirmed = w.ID, w.Slug, w.SlugUnconfirmed
 	}
 	return s
 }
@@ -34,9 +35,17 @@ func SharesOf(w *model.Workspace, mounts []model.ShareMount) Shares {
 // Names returns the names of the shares in alphabetical order.
 func (s Shares) Names() []string { return strings.Fields(s.names) }
 
+// UnconfirmedSlug returns the slug of the workspace if the slug doesn't count for shares, else "".
+func (s Shares) UnconfirmedSlug() string {
+	if s.slugUnconfirmed {
+		return s.slug
+	}
+	return ""
+}
+
 // Allowed returns the shares of a node that the workspace may use.
 func (s Shares) Allowed(onNode []model.Share) (allowed []model.Share) {
-	w := &model.Workspace{ID: s.workspace, Slug: s.slug, SlugUnconfirmed: s.slug == ""}
+	w := &model.Workspace{ID: s.workspace, Slug: s.slug, SlugUnconfirmed: s.slugUnconfirmed}
 	for i := range onNode {
 		if onNode[i].Allows(w) {
 			allowed = append(allowed, onNode[i])

@@ -56,6 +56,14 @@ type testCluster struct {
 // newCluster starts a cluster with the image and the template "demo". options are more options of berthd.
 func newCluster(t *testing.T, size int, options ...string) *testCluster {
 	t.Helper()
+	c := newHosts(t, size, options...)
+	c.form()
+	return c
+}
+
+// newHosts returns the hosts of a cluster, on which no berthd runs yet.
+func newHosts(t *testing.T, size int, options ...string) *testCluster {
+	t.Helper()
 	rack, err := hosts.New(t.Context(), hosts.Config{Bin: programs, WithDriver: true, Options: options}, size)
 	if rack == nil {
 		t.Fatal(err)
@@ -72,17 +80,22 @@ func newCluster(t *testing.T, size int, options ...string) *testCluster {
 		}
 	})
 	c.must(err)
-	c.must(rack.FormCluster(t.Context(), 1))
-	c.must(rack.WaitNodes(t.Context(), size))
+	return c
+}
+
+// form starts the hosts as one cluster, and adds the image and the template.
+func (c *testCluster) form() {
+	c.Helper()
+	c.must(c.rack.FormCluster(c.Context(), 1))
+	c.must(c.rack.WaitNodes(c.Context(), len(c.rack.Hosts)))
 	var archive bytes.Buffer
 	c.must(ociarchive.Write(&archive, ociarchive.Options{Name: "demo:latest"}))
-	for _, h := range rack.Hosts {
-		_, err := c.client().ImportImage(t.Context(), bytes.NewReader(archive.Bytes()), client.ImportOptions{Node: h.Name}, nil)
+	for _, h := range c.rack.Hosts {
+		_, err := c.client().ImportImage(c.Context(), bytes.NewReader(archive.Bytes()), client.ImportOptions{Node: h.Name}, nil)
 		c.must(err)
 	}
-	_, err = c.client().PutTemplate(t.Context(), model.Template{Name: "demo", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindInteractive})
+	_, err := c.client().PutTemplate(c.Context(), model.Template{Name: "demo", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindInteractive})
 	c.must(err)
-	return c
 }
 
 // must ends the test after an error.

@@ -24,6 +24,8 @@ import (
 // Host is one host of a Rack. Its methods may be called by any goroutine.
 type Host struct {
 	Name string
+	// Options are more options of this host's berthd, from its next start on. Set them only while berthd doesn't start.
+	Options []string
 
 	rack       *Rack
 	number     int
@@ -93,7 +95,7 @@ func (h *Host) settings() []string {
 	if !h.hasDriver() && !h.rack.config.RealGPUs {
 		settings = append(settings, "--simulate-gpus", cmp.Or(h.rack.config.GPUs, "A100-SXM4-80GB:2"))
 	}
-	return append(settings, h.rack.config.Options...)
+	return slices.Concat(settings, h.rack.config.Options, h.Options)
 }
 
 // command returns a berth program on the host.

@@ -93,8 +93,12 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 	}
 	d.Version = s.Version
 	if d.IsWorker = s.Role == model.NodeWorker; d.IsWorker {
-		if len(s.Warnings) > 0 {
-			d.Message = s.Warnings[0].Message
+		for _, w := range s.Warnings {
+			if w.Kind == "node" {
+				d.AcceptCommand = w.Command
+			} else {
+				d.Message = w.Message
+			}
 		}
 		return d, nil
 	}
