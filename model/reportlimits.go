@@ -71,6 +71,10 @@ func eachReportPart(v reflect.Value, field string, tag reflect.StructTag, visit 
 	}
 }
 
+// plainID matches the ids that need no quotes in a shell, also after cutText. Messages put the ids of GPUs and containers
+// into commands that administrators paste.
+var plainID = regexp.MustCompile(`^([\pL\w][\pL\w.:/…-]*)?$`)
+
 // Validate checks the length of all texts and lists, and the range of all numbers that are
 // added up. The agent makes its reports fit: see WithinLimits.
 func (r *Report) Validate() (err error) {
@@ -94,6 +98,8 @@ func (r *Report) Validate() (err error) {
 			err = validateCount(field, v.Len(), cmp.Or(most, MaxReportChanges))
 		case v.Kind() == reflect.String && v.Len() > most:
 			err = InvalidField(field, "%d bytes; at most %d", v.Len(), most)
+		case (field == "inventory.devices.uuid" || field == "orphans.container") && !plainID.MatchString(v.String()):
+			err = InvalidField(field, "%q has characters that no id has", v.String())
 		case v.CanInt():
 			err = ValidateRange(field, v.Int(), int64(least), int64(most))
 		}

@@ -104,6 +104,20 @@ func TestReportLimits(t *testing.T) {
 	}
 }
 
+// TestNamesInCommands checks that neither a worker nor a user's name adds a command to a line that an administrator pastes.
+func TestNamesInCommands(t *testing.T) {
+	for id, isRefused := range map[string]bool{"MIG-GPU-5c89852c-d268/1/0": false, "a;reboot": true, "$(reboot)": true, "--all": true} {
+		for _, r := range []Report{{Devices: &gpu.Inventory{Devices: []gpu.Info{{UUID: id}}}}, {Orphans: &[]Orphan{{Container: id}}}} {
+			if err := r.Validate(); (err != nil) != isRefused {
+				t.Errorf("%s: %v", id, err)
+			}
+		}
+	}
+	if advice := LoginAdvice("a$(reboot)"); !strings.Contains(advice, " add 'a$(reboot)' --key") {
+		t.Error(advice)
+	}
+}
+
 // An honest node sends no report that the cluster refuses, and the copy leaves the original
 // unchanged.
 func TestWithinLimits(t *testing.T) {

@@ -108,7 +108,7 @@ func (g *Gate) openPage(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.TLS != nil && g.config.PublicURL.Host == "" {
-		g.api.WriteError(w, r, model.Errorf(model.CodeNotFound, "the pages of instances have no host names for other hosts: use berth port-forward, or ask an operator for a domain"))
+		g.api.WriteError(w, r, model.Errorf(model.CodeNotFound, "the pages of instances have no host names for other hosts: use berth port-forward INSTANCE PORT, or ask an operator for a domain"))
 		return
 	}
 	if !isSameOrigin(r) && !query.Has("again") {

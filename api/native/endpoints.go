@@ -127,7 +127,7 @@ func endpointOf(inst *model.Instance, i model.AccessInfo, secrets map[string]str
 		e.Path = model.Expand(pagePath(inst, i), urlEscaped(secrets))
 		e.URL = strings.ToLower(i.Protocol) + "://" + net.JoinHostPort(i.Host, strconv.Itoa(i.Port)) + e.Path
 	case "SSH":
-		e.Command = fmt.Sprintf("ssh -p %d %s", i.Port, i.Host)
+		e.Command = fmt.Sprintf("ssh -p %d %s", i.Port, model.ShellWord(i.Host)) // a worker reports the host
 	}
 	return e
 }

@@ -37,7 +37,7 @@ func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 			{Title: "PCI", Wide: true, Cell: func(d *gpu.Device) string { return d.PCIBusID }},
 			{Title: "REASON", Wide: true, Cell: func(d *gpu.Device) string { return d.Problem().Reason }},
 			{Title: "PROBLEM", Cell: problemCause},
-			{Title: "MESSAGE", Wide: true, Cell: func(d *gpu.Device) string { return d.Problem().Message }},
+			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(d *gpu.Device) string { return d.Problem().Message }},
 		},
 		Detail: func(d *gpu.Device) []output.Section { return deviceDetail(n, d) },
 	}

@@ -138,7 +138,7 @@ func checkView() output.View[model.Check] {
 		Columns: []output.Column[model.Check]{
 			{Title: "CHECK", Cell: func(c *model.Check) string { return c.Name }},
 			{Title: "STATUS", Cell: func(c *model.Check) string { return string(c.Status) }},
-			{Title: "MESSAGE", Cell: func(c *model.Check) string { return c.Message }},
+			{Title: "MESSAGE", HasAdvice: true, Cell: func(c *model.Check) string { return c.Message }},
 		},
 	}
 }

@@ -47,7 +47,7 @@ func nodeView(n *cli.NameResolver) output.View[model.Node] {
 			{Title: "RUNTIME", Wide: true, Cell: func(w *model.Node) string { return w.Facts.Runtime }},
 			{Title: "KERNEL", Wide: true, Cell: func(w *model.Node) string { return w.Facts.Kernel }},
 			{Title: "ID", Wide: true, Cell: func(w *model.Node) string { return w.ID }},
-			{Title: "MESSAGE", Wide: true, Cell: func(w *model.Node) string { return w.Message }},
+			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(w *model.Node) string { return w.Message }},
 		},
 		Detail: func(w *model.Node) []output.Section { return nodeDetail(n, w) },
 	}

@@ -107,7 +107,7 @@ func verificationView() output.View[model.DeviceVerification] {
 			speed("TO GPU", func(v *gpu.Verification) int64 { return v.ToDevice }),
 			speed("FROM GPU", func(v *gpu.Verification) int64 { return v.FromDevice }),
 			speed("TO NEXT GPU", func(v *gpu.Verification) int64 { return v.ToPeer }),
-			{Title: "MESSAGE", Cell: verificationMessage},
+			{Title: "MESSAGE", HasAdvice: true, Cell: verificationMessage},
 		},
 	}
 }

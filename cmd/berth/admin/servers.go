@@ -142,7 +142,7 @@ func serverView() output.View[model.Server] {
 			{Title: "CLOCK", Cell: func(s *model.Server) string { return fmt.Sprintf("%+d ms", s.ClockOffsetMS) }},
 			{Title: "CERTIFICATE EXPIRES", Wide: true, Cell: func(s *model.Server) string { return quantity.FormatTimeAndAge(s.CertificateExpiresAt) }},
 			{Title: "VERSION", Wide: true, Cell: func(s *model.Server) string { return s.Version }},
-			{Title: "MESSAGE", Cell: func(s *model.Server) string { return s.Message }},
+			{Title: "MESSAGE", HasAdvice: true, Cell: func(s *model.Server) string { return s.Message }},
 		},
 	}
 }

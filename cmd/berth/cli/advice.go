@@ -61,8 +61,9 @@ func FindCommand(c *cobra.Command, words []string) (found *cobra.Command, rest [
 }
 
 var (
-	// programName matches the name berth as a word of its own, with the blank after the name.
-	programName = regexp.MustCompile("(^|[ (`'])berth ")
+	// programOrQuote matches the name berth as a word of its own, with the blank after the name, or a word in quotes. A word
+	// in quotes is data, such as a path or a description, even if the word contains a command.
+	programOrQuote = regexp.MustCompile("(?:^|[ (`])berth |" + `(?:^| )(?:'[^']*'(?:\\''[^']*')*|"(?:[^"\\]|\\.)*")`)
 	// commandWords matches the words that may be names of commands.
 	commandWords = regexp.MustCompile(`^[a-z][a-z -]*`)
 	// needsNoFlags matches the rest of a command that shows a help text, or that the user must type on another host.
@@ -77,7 +78,10 @@ const forAdministrator = "ask an administrator to run "
 func rewriteCommands(root *cobra.Command, text string, program func(scope Scope, hasWorkspace bool) string) string {
 	var out strings.Builder
 	done := 0
-	for _, match := range programName.FindAllStringIndex(text, -1) {
+	for _, match := range programOrQuote.FindAllStringIndex(text, -1) {
+		if !strings.HasSuffix(text[:match[1]], "berth ") {
+			continue
+		}
 		start, rest := match[1]-len("berth "), text[match[1]:]
 		after, hasWorkspace := strings.CutPrefix(rest, "-w ")
 		if hasWorkspace {
@@ -131,7 +135,7 @@ func (a *App) PrintNote(format string, args ...any) {
 // InWorkspace makes the commands in a text about an object use the workspace of this object. The workspace of the call may
 // be another workspace: lists and events cover several workspaces, and ids are valid everywhere.
 func (n *NameResolver) InWorkspace(workspaceID, text string) string {
-	if workspaceID == "" || !programName.MatchString(text) {
+	if workspaceID == "" || !strings.Contains(text, "berth ") {
 		return text
 	}
 	slug := n.Workspace(workspaceID)

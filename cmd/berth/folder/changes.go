@@ -40,13 +40,13 @@ func (s *Selection) Manifest() Manifest {
 // content returns the SHA-256 of a file, the target of a link, or "" for a file that can't be read.
 func (e Entry) content() string {
 	if e.Info.Mode().Type() == fs.ModeSymlink {
-		target, _ := os.Readlink(e.file)
+		target, _ := os.Readlink(e.File)
 		return target
 	}
 	if !e.Info.Mode().IsRegular() {
 		return ""
 	}
-	file, err := os.OpenFile(e.file, os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOFOLLOW, 0)
+	file, err := os.OpenFile(e.File, os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOFOLLOW, 0)
 	if err != nil {
 		return ""
 	}

@@ -80,7 +80,8 @@ func (r *ignoreRules) enter(dir string) {
 
 // addRules reads an ignore file whose rules apply below the directory scope.
 func addRules(m *gitignore.Matcher, file, scope string) {
-	if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() { // reading a pipe or /dev/zero has no end
+	// Reading a pipe, /dev/zero or /proc/self/pagemap has no end. Files in /proc have the size 0.
+	if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() && info.Size() > 0 {
 		m.AddFromFile(file, scope)
 	}
 }

@@ -27,7 +27,7 @@ type Selection struct {
 type Entry struct {
 	Name string // below the uploaded directory
 	Info fs.FileInfo
-	file string // absolute path on this machine
+	File string // absolute path on this machine; for a link that is followed, the path of the target
 }
 
 // DeadLinks are links that work on this machine, but whose targets aren't uploaded.
@@ -50,7 +50,7 @@ func Select(dir archive.Source, followed []string) *Selection {
 			s.addLink(link, followed)
 		}
 	}
-	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool { return e.Info.Mode().Type() == fs.ModeSymlink && s.names[e.file] == "" })
+	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool { return e.Info.Mode().Type() == fs.ModeSymlink && s.names[e.File] == "" })
 	return s
 }
 
@@ -79,16 +79,16 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 
 // addLink decides what becomes of a link.
 func (s *Selection) addLink(link Entry, followed []string) {
-	name := s.names[link.file]
-	written, _ := os.Readlink(link.file) // EvalSymlinks fails too
-	target, err := filepath.EvalSymlinks(link.file)
+	name := s.names[link.File]
+	written, _ := os.Readlink(link.File) // EvalSymlinks fails too
+	target, err := filepath.EvalSymlinks(link.File)
 	switch {
 	case err != nil: // the link is dead here, but may be meant for the container, such as a link to /shares/imagenet
-	case !path.IsAbs(written) && s.names[filepath.Join(filepath.Dir(link.file), written)] == path.Join(path.Dir(name), written):
+	case !path.IsAbs(written) && s.names[filepath.Join(filepath.Dir(link.File), written)] == path.Join(path.Dir(name), written):
 	case s.names[target] != "":
 		s.targets[name], _ = filepath.Rel(path.Dir(name), s.names[target]) // never fails for two relative paths
-	case slices.ContainsFunc(followed, func(dir string) bool { return isInside(dir, target) }):
-		delete(s.names, link.file)
+	case slices.ContainsFunc(followed, func(dir string) bool { return canFollow(dir, target) }):
+		delete(s.names, link.File)
 		s.addSource(archive.Source{Path: target, Name: name}, func(file string, _ bool) bool { return filepath.Base(file) == ".git" })
 	default:
 		place := s.placeOf(target)
@@ -98,6 +98,11 @@ func (s *Selection) addLink(link Entry, followed []string) {
 		}
 		s.Dead[at].Names = append(s.Dead[at].Names, link.Name)
 	}
+}
+
+// canFollow reports whether target is in dir, and not in a .git below dir: .git/config often has a token.
+func canFollow(dir, target string) bool {
+	return isInside(dir, target) && !strings.Contains(target[len(dir)-1:]+"/", "/.git/")
 }
 
 // linkCache matches the caches into which DVC and git-annex make links.

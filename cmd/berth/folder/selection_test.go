@@ -190,6 +190,15 @@ func TestLinks(t *testing.T) {
 	}
 }
 
+// TestLinkIntoGit checks that a link leads into .git only if the followed directory is in .git, as for git-annex.
+func TestLinkIntoGit(t *testing.T) {
+	dir := newHome(t)
+	shell(t, dir, "git init -q; mkdir .git/annex; touch .git/annex/set; ln -s .git/annex/set; ln -s .git/config token; ln -s .git all")
+	if got := fmt.Sprint(selectAll(dir, dir, filepath.Join(dir, ".git/annex")).Dead); got != "[{"+dir+"/.git [all token]}]" {
+		t.Errorf("the dead links are %s", got)
+	}
+}
+
 func TestChangesSince(t *testing.T) {
 	dir := newHome(t)
 	writeFiles(t, dir, map[string]string{".gitignore": "*.log\n", "same-size": "1", "touched": "1", "deleted": "", "grown": ""})

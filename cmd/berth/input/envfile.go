@@ -20,8 +20,8 @@ import (
 // EnvFile is the content of a file with environment variables.
 type EnvFile struct {
 	Variables []EnvLine
-	OfHost    []string  // names of the variables of this machine whose values the file uses
-	Unset     []EnvLine // variables without a value that the file uses; Value is empty
+	OfHost    []string // names of the variables of this machine whose values the file uses
+	Warnings  []string // about values that are lost or changed; without any part of a value, which may be a password
 }
 
 // EnvLine is a variable with its place for messages, such as .env:3.
@@ -86,6 +86,8 @@ func (p *envParser) readStatement(place string, lines []string) (count int, err 
 		switch {
 		case err != nil && strings.Contains(err.Error(), "unterminated quoted value"):
 			continue
+		case err != nil && strings.Contains(err.Error(), "Invalid template"): // the error has the value
+			return 0, errors.New("the value has ${ without the name of a variable and }: " + dollarAdvice)
 		case err != nil:
 			return 0, errors.New(lineNumber.ReplaceAllString(err.Error(), ""))
 		case p.inserted > maxEnvFile:
@@ -95,14 +97,36 @@ func (p *envParser) readStatement(place string, lines []string) (count int, err 
 			p.earlier[name] = values[name]
 			p.Variables = append(p.Variables, EnvLine{process.EnvVar{Name: name, Value: values[name]}, place})
 		}
-		for _, name := range p.unset {
-			if hasDefault := regexp.MustCompile(`\$\{` + regexp.QuoteMeta(name) + `:?[-+]`).MatchString(text); !hasDefault {
-				p.Unset = append(p.Unset, EnvLine{process.EnvVar{Name: name}, place})
-			}
-		}
+		p.addWarnings(place, text, values)
 		return i + 1, nil
 	}
 	return 0, errors.New("the quote that ends the value is missing")
+}
+
+const dollarAdvice = "to keep each $, as in a password, put the value in single quotes"
+
+// withDefault matches the references that expect a variable to be unset, such as ${NAME:-default}.
+var withDefault = regexp.MustCompile(`\$\{(\w+):?[-+]`)
+
+// addWarnings says what the parser has left out of the statement text, whose result is values.
+func (p *envParser) addWarnings(place, text string, values map[string]string) {
+	hasDefault := map[string]bool{}
+	for _, match := range withDefault.FindAllStringSubmatch(text, -1) {
+		hasDefault[match[1]] = true
+	}
+	unset := slices.DeleteFunc(p.unset, func(name string) bool { return hasDefault[name] })
+	names, result := strings.Join(slices.Sorted(maps.Keys(values)), ", "), strings.Join(slices.Collect(maps.Values(values)), " ")
+	warn := func(format string, args ...any) {
+		p.Warnings = append(p.Warnings, place+": "+fmt.Sprintf(format, args...))
+	}
+	switch {
+	case len(unset) > 0 && len(values) == 0:
+		warn("%s has no value on this host, so the container doesn't get it", unset[0])
+	case len(unset) > 0:
+		warn("the value of %s loses a $ and the word after the $, because no variable has this name: %s", names, dollarAdvice)
+	case strings.Contains(result, "$") && strings.Count(result, "$$") < strings.Count(text, "$$"):
+		warn("$$ in the value of %s becomes one $: %s", names, dollarAdvice)
+	}
 }
 
 // lookUp returns the value of a variable that the file refers to.

@@ -14,6 +14,9 @@ type Column[T any] struct {
 	Title string
 	Cell  func(*T) string
 	Wide  bool // shown only with -o wide
+	// HasAdvice means that the cells are messages of berth, which may suggest commands. Other cells, such as the names of
+	// files, are shown as they are.
+	HasAdvice bool
 }
 
 // table writes rows in aligned columns. The widths only grow, so that rows that a watch adds later
@@ -33,7 +36,12 @@ func writeRows[T any](t *table, columns []Column[T], rows []T) {
 		lines = append(lines, Map(columns, func(c Column[T]) string { return c.Title }))
 	}
 	for i := range rows {
-		lines = append(lines, Map(columns, func(c Column[T]) string { return cellText(t.printer.Sprintf("%s", c.Cell(&rows[i]))) }))
+		lines = append(lines, Map(columns, func(c Column[T]) string {
+			if c.HasAdvice {
+				return cellText(t.printer.Sprintf("%s", c.Cell(&rows[i])))
+			}
+			return cellText(c.Cell(&rows[i]))
+		}))
 	}
 	t.widths = growWidths(t.widths, lines)
 	writeAligned(t.w, t.widths, lines, t.colorize)

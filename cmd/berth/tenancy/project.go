@@ -52,9 +52,9 @@ type projectWithStats struct {
 func projectDetail(p *projectWithStats) []output.Section {
 	phases := slices.Sorted(maps.Keys(p.Stats.ByStatus))
 	return []output.Section{
-		{Label: "Title", Text: p.Title},
+		{Label: "Title", IsVerbatim: true, Text: p.Title},
 		{Label: "ID", Text: p.ID},
-		{Label: "Description", Text: model.TextOf(p.Description)},
+		{Label: "Description", IsVerbatim: true, Text: model.TextOf(p.Description)},
 		{Label: "Icon", Text: model.TextOf(p.Icon)},
 		{Label: "Status", Text: p.Status},
 		{Label: "Settings", Text: string(p.Settings)},
@@ -121,7 +121,7 @@ func projectCreateCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.PrintResult(p, p.Title, "project %s created", p.Title)
+			return a.PrintResult(p, p.Title, "project %s created", model.ShellWord(p.Title))
 		}),
 	}
 	addProjectFlags(c, &r.Description, &r.Icon, &r.Settings)
@@ -145,7 +145,7 @@ or id.`,
 			if err != nil {
 				return err
 			}
-			return a.PrintResult(p, p.Title, "project %s updated", p.Title)
+			return a.PrintResult(p, p.Title, "project %s updated", model.ShellWord(p.Title))
 		}),
 	}
 	addProjectFlags(c, &change.Description, &change.Icon, &change.Settings)

@@ -62,9 +62,9 @@ func workspaceStatus(w *model.Workspace) string {
 func workspaceDetail(w *model.Workspace) []output.Section {
 	return slices.Concat([]output.Section{
 		{Label: "Slug", Text: slugText(w)},
-		{Label: "Name", Text: model.TextOf(w.Name)},
+		{Label: "Name", IsVerbatim: true, Text: model.TextOf(w.Name)},
 		{Label: "ID", Text: w.ID},
-		{Label: "Description", Text: model.TextOf(w.Description)},
+		{Label: "Description", IsVerbatim: true, Text: model.TextOf(w.Description)},
 		{Label: "Status", Text: workspaceStatus(w)},
 	}, limitSections(w), []output.Section{
 		{Label: "Data retention", Text: fmt.Sprintf("%d %s", w.Retention.Value, w.Retention.Unit)},

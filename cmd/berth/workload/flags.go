@@ -189,8 +189,8 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	if err != nil {
 		return nil, cli.Usagef("%v", err)
 	}
-	for _, v := range file.Unset {
-		a.PrintNote("%s: %s has no value on this host, so the container doesn't get it (a $ that is part of a value needs single quotes)", v.Place, v.Name)
+	for _, warning := range file.Warnings {
+		a.PrintNote("%s", warning)
 	}
 	if len(file.OfHost) > 0 && e.project == nil { // for berth.yaml, the question of berth up has the names
 		a.PrintNote("%s uses variables of this machine: %s", name, strings.Join(file.OfHost, ", "))

@@ -53,7 +53,7 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 			{Title: "REASON", Cell: reasonText},
 		}, own, []output.Column[model.Instance]{
 			{Title: "ID", Wide: true, Cell: func(i *model.Instance) string { return i.ID }},
-			{Title: "MESSAGE", Wide: true, Cell: func(i *model.Instance) string { return n.InWorkspace(i.Workspace, i.Message) }},
+			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(i *model.Instance) string { return n.InWorkspace(i.Workspace, i.Message) }},
 		}),
 		Detail: func(i *model.Instance) []output.Section { return instanceDetail(n, i) },
 	}
@@ -99,7 +99,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Project", Text: n.Project(i.Project)},
 		{Label: "Owner", Text: i.Owner},
 		{Label: "Pages open to", Text: string(cmp.Or(i.ChangeableOptions, &model.ChangeableOptions{}).Page)},
-		{Label: "Directory", Text: i.LocalFolder.Path},
+		{Label: "Directory", IsVerbatim: true, Text: i.LocalFolder.Path},
 		{Label: "Status", Text: statusText(i)},
 		{Label: "Reason", Text: i.Reason},
 		{Label: "Message", Text: n.InWorkspace(i.Workspace, i.Message)},

@@ -37,7 +37,7 @@ func runView(n *cli.NameResolver) output.View[model.Run] {
 			{Title: "ENDS", Cell: runEndText},
 			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.Run) string { return n.Workspace(r.Workspace) }},
 			{Title: "USER", Wide: true, Cell: func(r *model.Run) string { return r.User }},
-			{Title: "MESSAGE", Wide: true, Cell: func(r *model.Run) string { return n.InWorkspace(r.Workspace, r.Message) }},
+			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(r *model.Run) string { return n.InWorkspace(r.Workspace, r.Message) }},
 		},
 		Detail: func(r *model.Run) []output.Section { return runDetail(n, r) },
 	}

@@ -26,7 +26,7 @@ func shareView(*cli.NameResolver) output.View[model.ShareOnNode] {
 			{Title: "ACCESS", Cell: shareAccess},
 			{Title: "SIZE", Cell: func(s *model.ShareOnNode) string { return sizeOrNothing(s.SizeMiB) }},
 			{Title: "FREE", Cell: func(s *model.ShareOnNode) string { return sizeOrNothing(s.FreeMiB) }},
-			{Title: "PROBLEM", Cell: func(s *model.ShareOnNode) string { return s.Problem }},
+			{Title: "PROBLEM", HasAdvice: true, Cell: func(s *model.ShareOnNode) string { return s.Problem }},
 			{Title: "PATH", Wide: true, Cell: func(s *model.ShareOnNode) string { return s.Path }},
 			{Title: "WORKSPACES", Wide: true, Cell: func(s *model.ShareOnNode) string { return strings.Join(s.Workspaces, " ") }},
 			{Title: "NOTE", Wide: true, Cell: func(s *model.ShareOnNode) string { return s.Note }},

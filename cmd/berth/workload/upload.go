@@ -94,12 +94,21 @@ func deadLinksText(d folder.DeadLinks) string {
 	if len(d.Names) > 1 {
 		text = fmt.Sprintf("%s and %s lead to %s, which isn't uploaded", summarizeNames(d.Names[:1]), quantity.Pluralize(len(d.Names)-1, "other link"), d.Place)
 	}
-	home, _ := os.UserHomeDir()
-	hasHome := strings.HasPrefix(home+"/", strings.TrimSuffix(d.Place, "/")+"/")
-	if hasHome || filepath.Base(d.Place) == ".git" || slices.ContainsFunc(strings.Split(d.Place, "/"), privateName.MatchString) {
+	if mayHaveSecrets(d.Place) {
 		return text + " and may have secrets"
 	}
 	return text + ": to copy the files, add --follow-links " + cli.ShellQuote(d.Place)
+}
+
+// mayHaveSecrets reports whether a path without links contains the home directory, is among the hidden files of the home
+// directory, such as ~/.pgpass, or has a usual name of secrets.
+func mayHaveSecrets(place string) bool {
+	home, _ := os.UserHomeDir()
+	if resolved, err := filepath.EvalSymlinks(home); err == nil {
+		home = resolved
+	}
+	return strings.HasPrefix(home+"/", strings.TrimSuffix(place, "/")+"/") || strings.HasPrefix(place, home+"/.") ||
+		filepath.Base(place) == ".git" || slices.ContainsFunc(strings.Split(place, "/"), privateName.MatchString)
 }
 
 // selectFiles returns the files to upload, and the resolved directories of --follow-links. The caller closes the Root of the
@@ -208,6 +217,8 @@ func (u *uploadFlags) summarize() (string, error) {
 		switch name := path.Base(e.Name); {
 		case privateName.MatchString(name):
 			private = append(private, e.Name)
+		case privateName.MatchString(filepath.Base(e.File)): // the target of a link with a harmless name
+			private = append(private, e.Name+" -> "+filepath.Base(e.File))
 		case strings.HasPrefix(name, "."):
 			hidden = append(hidden, e.Name)
 		case !strings.Contains(e.Name, "/"):

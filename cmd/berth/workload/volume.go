@@ -37,7 +37,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 			{Title: "DELETION", Cell: volumeEnd},
 			{Title: "AGE", Cell: func(v *model.Volume) string { return quantity.Age(v.CreatedAt) }},
 			{Title: "ID", Wide: true, Cell: func(v *model.Volume) string { return v.ID }},
-			{Title: "MESSAGE", Wide: true, Cell: func(v *model.Volume) string { return n.InWorkspace(v.Workspace, v.Message) }},
+			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(v *model.Volume) string { return n.InWorkspace(v.Workspace, v.Message) }},
 		},
 		Detail: func(v *model.Volume) []output.Section {
 			return []output.Section{
