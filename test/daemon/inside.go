@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -41,7 +40,7 @@ func (d *Daemon) Execute(name, line string) string {
 
 // Berth runs a berth command against the daemon.
 func (d *Daemon) Berth(args ...string) (string, error) {
-	out, err := exec.Command(Binary("berth"), append([]string{"--socket", d.Socket()}, args...)...).CombinedOutput()
+	out, err := d.BerthCommand(context.Background(), args...).CombinedOutput()
 	return string(out), err
 }
 
