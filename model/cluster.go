@@ -16,7 +16,7 @@ type Cluster struct {
 	Limits      LimitValues       `json:"limits" cbor:"12,keyasint,omitzero" doc:"of all workspaces together; an absent limit means unlimited"`
 	Defaults    WorkspaceDefaults `json:"new_workspace_defaults" cbor:"7,keyasint"`
 	Creation    CreationPolicy    `json:"workspace_creation,omitempty" cbor:"8,keyasint,omitempty" doc:"who may create workspaces; absent: admin"`
-	AutoAccept  AutoAccept        `json:"auto_accept,omitempty" cbor:"50,keyasint,omitempty" doc:"which hardware of workers gets runs without the acceptance of a cluster administrator; absent: joining, the hardware that a worker has at its join"`
+	AutoAccept  AutoAccept        `json:"auto_accept,omitempty" cbor:"50,keyasint,omitempty" doc:"which hardware of workers gets runs without the acceptance of a cluster administrator; a new cluster has never"`
 	CreatedAt   time.Time         `json:"created_at" cbor:"9,keyasint"`
 	ModifyIndex uint64            `json:"modify_index" cbor:"10,keyasint"`
 	// RaftGroup is the group that the latest `berthd recover` has created. Without a recovery the field is zero, and

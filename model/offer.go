@@ -10,7 +10,7 @@ import (
 // AutoAccept says which hardware of workers gets runs without the acceptance of a cluster admin.
 type AutoAccept string
 
-// The values of AutoAccept. The empty value means AutoAcceptJoining.
+// The values of AutoAccept. The empty value means AutoAcceptJoining. berthd creates clusters with AutoAcceptNever.
 const (
 	AutoAcceptJoining AutoAccept = "joining" // the hardware that a worker reports first, right after its join
 	AutoAcceptAlways  AutoAccept = "always"

@@ -32,6 +32,8 @@ type InitCluster struct {
 	Name      string           `cbor:"2,keyasint"`
 	Workspace string           `cbor:"3,keyasint"` // id of the default workspace
 	Templates []model.Template `cbor:"4,keyasint,omitempty"`
+
+	AutoAccept model.AutoAccept `cbor:"5,keyasint,omitempty"`
 }
 
 func (c *InitCluster) apply(t *entryTx) error {
@@ -40,7 +42,7 @@ func (c *InitCluster) apply(t *entryTx) error {
 		return nil
 	}
 	clusters.Put(t, &model.Cluster{
-		ID: c.ID, Name: c.Name, Incarnation: 1, Version: 1, CreatedAt: t.at, ModifyIndex: t.index,
+		ID: c.ID, Name: c.Name, AutoAccept: c.AutoAccept, Incarnation: 1, Version: 1, CreatedAt: t.at, ModifyIndex: t.index,
 	})
 	def := &CreateWorkspace{ID: c.Workspace, Name: new("default"), Plan: model.PlanScale}
 	if err := def.apply(t); err != nil {

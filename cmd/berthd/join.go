@@ -53,6 +53,9 @@ The host loses its own cluster, which must have no instances and no volumes.`,
 			return err
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "This host is now a %s of cluster %s.\n", joined.Role, joined.Cluster)
+		if joined.Role == trust.Worker {
+			fmt.Fprintln(cmd.OutOrStdout(), "It gets runs when its hardware is accepted: on a server, berth status shows the command.")
+		}
 		if joined.MovedTo != "" {
 			fmt.Fprintf(cmd.OutOrStdout(), "The data of its old cluster is in %s and can be deleted.\n", joined.MovedTo)
 		}

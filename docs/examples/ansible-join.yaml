@@ -5,6 +5,10 @@
   vars:
     server: gpu-1 # a server of the cluster; the workers must reach its port 7181
   tasks:
+    - name: Trust the hardware that hosts have at their join # otherwise each worker needs "berth node accept"
+      ansible.builtin.command: berth cluster set --auto-accept joining
+      delegate_to: "{{ server }}"
+      run_once: true
     - name: Find out whether the host has joined
       ansible.builtin.stat: {path: /var/lib/berth/cluster.json}
       register: membership

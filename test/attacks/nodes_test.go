@@ -128,11 +128,10 @@ func TestInventedHardware(t *testing.T) {
 	w, eve := startWorker(t, d, "eve")
 	report := model.Report{Node: eve, Stamp: model.BootTimestamp{BootID: "boot-1", BoottimeMS: 1}, Devices: &gpu.Inventory{}, Ready: &model.Readiness{Ready: true},
 		Facts: &model.NodeFacts{Name: "eve", GPUSource: "nvml", CPUMilli: 64_000, MemoryMiB: 1 << 20, StorageMiB: 1 << 20}}
-	for _, devices := range [][]gpu.Info{nil, {{UUID: "GPU-invented", Vendor: "NVIDIA", Type: "B900", MemoryMiB: 1 << 20}}} {
-		report.Devices.Devices = devices
-		if err := sendReport(d, w, report); err != nil {
-			t.Fatal(err)
-		}
+	// The first report of a new worker isn't trusted either.
+	report.Devices.Devices = []gpu.Info{{UUID: "GPU-invented", Vendor: "NVIDIA", Type: "B900", MemoryMiB: 1 << 20}}
+	if err := sendReport(d, w, report); err != nil {
+		t.Fatal(err)
 	}
 	d.Run("instance", "create", "victim", "--template", "demo", "--gpus", "1", "--gpu-type", "B900")
 	victim := d.WaitStatus("victim", model.StatusPending, model.ReasonWaitingForAcceptance)

@@ -29,7 +29,7 @@ func (r *Rack) FormCluster(ctx context.Context, servers int) error {
 }
 
 // Join adds hosts to the cluster of a running host with one join token, as an operator would,
-// and starts them. tell gets each command.
+// starts them, and accepts the hardware of workers. tell gets each command.
 func (r *Rack) Join(ctx context.Context, of *Host, role string, hosts []*Host, tell func(h *Host, command string)) error {
 	if len(hosts) == 0 {
 		return nil
@@ -48,7 +48,29 @@ func (r *Rack) Join(ctx context.Context, of *Host, role string, hosts []*Host, t
 			return err
 		}
 	}
+	if role != model.NodeWorker {
+		return nil
+	}
+	for _, h := range hosts {
+		tell(of, "berth node accept "+h.Name)
+		if err := Eventually(ctx, func(ctx context.Context) error { return of.acceptHardware(ctx, h) }); err != nil {
+			return fmt.Errorf("accept the hardware of %s: %w", h.Name, err)
+		}
+	}
 	return nil
+}
+
+// acceptHardware accepts the hardware of a worker. It fails until the worker has reported all its hardware.
+func (h *Host) acceptHardware(ctx context.Context, worker *Host) error {
+	n, err := h.Client().Nodes.Get(ctx, worker.Name)
+	if err != nil {
+		return err
+	}
+	if !n.Ready && n.Reason != "gpu_unavailable" { // a worker without a driver has nothing more to report
+		return fmt.Errorf("the node isn't ready: %s", n.Reason)
+	}
+	_, err = h.Berth(ctx, "node", "accept", worker.Name)
+	return err
 }
 
 // WaitReady waits until the host's berthd knows its cluster.

@@ -54,7 +54,7 @@ func nodeAcceptCommand(a *cli.App) *cobra.Command {
 	return a.WithYesFlag(nodeActionCommand(a, cobra.Command{
 		Use:   "accept",
 		Short: "Let runs use the new or changed hardware of workers",
-		Long: `Shows the hardware that a worker has reported since its join or the last acceptance, and
+		Long: `Shows the hardware of a new worker, or the changes since the last acceptance, and
 lets runs use it: GPUs, MIG slices, more cores, memory or storage, shares, GPU sharing.
 Until then, the worker gets only runs that fit on its accepted hardware.
 

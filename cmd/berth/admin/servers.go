@@ -118,6 +118,9 @@ func printJoinLines(a *cli.App, made *model.IssuedJoinToken) {
 	for _, line := range []string{"", "berthd join " + made.Address + " <<END", made.Token, "END", ""} {
 		a.PrintLine("%s", line)
 	}
+	if made.Role == model.NodeWorker {
+		a.PrintLine("Then run berth status here: it shows the command that accepts the hardware of the worker.")
+	}
 	a.PrintLine("berth cluster token ls shows which hosts have joined with the token, and from where.")
 }
 

@@ -64,6 +64,7 @@ function Join({ token }: { token: IssuedJoinToken }) {
             {token.role === "server" && ", and a server can read all secrets of the cluster"}.
           </small>
         </li>
+        {token.role === "worker" && <li>Open the new host here, and accept its hardware. Until then, the host gets no runs.</li>}
       </ol>
       <Arrivals token={token} />
     </div>
