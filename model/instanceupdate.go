@@ -88,8 +88,8 @@ func (s *RunSpec) CheckIdleTimeout(requested *Spec, gpuCount int) error {
 		return InvalidField("idle_timeout_seconds", "only an instance with GPUs can be idle: set 0 for an instance without GPUs")
 	case hasOwnWarning && s.IdleTimeout == 0:
 		return InvalidField("idle_warn_seconds", "the instance has no idle timeout, so there is no stop to warn of")
-	case hasOwnWarning && s.IdleWarn >= s.IdleTimeout:
-		return InvalidField("idle_warn_seconds", "%d isn't less than the idle timeout of %d", s.IdleWarn, s.IdleTimeout)
+	case hasOwnWarning && *requested.IdleWarn >= s.IdleTimeout:
+		return InvalidField("idle_warn_seconds", "%d isn't less than the idle timeout of %d", *requested.IdleWarn, s.IdleTimeout)
 	}
 	return nil
 }

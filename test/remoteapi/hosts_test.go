@@ -56,10 +56,11 @@ func TestAccessFromOtherHosts(t *testing.T) {
 	if err := rack.Join(ctx, server, model.NodeWorker, []*hosts.Host{worker}, func(*hosts.Host, string) {}); err != nil {
 		t.Fatal(err)
 	}
+	key := "" // root
 	says := func(h *hosts.Host, want string, args ...string) string {
 		t.Helper()
 		out := ""
-		if err := hosts.Eventually(ctx, func(ctx context.Context) (err error) { out, err = h.Berth(ctx, args...); return err }); err != nil {
+		if err := hosts.Eventually(ctx, func(ctx context.Context) (err error) { out, err = h.BerthWithKey(ctx, key, args...); return err }); err != nil {
 			t.Fatal(err)
 		}
 		if !strings.Contains(out, want) {
@@ -75,7 +76,7 @@ func TestAccessFromOtherHosts(t *testing.T) {
 	_, hash, _ := strings.Cut(status, "--ca-hash ")
 	hash, _, _ = strings.Cut(hash, "\n")
 
-	t.Setenv("BERTH_TOKEN", says(server, "berth_", "key", "create", "--admin"))
+	key = says(server, "berth_", "key", "create", "--admin")
 	says(worker, server.Name, "node", "ls")
 	says(worker, "https://"+server.Address()+":7181", "login", server.Address(), "--ca-hash", hash)
 }
