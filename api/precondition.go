@@ -66,11 +66,11 @@ func withPrecondition[I, O any](op *huma.Operation, handle func(context.Context,
 
 // checkRead checks If-Match of a request that reads an object with this modify index. If-None-Match has no effect on
 // reads: responses contain values that change without the index, such as costs.
-func (r *Request) checkRead(index uint64) error {
-	if !r.isReading() {
+func (req *Request) checkRead(index uint64) error {
+	if !req.isReading() {
 		return nil
 	}
-	match, err := parseETags(r.Header, ifMatch)
+	match, err := parseETags(req.Header, ifMatch)
 	if err != nil {
 		return err
 	}

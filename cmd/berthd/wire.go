@@ -93,7 +93,7 @@ func (p *components) openServer() error {
 	p.leader = leader.New(leader.Config{
 		Log: p.log, Templates: packaging.Templates(), History: p.config.History.leaderConfig(),
 		NewCluster: state.InitCluster{Name: p.config.Cluster.Name, AutoAccept: model.AutoAcceptNever},
-		Now: wallClock, Boottime: boottime,
+		Now:        wallClock, Boottime: boottime,
 	})
 	c, err := cluster.Open(cluster.Config{
 		Dir: p.config.DataDir, NodeID: p.node, Name: nodeName(p.config), Store: state.New(),
