@@ -23,7 +23,8 @@ func (a *Agent) Stats() Stats {
 	return stats
 }
 
-// AcceptCommand returns the command with which a cluster admin accepts the waiting hardware of this host; empty: none waits.
+// AcceptCommand returns the command with which a cluster admin accepts new or changed hardware of this host. The result
+// is empty if all hardware is accepted.
 func (a *Agent) AcceptCommand() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -65,7 +65,8 @@ func (a *Agent) running() []readings.Running {
 	return list
 }
 
-// runsWithoutStop returns the runs that the cluster knows as running, and that nobody stops.
+// runsWithoutStop returns the runs that are running, according to both the cluster and this node, and aren't being
+// stopped.
 func (a *Agent) runsWithoutStop() (list []*model.Assignment) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

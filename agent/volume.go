@@ -110,7 +110,8 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 	return nil
 }
 
-// reportNewVolume reports that the mounted volume of a run exists, unless the cluster knows that.
+// reportNewVolume reports that the mounted volume of a run exists, unless the cluster has recorded the volume as
+// OnDisk.
 func (a *Agent) reportNewVolume(run *model.Assignment) {
 	if id := containerspec.VolumeID(run); id != "" && !run.Volume.OnDisk {
 		a.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, OnDisk: true}}})

@@ -13,7 +13,7 @@ import (
 	"berth/runtime/process"
 )
 
-// A process that a signal has ended has the exit code signalExitCode plus the number of the signal.
+// signalExitCode plus the number of a signal is the exit code of a process that the signal has killed.
 const signalExitCode = 128
 
 // Unpack unpacks an archive in the data directory of a run that is about to start, within the limits of

@@ -128,7 +128,7 @@ func (s *Shares) set(current []model.Share) {
 // Announce reports the shares before their first check, so that the cluster knows from the first
 // report on which shares the node has.
 func (s *Shares) Announce() {
-	unchecked := append([]model.Share{}, s.configured...) // not nil, which would arrive as "no change"
+	unchecked := append([]model.Share{}, s.configured...) // never nil: in a report, nil means "no change"
 	for i := range unchecked {
 		unchecked[i].Problem = "it isn't checked yet"
 	}

@@ -19,7 +19,7 @@ import (
 const (
 	// Interval is the time between two measurements.
 	Interval = 2 * time.Second
-	// ShownFor is how long a killed or refused process counts as a shortage.
+	// ShownFor is how long the shortage is reported after the kernel has killed or refused a process.
 	ShownFor = time.Hour
 	// MaxPause limits the time between two reports about a run. The pause doubles with each report, because each report
 	// is an entry in the Raft log, and a program can cause changes without end.
@@ -44,7 +44,7 @@ func Watch(ctx context.Context, cfg Config) {
 			current[a.Run] = s
 			measured, err := cfg.Measure(ctx, a.Run)
 			if err != nil {
-				continue // the agent reports a container runtime that doesn't answer
+				continue // another part of the agent reports an unavailable container runtime
 			}
 			if report := s.update(a, measured, cfg.Boottime()); report != nil {
 				cfg.Report(model.Report{Runs: []model.RunReport{*report}})
@@ -60,13 +60,13 @@ type runState struct {
 	isMeasured         bool
 	oomKills, refusals counter
 	message            string        // of the latest report; empty: no shortage
-	pause, nextReport  time.Duration // after the latest report, and the end of this pause
+	pause, nextReport  time.Duration // length and end of the pause after the latest report
 }
 
 // counter follows a counter of the kernel.
 type counter struct {
 	value      int64
-	when       string // of the latest increase, in words
+	when       string // time of the latest increase, as text for the message
 	shownUntil time.Duration
 }
 

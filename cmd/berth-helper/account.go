@@ -38,7 +38,7 @@ func runShell(args []string) int {
 	return diagnose.ExitNotFound
 }
 
-// runUser looks up USER or USER:GROUP as Docker does, and prints a user.ExecUser as JSON, or the reason of a failure.
+// runUser looks up USER or USER:GROUP as Docker does. runUser prints a user.ExecUser as JSON, or the error.
 func runUser(spec string) int {
 	found, err := user.GetExecUserPath(spec, &user.ExecUser{Home: "/"}, "/etc/passwd", "/etc/group")
 	if err != nil {

@@ -5,7 +5,7 @@
 //   - log: writes the container's output; containerd's shim starts it
 //   - guard: ends runs at their deadline (package guard)
 //   - pause, list, tar-out, tar-in, sshd, ssh: tools for images that lack them
-//   - sh, user, diagnose: decide by the files of the container, which berthd doesn't read
+//   - sh, user, diagnose: tasks that need the files of a running container, which berthd doesn't read
 //
 // No role needs berthd or containerd to be running.
 package main

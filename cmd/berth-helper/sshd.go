@@ -89,7 +89,8 @@ func newSSHServer(explicit, storedPath, dir string) (*sshServer, error) {
 	return s, s.prepare(host, &ssh.ServerConfig{PublicKeyCallback: s.checkKey})
 }
 
-// checkKey accepts a known key within its limits. The client of a known key is told why the key is refused.
+// checkKey accepts a known key that hasn't expired and is valid for the client's address. If a known key is refused, a
+// banner tells the client why.
 func (s *sshServer) checkKey(client ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
 	banner := ""
 	for _, known := range s.knownKeys() {
@@ -158,7 +159,7 @@ func (s *sshServer) serveConn(ctx context.Context, conn net.Conn) {
 		return
 	}
 	expiresAt, _ := client.Permissions.ExtraData[expiryOption].(time.Time)
-	_ = conn.SetDeadline(expiresAt) // the connection ends with its key; zero: never
+	_ = conn.SetDeadline(expiresAt) // the connection ends when its key expires; zero: never
 	s.serveClient(ctx, client, channels, requests)
 }
 

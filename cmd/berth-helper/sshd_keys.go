@@ -12,7 +12,7 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// The options of authorized_keys with which berth limits a key. They have the meaning that they have in OpenSSH.
+// The options of authorized_keys that berth uses to restrict a key. The options mean the same as in OpenSSH.
 const (
 	expiryOption = "expiry-time"
 	fromOption   = "from"

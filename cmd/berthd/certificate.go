@@ -75,8 +75,8 @@ func (f *certificateFiles) load() (*tls.Certificate, error) {
 	return f.loaded, err
 }
 
-// describeLogin returns the arguments of berth login with which a client accepts the certificate. advertised is the address
-// of this host for other nodes, which usually has an IP address that the certificate lacks.
+// describeLogin returns the address and the --ca-hash with which berth login accepts the certificate. advertised is the
+// address that other nodes use for this host. advertised is usually an IP address that isn't in the certificate.
 func (f *certificateFiles) describeLogin(advertised, domain string) (address, authority string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

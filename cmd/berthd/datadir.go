@@ -53,8 +53,9 @@ func whileStopped(run runFunc) runFunc {
 	}
 }
 
-// The data directory and the run directory name each other in these files. So berthd clear finds the run directory
-// without the flags of berthd run, and never clears the run directory of another berthd.
+// runDirFile has the path of the run directory, and dataDirFile the path of the data directory. With these files,
+// berthd clear finds the run directory without the flags of berthd run, and never clears the run directory of another
+// berthd.
 const (
 	runDirFile  = "run-dir"  // in the data directory
 	dataDirFile = "data-dir" // in the run directory

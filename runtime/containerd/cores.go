@@ -18,8 +18,8 @@ import (
 // coresLabel marks a container with Spec.OwnCores. The value is Spec.NUMANodes as JSON.
 const coresLabel = "berth.dev/own-cores"
 
-// onlineCores is the kernel's list of the host's cores, which glibc counts for sysconf, and so for os.cpu_count of
-// Python. In a container with own cores, the file at coresPath replaces the list.
+// onlineCores is the kernel's list of the host's cores. glibc reads the list for sysconf, which Python's os.cpu_count
+// uses. In a container with Spec.OwnCores, the file at coresPath is mounted over the list.
 const onlineCores = "/sys/devices/system/cpu/online"
 
 func (c Config) coresDir() string { return filepath.Join(filepath.Dir(c.MountDir), "cores") }

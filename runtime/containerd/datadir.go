@@ -22,8 +22,8 @@ import (
 // directory. Containers can neither read nor change attributes of the class "trusted".
 const userAttribute = "trusted.berth.user"
 
-// changingUser is the userAttribute while the files get another owner. After an interruption, the next container
-// completes a change to its own user.
+// changingUser is the value of userAttribute while the owner of the files is being changed. If the change is
+// interrupted, the creation of the next container gives all files to the user of that container.
 const changingUser = "changing"
 
 // prepareDataDirs prepares the Source of each mount that has FromImage set for the user of the image.
@@ -83,7 +83,7 @@ func recordUser(dir, value string) error {
 	return nil
 }
 
-// handOver gives a directory with all its files to owner, who may then write to the directory.
+// handOver changes the owner of a directory and of all its files, and makes the directory writable for the owner.
 func (r *Runtime) handOver(ctx context.Context, dir string, owner specs.User) error {
 	stored, _ := r.chowns.LoadAndDelete(dir)
 	chown, ok := stored.(*tenantfiles.Chown)
@@ -102,7 +102,7 @@ func (r *Runtime) handOver(ctx context.Context, dir string, owner specs.User) er
 		r.chowns.Store(dir, chown)
 		return err
 	}
-	info, err := os.Lstat(dir) // a mount point of containers, which can't replace the directory
+	info, err := os.Lstat(dir) // containers can't replace dir by a link, because dir is their mount point
 	if err != nil {
 		return err
 	}

@@ -21,13 +21,14 @@ const (
 
 // environment returns the environment of a container: the variables of the image, overridden by the variables of the
 // spec, without the variables for the container toolkits of GPU vendors. If no variable sets HOME and the image's user
-// has no home directory, HOME is spec.HomeDir.
+// has no writable home directory, HOME is spec.HomeDir.
 func environment(image *imageDetails, spec runtime.Spec) []string {
 	home := cmp.Or(image.home, "/")
 	if home == "/" {
 		home = cmp.Or(spec.HomeDir, home)
 	}
-	// Python buffers output that goes to no terminal: the log would get the lines late, and lose them at a kill.
+	// Python buffers its output unless the output is a terminal. The log would get lines late, and lose lines at a
+	// kill.
 	defaults := []string{"PATH=" + defaultPath, "HOME=" + home, "PYTHONUNBUFFERED=1"}
 	if image.isUserUnnamed { // without a name, Python's getpass.getuser fails, and with it the import of PyTorch's compiler
 		defaults = append(defaults, "USER="+strconv.Itoa(int(image.user.UID)))

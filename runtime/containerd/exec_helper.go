@@ -27,8 +27,8 @@ const (
 )
 
 // askHelper runs berth-helper with the user, the directory and the environment of p, and returns the output. berthd
-// doesn't read the files of a running container itself, because the container can replace them at any moment. Programs
-// of the container can change the output.
+// doesn't read the files of a running container itself, because the container can replace the files at any moment. The
+// output is untrusted, because programs of the container can change the output.
 func (r *Runtime) askHelper(ctx context.Context, record containers.Container, p specs.Process, args ...string) (output string, code int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, helperTimeout)
 	defer cancel()
@@ -81,8 +81,8 @@ func (r *Runtime) setUser(ctx context.Context, record containers.Container, p *s
 	return nil
 }
 
-// explainFailure says what is wrong with the scripts and programs of a process that has ended with code and err. The
-// sentences are added to err if the process couldn't start, and otherwise to the output of the process.
+// explainFailure asks berth-helper why a process has failed; code and err are the results of runProcess. The
+// explanation is added to err if the process couldn't start, and otherwise to the output of the process.
 func (r *Runtime) explainFailure(ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams, code int, err error) error {
 	out, lineEnd := streams.Stderr, "\n"
 	if p.Terminal {

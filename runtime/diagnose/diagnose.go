@@ -25,7 +25,7 @@ type use int
 
 const (
 	executed        use = iota // by the kernel
-	executedByShell            // as executed, but a shell itself runs a script without #!
+	executedByShell            // by the kernel, or by the calling shell if the script has no #!
 	readByShell                // as in "sh FILE" and "source FILE"
 )
 
@@ -59,7 +59,8 @@ func suspectsOf(command []string, code int) []suspect {
 	found := slices.DeleteFunc(filesOf(command, "", executed), func(s suspect) bool {
 		return s.use != readByShell && !isNotStarted && (!hasFailed || !strings.Contains(s.name, "/"))
 	})
-	// runc starts no entrypoint, and many programs end with the code of runc: Python does so for sys.exit(-1).
+	// An entrypoint may have failed to start its first argument. exitOfRunc doesn't count here: runc starts only the
+	// entrypoint itself, and many programs exit with 255, such as Python after sys.exit(-1).
 	if isNotStarted && code != exitOfRunc && len(command) > 1 && strings.Contains(command[1], "/") && !IsShell(command[0]) {
 		found = append(found, suspect{name: command[1], use: executedByShell}) // the command after an entrypoint
 	}
@@ -111,7 +112,7 @@ func filesOfShell(args []string, dir string) []suspect {
 	return nil
 }
 
-// filesOfLine returns the files that a line for the shell runs. Of the commands of the shell, filesOfLine only knows cd.
+// filesOfLine returns the files that a shell command line runs. The only shell builtin whose effect is tracked is cd.
 func filesOfLine(line, dir string) (found []suspect) {
 	for _, words := range splitLine(line) {
 		if len(words) == 2 && words[0] == "cd" {

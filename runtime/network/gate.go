@@ -11,10 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The gate is a traffic control filter that drops each packet to a container unless berth's nftables table has checked
-// the packet. A reload of the host's firewall deletes the table, but not the filter. So the containers are unreachable
-// until the next Repair, instead of open to everybody. The gate is on the host's end of each veth pair, not on the
-// bridge: every user can bind a socket to that interface, and so send broadcasts past the bridge.
+// The gate is a traffic control (tc) filter that drops each packet to a container unless berth's nftables table has
+// marked the packet as checked. A reload of the host's firewall deletes the table, but not the filter. The containers
+// are then unreachable until the next Repair, instead of open to everybody. The gate is on the host's end of each veth
+// pair, not on the bridge, because every user of the host can bind a socket to the veth interface, and so send
+// broadcasts that bypass the bridge.
 const (
 	checkedMark = 0x62657274 // packet mark that the table sets; processes without capabilities can't set marks
 	gateID      = 1          // priority and handle of the filter

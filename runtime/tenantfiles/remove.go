@@ -19,8 +19,8 @@ const namesPerRead = 1024
 // blocked that long.
 const maxDuration = 10 * time.Second
 
-// ErrIncomplete reports that the time of RemoveAll or Chown.Continue was over before the last file. The next
-// call continues.
+// ErrIncomplete reports that RemoveAll or Chown.Continue has reached its time limit before the last file. The next call
+// continues.
 var ErrIncomplete = errors.New("there are very many files, and only a part is done yet")
 
 // RemoveAll deletes the entry name of a directory, with all files below it. A missing entry is not an

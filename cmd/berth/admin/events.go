@@ -230,7 +230,8 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 	return nil
 }
 
-// parseAuditLine returns nil for a line that a crash has left incomplete: the export repeats its record.
+// parseAuditLine parses a line of an exported audit log. The result is nil for a line that a crash has left incomplete,
+// because the export writes that record again.
 func parseAuditLine(line []byte) (*model.AuditRecord, error) {
 	line = bytes.Trim(line, "\x00\r\n") // a file system can leave zeros after a power failure
 	var fields, known map[string]any

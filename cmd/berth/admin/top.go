@@ -51,7 +51,7 @@ type gpuLoad struct {
 	gpu.Device
 	Values    load      `json:"values"`
 	IdleSince time.Time `json:"idle_since,omitzero"`
-	Owners    []string  `json:"owners,omitempty"` // of the instances that hold the GPU, without those of other workspaces
+	Owners    []string  `json:"owners,omitempty"` // of the instances that hold the GPU and that the caller can see
 }
 
 func fetchGPULoad(ctx context.Context, cl *client.Client) ([]gpuLoad, error) {

@@ -25,7 +25,7 @@ const (
 
 const scopeAnnotation = "scope"
 
-// SetScope sets the scope of commands and their subcommands. A path is such as "workspace ls".
+// SetScope sets the scope of commands and their subcommands. Each path names a command, such as "workspace ls".
 func SetScope(root *cobra.Command, scope Scope, paths ...string) {
 	for _, path := range paths {
 		c, rest := FindCommand(root, strings.Fields(path))
@@ -61,8 +61,8 @@ func FindCommand(c *cobra.Command, words []string) (found *cobra.Command, rest [
 }
 
 var (
-	// programOrQuote matches the name berth as a word of its own, with the blank after the name, or a word in quotes. A word
-	// in quotes is data, such as a path or a description, even if the word contains a command.
+	// programOrQuote matches either the word berth with the following space, or a quoted string. A quoted string is
+	// data, such as a path or a description, so commands inside the string are not rewritten.
 	programOrQuote = regexp.MustCompile("(?:^|[ (`])berth |" + `(?:^| )(?:'[^']*'(?:\\''[^']*')*|"(?:[^"\\]|\\.)*")`)
 	// commandWords matches the words that may be names of commands.
 	commandWords = regexp.MustCompile(`^[a-z][a-z -]*`)
@@ -70,7 +70,8 @@ var (
 	needsNoFlags = regexp.MustCompile(`^[^,;:()]*( --help| on a server)`)
 )
 
-// forAdministrator precedes a command that another person must run, who has other logins.
+// forAdministrator precedes a command for another person. Such a command gets no flags, because that person has other
+// logins.
 const forAdministrator = "ask an administrator to run "
 
 // rewriteCommands replaces the word "berth" at the beginning of each command in a text by the result of program. program
@@ -132,8 +133,8 @@ func (a *App) PrintNote(format string, args ...any) {
 	a.Console.PrintNote("%s", a.Sprintf(format, args...))
 }
 
-// InWorkspace makes the commands in a text about an object use the workspace of this object. The workspace of the call may
-// be another workspace: lists and events cover several workspaces, and ids are valid everywhere.
+// InWorkspace adds -w with the workspace of an object to the commands in a text about the object. The object may be
+// outside of the current workspace, because lists and events cover several workspaces, and ids are valid everywhere.
 func (n *NameResolver) InWorkspace(workspaceID, text string) string {
 	if workspaceID == "" || !strings.Contains(text, "berth ") {
 		return text

@@ -35,7 +35,8 @@ type Daemon struct {
 	// IsWorker is true on a node without the Raft log, which doesn't know the cluster's state. Message then says why
 	// the worker can't reach a server; empty: it can.
 	IsWorker bool
-	// AcceptCommand accepts the new or changed hardware of a worker; empty: no hardware waits.
+	// AcceptCommand is the command that accepts the new or changed hardware of a worker; empty: all hardware is
+	// accepted.
 	AcceptCommand string
 	// DNSProblem says why containers can't resolve names; empty: they can.
 	DNSProblem string

@@ -26,7 +26,7 @@ type fileVersion struct {
 	Content    string    `json:"content"` // result of Entry.content
 }
 
-// Manifest reads all selected files.
+// Manifest returns the manifest of the selection. Manifest reads each file to compute its hash.
 func (s *Selection) Manifest() Manifest {
 	m := Manifest{}
 	for _, e := range s.Entries {
@@ -58,8 +58,8 @@ func (e Entry) content() string {
 	return hex.EncodeToString(sum.Sum(nil))
 }
 
-// ChangesSince returns the names of the files that are new, changed or deleted. A file with only another time, as after
-// git checkout, isn't changed.
+// ChangesSince returns the names of the files that are new, changed or deleted. A new modification time alone, as after
+// git checkout, isn't a change.
 func (s *Selection) ChangesSince(old Manifest) (names []string) {
 	deleted := maps.Clone(old)
 	for _, e := range s.Entries {
@@ -86,7 +86,7 @@ func (f *Folder) uploadFile(instance string) string {
 	return filepath.Join(f.state, "uploads", f.ID+"-"+hex.EncodeToString([]byte(instance))+".json")
 }
 
-// SaveUpload remembers the last upload to an instance. instance is any text that differs between the instances of the folder.
+// SaveUpload stores the last upload to an instance. instance is a key that is unique among the instances of the folder.
 func (f *Folder) SaveUpload(instance string, u *Upload) error {
 	text, err := json.Marshal(u)
 	if err == nil {
@@ -98,7 +98,7 @@ func (f *Folder) SaveUpload(instance string, u *Upload) error {
 	return nil
 }
 
-// LastUpload returns the upload that SaveUpload has got, or nil.
+// LastUpload returns the upload that SaveUpload has stored, or nil.
 func (f *Folder) LastUpload(instance string) (u *Upload) {
 	text, err := os.ReadFile(f.uploadFile(instance))
 	if err != nil || json.Unmarshal(text, &u) != nil {

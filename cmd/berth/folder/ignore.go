@@ -23,8 +23,8 @@ import (
 //
 // All paths are absolute and without symbolic links.
 type ignoreRules struct {
-	own          *gitignore.Matcher     // of the files .berthignore
-	repositories map[string]*repository // by each directory that enter has got
+	own          *gitignore.Matcher     // rules of all .berthignore files
+	repositories map[string]*repository // by directory; filled by enter
 	warnings     []string
 }
 
@@ -49,7 +49,7 @@ func newIgnoreRules(dir string) *ignoreRules {
 	}
 	r := readRules(dirs...)
 	if len(dirs) > 1 && (r.own.MatchPath(dir[1:], true) || r.repositories[dir].matches(dir, true)) {
-		return readRules(dir) // the rules name the whole directory, but the user has named the directory too
+		return readRules(dir) // the outer rules ignore dir itself, but the user has asked for dir
 	}
 	return r
 }
@@ -123,10 +123,10 @@ func (repo *repository) matches(file string, isDir bool) bool {
 	return repo.matcher.MatchPath(strings.TrimPrefix(file[len(repo.root):], "/"), isDir)
 }
 
-// openRepository reads the index of a repository, and the rules that aren't in its files .gitignore.
+// openRepository reads the index of a repository, the user's global ignore rules, and info/exclude.
 func openRepository(root string) *repository {
-	// Without a directory, gitignore.New reads only the global rules of the user. With the root, the function would
-	// read .gitignore also if this file is a link to a device.
+	// With os.DevNull, gitignore.New reads only the user's global rules. With root, gitignore.New would also read
+	// .gitignore, even if that file is a link to a device.
 	repo := &repository{root: root, matcher: gitignore.New(os.DevNull), tracked: map[string]bool{}}
 	if !isRepository(root) {
 		return repo
@@ -149,7 +149,7 @@ func openRepository(root string) *repository {
 	return repo
 }
 
-// gitTimeout ends a call of git that reads a pipe in place of a file of the repository.
+// gitTimeout limits a call of git, which blocks forever if a file of the repository is a named pipe.
 const gitTimeout = time.Minute
 
 // runGit returns the output of a git command that only reads. The repository may come from an archive of a stranger, with

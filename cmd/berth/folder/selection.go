@@ -36,10 +36,10 @@ type DeadLinks struct {
 	Names []string // below the uploaded directory
 }
 
-// Select returns the upload of a directory, without the files that ignoreRules leave out. Links stay links, and a link to
-// an uploaded file works in the copy, even if the link is absolute. The target of another link is copied in place of the
-// link only if the target is in a directory of followed, because a link in a stranger's repository may lead to ~/.ssh.
-// dir.Path and the paths of followed must be absolute and without links.
+// Select returns the files of a directory to upload, without the files that ignoreRules leave out. A link to an
+// uploaded file stays a link, and works in the copy even if the link is absolute. Any other link is replaced by a copy
+// of its target only if the target is inside one of the directories in followed: a link in an untrusted repository may
+// lead to ~/.ssh. dir.Path and the paths in followed must be absolute and without links.
 func Select(dir archive.Source, followed []string) *Selection {
 	s := &Selection{names: map[string]string{}, targets: map[string]string{}}
 	rules := newIgnoreRules(dir.Path)
@@ -77,10 +77,11 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 	s.Sources = append(s.Sources, source)
 }
 
-// addLink decides what becomes of a link.
+// addLink handles a link in one of four ways: the link stays as it is, gets a relative target, is replaced by a copy of
+// its target, or is listed in s.Dead.
 func (s *Selection) addLink(link Entry, followed []string) {
 	name := s.names[link.File]
-	written, _ := os.Readlink(link.File) // EvalSymlinks fails too
+	written, _ := os.Readlink(link.File) // after an error, EvalSymlinks fails too
 	target, err := filepath.EvalSymlinks(link.File)
 	switch {
 	case err != nil: // the link is dead here, but may be meant for the container, such as a link to /shares/imagenet

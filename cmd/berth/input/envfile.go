@@ -34,8 +34,8 @@ type EnvLine struct {
 const (
 	maxEnvFile    = 1 << 20 // bytes of the file, and bytes that all references to variables insert together
 	maxValueLines = 1000
-	// maxUnsetNames limits the names in a line that are left to the parser. The parser finds the variables that the same
-	// line has set, and doesn't limit their growth.
+	// maxUnsetNames limits how many names of a statement lookUp reports as unset. The parser then looks for such a name
+	// among the variables of the same statement, and maxEnvFile doesn't limit the size of these values.
 	maxUnsetNames = 12
 )
 

@@ -190,7 +190,7 @@ On a terminal, the command asks before it ends the keys of other users.`,
 	return a.WithYesFlag(c)
 }
 
-// confirmRevocation asks for a confirmation if the keys of other users end with the keys that ids names.
+// confirmRevocation asks for a confirmation if revoking the keys with the given ids also revokes keys of other users.
 func confirmRevocation(ctx context.Context, a *cli.App, cl *client.Client, ids []string) error {
 	keys, err := cli.Keys.All()(ctx, cl)
 	if err != nil {

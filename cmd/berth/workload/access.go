@@ -102,7 +102,7 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	return lines
 }
 
-// directEndpoints returns the endpoints that have another address than a page, or a command.
+// directEndpoints returns the endpoints that have a published port or a command, and so are reachable without a page.
 func directEndpoints(x *model.InstanceEndpoints) []model.Endpoint {
 	return slices.DeleteFunc(slices.Clone(x.Endpoints), func(w model.Endpoint) bool { return w.Command == "" && w.Port == 0 })
 }

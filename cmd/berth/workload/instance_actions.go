@@ -56,8 +56,8 @@ func stateText(i *model.Instance) string {
 	return text
 }
 
-// showProgress shows stateText, or a progress bar on a terminal while the image is pulled. Each new run waits a
-// moment for the scheduler, which is no news.
+// showProgress shows stateText, or a progress bar on a terminal while the image is pulled. The wait for the scheduler
+// isn't shown, because each new run has this short wait.
 func showProgress(a *cli.App, p *output.Progress, i *model.Instance) {
 	if i.Reason == model.ReasonWaitingForPlacement {
 		return

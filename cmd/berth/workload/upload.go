@@ -33,10 +33,10 @@ type uploadFlags struct {
 	isNameChecked bool
 
 	// The targets of links are copied if the targets are in these directories.
-	followed       []string // typed
+	followed       []string // from the command line
 	followedByFile []string // of berth.yaml; checkFollowed has checked these paths
 
-	isRecorded bool           // send sets sent
+	isRecorded bool           // whether send stores the upload in the field sent
 	sent       *folder.Upload // nil: nothing was uploaded
 }
 
@@ -87,8 +87,8 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 	return nil
 }
 
-// deadLinksText says which links won't work in the instance, and how to copy their targets. For a place that seems to have
-// secrets, such as ~/.ssh, the text has no flag that people could add without a thought.
+// deadLinksText says which links won't work in the instance, and how to copy their targets. If the targets may contain
+// secrets, as in ~/.ssh, the text doesn't suggest --follow-links, because people copy suggestions without checking.
 func deadLinksText(d folder.DeadLinks) string {
 	text := fmt.Sprintf("the link %s leads to %s, which isn't uploaded", summarizeNames(d.Names[:1]), d.Place)
 	if len(d.Names) > 1 {

@@ -69,7 +69,7 @@ func spaceOnDisk(v *model.Volume) string {
 }
 
 // volumeToKeep returns the id of the volume that the replacement of an instance takes over. The result is empty if the
-// instance is starting and its node hasn't created the volume: such a volume ends with the run.
+// instance is starting and its node hasn't created the volume: such a volume is deleted when the run ends.
 func volumeToKeep(ctx context.Context, cl *client.Client, inst *model.Instance) string {
 	if inst.Status == model.StatusPending && inst.Volume != "" {
 		if v, err := cl.Volumes.Get(ctx, inst.Volume); err == nil && !v.MayHaveData() {

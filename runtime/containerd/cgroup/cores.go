@@ -22,10 +22,12 @@ type claim struct {
 	milli int64
 }
 
-// AssignCores restricts a cgroup to as many cores as milli thousandths of a core need, and returns the cores. The cores
-// are a part of offered, and of near if possible. The kernel is the only record: a core is in use while another
-// cgroup has the core, a limit of LimitCPU, and processes. So the caller must not start two containers at the same time.
-// On a host without the controller cpuset, the result is offered.
+// AssignCores restricts a cgroup to enough cores for milli thousandths of a core, and returns the cores. The cores are
+// chosen from offered, and cores in near are preferred. On a host without the cpuset controller, AssignCores restricts
+// nothing and returns offered.
+//
+// Assignments are stored only in the kernel: a core is in use while another cgroup has the core in its cpuset, a limit
+// from LimitCPU, and processes. So calls of AssignCores must not overlap.
 func (c FS) AssignCores(path string, milli int64, offered, near cpuset.CPUSet) (cpuset.CPUSet, error) {
 	all, err := c.cores(filepath.Dir(path))
 	if both := all.Intersection(offered); !both.IsEmpty() { // else the operator keeps berthd away from the containers' cores
@@ -62,8 +64,8 @@ func ReadCores(file string) (cpuset.CPUSet, error) {
 	return cpuset.Parse(strings.TrimSpace(string(text)))
 }
 
-// otherClaims returns the claims of the cgroups beside path, and of all cgroups of the host except path. A cgroup with
-// all cores loads no core more than another, and is left out.
+// otherClaims returns the claims of the sibling cgroups of path, and of all cgroups of the host except path. A cgroup
+// that may use all cores is left out, because its load is the same on each core.
 func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim) {
 	var visit func(group string)
 	visit = func(group string) {
@@ -91,8 +93,8 @@ func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim)
 	return siblings, host
 }
 
-// coreLoads returns the load of each core in thousandths. A container with 2.5 cores has two whole cores, and half of
-// the core that the most containers share.
+// coreLoads returns the load of each core in thousandths. For example, a claim of 2.5 cores on three cores loads two
+// cores fully. The remaining half counts for the core that is in the most claims.
 func coreLoads(claims []claim) map[int]int64 {
 	users, loads := map[int]int{}, map[int]int64{}
 	for _, c := range claims {
@@ -111,10 +113,12 @@ func coreLoads(claims []claim) map[int]int64 {
 	return loads
 }
 
-// chooseCores returns the cores for milli thousandths of a core. Cores on which the siblings leave enough time come first,
-// among these the cores on which the whole host leaves enough time, and among these the near cores. A fraction goes to the
-// fullest such core, so that whole cores stay free. The lowest numbers win a tie: Linux numbers one hardware thread of each
-// physical core first.
+// chooseCores returns the cores for milli thousandths of a core. The criteria, in this order:
+//  1. the least overload, counting only the sibling cgroups;
+//  2. the least overload, counting all cgroups of the host;
+//  3. a core in near;
+//  4. the highest load, so that fractions share a core and whole cores stay free;
+//  5. the lowest number, because Linux numbers one hardware thread of each physical core first.
 func chooseCores(milli int64, all, near cpuset.CPUSet, siblingLoads, hostLoads map[int]int64) cpuset.CPUSet {
 	var chosen []int
 	for free := all.List(); milli > 0 && len(free) > 0; milli -= wholeCore {

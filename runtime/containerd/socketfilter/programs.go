@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernel makes programs for the running kernel, whose structures differ from those of other versions.
+// kernel builds BPF programs for the running kernel. The offsets of fields differ between kernel versions.
 type kernel struct {
 	types *btf.Spec
 	err   error // of fields that weren't found

@@ -26,11 +26,11 @@ import (
 	"berth/runtime/containerd/cgroup"
 )
 
-// Filter is the programs in the kernel. A Filter is safe for concurrent use.
+// Filter holds the loaded BPF programs. A Filter is safe for concurrent use.
 type Filter struct{ programs []*os.File }
 
-// Load returns the Filter of this process. The first call takes some tenths of a second. The error says what the host
-// lacks.
+// Load returns the Filter of this process. The first call takes some tenths of a second; later calls return the same
+// result, also after an error. The error says what the host lacks.
 var Load = sync.OnceValues(func() (*Filter, error) {
 	if err := checkModule(); err != nil {
 		return nil, err
