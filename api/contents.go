@@ -20,8 +20,8 @@ func ReturnsContents(op *huma.Operation) { op.Metadata = map[string]any{contents
 // ReturnsMetadata marks a route that has a RawConnection, but sends no contents.
 func ReturnsMetadata(op *huma.Operation) { op.Metadata = map[string]any{contentsKey: false} }
 
-// returnsContents reports whether the route with the input I returns contents. Without a mark, that is true for each route
-// that can write to the connection itself, so a new stream or download is closed to callers who read only metadata.
+// returnsContents reports whether the route with the input I returns contents. A route without a mark returns contents
+// if it has a RawConnection. So by default, a new stream or download refuses callers who may read only metadata.
 func returnsContents[I any](op *huma.Operation) bool {
 	if marked, ok := op.Metadata[contentsKey].(bool); ok {
 		return marked

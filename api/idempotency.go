@@ -40,7 +40,7 @@ type idempotency struct {
 	clientKey string
 	scope     string
 	body      hash.Hash
-	rest      io.Reader // the unread part of a streamed body, which passes through body; nil: the body isn't streamed
+	rest      io.Reader // the unread part of a streamed body; reading it updates the hash. nil: the body isn't streamed
 }
 
 // ReadIdempotencyKey reads the Idempotency-Key of a request that changes something. req.Body must be set, unless the
@@ -133,8 +133,8 @@ func (v *View) answerCipher(i *idempotency) (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-// proposeWithAnswer proposes a command, and stores an answer for repetitions of the request. It returns the answer of
-// the first request.
+// proposeWithAnswer proposes a command, and stores an answer for repetitions of the request. For a repeated request,
+// proposeWithAnswer returns the answer of the first request.
 func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.Command, answer []byte) (state.Result, []byte, error) {
 	key, err := i.finish()
 	if err != nil {
@@ -146,7 +146,7 @@ func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.
 	}
 	key.Answer = base64.RawStdEncoding.EncodeToString(aead.Seal(nil, nil, answer, nil))
 	res, err := v.propose(ctx, cmd, key)
-	// A command that has reached the leader twice is a replay too, but has no stored answer: it is the first request.
+	// If the command of the first request reaches the leader twice, the result is a replay without a stored answer.
 	if err != nil || res.Answer == "" {
 		return res, answer, err
 	}
@@ -172,9 +172,9 @@ func (v *View) SecretProposer(ctx context.Context) state.SecretProposer {
 	}
 }
 
-// Once makes a handler heed the Idempotency-Key, if the effect of the handler isn't a command or its body is streamed.
-// A repeated request gets the stored response, and handle isn't called. The response is stored after the effect, so
-// handle can run twice for requests that arrive at the same time; both requests get the same response.
+// Once adds support for the Idempotency-Key to a handler whose effect isn't a command, or whose body is streamed. A
+// repeated request gets the stored response, and handle isn't called. The response is stored after the effect, so handle
+// can run twice for requests that arrive at the same time; both requests get the same response.
 func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(context.Context, *View, *I) (*O, error) {
 	return func(ctx context.Context, v *View, in *I) (*O, error) {
 		i := RequestOf(ctx).idempotency

@@ -21,9 +21,9 @@ const (
 	maxETags = 64
 )
 
-// Conditional makes an operation heed If-Match and If-None-Match. The only effect of the operation must be one command,
-// for whose object the state can check a state.Precondition. All other operations that change something refuse these
-// headers.
+// Conditional adds support for If-Match and If-None-Match to an operation. The only effect of the operation must be one
+// command, and the state must be able to check a state.Precondition for that command. All other operations that change
+// something refuse these headers.
 func Conditional(op *huma.Operation) {
 	op.Parameters = append(op.Parameters,
 		headerParameter(ifMatch, "ETags, or * for any ETag: the status is 412, and nothing changes, unless the object has one of these ETags"))

@@ -8,9 +8,9 @@ import (
 	"berth/model"
 )
 
-// RefuseChanges returns an error if the body of a request has one of the named read-only properties with another value
-// than the current object. The server ignores read-only properties; but a user who edits one of these properties expects a
-// change. advice says how to get the change.
+// RefuseChanges returns an error if the body of a request differs from the current object in one of the named read-only
+// properties. The server ignores other read-only properties, but a user who edits a named property expects a change.
+// advice tells the user how to make the change.
 func RefuseChanges(ctx context.Context, current any, advice string, names ...string) error {
 	text, err := json.Marshal(current)
 	if err != nil {

@@ -48,8 +48,8 @@ func (req *Request) isReading() bool { return req.Method == http.MethodGet || re
 // NewID returns a UUIDv7.
 func NewID() string { return uuid.Must(uuid.NewV7()).String() }
 
-// ignoreAccept is a middleware of huma. Each operation has one media type, but huma would answer "Accept: json" with
-// this name from its list of formats.
+// ignoreAccept is a middleware of huma that removes the header Accept. Each operation has one media type, but huma would
+// answer "Accept: json" with "Content-Type: json".
 func ignoreAccept(ctx huma.Context, next func(huma.Context)) {
 	r, _ := humago.Unwrap(ctx)
 	r.Header.Del("Accept")

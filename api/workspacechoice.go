@@ -10,14 +10,15 @@ import (
 	"berth/model"
 )
 
-// WorkspacePrefix and the id or slug of a workspace can stand before each path of all APIs, as in /w/vision/v1/workspaces.
-// The prefix chooses a workspace for clients that can't send the header X-Berth-Workspace. Unlike the header, the prefix
-// also hides the other workspaces. It is no limit of rights: the caller can leave it out.
+// WorkspacePrefix, followed by the id or slug of a workspace, may precede each path of all APIs, as in
+// /w/vision/v1/workspaces. The prefix chooses a workspace for clients that can't send the header X-Berth-Workspace.
+// Unlike the header, the prefix also hides the other workspaces. The prefix is no access control, because the caller can
+// leave it out.
 const WorkspacePrefix = "/w/"
 
 type addressedWorkspaceKey struct{}
 
-// WithAddressedWorkspace says that the path of a request had WorkspacePrefix with the id or slug ref.
+// WithAddressedWorkspace returns a context that stores ref, the id or slug after WorkspacePrefix in the path of a request.
 func WithAddressedWorkspace(ctx context.Context, ref string) context.Context {
 	return context.WithValue(ctx, addressedWorkspaceKey{}, ref)
 }
@@ -58,8 +59,8 @@ func (c WorkspaceChoice) FindAll(v *View) ([]*model.Workspace, error) {
 	return []*model.Workspace{w}, err
 }
 
-// implicitWorkspaces returns the workspaces that a request can mean if it names none: the workspace of the address or of
-// the key, or else the default workspace, or else all workspaces of the caller that aren't archived.
+// implicitWorkspaces returns the candidates for a request that names no workspace: View.Chosen, or else the workspace of
+// the caller's credential, or else the default workspace, or else all workspaces of the caller that aren't archived.
 func (v *View) implicitWorkspaces() (found []*model.Workspace) {
 	if id := cmp.Or(v.Chosen, v.Caller.Workspace); id != "" {
 		return v.appendIfVisible(nil, v.Workspace(id))
@@ -113,8 +114,8 @@ func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 		strings.Join(slugs, ", "), slugs[0], WorkspacePrefix)
 }
 
-// FindWorkspaceOfName returns the workspace in which ref is the name of an object, because no object of this kind has
-// the id ref. If the request must choose a workspace first, the object counts as missing.
+// FindWorkspaceOfName returns the workspace in which to look up ref as a name, after no object of this kind had the id
+// ref. If the request could mean several workspaces, the error has CodeNotFound.
 func (v *View) FindWorkspaceOfName(kind, ref, workspaceRef string) (*model.Workspace, error) {
 	w, err := v.FindWorkspace(workspaceRef)
 	if model.CodeOf(err) == model.CodeInvalid {

@@ -28,7 +28,7 @@ func (b *Bounds) HasExpired(now time.Time) bool {
 	return !b.ExpiresAt.IsZero() && !b.ExpiresAt.After(now)
 }
 
-// Outlasts reports whether the credential expires later than another credential.
+// Outlasts reports whether the credential expires later than another credential. No expiry is later than any time.
 func (b *Bounds) Outlasts(other *Bounds) bool {
 	return !other.ExpiresAt.IsZero() && !b.HasExpired(other.ExpiresAt)
 }

@@ -120,6 +120,6 @@ func CodeOf(err error) Code {
 	return CodeInternal
 }
 
-// NoticeHeader is the HTTP header with a sentence for people about a successful request that has done something other than
-// what was asked, such as a key that expires earlier.
+// NoticeHeader is the HTTP header with a message for people. The message says how the effect of a successful request
+// differs from what was asked, for example that a key expires earlier.
 const NoticeHeader = "X-Berth-Notice"

@@ -6,7 +6,7 @@ import (
 )
 
 // UpdateInstanceRequest changes the fields of an instance that are present. Of the options in Spec and PolicyRequest,
-// only the options with the tag change are allowed.
+// only the options with the struct tag "change" are allowed.
 type UpdateInstanceRequest struct {
 	Name          *string             `json:"name,omitempty" change:"stopped" doc:"a DNS label of at most 60 characters, unique in its workspace"`
 	Description   Optional[string]    `json:"description,omitzero" change:"always" doc:"null removes the description"`
@@ -17,7 +17,7 @@ type UpdateInstanceRequest struct {
 	PolicyRequest
 }
 
-// ChangeableOptions has the options with the tag change, so that answers show what an UpdateInstanceRequest can set.
+// ChangeableOptions has the options with the struct tag "change", so that answers show what an UpdateInstanceRequest can set.
 type ChangeableOptions Spec
 
 // Changeable returns the options that can change, without the options that are 0 or empty.

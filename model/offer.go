@@ -36,8 +36,9 @@ const (
 	OfferShare        OfferKind = "share"         // a shared directory for one workspace, or for all
 )
 
-// Offer is a piece of hardware or a setting of a worker that decides which runs fit on the worker. A run brings its
-// secrets to its node, so the cluster uses only accepted offers.
+// Offer is a piece of hardware or a setting of a worker that decides which runs fit on the worker. A node gets the
+// secrets of its runs, so a worker could attract secrets with false offers. The cluster therefore uses only accepted
+// offers.
 type Offer struct {
 	Kind      OfferKind `cbor:"1,keyasint"`
 	GPU       string    `cbor:"2,keyasint,omitempty"` // UUID of the GPU, or of the GPU with the slices
@@ -107,14 +108,15 @@ func (r *Report) Parts() (parts ReportParts) {
 
 // Offers has the accepted and the waiting offers of a worker. Servers need no acceptance: they have all secrets anyway.
 type Offers struct {
-	// Accepted also has offers that the worker doesn't make now, such as a GPU that the driver has lost.
+	// Accepted also has offers that the worker doesn't report now, such as a GPU that the driver has lost.
 	Accepted     []Offer `cbor:"1,keyasint,omitempty"`
 	Waiting      []Offer `cbor:"2,keyasint,omitempty"`
 	WaitingIndex uint64  `cbor:"3,keyasint,omitempty"` // of the log entry that has changed Waiting last
 	// Facts and Shares are as the worker has reported them. The fields of Node with these names have the accepted part.
 	Facts  *NodeFacts `cbor:"4,keyasint,omitempty"`
 	Shares []Share    `cbor:"5,keyasint,omitempty"`
-	// Unreported has the parts that the worker hasn't reported since its first join. It is empty after the worker was ready.
+	// Unreported has the parts that the worker hasn't reported since its first join. Unreported is cleared when the worker
+	// becomes ready.
 	Unreported ReportParts `cbor:"6,keyasint,omitempty"`
 }
 

@@ -2,8 +2,8 @@ package model
 
 import "slices"
 
-// Reasons of a run that lacks a resource of its own container. While the run continues, the reason is a shortage: its
-// node sets the reason, and takes the reason back.
+// Reasons of a run whose container has used up a resource. While the run continues, such a reason is called a shortage.
+// The node of the run sets and clears the reason.
 const (
 	ReasonChildOOM    = "child_oom_killed" // a process was killed for lack of memory, but not the main process
 	ReasonStorageFull = "storage_full"     // the disk of the run has no free bytes or no free inodes

@@ -55,8 +55,7 @@ func (k *SSHKey) Fingerprint() string {
 	return "SHA256:" + base64.RawStdEncoding.EncodeToString(sum[:])
 }
 
-// Find returns the stored key with a public key, also an expired one; nil when there is none. A nil AuthorizedKeys is
-// empty.
+// Find returns the stored key with a public key, even if the key has expired; nil when there is none. The receiver may be nil.
 func (a *AuthorizedKeys) Find(publicKey string) *SSHKey {
 	if a == nil {
 		return nil

@@ -145,8 +145,8 @@ func (r *round) place(request *Request) Decision {
 	return r.refuse(request, reason)
 }
 
-// anyInstance stands for the name of the instance in the command that a reason suggests. Equal requests share a reason, so
-// a reason can't have the name before refuse.
+// anyInstance is the placeholder for the name of the instance in the command that a reason suggests. Equal requests
+// share a reason, so only round.refuse inserts the name.
 const anyInstance = "INSTANCE"
 
 // refuse returns the decision that a run waits, with the name of the run's instance in the reason.

@@ -33,7 +33,7 @@ func (h *host) ifAccepted() *host {
 	return new(newHost(h.node.IfAccepted))
 }
 
-// describeUnaccepted names a node whose waiting hardware would help a run; empty: there is no such node.
+// describeUnaccepted returns a message about a node whose waiting hardware would help a run; empty: there is no such node.
 func describeUnaccepted(hosts []host, d *demand) string {
 	for i := range hosts {
 		if hosts[i].node.IfAccepted == nil {
@@ -67,8 +67,8 @@ func explainUnacceptedGang(hosts []host, d *demand, size int) *Reason {
 	return &Reason{Code: CodeWaitingForAcceptance, Message: text}
 }
 
-// withUnaccepted adds to the reason of a run that waiting hardware would help. A run that needs this hardware waits,
-// and doesn't fail.
+// withUnaccepted extends the reason of a run if waiting hardware would help the run. If the run can fit only on that
+// hardware, the reason is replaced, so that the run waits and doesn't fail.
 func withUnaccepted(reason *Reason, hosts []host, d *demand) *Reason {
 	text := describeUnaccepted(hosts, d)
 	switch {

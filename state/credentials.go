@@ -178,8 +178,8 @@ var authorizedKeys = memdb.NewTable("authorized_keys", func(a *model.AuthorizedK
 })
 
 // AddAuthorizedKey stores an SSH key of the caller. The key permits SSH logins to the caller's instances in the
-// workspace, also to running instances, within the bounds of the caller. A stored key that expires earlier is replaced, and
-// expired keys are deleted.
+// workspace, also to running instances, within the bounds of the caller. If the same public key is stored with an
+// earlier expiry, the new key replaces it. The caller's expired keys are deleted.
 type AddAuthorizedKey struct {
 	ID        string `cbor:"1,keyasint"`
 	Workspace string `cbor:"2,keyasint"`
@@ -259,7 +259,8 @@ func (t keyRules) removeSSHKeysOf(old *model.AuthorizedKeys, isRemoved func(mode
 	return len(old.Keys) - len(n.Keys)
 }
 
-// removeSSHKeys deletes the stored SSH keys for whose Bounds.IssuedWith isIssued is true, and returns their number.
+// removeSSHKeys deletes each stored SSH key for which isIssued(key.IssuedWith) is true, and returns the number of
+// deleted keys.
 func (t keyRules) removeSSHKeys(isIssued func(with []string) bool) (count int) {
 	for a := range authorizedKeys.Scan(t, "id") {
 		count += t.removeSSHKeysOf(a, func(k model.SSHKey) bool { return isIssued(k.IssuedWith) })
@@ -275,7 +276,8 @@ func (t instanceRules) confineSSHKeys(inst *model.Instance) error {
 	return t.keys.confine("the SSH key of the instance", &inst.SSHKeyBounds)
 }
 
-// expireSSHKeys ends the public keys that some API keys have given to instances, and returns the number of instances.
+// expireSSHKeys makes the public keys of instances expire now if one of the issuers has created the instance. The result
+// is the number of changed instances.
 func (t instanceRules) expireSSHKeys(issuers []*model.Key) (count int) {
 	for _, k := range issuers {
 		for inst := range instances.Scan(t, "issuer", k.ID) {
@@ -298,8 +300,8 @@ func findSSHKey(in *model.AuthorizedKeys, id string) *model.SSHKey {
 }
 
 // restoreSSHKeys replaces the SSH keys of a snapshot by the keys of the state before the restore: a key that was
-// deleted after the snapshot must not permit a login again, nor a key of an instance that has ended with an API key.
-// If the snapshot is of another cluster, its keys stay.
+// deleted after the snapshot must not permit a login again. The same applies to the public key of an instance whose
+// issuing API key was revoked. If the snapshot is of another cluster, the keys of the snapshot stay.
 func (t restorer) restoreSSHKeys(present View) {
 	if present.Cluster().ID != t.cluster().ID {
 		return

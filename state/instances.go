@@ -270,8 +270,8 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	return &n
 }
 
-// checkIdleTimeout checks the idle times that the command changes. An instance can have times without an effect from its
-// template or workspace, and a client may send these times back.
+// checkIdleTimeout checks only the idle settings that the command changes. An instance can inherit settings that have no
+// effect from its template or workspace, and a client may send these settings back.
 func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
 	requested := c.Spec
 	if n.Spec.IdleWarn == old.Spec.IdleWarn {
@@ -319,8 +319,9 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 	return cmp.Or(append(problems, t.checkChangeAtPriority(old, n))...)
 }
 
-// checkChangeAtPriority refuses a high priority that no cluster admin has granted. An admin grants a priority for
-// certain resources and a certain time, so the settings that limit both can't change either.
+// checkChangeAtPriority refuses a priority above 0 that no cluster admin has granted. An admin grants a priority for
+// certain resources and a certain time, so only cluster admins may then change Resources, Preemptible, MaxDuration
+// and IdleTimeout.
 func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
 	denial := t.checkPriority(n.Priority)
 	switch {

@@ -106,9 +106,10 @@ func (t keyRules) callerCredential() string {
 	return "your sign-in at the identity provider (auth.key_days)"
 }
 
-// confine puts a new credential within the bounds of the caller. Every command that creates a credential calls confine.
-// A later expiry is cut, and a credential without addresses gets those of the caller; the result of the entry says so.
-// Other addresses are refused. what names the new credential, such as "the API key".
+// confine limits a new credential to the bounds of the caller. Every command that creates a credential calls confine. A
+// later expiry is shortened, and a credential without AllowedIPs gets the caller's AllowedIPs; Result.Notice reports
+// both. Addresses outside the caller's AllowedIPs are an error. The parameter what names the new credential in messages,
+// such as "the API key".
 func (t keyRules) confine(what string, b *model.Bounds) error {
 	own := t.callerBounds()
 	if own.HasExpired(t.at) {
@@ -251,8 +252,8 @@ func (c *RotateKey) apply(t *entryTx) error {
 	return nil
 }
 
-// RevokeKey makes an API key invalid, and all credentials that were issued with the key, directly or through other keys.
-// The key may be revoked already.
+// RevokeKey revokes an API key and the credentials that were issued with the key, directly or through other keys;
+// findRevocable has the exceptions. Revoking a revoked key is no error.
 type RevokeKey struct {
 	ID         string `cbor:"1,keyasint"`
 	KeepIssued bool   `cbor:"2,keyasint,omitempty"` // only the key itself becomes invalid
@@ -285,9 +286,9 @@ func (c *RevokeKey) apply(t *entryTx) error {
 	return nil
 }
 
-// findRevocable returns the part of Key.Family that ends with a key. Two kinds of keys are left out, with the keys that
-// they have issued: keys that the caller may not revoke, so that a former admin can't lock a team out, and the caller's
-// own key, so that people can replace a key by a new key.
+// findRevocable returns the keys of first.Family that are revoked together with first. Two kinds of keys are left out,
+// with the keys that they have issued: keys that the caller may not revoke, so that a former admin can't lock a team
+// out, and the caller's own key, so that a new key can revoke the key that has created it.
 func (t keyRules) findRevocable(first *model.Key) []*model.Key {
 	return first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool {
 		_, err := t.require(k.ID)

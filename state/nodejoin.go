@@ -375,8 +375,8 @@ func (t nodeRules) revokeToken(old *model.JoinToken) {
 	t.addEventOf("token.revoked", &n, "", "join token "+n.ID+" revoked by "+t.env.Principal)
 }
 
-// revokeTokens revokes the join tokens for whose IssuedWith isIssued is true, and returns their number. Tokens that are
-// used up are revoked too, because their hosts can repeat the join.
+// revokeTokens revokes each join token for which isIssued(token.IssuedWith) is true, and returns the number of revoked
+// tokens. Tokens that are used up are revoked too, because their hosts can repeat the join.
 func (t nodeRules) revokeTokens(isIssued func(with []string) bool) (count int) {
 	for j := range tokens.Scan(t, "id") {
 		if j.RevokedAt.IsZero() && j.ExpiresAt.After(t.at) && isIssued(j.IssuedWith) {

@@ -329,7 +329,8 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	if r.Shares != nil {
 		offers.Shares = n.Shares
 	}
-	// A worker can't keep a first report for later: each part counts once, and only until the worker is ready.
+	// A worker must not delay a first report to get later hardware accepted. So each part is accepted automatically only
+	// once, and only until the worker is ready.
 	var first model.ReportParts
 	if policy != model.AutoAcceptNever && !t.at.After(n.CreatedAt.Add(model.JoiningTime)) {
 		first = offers.Unreported & r.Parts()

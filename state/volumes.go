@@ -158,8 +158,8 @@ func (t volumeRules) followInstance(inst *model.Instance) {
 	}
 }
 
-// releaseSpace frees the storage that is promised to a volume which its node isn't known to have created. If the node
-// has created the volume after all, the node reports the occupied space later.
+// releaseSpace frees the storage that is reserved for a volume, unless the volume may have data. If the node has created
+// the volume after all, the node reports the occupied space later.
 func (t volumeRules) releaseSpace(id string) {
 	if v := volumes.Get(t, "id", id); v != nil && !v.MayHaveData() {
 		n := *v

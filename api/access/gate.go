@@ -35,7 +35,7 @@ type Config struct {
 	TokenVerifier TokenVerifier
 	// LoginProvider signs browsers in; nil: the page asks for an API key.
 	LoginProvider LoginProvider
-	// KeyLifetime is how long the credentials that a user of the identity provider creates may be valid after the end of
+	// KeyLifetime limits the credentials that a user of the identity provider creates: they expire at most this long after
 	// the user's token or session.
 	KeyLifetime time.Duration
 	// ProviderHost is the host name of the identity provider; empty: none. No page of an instance gets a similar name.

@@ -87,9 +87,9 @@ func (g *Gate) berthOrigin(r *http.Request) string {
 	return "http://" + strings.TrimSuffix(net.JoinHostPort(host, ""), ":") + portSuffix(r)
 }
 
-// publicHost returns the operator's domain with the port at which the browser of a request with TLS finds the pages.
+// publicHost returns the operator's domain, with the port at which the browser finds the pages. The request must use TLS.
 func (g *Gate) publicHost(r *http.Request) string {
-	if g.config.Proxy != nil { // the request may have come to the proxy while the pages are at the TLS port, or the reverse
+	if g.config.Proxy != nil { // the request and the pages may use different ports: the proxy's port and the TLS port
 		return g.config.PublicURL.Host
 	}
 	return g.config.PublicURL.Hostname() + portSuffix(r)
@@ -107,8 +107,9 @@ func portSuffix(r *http.Request) string {
 	return ""
 }
 
-// findPage returns the instance and its port, or nil for both if one of them doesn't exist or the name is reserved.
-// A host name leads all visitors to the same instance, because a browser stores cookies and scripts by host name.
+// findPage returns the instance and the port of a page. Both are nil if either doesn't exist, or if the name is
+// reserved. A host name leads all visitors to the same instance, because a browser stores cookies and scripts by host
+// name.
 func (g *Gate) findPage(v state.View, n pageName) (*model.Instance, *model.Port) {
 	if g.isReservedLabel(v, n) {
 		return nil, nil

@@ -7,10 +7,10 @@ import (
 	"berth/state"
 )
 
-// signInWords make a host name look like the sign-in of the lab, also as a part of a longer name such as gpu-login2.
+// signInWords make a host name look like the operator's sign-in page, also as one word of a longer name such as gpu-auth2.
 var signInWords = strings.Fields(`account accounts auth authentication berth idp logout mfa oauth oidc openid passwd saml signon signup sso`)
 
-// signInAffixes are such words that also count at the beginning or end of a longer word, as in gpulogin.
+// signInAffixes are like signInWords, but also match at the beginning or end of a longer word, as in gpulogin.
 var signInAffixes = strings.Fields(`login logon password signin`)
 
 // serviceNames are host names that people and programs take for services of the operator. Browsers ask wpad for their
@@ -19,8 +19,8 @@ var serviceNames = strings.Fields(`admin api autoconfig autodiscover console das
 	isatap ldap localhost mail mta-sts ns pop portal proxy registry root secure security smtp ssh status support ui vpn webmail wpad www`)
 
 // isReservedLabel reports whether the first label of a host name must not lead to the page of an instance, because
-// visitors would trust the page as a part of berth or of the lab. The label from idLabel is never reserved,
-// so each page has an address.
+// visitors would trust the page as a service of berth or of the operator. The label from idLabel is never reserved, so
+// each page has an address.
 func (g *Gate) isReservedLabel(v state.View, n pageName) bool {
 	if n.workspace == "" && v.Instance(n.instance) != nil {
 		return false

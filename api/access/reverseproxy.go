@@ -18,8 +18,8 @@ import (
 // requests to the API socket or the TLS port.
 type Proxy struct {
 	URL *url.URL // address of berth for clients, such as https://gpu.example.com
-	// Secret is the value of the header proxySecretHeader in each request of the proxy. An address couldn't identify the
-	// proxy, because the users and the containers of its host have the same address.
+	// Secret is the value of the header proxySecretHeader in each request of the proxy. An IP address can't identify the
+	// proxy, because the users and containers on the proxy's host have the same address.
 	Secret string
 }
 
@@ -36,8 +36,9 @@ type proxiedKey struct{}
 // IsProxied reports whether a request has come through the operator's proxy.
 func IsProxied(ctx context.Context) bool { return ctx.Value(proxiedKey{}) != nil }
 
-// ResolveProxy returns a request of the operator's proxy as the client has sent it: by TLS, from another host, with the
-// client's address. Other requests keep the address of their connection. The error says how a proxy is set up wrongly.
+// ResolveProxy rewrites a request of the operator's proxy to the request that the client has sent: with TLS, from
+// another host, with the client's address. Other requests keep the address of their connection. The error says what is
+// wrong in the configuration of the proxy.
 func (g *Gate) ResolveProxy(r *http.Request) (*http.Request, error) {
 	if _, hasSecret := r.Header[proxySecretHeader]; !hasSecret {
 		return checkLocalRequest(r)

@@ -56,8 +56,8 @@ func isOwnHost(r *http.Request) bool {
 	return host == "localhost" || err == nil && address.IsLoopback()
 }
 
-// isForeignHost reports whether a request without TLS has the name of another site in its Host header. Programs send any
-// word as the name, such as http://berth/, but the name of a site has a dot.
+// isForeignHost reports whether a request without TLS has the name of another site in its Host header. Only a name with
+// a dot counts as a site, because programs that use a socket send any word, as in http://berth/.
 func isForeignHost(r *http.Request) bool {
 	return !isOwnHost(r) && strings.Contains(hostName(r.Host), ".")
 }

@@ -58,8 +58,8 @@ func (g *Gate) Register(mux *http.ServeMux) {
 	}
 }
 
-// WorkspacePage returns the path of the screen that shows a workspace. The workspace needn't exist: only the page tells
-// a person who has signed in whether it does.
+// WorkspacePage returns the path of the screen that shows a workspace. WorkspacePage doesn't check that the workspace
+// exists, because only users who have signed in may learn that.
 func WorkspacePage(ref string) string { return uiPath + "instances?workspace=" + url.QueryEscape(ref) }
 
 // pagePolicy allows berth's page only its own files and requests to its own origin. The terminal and the

@@ -61,7 +61,7 @@ func (c *Client) RemoveImage(ctx context.Context, reference, node, owner string)
 
 // Servers returns the cluster's servers as the leader sees them.
 func (c *Client) Servers(ctx context.Context) ([]model.Server, error) {
-	all, err := collection[model.Server](c, "cluster", "servers").List(ctx, ListOptions{}) // a cluster has fewer servers than a page
+	all, err := collection[model.Server](c, "cluster", "servers").List(ctx, ListOptions{}) // all servers fit on one page
 	if err != nil {
 		return nil, err
 	}

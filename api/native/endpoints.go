@@ -41,8 +41,8 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instan
 	return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: out}, nil
 }
 
-// sharedPages returns what the other members of the workspace learn about an instance whose pages are open to these members:
-// only the addresses of the pages, without paths and secrets.
+// sharedPages returns the endpoints of an instance with shared pages for the other members of the workspace: only the
+// addresses of the pages, without paths and secrets.
 func sharedPages(ctx context.Context, v *api.View, inst *model.Instance) *model.InstanceEndpoints {
 	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name, Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: map[string]string{}, PageAccess: inst.Spec.Page}
 	for _, port := range inst.Spec.Ports {
@@ -127,7 +127,7 @@ func endpointOf(inst *model.Instance, i model.AccessInfo, secrets map[string]str
 		e.Path = model.Expand(pagePath(inst, i), urlEscaped(secrets))
 		e.URL = strings.ToLower(i.Protocol) + "://" + net.JoinHostPort(i.Host, strconv.Itoa(i.Port)) + e.Path
 	case "SSH":
-		e.Command = fmt.Sprintf("ssh -p %d %s", i.Port, model.ShellWord(i.Host)) // a worker reports the host
+		e.Command = fmt.Sprintf("ssh -p %d %s", i.Port, model.ShellWord(i.Host)) // quoted, because the host comes from a worker's report
 	}
 	return e
 }

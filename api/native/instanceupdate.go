@@ -53,8 +53,8 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 	return cmd, nil
 }
 
-// checkStatusAndVolume refuses a request that tries to set the status or the volume. Both change without the user, so a
-// client that sends a whole instance back may have old values.
+// checkStatusAndVolume refuses a request that tries to set the status or the volume. The cluster changes both fields by
+// itself, so a body with an old modify_index may have old values, and isn't checked.
 func checkStatusAndVolume(ctx context.Context, shown *model.Instance) error {
 	var sent struct {
 		ModifyIndex uint64 `json:"modify_index"`
@@ -82,7 +82,7 @@ func checkNoNull(body []byte) error {
 	return nil
 }
 
-// findNull returns the path of the first null in a JSON value with a path, or "".
+// findNull returns the path of the first null in a JSON value, or "". path is the path of value itself.
 func findNull(path string, value any) (found string) {
 	if value == nil {
 		return path

@@ -131,7 +131,7 @@ func canSeeKey(v *api.View, k *model.Key) bool {
 	return k.User == v.Caller.User || k.Workspace != "" && v.CanManage(k.Workspace)
 }
 
-// checkKeyScope refuses the key of a workspace if the address has chosen another workspace.
+// checkKeyScope refuses the API key of a workspace if the URL names another workspace (api.WorkspacePrefix).
 func checkKeyScope(v *api.View, id string) error {
 	if k := v.Key(id); k != nil && !v.IsInScope(k.Workspace) {
 		return model.Errorf(model.CodeNotFound, "there is no API key %.40q in the workspace of this address", id)

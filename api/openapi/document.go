@@ -162,5 +162,6 @@ func addReadOnly(registry huma.Registry, request, answer *huma.Schema, isOutermo
 	request.PrecomputeMessages()
 }
 
-// answerKey is the key of the extension in which a read-only property of a request has the schema of the answer.
+// answerKey is the name of a schema extension. In a read-only property of a request, the extension holds the schema of
+// the answer from which the property comes.
 const answerKey = "answer"

@@ -190,7 +190,7 @@ var commonDescriptions = map[string]string{
 	"message":      "a text for people",
 }
 
-// readOnlyProperty returns a property of an answer for the request that accepts the answer.
+// readOnlyProperty returns a read-only copy of a property of an answer, for the schema of a request (see AcceptAnswers).
 func (s *schemaSet) readOnlyProperty(answer *huma.Schema, name string) *huma.Schema {
 	for answerName, published := range s.answers {
 		if s.registered.Map()[answerName] == answer {

@@ -73,8 +73,8 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 	codings := []string{"identity", "gzip", "x-gzip"}
 	if isStreamed {
 		codings = codings[:1] // an archive has its own compression
-		// A read of the body may outlast the handler, and that read uses the ResponseWriter to set deadlines. The
-		// compressing ResponseWriter would belong to another request by then.
+		// The response isn't compressed. A read of the body may continue after the handler, and sets deadlines through the
+		// ResponseWriter. The compressing ResponseWriter would belong to another request by then.
 		r.Header.Del("Accept-Encoding")
 	}
 	if coding := r.Header.Get("Content-Encoding"); coding != "" && !slices.Contains(codings, coding) {

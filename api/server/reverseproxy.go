@@ -8,8 +8,7 @@ import (
 	"berth/cluster/connlimit"
 )
 
-// withProxy gives next the requests of the operator's reverse proxy as their clients have sent them, and refuses the
-// requests of other proxies.
+// withProxy passes each request through access.Gate.ResolveProxy before next. Requests of unknown local proxies are refused.
 func (a *API) withProxy(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		original, err := a.Gate.ResolveProxy(r)

@@ -19,7 +19,7 @@ import (
 // instances. If the user manages the workspace, the key gives access to all its instances.
 type sshLogin struct{ user, workspace string }
 
-// sshClient is a client of the SSH gateway at a time.
+// sshClient is a client of the SSH gateway, with the time at which the client has connected.
 type sshClient struct {
 	publicKey, ip string
 	now           time.Time
@@ -39,7 +39,7 @@ func (l sshLogin) storedKey(v state.View, c sshClient) *model.SSHKey {
 	return v.AuthorizedKeys(l.workspace, l.user).Find(c.publicKey)
 }
 
-// mayEnter returns why the user can't enter an instance as this client.
+// mayEnter returns an error if the user may not enter an instance from this client.
 func (l sshLogin) mayEnter(v state.View, c sshClient, inst *model.Instance) error {
 	if k := l.storedKey(v, c); k == nil || !k.Admits(c.ip, c.now) {
 		return model.Errorf(model.CodeDenied, "the SSH key isn't valid any more")

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// ServeShared calls h for a request on a connection that many clients share, because the connection comes from a
-// trusted proxy. The limiter stops counting the connection. Instead, the request counts as a connection from
-// r.RemoteAddr, and the limiter ends only this request where it would close a connection.
+// ServeShared calls h for a request from a trusted proxy, whose connection many clients share. The limiter stops
+// counting the connection. Instead, the request counts as a connection from r.RemoteAddr. To free a slot, the limiter
+// ends only this request, and doesn't close the shared connection.
 func ServeShared(h http.Handler, w http.ResponseWriter, r *http.Request) {
 	shared := FromContext(r.Context())
 	if shared == nil {

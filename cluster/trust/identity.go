@@ -78,8 +78,8 @@ func (i *Identity) IsDue(now time.Time) bool {
 	return now.Before(i.leaf.NotBefore) || !now.Before(issued.Add(i.leaf.NotAfter.Sub(issued)/2))
 }
 
-// ReadKeyFile reads a file with private keys or another secret, to which only its owner may have access. afterLeak says what to do if
-// somebody else has read the keys.
+// ReadKeyFile reads a file with private keys or another secret, and fails if other users have access to the file.
+// afterLeak is the advice in that error: what to do if somebody else has read the secret.
 func ReadKeyFile(path, afterLeak string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o077 != 0 {
 		return nil, fmt.Errorf("other users can read %s (mode %04o): run chmod 600 on the file; if somebody may have read it, also %s",

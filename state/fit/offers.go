@@ -11,7 +11,7 @@ import (
 // driver change these amounts a little.
 const driftPercent = 5
 
-// maxPastOffers limits the accepted offers that a worker doesn't make any more.
+// maxPastOffers limits the number of accepted offers that a worker doesn't report any more.
 const maxPastOffers = model.MaxNodeDevices
 
 // OffersOf returns what a worker offers now. facts may be nil.
@@ -106,7 +106,8 @@ func joinOffers(offers []model.Offer) (joined []model.Offer) {
 	return joined
 }
 
-// Accept returns the accepted offers after the acceptance of more offers. present has all offers that the worker makes now.
+// Accept returns the union of accepted and more. present has all offers that the worker reports now; of the other
+// offers, at most maxPastOffers stay.
 func Accept(accepted, more, present []model.Offer) []model.Offer {
 	isPresent, past := NewAccepted(present), 0
 	return slices.DeleteFunc(joinOffers(slices.Concat(more, accepted)), func(o model.Offer) bool {

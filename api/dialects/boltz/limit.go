@@ -22,8 +22,8 @@ type Money struct {
 const (
 	currency      = "MILLI_USD"
 	microPerMilli = 1000
-	// unlimited is the amount that means "count the spending, but never block". Boltz stores each amount from half of
-	// this amount up as this amount.
+	// unlimited is the amount that means "count the spending, but never block". Boltz stores each amount above unlimited/2
+	// as unlimited.
 	unlimited = 1<<53 - 1
 )
 
