@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
+	"berth/runtime/containerd/socketfilter"
 )
 
 // openShare opens a share: a directory of the host that several containers use. The path must not have symbolic links:
@@ -95,8 +96,12 @@ func (r *Runtime) filterSockets(record containers.Container) error {
 	if record.Labels[sharesLabel] == "" {
 		return nil
 	}
-	if filter, err := r.socketFilter(); err == nil {
+	filter, err := r.socketFilter()
+	switch {
+	case err == nil:
 		return filter.Attach(r.cgroups.UnifiedDir(r.recordedCgroupPath(record)))
+	case socketfilter.IsTemporary(err):
+		return fmt.Errorf("load the filter for sockets in shares: %w", err)
 	}
 	return nil
 }

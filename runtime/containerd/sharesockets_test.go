@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/containerd/containerd/v2/core/containers"
 	"golang.org/x/sys/unix"
 
 	"berth/runtime/containerd/socketfilter"
@@ -107,6 +108,10 @@ func TestSocketsInShares(t *testing.T) {
 // checkSocketsWithoutFilter checks a share with the files of makeSpecialFiles on a host without the socket filter.
 func checkSocketsWithoutFilter(f *fixture, dir string) {
 	t := f.t
+	f.socketFilter = func() (*socketfilter.Filter, error) { return nil, unix.EMFILE }
+	if err := f.filterSockets(containers.Container{Labels: map[string]string{sharesLabel: "true"}}); !errors.Is(err, unix.EMFILE) {
+		t.Errorf("a container starts without the filter after a temporary error: %v", err)
+	}
 	f.socketFilter = func() (*socketfilter.Filter, error) { return nil, errors.New("too old") }
 	_, checkErr := f.CheckShare(dir, false)
 	_, createErr := f.Create(t.Context(), withShare("refused", "true", dir, false))

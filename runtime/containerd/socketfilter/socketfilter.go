@@ -30,8 +30,29 @@ import (
 type Filter struct{ programs []*os.File }
 
 // Load returns the Filter of this process. The first call takes some tenths of a second; later calls return the same
-// result, also after an error. The error says what the host lacks.
-var Load = sync.OnceValues(func() (*Filter, error) {
+// result, unless the error was temporary. Any other error says what the host lacks.
+func Load() (*Filter, error) {
+	loaded.Lock()
+	defer loaded.Unlock()
+	if loaded.filter == nil && (loaded.err == nil || IsTemporary(loaded.err)) {
+		loaded.filter, loaded.err = load()
+	}
+	return loaded.filter, loaded.err
+}
+
+// loaded has the result of Load.
+var loaded struct {
+	sync.Mutex
+	filter *Filter
+	err    error
+}
+
+// IsTemporary reports whether Load has failed for lack of memory or file descriptors.
+func IsTemporary(err error) bool {
+	return errors.Is(err, unix.ENOMEM) || errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)
+}
+
+func load() (*Filter, error) {
 	if err := checkModule(); err != nil {
 		return nil, err
 	}
@@ -51,7 +72,7 @@ var Load = sync.OnceValues(func() (*Filter, error) {
 		return nil, err
 	}
 	return f, nil
-})
+}
 
 // tryAttach attaches the filter to an empty cgroup, because some kernels load programs that they can't attach.
 func (f *Filter) tryAttach() error {
@@ -59,7 +80,8 @@ func (f *Filter) tryAttach() error {
 	if err != nil {
 		return fmt.Errorf("cgroup v2 can't be used: %w", err)
 	}
-	return errors.Join(f.Attach(dir), os.Remove(dir))
+	defer os.Remove(dir)
+	return f.Attach(dir)
 }
 
 // checkModule returns an error unless the security module bpf is active. Without the module, the kernel accepts the
