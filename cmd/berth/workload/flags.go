@@ -159,7 +159,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 		if err := model.ValidateEnvName("--env", name); err != nil {
 			return nil, err
 		}
-		if hasValue && secretName.MatchString(name) {
+		if hasValue && secretVariable.MatchString(text) {
 			a.PrintNote("all users of this host can read %s on the command line: use -e %s, which takes the value from your environment, or a secret (berth secret set %s)", name, name, name)
 		}
 		if !hasValue {
@@ -198,8 +198,9 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	return file, nil
 }
 
-// secretName matches the usual names of variables with secrets, such as HF_TOKEN, PGPASSWORD or WANDB_API_KEY.
-var secretName = regexp.MustCompile(`(?i)(token|secret|password|passwd|credentials?|(api|access|private|secret)_?key)$`)
+// secretVariable matches NAME=VALUE if the name is usual for a secret, such as HF_TOKEN, PGPASSWORD or WANDB_API_KEY, or
+// if the value is a URL with a password.
+var secretVariable = regexp.MustCompile(`(?i)^[^=]*(token|secret|password|passwd|credentials?|(api|access|private|secret)_?key)=|://[^/@:]*:[^/@]+@`)
 
 func envRows(env []process.EnvVar) [][]string {
 	return output.Map(env, func(v process.EnvVar) []string { return []string{v.Name, v.Value} })
