@@ -43,7 +43,9 @@ func RequestOf(ctx context.Context) *Request {
 	return &Request{}
 }
 
-func (req *Request) isReading() bool { return req.Method == http.MethodGet || req.Method == http.MethodHead }
+func (req *Request) isReading() bool {
+	return req.Method == http.MethodGet || req.Method == http.MethodHead
+}
 
 // NewID returns a UUIDv7.
 func NewID() string { return uuid.Must(uuid.NewV7()).String() }

@@ -10,7 +10,7 @@ import (
 	"berth/model"
 )
 
-// WorkspacePrefix, followed by the id or slug of a workspace, may precede each path of all APIs, as in
+// WorkspacePrefix and the id or slug of a workspace may precede each path of all APIs, as in
 // /w/vision/v1/workspaces. The prefix chooses a workspace for clients that can't send the header X-Berth-Workspace.
 // Unlike the header, the prefix also hides the other workspaces. The prefix is no access control, because the caller can
 // leave it out.

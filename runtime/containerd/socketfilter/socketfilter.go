@@ -80,7 +80,7 @@ func (f *Filter) tryAttach() error {
 	if err != nil {
 		return fmt.Errorf("cgroup v2 can't be used: %w", err)
 	}
-	defer os.Remove(dir)
+	defer func() { _ = os.Remove(dir) }() // an empty cgroup that stays does no harm
 	return f.Attach(dir)
 }
 
