@@ -66,7 +66,7 @@ func (h *Host) acceptHardware(ctx context.Context, worker *Host) error {
 	if err != nil {
 		return err
 	}
-	if !n.Ready && n.Reason != "gpu_unavailable" { // a worker without a driver has nothing more to report
+	if !n.Ready && n.Reason != "gpu_unavailable" && n.Reason != "runtime_unavailable" { // a worker without a driver or runtime has nothing more to report
 		return fmt.Errorf("the node isn't ready: %s", n.Reason)
 	}
 	_, err = h.Berth(ctx, "node", "accept", worker.Name)
