@@ -180,7 +180,7 @@ func TestLinks(t *testing.T) {
 		}
 		other := makeFolders(t)
 		writeFiles(t, other, map[string]string{"p.tar": packed.String()})
-		got := shell(t, other, `tar xf p.tar; cd p; test $(readlink later) = /shares/none
+		got := shell(t, other, `tar xf p.tar --warning=no-timestamp; cd p; test $(readlink later) = /shares/none
 			for name in absolute around cats/loop/1 dvc-a dvc-b key made relative; do
 				case $(readlink -e $name) in $PWD/*) echo $name=$(cat $name);; esac
 			done`)
