@@ -207,7 +207,7 @@ func TestRightsThatEndEarly(t *testing.T) {
 	}
 }
 
-// TestAccessOfSharedPages checks that other members learn nothing but the pages of an instance that is open to them.
+// TestAccessOfSharedPages checks that colleagues get only the page addresses of an instance with --page members.
 func TestAccessOfSharedPages(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()

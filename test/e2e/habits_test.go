@@ -91,7 +91,8 @@ func (d *daemon) checkExecUser() {
 	wantText(d.T, d.RunWithInput("", "exec", "-u", "65536", "nb", "id").Stderr, "ids 0 to 65535")
 }
 
-// checkShortages checks that an instance which continues says what it lacks, and that a failed job names its full disk.
+// checkShortages checks that the status of a running instance names the exhausted resource, and that the reason of a
+// failed job names the full disk.
 func (d *daemon) checkShortages() {
 	d.T.Helper()
 	d.Inside("nb", "dd if=/dev/zero of=/dev/null bs=300M count=1")

@@ -108,7 +108,7 @@ func TestBerthIgnore(t *testing.T) {
 	}
 }
 
-// TestSubmodulesAndWorktrees checks that each repository has its own index and its own rules.
+// TestSubmodulesAndWorktrees checks that the index and the ignore rules of the nearest repository select a file.
 func TestSubmodulesAndWorktrees(t *testing.T) {
 	top := newHome(t)
 	writeFiles(t, top, map[string]string{
