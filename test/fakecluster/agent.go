@@ -3,7 +3,6 @@ package fakecluster
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"berth/gpu"
 	"berth/model"
@@ -16,7 +15,7 @@ func (c *cluster) report(r model.Report) error {
 	if err := c.propose(state.Caller{Principal: NodeID, Role: model.RoleNode}, &state.Report{Report: r}); err != nil {
 		return err
 	}
-	if due := c.View().NextSweepAt(); due.IsZero() || due.After(time.Now()) {
+	if due := c.View().NextSweepAt(); due.IsZero() || due.After(c.now()) {
 		return nil
 	}
 	return c.propose(state.Caller{Principal: "leader", Role: model.RoleSystem}, &state.Sweep{Warns: true})

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"berth/api"
@@ -28,6 +29,8 @@ type cluster struct {
 
 	mu         sync.Mutex
 	leaderless bool
+
+	clockOffset atomic.Int64 // in ns, added to the real time
 
 	address, authority string // of the port for other hosts, and the hash of its authority
 
@@ -85,7 +88,7 @@ func (c *cluster) Propose(ctx context.Context, cmd state.Command, by state.Calle
 func (c *cluster) placeRuns(ctx context.Context) error {
 	for index := uint64(0); index != c.View().Index(); {
 		index = c.View().Index()
-		if _, err := c.loop.RunOnce(ctx, c.View(), time.Now()); err != nil {
+		if _, err := c.loop.RunOnce(ctx, c.View(), c.now()); err != nil {
 			return err
 		}
 	}
@@ -100,7 +103,16 @@ func (c *cluster) apply(cmd state.Command, by state.Caller) (state.Result, error
 	}
 	c.store.AssignIDs(cmd)
 	c.complete(c.View(), cmd)
-	return c.store.Propose(cmd, by, time.Now())
+	return c.store.Propose(cmd, by, c.now())
+}
+
+func (c *cluster) now() time.Time { return time.Now().Add(time.Duration(c.clockOffset.Load())) }
+
+// SkipToNextDay sets the clock of the cluster to the next 00:00 UTC. A run that starts then has a single ledger entry,
+// at every real time of day.
+func (c *cluster) SkipToNextDay() {
+	const day = 24 * time.Hour
+	c.clockOffset.Store(int64(time.Until(c.now().Truncate(day).Add(day))))
 }
 
 // LoseLeader makes all further writes fail for want of a leader.
