@@ -1,11 +1,18 @@
 package state
 
 import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
 	"maps"
 	"reflect"
 	"slices"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
 
 	"berth/model"
+	"berth/state/memdb"
 )
 
 // Type is the number of a command in the log. The meaning of a number never changes, and no
@@ -146,3 +153,230 @@ var commandTypes = func() map[reflect.Type]Type {
 
 // typeOf returns the number of a command in the log.
 func typeOf(cmd Command) Type { return commandTypes[reflect.TypeOf(cmd)] }
+
+// Envelope is a log entry: a command, the time, and who asks for the command.
+type Envelope struct {
+	Type Type  `cbor:"1,keyasint"`
+	At   int64 `cbor:"2,keyasint"` // µs since 1970 on the leader's clock
+	Caller
+	Body cbor.RawMessage `cbor:"8,keyasint"`
+}
+
+// Caller is who asks for a command, as found by the server that authenticated the caller.
+type Caller struct {
+	RequestID      string          `cbor:"3,keyasint,omitempty"`
+	Principal      string          `cbor:"4,keyasint,omitempty"` // name of the user, or id of the node
+	Key            string          `cbor:"5,keyasint,omitempty"` // id of the API key
+	Role           model.Role      `cbor:"6,keyasint"`
+	IdempotencyKey *IdempotencyKey `cbor:"7,keyasint,omitempty"`
+	Workspace      string          `cbor:"9,keyasint,omitempty"` // id of the only workspace that the caller may use; empty: no such limit
+	Precondition   *Precondition   `cbor:"20,keyasint,omitempty"`
+	// GrantsUntil is the latest expiry of the credentials that a user of the identity provider creates; zero: no limit.
+	// For a caller with an API key, the bounds of the key apply.
+	GrantsUntil time.Time `cbor:"10,keyasint,omitzero"`
+}
+
+// IdempotencyKey marks requests that a client sends more than once but wants carried out once.
+// Scope is a hash of principal, method, path and key. Body is a hash of the request's body.
+type IdempotencyKey struct {
+	Scope string `cbor:"1,keyasint"`
+	Body  string `cbor:"2,keyasint"`
+	// Answer is a part of the response that the state doesn't have otherwise, such as the secret of a new API key. The
+	// server has encrypted Answer. A repeated request gets Answer in its Result.
+	Answer string `cbor:"3,keyasint,omitempty"`
+}
+
+// StoreAnswer changes nothing. A request whose effect isn't a command proposes StoreAnswer afterwards, so that the state
+// has a result for the idempotency key of the request.
+type StoreAnswer struct{}
+
+func (*StoreAnswer) apply(*entryTx) error { return nil }
+
+// Precondition makes a command depend on the modify index of its object, as If-Match and If-None-Match do in HTTP.
+type Precondition struct {
+	Match     *IndexSet `cbor:"1,keyasint,omitempty"` // the object must be in the set
+	NoneMatch *IndexSet `cbor:"2,keyasint,omitempty"` // the object must not be in the set
+}
+
+// IndexSet is a set of versions of an object. A missing object is in no set.
+type IndexSet struct {
+	Any     bool     `cbor:"1,keyasint,omitempty"`
+	Indexes []uint64 `cbor:"2,keyasint,omitempty"`
+}
+
+func (s *IndexSet) contains(index uint64) bool {
+	return index != 0 && (s.Any || slices.Contains(s.Indexes, index))
+}
+
+// Check returns an error with CodeVersionMismatch if the precondition is false for an object with this modify index.
+// The index of a missing object is 0.
+func (p *Precondition) Check(index uint64) error {
+	switch {
+	case p.Match != nil && index == 0:
+		return model.Errorf(model.CodeVersionMismatch, "If-Match: the object doesn't exist: send the request without If-Match to create the object")
+	case p.Match != nil && !p.Match.contains(index):
+		return model.Errorf(model.CodeVersionMismatch, `If-Match: the object has changed since you read it, and its ETag is "%d" now: read it again`, index)
+	case p.NoneMatch != nil && p.NoneMatch.contains(index):
+		return model.Errorf(model.CodeVersionMismatch, `If-None-Match: the object exists, and its ETag is "%d"`, index)
+	}
+	return nil
+}
+
+// checkPrecondition checks the precondition of the entry, before the command is applied.
+func (t *entryTx) checkPrecondition(cmd Command) error {
+	if t.env.Precondition == nil {
+		return nil
+	}
+	row := reflect.ValueOf(t.rowOf(cmd))
+	switch {
+	case !row.IsValid():
+		return model.Errorf(model.CodeVersionMismatch, "%s changes no object with an ETag: send the request without If-Match and If-None-Match", auditActions[typeOf(cmd)])
+	case row.IsNil():
+		return t.env.Precondition.Check(0)
+	}
+	return t.env.Precondition.Check(row.Elem().FieldByName("ModifyIndex").Uint())
+}
+
+// rowOf returns the row with a modify index that a command changes: a nil pointer if the row is missing, and nil if
+// the command has no such row. The first field of most commands is the key of the row (commandTarget).
+func (t *entryTx) rowOf(cmd Command) any {
+	id := commandTarget(cmd)
+	secret := func(workspace string, isShared bool) *model.NamedSecret {
+		if isShared {
+			return secrets.Get(t, "id", workspace, "", id)
+		}
+		return secrets.Get(t, "id", workspace, t.env.Principal, id)
+	}
+	switch c := cmd.(type) {
+	case *UpdateCluster:
+		return t.cluster()
+	case *UpdateWorkspace, *ArchiveWorkspace, *DeleteWorkspace:
+		return workspaces.Get(t, "id", id)
+	case *UpdateProject, *DeleteProject:
+		return projects.Get(t, "id", id)
+	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *DeleteInstance:
+		return instances.Get(t, "id", id)
+	case *KeepVolume, *RemoveVolume:
+		return volumes.Get(t, "id", id)
+	case *AcceptNode, *CordonNode, *DrainNode, *FenceNode, *ResetNodeKey, *RemoveNode, *ReapOrphan, *AdoptOrphan:
+		return nodes.Get(t, "id", id)
+	case *RotateKey, *RevokeKey:
+		return keys.Get(t, "id", id)
+	case *RevokeToken:
+		return tokens.Get(t, "id", id)
+	case *PutTemplate:
+		return templates.Get(t, "id", c.Template.Name)
+	case *DeleteTemplate:
+		return templates.Get(t, "id", id)
+	case *SetRegistry, *RemoveRegistry:
+		return t.view().Registry(id)
+	case *SetSecret:
+		return secret(c.Workspace, c.Shared)
+	case *RemoveSecret:
+		return secret(c.Workspace, c.Shared)
+	}
+	return nil
+}
+
+// SecretProposer proposes a command that creates a secret, and returns the secret that is valid: for a repeated
+// request, the secret of the first request.
+type SecretProposer func(cmd Command, secret string) (Result, string, error)
+
+// Encode returns the log entry of a command. If the entry couldn't be decoded again, the error
+// is CodeInvalid: in the log such an entry would stop every server.
+func Encode(cmd Command, by Caller, at time.Time) ([]byte, error) {
+	return encodeEntry(typeOf(cmd), cmd, by, at)
+}
+
+func encodeEntry(t Type, cmd any, by Caller, at time.Time) ([]byte, error) {
+	body, err := memdb.Marshal(cmd)
+	if err != nil {
+		return nil, fmt.Errorf("encode %T: %w", cmd, err)
+	}
+	payload, err := memdb.Marshal(Envelope{Type: t, At: at.UnixMicro(), Caller: by, Body: body})
+	if err != nil {
+		return nil, fmt.Errorf("encode the envelope of %T: %w", cmd, err)
+	}
+	entry := encodeFrame(payload)
+	if _, _, err := decodeEntry(entry); err != nil {
+		return nil, model.Errorf(model.CodeInvalid, "the request can't be stored in the log: %v", err)
+	}
+	return entry, nil
+}
+
+// Decode returns the command and the caller of an entry. Servers send each other commands in
+// this form.
+func Decode(entry []byte) (Command, Caller, error) {
+	env, cmd, err := decodeEntry(entry)
+	if err != nil {
+		return nil, Caller{}, model.Errorf(model.CodeInvalid, "the command can't be read: %v", err)
+	}
+	return cmd, env.Caller, nil
+}
+
+// decodeEntry decodes a log entry. After an error the daemon must end: to skip an entry that
+// other servers apply would make the states differ.
+func decodeEntry(entry []byte) (Envelope, Command, error) {
+	var env Envelope
+	payload, err := decodeFrame(entry)
+	if err != nil {
+		return env, nil, err
+	}
+	if err := memdb.Unmarshal(payload, &env); err != nil {
+		return env, nil, fmt.Errorf("log entry's envelope: %w", err)
+	}
+	cmd := newCommand(env.Type)
+	if cmd == nil {
+		return env, nil, fmt.Errorf("log entry has command type %d, which this binary doesn't know: use a newer berthd", env.Type)
+	}
+	if err := memdb.Unmarshal(env.Body, cmd); err != nil {
+		return env, nil, fmt.Errorf("log entry's %T: %w", cmd, err)
+	}
+	return env, cmd, nil
+}
+
+// checkVersion refuses an entry that raises the cluster_version above what this binary
+// supports.
+func checkVersion(cmd Command) error {
+	if raise, ok := cmd.(*RaiseVersion); ok && raise.To > Version {
+		return fmt.Errorf("the cluster goes on to version %d, this binary supports up to %d: use a newer berthd", raise.To, Version)
+	}
+	return nil
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err) // only with a wrong constant or type, which every test would show
+	}
+	return v
+}
+
+// frameVersion is the first byte of every entry. The CRC-32C of the content follows: the log
+// store doesn't detect a flipped bit, so each entry has its own checksum (docs/domain.md, I12).
+const frameVersion = 1
+
+const frameHeader = 5
+
+func encodeFrame(payload []byte) []byte {
+	out := make([]byte, frameHeader, frameHeader+len(payload))
+	out[0] = frameVersion
+	binary.BigEndian.PutUint32(out[1:], crc32.Checksum(payload, castagnoli))
+	return append(out, payload...)
+}
+
+func decodeFrame(entry []byte) ([]byte, error) {
+	if len(entry) < frameHeader {
+		return nil, fmt.Errorf("log entry of %d bytes is shorter than its frame", len(entry))
+	}
+	if entry[0] != frameVersion {
+		return nil, fmt.Errorf("log entry has frame version %d, this binary knows %d: use a newer berthd", entry[0], frameVersion)
+	}
+	payload := entry[frameHeader:]
+	want, got := binary.BigEndian.Uint32(entry[1:]), crc32.Checksum(payload, castagnoli)
+	if want != got {
+		return nil, fmt.Errorf("log entry's checksum is %08x, its content gives %08x: the log is damaged", want, got)
+	}
+	return payload, nil
+}
