@@ -66,7 +66,9 @@ func (h *Host) acceptHardware(ctx context.Context, worker *Host) error {
 	if err != nil {
 		return err
 	}
-	if !n.Ready && n.Reason != "gpu_unavailable" && n.Reason != "runtime_unavailable" { // a worker without a driver or runtime has nothing more to report
+	// A worker without a driver or without containerd has nothing more to report. A worker whose containerd is still
+	// starting has the same reason, but reports its GPUs later.
+	if !n.Ready && n.Reason != "gpu_unavailable" && (!worker.serverOnly || n.Reason != "runtime_unavailable") {
 		return fmt.Errorf("the node isn't ready: %s", n.Reason)
 	}
 	_, err = h.Berth(ctx, "node", "accept", worker.Name)
