@@ -1,0 +1,64 @@
+package scheduler
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+// hasPreemptibleRuns reports whether an active run may be stopped for another run.
+func (r *round) hasPreemptibleRuns() bool {
+	return state.CountRuns(r.view, state.RunScope{}, state.RunsActive).Preemptible > 0
+}
+
+// startWithPreemption returns a start at once, after as few runs as possible are stopped; nil:
+// stopping runs doesn't help, or isn't necessary.
+func (h *host) startWithPreemption(d *demand, now time.Time) *earliestStart {
+	var ending, victims []*allocation
+	for i := range h.forecast.allocations {
+		switch a := &h.forecast.allocations[i]; {
+		case a.run.IsPreemptibleBy(d.request.Priority):
+			victims = append(victims, a)
+		case !a.endsBy.IsZero() && !a.endsBy.After(now):
+			ending = append(ending, a)
+		}
+	}
+	if len(victims) == 0 || !d.fitsOn(h.without(ending, victims)) {
+		return nil
+	}
+	slices.SortStableFunc(victims, compareVictims)
+	for i := 0; i < len(victims); {
+		if fewer := slices.Delete(slices.Clone(victims), i, i+1); d.fitsOn(h.without(ending, fewer)) {
+			victims = fewer
+		} else {
+			i++
+		}
+	}
+	if len(victims) == 0 { // runs that end anyway make enough room
+		return nil
+	}
+	e := h.newEarliestStart(h.without(ending, victims), d)
+	e.start, e.byPreemption, e.maxVictimPriority = now, true, model.MinPriority
+	for _, a := range victims {
+		e.victims, e.maxVictimPriority = append(e.victims, a.run.ID), max(e.maxVictimPriority, a.run.Priority)
+	}
+	return e
+}
+
+// compareVictims sorts the runs first that should not be preempted if possible: runs with a higher priority, then runs
+// that were placed earlier.
+func compareVictims(a, b *allocation) int {
+	return cmp.Or(cmp.Compare(b.run.Priority, a.run.Priority), a.run.Times.Assigned.Compare(b.run.Times.Assigned))
+}
+
+// without returns the host after the end of some runs.
+func (h *host) without(ending, victims []*allocation) *host {
+	later := h.clone()
+	for _, a := range slices.Concat(ending, victims) {
+		later.release(a)
+	}
+	return &later
+}
