@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -170,6 +171,45 @@ func TestFileContainersAreLimited(t *testing.T) {
 		if left := h.containers(); len(left) != 0 {
 			t.Errorf("after the end of the daemon: %v", left)
 		}
+	})
+}
+
+// TestTeamCopiesAtTheSameTime lets the members of one workspace fetch files, each from a stopped instance.
+func TestTeamCopiesAtTheSameTime(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		const people = 15
+		blockCopies(h)
+		d := h.startDaemon("")
+		waitIdle()
+		ctx, cancel := context.WithCancel(t.Context())
+		var copies sync.WaitGroup
+		start := func(n int, workspace string) error {
+			disk := h.storedDisk(fmt.Sprintf("v%d", n))
+			disk.Workspace, disk.Owner = workspace, fmt.Sprint("person-", n)
+			if _, err := h.volumes.Mount(t.Context(), runtime.VolumeSpec{ID: disk.Volume, SizeMiB: 64}); err != nil {
+				t.Fatal(err)
+			}
+			id, err := d.OpenDisk(t.Context(), disk)
+			if err == nil {
+				copies.Go(func() { _ = d.CopyFrom(ctx, id, "/long", io.Discard) })
+				waitIdle()
+			}
+			return err
+		}
+		for n := range people {
+			if err := start(n, "lab"); err != nil {
+				t.Errorf("person %d: %v", n+1, err)
+			}
+		}
+		if err := start(people, "lab"); model.CodeOf(err) != model.CodeTooManyRequests {
+			t.Errorf("beyond the limit of the workspace: %v", err)
+		}
+		if err := start(people+1, "other"); err != nil {
+			t.Errorf("another workspace: %v", err)
+		}
+		cancel()
+		copies.Wait()
+		d.stop(t)
 	})
 }
 

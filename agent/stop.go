@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"berth/agent/containerspec"
+	"berth/agent/images"
 	"berth/model"
 	"berth/runtime"
 )
@@ -130,7 +131,7 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 	w.clearDeadline(ctx)
 	a.removeNotice(w.run)
 	if in.assignment != nil {
-		a.collector.AddEndedLog(w.run, in.assignment.Workspace)
+		a.collector.AddEndedLog(w.run, images.OwnerOf(in.assignment))
 	} else {
 		placement, _ := containerspec.ParseLabels(w.container)
 		w.progress.release.orphanDevices = releasesOf(w.run, placement.Epoch, placement.Devices)

@@ -55,7 +55,9 @@ func (w *world) addLimitedWorkspace(id, run, node string) {
 	w.applyAsAdmin(&state.SetPrice{Resource: "cpu", Amount: 1_500_000})
 	w.applyAsAdmin(&state.UpdateCluster{Limits: model.LimitChanges{DailyBudget: amount(100_000_000)}})
 	w.applyAsAdmin(&state.CreateWorkspace{ID: id, Slug: "poor", Plan: model.PlanEnterprise})
-	w.applyAsAdmin(&state.UpdateWorkspace{ID: id, Limits: model.LimitChanges{DailyBudget: amount(30_000), UserDailyBudget: amount(30_000), SpendingLimit: amount(5_000_000)}})
+	w.applyAsAdmin(&state.UpdateWorkspace{ID: id, Limits: model.LimitChanges{
+		MaxConcurrentRuns: amount(10), DailyBudget: amount(30_000), UserDailyBudget: amount(30_000), SpendingLimit: amount(5_000_000),
+	}})
 	w.applyAsAdmin(&state.CreateWorkspace{ID: "ws-3", Slug: "off", Plan: model.PlanEnterprise})
 	off := true
 	w.applyAsAdmin(&state.UpdateWorkspace{ID: "ws-3", KillSwitch: &off})

@@ -88,7 +88,7 @@ const (
 	MaxUploadsOfUser = 4 << 30 // of all archives of a user in a workspace, on one server
 	// MaxUploadsTogether limits the archives of all users of a workspace, on one server. Workspaces that one user has
 	// created count together.
-	MaxUploadsTogether = 32 << 30
+	MaxUploadsTogether = 16 * MaxUploadsOfUser
 	MaxUploadChunk     = 1 << 20 // of an answer of ReadUpload
 )
 

@@ -22,12 +22,13 @@ import (
 // Limits for file containers. The scheduler doesn't know file containers and nobody pays for them, so
 // their resources are small.
 const (
-	maxContainers = 16 // on a node
-	// maxPerUser limits the file containers on a node for one workspace, and also for one user across all workspaces, so
-	// that a user with several workspaces can't take all file containers.
-	maxPerUser = 4
-	cpuMilli   = 1000
-	memoryMiB  = 256
+	maxContainers = 24 // on a node
+	// maxPerUser limits the file containers on a node for one user across all workspaces, and maxPerWorkspace for all
+	// members of a workspace, or of all workspaces that one user has created.
+	maxPerUser      = 4
+	maxPerWorkspace = 15
+	cpuMilli        = 1000
+	memoryMiB       = 256
 	// idleTime is the time between the end of the last request and the end of the container.
 	idleTime = 5 * time.Second
 	// minOpenTime is the time that a user has to send the first request, even if other users wait for
@@ -171,14 +172,19 @@ func (s *Server) startContainer(disk model.StoredDisk) *container {
 // ends the container of the same user or workspace that was unused for the longest time. If retryAfter isn't nil, the
 // caller waits until retryAfter is closed, and repeats the call. The caller holds mu.
 func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, err error) {
-	userCount, unused := s.containersOf(disk)
+	count, unused := s.containersOf(disk, sameUser)
+	limit, whose := maxPerUser, "yours"
+	if count < limit {
+		count, unused = s.containersOf(disk, sameWorkspace)
+		limit, whose = maxPerWorkspace, "in your workspace"
+	}
 	switch {
-	case userCount < maxPerUser && len(s.containers) < maxContainers:
+	case count < limit && len(s.containers) < maxContainers:
 		return nil, nil
 	case unused == nil:
 		return nil, model.Errorf(model.CodeTooManyRequests,
-			"node %s copies files of %d stopped instances now, %d of them yours or in your workspace, and that is the maximum: try again when a copy has ended",
-			s.cfg.Node, len(s.containers), userCount)
+			"node %s copies files of %d stopped instances now, %d of them %s, and that is the maximum: try again when a copy has ended",
+			s.cfg.Node, len(s.containers), count, whose)
 	}
 	if left := time.Until(unused.lastUse.Add(minOpenTime)); left > 0 {
 		timeout := make(chan struct{})
@@ -189,9 +195,9 @@ func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, e
 	return unused.gone, nil
 }
 
-// containersOf returns how many containers count against the same maxPerUser limit as disk. unused is the least
+// containersOf returns how many containers count against the same limit as disk. unused is the least
 // recently used of these containers that has no request in progress, or nil. The caller holds mu.
-func (s *Server) containersOf(disk *model.StoredDisk) (count int, unused *container) {
+func (s *Server) containersOf(disk *model.StoredDisk, shareLimit func(a, b *model.StoredDisk) bool) (count int, unused *container) {
 	for _, c := range s.containers {
 		if !shareLimit(&c.disk, disk) {
 			continue
@@ -204,10 +210,11 @@ func (s *Server) containersOf(disk *model.StoredDisk) (count int, unused *contai
 	return count, unused
 }
 
-// shareLimit reports whether two disks belong to the same user, to the same workspace, or to workspaces that the same
-// user has created.
-func shareLimit(a, b *model.StoredDisk) bool {
-	return a.Workspace == b.Workspace || a.Owner != "" && a.Owner == b.Owner || a.LimitOwner != "" && a.LimitOwner == b.LimitOwner
+func sameUser(a, b *model.StoredDisk) bool { return a.Owner == b.Owner }
+
+// sameWorkspace reports whether two disks belong to the same workspace, or to workspaces that the same user has created.
+func sameWorkspace(a, b *model.StoredDisk) bool {
+	return a.Workspace == b.Workspace || a.LimitOwner != "" && a.LimitOwner == b.LimitOwner
 }
 
 // serve starts a container, waits until it must end, and removes it.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"berth/runtime/oci"
 )
 
 const (
@@ -19,21 +21,21 @@ const (
 	// minLogSize is the minimum size in bytes with which a file is counted, because many small files use up the inodes
 	// of a disk.
 	minLogSize = 16 << 10
-	// workspaceAttribute is the extended attribute of a log with the workspace of its run.
-	workspaceAttribute = "user.berth.workspace"
+	// ownerAttribute is the extended attribute of a log with the workspace and the owner of its run, as an oci.Scope.
+	ownerAttribute = "user.berth.workspace"
 )
 
-// AddEndedLog marks the log of a run that has just ended with the current time and the run's workspace.
-// On a file system without extended attributes, the logs of all workspaces count together. When the new
+// AddEndedLog marks the log of a run that has just ended with the current time and the run's workspace and owner.
+// On a file system without extended attributes, the logs of all people count together. When the new
 // logs take much space, AddEndedLog wakes the collector.
-func (c *Collector) AddEndedLog(run, workspace string) {
+func (c *Collector) AddEndedLog(run string, owner oci.Scope) {
 	now, path := time.Now(), filepath.Join(c.LogDir, run+".log")
 	for _, name := range []string{path, path + ".1"} {
 		info, err := os.Stat(name)
 		if err != nil || os.Chtimes(name, now, now) != nil {
 			continue
 		}
-		_ = unix.Setxattr(name, workspaceAttribute, []byte(workspace), 0)
+		_ = unix.Setxattr(name, ownerAttribute, []byte(owner.String()), 0)
 		if c.newLogBytes.Add(info.Size()) > c.MaxLogBytes/8 {
 			c.Wake()
 		}
@@ -42,9 +44,9 @@ func (c *Collector) AddEndedLog(run, workspace string) {
 
 // endedLog is the log of an ended run with its rotated file.
 type endedLog struct {
-	run, workspace string
-	size           int64 // bytes on the disk
-	ended          time.Time
+	run, workspace, owner string
+	size                  int64 // bytes on the disk
+	ended                 time.Time
 }
 
 // removeLogs deletes the logs of ended runs that are older than logRetention or exceed the space
@@ -97,39 +99,50 @@ func (c *Collector) endedLogs() ([]endedLog, error) {
 		if at := time.Unix(stat.Mtim.Unix()); at.After(log.ended) {
 			log.ended = at
 		}
-		name := make([]byte, 64)
-		if n, err := unix.Lgetxattr(path, workspaceAttribute, name); err == nil {
-			log.workspace = string(name[:n])
+		name := make([]byte, 128)
+		if n, err := unix.Lgetxattr(path, ownerAttribute, name); err == nil {
+			log.workspace, log.owner, _ = strings.Cut(string(name[:n]), ".")
 		}
 		byRun[run] = log
 	}
 	return slices.Collect(maps.Values(byRun)), nil
 }
 
-// logsToRemove returns the runs whose logs are older than logRetention, and further runs until the
-// other logs fit into space bytes. The next log to go is always the oldest log of the workspace whose
-// logs take the most space, so that no workspace can displace the logs of another one.
+// logsToRemove returns the runs whose logs are older than logRetention, and further runs until the other logs fit into
+// space bytes. The next log to go is the oldest log of the person with the largest logs, in the workspace with the largest
+// logs. So nobody displaces the logs of a colleague or of another workspace.
 func logsToRemove(logs []endedLog, now time.Time, space int64) (runs []string) {
 	slices.SortFunc(logs, func(a, b endedLog) int {
 		return cmp.Or(a.ended.Compare(b.ended), strings.Compare(a.run, b.run))
 	})
-	queues, sizes, total := map[string][]endedLog{}, map[string]int64{}, int64(0)
+	type person struct{ workspace, owner string }
+	var people []person
+	queues, ofPerson, ofWorkspace, total := map[person][]endedLog{}, map[person]int64{}, map[string]int64{}, int64(0)
+	count := func(p person, size int64) {
+		ofPerson[p] += size
+		ofWorkspace[p.workspace] += size
+		total += size
+	}
 	for _, log := range logs {
 		if now.Sub(log.ended) >= logRetention {
 			runs = append(runs, log.run)
 			continue
 		}
-		queues[log.workspace] = append(queues[log.workspace], log)
-		sizes[log.workspace] += log.size
-		total += log.size
+		p := person{log.workspace, log.owner}
+		if queues[p] == nil {
+			people = append(people, p)
+		}
+		queues[p] = append(queues[p], log)
+		count(p, log.size)
 	}
-	workspaces := slices.Sorted(maps.Keys(queues))
+	slices.SortFunc(people, func(a, b person) int { return strings.Compare(a.workspace+a.owner, b.workspace+b.owner) })
 	for total > space {
-		largest := slices.MaxFunc(workspaces, func(a, b string) int { return cmp.Compare(sizes[a], sizes[b]) })
+		largest := slices.MaxFunc(people, func(a, b person) int {
+			return cmp.Or(cmp.Compare(ofWorkspace[a.workspace], ofWorkspace[b.workspace]), cmp.Compare(ofPerson[a], ofPerson[b]))
+		})
 		oldest := queues[largest][0]
 		queues[largest] = queues[largest][1:]
-		sizes[largest] -= oldest.size
-		total -= oldest.size
+		count(largest, -oldest.size)
 		runs = append(runs, oldest.run)
 	}
 	return runs

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"berth/runtime/oci"
 )
 
 func TestLogsToRemove(t *testing.T) {
@@ -39,16 +41,25 @@ func TestLogsToRemove(t *testing.T) {
 // TestRemoveLogs checks that the collector reads the workspaces and sizes of logs, and that a small file
 // counts with minLogSize.
 func TestRemoveLogs(t *testing.T) {
+	t.Run("two workspaces", func(t *testing.T) {
+		testRemoveLogs(t, func(name string) oci.Scope { return oci.Scope{Workspace: name, Owner: "anna"} })
+	})
+	t.Run("two colleagues", func(t *testing.T) {
+		testRemoveLogs(t, func(name string) oci.Scope { return oci.Scope{Workspace: "lab", Owner: name} })
+	})
+}
+
+func testRemoveLogs(t *testing.T, ownerOf func(name string) oci.Scope) {
 	dir := t.TempDir()
 	c := New(Config{LogDir: dir, Runs: noRuns{}, Log: slog.New(slog.DiscardHandler), MaxLogBytes: 4*minLogSize + 1})
-	for _, log := range []struct{ workspace, run string }{{"quiet", "q"}, {"loud", "l1"}, {"loud", "l2"}, {"loud", "l3"}} {
+	for _, log := range []struct{ owner, run string }{{"quiet", "q"}, {"loud", "l1"}, {"loud", "l2"}, {"loud", "l3"}} {
 		path := filepath.Join(dir, log.run+".log")
 		for _, name := range []string{path, path + ".1"} {
 			if err := os.WriteFile(name, []byte("x"), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		c.AddEndedLog(log.run, log.workspace)
+		c.AddEndedLog(log.run, ownerOf(log.owner))
 	}
 	c.removeLogs()
 	entries, err := os.ReadDir(dir)

@@ -95,7 +95,9 @@ func TestReportWithoutLeader(t *testing.T) {
 // TestLargeSecrets checks that a user can't start so many runs with large secrets that their node can't read
 // its assignments any more.
 func TestLargeSecrets(t *testing.T) {
-	c := newCluster(t, model.DefaultMaxConcurrentRuns)
+	const large, fitting = 26, 18
+	c := newCluster(t, 1)
+	c.start(testNode, createInstance("small-0", nil), admin)
 	var refs []model.SecretRef
 	for i := range model.MaxSecretsPerSpec {
 		name := fmt.Sprintf("SECRET_%d", i)
@@ -106,9 +108,9 @@ func TestLargeSecrets(t *testing.T) {
 		c.propose(&state.SetSecret{Workspace: "ws-default", Name: name, Value: sealed}, admin)
 		refs = append(refs, model.SecretRef{Name: name})
 	}
-	for i := range model.DefaultMaxConcurrentRuns {
+	for i := range large {
 		inst := createInstance(fmt.Sprintf("inst-%d", i), nil)
-		inst.Spec.Secrets = refs
+		inst.Spec.Secrets, inst.Resources.GPUCount = refs, 0
 		for range 7 {
 			inst.Spec.Command = append(inst.Spec.Command, strings.Repeat("<", model.MaxArgumentSize))
 		}
@@ -116,11 +118,16 @@ func TestLargeSecrets(t *testing.T) {
 	}
 	client := c.client(nil, nil)
 	view, err := client.Assignments(t.Context(), gpu.Epoch{})
-	if err != nil || len(view.Upsert) != model.DefaultMaxConcurrentRuns || len(view.Upsert[0].Secrets) != len(refs) {
+	if err != nil || len(view.Upsert) != fitting+1 || len(view.Upsert[0].Secrets) != len(refs) {
 		t.Fatalf("%d assignments, %v", len(view.Upsert), err)
 	}
-	c.report("run-inst-0", model.PhaseRunning)
-	if view, err = client.Assignments(t.Context(), view.At); err != nil || len(view.Upsert) != 1 || view.Upsert[0].Spec.Command != nil {
+	if first, small := c.View().Run("run-inst-0"), c.View().Run("run-small-0"); first.Reason != "assignment_too_large" || small.Phase != model.PhaseAssigned {
+		t.Errorf("the first large run is %s (%s), and the small run is %s", first.Phase, first.Reason, small.Phase)
+	}
+	running := view.Upsert[0].Run
+	c.report(running, model.PhaseRunning)
+	view, err = client.Assignments(t.Context(), view.At)
+	if i := slices.IndexFunc(view.Upsert, func(a model.Assignment) bool { return a.Run == running }); err != nil || i < 0 || view.Upsert[i].Spec.Command != nil {
 		t.Errorf("a running run has its command again: %v", err)
 	}
 }

@@ -6,6 +6,7 @@ package nodeapi
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -109,6 +110,9 @@ func (s *Server) buildView(ctx context.Context, view state.View, complete bool) 
 		runs[run.ID] = keys
 		out.Upsert = append(out.Upsert, a)
 	}
+	if err := s.limitSize(ctx, &out, runs); err != nil {
+		return out, nil, err
+	}
 	if !complete {
 		for _, id := range slices.Sorted(maps.Keys(s.runs)) {
 			if _, present := runs[id]; !present {
@@ -117,6 +121,38 @@ func (s *Server) buildView(ctx context.Context, view state.View, complete bool) 
 		}
 	}
 	return out, runs, nil
+}
+
+// maxViewBytes limits the assignments of one view, as JSON. A node reads answers of at most 64 MiB.
+const maxViewBytes = 48 << 20
+
+// limitSize ends the runs with the largest assignments, until the node can read the view. Otherwise one user with many
+// large commands, secrets or SSH keys would keep all assignments from the node.
+func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs sentRuns) error {
+	sizes, total := map[string]int{}, 0
+	for i := range out.Upsert {
+		a := &out.Upsert[i]
+		text, err := json.Marshal(toWire(model.AssignmentView{Upsert: out.Upsert[i : i+1]}))
+		if err != nil {
+			return fmt.Errorf("assignment of run %s: %w", a.Run, err)
+		}
+		if total += len(text); !a.Phase.IsTerminal() {
+			sizes[a.Run] = len(text)
+		}
+	}
+	for total > maxViewBytes && len(sizes) > 0 {
+		largest := slices.MaxFunc(out.Upsert, func(a, b model.Assignment) int { return cmp.Compare(sizes[a.Run], sizes[b.Run]) })
+		message := fmt.Sprintf("command, environment, secrets and SSH keys of the run have %d KiB, and the node can't take so many large runs at a time: put large data into files",
+			sizes[largest.Run]>>10)
+		if err := s.reportFailure(ctx, model.RunReport{Run: largest.Run, Epoch: largest.Epoch, Reason: "assignment_too_large", Message: message}); err != nil {
+			return err
+		}
+		total -= sizes[largest.Run]
+		delete(sizes, largest.Run)
+		delete(runs, largest.Run)
+		out.Upsert = slices.DeleteFunc(out.Upsert, func(a model.Assignment) bool { return a.Run == largest.Run })
+	}
+	return nil
 }
 
 // ownersKeys returns the SSH keys of the owner of a run's instance; nil when there are none.
@@ -145,7 +181,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	if !canStart(run) { // the node needs command, environment and secrets only to create the container
 		a.Spec.Entrypoint, a.Spec.Command, a.Spec.Env = nil, nil, nil
 	}
-	if keys := ownersKeys(view, run); keys != nil {
+	if keys := ownersKeys(view, run); keys != nil && !run.Phase.IsTerminal() {
 		for i := range keys.Keys {
 			a.AuthorizedKeys = append(a.AuthorizedKeys, keys.Keys[i].AuthorizedLine(keys.Keys[i].PublicKey))
 		}
@@ -244,13 +280,17 @@ func (s *Server) failRun(ctx context.Context, run *model.Run, why error) error {
 	} else {
 		s.log.Error("can't decrypt the secrets of a run", "run", run.ID, "error", why)
 	}
+	return s.reportFailure(ctx, model.RunReport{Run: run.ID, Epoch: run.Epoch, Reason: reason, Message: message})
+}
+
+// reportFailure reports in the name of the node that a run has failed.
+func (s *Server) reportFailure(ctx context.Context, r model.RunReport) error {
 	node := s.cluster.View().Node(s.node)
 	if node == nil {
-		return fmt.Errorf("run %s: %w", run.ID, why)
+		return fmt.Errorf("run %s: %s", r.Run, r.Message)
 	}
-	return s.Report(ctx, model.Report{Node: s.node, Stamp: node.Stamp, Runs: []model.RunReport{{
-		Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseFailed, Reason: reason, Message: message,
-	}}})
+	r.Phase = model.PhaseFailed
+	return s.Report(ctx, model.Report{Node: s.node, Stamp: node.Stamp, Runs: []model.RunReport{r}})
 }
 
 // Report records the observations of the agent. After a nil error the cluster has the report. A

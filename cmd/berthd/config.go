@@ -170,6 +170,7 @@ type ImagesConfig struct {
 	AllowedRegistries []string `toml:"allowed_registries" help:"registries that images may come from; empty: all"`
 	MaxGiB            int64    `toml:"max_gib" help:"largest size of one unpacked image in GiB"`
 	WorkspaceGiB      int64    `toml:"workspace_gib" help:"space on this host for the images that the members of one workspace have imported, in GiB; 0: members can't import images"`
+	MemberGiB         int64    `toml:"member_gib" help:"part of workspace_gib for the images of one member, in GiB"`
 	HighWaterPercent  int64    `toml:"high_water_percent" help:"disk usage above which unused pulled images are removed"`
 	LowWaterPercent   int64    `toml:"low_water_percent" help:"disk usage at which the removal stops"`
 	Keep              []string `toml:"keep" help:"images that are never removed, such as ghcr.io/lab/*"`
@@ -228,7 +229,7 @@ func defaultConfig() Config {
 		Network: NetworkConfig{
 			Subnet: "10.89.0.0/16", Bridge: "berth0", PortRange: "30000-32767",
 		},
-		Images: ImagesConfig{MaxGiB: 64, WorkspaceGiB: 64, HighWaterPercent: 85, LowWaterPercent: 75},
+		Images: ImagesConfig{MaxGiB: 64, WorkspaceGiB: 512, MemberGiB: 64, HighWaterPercent: 85, LowWaterPercent: 75},
 		Logs:   LogsConfig{MaxMiB: 4096}, History: HistoryConfig{KeepDays: 90},
 		Snapshots: SnapshotsConfig{Every: "24h", Keep: 7},
 	}

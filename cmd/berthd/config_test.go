@@ -133,6 +133,7 @@ func TestConfigLimits(t *testing.T) {
 		{"network-bridge", []string{"b", "b23456789012345"}, []string{"", "b234567890123456", "a/b"}},
 		{"network-port-range", []string{"1024-1024", "1024-65535"}, []string{"1023-2000", "2000-65536", "2001-2000"}},
 		{"images-workspace-gib", []string{"0"}, []string{"-1"}},
+		{"images-member-gib", []string{"1"}, []string{"0"}},
 		{"logs-max-mib", []string{"1"}, []string{"0"}},
 		{"data-dir", []string{"/a"}, []string{""}},
 		{"socket", []string{"/a"}, []string{""}},

@@ -55,7 +55,8 @@ func openRuntime(ctx context.Context, c Config, log *slog.Logger) (*containerd.H
 		Address: c.Containerd.Address, CgroupParent: c.Containerd.CgroupParent, Namespace: c.Containerd.Namespace,
 		Helper: helper, HostDirs: []string{c.DataDir}, CDIDir: dirs.CDIDir, ExecDir: dirs.ExecDir, MountDir: dirs.MountDir,
 		UserNamespaces: containerd.UserNamespaces(c.Isolation.UserNamespace), IDs: ids,
-		MaxImport: c.Images.MaxGiB << 30, MaxWorkspaceBytes: c.Images.WorkspaceGiB << 30, Registries: c.registries(), Allowed: c.Images.AllowedRegistries,
+		MaxImport: c.Images.MaxGiB << 30, MaxWorkspaceBytes: c.Images.WorkspaceGiB << 30, MaxMemberBytes: c.Images.MemberGiB << 30,
+		Registries: c.registries(), Allowed: c.Images.AllowedRegistries,
 		AllowInsecure: c.Containerd.AllowInsecure, Log: log,
 	})
 }

@@ -160,6 +160,8 @@ func (i *ImagesConfig) validate() error {
 		return fmt.Errorf("config: images.max_gib %d: want at least 1", i.MaxGiB)
 	case i.WorkspaceGiB < 0:
 		return fmt.Errorf("config: images.workspace_gib %d: want 0 or more", i.WorkspaceGiB)
+	case i.MemberGiB < 1:
+		return fmt.Errorf("config: images.member_gib %d: want at least 1", i.MemberGiB)
 	case i.LowWaterPercent < 1 || i.LowWaterPercent >= i.HighWaterPercent || i.HighWaterPercent > 100:
 		return fmt.Errorf("config: images: want 1 <= low_water_percent (%d) < high_water_percent (%d) <= 100",
 			i.LowWaterPercent, i.HighWaterPercent)

@@ -36,9 +36,9 @@ type Config struct {
 	CgroupParent string   // parent cgroup of new containers; empty: /berth
 	HostDirs     []string // a writable shared directory must not be on the file system of / or of these directories
 
-	MaxImport, MaxWorkspaceBytes int64 // as in imagestore.Config
-	Registries                   []registry.Config
-	Allowed                      []string // registries from which images may be pulled, as in references; empty: all
+	MaxImport, MaxWorkspaceBytes, MaxMemberBytes int64 // as in imagestore.Config
+	Registries                                   []registry.Config
+	Allowed                                      []string // registries from which images may be pulled, as in references; empty: all
 	// UserNamespaces says whether containers get user namespaces; empty: UserNamespacesAuto.
 	UserNamespaces UserNamespaces
 	IDs            IDRange // host ids for containers with user namespaces; zero: DefaultIDRange
@@ -135,7 +135,8 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 	}
 	r := &Runtime{
 		Store: imagestore.New(imagestore.Config{
-			Client: c, Namespace: cfg.Namespace, Registries: registries, MaxImport: cfg.MaxImport, MaxWorkspaceBytes: cfg.MaxWorkspaceBytes, Log: cfg.Log,
+			Client: c, Namespace: cfg.Namespace, Registries: registries, MaxImport: cfg.MaxImport, Log: cfg.Log,
+			MaxWorkspaceBytes: cfg.MaxWorkspaceBytes, MaxMemberBytes: cfg.MaxMemberBytes,
 		}),
 		cfg:       cfg,
 		client:    c,

@@ -171,6 +171,28 @@ func TestImportBoundsDisk(t *testing.T) {
 	})
 }
 
+// TestImagesOfAMember checks that a member can't use up the space of the workspace.
+func TestImagesOfAMember(t *testing.T) {
+	r := shared.openWith(t, func(c *Config) { c.MaxWorkspaceBytes, c.MaxMemberBytes = 64*mib, 8*mib })
+	importAs := func(owner, name string) error {
+		archive := demoArchive(t, ociarchive.Options{Name: name})
+		images, err := r.Import(t.Context(), bytes.NewReader(archive), oci.Scope{Workspace: "lab", Owner: owner}.StoredName(""))
+		for _, image := range images {
+			t.Cleanup(func() { _ = r.RemoveImage(context.Background(), image.Reference) }) // a replaced image is removed twice
+		}
+		return err
+	}
+	if err := errors.Join(importAs("eve", "first:1"), importAs("eve", "first:1")); err != nil {
+		t.Fatal(err)
+	}
+	if err := importAs("eve", "second:1"); !errors.Is(err, runtime.ErrNoSpace) || !strings.Contains(err.Error(), "member_gib") {
+		t.Errorf("beyond the limit of a member: %v", err)
+	}
+	if err := errors.Join(importAs("anna", "first:1"), importAs("", "first:1"), importAs("", "second:1")); err != nil {
+		t.Errorf("a colleague, and an admin for the whole workspace: %v", err)
+	}
+}
+
 // TestImportForWorkspace checks that images of a workspace don't replace the image with the same name, and
 // that they have their own limit.
 func TestImportForWorkspace(t *testing.T) {

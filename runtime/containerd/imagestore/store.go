@@ -28,7 +28,9 @@ type Config struct {
 	// MaxWorkspaceBytes limits the bytes of all images of one workspace, stored and unpacked; 0: such images can't be
 	// imported.
 	MaxWorkspaceBytes int64
-	Log               *slog.Logger
+	// MaxMemberBytes is the same for the images that one member has imported; 0: only MaxWorkspaceBytes applies.
+	MaxMemberBytes int64
+	Log            *slog.Logger
 }
 
 // Store implements the methods of runtime.Runtime for images. The images themselves are stored in containerd.

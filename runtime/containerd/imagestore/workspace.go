@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/images"
@@ -25,7 +26,8 @@ const labelSpace = "berth.dev/space"
 
 // Limits for images of workspaces, so that the list of a node's images never gets too long.
 const (
-	maxWorkspaceImages    = 50  // of one workspace
+	maxMemberImages       = 50  // of one member
+	maxWorkspaceImages    = 200 // of one workspace
 	maxAllWorkspaceImages = 400 // of all workspaces together
 )
 
@@ -52,7 +54,7 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 	defer leave()
 	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration, fmt.Errorf("%w: the import has taken longer than %s", runtime.ErrInvalid, leaseDuration))
 	defer cancel()
-	left, err := s.workspaceSpaceLeft(ctx, workspace, nil, false)
+	left, full, err := s.importSpaceLeft(ctx, scope, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -68,14 +70,14 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 	defer release()
 	found, err := s.readArchive(ctx, stream, name, func(size int64) error {
 		if left -= size; left < 0 {
-			return s.newWorkspaceSpaceError()
+			return full
 		}
 		return space.reserve(size)
 	})
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
-	return s.unpackForWorkspace(ctx, found, workspace)
+	return s.unpackForWorkspace(ctx, found, scope, workspace)
 }
 
 // newWorkspaceDiskSpace returns the limits of newDiskSpace, with more space that must stay free.
@@ -94,13 +96,13 @@ func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
 
 // unpackForWorkspace unpacks and names images whose blobs are stored. Only one import does so at a time, so
 // the limits hold for all imports of the workspace together.
-func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, workspace string) ([]runtime.Image, error) {
+func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, scope, workspace string) ([]runtime.Image, error) {
 	leave, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
-	left, err := s.workspaceSpaceLeft(ctx, workspace, found, false)
+	left, full, err := s.importSpaceLeft(ctx, scope, found)
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +124,7 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, wo
 			return nil, s.client.WrapError(err, "size of image %s", image.Name)
 		}
 		if total += need; total > left {
-			return nil, s.newWorkspaceSpaceError()
+			return nil, full
 		}
 		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
 	}
@@ -157,6 +159,36 @@ func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) 
 	}
 	usage, err := s.layerUsage(ctx, identity.ChainID(layers).String())
 	return stored + max(usage.Size, usage.Inodes*bytesPerFile), err
+}
+
+// importSpaceLeft returns how many more bytes the imported images of a scope (oci.Scope as a text) may take on this host.
+// full is the error for an import that needs more. found has the new images; stored images that they replace don't count.
+func (s *Store) importSpaceLeft(ctx context.Context, scope string, found []images.Image) (left int64, full, err error) {
+	workspace, _, isOfMember := strings.Cut(scope, ".")
+	left, err = s.workspaceSpaceLeft(ctx, workspace, found, false)
+	if err != nil || !isOfMember || s.cfg.MaxMemberBytes == 0 {
+		return left, s.newWorkspaceSpaceError(), err
+	}
+	stored, err := s.client.ImageService().List(ctx)
+	if err != nil {
+		return 0, nil, s.client.WrapError(err, "list images")
+	}
+	ownLeft, count := s.cfg.MaxMemberBytes, len(found)
+	for _, image := range stored {
+		if of, _ := oci.CutScope(image.Name); of == scope && !isReplaced(image, found) && image.Labels[labelPulled] == "" {
+			need, _ := strconv.ParseInt(image.Labels[labelSpace], 10, 64)
+			ownLeft, count = ownLeft-need, count+1
+		}
+	}
+	full = fmt.Errorf("%w: each member may have %d images with %d MiB there (images.member_gib); remove some (berth image rm IMAGE), or ask an admin of the workspace to import the image",
+		runtime.ErrNoSpace, maxMemberImages, s.cfg.MaxMemberBytes/mib)
+	switch {
+	case count > maxMemberImages || ownLeft <= 0:
+		return 0, nil, full
+	case ownLeft < left:
+		return ownLeft, full, nil
+	}
+	return left, s.newWorkspaceSpaceError(), nil
 }
 
 // errManyImages reports that the limit for the images of all workspaces is reached.
