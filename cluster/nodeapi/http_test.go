@@ -121,8 +121,8 @@ func TestLargeSecrets(t *testing.T) {
 	if err != nil || len(view.Upsert) != fitting+1 || len(view.Upsert[0].Secrets) != len(refs) {
 		t.Fatalf("%d assignments, %v", len(view.Upsert), err)
 	}
-	if first, small := c.View().Run("run-inst-0"), c.View().Run("run-small-0"); first.Reason != "assignment_too_large" || small.Phase != model.PhaseAssigned {
-		t.Errorf("the first large run is %s (%s), and the small run is %s", first.Phase, first.Reason, small.Phase)
+	if failed, small := c.View().Run("run-inst-10"), c.View().Run("run-small-0"); failed.Reason != "assignment_too_large" || small.Phase != model.PhaseAssigned {
+		t.Errorf("a large run is %s (%s), and the small run is %s", failed.Phase, failed.Reason, small.Phase)
 	}
 	running := view.Upsert[0].Run
 	c.report(running, model.PhaseRunning)
