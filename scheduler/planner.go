@@ -140,7 +140,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int, without []
 	}
 	r := newRound(view, view.At(), hosts, scores)
 	defer p.resetHosts(r)
-	run := &model.Run{ID: request.Run, Workspace: request.Workspace, Priority: request.Priority, Resources: request.Resources}
+	run := &model.Run{ID: request.Run, Workspace: request.Workspace, User: request.User, Priority: request.Priority, Resources: request.Resources}
 	r.placeRunsAhead(queue.Eligible(view, view.At(), nil), run)
 	for range count {
 		d := r.place(&request)

@@ -128,7 +128,8 @@ func (t *entryTx) deniedError(why string) error {
 	return model.Errorf(model.CodeDenied, "%s; you are %s (%s)", why, t.env.Principal, t.env.Role)
 }
 
-// SetMember adds a user to a workspace, or changes the role of a member.
+// SetMember adds a user to a workspace, or changes the role of a member. If the caller is a cluster admin, the member
+// is confirmed (model.Member.IsConfirmed), also if the role stays.
 type SetMember struct {
 	Workspace string     `cbor:"1,keyasint"`
 	User      string     `cbor:"2,keyasint"`
@@ -159,6 +160,10 @@ func (c *SetMember) apply(t *entryTx) error {
 		return err
 	}
 	t.result.Object = c.User
+	if !m.IsConfirmed && t.env.isClusterAdmin() {
+		m.IsConfirmed = true
+		t.workspaces.putMember(new(m))
+	}
 	if was == c.Role {
 		return nil
 	}
@@ -213,7 +218,7 @@ func (c *RemoveMember) apply(t *entryTx) error {
 
 func (t workspaceRules) removeMember(w *model.Workspace, old *model.Member) {
 	m := *old
-	m.Role = ""
+	m.Role, m.IsConfirmed = "", false
 	t.putMember(&m)
 	secrets.DeleteAll(t, "id", w.ID, old.User)
 	authorizedKeys.DeleteAll(t, "id", w.ID, old.User)

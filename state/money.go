@@ -59,11 +59,19 @@ func (m Money) PriceOf(run *model.Run) *model.RunPrice {
 
 // brokenNote says why an active run is free; empty: all its GPUs work, or the run accepts the fault.
 func (m Money) brokenNote(run *model.Run) string {
-	d, node := brokenGPUOf(m, run), m.Node(run.Node)
-	if d == nil || !d.IsLost() && node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault) {
-		return ""
+	if d := UnchargedGPU(m.View, run); d != nil {
+		return "not charged: " + describeFault(m, d)
 	}
-	return "not charged: " + describeFault(m, d)
+	return ""
+}
+
+// UnchargedGPU returns the broken GPU because of which the time of an active run isn't charged; nil: the time is charged.
+func UnchargedGPU(v View, run *model.Run) *gpu.Device {
+	d, node := brokenGPUOf(v, run), v.Node(run.Node)
+	if d == nil || !d.IsLost() && node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault) {
+		return nil
+	}
+	return d
 }
 
 // PriceAt returns what a run would cost at a suggested place, and for how long the budgets would

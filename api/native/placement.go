@@ -52,7 +52,7 @@ func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements,
 		if err != nil {
 			return nil, err
 		}
-		run.Workspace = w.ID
+		run.Workspace, run.User = w.ID, v.Caller.User
 	}
 	run.Resources = in.Body.Resources.WithDefaults(defaults)
 	if err := run.Resources.Validate(); err != nil {
@@ -99,7 +99,7 @@ func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, memb
 	if err := inst.Validate(); err != nil {
 		return nil, err
 	}
-	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, Kind: inst.Kind, Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
+	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, User: v.Caller.User, Kind: inst.Kind, Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
 	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, members), nil).Placement}
 	if old := v.InstanceByName(w.ID, c.Name); old != nil && v.CheckOwner(old) == nil {
 		inst.Plan.Changes = old.ChangesTo(inst)

@@ -4,164 +4,213 @@ import (
 	"cmp"
 	"container/heap"
 	"math"
-	"slices"
+	"time"
 
-	"berth/gpu"
 	"berth/model"
 	"berth/state"
 )
 
-// Sort puts runs, given oldest first, into the order in which they are placed: by
-// priority, then by fair share between workspaces, then by age. The members of a gang
-// follow their first member. Sort reuses the slice. The time is O(n log n): there may be
-// 100 000 runs.
-func Sort(view state.View, runs []*model.Run) []*model.Run {
-	if !slices.IsSortedFunc(runs, comparePriority) {
-		slices.SortStableFunc(runs, comparePriority)
-	}
-	f := &fairShare{view: view, queues: map[string]*workspaceQueue{}}
-	for begin := 0; begin < len(runs); {
-		end := begin
-		for end < len(runs) && comparePriority(runs[end], runs[begin]) == 0 {
-			end++
-		}
-		f.sort(runs[begin:end])
-		begin = end
-	}
-	return groupGangs(runs)
-}
-
-// groupGangs moves the members of each gang behind their first member.
-func groupGangs(runs []*model.Run) []*model.Run {
-	if !slices.ContainsFunc(runs, func(r *model.Run) bool { return r.Group != "" }) {
-		return runs
-	}
-	gangs := map[string][]*model.Run{}
-	for _, r := range runs {
-		if r.Group != "" {
-			gangs[r.Group] = append(gangs[r.Group], r)
-		}
-	}
-	grouped := make([]*model.Run, 0, len(runs))
-	for _, r := range runs {
-		if r.Group == "" {
-			grouped = append(grouped, r)
-			continue
-		}
-		grouped = append(grouped, gangs[r.Group]...)
-		delete(gangs, r.Group)
-	}
-	return grouped
-}
-
-// comparePriority orders runs by priority. Of equal runs, a run with a reservation comes
-// first: otherwise workspaces with a smaller dominant share would take everything that gets free
-// for the reservation, and the run would wait forever.
-func comparePriority(a, b *model.Run) int {
-	if c := cmp.Compare(b.Priority, a.Priority); c != 0 || a.PlaceReserved == b.PlaceReserved {
-		return c
-	}
-	if a.PlaceReserved {
-		return -1
-	}
-	return 1
-}
-
-// fairShare takes the next run from the workspace with the smallest dominant share (as in Dominant Resource Fairness):
-// its largest fraction of the cluster's GPUs, cores or memory. The share includes active runs and runs earlier in the
-// queue. fairShare is a [heap.Interface] of the workspaces with waiting runs.
+// fairShare gives turns to users. In each group of users, the user with the lowest score is next. Among the groups, the
+// group is next whose next user has the account with the lowest score. Each turn raises the scores by the resources
+// of the run, so the runs of different users alternate.
+//
+// Confirmed members have an account of their own, so only their own score counts. All other users share an account:
+// nobody gets more turns by inventing users or by creating workspaces.
 type fairShare struct {
-	view     state.View
-	queues   map[string]*workspaceQueue // by workspace
-	capacity *state.ResourceTotals      // of the cluster; nil: not computed yet
-	heap     []*workspaceQueue
+	view         state.View
+	capacity     state.ResourceTotals // of the cluster
+	hasBrokenGPU map[string]bool      // by run
+	fractions    map[string]float64   // cache of gpuFraction
+	users        map[state.RunScope]*user
+	accounts     map[state.RunScope]*account
+	groups       map[state.RunScope]*group
+	waiting      turnHeap[*group] // groups with waiting runs
 }
 
-// workspaceQueue has the waiting runs of one workspace.
-type workspaceQueue struct {
-	usage         state.ResourceTotals
-	dominantShare float64
-	isDryRun      bool         // the run belongs to no workspace and comes last
-	runs          []*model.Run // oldest first
-	positions     []int        // index of each run in the oldest-first list of all workspaces
+// user is a user in one workspace.
+type user struct {
+	turnKey
+	scope   state.RunScope
+	use     *use // the use of the account for a confirmed member
+	account *account
+	group   *group
+	runs    []waitingRun // oldest first
+	first   turn         // the first turn that the user has got
 }
 
-// sort orders runs of equal priority, given oldest first.
-func (f *fairShare) sort(runs []*model.Run) {
-	for i, r := range runs {
-		q := f.queues[r.Workspace]
-		if q == nil {
-			active := state.CountRuns(f.view, state.RunScope{Workspace: r.Workspace}, state.RunsActive)
-			q = &workspaceQueue{usage: active.Resources, isDryRun: r.Workspace == ""}
-			f.queues[r.Workspace] = q
-		}
-		if len(q.runs) == 0 {
-			f.heap = append(f.heap, q)
-		}
-		q.runs, q.positions = append(q.runs, r), append(q.positions, i)
+type waitingRun struct {
+	run *model.Run
+	age int // index among the runs of all users, oldest first
+}
+
+// turn is a run with the scores with which the run has got its position.
+type turn struct {
+	run                 *model.Run
+	score, accountScore float64
+}
+
+// account has the use that counts against other groups. An account belongs to a person (a confirmed member, or the
+// creator of workspaces), or to all unconfirmed users of a workspace.
+type account struct {
+	use
+	members []*user // confirmed members: the same person in several workspaces
+	group   *group  // has the unconfirmed users of the account; nil: there are none
+}
+
+// group is a workspace, or all workspaces that one user has created.
+type group struct {
+	turnKey
+	waiting turnHeap[*user] // users with waiting runs
+}
+
+func newFairShare(view state.View) *fairShare {
+	return &fairShare{view: view, hasBrokenGPU: map[string]bool{}, fractions: map[string]float64{},
+		users: map[state.RunScope]*user{}, accounts: map[state.RunScope]*account{}, groups: map[state.RunScope]*group{}}
+}
+
+// read reads all that the scores at a time depend on.
+func (f *fairShare) read(now time.Time) {
+	f.readHardware()
+	f.readUse(now)
+}
+
+// userOf returns a user, and creates the user, the account and the group if they are new.
+func (f *fairShare) userOf(workspace, name string) *user {
+	scope := state.RunScope{Workspace: workspace, User: name}
+	if u := f.users[scope]; u != nil {
+		return u
 	}
-	if len(f.heap) > 1 {
-		for _, q := range f.heap {
-			q.dominantShare = f.dominantShareOf(q)
+	owner := state.RunScope{Workspace: workspace}
+	if w := f.view.Workspace(workspace); w != nil && w.CreatedBy != "" {
+		owner = state.RunScope{User: w.CreatedBy}
+	}
+	u := &user{scope: scope, group: getOrCreate(f.groups, owner)}
+	if m := f.view.Member(workspace, name); m != nil && m.IsConfirmed && owner.User == "" {
+		u.account = getOrCreate(f.accounts, state.RunScope{User: name})
+		u.use, u.account.members = &u.account.use, append(u.account.members, u)
+	} else {
+		u.account = getOrCreate(f.accounts, owner)
+		u.use, u.account.group = &use{}, u.group
+	}
+	if workspace == "" { // a dry run without a workspace comes last
+		u.add(use{recentGPUMS: math.Inf(1)})
+	}
+	f.users[scope] = u
+	return u
+}
+
+func getOrCreate[T any](all map[state.RunScope]*T, key state.RunScope) *T {
+	if all[key] == nil {
+		all[key] = new(T)
+	}
+	return all[key]
+}
+
+func (u *user) isConfirmed() bool { return u.use == &u.account.use }
+
+// add adds to the use of the user and of the account.
+func (u *user) add(more use) {
+	u.account.add(more)
+	if !u.isConfirmed() {
+		u.use.add(more)
+	}
+}
+
+// takeTurns orders runs of equal priority, given oldest first. The runs count for the scores of later calls too.
+func (f *fairShare) takeTurns(runs []*model.Run) {
+	for i, r := range runs {
+		u := f.userOf(r.Workspace, r.User)
+		if u.runs = append(u.runs, waitingRun{r, i}); len(u.runs) == 1 {
+			f.updateUser(u)
 		}
-		heap.Init(f)
 	}
 	for i := range runs {
-		next := f.heap[0]
-		runs[i] = next.runs[0]
-		next.usage.Add(state.ResourceTotalsOf(&runs[i].Resources), 1)
-		next.runs, next.positions = next.runs[1:], next.positions[1:]
-		switch {
-		case len(next.runs) == 0:
-			heap.Pop(f)
-		case len(f.heap) > 1:
-			next.dominantShare = f.dominantShareOf(next)
-			heap.Fix(f, 0)
+		g := f.waiting[0]
+		u := g.waiting[0]
+		runs[i], u.runs = u.runs[0].run, u.runs[1:]
+		if u.first.run == nil {
+			u.first = turn{runs[i], u.score, g.score}
+		}
+		u.add(f.requestedUse(runs[i]))
+		f.updateUser(u)
+		for _, member := range u.account.members {
+			if member != u && len(member.runs) > 0 {
+				f.updateUser(member)
+			}
+		}
+		if other := u.account.group; other != nil && other != g {
+			f.updateGroup(other)
 		}
 	}
 }
 
-func (f *fairShare) dominantShareOf(q *workspaceQueue) float64 {
-	if q.isDryRun {
-		return math.Inf(1)
+// updateUser moves a user and the user's group to their places in the heaps.
+func (f *fairShare) updateUser(u *user) {
+	if len(u.runs) == 0 {
+		u.group.waiting.remove(u)
+	} else {
+		u.group.waiting.put(u, u.use.score(&f.capacity), u.runs[0].age)
 	}
-	if f.capacity == nil {
-		f.capacity = clusterCapacity(f.view)
-	}
-	fraction := func(used, capacity int64) float64 { return float64(used) / float64(max(capacity, 1)) }
-	return max(fraction(q.usage.GPUMilli, f.capacity.GPUMilli), fraction(q.usage.CPUMilli, f.capacity.CPUMilli), fraction(q.usage.MemoryMiB, f.capacity.MemoryMiB))
+	f.updateGroup(u.group)
 }
 
-// clusterCapacity returns what all nodes have together. Nodes that take no new runs count:
-// a drain doesn't change the dominant shares.
-func clusterCapacity(view state.View) *state.ResourceTotals {
-	total := &state.ResourceTotals{}
-	for n := range view.Nodes() {
-		total.CPUMilli += n.Facts.CPUMilli
-		total.MemoryMiB += n.Facts.MemoryMiB
+func (f *fairShare) updateGroup(g *group) {
+	if len(g.waiting) == 0 {
+		f.waiting.remove(g)
+		return
 	}
-	for d := range view.Devices() {
-		if d.Parent == "" && !d.Missing && !d.Unaccepted {
-			total.GPUMilli += gpu.MilliPerDevice
-		}
-	}
-	return total
+	next := g.waiting[0]
+	f.waiting.put(g, next.account.score(&f.capacity), next.age)
 }
 
-func (f *fairShare) Len() int { return len(f.heap) }
-
-func (f *fairShare) Swap(i, j int) { f.heap[i], f.heap[j] = f.heap[j], f.heap[i] }
-
-func (f *fairShare) Push(q any) { f.heap = append(f.heap, q.(*workspaceQueue)) }
-
-// Less compares dominant shares first, then the ages of the oldest runs.
-func (f *fairShare) Less(i, j int) bool {
-	a, b := f.heap[i], f.heap[j]
-	return cmp.Or(cmp.Compare(a.dominantShare, b.dominantShare), cmp.Compare(a.positions[0], b.positions[0])) < 0
+// turnKey is the place of an item in a turnHeap.
+type turnKey struct {
+	score    float64
+	age      int // of the next run
+	index    int
+	isInHeap bool
 }
 
-func (f *fairShare) Pop() any {
-	last := f.heap[len(f.heap)-1]
-	f.heap = f.heap[:len(f.heap)-1]
+func (k *turnKey) key() *turnKey { return k }
+
+// turnHeap is a [heap.Interface] whose first item has the lowest score; of equal items, the oldest run.
+type turnHeap[T interface{ key() *turnKey }] []T
+
+// put adds an item, or changes the key of an item.
+func (h *turnHeap[T]) put(item T, score float64, age int) {
+	k := item.key()
+	if k.score, k.age = score, age; k.isInHeap {
+		heap.Fix(h, k.index)
+		return
+	}
+	k.index, k.isInHeap = len(*h), true
+	heap.Push(h, item)
+}
+
+func (h *turnHeap[T]) remove(item T) {
+	if k := item.key(); k.isInHeap {
+		heap.Remove(h, k.index)
+		k.isInHeap = false
+	}
+}
+
+func (h *turnHeap[T]) Len() int { return len(*h) }
+
+func (h *turnHeap[T]) Less(i, j int) bool {
+	a, b := (*h)[i].key(), (*h)[j].key()
+	return cmp.Or(cmp.Compare(a.score, b.score), cmp.Compare(a.age, b.age)) < 0
+}
+
+func (h *turnHeap[T]) Swap(i, j int) {
+	items := *h
+	items[i], items[j] = items[j], items[i]
+	items[i].key().index, items[j].key().index = i, j
+}
+
+func (h *turnHeap[T]) Push(item any) { *h = append(*h, item.(T)) }
+
+func (h *turnHeap[T]) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
 	return last
 }

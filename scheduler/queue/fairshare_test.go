@@ -24,7 +24,9 @@ func TestCapacityCountsWholeGPUs(t *testing.T) {
 	if _, err := store.Propose(&state.Report{Report: report}, state.Caller{Role: model.RoleNode, Principal: "n"}, time.Unix(2, 0)); err != nil {
 		t.Fatal(err)
 	}
-	if got := clusterCapacity(store.View()).GPUMilli; got != gpu.MilliPerDevice {
+	f := newFairShare(store.View())
+	f.readHardware()
+	if got := f.capacity.GPUMilli; got != gpu.MilliPerDevice {
 		t.Errorf("the cluster has %d thousandths of a GPU", got)
 	}
 }

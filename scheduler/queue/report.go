@@ -1,0 +1,115 @@
+package queue
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+// rule explains the scores to users.
+var rule = fmt.Sprintf("The lowest score goes first. The score is the recent GPU time, which counts half after %.0f days, "+
+	"plus %.0f hours for each GPU in use now, or for an equal part of the cluster's cores or memory.", halfLife.Hours()/24, heldWeight.Hours())
+
+// Report returns the scores and the turns of the users, from the computation that sorts the queue. The report names
+// only the users of the workspaces that includes accepts.
+func Report(view state.View, now time.Time, includes func(workspace string) bool) *model.FairShare {
+	f := newFairShare(view)
+	f.read(now)
+	waiting := map[*user]int{}
+	for r := range view.PendingRuns() {
+		waiting[f.userOf(r.Workspace, r.User)]++
+	}
+	rows := map[*user]*model.FairShareUser{}
+	for _, u := range f.users {
+		rows[u] = f.newRow(u, waiting[u]) // before the queue raises the scores
+	}
+	var inTurn []*user
+	for i, r := range f.sort(Eligible(view, now, nil)) {
+		if u := f.userOf(r.Workspace, r.User); rows[u].Position == 0 {
+			inTurn = append(inTurn, u)
+			rows[u].Position, rows[u].NextInstance, rows[u].NextName = i+1, r.Instance, view.Instance(r.Instance).Name
+		}
+	}
+	for i, u := range inTurn {
+		rows[u].Why = explainTurn(inTurn, i)
+	}
+	report := &model.FairShare{At: now, Summary: "No run is in the queue.", Rule: rule, Items: []model.FairShareUser{}}
+	if len(inTurn) > 0 {
+		report.Summary = "The next turn is in another workspace."
+		if next := rows[inTurn[0]]; includes(next.Workspace) {
+			report.Summary = fmt.Sprintf("Next is %s with %s: %s.", next.User, next.NextName, next.Why)
+		}
+	}
+	for _, row := range slices.SortedFunc(maps.Values(rows), compareRows) {
+		if includes(row.Workspace) && view.Workspace(row.Workspace).DeletedAt.IsZero() {
+			report.Items = append(report.Items, *row)
+		}
+	}
+	return report
+}
+
+// newRow returns the row of a user who has no turn.
+func (f *fairShare) newRow(u *user, waiting int) *model.FairShareUser {
+	row := &model.FairShareUser{Workspace: u.scope.Workspace, User: u.scope.User, Waiting: waiting,
+		RecentGPUMS: int64(u.use.recentGPUMS), HeldGPUMilli: u.use.held.GPUMilli, ScoreMS: int64(u.use.score(&f.capacity))}
+	if score := int64(u.account.score(&f.capacity)); score != row.ScoreMS {
+		row.GroupScoreMS = score
+	}
+	if waiting > 0 {
+		row.Why = "the waiting runs aren't in the queue: berth ps shows their reasons"
+	}
+	return row
+}
+
+// compareRows orders users with a turn by their position, and then the other users by their score.
+func compareRows(a, b *model.FairShareUser) int {
+	if (a.Position == 0) != (b.Position == 0) {
+		return cmp.Compare(b.Position, a.Position)
+	}
+	return cmp.Or(cmp.Compare(a.Position, b.Position), cmp.Compare(a.ScoreMS, b.ScoreMS), cmp.Compare(a.User, b.User), cmp.Compare(a.Workspace, b.Workspace))
+}
+
+// explainTurn says why the first user is before the second user, or why another user is behind the user before. The
+// text names no other user, because that user may be in another workspace.
+func explainTurn(inTurn []*user, i int) string {
+	switch {
+	case len(inTurn) == 1:
+		return "no other user waits"
+	case i == 0:
+		before, _ := explainOrder(inTurn[0], inTurn[1])
+		return before
+	}
+	_, behind := explainOrder(inTurn[i-1], inTurn[i])
+	return behind
+}
+
+// explainOrder says why the first run of user a is before the first run of user b, once for each of the two users.
+func explainOrder(a, b *user) (before, behind string) {
+	x, y := a.first, b.first
+	if a.group != b.group {
+		x.score, y.score = x.accountScore, y.accountScore
+	}
+	switch {
+	case x.run.Priority != y.run.Priority:
+		return "higher priority", "lower priority"
+	case x.run.PlaceReserved != y.run.PlaceReserved:
+		return "a place is reserved for the run", "behind a run with a reserved place"
+	case x.score == y.score:
+		return "equal score, older run", "equal score, younger run"
+	case x.score > y.score:
+		return "the group has the turn", "behind a user of the same group"
+	}
+	before, behind = "lowest score", "higher score"
+	if x.score != a.first.score {
+		before = "lowest group score"
+	}
+	if y.score != b.first.score {
+		behind = "higher group score"
+	}
+	return before, behind
+}

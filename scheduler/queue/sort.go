@@ -1,0 +1,73 @@
+package queue
+
+import (
+	"cmp"
+	"slices"
+
+	"berth/model"
+	"berth/state"
+)
+
+// Sort puts runs, given oldest first, into the order in which they are placed: by
+// priority, then by fair share, then by age. The members of a gang
+// follow their first member. Sort reuses the slice. The time is O(n log n): there may be
+// 100 000 runs.
+func Sort(view state.View, runs []*model.Run) []*model.Run {
+	f := newFairShare(view)
+	if slices.ContainsFunc(runs, func(r *model.Run) bool { return r.User != runs[0].User || r.Workspace != runs[0].Workspace }) {
+		f.read(view.At()) // the order of the runs of one user doesn't depend on scores
+	}
+	return f.sort(runs)
+}
+
+// sort is Sort with the scores that f has read.
+func (f *fairShare) sort(runs []*model.Run) []*model.Run {
+	if !slices.IsSortedFunc(runs, comparePriority) {
+		slices.SortStableFunc(runs, comparePriority)
+	}
+	for begin := 0; begin < len(runs); {
+		end := begin
+		for end < len(runs) && comparePriority(runs[end], runs[begin]) == 0 {
+			end++
+		}
+		f.takeTurns(runs[begin:end])
+		begin = end
+	}
+	return groupGangs(runs)
+}
+
+// groupGangs moves the members of each gang behind their first member.
+func groupGangs(runs []*model.Run) []*model.Run {
+	if !slices.ContainsFunc(runs, func(r *model.Run) bool { return r.Group != "" }) {
+		return runs
+	}
+	gangs := map[string][]*model.Run{}
+	for _, r := range runs {
+		if r.Group != "" {
+			gangs[r.Group] = append(gangs[r.Group], r)
+		}
+	}
+	grouped := make([]*model.Run, 0, len(runs))
+	for _, r := range runs {
+		if r.Group == "" {
+			grouped = append(grouped, r)
+			continue
+		}
+		grouped = append(grouped, gangs[r.Group]...)
+		delete(gangs, r.Group)
+	}
+	return grouped
+}
+
+// comparePriority orders runs by priority. Of equal runs, a run with a reservation comes
+// first: otherwise users with a lower score would take everything that gets free
+// for the reservation, and the run would wait forever.
+func comparePriority(a, b *model.Run) int {
+	if c := cmp.Compare(b.Priority, a.Priority); c != 0 || a.PlaceReserved == b.PlaceReserved {
+		return c
+	}
+	if a.PlaceReserved {
+		return -1
+	}
+	return 1
+}

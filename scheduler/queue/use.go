@@ -1,0 +1,146 @@
+package queue
+
+import (
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state"
+	"berth/state/billing"
+)
+
+const (
+	// halfLife is the time after which used GPU time counts half.
+	halfLife = 7 * 24 * time.Hour
+	// historyDays is how far fair share looks back. Older GPU time would count with less than 0.4 %.
+	historyDays = 56
+	// heldWeight is the GPU time that a held GPU counts as. A GPU that was in use for ever has about this decayed time.
+	// So a user who holds all GPUs is behind all users who hold none, whatever these users have used before.
+	heldWeight = 10 * 24 * time.Hour
+)
+
+// use is what one user, or several users together, have got of the cluster.
+type use struct {
+	recentGPUMS float64              // GPU time, decayed with halfLife
+	held        state.ResourceTotals // by active runs, and by runs ahead in the queue
+}
+
+func (u *use) add(other use) {
+	u.recentGPUMS += other.recentGPUMS
+	u.held.Add(other.held, 1)
+}
+
+// score returns the use as one GPU time in ms. Held resources count with their dominant share, as in Dominant Resource
+// Fairness: a quarter of the cluster's cores or memory counts like a quarter of the cluster's GPUs.
+func (u *use) score(capacity *state.ResourceTotals) float64 {
+	asGPUMilli := func(held, total int64) float64 {
+		return float64(held) / float64(max(total, 1)) * float64(max(capacity.GPUMilli, gpu.MilliPerDevice))
+	}
+	heldMilli := max(float64(u.held.GPUMilli), asGPUMilli(u.held.CPUMilli, capacity.CPUMilli), asGPUMilli(u.held.MemoryMiB, capacity.MemoryMiB))
+	return u.recentGPUMS + heldMilli*float64(heldWeight.Milliseconds()/gpu.MilliPerDevice)
+}
+
+// decay returns the part of the GPU time of a UTC day that still counts. The ledger has days, so all GPU time of a day
+// counts as used at noon.
+func decay(day model.Day, now time.Time) float64 {
+	age := now.Sub(day.Start().Add(12 * time.Hour))
+	return math.Exp2(-max(0, age.Hours()) / halfLife.Hours())
+}
+
+// readUse gives each user the GPU time of the ledger and the resources of the active runs. The time for this doesn't
+// depend on the age of the ledger.
+func (f *fairShare) readUse(now time.Time) {
+	first := max(0, model.DayOf(now)-historyDays)
+	for w := range f.view.Workspaces("") { // deleted workspaces too: their use counts for their creator
+		for sum := range billing.UsageSums.ScanFrom(f.view, "id", w.ID, billing.DayKey(first)) {
+			if sum.Workspace != w.ID {
+				break
+			}
+			if sum.GPUMS > 0 {
+				f.userOf(w.ID, sum.User).add(use{recentGPUMS: float64(sum.GPUMS) * f.gpuFraction(sum.GPUType) * decay(sum.Day, now)})
+			}
+		}
+		for run := range f.view.ActiveRuns(w.ID) {
+			if meter := billing.Meters.Get(f.view, run.ID); meter != nil && run.Node != "" {
+				f.userOf(w.ID, run.User).add(f.activeUse(run, meter, now))
+			}
+		}
+	}
+}
+
+// activeUse returns the resources of an active run, and the GPU time that the sums of the ledger don't have yet. Nodes
+// report the time of a run only every few minutes, so the time since the last report comes from the clock. A run with
+// a broken GPU holds nothing, and its time stands still.
+func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Time) use {
+	gpuMilli := float64(meter.GPUMilli) * f.gpuFraction(meter.GPUType)
+	ms := float64(meter.OpenEntry.MS) * decay(meter.OpenEntry.Day, now)
+	var u use
+	if !f.hasBrokenGPU[run.ID] {
+		u.held = state.ResourceTotalsOf(&run.Resources)
+		u.held.GPUMilli = int64(math.Round(gpuMilli))
+		if start := run.Times.Running; !start.IsZero() {
+			ms += float64(max(0, now.Sub(start).Milliseconds()-meter.ChargedMS-meter.Unused.BrokenMS))
+		}
+	}
+	u.recentGPUMS = ms * gpuMilli / gpu.MilliPerDevice
+	return u
+}
+
+// requestedUse returns what a pending run will hold.
+func (f *fairShare) requestedUse(run *model.Run) use {
+	held := state.ResourceTotalsOf(&run.Resources)
+	held.GPUMilli = int64(math.Round(float64(held.GPUMilli) * f.gpuFraction(run.Resources.GPUType)))
+	return use{held: held}
+}
+
+// readHardware sums up the capacity of all nodes, and finds the runs with a broken GPU. Nodes that take no new runs
+// count: a drain doesn't change the scores.
+func (f *fairShare) readHardware() {
+	for n := range f.view.Nodes() {
+		f.capacity.CPUMilli += n.Facts.CPUMilli
+		f.capacity.MemoryMiB += n.Facts.MemoryMiB
+	}
+	for d := range f.view.Devices() {
+		if d.Parent == "" && !d.Missing && !d.Unaccepted {
+			f.capacity.GPUMilli += gpu.MilliPerDevice
+		}
+		if !d.Problem().Severity.IsBroken() {
+			continue
+		}
+		for run := range f.view.NodeRuns(d.Node) {
+			f.hasBrokenGPU[run.ID] = state.UnchargedGPU(f.view, run) != nil
+		}
+	}
+}
+
+// migProfile finds the number of compute slices in a canonical type name such as A100-MIG-3G.40GB.
+var migProfile = regexp.MustCompile(`MIG-?(?:\d+C\.)?(\d+)G`)
+
+// slicesPerGPU is the largest number of compute slices of a GPU.
+const slicesPerGPU = 7
+
+// gpuFraction returns the part of a GPU that one device counts as: 1, or less for a MIG slice. types has the types of
+// a ledger entry, or the alternatives of a request; the largest type counts.
+func (f *fairShare) gpuFraction(types string) float64 {
+	if types == "" {
+		return 1
+	}
+	fraction, isKnown := f.fractions[types]
+	if isKnown {
+		return fraction
+	}
+	largest := 1
+	for name := range gpu.Alternatives(strings.ReplaceAll(types, "+", ",")) {
+		computeSlices := slicesPerGPU
+		if match := migProfile.FindStringSubmatch(name); match != nil {
+			computeSlices, _ = strconv.Atoi(match[1]) // the largest int for too many digits
+		}
+		largest = max(largest, min(computeSlices, slicesPerGPU))
+	}
+	f.fractions[types] = float64(largest) / slicesPerGPU
+	return f.fractions[types]
+}
