@@ -30,6 +30,12 @@ func (c *Client) Usage(ctx context.Context, q UsageQuery) (*model.UsageReport, e
 	return requestObject[model.UsageReport](ctx, c, request{method: http.MethodGet, path: "/usage", query: q.params()})
 }
 
+// FairShare returns whose turn is next in the queue of c's cluster, and why. The report has the users of the workspaces
+// that Usage sums up for an empty query.
+func FairShare(ctx context.Context, c *Client) (*model.FairShare, error) {
+	return requestObject[model.FairShare](ctx, c, request{method: http.MethodGet, path: "/usage/fair"})
+}
+
 // Ledger yields the ledger entries of one point in time and ignores q.By. It ends after the first
 // error. An interrupted response is an error.
 func (c *Client) Ledger(ctx context.Context, q UsageQuery) iter.Seq2[model.LedgerEntry, error] {

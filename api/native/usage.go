@@ -13,6 +13,7 @@ import (
 	"berth/api"
 	"berth/cluster/stream"
 	"berth/model"
+	"berth/scheduler/queue"
 )
 
 // DateRange selects a workspace and a range of UTC days.
@@ -28,6 +29,11 @@ type usageInput struct {
 	By []string `query:"by" enum:"workspace,user,project,day,hour,gpu_type,model" doc:"group the sums by these fields; absent: one sum. By hour, only runs count that history has kept"`
 }
 
+type fairShareInput struct {
+	api.Scope
+	api.ReadOptions
+}
+
 type ledgerInput struct {
 	DateRange
 	api.RawConnection
@@ -36,6 +42,7 @@ type ledgerInput struct {
 func registerUsage(r *api.Router) {
 	api.AddObject(r, "GET /workspaces/{id}/usage", "get-workspace-usage", "Get the usage of each limit of a workspace", api.WithTarget(getWorkspaceUsage))
 	api.AddObject(r, "GET /usage", "get-usage", "Sum up the ledger of a workspace or of all workspaces", getUsage)
+	api.AddObject(r, "GET /usage/fair", "get-fair-share", "Get whose turn is next in the queue, and why", getFairShare)
 	api.AddRoute(r, "GET /ledger", "export-ledger", "Export the cost of each run on each day, as one JSON object per line. Entries that aren't final may still rise", exportLedger,
 		api.ReturnStream(api.NDJSON, api.SchemaOf[model.LedgerEntry](r)), api.ReturnsMetadata)
 }
@@ -62,6 +69,17 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 	q.By = report.By
 	report.Items = append(report.Items, v.Money(v.At()).Usage(q)...)
 	return report, nil
+}
+
+// getFairShare returns the users of the workspaces that getUsage would sum up.
+func getFairShare(_ context.Context, v *api.View, in *fairShareInput) (*model.FairShare, error) {
+	q, err := usageQuery(v, &DateRange{Scope: in.Scope})
+	if err != nil {
+		return nil, err
+	}
+	return queue.Report(v.View, v.Now(), func(workspace string) bool {
+		return (q.Workspace == "" || q.Workspace == workspace) && (q.Includes == nil || q.Includes(workspace))
+	}), nil
 }
 
 // usageQuery selects ledger entries. Cluster admins who name no workspace get all entries, other callers the

@@ -362,3 +362,23 @@ func TestPriceOfAnInstance(t *testing.T) {
 		t.Errorf("after the end: %+v", p)
 	}
 }
+
+// TestFairShareHidesOtherWorkspaces checks that a member sees the own position in the queue, but no other names.
+func TestFairShareHidesOtherWorkspaces(t *testing.T) {
+	r := newRig(t)
+	for _, user := range []string{"anna", "bob"} {
+		body := `{"name":"secret-of-` + user + `","template":{"name":"demo"},"workspace":"` + r.workspaceOf(user, "of-"+user) + `"}`
+		decode[model.Instance](t, r.requestAs(access.Principal{User: user, Role: model.RoleMember}, "POST", "instances", body), 201)
+	}
+	bob := access.Principal{User: "bob", Role: model.RoleMember}
+	for _, scope := range []string{"*", "of-bob"} {
+		response := r.requestAs(bob, "GET", "usage/fair?workspace="+scope, "")
+		if report := decode[model.FairShare](t, response, 200); len(report.Items) != 1 || report.Items[0].Position != 2 || strings.Contains(string(response.Body), "anna") {
+			t.Errorf("bob sees %s", response.Body)
+		}
+	}
+	wantProblem(t, r.requestAs(bob, "GET", "usage/fair?workspace=of-anna", ""), 404, model.CodeNotFound)
+	if report := decode[model.FairShare](t, r.request("GET", "usage/fair", ""), 200); len(report.Items) != 2 || !strings.Contains(report.Summary, "secret-of-anna") {
+		t.Errorf("a cluster admin sees %+v", report)
+	}
+}

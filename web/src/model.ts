@@ -23,6 +23,7 @@ export type SSHKey = Schemas["SSHKey"];
 export type AuditRecord = Schemas["AuditRecord"];
 export type KillSwitch = Schemas["KillSwitch"];
 export type Price = Schemas["Price"];
+export type FairShareUser = Schemas["FairShareUser"];
 export type UsageRow = Schemas["UsageRow"];
 export type LedgerEntry = Schemas["LedgerEntry"];
 export type BudgetUsage = Schemas["BudgetUsage"];

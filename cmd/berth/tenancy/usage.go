@@ -46,10 +46,11 @@ func absoluteDay(now time.Time, text string) string {
 func UsageCommand(a *cli.App) *cobra.Command {
 	var days daysFlags
 	var by []string
+	var isFair bool
 	dimensions := output.Map(model.UsageDimensions, func(d string) string { return strings.ReplaceAll(d, "_", "-") })
 	c := &cobra.Command{
 		Use:   "usage",
-		Short: "Show costs by workspace, user, project, day, hour, GPU type or model",
+		Short: "Show costs by workspace, user, project, day, hour, GPU type or model, or whose turn is next",
 		Long: `Shows the costs of runs in the workspace given by --workspace. Without the flag, cluster
 admins see the costs of all workspaces, other users those of their default workspace.
 --by groups the costs. --since and --until are inclusive UTC days. TIME is the running
@@ -59,11 +60,22 @@ are only available while the cluster keeps the runs (history.keep_days).
 IDLE GPU TIME is the part of the GPU TIME in which the GPUs were idle, and SPENT IDLE is
 its cost. FREE GPU TIME isn't charged, because a GPU of the run was broken.
 
-With -o csv, amounts are in USD and in millionths of a USD, and times in milliseconds.`,
+With -o csv, amounts are in USD and in millionths of a USD, and times in milliseconds.
+
+--fair shows whose turn is next in the queue, and why. POSITION is the place of the user's
+next run in the queue of the whole cluster. Users whom no cluster admin has added count
+together against other workspaces, with their GROUP SCORE.`,
 		Example: `  berth usage --by workspace,user --since 30d
-  berth usage --by day,gpu-type --since 2026-01-01 --until 2026-01-31 -o csv`,
+  berth usage --by day,gpu-type --since 2026-01-01 --until 2026-01-31 -o csv
+  berth usage --fair`,
 		Annotations: map[string]string{cli.OutputsAnnotation: "table wide json yaml csv"},
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+			if isFair {
+				if len(by) > 0 || days != (daysFlags{}) {
+					return cli.Usagef("--fair always shows the present turns of users: leave out --by, --since and --until")
+				}
+				return showFairShare(c.Context(), a, cl)
+			}
 			q := days.query(time.Now())
 			for _, d := range by {
 				if !slices.Contains(dimensions, d) {
@@ -80,6 +92,7 @@ With -o csv, amounts are in USD and in millionths of a USD, and times in millise
 	}
 	days.addTo(c)
 	c.Flags().StringSliceVar(&by, "by", nil, "group by "+strings.Join(dimensions, ", "))
+	c.Flags().BoolVar(&isFair, "fair", false, "show whose turn is next in the queue, and why")
 	cli.Must(c.RegisterFlagCompletionFunc("by", cobra.FixedCompletions(dimensions, cobra.ShellCompDirectiveNoFileComp)))
 	return c
 }

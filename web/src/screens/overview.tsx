@@ -9,6 +9,7 @@ import { href } from "../router";
 import { hostState } from "./hosts/state";
 import { Budgets, EndingSoon, Waiting } from "./overview/cards";
 import { Idle } from "./overview/idle";
+import { Turns } from "./overview/turns";
 
 /** The largest number of workspaces whose money the overview shows. */
 const maxWorkspaces = 20;
@@ -42,6 +43,7 @@ export function Overview() {
         <Budgets usages={spending} />
         <EndingSoon status={overview} />
       </div>
+      <Turns />
     </>
   );
 }

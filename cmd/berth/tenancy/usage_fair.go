@@ -1,0 +1,81 @@
+package tenancy
+
+import (
+	"context"
+	"slices"
+	"strconv"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/model"
+)
+
+// showFairShare prints whose turn is next, and why.
+func showFairShare(ctx context.Context, a *cli.App, cl *client.Client) error {
+	report, err := client.FairShare(ctx, cl)
+	if err != nil {
+		return err
+	}
+	n := cli.NewNameResolver(ctx, cl)
+	switch {
+	case a.IsMachineReadable():
+		return a.WriteDocument(report)
+	case a.Format == "csv":
+		return writeFairShareCSV(a, n, report)
+	}
+	if len(report.Items) > 0 {
+		if err := output.PrintList(a.Printer, output.View[model.FairShareUser]{Columns: fairShareColumns(n, report.Items)}, report.Items); err != nil {
+			return err
+		}
+	}
+	if !a.NoHeaders {
+		a.PrintLine("%s", report.Summary)
+		a.PrintNote("%s", report.Rule)
+	}
+	return nil
+}
+
+// fairShareColumns returns the columns of the table. Workspace and group score are shown only where they differ.
+func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns []output.Column[model.FairShareUser]) {
+	add := func(title string, cell func(*model.FairShareUser) string) {
+		columns = append(columns, output.Column[model.FairShareUser]{Title: title, Cell: cell, HasAdvice: title == "WHY"})
+	}
+	add("POSITION", func(r *model.FairShareUser) string {
+		if r.Position == 0 {
+			return ""
+		}
+		return strconv.Itoa(r.Position)
+	})
+	add("USER", func(r *model.FairShareUser) string { return r.User })
+	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.Workspace != rows[0].Workspace }) {
+		add("WORKSPACE", func(r *model.FairShareUser) string { return n.Workspace(r.Workspace) })
+	}
+	add("RECENT GPU TIME", func(r *model.FairShareUser) string { return formatHours(r.RecentGPUMS) })
+	add("GPUS NOW", func(r *model.FairShareUser) string {
+		return strconv.FormatFloat(float64(r.HeldGPUMilli)/1000, 'f', -1, 64)
+	})
+	add("SCORE", func(r *model.FairShareUser) string { return formatHours(r.ScoreMS) })
+	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.GroupScoreMS > 0 }) {
+		add("GROUP SCORE", func(r *model.FairShareUser) string { return formatHours(max(r.GroupScoreMS, r.ScoreMS)) })
+	}
+	add("WAITING", func(r *model.FairShareUser) string { return strconv.Itoa(r.Waiting) })
+	add("NEXT", func(r *model.FairShareUser) string { return r.NextName })
+	add("WHY", func(r *model.FairShareUser) string { return r.Why })
+	return columns
+}
+
+func writeFairShareCSV(a *cli.App, n *cli.NameResolver, report *model.FairShare) error {
+	w := output.NewCSVWriter(a.Stdout)
+	if !a.NoHeaders {
+		w.Write([]string{"position", "user", "workspace", "recent_gpu_ms", "held_gpu_milli", "score_ms", "group_score_ms", "waiting", "next_name", "why"})
+	}
+	number := func(value int64) string { return strconv.FormatInt(value, 10) }
+	for i := range report.Items {
+		r := &report.Items[i]
+		w.Write([]string{strconv.Itoa(r.Position), r.User, n.Workspace(r.Workspace), number(r.RecentGPUMS), number(r.HeldGPUMilli),
+			number(r.ScoreMS), number(max(r.GroupScoreMS, r.ScoreMS)), strconv.Itoa(r.Waiting), r.NextName, r.Why})
+	}
+	w.Flush()
+	return w.Error()
+}
