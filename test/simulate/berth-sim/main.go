@@ -1,5 +1,5 @@
 // Command berth-sim measures berth's scheduler on described clusters, without hosts: on
-// recorded requests, on GPUs with links, on MIG slices, and for a checker over HTTP.
+// recorded requests, on a month of a lab, on GPUs with links, on MIG slices, and for a checker over HTTP.
 package main
 
 import (
@@ -30,6 +30,6 @@ daemon and no GPUs. berth-sim snapshot writes such files for a real cluster.
 
 Exit codes: 0 done, 1 error, 2 wrong usage or value.`,
 	}
-	root.AddCommand(traceCommand(a), churnCommand(a), migCommand(a), topologyCommand(a), serveCommand(a), snapshotCommand(a))
+	root.AddCommand(traceCommand(a), churnCommand(a), monthCommand(a), migCommand(a), topologyCommand(a), serveCommand(a), snapshotCommand(a))
 	return root
 }
