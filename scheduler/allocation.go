@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -19,6 +18,8 @@ type allocation struct {
 	devices []heldDevice
 }
 
+func (a *allocation) hasEnd() bool { return !a.endsBy.IsZero() }
+
 // heldDevice is the index of a device, and the thousandths of the device that a run holds.
 type heldDevice struct{ index, milli int }
 
@@ -31,6 +32,9 @@ const maxStartupTime = 10 * time.Minute
 func latestEnd(view state.View, r *model.Run) time.Time {
 	if isEnding(r) {
 		return r.Since
+	}
+	if r.IsEndPostponed {
+		return time.Time{}
 	}
 	end := r.LatestEnd()
 	if limit := timeLimit(&r.Spec); end.IsZero() && limit > 0 {
@@ -64,12 +68,18 @@ func earlierTime(a, b time.Time) time.Time {
 	return a
 }
 
-// allocationsOn returns the runs of a host, sorted by their latest end. Runs without a known
-// end come last.
-func allocationsOn(view state.View, h *host) []allocation {
+// maxStopTime is the time after which a run that is still stopping, or still holds its GPUs, counts as stuck. It is
+// longer than the longest grace time.
+const maxStopTime = 15 * time.Minute
+
+// allocationsOn returns the runs of a host.
+func allocationsOn(view state.View, h *host, now time.Time) []allocation {
 	var allocations []allocation
 	for r := range view.NodeRuns(h.node.ID) {
 		x := allocation{run: r, endsBy: latestEnd(view, r)}
+		if !r.Phase.CanBecome(model.PhaseStopping) && now.Sub(r.Since) > maxStopTime {
+			x.endsBy = time.Time{}
+		}
 		if r.Phase.IsActive() {
 			x.usage = fit.Capacity{CPUMilli: r.Resources.CPUMilli, MemoryMiB: r.Resources.MemoryMiB}
 			if r.Volume == "" { // a volume stays after the run
@@ -85,9 +95,6 @@ func allocationsOn(view state.View, h *host) []allocation {
 		}
 		allocations = append(allocations, x)
 	}
-	slices.SortStableFunc(allocations, func(x, y allocation) int {
-		return cmp.Or(cmp.Compare(boolToInt(x.endsBy.IsZero()), boolToInt(y.endsBy.IsZero())), x.endsBy.Compare(y.endsBy))
-	})
 	return allocations
 }
 
@@ -108,6 +115,15 @@ func (h *host) release(a *allocation) {
 		if a.run.Phase.IsTerminal() {
 			d.status &^= fit.DeviceReleasing
 		}
+	}
+	h.updateTotals()
+}
+
+// occupy undoes release for an active run.
+func (h *host) occupy(a *allocation) {
+	h.free = h.free.Minus(a.usage)
+	for _, held := range a.devices {
+		h.devices[held.index].heldMilli += held.milli
 	}
 	h.updateTotals()
 }

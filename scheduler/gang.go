@@ -37,6 +37,7 @@ type gangFailure struct {
 // members, or none of them.
 func (r *round) placeMember(request *Request) Decision {
 	if _, known := r.gangDecisions[request.Run]; !known {
+		defer r.imposeOwnPlaces(request.User)()
 		for _, d := range r.placeOrReserveGang(request.Gang) {
 			r.gangDecisions[d.Run] = d
 		}
@@ -75,6 +76,12 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 		}
 	}
 	failure := r.placeMembers(members, decisions)
+	if failure.fitting < len(members) {
+		if lifted := r.liftForBackfill(shape.member.TimeLimit); lifted != nil {
+			failure = r.placeMembers(members, decisions)
+			r.impose(lifted...)
+		}
+	}
 	switch {
 	case failure.reason == nil:
 	case failure.fitting == len(members):
@@ -89,7 +96,7 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 // exceeded limits. shape includes neither, and is the key for gangs that don't fit.
 func (r *round) gangShapes(members []*model.Run) (withOwner, shape gangShape) {
 	first := RequestForRun(r.view, members[0])
-	shape = gangShape{first.withoutOwner(), len(members)}
+	shape = gangShape{r.refusalKey(&first), len(members)}
 	withOwner = shape
 	withOwner.member.Workspace, withOwner.member.User = first.Workspace, first.User
 	return withOwner, shape
@@ -231,10 +238,6 @@ func (s *gangSlot) expectedDecision(res *reservation) Decision {
 	return newDecision(s.demand, &res.unreserved, res.earliest.expected[(s.membersOnHost-1)*each:s.membersOnHost*each])
 }
 
-// maxGangHosts returns how many hosts may have reservations (of gangs and single runs) while the start time of a gang
-// is unknown. With a known start time there is no limit, because short runs can use the reserved resources until then.
-func maxGangHosts(hosts int) int { return max(maxReservations(hosts), hosts/2) }
-
 // maxGangsChecked is the number of gangs for which a round tries to reserve places. On many
 // hosts that takes long.
 const maxGangsChecked = 8
@@ -243,7 +246,7 @@ const maxGangsChecked = 8
 // if it reserves nothing. Only one gang has reservations at a time. reserveGang updates the reasons in decisions: they
 // say how long the gang waits at most, or which limit it would exceed.
 func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int) bool {
-	if r.gangsChecked >= maxGangsChecked {
+	if r.gangsChecked >= maxGangsChecked || slices.ContainsFunc(r.reservations, func(res *reservation) bool { return res.isGang }) {
 		return false
 	}
 	slots := r.findGangSlots(members)
@@ -266,19 +269,12 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int)
 		}
 		return false
 	}
-	if reservations[0].earliest.start.IsZero() && len(r.reservations)+len(reservations) > maxGangHosts(len(r.hosts)) {
-		r.gangsChecked++
-		return false
-	}
-	r.gangsChecked = maxGangsChecked // no other gang gets reservations in this round
-	reason := r.explainGangReservation(decisions[0].Reason.Code, reservations, len(members), fit)
+	r.gangsChecked++
+	reason, goesFirst := r.explainGangReservation(decisions[0].Reason.Code, reservations, len(members), fit), r.markOwnPlace(members[0].User, reservations...)
 	for i := range decisions {
-		decisions[i].Reason, decisions[i].HasReservation = reason, true
+		decisions[i].Reason, decisions[i].HasReservation = reason, goesFirst
 	}
-	for _, res := range reservations {
-		r.reservations = append(r.reservations, res)
-		r.applyReservation(res)
-	}
+	r.impose(reservations...)
 	for i := range slots {
 		s := &slots[i]
 		if res := reservationAt(reservations, s.host); s.earliest == res.earliest && len(s.earliest.victims) > 0 { // only a host's last slot lists the runs to preempt
@@ -310,14 +306,24 @@ func (r *round) explainGangReservation(code Code, reservations []*reservation, s
 // findGangSlots returns a slot for each member; nil: there aren't enough. Runs are preempted
 // only if all members can start at once then.
 func (r *round) findGangSlots(members []*model.Run) []gangSlot {
-	slots := r.slotsForMembers(members, func(h *host, d *demand) *earliestStart { return h.startWithoutPreemption(r.view, d) })
+	slots := r.slotsForMembers(members, r.onlySoon(r.startWithoutPreemption))
 	if !r.hasPreemptibleRuns() || r.areFreeNow(slots) {
 		return slots
 	}
-	if preempting := r.slotsForMembers(members, func(h *host, d *demand) *earliestStart { return h.earliestStartFor(r.view, r.now, d) }); r.areFreeNow(preempting) {
+	if preempting := r.slotsForMembers(members, r.earliestStartOn); r.areFreeNow(preempting) {
 		return preempting
 	}
 	return slots
+}
+
+// onlySoon limits a search for earliest starts to the starts for which a place may be reserved.
+func (r *round) onlySoon(startOn func(*host, *demand) *earliestStart) func(*host, *demand) *earliestStart {
+	return func(h *host, d *demand) *earliestStart {
+		if e := startOn(h, d); e != nil && allEndSoon(e.blockers, d.request, r.now) {
+			return e
+		}
+		return nil
+	}
 }
 
 // areFreeNow reports whether all slots can be used immediately.
@@ -426,7 +432,7 @@ func earliestSlots(hosts [][]gangSlot, n int) (slots []gangSlot) {
 // reservationsForSlots returns one reservation for each host with slots. All reservations get the latest start time of
 // any slot.
 func (r *round) reservationsForSlots(slots []gangSlot) (reservations []*reservation) {
-	start, known, byPreemption := slots[0].earliest.start, true, false
+	start, known, byPreemption := time.Time{}, true, false
 	for i := range slices.Backward(slots) {
 		s := &slots[i]
 		known, byPreemption = known && !s.earliest.start.IsZero(), byPreemption || s.earliest.byPreemption
@@ -438,7 +444,7 @@ func (r *round) reservationsForSlots(slots []gangSlot) (reservations []*reservat
 		}
 		e := *s.earliest
 		s.earliest = &e
-		reservations = append(reservations, &reservation{hostIndex: s.host, unreserved: r.hosts[s.host].clone(), earliest: &e, milli: s.demand.milli, spare: e.remaining})
+		reservations = append(reservations, &reservation{hostIndex: s.host, unreserved: r.hosts[s.host].clone(), earliest: &e, milli: s.demand.milli, spare: e.remaining, isGang: true})
 	}
 	if !known {
 		start = time.Time{}

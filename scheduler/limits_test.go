@@ -12,30 +12,23 @@ import (
 // These tests check each limit at the limit and one beyond.
 
 func TestNumberOfReservations(t *testing.T) {
-	for hosts, want := range map[int]struct{ runs, gangHosts int }{
-		1: {1, 1}, 7: {1, 3}, 8: {2, 4}, 15: {3, 7}, 16: {4, 8}, 17: {4, 8}, 100: {4, 50},
-	} {
-		if got := maxReservations(hosts); got != want.runs {
-			t.Errorf("%d hosts: %d runs with a reservation, want %d", hosts, got, want.runs)
-		}
-		if got := maxGangHosts(hosts); got != want.gangHosts {
-			t.Errorf("%d hosts: %d hosts for a gang, want %d", hosts, got, want.gangHosts)
+	for hosts, want := range map[int]int{1: 1, 7: 1, 8: 2, 15: 3, 16: 4, 17: 4, 100: 4} {
+		if got := maxReservations(hosts); got != want {
+			t.Errorf("%d hosts: %d runs with a reservation, want %d", hosts, got, want)
 		}
 	}
 }
 
 func TestBackfillEndsBeforeTheReservation(t *testing.T) {
-	node := newTestNode("a", t4, 1)
-	now := time.Unix(1000, 0)
-	reserved := &reservation{unreserved: newHost(&node), earliest: &earliestStart{start: now.Add(time.Hour)}}
-	r := &round{now: now, reservations: []*reservation{reserved}}
 	for limit, fits := range map[time.Duration]bool{
 		0: false, // unlimited
 		1: true, time.Hour: true, time.Hour + 1: false,
 	} {
-		found, _, blocking := r.backfill(newDemand(&Request{Resources: gpus(1, ""), TimeLimit: limit}))
-		if (found != nil) != fits || (blocking != nil) == fits {
-			t.Errorf("a run of %s: found %v, blocked %v", limit, found != nil, blocking != nil)
+		r := roundOn(newTestNode("a", t4, 1))
+		r.impose(&reservation{earliest: &earliestStart{start: r.now.Add(time.Hour), reserved: []int{0}}, milli: 1000})
+		d := r.place(&Request{Resources: gpus(1, ""), TimeLimit: limit})
+		if (d.Node != "") != fits || !fits && d.Reason.Code != CodeWaitingForTurn {
+			t.Errorf("a run of %s: %+v", limit, d)
 		}
 	}
 }

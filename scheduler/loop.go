@@ -114,8 +114,12 @@ func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time
 // time in the log.
 const overdueRetryDelay = time.Second
 
-// timeUntilDue returns when a waiting run may get a place without any change: at the next
-// delayed restart, after a late or failed order for a MIG slice, or at the end of the UTC day, when
+// recheckInterval is the longest time between two rounds while runs wait for resources. Reserved places begin and end
+// as time passes (gap.go), and the owners of the runs in the way are reminded.
+const recheckInterval = 20 * time.Second
+
+// timeUntilDue returns when a waiting run may get a place without any change: when a reserved place may have ended, at
+// the next delayed restart, after a late or failed order for a MIG slice, or at the end of the UTC day, when
 // budgets start again.
 func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 	consider := func(left time.Duration) {
@@ -134,6 +138,8 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 			consider(timeUntilRetry(view.FailedPlaces(r), now))
 		case r.Reason == string(CodeWaitingForSlice):
 			consider(sliceTimeout)
+		case slices.Contains(resourceWaits, Code(r.Reason)):
+			consider(recheckInterval)
 		case model.Code(r.Reason).IsAdmission():
 			consider((model.DayOf(now) + 1).Start().Sub(now))
 		}
@@ -147,7 +153,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (proposed []state.Placement, err error) {
 	var reasons []state.Placement
 	addReason := func(run *model.Run, s state.Suggestion) {
-		if len(reasons) < maxRoundReasons && !isKnownReason(run, &s) {
+		if len(reasons) < maxRoundReasons && (!isKnownReason(run, &s) || state.HasDueNotices(view, run, now)) {
 			reasons = append(reasons, state.Placement{Run: run.ID, Suggestion: s})
 		}
 	}
@@ -223,5 +229,5 @@ func (l *Loop) proposeEntries(ctx context.Context, entries <-chan []state.Placem
 // isKnownReason reports whether a suggestion would change nothing for a waiting run.
 func isKnownReason(run *model.Run, s *state.Suggestion) bool {
 	final := s.Impossible && run.Restarts == 0 // the state fails an impossible run, unless it is a restart
-	return !final && run.Reason == s.Reason && run.Message == s.Message && run.PlaceReserved == s.PlaceReserved
+	return !final && run.Reason == s.Reason && run.Message == s.Message && run.PlaceReserved == s.PlaceReserved && slices.Equal(run.Blockers, s.Blockers)
 }

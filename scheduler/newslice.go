@@ -84,10 +84,29 @@ func (o *sliceOption) newOrder(d *demand, start int) Decision {
 // if the run doesn't accept a new slice, or if no GPU has room; options then has the GPUs that may have room after
 // other runs have ended.
 func (r *round) makeSlice(d *demand) (decision Decision, options []sliceOption, ok bool) {
-	if !d.acceptsNewSlice {
-		return decision, nil, false
+	options, ordered, failure := r.findSliceOptions(d)
+	if ordered != nil {
+		return r.awaitSlice(d, ordered.host, ordered.sliceKind), nil, true
 	}
-	failure := ""
+	if on, start := chooseSlice(options, r.scores.Mix); on != nil {
+		return r.orderSlice(d, on, start), nil, true
+	}
+	if failure != "" {
+		return Decision{Run: d.request.Run, Reason: &Reason{Code: CodeWaitingForSlice, Message: failure}}, nil, true
+	}
+	if reason := explainReservedRoom(options); reason != nil {
+		return Decision{Run: d.request.Run, Reason: reason}, nil, true
+	}
+	return decision, options, false
+}
+
+// findSliceOptions returns the GPUs on which a slice for a run may be made, now or after other runs have ended. If a
+// node is making such a slice already, findSliceOptions returns only this GPU, as ordered. failure says why a GPU gets
+// no order now; empty: no GPU is left out for this reason.
+func (r *round) findSliceOptions(d *demand) (options []sliceOption, ordered *sliceOption, failure string) {
+	if !d.acceptsNewSlice {
+		return nil, nil, ""
+	}
 	for i := range r.hosts {
 		h := &r.hosts[i]
 		if len(h.sliceKinds) == 0 || h.check(d) != 0 || !d.acceptsNode(h) {
@@ -101,22 +120,13 @@ func (r *round) makeSlice(d *demand) (decision Decision, options []sliceOption, 
 			if text := r.explainSliceFailure(parent.SliceOrder, h.deviceName(kind.gpu)); text != "" {
 				failure = text
 			} else if order := parent.SliceOrder; order.IsPending() && order.Profile == kind.profile.Name {
-				return r.awaitSlice(d, h, kind), nil, true
+				return nil, &sliceOption{sliceKind: kind, host: h}, ""
 			} else if layout, ok := fit.NewMIGLayout(parent, h.devices[kind.gpu].status, h.slicesOf(kind.gpu)); ok {
 				options = append(options, sliceOption{kind, h, layout})
 			}
 		}
 	}
-	if on, start := chooseSlice(options, r.scores.Mix); on != nil {
-		return r.orderSlice(d, on, start), nil, true
-	}
-	if failure != "" {
-		return Decision{Run: d.request.Run, Reason: &Reason{Code: CodeWaitingForSlice, Message: failure}}, nil, true
-	}
-	if reason := explainReservedRoom(options); reason != nil {
-		return Decision{Run: d.request.Run, Reason: reason}, nil, true
-	}
-	return decision, options, false
+	return options, nil, failure
 }
 
 // explainSliceFailure returns why a GPU gets no new order now after an earlier order, which may be nil; empty: the
@@ -190,11 +200,13 @@ func (r *round) orderSlice(d *demand, on *sliceOption, start int) Decision {
 		return order
 	}
 	remove, _ := on.layout.PlanRemoval(on.profile.Name, start)
-	for i := range h.devices {
-		if slices.Contains(remove, h.node.Devices[i].UUID) {
-			h.devices[i].status |= fit.DeviceRemoved
+	r.changeHost(h.index, func(h *host) {
+		for i := range h.devices {
+			if slices.Contains(remove, h.node.Devices[i].UUID) {
+				h.devices[i].status |= fit.DeviceRemoved
+			}
 		}
-	}
+	})
 	decision := r.awaitSlice(d, h, on.sliceKind)
 	decision.Preparation = order.Preparation
 	return decision
@@ -203,44 +215,42 @@ func (r *round) orderSlice(d *demand, on *sliceOption, start int) Decision {
 // awaitSlice returns the decision that a run waits for a slice that the node makes. No other run of the round waits
 // for the same slice, or gets the CPU and memory of the run.
 func (r *round) awaitSlice(d *demand, h *host, kind sliceKind) Decision {
-	h.devices[kind.gpu].getsSlice = true
-	r.holdForSlice(d, h)
+	r.changeHost(h.index, func(h *host) {
+		h.devices[kind.gpu].getsSlice = true
+		h.allocate(d, nil)
+	})
 	return Decision{Run: d.request.Run, HasReservation: true, Reason: &Reason{Code: CodeWaitingForSlice,
 		Message: fmt.Sprintf("a %s slice is made for the run on %s", kind.profile.Name, h.deviceName(kind.gpu))}}
-}
-
-// holdForSlice holds the CPU and memory of a run that waits for a slice on a host.
-func (r *round) holdForSlice(d *demand, h *host) {
-	h.allocate(d, nil)
-	h.updateTotals()
-	r.markChanged(h)
 }
 
 // slicePlacement is a place on a GPU for a MIG slice that a run waits for.
 type slicePlacement struct {
 	*sliceOption
-	start int // first memory slice
-	inUse int // number of overlapping slices that runs hold
+	start    int           // first memory slice
+	inUse    int           // number of overlapping slices that runs hold
+	blockers []*allocation // runs that hold these slices
+	overlaps []int         // indexes of all existing slices that overlap, also of unused slices
 }
 
 // reserveSlice reserves a MIG placement for a slice for which no GPU has room now. Otherwise runs with smaller slices
 // would take all room that becomes free, and the run would wait forever. In later rounds (passes over the queue), the
 // run comes before runs without a reservation. ok is false if nothing can be reserved.
 func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decision, ok bool) {
-	if len(options) == 0 || r.reservedSlices >= maxReservations(len(r.hosts)) {
+	if len(options) == 0 || len(r.rooms) >= maxReservations(len(r.hosts)) {
 		return decision, false
 	}
-	best := findNextPlacement(options)
+	best := r.findNextPlacement(options, d.request)
+	if !allEndSoon(best.blockers, d.request, r.now) {
+		return decision, false
+	}
 	h, profile := best.host, best.profile
 	if order := r.admit(best.newOrder(d, best.start)); order.Reason != nil {
 		return order, true
 	}
-	r.reservedSlices++
-	place := gpu.MIGSlice{Profile: profile, Start: best.start}
-	h.devices[best.gpu].reserved = append(slices.Clip(h.devices[best.gpu].reserved), place)
-	h.blockUnusedSlices(&best.layout, place)
-	r.holdForSlice(d, h)
-	return Decision{Run: d.request.Run, HasReservation: true, Reason: &Reason{Code: CodeWaitingForGPU,
+	res := &reservation{hostIndex: h.index, earliest: &earliestStart{start: lastEnd(best.blockers), blockers: best.blockers},
+		room: &sliceRoom{gpu: best.gpu, place: gpu.MIGSlice{Profile: profile, Start: best.start}, overlaps: best.overlaps, adds: d.addsTo(h)}}
+	r.impose(res)
+	return Decision{Run: d.request.Run, HasReservation: r.markOwnPlace(d.request.User, res), Reason: &Reason{Code: CodeWaitingForGPU,
 		Message: fmt.Sprintf("room for a %s slice is reserved for the run on %s, where %s must become free first",
 			profile.Name, h.deviceName(best.gpu), countOf(best.inUse, "slice"))}}, true
 }
@@ -259,30 +269,69 @@ func explainReservedRoom(options []sliceOption) *Reason {
 	return nil
 }
 
-// findNextPlacement returns the placement that will probably be free first: the placement that overlaps the fewest
-// slices in use. This number can only fall, since no other run gets a slice there. So a later round chooses the same
-// placement again, or a better placement.
-func findNextPlacement(options []sliceOption) slicePlacement {
+// findNextPlacement returns the placement that will probably be free first: the placement with the fewest runs in the
+// way that won't end soon, and then with the fewest slices in use.
+func (r *round) findNextPlacement(options []sliceOption, request *Request) slicePlacement {
 	var places []slicePlacement
 	for i := range options {
 		o := &options[i]
 		used := o.withReservations(o.layout.InUse())
 		for _, start := range o.profile.Starts {
-			places = append(places, slicePlacement{o, start, len(used.Conflicts(gpu.MIGSlice{Profile: o.profile, Start: start}))})
+			slice := gpu.MIGSlice{Profile: o.profile, Start: start}
+			inUse := o.conflictsIn(&used, slice)
+			p := slicePlacement{sliceOption: o, start: start, inUse: len(used.Conflicts(slice)), overlaps: o.conflictsIn(&o.layout.MIGLayout, slice)}
+			allocations := r.forecastOf(o.host).allocations
+			for j := range allocations {
+				if slices.ContainsFunc(allocations[j].devices, func(d heldDevice) bool { return slices.Contains(inUse, d.index) }) {
+					p.blockers = append(p.blockers, &allocations[j])
+				}
+			}
+			places = append(places, p)
 		}
 	}
 	return slices.MinFunc(places, func(a, b slicePlacement) int {
-		return cmp.Or(cmp.Compare(a.inUse, b.inUse), compareProfiles(a.profile, b.profile))
+		return cmp.Or(cmp.Compare(r.countLasting(a.blockers, request), r.countLasting(b.blockers, request)),
+			cmp.Compare(a.inUse, b.inUse), compareProfiles(a.profile, b.profile))
 	})
 }
 
-// blockUnusedSlices keeps other runs off the unused slices in the way of a reserved placement.
-func (h *host) blockUnusedSlices(layout *fit.MIGLayout, place gpu.MIGSlice) {
-	for _, i := range layout.Conflicts(place) {
-		for j := range h.devices {
-			if h.node.Devices[j].UUID == layout.Slices[i].UUID && h.devices[j].heldMilli == 0 {
-				h.devices[j].status |= fit.DeviceRemoved
-			}
+// conflictsIn returns the indexes of the host's devices that are slices of a layout and in the way of a new slice.
+func (o *sliceOption) conflictsIn(layout *gpu.MIGLayout, slice gpu.MIGSlice) (devices []int) {
+	for _, i := range layout.Conflicts(slice) {
+		if at := slices.IndexFunc(o.host.node.Devices, func(d gpu.Device) bool { return d.UUID == layout.Slices[i].UUID }); at >= 0 {
+			devices = append(devices, at)
 		}
+	}
+	return devices
+}
+
+// sliceRoom is the part of a host that is reserved for a new slice.
+type sliceRoom struct {
+	gpu      int
+	place    gpu.MIGSlice
+	adds     fit.Capacity // of the run
+	overlaps []int        // indexes of the existing slices in the way
+	blocked  []int        // the overlaps that hold has closed
+}
+
+// hold keeps other runs off the room, and off the unused slices in the way.
+func (s *sliceRoom) hold(h *host) {
+	h.free = h.free.Minus(s.adds)
+	h.devices[s.gpu].reserved = append(slices.Clip(h.devices[s.gpu].reserved), s.place)
+	s.blocked = nil
+	for _, i := range s.overlaps {
+		if d := &h.devices[i]; d.heldMilli == 0 && d.isUsable() {
+			d.status |= fit.DeviceRemoved
+			s.blocked = append(s.blocked, i)
+		}
+	}
+}
+
+// release undoes hold.
+func (s *sliceRoom) release(h *host) {
+	h.free = h.free.Plus(s.adds)
+	h.devices[s.gpu].reserved = slices.DeleteFunc(slices.Clone(h.devices[s.gpu].reserved), func(p gpu.MIGSlice) bool { return p == s.place })
+	for _, i := range s.blocked {
+		h.devices[i].status &^= fit.DeviceRemoved
 	}
 }

@@ -51,7 +51,9 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 			if d.Node != "" {
 				placed++
 			}
-			if !yield(run, newSuggestion(d)) {
+			s := newSuggestion(d)
+			s.Blockers = r.blockersToTell(run, &request, &d)
+			if !yield(run, s) {
 				return
 			}
 		}

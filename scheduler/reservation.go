@@ -7,13 +7,12 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/state"
 	"berth/state/fit"
 )
 
 // reservation keeps resources of a host free for a run that fits nowhere now. Otherwise smaller runs would take
-// everything that becomes free, and the run would wait forever. Other runs get these resources only if they surely end
-// before the waiting run can start (backfill).
+// everything that becomes free, and the run would wait forever. gap.go says when a place is reserved, and backfill.go
+// which other runs may use the place.
 type reservation struct {
 	hostIndex  int  // in round.hosts
 	unreserved host // the host without the reservation
@@ -21,7 +20,10 @@ type reservation struct {
 	milli      int // thousandths of each reserved device
 	// spare is the capacity that runs without a known end may use: what will be free on the host after the waiting run
 	// has started.
-	spare fit.Capacity
+	spare  fit.Capacity
+	room   *sliceRoom // if not nil, the reservation is room for a new MIG slice; unreserved, milli and spare are unused then
+	isOwn  bool       // see markOwnPlace
+	isGang bool
 }
 
 // earliestStart describes the earliest start of a run on a host.
@@ -31,6 +33,7 @@ type earliestStart struct {
 	expected  []int         // indexes of the devices that the run will probably get; the same as reserved if start is known
 	free      freeResources // what the run needs and the host has free now
 	remaining fit.Capacity  // free capacity of the host beside the run, once the run has started
+	blockers  []*allocation // runs that must end by themselves first
 	// victims are the ids of the runs that must still be preempted. byPreemption is true if runs are or were preempted
 	// for this start. maxVictimPriority is the highest priority among the victims.
 	victims           []string
@@ -66,24 +69,40 @@ func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 	) < 0
 }
 
-// releaseForecast has the runs of a host in the order of their ends. It is valid until the host
-// changes.
+// releaseForecast has the runs of a host in the order in which they are expected to end. It is valid until the host
+// changes, and at most for maxForecastAge, because the order depends on the time.
 type releaseForecast struct {
+	at          time.Time
 	allocations []allocation
 	starts      map[Request]*earliestStart // cache by Request.withoutOwner; nil value: the run never fits
 }
 
-// maxCachedStarts is the size at which the cache of a host is cleared.
-const maxCachedStarts = 64
+const (
+	maxForecastAge  = 10 * time.Second
+	maxCachedStarts = 64 // size at which the cache of a host is cleared
+)
 
-// earliestStartFor returns the earliest start of a run on a host, with preemption if that
+// forecastOf returns the forecast of a host, and stores it in h.forecast.
+func (r *round) forecastOf(h *host) *releaseForecast {
+	if f := h.forecast; f != nil && len(f.starts) <= maxCachedStarts && r.now.Sub(f.at).Abs() < maxForecastAge {
+		return f
+	}
+	allocations := r.allocationsOn(h)
+	slices.SortStableFunc(allocations, func(a, b allocation) int {
+		return cmp.Or(cmp.Compare(a.neededWait(r.now), b.neededWait(r.now)), cmp.Compare(boolToInt(b.hasEnd()), boolToInt(a.hasEnd())), a.endsBy.Compare(b.endsBy))
+	})
+	h.forecast = &releaseForecast{r.now, allocations, map[Request]*earliestStart{}}
+	return h.forecast
+}
+
+// earliestStartOn returns the earliest start of a run on a host, with preemption if that
 // helps; nil: the run can't start there.
-func (h *host) earliestStartFor(view state.View, now time.Time, d *demand) *earliestStart {
+func (r *round) earliestStartOn(h *host, d *demand) *earliestStart {
 	if !h.isBlockedByRunsOnly(d) {
 		return nil
 	}
-	e := h.startWithoutPreemption(view, d) // also fills h.forecast
-	return cmp.Or(h.startWithPreemption(d, now), e)
+	e := r.startWithoutPreemption(h, d) // also fills h.forecast
+	return cmp.Or(h.startWithPreemption(d, r.now), e)
 }
 
 // isBlockedByRunsOnly reports whether a run would fit on the host if no other run were there.
@@ -94,10 +113,8 @@ func (h *host) isBlockedByRunsOnly(d *demand) bool {
 
 // startWithoutPreemption returns the earliest start after other runs have ended by themselves;
 // nil: there is none.
-func (h *host) startWithoutPreemption(view state.View, d *demand) *earliestStart {
-	if h.forecast == nil || len(h.forecast.starts) > maxCachedStarts {
-		h.forecast = &releaseForecast{allocationsOn(view, h), map[Request]*earliestStart{}}
-	}
+func (r *round) startWithoutPreemption(h *host, d *demand) *earliestStart {
+	r.forecastOf(h)
 	key := d.request.withoutOwner()
 	e, known := h.forecast.starts[key]
 	if !known {
@@ -116,23 +133,50 @@ func (h *host) findEarliestStart(d *demand) *earliestStart {
 		e.start = time.Unix(0, 0)
 		return e
 	}
+	var ended []*allocation
 	for i := range h.forecast.allocations {
 		a := &h.forecast.allocations[i]
 		later.release(a)
-		hasPreempted = hasPreempted || a.run.StopReason == model.ReasonPreempted
+		ended, hasPreempted = append(ended, a), hasPreempted || a.run.StopReason == model.ReasonPreempted
 		if !d.fitsOn(&later) {
 			continue
 		}
+		start, blockers := lastEnd(ended), neededEnds(later.clone(), d, ended)
 		e := h.newEarliestStart(&later, d)
-		if a.endsBy.IsZero() { // it is unknown which devices get free, so hold back the devices that are free now
-			present, expected := h.clone(), e.expected
-			e = h.newEarliestStart(&present, d)
-			e.expected = expected
+		if start.IsZero() {
+			e = h.startAtUnknownTime(d, e.expected)
 		}
-		e.start, e.byPreemption = a.endsBy, hasPreempted && isEnding(a.run)
+		e.start, e.blockers, e.byPreemption = start, blockers, hasPreempted && isEnding(a.run)
 		return e
 	}
 	return nil
+}
+
+// neededEnds returns those of the ended runs whose resources a run needs. later is the host after the ends.
+func neededEnds(later host, d *demand, ended []*allocation) (needed []*allocation) {
+	for _, a := range slices.Backward(ended) {
+		later.occupy(a)
+		if !d.fitsOn(&later) {
+			later.release(a)
+			needed = append(needed, a)
+		}
+	}
+	slices.Reverse(needed)
+	return needed
+}
+
+// startAtUnknownTime holds back the devices that are free now, because it is unknown which devices get free. Of the
+// expected devices, it adds those that are partly free: GPU shares would fill them again and again.
+func (h *host) startAtUnknownTime(d *demand, expected []int) *earliestStart {
+	present := h.clone()
+	e := h.newEarliestStart(&present, d)
+	e.expected = expected
+	for _, i := range expected {
+		if len(e.reserved) < d.count && h.hasRoom(i, 1) && !slices.Contains(e.reserved, i) {
+			e.reserved = append(e.reserved, i)
+		}
+	}
+	return e
 }
 
 // newEarliestStart chooses the devices of a run on later, a copy of h in a future state, and allocates the run on this
@@ -157,7 +201,7 @@ func (d *demand) freeResourcesOn(h *host) freeResources {
 
 // findReservation returns the best reservation for a run that fits nowhere now; nil: there is
 // none, or too many runs have a reservation. Reservations by preemption don't count, since they
-// are short.
+// are short. The caller must check whether the runs in the way end soon.
 func (r *round) findReservation(d *demand) *reservation {
 	count := 0
 	for _, res := range r.reservations {
@@ -173,11 +217,11 @@ func (r *round) findReservation(d *demand) *reservation {
 		if r.reservationOn(h) != nil {
 			continue
 		}
-		e := h.earliestStartFor(r.view, r.now, d)
+		e := r.earliestStartOn(h, d)
 		if e == nil || isFull && !e.byPreemption {
 			continue
 		}
-		if best == nil || e.isBetterThan(best) {
+		if best == nil || r.isLikelier(e, best, d.request) {
 			bestHost, best = i, e
 		}
 	}
@@ -208,28 +252,29 @@ func (r *round) applyReservation(res *reservation) {
 	r.markChanged(&r.hosts[res.hostIndex])
 }
 
-// backfill finds a reservation whose resources the run may use, because the run ends before the reservation starts. If
-// the run would end too late, blocking is a reservation without which the run would fit.
-func (r *round) backfill(d *demand) (found *reservation, chosen []int, blocking *reservation) {
-	end := r.now.Add(d.request.TimeLimit)
+// findBlocking returns a reservation without which a run would fit; nil: there is none.
+func (r *round) findBlocking(d *demand) (blocking *reservation) {
 	for _, res := range r.reservations {
-		candidate := d.candidateOn(&res.unreserved)
-		if firstFailedFilter(candidate) != nil {
-			continue
+		if d.fitsOn(&res.unreserved) && (blocking == nil || res.hostIndex > blocking.hostIndex) {
+			blocking = res
 		}
-		if d.request.TimeLimit > 0 && !end.After(res.earliest.start) {
-			return res, chooseDevices(candidate), nil
-		}
-		blocking = res
 	}
-	return nil, nil, blocking
+	return blocking
+}
+
+// holdsNoGPU reports whether the run can use any GPU that gets free, so that no free part of a GPU is held back.
+func (res *reservation) holdsNoGPU(d *demand) bool {
+	e := res.earliest
+	return d.count == 1 && !e.byPreemption && e.free.devices == 0 && !res.unreserved.hasRoom(e.expected[0], 1)
 }
 
 // reasonForOthers explains to the owner of another run why it waits. It doesn't name the run
 // with the reservation, which may be in another workspace.
 func (res *reservation) reasonForOthers(now time.Time) *Reason {
 	text := fmt.Sprintf("it would fit on %s, but the place is reserved for a run before it in the queue", res.unreserved.node.Name)
-	if start := res.earliest.start; start.After(now) {
+	if start := res.earliest.start; start.IsZero() {
+		text += "; it could start there now with a max duration"
+	} else if start.After(now) {
 		text += "; it could start there now with a max duration that ends before " + start.Format(timeFormat)
 	}
 	return &Reason{Code: CodeWaitingForTurn, Message: text}

@@ -18,20 +18,31 @@ type round struct {
 	now    time.Time
 	hosts  []host // with the places and reservations that the round has given so far
 	scores *score.Scorer
+	// allocationsOn returns the runs that were on a host before the round. The caller may change the slice.
+	allocationsOn func(*host) []allocation
 
 	// The placements and reservations of the round so far.
-	reservations   []*reservation
-	reservedSlices int                                // number of runs for which room for a MIG slice is reserved
-	placed         map[state.RunScope]state.RunTotals // totals of the runs with a place or a reservation
-	changedNodes   []string                           // ids of the nodes of changed hosts
-	gangDecisions  map[string]Decision                // by run; for gangs that the round has already handled
-	gangsChecked   int                                // number of gangs for which reservations were tried
+	reservations  []*reservation
+	rooms         []*reservation                     // for new MIG slices
+	ownPlaces     map[string][]*reservation          // by user; see markOwnPlace
+	placed        map[state.RunScope]state.RunTotals // totals of the runs with a place or a reservation
+	changedNodes  []string                           // ids of the nodes of changed hosts
+	gangDecisions map[string]Decision                // by run; for gangs that the round has already handled
+	gangsChecked  int                                // number of gangs for which reservations were tried
 
 	// Caches of refusals. A refused request stays refused during a round, since hosts only fill up.
-	unplaceable    map[Request]*Reason  // requests, without owner, that fit on no host
+	unplaceable    map[Request]refusal  // by refusalKey: requests that fit on no host
 	deniedRequests map[Request]*Reason  // requests, with workspace and user, that fit but exceed a limit
 	limitReasons   map[limitKey]*Reason // for runs that exceed a limit together with placed; nil: no limit
 	gangFailures   map[gangShape]gangFailure
+
+	blockedRequests map[blockedKey]bool // requests for which the runs in the way are known
+}
+
+// refusal says why a request fits on no host. An equal request that has waited longer may still get a reservation.
+type refusal struct {
+	reason *Reason
+	waited time.Duration
 }
 
 // limitKey has the properties of a run that decide whether the run exceeds a limit on concurrent runs or GPUs.
@@ -42,7 +53,9 @@ type limitKey struct {
 
 func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer) *round {
 	return &round{view: view, now: now, hosts: hosts, scores: scores,
-		unplaceable: map[Request]*Reason{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
+		allocationsOn: func(h *host) []allocation { return allocationsOn(view, h, now) },
+		ownPlaces:     map[string][]*reservation{}, blockedRequests: map[blockedKey]bool{},
+		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
 		deniedRequests: map[Request]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
 }
 
@@ -101,48 +114,62 @@ func (r *round) place(request *Request) Decision {
 	if request.Gang != "" {
 		return r.placeMember(request)
 	}
-	key := request.withoutOwner()
-	if reason := r.unplaceable[key]; reason != nil {
-		return r.refuse(request, reason)
+	waited := request.waited(r.now)
+	if known, ok := r.unplaceable[r.refusalKey(request)]; ok && waited <= known.waited {
+		return r.refuse(request, known.reason)
 	}
+	defer r.imposeOwnPlaces(request.User)()
 	d := newDemand(request)
-	if h, chosen := findBest(r.hosts, r.scores, d); h != nil {
-		if reason := r.waitForOtherPlace(d, h, chosen); reason != nil {
-			return r.refuse(request, reason)
-		}
-		decision := r.admit(newDecision(d, h, chosen))
-		if decision.Reason == nil {
-			r.allocate(h, d, chosen)
-		}
+	if decision, ok := r.placeOnFree(d); ok {
 		return decision
 	}
-	res, chosen, blocking := r.backfill(d)
-	if res != nil {
-		decision := r.admit(newDecision(d, &res.unreserved, chosen))
-		if decision.Reason == nil {
-			res.unreserved.allocate(d, chosen)
-			r.applyReservation(res)
-		}
-		return decision
-	}
-	decision, options, ok := r.makeSlice(d)
+	decision, options, ok := r.backfillOrMakeSlice(d)
 	if ok {
 		return decision
 	}
-	reason := r.explain(d)
+	reason, expected := r.explain(d), (*model.ExpectedPlace)(nil)
 	if !reason.Final() {
-		if decision, ok := r.reserve(d, reason); ok {
+		if decision, ok = r.reserve(d, reason); ok {
 			return decision
 		}
+		expected = decision.Expected
 		if decision, ok := r.reserveSlice(d, options); ok {
 			return decision
 		}
-		if blocking != nil {
+		if blocking := r.findBlocking(d); blocking != nil {
 			reason = blocking.reasonForOthers(r.now)
 		}
 	}
-	r.unplaceable[key] = reason
-	return r.refuse(request, reason)
+	r.unplaceable[r.refusalKey(request)] = refusal{reason, waited}
+	decision = r.refuse(request, reason)
+	decision.Expected = expected
+	return decision
+}
+
+// placeOnFree places a run on resources that are neither used nor reserved. ok is false if the run fits on no host.
+func (r *round) placeOnFree(d *demand) (decision Decision, ok bool) {
+	h, chosen := findBest(r.hosts, r.scores, d)
+	if h == nil {
+		return decision, false
+	}
+	if reason := r.waitForOtherPlace(d, h, chosen); reason != nil {
+		return r.refuse(d.request, reason), true
+	}
+	if decision = r.admit(newDecision(d, h, chosen)); decision.Reason == nil {
+		r.allocate(h, d, chosen)
+	}
+	return decision, true
+}
+
+// backfillOrMakeSlice places a run on the reserved places that the run may use, or else returns the results of makeSlice.
+func (r *round) backfillOrMakeSlice(d *demand) (decision Decision, options []sliceOption, ok bool) {
+	if lifted := r.liftForBackfill(d.request.TimeLimit); lifted != nil {
+		defer r.impose(lifted...)
+		if decision, ok = r.placeOnFree(d); ok {
+			return decision, nil, true
+		}
+	}
+	return r.makeSlice(d)
 }
 
 // anyInstance is the placeholder for the name of the instance in the command that a reason suggests. Equal requests
@@ -193,7 +220,7 @@ func (r *round) markChanged(h *host) {
 }
 
 // reserve reserves a place for a run that fits nowhere now. ok is false if no place can be
-// reserved. If the run would exceed a limit at the place, nothing is reserved, and the decision
+// reserved; the decision then has only the expected place, if one is known. If the run would exceed a limit at the place, nothing is reserved, and the decision
 // has the limit as its reason.
 func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) {
 	res := r.findReservation(d)
@@ -204,16 +231,18 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	if decision.Reason != nil {
 		return decision, true
 	}
-	r.reservations = append(r.reservations, res)
-	r.applyReservation(res)
 	expected := &model.ExpectedPlace{Place: model.Place{Node: decision.Node, Devices: decision.Devices}}
+	if !allEndSoon(res.earliest.blockers, d.request, r.now) {
+		return Decision{Expected: expected}, false
+	}
+	r.impose(res)
 	if start := res.earliest.start; start.After(r.now) {
 		expected.StartsBy = start
 	}
-	if d.count == 1 && res.earliest.free.devices == 0 && !res.earliest.byPreemption { // the run can use any GPU that gets free, so no GPU is held back
+	if res.holdsNoGPU(d) {
 		return Decision{Run: decision.Run, Reason: reason, Expected: expected}, true
 	}
-	waiting := Decision{Run: decision.Run, HasReservation: true, Reason: res.reason(d, r.now), Expected: expected}
+	waiting := Decision{Run: decision.Run, HasReservation: r.markOwnPlace(d.request.User, res), Reason: res.reason(d, r.now), Expected: expected}
 	if victims := res.earliest.victims; len(victims) > 0 {
 		waiting.Preparation = state.Suggestion{Preempt: victims, Node: decision.Node, Devices: decision.Devices}
 	}

@@ -13,7 +13,7 @@ import (
 	"berth/state"
 )
 
-// Small runs arrive without end, each before a GPU gets free. A large run still gets its node
+// Small runs with a max duration arrive without end, each before a GPU gets free. A large run still gets its node
 // when the runs there have ended: in the same workspace, and also if other workspaces have a
 // smaller share. A gang that needs two nodes starts too.
 func TestLargeRunIsNotStarved(t *testing.T) {
@@ -46,7 +46,9 @@ func TestLargeRunIsNotStarved(t *testing.T) {
 					}
 				}
 				for i := 0; len(slices.Collect(s.View().PendingRuns())) < 3; i++ {
-					s.submit(fmt.Sprintf("%s/small-%d-%d", streams[i%len(streams)], minute, i), job(1))
+					small := job(1)
+					small.Spec.MaxDuration = int64(longest.Seconds())
+					s.submit(fmt.Sprintf("%s/small-%d-%d", streams[i%len(streams)], minute, i), small)
 				}
 				if minute == 120 {
 					if c.members > 1 {

@@ -50,6 +50,7 @@ type Request struct {
 	ExistingVolumeMiB int64  // space that the volume takes from the storage of Node already
 	// TimeLimit is the longest time from the placement to the end of the run; 0: unlimited.
 	TimeLimit      time.Duration
+	WaitsSince     time.Time  // zero: the run is new
 	HasReservation bool       // an earlier pass over the queue has reserved resources for the run
 	Gang           string     // group id of the run's gang; empty: none
 	Shares         fit.Shares // shared directories that the run mounts
@@ -71,7 +72,7 @@ func RequestForRun(view state.View, run *model.Run) Request {
 	}
 	return Request{
 		Run: run.ID, Workspace: run.Workspace, User: run.User, Priority: run.Priority, Resources: run.Resources,
-		HasReservation: run.PlaceReserved, Gang: run.Group, Failed: view.FailedPlaces(run), HasRetry: hasRetry,
+		HasReservation: run.PlaceReserved, Gang: run.Group, Failed: view.FailedPlaces(run), HasRetry: hasRetry, WaitsSince: run.Since,
 	}.withSpec(view, &run.Spec, owner).withVolume(state.VolumeOf(view, run))
 }
 
@@ -87,7 +88,16 @@ func (r Request) withSpec(view state.View, spec *model.RunSpec, owner string) Re
 func (r *Request) withoutOwner() Request {
 	l := *r
 	l.Run, l.Workspace, l.User, l.Priority, l.HasReservation, l.Gang, l.ImageDigest, l.Failed, l.HasRetry = "", "", "", 0, false, "", "", nil, false
+	l.WaitsSince = time.Time{}
 	return l
+}
+
+// waited returns how long the run has waited.
+func (r *Request) waited(now time.Time) time.Duration {
+	if r.WaitsSince.IsZero() {
+		return 0
+	}
+	return max(0, now.Sub(r.WaitsSince))
 }
 
 // withVolume binds a request to the node of a volume; nil: the run has no volume yet.

@@ -67,7 +67,7 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf func(*mod
 }
 
 // resourceWaits has the codes of runs that wait for resources.
-var resourceWaits = []Code{CodeWaitingForGPU, CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage, CodeWaitingForTurn}
+var resourceWaits = append([]Code{CodeWaitingForTurn}, shortageWaits...)
 
 func newWaitCache(view state.View) waitCache {
 	c := waitCache{index: view.Index(), closest: map[Request]int{}}

@@ -453,6 +453,7 @@ func (t instanceRules) put(inst *model.Instance) {
 	run := t.latestRun(&n)
 	if run != nil {
 		t.noteNodeChange(run) // the instance's lifetime is part of what the scheduler knows of the run
+		t.runs.notePostponedEnd(instances.Get(t, "id", n.ID), &n, run)
 	}
 	n.Status, n.Reason, n.Message = deriveStatus(&n, run)
 	if n.Status != old {

@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"berth/gpu"
@@ -29,6 +30,8 @@ type Suggestion struct {
 	Preempt []string `cbor:"8,keyasint,omitempty"`
 	// Slice is a MIG slice to make on the node. The run waits until the slice exists.
 	Slice *NewSlice `cbor:"9,keyasint,omitempty"`
+	// Blockers has the ids of the active runs in the way of a run that waits. Their owners are told.
+	Blockers []string `cbor:"150,keyasint,omitempty"`
 }
 
 // apply applies a suggestion to a pending run. If a suggestion says that no node could ever run
@@ -79,9 +82,11 @@ func (c *PlaceRuns) apply(t *entryTx) error {
 		request := newAdmissionRequest(t, run, &p.Suggestion, t.at)
 		if denial := t.admit(request); denial != nil {
 			t.runs.setWaiting(run, string(denial.Code), denial.Message)
+			t.placer.setBlockers(run.ID, nil)
 			continue
 		}
 		t.placer.apply(run, &p.Suggestion, request.quote)
+		t.placer.setBlockers(run.ID, p.Suggestion.Blockers)
 	}
 	return nil
 }
@@ -125,7 +130,7 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	n := *run
 	n.Node, n.Devices, n.Epoch = node.ID, s.Devices, epoch
 	n.Unreleased = len(s.Devices) > 0
-	n.Rate, n.ExpiresAt, n.PlaceReserved = q.Rate, time.Time{}, false
+	n.Rate, n.ExpiresAt, n.PlaceReserved, n.Blockers = q.Rate, time.Time{}, false, nil
 	t.countRun(&n)
 	t.books().Start(billing.NewMeter(&n, instances.Get(t, "id", n.Instance), q), s.Stamp, node.Stamp.BootID)
 	if volume != nil {
@@ -215,6 +220,138 @@ func (t placer) preempt(run *model.Run, s *Suggestion) {
 			t.runs.stop(r, model.ReasonPreempted, "it is stopped for a run with a higher priority, and goes back to the queue")
 		}
 	}
+}
+
+// MaxBlockers is the largest number of runs whose owners are told of one waiting run.
+const MaxBlockers = 64
+
+// The owner of a run in the way gets a message about the same user again after noticeInterval. A request to make room
+// is repeated sooner: after as long as the run had waited at the last request, but not before minNoticeInterval.
+const (
+	noticeInterval     = 24 * time.Hour
+	minNoticeInterval = time.Hour
+)
+
+// setBlockers stores which runs are in the way of a pending run, and tells their owners.
+func (t placer) setBlockers(id string, blockers []string) {
+	waiting := runs.Get(t, "id", id)
+	if waiting.Phase != model.PhasePending {
+		return
+	}
+	if blockers = blockers[:min(len(blockers), MaxBlockers)]; !slices.Equal(waiting.Blockers, blockers) {
+		n := *waiting
+		n.Blockers = blockers
+		t.runs.put(&n)
+	}
+	for _, id := range blockers {
+		blocker := runs.Get(t, "id", id)
+		notice := nextNotice(t, blocker, waiting, t.at)
+		if notice == nil {
+			continue
+		}
+		n := *blocker
+		n.Notice = notice
+		t.runs.put(&n)
+		if old := blocker.Notice; old == nil || old.User != notice.User || old.IsRequest != notice.IsRequest || !old.At.Equal(notice.At) {
+			message := InTheWayMessage(t, &n, func(workspace string) bool { return workspace == n.Workspace })
+			t.addEvent(model.Event{Type: "instance.in_the_way", Object: n.Instance, Workspace: n.Workspace, Instance: n.Instance, Run: n.ID, Node: n.Node,
+				Reason: string(WaitPolicyOf(t, waiting)), Message: message})
+		}
+	}
+}
+
+// WaitPolicyOf returns the wait policy of a run's instance.
+func WaitPolicyOf(in memdb.Reader, run *model.Run) model.WaitPolicy {
+	if inst := instances.Get(in, "id", run.Instance); inst != nil {
+		return inst.OnWait
+	}
+	return model.WaitTell
+}
+
+// nextNotice returns the notice that a run in the way of a waiting run gets now; nil: nothing changes. blocker may be nil.
+func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *model.Notice {
+	if blocker == nil || !blocker.Phase.IsActive() {
+		return nil
+	}
+	old, asks := blocker.Notice, WaitPolicyOf(in, waiting) == model.WaitAsk
+	next := &model.Notice{Run: waiting.ID, User: waiting.User, At: now, IsRequest: asks}
+	if old == nil || asks && !old.IsRequest {
+		return next
+	}
+	if other := waitingBehind(in, blocker); other != nil && other.ID != waiting.ID && (!asks || WaitPolicyOf(in, other) == model.WaitAsk) {
+		return nil
+	}
+	isSameRun, elapsed, previous := old.Run == waiting.ID, now.Sub(old.At), runs.Get(in, "id", old.Run)
+	switch {
+	case old.User != waiting.User && (elapsed >= minNoticeInterval || previous == nil || previous.Phase != model.PhasePending),
+		!isSameRun && elapsed >= noticeInterval,
+		asks && elapsed >= min(max(old.At.Sub(waiting.Since), minNoticeInterval), noticeInterval):
+		return next
+	case isSameRun:
+		return nil
+	}
+	// There is no new message for a run that is submitted again, or for runs that swap their positions in the queue.
+	return &model.Notice{Run: waiting.ID, User: old.User, At: old.At, IsRequest: old.IsRequest}
+}
+
+// HasDueNotices reports whether the owner of a run in the way of a waiting run must be told something now.
+func HasDueNotices(in memdb.Reader, waiting *model.Run, now time.Time) bool {
+	return slices.ContainsFunc(waiting.Blockers, func(id string) bool { return nextNotice(in, runs.Get(in, "id", id), waiting, now) != nil })
+}
+
+// waitingBehind returns the run of the latest notice of an active run, if the active run is still in its way; otherwise nil.
+func waitingBehind(in memdb.Reader, blocker *model.Run) *model.Run {
+	if blocker.Notice == nil || !blocker.Phase.IsActive() {
+		return nil
+	}
+	waiting := runs.Get(in, "id", blocker.Notice.Run)
+	if waiting == nil || waiting.Phase != model.PhasePending || !slices.Contains(waiting.Blockers, blocker.ID) {
+		return nil
+	}
+	return waiting
+}
+
+// InTheWayMessage says who waits for the resources of a run; empty: nobody. canSee reports whether the reader may see
+// the names in a workspace.
+func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace string) bool) string {
+	waiting := waitingBehind(in, blocker)
+	if waiting == nil {
+		return ""
+	}
+	who, name, needs := "a run of another workspace", instanceName(in, blocker), &waiting.Resources
+	if canSee(waiting.Workspace) {
+		who = fmt.Sprintf("%s (%s)", instanceName(in, waiting), waiting.User)
+	}
+	what := counted(needs.GPUCount, "GPU")
+	switch {
+	case waiting.Reason == "waiting_for_cpu":
+		what = counted(int((needs.CPUMilli+999)/1000), "core")
+	case waiting.Reason == "waiting_for_memory":
+		what = fmt.Sprintf("%d MiB memory", needs.MemoryMiB)
+	case waiting.Reason == "waiting_for_storage":
+		what = fmt.Sprintf("%d MiB storage", needs.StorageMiB)
+	case needs.IsShared():
+		what = "a share of a GPU"
+	}
+	if waiting.Size > 0 {
+		what += fmt.Sprintf(" for each of %d members", waiting.Size)
+	}
+	text := fmt.Sprintf("%s is in the way of %s, which has waited for %s since %s", name, who, what, waiting.Since.UTC().Format("2006-01-02 15:04 UTC"))
+	if WaitPolicyOf(in, waiting) == model.WaitAsk {
+		text += fmt.Sprintf(", and its owner asks you to make room: berth stop %s", name)
+	}
+	return text
+}
+
+// notePostponedEnd marks the active run of an instance whose deletion is postponed or cancelled. old may be nil.
+func (t runRules) notePostponedEnd(old, next *model.Instance, run *model.Run) {
+	if old == nil || old.ToBeDeletedAt.Equal(next.ToBeDeletedAt) || !run.Phase.IsActive() {
+		return
+	}
+	n := *run // also for an earlier end, so that the scheduler wakes up
+	n.IsEndPostponed = n.IsEndPostponed || !old.ToBeDeletedAt.IsZero() && (next.ToBeDeletedAt.IsZero() || next.ToBeDeletedAt.After(old.ToBeDeletedAt))
+	n.ModifyIndex = t.index
+	runs.Put(t, &n)
 }
 
 // NewSlice is a MIG slice that the scheduler wants on a GPU.

@@ -205,6 +205,9 @@ func (t runRules) setPhase(n *model.Run, phase model.Phase, reason, message stri
 func (t runRules) put(run *model.Run) {
 	run.Devices = slices.Clip(run.Devices)
 	run.ModifyIndex = t.index
+	if old := runs.Get(t, "id", run.ID); old != nil && old.Phase.IsActive() && old.Spec.MaxDuration > 0 {
+		run.IsEndPostponed = run.IsEndPostponed || run.Spec.MaxDuration == 0 || run.Spec.MaxDuration > old.Spec.MaxDuration
+	}
 	if run.Group != "" && endsGang(run) && !endsGang(runs.Get(t, "id", run.ID)) {
 		t.gangEndingRuns = append(t.gangEndingRuns, run.ID)
 	}

@@ -1,0 +1,53 @@
+package model
+
+import "time"
+
+// WaitPolicy says what the owners of the runs that are in the way of a waiting run get to hear. No policy stops a run.
+type WaitPolicy string
+
+const (
+	WaitTell WaitPolicy = ""    // the owners are told once who waits
+	WaitAsk  WaitPolicy = "ask" // the owners are asked to make room, and are reminded until the run starts
+)
+
+// Notice is the latest message to the owner of a run that is in the way of a waiting run.
+type Notice struct {
+	Run       string    `cbor:"1,keyasint"` // id of the waiting run; can change without a new message
+	User      string    `cbor:"2,keyasint"` // of the run that the message was about
+	At        time.Time `cbor:"3,keyasint"`
+	IsRequest bool      `cbor:"4,keyasint,omitempty"` // the message has asked the owner to make room
+}
+
+// QueueEntry is the place of a waiting run in the queue. The API computes an entry for each answer; the state stores none.
+type QueueEntry struct {
+	Position  int       `json:"position,omitempty" doc:"from 1, among the runs of all workspaces; absent: a limit, a volume or a delay keeps the run out of the queue"`
+	Run       string    `json:"run"`
+	Instance  string    `json:"instance"`
+	Name      string    `json:"name" doc:"of the instance"`
+	Workspace string    `json:"workspace"`
+	User      string    `json:"user"`
+	Resources Resources `json:"resources"`
+	Since     time.Time `json:"since" doc:"start of the wait"`
+	Reason    string    `json:"reason" doc:"such as waiting_for_gpu"`
+
+	StartsAt       time.Time `json:"starts_at,omitzero" doc:"expected start, if all runs use their whole time and no new run goes first; absent: unknown"`
+	UnknownBecause string    `json:"unknown_because,omitempty" doc:"why no start is known, such as: nb (anna) has no end"`
+	// Only the explanation of one instance has the following fields.
+	InTheWay []Blocker `json:"in_the_way,omitempty" doc:"active runs that must end first; absent in lists"`
+	Advice   []Advice  `json:"advice,omitempty" doc:"changes with which the run would start sooner; absent in lists"`
+}
+
+// Blocker is an active run that must end before a waiting run can start.
+type Blocker struct {
+	Name   string    `json:"name,omitempty" doc:"of the instance; absent: the caller may not see the workspace"`
+	Owner  string    `json:"owner,omitempty"`
+	Node   string    `json:"node" doc:"host name"`
+	Holds  string    `json:"holds" doc:"such as: 2 GPUs"`
+	EndsBy time.Time `json:"ends_by,omitzero" doc:"latest end; absent: unknown"`
+}
+
+// Advice is a change of a waiting run that makes the run start sooner.
+type Advice struct {
+	Flags    string    `json:"flags" doc:"of berth instance set, such as: --max-duration 2h"`
+	StartsAt time.Time `json:"starts_at,omitzero" doc:"expected start after the change; absent: now"`
+}

@@ -1,0 +1,112 @@
+package scheduler
+
+import (
+	"slices"
+	"time"
+)
+
+// A reserved place doesn't hold against all runs. For a run that may use the place, the round lifts the reservation,
+// places the run as usual, and restores the reservation.
+
+// lift takes the reservations for which isLifted is true off their hosts, and returns these reservations.
+func (r *round) lift(isLifted func(*reservation) bool) (lifted []*reservation) {
+	for _, list := range []*[]*reservation{&r.rooms, &r.reservations} {
+		*list = slices.DeleteFunc(*list, func(res *reservation) bool {
+			if !isLifted(res) {
+				return false
+			}
+			if res.room != nil {
+				r.changeHost(res.hostIndex, res.room.release)
+			} else {
+				r.hosts[res.hostIndex] = res.unreserved.clone()
+				r.markChanged(&r.hosts[res.hostIndex])
+			}
+			lifted = append(lifted, res)
+			return true
+		})
+	}
+	return lifted
+}
+
+// impose puts new or lifted reservations on their hosts. A host has at most one reservation, besides rooms for slices.
+func (r *round) impose(all ...*reservation) {
+	for _, res := range all {
+		switch h := &r.hosts[res.hostIndex]; {
+		case res.room != nil:
+			r.rooms = append(r.rooms, res)
+			r.changeHost(res.hostIndex, res.room.hold)
+		case r.reservationOn(h) == nil:
+			res.unreserved = h.clone()
+			r.reservations = append(r.reservations, res)
+			r.applyReservation(res)
+		}
+	}
+}
+
+// changeHost changes a host so that the change stays when the reservation of the host is lifted.
+func (r *round) changeHost(index int, change func(*host)) {
+	h, res := &r.hosts[index], reservationAt(r.reservations, index)
+	if res != nil {
+		h = &res.unreserved
+	}
+	change(h)
+	h.updateTotals()
+	r.markChanged(h)
+	if res != nil {
+		r.applyReservation(res)
+	}
+}
+
+// liftForBackfill lifts the reservations that a run with a time limit may use: those that start after the run's end,
+// and those whose start is unknown.
+func (r *round) liftForBackfill(limit time.Duration) (lifted []*reservation) {
+	if limit == 0 {
+		return nil
+	}
+	return r.lift(func(res *reservation) bool {
+		return res.earliest.start.IsZero() || !r.now.Add(limit).After(res.earliest.start)
+	})
+}
+
+// maxOwnPlaces is the number of users for whom a round keeps own places. Each costs a search on all hosts.
+const maxOwnPlaces = 32
+
+// markOwnPlace decides whether new reservations are an own place: a place that holds only against the other runs of the
+// same user, because runs of this user are in the way. Otherwise a user could keep a host idle at the price of one
+// small run. When the user's runs have ended, the place holds against everybody.
+//
+// goesFirst reports whether the waiting run comes before runs without a reserved place. Of the users with own places,
+// only the first in the queue has this advantage.
+func (r *round) markOwnPlace(user string, reservations ...*reservation) (goesFirst bool) {
+	isOwnRun := func(a *allocation) bool { return a.run.User == user && !isEnding(a.run) }
+	if reservations[0].earliest.byPreemption || len(r.ownPlaces) >= maxOwnPlaces ||
+		!slices.ContainsFunc(reservations, func(res *reservation) bool { return slices.ContainsFunc(res.earliest.blockers, isOwnRun) }) {
+		return true
+	}
+	for _, res := range reservations {
+		res.isOwn = true
+	}
+	if _, known := r.ownPlaces[user]; !known {
+		r.ownPlaces[user] = nil
+	}
+	return len(r.ownPlaces) == 1
+}
+
+// imposeOwnPlaces makes the own places of a user hold until the returned function is called.
+func (r *round) imposeOwnPlaces(user string) (lift func()) {
+	r.impose(r.ownPlaces[user]...)
+	return func() {
+		if own := r.lift(func(res *reservation) bool { return res.isOwn }); own != nil {
+			r.ownPlaces[user] = own
+		}
+	}
+}
+
+// refusalKey returns the key of a request in the caches of refusals. Requests with equal keys fit on the same hosts.
+func (r *round) refusalKey(request *Request) Request {
+	key := request.withoutOwner()
+	if _, hasOwnPlace := r.ownPlaces[request.User]; hasOwnPlace {
+		key.User = request.User
+	}
+	return key
+}

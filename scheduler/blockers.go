@@ -1,0 +1,95 @@
+package scheduler
+
+import (
+	"cmp"
+	"slices"
+
+	"berth/model"
+	"berth/state"
+)
+
+// findBlockers returns the runs that must end before a request fits, on the host that is likely to get free first.
+// Reserved places count as free. The result is empty if no run is in the way, or if the ends of runs wouldn't help.
+func (r *round) findBlockers(request *Request) []*allocation {
+	defer r.impose(r.lift(func(*reservation) bool { return true })...)
+	if request.Gang != "" {
+		return r.findGangBlockers(r.view.Gang(request.Gang))
+	}
+	d := newDemand(request)
+	var best *earliestStart
+	for i := range r.hosts {
+		if h := &r.hosts[i]; h.isBlockedByRunsOnly(d) {
+			if e := r.startWithoutPreemption(h, d); e != nil && (best == nil || r.isLikelier(e, best, request)) {
+				best = e
+			}
+		}
+	}
+	if best != nil {
+		return best.blockers
+	}
+	if options, _, _ := r.findSliceOptions(d); len(options) > 0 {
+		return r.findNextPlacement(options, request).blockers
+	}
+	return nil
+}
+
+// findGangBlockers returns the runs that must end before all members of a gang fit.
+func (r *round) findGangBlockers(members []*model.Run) (all []*allocation) {
+	slots := r.slotsForMembers(members, r.onlySoon(r.startWithoutPreemption))
+	if slots == nil {
+		slots = r.slotsForMembers(members, r.startWithoutPreemption)
+	}
+	for _, res := range r.reservationsForSlots(slots) {
+		all = append(all, res.earliest.blockers...)
+	}
+	return all
+}
+
+// isLikelier prefers the start with fewer runs in the way that won't end soon, and then the better start.
+func (r *round) isLikelier(e, other *earliestStart, request *Request) bool {
+	if c := cmp.Compare(r.countLasting(e.blockers, request), r.countLasting(other.blockers, request)); c != 0 {
+		return c < 0
+	}
+	return e.isBetterThan(other)
+}
+
+// countLasting returns how many of the runs in the way of a request aren't expected to end soon.
+func (r *round) countLasting(blockers []*allocation, request *Request) (n int) {
+	for _, a := range blockers {
+		n += boolToInt(!a.endsSoon(request, r.now))
+	}
+	return n
+}
+
+// maxBlockedRequests is the number of different requests for which a round looks for the runs in the way.
+const maxBlockedRequests = 16
+
+// blockedKey is equal for waiting runs with the same runs in the way, and the same message to their owners.
+type blockedKey struct {
+	request Request
+	policy  model.WaitPolicy
+}
+
+// blockersToTell returns the ids of the runs whose owners are told of a waiting run: interactive runs, and jobs that
+// won't end soon. Of equal waiting runs, only the first in the queue gets such a list.
+func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (ids []string) {
+	if len(r.blockedRequests) >= maxBlockedRequests || d.Reason == nil || !slices.Contains(shortageWaits, d.Reason.Code) || len(d.Preparation.Preempt) > 0 {
+		return nil
+	}
+	key := blockedKey{request.withoutOwner(), state.WaitPolicyOf(r.view, run)}
+	key.request.Gang = request.Gang
+	if r.blockedRequests[key] {
+		return nil
+	}
+	r.blockedRequests[key] = true
+	for _, a := range r.findBlockers(request) {
+		if !isEnding(a.run) && (a.run.Kind == model.KindInteractive || !a.endsSoon(request, r.now)) {
+			ids = append(ids, a.run.ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids[:min(len(ids), state.MaxBlockers)]
+}
+
+// shortageWaits has the codes of runs that wait until other runs have ended.
+var shortageWaits = []Code{CodeWaitingForGPU, CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage}
