@@ -13,6 +13,7 @@ type UpdateInstanceRequest struct {
 	Project       Optional[string]    `json:"project,omitzero" change:"stopped" doc:"id or title; null: none"`
 	ToBeDeletedAt Optional[time.Time] `json:"to_be_deleted_at,omitzero" change:"always" doc:"such as 2026-01-31T12:00:00Z, with any offset; null: never"`
 	Resources     ResourceRequest     `json:"resources,omitzero" change:"stopped" doc:"absent fields stay; the storage can't be smaller than the volume"`
+	After         *[]Dependency       `json:"after,omitempty" change:"always" doc:"replaces the jobs to wait for, also for a pending run; an empty list removes all"`
 	Spec
 	PolicyRequest
 }

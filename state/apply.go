@@ -136,13 +136,14 @@ type entryTx struct {
 	position *position // after this entry
 
 	// Collected while the command is applied, and dropped if the command is refused:
-	result         Result
-	events         []model.Event
-	changedNodes   []string
-	grown          []spaceUse     // of rows that this entry has added or made larger, for checkSpace
-	openBooks      *billing.Books // cached budgets and totals; see entryTx.books
-	derivedIDs     uint64         // number of ids from derivedID
-	gangEndingRuns []string       // runs whose end also ends their gangs, for stopGangs
+	result          Result
+	events          []model.Event
+	changedNodes    []string
+	grown           []spaceUse     // of rows that this entry has added or made larger, for checkSpace
+	openBooks       *billing.Books // cached budgets and totals; see entryTx.books
+	derivedIDs      uint64         // number of ids from derivedID
+	staleDependents idQueue        // instances whose dependencies may have another state now, for dependencyRules.updateRuns
+	gangEndingRuns  []string       // runs whose end also ends their gangs, for stopGangs
 
 	// Set by the command, and read after the command has returned:
 	deniedWorkspace string       // in which admission has refused the command
@@ -209,6 +210,11 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 		now, _ := row.(*model.Run)
 		updateRunCounts(t.Txn, old, now)
 	}
+	if to == instances {
+		old, _ := was.(*model.Instance)
+		now, _ := row.(*model.Instance)
+		t.dependencies.noteInstance(old, now)
+	}
 	t.noteNodeChange(was)
 	t.noteNodeChange(row)
 }
@@ -240,44 +246,47 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		return err
 	}
 	t.instances.stopGangs()
+	t.dependencies.updateRuns()
 	return t.checkSpace()
 }
 
 // The rules of the state are methods of these types, one type for each kind of object. Each has
 // access to the whole transaction and to the rules of the other kinds.
 type (
-	runRules       struct{ *entryTx }
-	placer         struct{ *entryTx } // puts runs on nodes
-	restarter      struct{ *entryTx } // makes the next runs of instances
-	instanceRules  struct{ *entryTx }
-	deviceRules    struct{ *entryTx }
-	volumeRules    struct{ *entryTx }
-	nodeRules      struct{ *entryTx }
-	orphanRules    struct{ *entryTx } // containers without a run
-	keyRules       struct{ *entryTx }
-	workspaceRules struct{ *entryTx }
-	restorer       struct{ *entryTx }
+	runRules        struct{ *entryTx }
+	placer          struct{ *entryTx } // puts runs on nodes
+	restarter       struct{ *entryTx } // makes the next runs of instances
+	instanceRules   struct{ *entryTx }
+	dependencyRules struct{ *entryTx }
+	deviceRules     struct{ *entryTx }
+	volumeRules     struct{ *entryTx }
+	nodeRules       struct{ *entryTx }
+	orphanRules     struct{ *entryTx } // containers without a run
+	keyRules        struct{ *entryTx }
+	workspaceRules  struct{ *entryTx }
+	restorer        struct{ *entryTx }
 )
 
 // rules has the rules for all kinds of objects.
 type rules struct {
-	runs       runRules
-	placer     placer
-	restarter  restarter
-	instances  instanceRules
-	devices    deviceRules
-	volumes    volumeRules
-	nodes      nodeRules
-	orphans    orphanRules
-	keys       keyRules
-	workspaces workspaceRules
-	restorer   restorer
+	runs         runRules
+	placer       placer
+	restarter    restarter
+	instances    instanceRules
+	dependencies dependencyRules
+	devices      deviceRules
+	volumes      volumeRules
+	nodes        nodeRules
+	orphans      orphanRules
+	keys         keyRules
+	workspaces   workspaceRules
+	restorer     restorer
 }
 
 // withRules gives a transaction its rules.
 func withRules(t *entryTx) *entryTx {
 	t.rules = rules{
-		runRules{t}, placer{t}, restarter{t}, instanceRules{t}, deviceRules{t}, volumeRules{t},
+		runRules{t}, placer{t}, restarter{t}, instanceRules{t}, dependencyRules{t}, deviceRules{t}, volumeRules{t},
 		nodeRules{t}, orphanRules{t}, keyRules{t}, workspaceRules{t}, restorer{t},
 	}
 	return t

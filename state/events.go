@@ -123,7 +123,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByAll, "node", "uncordoned undrained unreachable"},
 		{readByAll, "price", "removed set"},
 		{readByAll, "template", "deleted installed kept updated"},
-		{readByMembers, "instance", "created deleted ends_soon extended gone in_the_way updated"},
+		{readByMembers, "instance", "created deleted ends_soon extended gone in_the_way never_starts updated"},
 		{readByMembers, "member", "added blocked changed removed unblocked"},
 		{readByMembers, "project", "created deleted updated"},
 		{readByMembers, "run", "assigned ends_soon failed gpu_faulty lost pending program_error pulling renewed"},

@@ -101,7 +101,7 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 		t.result.Run = inst.NextRun
 		return nil
 	}
-	if err := cmp.Or(t.instances.checkSecrets(inst), t.runs.checkNewID(run)); err != nil {
+	if err := cmp.Or(t.instances.checkSecrets(inst), t.runs.checkNewID(run), t.dependencies.checkStart(inst)); err != nil {
 		return err
 	}
 	n := withDigest(inst, digest)
@@ -216,10 +216,14 @@ type UpdateInstance struct {
 	Resources     model.ResourceRequest     `cbor:"6,keyasint,omitzero"`
 	Spec          model.Spec                `cbor:"7,keyasint,omitzero"`
 	Policies      model.PolicyRequest       `cbor:"8,keyasint,omitzero"`
+	After         *[]model.Dependency       `cbor:"200,keyasint,omitempty"`
 }
 
 func (c *UpdateInstance) apply(t *entryTx) error {
 	old, err := t.instances.require(c.ID)
+	if err == nil && c.After != nil {
+		old, err = t.dependencies.replace(old, *c.After)
+	}
 	if err != nil {
 		return err
 	}
@@ -421,6 +425,7 @@ func (t instanceRules) afterRunEnded(id string) {
 	switch ended := run == nil || run.Phase.IsTerminal(); {
 	case ended && inst.Desired == model.DesiredDeleted:
 		instances.Delete(t, inst)
+		t.dependencies.keepResult(inst, run)
 		t.addEventOf("instance.gone", inst, "", "instance "+inst.Name+" is gone")
 	case ended && inst.NextRun != "":
 		next := *inst
@@ -431,6 +436,7 @@ func (t instanceRules) afterRunEnded(id string) {
 		}
 		run := t.runs.next(&next, inst.NextRun)
 		run.User = cmp.Or(inst.NextUser, run.User)
+		t.dependencies.hold(&next, run)
 		t.runs.add(&next, run, fmt.Sprintf("run %d of instance %s was created", run.Attempt, next.Name))
 	case ended && run != nil && inst.Desired == model.DesiredRunning:
 		t.restarter.restart(inst, run)
@@ -486,7 +492,8 @@ type CreateInstance struct {
 	Run            string                        `cbor:"15,keyasint,omitempty"` // id of the first run
 	Volume         string                        `cbor:"18,keyasint,omitempty"` // id of a detached volume that the instance gets
 	LocalFolder    model.LocalFolder             `cbor:"21,keyasint,omitzero"`
-	Impossible     *model.Error                  `cbor:"23,keyasint,omitempty"` // why no node could ever run the first run; nil: one could
+	Impossible     *model.Error                  `cbor:"23,keyasint,omitempty"`  // why no node could ever run the first run; nil: one could
+	After          []model.Dependency            `cbor:"200,keyasint,omitempty"` // by name or id
 }
 
 func (c *CreateInstance) apply(t *entryTx) error { return c.create(t, model.Gang{}) }
@@ -516,7 +523,7 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 		CreatedAt: t.at, UpdatedAt: t.at,
 	}
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
-	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority), t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst))
+	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority), t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst), t.dependencies.bind(inst, c.After))
 	if err != nil {
 		return err
 	}

@@ -27,6 +27,7 @@ var wanted = []string{
 	"archived with runs", "workspace deleted", "default moved", "start given up", "lifetime warned", "lifetime over", "lifetime moved", "max duration warned", "results expired", "results deleted",
 	"history folded", "history folded with a cost", "external admitted", "external denied", "external renewed", "external lost", "external ended",
 	"denied external forgotten", "step allowed", "step denied by a budget", "step ended above its estimate", "step with too high a cost", "reservation of a step expired", "run ended with open steps", "unpaid time", "restarted", "failover granted", "max duration reached", "answered again", "key reused",
+	"dependencies met", "dependency failed", "dependency failed up a chain", "failed dependency started again",
 	"gang placed", "gang kept whole", "gang renewed", "gang stopped for a member", "gang started again",
 	"node drained with runs", "replaced after a drain", "preempted", "waits anew after a preemption", "evicted from a GPU", "replaced after the failure of a GPU", "node fenced with runs", "node fenced and heard again", "node removed", "host joined anew",
 	"data lost with its node", "quarantined container ended", "token refused",
@@ -166,6 +167,7 @@ func (p paths) noteRun(before, after View, old, r *model.Run, cmd Command) {
 		return
 	}
 	p.noteGang(old, r)
+	p.noteDependencies(after, old, r)
 	if old == nil {
 		p.count(r.Restarts > 0, "restarted")
 		ended := before.Run(r.Replaces)

@@ -92,10 +92,10 @@ func (c *PlaceRuns) apply(t *entryTx) error {
 }
 
 // pendingRun returns the run of a placement. It returns nil if the run isn't pending any more,
-// or if its restart is delayed.
+// if the run waits for dependencies, or if its restart is delayed.
 func (t placer) pendingRun(p *Placement) *model.Run {
 	run := runs.Get(t, "id", p.Run)
-	if run == nil || run.Phase != model.PhasePending || run.NotBefore.After(t.at) {
+	if run == nil || run.Phase != model.PhasePending || run.AwaitsDependencies || run.NotBefore.After(t.at) {
 		return nil
 	}
 	return run

@@ -14,11 +14,15 @@ import (
 var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Run]{
 	{Name: "id", Key: func(r *model.Run) []byte { return memdb.Key(r.ID) }},
 	{Name: "workspace", Key: func(r *model.Run) []byte { return memdb.Key(r.Workspace, r.ID) }},
+	// pending: the queue, by age
 	{Name: "pending", Key: func(r *model.Run) []byte {
-		return memdb.KeyIf(r.Phase == model.PhasePending, r.ID)
+		return memdb.KeyIf(r.Phase == model.PhasePending && !r.AwaitsDependencies, r.QueueKey+r.ID)
 	}},
 	// live: by workspace, the active runs, which count for concurrency, and the pending runs
 	{Name: "live", Key: func(r *model.Run) []byte {
+		if r.AwaitsDependencies {
+			return memdb.Key(r.Workspace, runsAwaiting, r.User, r.ID)
+		}
 		if r.Phase == model.PhasePending {
 			return memdb.Key(r.Workspace, RunsWaiting, r.ID)
 		}
@@ -55,15 +59,18 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	request := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
 	request.countsWaiting = true
 	denial := t.admit(request)
+	if t.dependencies.hold(inst, run); run.AwaitsDependencies && denial != nil && denial.Code == model.CodeConcurrency {
+		denial = nil // the jobs that the run waits for may be what fills the limit
+	}
 	if denial != nil && (inst.Kind != model.KindJob || denial.Code == model.CodeWorkspaceArchived) {
 		return denial
 	}
-	if err := cmp.Or(t.instances.checkSecrets(inst), t.checkNewID(id)); err != nil {
+	if err := cmp.Or(t.instances.checkSecrets(inst), t.checkNewID(id), t.dependencies.checkStart(inst)); err != nil {
 		return err
 	}
 	t.add(inst, run, fmt.Sprintf("run %d of instance %s was created", run.Attempt, inst.Name))
 	t.result.Run = run.ID
-	if denial != nil {
+	if denial != nil && !run.AwaitsDependencies {
 		t.setWaiting(run, string(denial.Code), denial.Message)
 	}
 	return nil
@@ -192,6 +199,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 // setPhase writes a run with a later phase.
 func (t runRules) setPhase(n *model.Run, phase model.Phase, reason, message string) {
 	n.Phase, n.Reason, n.Message, n.Since = phase, reason, message, t.at
+	n.AwaitsDependencies = false
 	n.Times.SetPhaseTime(phase, t.at)
 	t.put(n)
 	t.addEventOf("run."+string(phase), n, reason, message)

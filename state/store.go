@@ -65,7 +65,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	months, denials, parts, tokens, removedNodes, reapOrders, keys, projects, audits, imageNames, refusals, secrets, authorizedKeys, billing.ModelPrices,
 })
 
-var schema = memdb.NewSchema(savedTables, []memdb.AnyTable{runCounts, usedSpaces})
+var schema = memdb.NewSchema(savedTables, []memdb.AnyTable{runCounts, usedSpaces, dependencyLinks})
 
 // Snapshot is the state at one index. Taking one costs nothing, and Apply goes on while a
 // snapshot is written.

@@ -175,7 +175,7 @@ func shownHolds(v View, w *model.Workspace) error {
 	a, day := in.Account(w.ID), model.DayOf(v.At())
 	waits, running, counted := 0, map[string]int64{}, int64(0)
 	for r := range v.Runs(w.ID, "") {
-		if r.Phase == model.PhasePending && r.Kind == model.KindInteractive {
+		if r.Phase == model.PhasePending && r.Kind == model.KindInteractive && !r.AwaitsDependencies {
 			waits++
 		}
 		if r.Phase.IsActive() {

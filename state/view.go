@@ -124,7 +124,7 @@ func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 // AllRuns returns all runs of the cluster, also ended ones.
 func (v View) AllRuns() iter.Seq[*model.Run] { return runs.Scan(v.txn, "id") }
 
-// PendingRuns returns the runs that wait for a node, the oldest first.
+// PendingRuns returns the runs that wait for a node, the oldest first. Runs that wait for dependencies aren't among them.
 func (v View) PendingRuns() iter.Seq[*model.Run] { return runs.Scan(v.txn, "pending") }
 
 // ActiveRuns returns the runs of a workspace that count for its concurrency.

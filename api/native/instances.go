@@ -119,7 +119,7 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		Template: model.TemplateRef{Name: t.Name, Variables: public, Description: t.Description},
 		Secrets:  sealed, Resources: b.Resources.WithDefaults(t.Resources), Kind: t.Kind, Spec: spec,
 		Policies: t.PoliciesFor(&b.PolicyRequest), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
-		Start: b.Start == nil || *b.Start,
+		Start: b.Start == nil || *b.Start, After: b.After,
 	}, nil
 }
 

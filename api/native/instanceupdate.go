@@ -32,7 +32,7 @@ func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (
 }
 
 func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceRequest) (*state.UpdateInstance, error) {
-	cmd := &state.UpdateInstance{ID: inst.ID, Name: b.Name, ToBeDeletedAt: b.ToBeDeletedAt, Resources: b.Resources, Spec: b.Spec, Policies: b.PolicyRequest}
+	cmd := &state.UpdateInstance{ID: inst.ID, Name: b.Name, ToBeDeletedAt: b.ToBeDeletedAt, Resources: b.Resources, Spec: b.Spec, Policies: b.PolicyRequest, After: b.After}
 	if b.Description.Set {
 		cmd.Description = new(model.TextOf(b.Description.Value))
 	}

@@ -17,6 +17,7 @@ import (
 func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	out := *withoutContents(v, inst)
 	out.Warnings, out.ChangeableOptions = warnings(v, inst), inst.Spec.Changeable()
+	out.After = state.DescribeDependencies(v.View, inst.After)
 	addLatestRun(v, &out)
 	addPullProgress(v, &out)
 	addHolders(v, &out)

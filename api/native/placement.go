@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -18,11 +19,11 @@ func explainInstance(_ context.Context, v *api.View, inst *model.Instance, _ *in
 	inst = presentWithPrice(v, inst)
 	why := &model.Explanation{
 		Instance: inst.ID, Name: inst.Name, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
-		Since: inst.Since, Run: inst.Run, Price: inst.Price,
+		Since: inst.Since, Run: inst.Run, Price: inst.Price, After: inst.After,
 	}
 	if run := v.Run(inst.Run); run != nil {
 		why.Phase = run.Phase
-		if run.Phase == model.PhasePending {
+		if run.Phase == model.PhasePending && !run.AwaitsDependencies {
 			p := v.Explain(v.View, run)
 			addPrice(v, run, &p)
 			why.Placement = &p
@@ -101,6 +102,11 @@ func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, memb
 	}
 	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, User: v.Caller.User, Kind: inst.Kind, Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
 	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, members), nil).Placement}
+	wait, err := state.BindDependencies(v.View, inst, c.After)
+	if err != nil {
+		return nil, err
+	}
+	inst.Plan.Placement.Denied = cmp.Or(wait, inst.Plan.Placement.Denied)
 	if old := v.InstanceByName(w.ID, c.Name); old != nil && v.CheckOwner(old) == nil {
 		inst.Plan.Changes = old.ChangesTo(inst)
 	}

@@ -78,6 +78,9 @@ func checkPhase(inst *model.Instance, phase string) (bool, error) {
 			return false, unreachablePhase(inst, "start it first")
 		}
 	}
+	if inst.Reason == model.ReasonDependencyFailed {
+		return false, model.Errorf(model.CodeConflict, "instance %s: %s", inst.Name, inst.Message)
+	}
 	switch inst.Status {
 	case model.StatusFailed:
 		return false, unreachablePhase(inst, "berth instance explain "+inst.Name+" says more")

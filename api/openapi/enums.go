@@ -113,6 +113,15 @@ var enums = map[string][]string{
 		"admin",
 		"anyone",
 	},
+	"berth/model.DependencyCondition": {
+		"ok",
+		"any",
+	},
+	"berth/model.DependencyState": {
+		"waiting",
+		"met",
+		"failed",
+	},
 	"berth/model.Desired": {
 		"running",
 		"stopped",

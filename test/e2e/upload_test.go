@@ -11,7 +11,7 @@ import (
 )
 
 // TestUpload checks that jobs run with the uploaded files of their user: after a wait in the queue, in each
-// member of a gang, and at each attempt.
+// member of a gang, at each attempt, and in a chain of jobs that goes on after a failure.
 func TestUpload(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)
@@ -32,6 +32,11 @@ func TestUpload(t *testing.T) {
 		"--var", "image="+testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--", "sh train.sh")
 	wantText(t, r.Stdout, "PENDING")
 	wantText(t, r.Stderr, "3 files (", "uploaded from "+dir)
+	next := func(name, after, line string) string {
+		return d.Run("job", "submit", name, "--after", after, "--upload", dir, "--image", testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--", line)
+	}
+	wantText(t, next("flaky", "gang", "[ -e second ] || { touch second; exit 4; }"), "it waits until gang has succeeded")
+	next("last", "afterok:flaky", "cat lib/step")
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -40,4 +45,10 @@ func TestUpload(t *testing.T) {
 	d.Run("job", "wait", "gang-1")
 	equal(t, "the output of the second attempt", d.Run("logs", "gang-1"), "/workspace/project\n.gitignore\nlib\nsecond\ntrain.sh\nstep\n")
 	equal(t, "the attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "gang-0").Attempts, 2)
+
+	r = d.RunWithInput("", "job", "wait", "last")
+	equal(t, "the exit code of a job that can never start", r.Code, 5)
+	wantText(t, r.Stderr, "last waits for flaky, which has failed with exit code 4: run berth start flaky")
+	d.Run("start", "flaky")
+	equal(t, "the output of the last job of the chain", d.Run("job", "wait", "last", "--logs"), "step\n")
 }

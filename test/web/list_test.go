@@ -9,7 +9,8 @@ import (
 )
 
 // TestLists uses the list of instances: the menu that connects to an instance, the filters in the address, and the
-// deletion, which says what happens to the files. Another member sees the instance, but can't connect.
+// deletion, which says what happens to the files. A job says for which job it waits.
+// Another member sees the instance, but can't connect.
 func TestLists(t *testing.T) {
 	t.Parallel()
 	d := daemon.New(t)
@@ -29,6 +30,12 @@ func TestLists(t *testing.T) {
 	p.do("the deletion", browser.Click(`button[aria-label="More actions for nb"]`), browser.ClickText("Delete"), browser.SeeText("The files of the instance are kept for 14 days"),
 		browser.ClickText("Delete nb"), browser.SeeText("Nothing matches the filters"))
 	d.WaitFor("nb", "deleted")
+
+	d.Run("job", "submit", "first", "--after", "other:any", "--image", daemon.ImageName, "--", "true")
+	d.Run("job", "submit", "second", "--after", "first", "--image", daemon.ImageName, "--", "true")
+	p.do("jobs that wait for others", browser.Open(p.address("jobs")), browser.SeeText("it waits until other has ended"), browser.ClickText("second"), browser.SeeText("(success: waiting)"))
+	d.Run("job", "cancel", "first")
+	p.do("a job that never starts", browser.SeeText("second waits for first, which was cancelled"), browser.SeeText("(success: failed)"))
 
 	q := newPage(t, d)
 	q.signIn(mary, "instances")

@@ -115,7 +115,7 @@ func (a *App) checkOutputFormat(c *cobra.Command) error {
 		possible = strings.Fields(own)
 	}
 	if !slices.Contains(possible, a.Format) {
-		return Usagef("-o %s isn't supported here: use one of %s", a.Format, strings.Join(possible, ", "))
+		return Usagef("-o %s isn't supported here: use one of %s", a.Format, withHint(strings.Join(possible, ", "), "; ", slurmValueHint(c, "output", a.Format)))
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,7 +74,7 @@ func helpOrUnknown(c *cobra.Command, args []string) error {
 	}
 	hint := "it has " + strings.Join(names, ", ")
 	c.SuggestionsMinimumDistance = 2
-	if usual := foreignCommands[args[0]]; usual != "" && !c.HasParent() {
+	if usual := cmp.Or(foreignCommands[args[0]], SlurmCommands[args[0]]); usual != "" && !c.HasParent() {
 		hint = "use " + usual
 	} else if near := c.SuggestionsFor(args[0]); len(near) > 0 {
 		hint = "did you mean " + strings.Join(near, " or ") + "?"

@@ -32,9 +32,7 @@ func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, st
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.CompletionOptions = cobra.CompletionOptions{DisableDefaultCmd: true}
 	root.PersistentPreRunE = func(c *cobra.Command, _ []string) error { return a.checkOutputFormat(c) }
-	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		return Usagef("%s: see %s --help", flagErrorText(err), c.CommandPath())
-	})
+	root.SetFlagErrorFunc(flagError)
 	a.addOutputFlags(root)
 	root.SetGlobalNormalizationFunc(normalizeFlag)
 	root.SetArgs(args)

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// foreignCommands maps commands of docker, kubectl, Slurm and similar programs to the commands of
-// berth with the same purpose.
+// foreignCommands maps commands of docker, kubectl and similar programs to the commands of
+// berth with the same purpose. SlurmCommands has those of Slurm.
 var foreignCommands = map[string]string{
 	"apply": "berth instance create -f FILE", "attach": "berth logs -f NAME", "build": "berth image import FILE, after docker build and docker save",
 	"cancel": "berth job cancel NAME", "commit": "berth stop NAME: the disk keeps all changes", "connect": "berth shell NAME",
@@ -24,26 +24,20 @@ var foreignCommands = map[string]string{
 	"load": "berth image import FILE", "nodes": "berth node ls", "nvidia-smi": "berth top",
 	"open": "berth instance access NAME", "pause": "berth stop NAME", "port": "berth instance access NAME", "pull": "berth image pull NAME",
 	"push": "berth image import FILE, on a host with the image's archive", "queue": "berth job ls --status PENDING", "quota": "berth workspace usage",
-	"resume": "berth start NAME", "rmi": "berth image rm NAME", "sacct": "berth job ls", "salloc": "berth run -it IMAGE",
-	"sbatch": "berth job submit NAME", "scancel": "berth job cancel NAME", "scontrol": "berth job get NAME", "sinfo": "berth node ls",
-	"squeue": "berth job ls", "srun": "berth run IMAGE", "stats": "berth top", "submit": "berth job submit NAME",
+	"resume": "berth start NAME", "rmi": "berth image rm NAME", "stats": "berth top", "submit": "berth job submit NAME",
 	"wait": "berth instance wait NAME, or berth job wait NAME", "why": "berth explain NAME",
 }
 
-// foreignFlags maps flags of docker and Slurm, without the hyphens, to hints about the equivalent in berth.
+// foreignFlags maps flags of docker and similar programs, without the hyphens, to hints about the equivalent in berth.
 var foreignFlags = map[string]string{
-	"v": volumeHint, "volumes": volumeHint, "mount": volumeHint, "gres": "use --gpus", "nodes": "use --members",
-	"ntasks": "use --members", "partition": "use --gpu-type", "time": "use --max-duration", "user": "the image decides the user",
-	"array": "a loop in your shell submits several jobs, such as: for i in 1 2 3; do berth job submit train-$i -- python train.py $i; done",
-	"after": afterHint, "dependency": afterHint, "depends-on": afterHint,
-	"token":    "all users of this host can read a key on the command line: set BERTH_TOKEN, or log in with berth login, and replace this key (berth key rotate ID)",
-	"password": "all users of this host can read a password on the command line: pass it on standard input or type it when asked, and replace this one",
-	"network":  "each instance has a network of its own", "privileged": "containers are never privileged; root in a container may install packages",
+	"v": volumeHint, "volumes": volumeHint, "mount": volumeHint, "user": "the image decides the user",
+	"depends-on": "use --after JOB",
+	"token":      "all users of this host can read a key on the command line: set BERTH_TOKEN, or log in with berth login, and replace this key (berth key rotate ID)",
+	"password":   "all users of this host can read a password on the command line: pass it on standard input or type it when asked, and replace this one",
+	"network":    "each instance has a network of its own", "privileged": "containers are never privileged; root in a container may install packages",
 }
 
 const volumeHint = "the disk of an instance keeps its files; berth cp FILE INSTANCE: copies files"
-
-const afterHint = "wait for the first job, such as: berth job wait FIRST && berth job submit SECOND -- python train.py"
 
 // flagSynonyms maps short or singular names of flags to the names in the help.
 var flagSynonyms = map[string]string{"gpu": "gpus", "cpu": "cpus", "mem": "memory", "disk": "storage", "port": "ports", "publish": "ports"}
@@ -77,24 +71,43 @@ var flagValues = map[string]string{
 	"int": "a whole number", "duration": "a duration such as 90s, 30m or 2h", "bool": "true or false", "float64": "a number",
 }
 
+// flagError returns the error for an invalid flag of a command.
+func flagError(c *cobra.Command, err error) error {
+	if args := c.Flags().Args(); c.HasSubCommands() && len(args) > 0 { // the flag belongs to an unknown command
+		return helpOrUnknown(c, args)
+	}
+	return Usagef("%s: see %s --help", flagErrorText(c, err), c.CommandPath())
+}
+
 // flagErrorText returns the message for an invalid flag, with a hint for flags of other programs and with
 // the form of valid values.
-func flagErrorText(err error) string {
+func flagErrorText(c *cobra.Command, err error) string {
 	var unknown *pflag.NotExistError
 	var invalid *pflag.InvalidValueError
 	switch {
 	case errors.As(err, &unknown):
-		if hint := foreignFlags[unknown.GetSpecifiedName()]; hint != "" {
-			return err.Error() + ": " + hint
+		name, hyphens := unknown.GetSpecifiedName(), "--"
+		if unknown.GetSpecifiedShortnames() != "" {
+			hyphens = "-"
 		}
+		return withHint(err.Error(), ": ", cmp.Or(foreignFlags[name], slurmHintFor(c, hyphens+name)))
 	case errors.As(err, &invalid):
-		cause := errors.Unwrap(invalid)
+		cause, name := errors.Unwrap(invalid), invalid.GetFlag().Name
+		text := fmt.Sprintf("--%s: %v", name, cause)
 		if wanted := flagValues[invalid.GetFlag().Value.Type()]; wanted != "" && isParseError(cause) {
-			return fmt.Sprintf("--%s %q is invalid: use %s", invalid.GetFlag().Name, invalid.GetValue(), wanted)
+			text = fmt.Sprintf("--%s %q is invalid: use %s", name, invalid.GetValue(), wanted)
 		}
-		return fmt.Sprintf("--%s: %v", invalid.GetFlag().Name, cause)
+		return withHint(text, "; ", slurmValueHint(c, name, invalid.GetValue()))
 	}
 	return err.Error()
+}
+
+// withHint appends a hint to a message, unless the hint is empty.
+func withHint(message, separator, hint string) string {
+	if hint == "" {
+		return message
+	}
+	return message + separator + hint
 }
 
 // isParseError reports whether an error comes from the standard library, whose messages name

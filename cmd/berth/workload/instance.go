@@ -59,10 +59,13 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 	}
 }
 
-// reasonText returns an instance's reason, with the progress of a pull.
+// reasonText returns an instance's reason, with the progress of a pull or with the jobs that the instance waits for.
 func reasonText(i *model.Instance) string {
 	if run := i.LatestRun; run != nil && run.PullPercent != nil {
 		return fmt.Sprintf("%s %d %%", i.Reason, *run.PullPercent)
+	}
+	if jobs := awaitedJobsText(i); jobs != "" {
+		return i.Reason + " " + jobs
 	}
 	return i.Reason
 }
@@ -106,6 +109,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Since", Text: quantity.FormatTimeAndAge(i.Since)},
 		{Label: "Desired state", Text: string(i.Desired)},
 		{Label: "Gang", Text: gangText(i.Gang)},
+		{Label: "After", Rows: dependencyRows(i.After)},
 	}
 	request := []output.Section{
 		{Label: "Access", Rows: output.Map(i.Access, accessCells)},
@@ -234,6 +238,7 @@ func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Secti
 		{Label: "Reason", Text: e.Reason},
 		{Label: "Message", Text: e.Message},
 		{Label: "Since", Text: quantity.FormatTimeAndAge(e.Since)},
+		{Label: "After", Rows: dependencyRows(e.After)},
 		{Label: "Run", Text: e.Run},
 		{Label: "Phase", Text: string(e.Phase)},
 		{Label: "Rate", Text: priceText(e.Price)},

@@ -21,7 +21,7 @@ func instanceSetCommand(a *cli.App) *cobra.Command {
 		Short: "Change the name, the resources or other settings of an instance",
 		Long: `Changes settings of an instance. All files stay.
 
---description, --page, --restart, --max-restarts and --storage-policy apply at once. All
+--after, --description, --page, --restart, --max-restarts and --storage-policy apply at once. All
 other flags need a stopped instance, and apply from the next start. An instance with a
 volume stays on the node of the volume, so this node must have the new resources.
 
@@ -42,6 +42,9 @@ the time of the deletion.`,
 			if err != nil {
 				return err
 			}
+			if change.After != nil && inst.Status == model.StatusPending {
+				return printState(c.Context(), a, cl, inst)
+			}
 			return a.PrintResult(inst, inst.Name, "%s changed", inst.Name)
 		}),
 	}
@@ -49,6 +52,7 @@ the time of the deletion.`,
 	f.Var(quantity.TextFlag(&change.Name), "name", "new name; the addresses of the instance's pages change with the name")
 	f.Var(quantity.TextFlag(&description), "description", "description")
 	f.Var(quantity.TextFlag(&project), "project", "title or id of the project, or an empty text for none")
+	addAfterChangeFlag(c, &change.After)
 	var fixed []string
 	for _, field := range model.InstanceFields {
 		if !field.CanChange {

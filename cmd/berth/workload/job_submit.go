@@ -54,6 +54,11 @@ and stop together when one fails or is stopped. Each job finds its number in
 $BERTH_RANK (from 0; also $RANK) and the number of jobs in $BERTH_SIZE (also
 $WORLD_SIZE). --retries restarts all members. --wait and --logs follow NAME-0.
 
+--after JOB lets the job wait until another job of the workspace has succeeded, with its
+retries; JOB:any accepts any end. The cluster does the waiting, so your machine may be
+off. If the other job fails, this job says that it can never start, and starts by itself
+when the other job is started again and succeeds.
+
 With --wait or --logs, the exit code is the job's. Without a job's exit code it is 5
 if the job was denied, cancelled or never started, 6 if its node was lost or after
 --timeout, and otherwise 1. -o json lets programs distinguish these from the job's own
@@ -61,6 +66,7 @@ exit codes.`,
 		Example: `  berth job submit train --gpus 1 --wait -- python train.py --epochs 3
   berth job submit nightly -t job --var command='./eval.sh | tee $BERTH_RESULTS/out' --retries 3 --max-duration 2h
   berth job submit train --members 4 --gpus 8 --retries 3 -- python train.py
+  berth job submit eval --after train --gpus 1 -- python eval.py
   berth job submit -f train --image pytorch/pytorch -- nvidia-smi`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -88,11 +94,8 @@ func (w *jobWaitFlags) addFlags(c *cobra.Command) {
 
 func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, args []string) error {
 	args, command := splitCommand(c, args)
-	if len(args) > 1 {
-		return cli.Usagef("%s takes one NAME: put -- before the job's command", c.CommandPath())
-	}
-	if s.wait.logs && a.IsMachineReadable() {
-		return cli.Usagef("--logs and -o %s can't be combined", a.Format)
+	if err := s.checkCommandLine(a, c, args, command); err != nil {
+		return err
 	}
 	if s.request.Template.Name == "" && s.below.Template.Name == "" && s.file == "" {
 		s.request.Template.Name = defaultJobTemplate
@@ -143,6 +146,18 @@ func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, 
 		a.PrintLine("  %s", price)
 	}
 	return err
+}
+
+// checkCommandLine refuses invalid arguments, and warns of #SBATCH lines.
+func (s *submitFlags) checkCommandLine(a *cli.App, c *cobra.Command, args, command []string) error {
+	if len(args) > 1 {
+		return cli.Usagef("%s takes one NAME: put -- before the job's command", c.CommandPath())
+	}
+	if s.wait.logs && a.IsMachineReadable() {
+		return cli.Usagef("--logs and -o %s can't be combined", a.Format)
+	}
+	noteSbatchLines(a, s.upload.dir, command)
+	return refuseScriptAsName(args, command)
 }
 
 func (s *submitFlags) mergeMembers(c *cobra.Command) error {
@@ -258,6 +273,8 @@ func jobExitError(j *model.Instance) error {
 	}
 	text := fmt.Sprintf("job %s has ended: %s (%s: %s)", j.Name, r.Phase, j.Reason, j.Message)
 	switch {
+	case j.Reason == model.ReasonDependencyFailed:
+		return model.Errorf(model.CodeConflict, "job %s: %s", j.Name, j.Message)
 	case r.Phase == model.PhaseSucceeded:
 		return nil
 	case r.ExitCode != nil && *r.ExitCode != 0:

@@ -60,6 +60,7 @@ Flags of berth must be before the image. Earlier runs: berth runs ls.`,
 	f.BoolVarP(&r.terminal.allocateTTY, "tty", "t", false, "allocate a terminal")
 	r.addOptions(c, "image")
 	r.addVolumeFlag(c)
+	addAfterFlag(c, &r.request.After)
 	return c
 }
 
@@ -92,6 +93,7 @@ func runImage(c *cobra.Command, a *cli.App, cl *client.Client, r *runFlags, args
 	if err := r.buildRequest(a, c, nil); err != nil {
 		return err
 	}
+	noteSbatchLines(a, r.upload.dir, command)
 	inst, err := r.uploadAndCreate(c.Context(), a, cl)
 	switch {
 	case err != nil:

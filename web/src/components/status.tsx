@@ -20,5 +20,6 @@ export function endReason({ ends_reason = "" }: Instance): string {
 
 export function Status({ instance }: { instance: Instance }) {
   const status = statusOf(instance);
-  return <Badge tone={tones[status] ?? "off"}>{status}</Badge>;
+  const neverStarts = instance.reason === "dependency_failed";
+  return <Badge tone={neverStarts ? "bad" : (tones[status] ?? "off")}>{status}</Badge>;
 }

@@ -7,7 +7,7 @@ import { cores, money, percent, size } from "../../format";
 import { useResource } from "../../live";
 import { findWorkspace } from "../../me";
 import type { Instance, Resources } from "../../model";
-import { href } from "../../router";
+import { href, instanceHref } from "../../router";
 
 export function Facts({ instance }: { instance: Instance }) {
   const run = instance.latest_run;
@@ -31,8 +31,31 @@ export function Facts({ instance }: { instance: Instance }) {
       <Fact title="Ends">
         <End instance={instance} />
       </Fact>
+      {instance.after && (
+        <Fact title="After">
+          <Dependencies instance={instance} />
+        </Fact>
+      )}
       <Fact title="Template">{instance.template?.name ?? "–"}</Fact>
     </dl>
+  );
+}
+
+/** The jobs that the instance waits for, each with its state. */
+function Dependencies({ instance }: { instance: Instance }) {
+  return (
+    <>
+      {instance.after?.map(({ id = "", job = "", condition, state, deleted }, at) => (
+        <span key={id}>
+          {at > 0 && ", "}
+          {deleted ? job : <a href={instanceHref({ id, kind: "job" })}>{job}</a>}{" "}
+          <span class={state === "failed" ? "warn" : "faint"}>
+            ({condition === "any" ? "any end" : "success"}: {state}
+            {deleted && ", deleted"})
+          </span>
+        </span>
+      ))}
+    </>
   );
 }
 

@@ -1,0 +1,85 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// The tables of this file have the hints for people who type Slurm's commands and options. docs/slurm.md has the same
+// hints with explanations; TestSlurmPage compares both.
+
+// SlurmCommands maps Slurm's commands to the commands of berth with the same purpose.
+var SlurmCommands = map[string]string{
+	"sacct": "berth job ls", "salloc": "berth run -it IMAGE", "sattach": "berth logs -f NAME", "sbatch": "berth job submit NAME --upload . -- bash SCRIPT",
+	"sbcast": "berth cp FILE NAME:", "scancel": "berth job cancel NAME", "scontrol": "berth job get NAME", "sinfo": "berth node ls",
+	"sprio": "berth explain NAME", "squeue": "berth ps", "sreport": "berth usage", "srun": "berth run IMAGE COMMAND",
+	"sshare": "berth usage", "sstat": "berth top --instances",
+}
+
+// SlurmOption says what to use in place of options of sbatch, salloc and srun.
+type SlurmOption struct {
+	Names string // with hyphens, separated by blanks
+	Hint  string
+}
+
+// SlurmOptions has the most frequent options.
+var SlurmOptions = []SlurmOption{
+	{"--time -t", "use --max-duration 90m for Slurm's 90 or 1:30:00, and --max-duration 36h for 1-12:00:00"},
+	{"--gres --gpus -G --gpus-per-node --gpus-per-task", "use --gpus 2 --gpu-type a100 for Slurm's gpu:a100:2"},
+	{"--job-name -J", "use --name train, or the first argument of berth job submit NAME"},
+	{"--output -o --error -e", "berth logs NAME shows the output and the errors"},
+	{"--mem --mem-per-cpu --mem-per-gpu", "use --memory 32GiB for the whole job"},
+	{"--cpus-per-task -c --cpus-per-gpu", "use --cpus 8 for the whole job"},
+	{"--partition -p --constraint -C", "there are no partitions: choose GPUs with --gpu-type A100,H100 or --gpu-memory 40GiB"},
+	{"--nodes -N", "a job runs on one host; berth job submit NAME --members 2 starts jobs together, but without a network between them"},
+	{"--ntasks -n --ntasks-per-node", "the command runs once and starts its own processes, such as with torchrun"},
+	{"--account -A", "use --workspace TEAM, and --project TITLE for the costs of a project"},
+	{"--mail-type --mail-user", "berth events shows what has happened"},
+	{"--array -a", "submit the jobs in a loop of your shell"},
+	{"--dependency -d", "use --after JOB for Slurm's afterok:JOB, and --after JOB:any for afterany:JOB"},
+	{"--qos -q --nice", "use --priority -10 to let others go first, and --preemptible to make way for them"},
+	{"--requeue --no-requeue", "use --restart on-loss after the loss of a host, or --retries 3 after any failure; by default a job isn't repeated"},
+	{"--export", "a job gets no variables of your shell: pass each with --env NAME, or use --env-file FILE"},
+	{"--chdir -D", "use --upload DIRECTORY, in whose copy the command starts"},
+	{"--signal", "use --stop-grace 2m to get SIGTERM two minutes before the end"},
+	{"--exclusive", "GPUs are exclusive already: ask for all cores of a host with --cpus 64 to have the host alone"},
+	{"--nodelist -w --exclude -x", "a job can't choose its host, only its GPUs with --gpu-type A100"},
+	{"--begin -b", "a job can't wait for a time, only for another job with --after JOB"},
+	{"--tmp", "use --storage 200GiB"},
+	{"--wrap", "put the command after two hyphens: berth job submit NAME -- COMMAND"},
+	{"--test-only", "use --dry-run"},
+	{"--pty", "use berth run -it IMAGE for a new container, or berth shell NAME for a running job"},
+	{"--container-image", "use --image IMAGE"},
+}
+
+// SlurmHint returns the hint for an option of Slurm, such as --time or -N; empty: the option is unknown.
+func SlurmHint(option string) string {
+	at := slices.IndexFunc(SlurmOptions, func(o SlurmOption) bool { return slices.Contains(strings.Fields(o.Names), option) })
+	if at < 0 {
+		return ""
+	}
+	return SlurmOptions[at].Hint
+}
+
+// slurmHintFor is SlurmHint for a command of berth. Only commands that describe a job or an instance give such hints.
+func slurmHintFor(c *cobra.Command, option string) string {
+	if c.Flags().Lookup("max-duration") == nil {
+		return ""
+	}
+	return SlurmHint(option)
+}
+
+// slurmValueHint returns the hint for an invalid value of one of berth's flags, if the value looks like one for Slurm.
+func slurmValueHint(c *cobra.Command, flag, value string) string {
+	switch hasColon := strings.Contains(value, ":"); {
+	case flag == "max-duration" && value != "" && strings.Trim(value, "0123456789:-") == "" && value[0] != '-':
+		return slurmHintFor(c, "--time")
+	case flag == "gpus" && hasColon:
+		return slurmHintFor(c, "--gres")
+	case flag == "output" && strings.ContainsAny(value, "./%"):
+		return slurmHintFor(c, "--output")
+	}
+	return ""
+}

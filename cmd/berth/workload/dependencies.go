@@ -1,0 +1,68 @@
+package workload
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/model"
+)
+
+// addAfterFlag adds --after to a command that creates an instance. berth.yaml can't have this option, because the jobs
+// differ from start to start.
+func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
+	c.Flags().Var(quantity.ListFlag(after, model.ParseDependencies), "after",
+		"start after this job has succeeded (JOB or JOB:ok), or has ended in any way (JOB:any); can be repeated")
+}
+
+// addAfterChangeFlag adds --after to a command that changes an instance. Without the flag, *after stays nil.
+func addAfterChangeFlag(c *cobra.Command, after **[]model.Dependency) {
+	all, hasNone := []model.Dependency{}, false
+	c.Flags().Var(quantity.ListFlag(&all, func(text string) (more []model.Dependency, err error) {
+		*after = &all
+		if text == model.NoDependencies {
+			hasNone = true
+		} else if more, err = model.ParseDependencies(text); err != nil {
+			return nil, err
+		}
+		if hasNone && len(all)+len(more) > 0 {
+			return nil, errors.New(model.NoDependencies + " can't be combined with jobs")
+		}
+		return more, nil
+	}), "after", "replace the jobs to wait for: JOB, JOB:ok or JOB:any; can be repeated; "+model.NoDependencies+": wait for no job")
+}
+
+// dependencyRows returns a row for each dependency, with its condition and its state.
+func dependencyRows(after []model.Dependency) [][]string {
+	return output.Map(after, func(d model.Dependency) []string {
+		state := string(d.State)
+		if d.IsDeleted {
+			state += ", deleted"
+		}
+		return []string{d.Job + ":" + string(d.Condition), state}
+	})
+}
+
+// awaitedJobsText names the first job that prevents the start of an instance, and counts the other jobs. The text is
+// empty if the instance waits for no job.
+func awaitedJobsText(i *model.Instance) string {
+	state, isAwaiting := map[string]model.DependencyState{
+		model.ReasonWaitingForDependency: model.DependencyWaiting, model.ReasonDependencyFailed: model.DependencyFailed,
+	}[i.Reason]
+	var names []string
+	for _, d := range i.After {
+		if isAwaiting && d.State == state {
+			names = append(names, d.Job)
+		}
+	}
+	switch len(names) {
+	case 0:
+		return ""
+	case 1:
+		return names[0]
+	}
+	return fmt.Sprintf("%s +%d", names[0], len(names)-1)
+}

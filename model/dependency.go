@@ -1,0 +1,98 @@
+package model
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Dependency is a job whose end an instance waits for before each start that a user asks for. A dependency belongs to
+// the id of the job, so a later job with the same name doesn't count.
+type Dependency struct {
+	Job       string              `json:"job,omitempty" cbor:"1,keyasint,omitempty" doc:"name of a job or gang in the same workspace; requests may have the id instead"`
+	Condition DependencyCondition `json:"condition,omitempty" cbor:"2,keyasint,omitempty" doc:"ok: the job has succeeded; any: the job has ended in any way; default: ok"`
+	ID        string              `json:"id,omitempty" cbor:"3,keyasint,omitempty" doc:"id of the job; requests don't need the id"`
+	// IsLost says that the job, or a member of its gang, was deleted without having succeeded.
+	IsLost bool `json:"-" cbor:"4,keyasint,omitempty"`
+	// The API fills these fields in answers:
+	State     DependencyState `json:"state,omitempty" cbor:"-" doc:"failed: the condition can't be met, unless a user acts; ignored in requests"`
+	IsDeleted bool            `json:"deleted,omitempty" cbor:"-" doc:"the job doesn't exist any more; ignored in requests"`
+}
+
+// DependencyCondition says which end of a job meets a dependency. Only the end after all restarts counts.
+type DependencyCondition string
+
+const (
+	AfterOK  DependencyCondition = "ok"
+	AfterAny DependencyCondition = "any"
+)
+
+// DependencyState says whether the condition of a dependency is met.
+type DependencyState string
+
+const (
+	DependencyWaiting DependencyState = "waiting"
+	DependencyMet     DependencyState = "met"
+	DependencyFailed  DependencyState = "failed"
+)
+
+// Reasons of a pending run that waits for dependencies.
+const (
+	ReasonWaitingForDependency = "waiting_for_dependency"
+	ReasonDependencyFailed     = "dependency_failed" // the run never starts, unless a user acts
+)
+
+// Limits of dependencies. They bound the work of a log entry that ends a job.
+const (
+	MaxDependencies = 64   // of one instance
+	MaxAwaitingRuns = 1000 // runs of a user in a workspace that wait for dependencies
+)
+
+// dependencySize is about the number of bytes that the state needs for a dependency.
+const dependencySize = 384
+
+// NoDependencies is the value of --after that removes all dependencies.
+const NoDependencies = "none"
+
+// String returns the dependency as a value of --after.
+func (d Dependency) String() string {
+	if d.Condition == AfterAny || d.Job == NoDependencies {
+		return d.Job + ":" + string(d.Condition)
+	}
+	return d.Job
+}
+
+// ParseDependencies reads a value of --after: items with commas between them. An item is JOB, JOB:ok or JOB:any, or as
+// in Slurm afterok:JOB or afterany:JOB, where more jobs may follow after colons.
+func ParseDependencies(text string) (all []Dependency, err error) {
+	if strings.Contains(text, "?") {
+		return nil, fmt.Errorf("%q: berth can't wait for one of several jobs, only for all: separate the jobs with commas", text)
+	}
+	for item := range strings.SplitSeq(text, ",") {
+		jobs, condition, err := parseDependency(item)
+		if err != nil {
+			return nil, err
+		}
+		for _, job := range jobs {
+			if job == "" {
+				return nil, fmt.Errorf("%q lacks the name of a job: use JOB, JOB:ok or JOB:any", text)
+			}
+			all = append(all, Dependency{Job: job, Condition: condition})
+		}
+	}
+	return all, nil
+}
+
+func parseDependency(item string) (jobs []string, condition DependencyCondition, err error) {
+	first, rest, hasColon := strings.Cut(item, ":")
+	switch condition = DependencyCondition(rest); {
+	case !hasColon:
+		return []string{first}, AfterOK, nil
+	case condition == AfterOK || condition == AfterAny:
+		return []string{first}, condition, nil
+	case first == "afterok" || first == "afterany":
+		return strings.Split(rest, ":"), DependencyCondition(strings.TrimPrefix(first, "after")), nil
+	case first == "after" || first == "afternotok" || first == "aftercorr":
+		return nil, "", fmt.Errorf("berth has nothing like Slurm's %s: use JOB:ok to wait for the success of a job, or JOB:any to wait for any end", first)
+	}
+	return nil, "", fmt.Errorf("%q is invalid: use JOB or JOB:ok to wait for the success of a job, or JOB:any to wait for any end", item)
+}

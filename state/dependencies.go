@@ -1,0 +1,482 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// An instance with dependencies (Instance.After) is a dependent. Its pending run stays out of the queue until all
+// dependencies are met (Run.AwaitsDependencies). A failed dependency doesn't end the run: the run says that it never
+// starts, and goes on waiting if the job is started again.
+
+// dependencyLink leads from a job to one of its dependents. Every write of an instance updates the links. Snapshots
+// don't contain the links, so a restore computes them again.
+type dependencyLink struct{ Job, Dependent string }
+
+var dependencyLinks = memdb.NewTable("dependency_links", func(l *dependencyLink) []byte { return memdb.Key(l.Job, l.Dependent) })
+
+// runsAwaiting is the group of the runs that wait for dependencies, in the index live.
+const runsAwaiting = "awaiting"
+
+// updateLinks updates the links after the dependencies of a dependent were written.
+func updateLinks(txn *memdb.Txn, dependent string, before, after []model.Dependency) {
+	if slices.Equal(before, after) {
+		return
+	}
+	for _, d := range before {
+		dependencyLinks.Delete(txn, &dependencyLink{d.ID, dependent})
+	}
+	for _, d := range after {
+		dependencyLinks.Put(txn, &dependencyLink{d.ID, dependent})
+	}
+}
+
+// rebuildLinks computes all links.
+func rebuildLinks(txn *memdb.Txn) {
+	for inst := range instances.Scan(txn, "id") {
+		updateLinks(txn, inst.ID, nil, inst.After)
+	}
+}
+
+// dependencyID returns the id by which dependencies name an instance. A gang counts as one job.
+func dependencyID(inst *model.Instance) string { return cmp.Or(inst.Group, inst.ID) }
+
+// dependencyName returns the name of an instance, or of its gang.
+func dependencyName(inst *model.Instance) string {
+	if inst.Group == "" {
+		return inst.Name
+	}
+	return strings.TrimSuffix(inst.Name, "-"+strconv.Itoa(inst.Rank))
+}
+
+// jobsOf returns the existing instances with a dependencyID.
+func jobsOf(in memdb.Reader, id string) []*model.Instance {
+	if inst := instances.Get(in, "id", id); inst != nil && inst.Group == "" {
+		return []*model.Instance{inst}
+	}
+	return slices.Collect(instances.Scan(in, "gang", id))
+}
+
+// resolveDependencies finds the jobs that a request names for a dependent. A dependency that the dependent has already
+// stays as it is, so that a client can send an answer back after the job was deleted.
+func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested []model.Dependency) (all []model.Dependency, err error) {
+	if len(requested) > model.MaxDependencies {
+		return nil, model.InvalidField("after", "%d jobs; at most %d: wait for an array, or for jobs that wait for the others", len(requested), model.MaxDependencies)
+	}
+	for _, r := range requested {
+		condition := cmp.Or(r.Condition, model.AfterOK)
+		if condition != model.AfterOK && condition != model.AfterAny {
+			return nil, model.InvalidField("after", "the condition %.40q is neither ok nor any", r.Condition)
+		}
+		var d model.Dependency
+		if at := indexOfDependency(dependent.After, r.ID); at >= 0 && (r.Job == "" || r.Job == judgeDependency(in, dependent.After[at]).Job) {
+			d = dependent.After[at]
+		} else if d, err = findDependency(in, dependent.Workspace, cmp.Or(r.Job, r.ID)); err != nil {
+			return nil, err
+		}
+		d.Condition = condition
+		if jobs := jobsOf(in, d.ID); condition == model.AfterOK && len(jobs) > 0 && jobs[0].Kind != model.KindJob {
+			return nil, model.InvalidField("after", "%s is an interactive instance, which neither succeeds nor fails: to wait until %s is stopped, use %s:any", d.Job, d.Job, d.Job)
+		}
+		if at := indexOfDependency(all, d.ID); at < 0 {
+			all = append(all, d)
+		} else if condition == model.AfterOK {
+			all[at].Condition = condition
+		}
+	}
+	return all, nil
+}
+
+func indexOfDependency(all []model.Dependency, id string) int {
+	return slices.IndexFunc(all, func(d model.Dependency) bool { return d.ID == id })
+}
+
+// findDependency returns a dependency, without a condition, on the instance or gang with a name or an id. Jobs of other
+// workspaces get the same error as unknown jobs.
+func findDependency(in memdb.Reader, workspace, ref string) (model.Dependency, error) {
+	inst := instances.Get(in, "id", ref)
+	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
+		inst = instances.Get(in, "name", workspace, ref)
+	}
+	if first := instances.Get(in, "name", workspace, ref+"-0"); inst == nil && first != nil && first.Group != "" {
+		inst = first
+	}
+	if inst == nil {
+		return model.Dependency{}, model.InvalidField("after", "there is no job %.60q in workspace %s, and jobs of other workspaces can't be waited for: berth job ls shows the jobs",
+			ref, workspaces.Get(in, "id", workspace).Slug)
+	}
+	return model.Dependency{Job: dependencyName(inst), ID: dependencyID(inst), IsLost: len(gangMembers(in, inst)) < inst.Size}, nil
+}
+
+// verdict is a dependency with its present state, and with the present name of its job.
+type verdict struct {
+	model.Dependency
+	job     *model.Instance // the instance that has caused the state; nil: the job is deleted, or no single instance
+	problem string          // what is wrong with the job, such as "has failed"; empty: nothing, or the job never starts itself
+	command string          // with which the owner of the job solves the problem; empty: none
+}
+
+// judgeDependency returns the state of a dependency. The entry that ends a run also creates the restart, so an ended
+// run is the final result of its job.
+func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
+	jobs := jobsOf(in, d.ID)
+	d.IsDeleted = len(jobs) == 0
+	if len(jobs) > 0 {
+		d.Job = dependencyName(jobs[0])
+	}
+	result := func(state model.DependencyState, job *model.Instance, problem, command string) verdict {
+		d.State = state
+		return verdict{d, job, problem, command}
+	}
+	needsSuccess := d.Condition == model.AfterOK
+	if needsSuccess && d.IsLost {
+		return result(model.DependencyFailed, nil, "was deleted without having succeeded", "")
+	}
+	var failed *model.Run
+	for _, job := range jobs {
+		switch run := runs.Get(in, "id", job.Run); {
+		case run == nil:
+			return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
+		case run.AwaitsDependencies && run.Reason == model.ReasonDependencyFailed:
+			return result(model.DependencyFailed, job, "", "")
+		case !run.Phase.IsTerminal() && needsSuccess && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
+			return result(model.DependencyFailed, job, "starts again after each end", "berth instance set "+job.Name+" --restart on-failure")
+		case !run.Phase.IsTerminal():
+			return result(model.DependencyWaiting, job, "", "")
+		case run.Phase != model.PhaseSucceeded && (failed == nil || failed.StopReason == model.ReasonGangMemberEnded):
+			failed = run
+		}
+	}
+	if failed == nil || !needsSuccess {
+		return result(model.DependencyMet, nil, "", "")
+	}
+	job := instances.Get(in, "id", failed.Instance)
+	return result(model.DependencyFailed, job, describeEnd(failed), "berth start "+job.Name)
+}
+
+// describeEnd says how a run has ended without success.
+func describeEnd(run *model.Run) string {
+	switch {
+	case run.Phase == model.PhaseLost:
+		return "was lost with its node"
+	case run.Phase == model.PhaseStopped && run.Reason == "stop_requested":
+		return "was cancelled"
+	case run.Phase == model.PhaseStopped:
+		return "was stopped (" + run.Reason + ")"
+	case run.Reason == model.ReasonExited && run.ExitCode != nil:
+		return fmt.Sprintf("has failed with exit code %d", *run.ExitCode)
+	}
+	return "has failed (" + run.Reason + ")"
+}
+
+// remedy returns what the owner of a dependent can do about the problem of a job.
+func (v *verdict) remedy(owner string) string {
+	if v.job.Owner != owner {
+		return "ask " + v.job.Owner + " to run " + v.command
+	}
+	return "run " + v.command
+}
+
+// judgeDependencies returns the state of each dependency, and the first failed dependency; nil: none has failed.
+func judgeDependencies(in memdb.Reader, after []model.Dependency) (all []verdict, failed *verdict) {
+	for _, d := range after {
+		v := judgeDependency(in, d)
+		if all = append(all, v); failed == nil && v.State == model.DependencyFailed {
+			failed = &v
+		}
+	}
+	return all, failed
+}
+
+// explainDependencies returns why a dependent can't start; the reason is empty if all dependencies are met. The message
+// of a failed dependency names all jobs, so that the dependents further down a chain can have the same message.
+func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason, message string) {
+	all, failed := judgeDependencies(in, dependent.After)
+	switch {
+	case failed == nil:
+		return explainWait(all, dependent.Owner)
+	case failed.problem == "":
+		return model.ReasonDependencyFailed, failed.job.Message
+	}
+	name := dependencyName(dependent)
+	set := func(jobs string) string { return "berth instance set " + dependent.Name + " --after " + jobs }
+	remedy := fmt.Sprintf("submit a new job %s, then run %s", failed.Job, set(listDependencies(all)))
+	if failed.command != "" {
+		remedy = failed.remedy(dependent.Owner) + ", and the waiting jobs follow"
+	}
+	return model.ReasonDependencyFailed, fmt.Sprintf("it can never start, because %s waits for %s, which %s: %s; or start %s without waiting: %s",
+		name, failed.Job, failed.problem, remedy, name, set(model.NoDependencies))
+}
+
+// maxNamedJobs is the number of jobs that a message names.
+const maxNamedJobs = 4
+
+// listDependencies returns the value of --after that names the dependencies again, without those that a deleted job
+// has met.
+func listDependencies(all []verdict) string {
+	var items []string
+	for _, v := range all {
+		if !v.IsDeleted || v.State != model.DependencyMet {
+			items = append(items, v.String())
+		}
+	}
+	if len(items) > maxNamedJobs {
+		return "JOBS"
+	}
+	return strings.Join(items, ",")
+}
+
+// explainWait says which dependencies aren't met yet; the reason is empty if all are met.
+func explainWait(all []verdict, owner string) (reason, message string) {
+	var ends []string
+	hint := ""
+	for _, v := range all {
+		if v.State == model.DependencyMet {
+			continue
+		}
+		end := v.Job + " has succeeded"
+		if v.Condition == model.AfterAny {
+			end = v.Job + " has ended"
+		}
+		if ends = append(ends, end); v.problem != "" {
+			hint = fmt.Sprintf("; %s %s: %s", v.Job, v.problem, v.remedy(owner))
+		}
+	}
+	if len(ends) == 0 {
+		return "", ""
+	}
+	if len(ends) > maxNamedJobs {
+		ends = append(ends[:maxNamedJobs-1], fmt.Sprintf("%d more jobs are done", len(ends)-maxNamedJobs+1))
+	}
+	return model.ReasonWaitingForDependency, "it waits until " + strings.Join(ends, " and ") + hint
+}
+
+// DescribeDependencies returns dependencies with their present states, and with the present names of their jobs.
+func DescribeDependencies(in memdb.Reader, after []model.Dependency) (all []model.Dependency) {
+	for _, d := range after {
+		all = append(all, judgeDependency(in, d).Dependency)
+	}
+	return all
+}
+
+// BindDependencies gives a new instance the dependencies of a request. The message says what the instance would wait
+// for; empty: for nothing. An instance that could never start is refused.
+func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.Dependency) (message string, err error) {
+	if inst.After, err = resolveDependencies(in, inst, requested); err != nil {
+		return "", err
+	}
+	all, failed := judgeDependencies(in, inst.After)
+	if failed == nil {
+		_, message = explainWait(all, inst.Owner)
+		return message, nil
+	}
+	cause := failed.problem + ": wait for another job"
+	if failed.problem == "" {
+		cause = "can never start either: berth explain " + failed.job.Name + " says what to do"
+	} else if failed.command != "" {
+		cause = fmt.Sprintf("%s: first %s, or accept any end with --after %s:any", failed.problem, failed.remedy(inst.Owner), failed.Job)
+	}
+	return "", model.Errorf(model.CodeConflict, "%s isn't created, because it could never start: %s %s", dependencyName(inst), failed.Job, cause)
+}
+
+// bind is BindDependencies for a command.
+func (t dependencyRules) bind(inst *model.Instance, requested []model.Dependency) error {
+	_, err := BindDependencies(t, inst, requested)
+	return err
+}
+
+// checkStart refuses a start of an instance whose run would never start, or would be one waiting run too many.
+func (t dependencyRules) checkStart(inst *model.Instance) error {
+	switch reason, message := explainDependencies(t, inst); reason {
+	case model.ReasonDependencyFailed:
+		return model.Errorf(model.CodeConflict, "%s isn't started: %s", dependencyName(inst), message)
+	case model.ReasonWaitingForDependency:
+		return t.checkAwaitingRuns(inst.Workspace, t.env.Principal)
+	}
+	return nil
+}
+
+func (t dependencyRules) checkAwaitingRuns(workspace, user string) error {
+	if n := countRows(runs.Scan(t, "live", workspace, runsAwaiting, user)); n >= model.MaxAwaitingRuns {
+		return model.Errorf(model.CodeConflict, "user %s has %d runs that wait for other jobs, which is the maximum: cancel some of these runs, or wait until they have started", user, n)
+	}
+	return nil
+}
+
+// hold keeps a new run out of the queue while a dependency of its instance isn't met. The caller writes the run.
+func (t dependencyRules) hold(inst *model.Instance, run *model.Run) {
+	if reason, message := explainDependencies(t, inst); reason != "" {
+		// updateRun sets the reason of a failed dependency, together with the event.
+		run.AwaitsDependencies, run.Reason, run.Message = true, model.ReasonWaitingForDependency, message
+	}
+}
+
+// replace gives an instance, or all members of its gang, other dependencies, and returns the changed instance. A
+// pending run follows the new dependencies at once.
+func (t dependencyRules) replace(inst *model.Instance, requested []model.Dependency) (*model.Instance, error) {
+	after, err := resolveDependencies(t, inst, requested)
+	if err != nil || slices.Equal(after, inst.After) {
+		return inst, err
+	}
+	if err := t.checkNoCycle(inst, after); err != nil {
+		return nil, err
+	}
+	for _, member := range gangMembers(t, inst) {
+		n := *member
+		n.After = after
+		t.instances.put(&n)
+		t.addEventOf("instance.updated", &n, "", "instance "+n.Name+": after changed by "+t.env.Principal)
+		run := t.latestRun(&n)
+		if run == nil || run.Phase != model.PhasePending || run.AwaitsDependencies {
+			continue
+		}
+		held := *run
+		if t.hold(&n, &held); held.AwaitsDependencies {
+			if err := t.checkAwaitingRuns(run.Workspace, run.User); err != nil {
+				return nil, err
+			}
+			held.PlaceReserved, held.ExpiresAt = false, time.Time{}
+			t.runs.put(&held)
+			t.addEventOf("run.waiting", &held, held.Reason, held.Message)
+		}
+	}
+	return instances.Get(t, "id", inst.ID), nil
+}
+
+// checkNoCycle refuses dependencies by which an instance would wait for itself. A new instance needs no such check,
+// because no other instance waits for a new instance.
+func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Dependency) error {
+	self, name := dependencyID(inst), dependencyName(inst)
+	follows := map[string]bool{self: true} // the instance, and all that wait for it directly or indirectly
+	for todo := []string{self}; len(todo) > 0; todo = todo[1:] {
+		for link := range dependencyLinks.Scan(t, "id", todo[0]) {
+			if id := dependencyID(instances.Get(t, "id", link.Dependent)); !follows[id] {
+				follows[id], todo = true, append(todo, id)
+			}
+		}
+	}
+	for _, d := range after {
+		if d.ID == self {
+			return model.InvalidField("after", "%s can't wait for itself", name)
+		} else if follows[d.ID] {
+			return model.InvalidField("after", "%s can't wait for %s, because %s waits for %s", name, d.Job, d.Job, name)
+		}
+	}
+	return nil
+}
+
+// keepResult stores in the dependents of an instance what they need after the row of the instance is deleted. run is
+// the latest run, and may be nil.
+func (t dependencyRules) keepResult(inst *model.Instance, run *model.Run) {
+	id := dependencyID(inst)
+	for link := range dependencyLinks.Scan(t, "id", id) {
+		n := *instances.Get(t, "id", link.Dependent)
+		n.After = slices.Clone(n.After)
+		d := &n.After[indexOfDependency(n.After, id)]
+		d.Job, d.IsLost = dependencyName(inst), d.IsLost || run == nil || run.Phase != model.PhaseSucceeded
+		t.instances.put(&n)
+	}
+}
+
+// dependencyFacts has the fields of an instance on which the states and messages of dependencies depend.
+type dependencyFacts struct {
+	name, owner, run, reason, message string
+	status                            model.Status
+	desired                           model.Desired
+	policy                            model.RestartPolicy
+}
+
+func dependencyFactsOf(i *model.Instance) dependencyFacts {
+	f := dependencyFacts{name: i.Name, owner: i.Owner, run: i.Run, reason: i.Reason, status: i.Status, desired: i.Desired, policy: i.RestartPolicy}
+	if i.Reason == model.ReasonDependencyFailed {
+		f.message = i.Message
+	}
+	return f
+}
+
+// noteInstance updates the links after an instance was written, and notes the dependents that the change concerns. nil
+// stands for no row.
+func (t dependencyRules) noteInstance(before, after *model.Instance) {
+	inst := cmp.Or(after, before)
+	before, after = cmp.Or(before, &noInstance), cmp.Or(after, &noInstance)
+	updateLinks(t.Txn, inst.ID, before.After, after.After)
+	hasChanged := dependencyFactsOf(before) != dependencyFactsOf(after)
+	if hasChanged && len(after.After) > 0 || !slices.Equal(before.After, after.After) {
+		t.staleDependents.add(inst.ID)
+	}
+	if hasChanged {
+		for link := range dependencyLinks.Scan(t, "id", dependencyID(inst)) {
+			t.staleDependents.add(link.Dependent)
+		}
+	}
+}
+
+var noInstance model.Instance
+
+// idQueue is a queue in which no id is twice.
+type idQueue struct {
+	ids      []string
+	isQueued map[string]bool
+}
+
+func (q *idQueue) add(id string) {
+	if q.isQueued == nil {
+		q.isQueued = map[string]bool{}
+	}
+	if !q.isQueued[id] {
+		q.ids, q.isQueued[id] = append(q.ids, id), true
+	}
+}
+
+func (q *idQueue) next() (id string) {
+	id, q.ids = q.ids[0], q.ids[1:]
+	delete(q.isQueued, id)
+	return id
+}
+
+// updateRuns updates the waiting runs of all dependents that this entry concerns, also down a chain. It is called after
+// the command, when the restarts of ended runs exist.
+func (t dependencyRules) updateRuns() {
+	for len(t.staleDependents.ids) > 0 {
+		if inst := instances.Get(t, "id", t.staleDependents.next()); inst != nil {
+			t.updateRun(inst, t.latestRun(inst))
+		}
+	}
+}
+
+// updateRun puts a run that waits for dependencies into the queue, or updates why the run waits.
+func (t dependencyRules) updateRun(inst *model.Instance, run *model.Run) {
+	if run == nil || !run.AwaitsDependencies {
+		return
+	}
+	reason, message := explainDependencies(t, inst)
+	if reason == "" {
+		t.release(run)
+		return
+	}
+	t.runs.setWaiting(run, reason, message)
+	if reason == model.ReasonDependencyFailed && run.Reason != reason && inst.Rank == 0 {
+		t.addEventOf("instance.never_starts", inst, reason, "instance "+inst.Name+": "+message)
+	}
+}
+
+// release puts a run at the end of the queue. The wait for dependencies doesn't count as time in the queue.
+func (t dependencyRules) release(run *model.Run) {
+	n := *run
+	n.AwaitsDependencies, n.QueueKey, n.Times.Created, n.Since = false, t.derivedID()[:idTimeLength], t.at, t.at
+	reason := model.ReasonWaitingForPlacement
+	if n.NotBefore.After(t.at) {
+		reason = model.ReasonRestartBackoff
+	}
+	t.runs.setWaiting(&n, reason, "it waits for no other job any more")
+}
+
+// idTimeLength is the length of the part of an id that has the time.
+const idTimeLength = len("01234567-89ab")
