@@ -21,6 +21,7 @@ type clusterView struct {
 	clusterID       string
 	assignments     map[string]*model.Assignment // by run
 	volumesToDelete []string
+	volumesToTrim   []string
 	resultsToDelete []model.RunResults
 	imagesToDelete  []string
 	orphansToKill   []string
@@ -90,6 +91,10 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		for _, volume := range view.PurgeVolumes {
 			a.files.Close(filecontainer.ID(volume), errDiskDeleted)
 		}
+		a.collector.Wake()
+	}
+	if !slices.Equal(a.view.volumesToTrim, view.TrimVolumes) {
+		a.view.volumesToTrim = view.TrimVolumes
 		a.collector.Wake()
 	}
 	if !slices.Equal(a.view.resultsToDelete, view.DeleteResults) || !slices.Equal(a.view.imagesToDelete, view.DeleteImages) {

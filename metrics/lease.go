@@ -32,6 +32,6 @@ func sendLeases(ch chan<- prometheus.Metric, money state.Money) {
 // reason is the code of the budget that couldn't pay for a renewal.
 func isLeaseEnd(phase model.Phase, reason string) bool {
 	isBudget := reason == string(model.CodeWorkspaceBudget) || reason == string(model.CodeUserBudget) ||
-		reason == string(model.CodeSpendingLimit)
+		reason == string(model.CodeSpendingLimit) || reason == string(model.CodeArrayBudget)
 	return reason == model.ReasonLeaseExpired || isBudget && phase == model.PhaseStopped
 }

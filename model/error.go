@@ -36,6 +36,7 @@ const (
 	CodeWorkspaceBudget   Code = "WORKSPACE_DAILY_BUDGET_EXCEEDED"
 	CodeUserBudget        Code = "USER_DAILY_BUDGET_EXCEEDED"
 	CodeSpendingLimit     Code = "SPENDING_LIMIT_EXCEEDED"
+	CodeArrayBudget       Code = "ARRAY_BUDGET_EXCEEDED"
 	CodeMonthlyRuns       Code = "MONTHLY_RUN_LIMIT_EXCEEDED"
 	CodeConcurrency       Code = "MAX_CONCURRENT_RUNS_EXCEEDED"
 )
@@ -59,7 +60,7 @@ func (c Code) IsImpossible() bool {
 func (c Code) IsAdmission() bool {
 	switch c {
 	case CodeWorkspaceArchived, CodeKillSwitch, CodeUserBlocked, CodeWorkspaceBudget, CodeUserBudget, CodeSpendingLimit,
-		CodeMonthlyRuns, CodeConcurrency, CodeMissingPrice, CodeCostTooHigh:
+		CodeArrayBudget, CodeMonthlyRuns, CodeConcurrency, CodeMissingPrice, CodeCostTooHigh:
 		return true
 	}
 	return false

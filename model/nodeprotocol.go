@@ -67,6 +67,7 @@ type AssignmentView struct {
 // NodeOrders are the orders to a node apart from its assignments. Every AssignmentView repeats all orders.
 type NodeOrders struct {
 	PurgeVolumes  []string     `json:"purge_volumes,omitempty"` // ids of the volumes to delete
+	TrimVolumes   []string     `json:"trim_volumes,omitempty"`  // ids of the volumes from which to delete all files but the results
 	DeleteResults []RunResults `json:"delete_results,omitempty"`
 	// Uploads are the ids of the uploads that an instance needs. The node deletes all others.
 	Uploads      []string `json:"uploads,omitempty"`
@@ -148,6 +149,9 @@ type VolumeReport struct {
 	Deleted bool   `json:"deleted,omitempty" cbor:"3,keyasint,omitempty"`                 // the volume is gone: as ordered by PurgeVolumes, otherwise lost
 	Message string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"`   // why the volume can't be deleted yet
 	IdleMiB int64  `json:"idle_mib,omitempty" cbor:"5,keyasint,omitempty" max:"capacity"` // space on the disk after the volume was unmounted; 0: unchanged
+	// IsTrimmed answers TrimVolumes. IsEmpty adds that the volume has no results.
+	IsTrimmed bool `json:"is_trimmed,omitempty" cbor:"180,keyasint,omitempty"`
+	IsEmpty   bool `json:"is_empty,omitempty" cbor:"181,keyasint,omitempty"`
 }
 
 // Readiness reports whether a node accepts runs, and why not.

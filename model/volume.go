@@ -36,6 +36,9 @@ type Volume struct {
 	IdleMiB int64 `json:"idle_mib,omitempty" cbor:"18,keyasint,omitempty" doc:"space on the disk of the node while no run uses the volume; absent: a run may use the volume"`
 	// Owner is the owner of the current or last instance.
 	Owner string `json:"owner,omitempty" cbor:"19,keyasint,omitempty" doc:"user who may attach, keep and delete the volume, beside owners and admins of the workspace"`
+	// Array is set in the volumes of members. After the end of a member, its volume has only the results.
+	Array     string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"id of the array of which the instance is a member; lists leave such volumes out"`
+	NeedsTrim bool   `json:"-" cbor:"181,keyasint,omitempty"` // the node has to delete all files but the results
 }
 
 // PromisedMiB returns how much of the node's storage counts as used by the volume: the full size while a run may use

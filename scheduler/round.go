@@ -77,6 +77,8 @@ func (r *round) placeNext(request *Request) Decision {
 	switch {
 	case decision.Node != "", decision.HasReservation:
 		r.countPlaced(request.Workspace, request.User, &request.Resources, 1)
+	case model.Code(decision.Reason.Code) == model.CodeArrayBudget, model.Code(decision.Reason.Code) == model.CodeMissingPrice:
+		// The budget of an array can cause these refusals, and the other runs of the user don't have that budget.
 	case model.Code(decision.Reason.Code).IsAdmission():
 		r.deniedRequests[key] = decision.Reason
 	}

@@ -144,6 +144,7 @@ type entryTx struct {
 	derivedIDs      uint64         // number of ids from derivedID
 	staleDependents idQueue        // instances whose dependencies may have another state now, for dependencyRules.updateRuns
 	gangEndingRuns  []string       // runs whose end also ends their gangs, for stopGangs
+	staleArrays     []string       // arrays that the entry has touched, for arrayRules.updateAll
 
 	// Set by the command, and read after the command has returned:
 	deniedWorkspace string       // in which admission has refused the command
@@ -214,6 +215,7 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 		old, _ := was.(*model.Instance)
 		now, _ := row.(*model.Instance)
 		t.dependencies.noteInstance(old, now)
+		t.arrays.noteInstance(cmp.Or(now, old))
 	}
 	t.noteNodeChange(was)
 	t.noteNodeChange(row)
@@ -246,6 +248,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		return err
 	}
 	t.instances.stopGangs()
+	t.arrays.updateAll()
 	t.dependencies.updateRuns()
 	return t.checkSpace()
 }
@@ -265,6 +268,7 @@ type (
 	keyRules        struct{ *entryTx }
 	workspaceRules  struct{ *entryTx }
 	restorer        struct{ *entryTx }
+	arrayRules      struct{ *entryTx }
 )
 
 // rules has the rules for all kinds of objects.
@@ -281,13 +285,14 @@ type rules struct {
 	keys         keyRules
 	workspaces   workspaceRules
 	restorer     restorer
+	arrays       arrayRules
 }
 
 // withRules gives a transaction its rules.
 func withRules(t *entryTx) *entryTx {
 	t.rules = rules{
 		runRules{t}, placer{t}, restarter{t}, instanceRules{t}, dependencyRules{t}, deviceRules{t}, volumeRules{t},
-		nodeRules{t}, orphanRules{t}, keyRules{t}, workspaceRules{t}, restorer{t},
+		nodeRules{t}, orphanRules{t}, keyRules{t}, workspaceRules{t}, restorer{t}, arrayRules{t},
 	}
 	return t
 }

@@ -32,9 +32,13 @@ func (t *entryTx) addEventOf(kind string, row any, reason, message string) {
 	switch r := row.(type) {
 	case *model.Run:
 		e.Object, e.Workspace, e.Instance, e.Run, e.Node = r.ID, r.Workspace, r.Instance, r.ID, r.Node
+		e.Array = r.Array
 	case *model.Instance:
-		e.Object, e.Workspace, e.Instance = r.ID, r.Workspace, r.ID
+		e.Object, e.Workspace, e.Instance, e.Array = r.ID, r.Workspace, r.ID, r.Array
 	case *model.Volume:
+		if r.Array != "" && !r.IsLost() { // users don't manage the disks of members
+			return
+		}
 		e.Object, e.Workspace, e.Instance, e.Node = r.ID, r.Workspace, r.Instance, r.Node
 	case *model.Node:
 		e.Object, e.Node = r.ID, r.ID
@@ -123,6 +127,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByAll, "node", "uncordoned undrained unreachable"},
 		{readByAll, "price", "removed set"},
 		{readByAll, "template", "deleted installed kept updated"},
+		{readByMembers, "array", "ended"},
 		{readByMembers, "instance", "created deleted ends_soon extended gone in_the_way never_starts updated"},
 		{readByMembers, "member", "added blocked changed removed unblocked"},
 		{readByMembers, "project", "created deleted updated"},

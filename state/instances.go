@@ -16,8 +16,9 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 	// The name of a deleted instance is free at once. The row stays until the container is
 	// gone.
 	{Name: "name", Key: func(i *model.Instance) []byte {
-		return memdb.KeyIf(i.Desired != model.DesiredDeleted, i.Workspace, i.Name)
+		return memdb.KeyIf(i.Desired != model.DesiredDeleted && i.Array == "", i.Workspace, i.Name)
 	}},
+	{Name: "array", Key: memberKey},
 	// gang: the members of each gang by rank
 	{Name: "gang", Key: func(i *model.Instance) []byte {
 		return memdb.KeyIf(i.Group != "", i.Group, uint64(max(0, i.Rank)), i.ID) // #nosec G115 -- not negative
@@ -51,6 +52,9 @@ type StartInstance struct {
 }
 
 func (c *StartInstance) apply(t *entryTx) error {
+	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning); isHandled {
+		return err
+	}
 	inst, err := t.instances.require(c.ID)
 	if err != nil {
 		return err
@@ -120,6 +124,9 @@ type StopInstance struct {
 }
 
 func (c *StopInstance) apply(t *entryTx) error {
+	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredStopped); isHandled {
+		return err
+	}
 	inst, err := t.instances.require(c.ID)
 	if err != nil {
 		return err
@@ -130,7 +137,7 @@ func (c *StopInstance) apply(t *entryTx) error {
 	}
 	t.result.Object, t.result.Run = inst.ID, inst.Run
 	if inst.Desired == model.DesiredRunning {
-		t.instances.stop(inst, "stop_requested", "stopped by "+t.env.Principal)
+		t.instances.stop(inst, model.ReasonStopRequested, "stopped by "+t.env.Principal)
 	}
 	return nil
 }
@@ -144,7 +151,7 @@ type RestartInstance struct {
 
 func (c *RestartInstance) apply(t *entryTx) error {
 	inst, err := t.instances.require(c.ID)
-	if err != nil {
+	if err = cmp.Or(t.arrays.refuseMember(c.ID), err, refuseRestart(inst)); err != nil {
 		return err
 	}
 	t.result.Object = inst.ID
@@ -178,7 +185,7 @@ type DeleteInstance struct {
 
 func (c *DeleteInstance) apply(t *entryTx) error {
 	inst, err := t.instances.requireOrDeleting(c.ID)
-	if err != nil {
+	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err != nil {
 		return err
 	}
 	t.result.Object = inst.ID
@@ -217,11 +224,12 @@ type UpdateInstance struct {
 	Spec          model.Spec                `cbor:"7,keyasint,omitzero"`
 	Policies      model.PolicyRequest       `cbor:"8,keyasint,omitzero"`
 	After         *[]model.Dependency       `cbor:"200,keyasint,omitempty"`
+	Budget        model.Optional[int64]     `cbor:"180,keyasint,omitzero"`
 }
 
 func (c *UpdateInstance) apply(t *entryTx) error {
 	old, err := t.instances.require(c.ID)
-	if err == nil && c.After != nil {
+	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err == nil && c.After != nil {
 		old, err = t.dependencies.replace(old, *c.After)
 	}
 	if err != nil {
@@ -258,6 +266,9 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	n.Name, n.Description, n.Project = *cmp.Or(c.Name, &n.Name), *cmp.Or(c.Description, &n.Description), *cmp.Or(c.Project, &n.Project)
 	if c.ToBeDeletedAt.Set {
 		n.ToBeDeletedAt = cmp.Or(c.ToBeDeletedAt.Value, &time.Time{}).UTC()
+	}
+	if c.Budget.Set {
+		n.Budget = c.Budget.Value
 	}
 	if count := c.Resources.GPUCount; count != nil && *count != 1 && old.Resources.IsShared() {
 		n.Resources.GPUShare = 0 // only a single GPU can be shared
@@ -313,7 +324,7 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
 		return model.InvalidField("resources.storage_mib", "%d is less than the %d of volume %s: a volume can't shrink", n.Resources.StorageMiB, v.SizeMiB, v.ID)
 	}
-	var problems []error
+	problems := []error{t.arrays.checkBudgetChange(n)}
 	if n.Project != old.Project {
 		problems = append(problems, t.checkProject(w, n.Project))
 	}
@@ -408,6 +419,7 @@ func instanceOfLatest(in memdb.Reader, run *model.Run) *model.Instance {
 func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 	n := *inst
 	n.Desired, n.NextRun, n.NextUser = model.DesiredStopped, "", ""
+	n.JobArray = n.JobArray.WithStop(reason, message)
 	t.put(&n)
 	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
 		t.runs.stop(run, reason, message)
@@ -418,7 +430,7 @@ func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 // removal of a deleted instance, or a restart by the restart policy.
 func (t instanceRules) afterRunEnded(id string) {
 	inst := instances.Get(t, "id", id)
-	if inst == nil {
+	if inst == nil || memdb.First(storedMembers(t, id)) != nil { // a deleted array stays until its members are gone
 		return
 	}
 	run := t.latestRun(inst)
@@ -494,6 +506,8 @@ type CreateInstance struct {
 	LocalFolder    model.LocalFolder             `cbor:"21,keyasint,omitzero"`
 	Impossible     *model.Error                  `cbor:"23,keyasint,omitempty"`  // why no node could ever run the first run; nil: one could
 	After          []model.Dependency            `cbor:"200,keyasint,omitempty"` // by name or id
+	JobArray       *model.ArraySpec              `cbor:"180,keyasint,omitempty"` // the instance is an array, which always starts
+	Budget         *int64                        `cbor:"181,keyasint,omitempty"`
 }
 
 func (c *CreateInstance) apply(t *entryTx) error { return c.create(t, model.Gang{}) }
@@ -520,7 +534,7 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 		Resources: c.Resources, Kind: c.Kind, Spec: c.Spec, Desired: model.DesiredStopped,
 		Policies:      c.Policies,
 		ToBeDeletedAt: c.ToBeDeletedAt, Gang: in, LocalFolder: c.LocalFolder,
-		CreatedAt: t.at, UpdatedAt: t.at,
+		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, CreatedAt: t.at, UpdatedAt: t.at,
 	}
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority), t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst), t.dependencies.bind(inst, c.After))
@@ -541,7 +555,9 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	t.result.Object = inst.ID
 	t.instances.put(inst)
 	t.addEventOf("instance.created", inst, "", "instance "+inst.Name+" created from template "+inst.Template.Name)
-	if !c.Start {
+	if !c.Start && c.JobArray != nil {
+		return model.InvalidField("start", "an array always starts when it is created")
+	} else if !c.Start {
 		return nil
 	}
 	return t.runs.start(inst, c.Run)
@@ -555,36 +571,6 @@ func (t instanceRules) nameTakenError(w *model.Workspace, old *model.Instance) e
 	}
 	return model.Errorf(model.CodeExists, "instance %q exists in workspace %s: %s has it since %s, and it is %s; %s",
 		old.Name, w.Slug, old.Owner, old.CreatedAt.Format(model.TimeLayout), old.Status, remedy)
-}
-
-// deriveStatus returns the status of an instance, with a reason. The status follows from the
-// desired state and the latest run.
-func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason, message string) {
-	switch {
-	case inst.Desired == model.DesiredDeleted:
-		return model.StatusDeleted, "deleting", "its container is being removed"
-	case run == nil:
-		return model.StatusStopped, "never_started", "it was created without a start"
-	}
-	reason, message = run.Reason, run.Message
-	hasProcess := run.Phase == model.PhaseRunning || run.Phase == model.PhaseStopping
-	switch isStopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
-	case isStopping && inst.NextRun != "":
-		return model.StatusPending, "restarting", "it starts again when its container has ended"
-	case isStopping:
-		reason = "stopping"
-	case hasProcess && run.ProgramError != nil:
-		message += "; at " + run.ProgramError.At.Format("15:04:05 UTC") + ", " + run.ProgramError.Message
-	}
-	switch {
-	case hasProcess:
-		return model.StatusRunning, reason, message
-	case !run.Phase.IsTerminal():
-		return model.StatusPending, reason, message
-	case run.Phase == model.PhaseFailed, run.Phase == model.PhaseLost:
-		return model.StatusFailed, reason, message
-	}
-	return model.StatusStopped, reason, message
 }
 
 // forgetUpload removes the upload of an instance whose volume has the files: later runs must not replace

@@ -28,6 +28,7 @@ var invariantsAll = func() []invariant {
 		{moneyBalances, append(money, r)}, {metersComplete, []string{r, billing.Meters.Name, runCounts.Name}}, {budgetsHold, money}, {leasesForward, []string{billing.Meters.Name}},
 		{plansHold, nil}, {admissionHolds, nil}, {monthsHold, nil}, {killSwitchStops, nil}, {timesKept, nil}, {waitsBounded, nil}, {preemptionsHold, []string{r}}, {evictionsHold, []string{r}}, {gpuFailuresFree, []string{r}}, {suspensionsHold, []string{d, n}}, {slicesKept, []string{d}}, {externalsHold, nil},
 		{membersKept, nil}, {ownersStay, []string{members.Name}}, {projectsHold, []string{projects.Name, i, r}}, {sshKeysHold, []string{authorizedKeys.Name, workspaces.Name}}, {secretsHold, []string{secrets.Name, i, workspaces.Name}}, {ordersHold, nil}, {placesOpen, nil}, {tokensSpent, nil}, {keysKeep, []string{keys.Name}}, {auditGrows, []string{audits.Name}}, {readersDecided, []string{events.Name}},
+		{arraysHold, []string{i, r, v}}, {arrayBudgetsHold, []string{i, billing.Meters.Name, billing.ArrayAccounts.Name}},
 		{spaceHolds, []string{usedSpaces.Name}}, {grantsHold, nil}, {livesPaid, nil}, {usageFollows, nil}, {ratesFrozen, nil}, {ledgerForward, nil}, {usageTotals, nil},
 	}
 }()
@@ -247,7 +248,7 @@ func runsOfInstance(v View, i *model.Instance) error {
 		return fmt.Errorf("instance %s waits for nothing to make run %s", i.ID, i.NextRun)
 	case i.Desired != model.DesiredRunning && run != nil && run.Desired == model.RunDesiredRunning:
 		return fmt.Errorf("instance %s is wanted %s, its run %s wanted on", i.ID, i.Desired, run.ID)
-	case i.Desired == model.DesiredDeleted && (run == nil || run.Phase.IsTerminal()):
+	case i.Desired == model.DesiredDeleted && (run == nil || run.Phase.IsTerminal()) && len(collect(StoredMembers(v, i.ID))) == 0:
 		return fmt.Errorf("instance %s is deleted, nothing of it is left, but it is still there", i.ID)
 	case i.Status != model.StatusRunning && len(i.Access) > 0:
 		return fmt.Errorf("instance %s is %s and can be reached", i.ID, i.Status)
@@ -327,7 +328,7 @@ func namesUnique(_, v View, _ Command) error {
 		}
 		names := map[string]bool{}
 		for i := range v.Instances(ws.ID, "") {
-			if i.Desired == model.DesiredDeleted {
+			if i.Desired == model.DesiredDeleted || i.Array != "" { // members are found through their arrays
 				continue
 			}
 			if names[i.Name] || v.InstanceByName(ws.ID, i.Name) != i {

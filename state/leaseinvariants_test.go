@@ -27,7 +27,7 @@ func grantsHold(before, after View, cmd Command) error {
 }
 
 func grantHolds(after View, cmd Command, old, m *billing.Meter) error {
-	isLimited := m.Rate > 0 && after.Money(after.At()).HasBudget(m.Workspace, m.User)
+	isLimited := m.Rate > 0 && (after.Money(after.At()).HasBudget(m.Workspace, m.User) || hasArrayBudget(after, m.Array))
 	deadline := m.FailoverMS > 0 || isLimited
 	if old == nil || old.Lease.GrantNumber != m.Lease.GrantNumber {
 		if m.Lease.IsDeadline != deadline {
@@ -139,7 +139,7 @@ func livesPaid(before, after View, cmd Command) error {
 		}
 		lived := min(said.LivedMS-m.AgeAtAdoptionMS, (after.At().Sub(now.Times.Assigned) + clockError).Milliseconds())
 		lived -= min(max(said.Unused.BrokenMS, 0), max(lived, 0))
-		isLimited := m.Rate > 0 && before.Money(before.At()).HasBudget(now.Workspace, now.User)
+		isLimited := m.Rate > 0 && (before.Money(before.At()).HasBudget(now.Workspace, now.User) || hasArrayBudget(before, now.Array))
 		if free := !m.Lease.IsDeadline && !isLimited; free && now.UnpaidMS > 0 {
 			return fmt.Errorf("I5: run %s isn't charged for %d ms, though no budget applies", now.ID, now.UnpaidMS)
 		}

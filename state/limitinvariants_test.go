@@ -300,6 +300,9 @@ func timesKept(before, after View, cmd Command) error {
 	}
 	for i, now := range changes(before, after, instances) {
 		deleted := i != nil && i.Desired != model.DesiredDeleted && (now == nil || now.Desired == model.DesiredDeleted)
+		if i != nil && i.Array != "" { // a member has no lifetime: its row goes with its end or its array (arraysHold)
+			continue
+		}
 		if swept && deleted && (i.ToBeDeletedAt.IsZero() || i.ToBeDeletedAt.After(after.At())) {
 			return fmt.Errorf("sweep: instance %s was deleted at %s, its time is %s", i.ID, after.At(), i.ToBeDeletedAt)
 		}

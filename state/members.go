@@ -222,6 +222,7 @@ func (t workspaceRules) removeMember(w *model.Workspace, old *model.Member) {
 	t.putMember(&m)
 	secrets.DeleteAll(t, "id", w.ID, old.User)
 	authorizedKeys.DeleteAll(t, "id", w.ID, old.User)
+	t.arrays.stopAllOf(w.ID, old.User)
 	t.addEvent(model.Event{Type: "member.removed", Object: old.User, Workspace: w.ID,
 		Message: old.User + " was removed from workspace " + w.Slug + "; their runs go on"})
 }

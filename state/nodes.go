@@ -226,6 +226,8 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 	for x := range v.NodeVolumes(node) {
 		if x.Purging && volumeUser(v, x) == nil {
 			orders.PurgeVolumes = append(orders.PurgeVolumes, x.ID)
+		} else if x.NeedsTrim && volumeUser(v, x) == nil {
+			orders.TrimVolumes = append(orders.TrimVolumes, x.ID)
 		}
 	}
 	for r := range runs.Scan(v, "expiring", node) {

@@ -28,6 +28,7 @@ var wanted = []string{
 	"history folded", "history folded with a cost", "external admitted", "external denied", "external renewed", "external lost", "external ended",
 	"denied external forgotten", "step allowed", "step denied by a budget", "step ended above its estimate", "step with too high a cost", "reservation of a step expired", "run ended with open steps", "unpaid time", "restarted", "failover granted", "max duration reached", "answered again", "key reused",
 	"dependencies met", "dependency failed", "dependency failed up a chain", "failed dependency started again",
+	"array ended", "array ended by its budget", "array started again", "array deleted",
 	"gang placed", "gang kept whole", "gang renewed", "gang stopped for a member", "gang started again",
 	"node drained with runs", "replaced after a drain", "preempted", "waits anew after a preemption", "evicted from a GPU", "replaced after the failure of a GPU", "node fenced with runs", "node fenced and heard again", "node removed", "host joined anew",
 	"data lost with its node", "quarantined container ended", "token refused",
@@ -110,6 +111,7 @@ func (p paths) note(before, after View, cmd Command, res Result) {
 	p.count(res.Err != nil && res.Err.Code == model.CodeCostTooHigh, "step with too high a cost")
 	p.noteNodes(before, after, cmd, res)
 	p.noteSlices(before, after)
+	p.noteArrays(before, after)
 	p.noteTeam(cmd, res)
 	for _, x := range changes(before, after, billing.Prices) {
 		p.count(x == nil, "price removed")

@@ -228,7 +228,7 @@ const MaxBlockers = 64
 // The owner of a run in the way gets a message about the same user again after noticeInterval. A request to make room
 // is repeated sooner: after as long as the run had waited at the last request, but not before minNoticeInterval.
 const (
-	noticeInterval     = 24 * time.Hour
+	noticeInterval    = 24 * time.Hour
 	minNoticeInterval = time.Hour
 )
 

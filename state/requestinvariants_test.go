@@ -297,7 +297,7 @@ func objectOf(v View, cmd Command, by Caller) (ws, owner string) {
 	case *KeepVolume:
 		volume = c.ID
 	}
-	if i := v.Instance(instance); i != nil {
+	if i := InstanceOrMember(v, instance); i != nil {
 		return i.Workspace, i.Owner
 	}
 	if r := v.Run(run); r != nil {

@@ -28,6 +28,10 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 		}
 		return memdb.KeyIf(r.Phase.IsActive(), r.Workspace, RunsActive, r.ID)
 	}},
+	// member: the runs of each member of an array by attempt, also after the row of the member is deleted
+	{Name: "member", Key: func(r *model.Run) []byte {
+		return memdb.KeyIf(r.Array != "", r.Instance, uint64(max(0, r.Attempt))) // #nosec G115 -- not negative
+	}},
 	// due: by the time at which a Sweep has something to do
 	{Name: "due", Key: func(r *model.Run) []byte { return dueKey(runDueAt(r), r.ID) }},
 	// ending: by the time at which a Sweep warns of the max duration
@@ -55,6 +59,9 @@ const (
 
 // start admits and creates the next run of an instance. The run waits for the scheduler.
 func (t runRules) start(inst *model.Instance, id string) error {
+	if inst.JobArray != nil {
+		return t.arrays.start(inst)
+	}
 	run := t.next(inst, id)
 	request := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
 	request.countsWaiting = true
@@ -92,7 +99,7 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 		Attempt: inst.Attempts + 1, Phase: model.PhasePending, Desired: model.RunDesiredRunning,
 		Reason: model.ReasonWaitingForPlacement, Message: "it waits for the scheduler",
 		Resources: inst.Resources, Spec: inst.Spec, Priority: inst.Priority, Preemptible: inst.Preemptible, Gang: inst.Gang,
-		Since: t.at, ModifyIndex: t.index,
+		Array: inst.Array, Since: t.at, ModifyIndex: t.index,
 	}
 	if w := t.workspace(inst.Workspace); w != nil {
 		run.Spec.RetentionHours = int(w.Retention.Duration().Hours())
@@ -361,4 +368,36 @@ func explainFailure(run *model.Run, message string, at time.Time) string {
 		return message
 	}
 	return message + "; shortly before, " + run.ProgramError.Message
+}
+
+// deriveStatus returns the status of an instance, with a reason. The status follows from the
+// desired state and the latest run.
+func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason, message string) {
+	switch {
+	case inst.Desired == model.DesiredDeleted:
+		return model.StatusDeleted, "deleting", "its container is being removed"
+	case inst.JobArray != nil:
+		return inst.ArrayStatus()
+	case run == nil:
+		return model.StatusStopped, "never_started", "it was created without a start"
+	}
+	reason, message = run.Reason, run.Message
+	hasProcess := run.Phase == model.PhaseRunning || run.Phase == model.PhaseStopping
+	switch isStopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
+	case isStopping && inst.NextRun != "":
+		return model.StatusPending, "restarting", "it starts again when its container has ended"
+	case isStopping:
+		reason = "stopping"
+	case hasProcess && run.ProgramError != nil:
+		message += "; at " + run.ProgramError.At.Format("15:04:05 UTC") + ", " + run.ProgramError.Message
+	}
+	switch {
+	case hasProcess:
+		return model.StatusRunning, reason, message
+	case !run.Phase.IsTerminal():
+		return model.StatusPending, reason, message
+	case run.Phase == model.PhaseFailed, run.Phase == model.PhaseLost:
+		return model.StatusFailed, reason, message
+	}
+	return model.StatusStopped, reason, message
 }

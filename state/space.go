@@ -85,6 +85,9 @@ func spaceUseOf(row any) spaceUse {
 	case *model.Project:
 		return spaceUse{r.Workspace, "", spaceProjects, rowSpace + len(model.TextOf(r.Description)) + len(r.Settings)}
 	case *model.Volume:
+		if r.Array != "" { // the volume expires with the run
+			return spaceUse{r.Workspace, r.Owner, spaceRuns, outcomeSpace}
+		}
 		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace}
 	case *model.ImageName:
 		if r.Workspace != "" {

@@ -17,7 +17,7 @@ var tableBounds = map[string]string{
 	"workspaces": "space of the creator", "members": "space", "instances": "space", "volumes": "space", "keys": "space", "projects": "space", "secrets": "space", "authorized_keys": "space",
 	"runs": "space, with the rows of each run in: meters, ledger", "meters": "with runs, and MaxOpenSteps", "ledger": "with runs, and space for models",
 	"usage": "space", "outcomes": "space of the user; without an Idempotency-Key 10 minutes",
-	"days": "one row for each row in usage", "accounts": "one row for each workspace",
+	"days": "one row for each row in usage", "accounts": "one row for each workspace", "array_accounts": "one row for each array",
 	"months": "one row for each workspace and month, and for each member with external runs", "denials": "one row for each workspace, day and code",
 	"events": "MaxEvents", "audits": "the leader deletes the oldest", "refusals": "one row for each user or workspace",
 	"templates": "only cluster admins", "registries": "only cluster admins", "prices": "only cluster admins", "model_prices": "only cluster admins", "tokens": "only cluster admins",

@@ -63,6 +63,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	meta, clusters, workspaces, members, templates, instances, runs, nodes, devices, events, outcomes, volumes, registries,
 }, billing.Tables(), []memdb.AnyTable{
 	months, denials, parts, tokens, removedNodes, reapOrders, keys, projects, audits, imageNames, refusals, secrets, authorizedKeys, billing.ModelPrices,
+	billing.ArrayAccounts,
 })
 
 var schema = memdb.NewSchema(savedTables, []memdb.AnyTable{runCounts, usedSpaces, dependencyLinks})

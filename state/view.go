@@ -89,8 +89,13 @@ func (v View) Templates(from string) iter.Seq[*model.Template] {
 func (v View) Instance(id string) *model.Instance { return instances.Get(v.txn, "id", id) }
 
 // InstanceByName returns an instance of a workspace, unless it is deleted; nil when there is
-// none.
+// none. A member of an array is found also if the member has no row.
 func (v View) InstanceByName(workspaceID, name string) *model.Instance {
+	if arrayName, number, ok := model.SplitMemberRef(name); ok {
+		if array := v.InstanceByName(workspaceID, arrayName); array != nil {
+			return InstanceOrMember(v, model.MemberRef(array.ID, number))
+		}
+	}
 	return instances.Get(v.txn, "name", workspaceID, name)
 }
 
@@ -112,6 +117,9 @@ func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
 // runs needs no index by instance.
 func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 	var all []*model.Run
+	if _, _, isMember := model.SplitMemberRef(id); isMember {
+		return runs.Scan(v.txn, "member", id)
+	}
 	if inst := v.Instance(id); inst != nil {
 		for run := v.Run(inst.Run); run != nil; run = v.Run(run.Replaces) {
 			all = append(all, run)

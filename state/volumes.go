@@ -16,6 +16,7 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", Indexes: []memdb.Index
 	{Name: "id", Key: func(v *model.Volume) []byte { return memdb.Key(v.ID) }},
 	{Name: "workspace", Key: func(v *model.Volume) []byte { return memdb.Key(v.Workspace, v.ID) }},
 	{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
+	{Name: "array", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Array != "", v.Array, v.ID) }},
 	// due: by the time at which a Sweep has something to do
 	{Name: "due", Key: func(v *model.Volume) []byte { return dueKey(volumeDueAt(v), v.ID) }},
 }}
@@ -84,7 +85,7 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 		return nil, "", ""
 	}
 	n := model.Volume{ID: cmp.Or(run.Volume, run.ID), Workspace: run.Workspace, Instance: inst.ID, Name: inst.Name, Node: node.ID,
-		Owner: inst.Owner, Policy: storagePolicy(inst), CreatedAt: t.at, OnDisk: run.Volume != ""}
+		Owner: inst.Owner, Policy: storagePolicy(inst), CreatedAt: t.at, OnDisk: run.Volume != "", Array: inst.Array}
 	if old := VolumeOf(t, run); old != nil {
 		if old.Node != node.ID && removedNodes.Get(t, "id", old.Node) == nil {
 			return nil, reasonVolume, fmt.Sprintf("its volume is on node %s: it waits for that node", nodeName(t, old.Node))
@@ -128,6 +129,8 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 		return err
 	}
 	switch {
+	case v.Array != "" || inst.JobArray != nil:
+		return model.InvalidField("volume", "each member of an array gets a new volume, which keeps only the member's results: berth job results gets them")
 	case !v.Detached:
 		return model.Errorf(model.CodeConflict, "volume %s belongs to instance %s: only a detached volume can be attached", v.ID, v.Name)
 	case v.Purging:
@@ -258,6 +261,8 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 			volumes.Delete(t, v)
 			t.addEventOf("volume.purged", v, "", fmt.Sprintf("the volume of instance %s is deleted from node %s", v.Name, nodeName(t, node)))
 		}
+	case r.IsTrimmed:
+		t.applyTrim(v, r)
 	case late:
 	case r.Deleted:
 		t.markLost(&n, r.Message)

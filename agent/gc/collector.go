@@ -28,6 +28,7 @@ const mountTimeout = 10 * time.Minute
 const (
 	leftoverTask = "the removal of leftovers"
 	volumeTask   = "the deletion of a volume"
+	trimTask     = "the deletion of the files of an ended member"
 	resultTask   = "the deletion of old results"
 )
 
@@ -50,6 +51,7 @@ type Runs interface {
 // Orders has what the cluster orders to delete.
 type Orders struct {
 	Volumes []string
+	Trims   []string // volumes that keep only their results
 	Results []model.RunResults
 	Images  []string // names
 }
@@ -129,6 +131,7 @@ func (c *Collector) Run(ctx context.Context) {
 	var lastImages time.Duration
 	volumes := map[string]string{} // volume → last reported outcome
 	results := map[string]string{} // run → last error; "": deleted
+	trims := map[string]string{}   // volume → last error; "": trimmed
 	for ctx.Err() == nil {
 		if orders, ok := c.Orders(); ok {
 			c.removeLeftovers(ctx)
@@ -136,6 +139,7 @@ func (c *Collector) Run(ctx context.Context) {
 			c.removeStaleNotices()
 			c.repairNetworks(ctx)
 			c.deleteVolumes(ctx, orders.Volumes, volumes)
+			c.trimVolumes(ctx, orders.Trims, trims)
 			c.deleteResults(ctx, orders.Results, results)
 			c.deleteImages(ctx, orders.Images)
 			c.removeLogs()

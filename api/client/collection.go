@@ -121,6 +121,7 @@ type ListOptions struct {
 	Workspace string // instances, jobs, runs, volumes: id or slug; "*" for all
 	Status    string // instances, jobs
 	Name      string // instances
+	Array     string // instances: the members of the array with this id or name; "*": also the members in the queue and on nodes
 	Instance  string // runs: id
 	Phase     string // runs
 	Kind      string // instances, runs: interactive, job or external
@@ -141,7 +142,7 @@ func (o ListOptions) query() params {
 		"limit": o.Limit, "cursor": o.Cursor, "workspace": o.Workspace, "status": o.Status, "name": o.Name,
 		"instance": o.Instance, "phase": o.Phase, "kind": o.Kind, "mine": o.Mine, "latest": o.Latest,
 		"node": o.Node, "state": o.State, "object": o.Object, "actor": o.Actor, "action": o.Action,
-		"after": o.After, "consistency": o.Consistency,
+		"array": o.Array, "after": o.After, "consistency": o.Consistency,
 	}
 }
 

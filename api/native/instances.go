@@ -24,6 +24,7 @@ type listInstancesInput struct {
 	Name   string `query:"name" doc:"only the instance with this name"`
 	Kind   string `query:"kind" enum:"interactive,job" doc:"only this kind"`
 	Mine   bool   `query:"mine" doc:"only instances of the caller"`
+	Array  string `query:"array" doc:"id or name of an array: only its members, all of them; *: also the members of all arrays that are in the queue or on nodes; absent: arrays, but no members"`
 }
 
 type instanceInput struct {
@@ -119,6 +120,7 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		Template: model.TemplateRef{Name: t.Name, Variables: public, Description: t.Description},
 		Secrets:  sealed, Resources: b.Resources.WithDefaults(t.Resources), Kind: t.Kind, Spec: spec,
 		Policies: t.PoliciesFor(&b.PolicyRequest), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
+		JobArray: b.JobArray, Budget: b.Budget,
 		Start: b.Start == nil || *b.Start, After: b.After,
 	}, nil
 }
@@ -184,7 +186,7 @@ func asDeleted(inst *model.Instance) *model.Instance {
 }
 
 func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api.PageResponse[model.Instance], error) {
-	rows, err := workspaceRows(v, in.Ref(), v.Instances)
+	rows, key, err := listedInstances(v, in)
 	if err != nil {
 		return nil, err
 	}
@@ -192,8 +194,7 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 		return (in.Status == "" || string(i.Status) == in.Status) && (in.Name == "" || i.Name == in.Name) &&
 			(in.Kind == "" || string(i.Kind) == in.Kind) && (!in.Mine || i.Owner == v.Caller.User)
 	})
-	return api.Paginate(v, "instances", &in.Paging, rows, func(i *model.Instance) string { return i.Workspace + i.ID },
-		func(i *model.Instance) *model.Instance { return PresentInstance(v, i) })
+	return api.Paginate(v, "instances"+in.Array, &in.Paging, rows, key, func(i *model.Instance) *model.Instance { return PresentInstance(v, i) })
 }
 
 func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {

@@ -22,7 +22,7 @@ func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (
 		shown := PresentInstance(v, inst)
 		err := cmp.Or(
 			api.RefuseChanges(ctx, shown, "start, stop or delete the instance", "desired"),
-			api.RefuseChanges(ctx, shown, "create a new instance", "id", "workspace", "owner", "kind", "template", "local_folder"),
+			api.RefuseChanges(ctx, shown, "create a new instance", "id", "workspace", "owner", "kind", "template", "local_folder", "array"),
 			checkStatusAndVolume(ctx, shown), checkNoNull(api.RequestOf(ctx).Body))
 		if err != nil {
 			return nil, err
@@ -33,6 +33,7 @@ func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (
 
 func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceRequest) (*state.UpdateInstance, error) {
 	cmd := &state.UpdateInstance{ID: inst.ID, Name: b.Name, ToBeDeletedAt: b.ToBeDeletedAt, Resources: b.Resources, Spec: b.Spec, Policies: b.PolicyRequest, After: b.After}
+	cmd.Budget = b.Budget
 	if b.Description.Set {
 		cmd.Description = new(model.TextOf(b.Description.Value))
 	}
@@ -73,7 +74,7 @@ func checkNoNull(body []byte) error {
 		return err
 	}
 	for _, field := range model.InstanceFields {
-		if value, isSent := sent[field.Name]; isSent && !slices.Contains([]string{"description", "project", "to_be_deleted_at"}, field.Name) {
+		if value, isSent := sent[field.Name]; isSent && !slices.Contains([]string{"description", "project", "to_be_deleted_at", "budget_micro_usd"}, field.Name) {
 			if path := findNull(field.Name, value); path != "" {
 				return model.InvalidField(path, "can't be removed with null: send a value, or leave the field out")
 			}

@@ -23,6 +23,7 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	addHolders(v, &out)
 	addGPUFault(v, &out)
 	addNodeProblem(v, &out)
+	addArrayProgress(v, &out)
 	return &out
 }
 
@@ -70,6 +71,7 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 // it. Lists don't use presentWithPrice, because this calculation is too slow for many instances.
 func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 	out := PresentInstance(v, inst)
+	addArrayPrice(v, out)
 	if run := v.Run(inst.Run); run != nil {
 		out.Price = v.Money(v.Now()).PriceOf(run)
 	}
@@ -122,6 +124,10 @@ func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 	n := *inst
 	n.Template.Variables, n.Access, n.Spec.ImageDigest, n.LocalFolder = nil, nil, "", model.LocalFolder{}
 	n.SSHKeyBounds = model.Bounds{}
+	if n.JobArray != nil {
+		n.JobArray = new(*n.JobArray)
+		n.JobArray.Sweep = nil
+	}
 	return &n
 }
 

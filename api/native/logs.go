@@ -81,6 +81,9 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	if err := v.CheckOwner(inst); err != nil {
 		return nil, err
 	}
+	if inst.JobArray != nil {
+		return nil, inst.NoContainerError("berth logs")
+	}
 	run = v.Run(cmp.Or(in.Run, inst.Run))
 	if in.Previous {
 		if run, err = previousRun(v, inst); err != nil {
@@ -90,6 +93,8 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	switch {
 	case in.Run != "" && (run == nil || run.Instance != inst.ID):
 		return nil, model.Errorf(model.CodeNotFound, "instance %s has no run %q: berth runs ls --instance %s shows them", inst.Name, in.Run, inst.Name)
+	case run == nil && inst.Array != "":
+		return nil, model.Errorf(model.CodeConflict, "member %s has no output: %s", inst.Name, inst.Message)
 	case run == nil:
 		return nil, model.Errorf(model.CodeConflict, "instance %s was never started: it has written nothing", inst.Name)
 	case run.Node == "" && run.Replaces != "":

@@ -21,7 +21,7 @@ func explainInstance(_ context.Context, v *api.View, inst *model.Instance, _ *in
 		Instance: inst.ID, Name: inst.Name, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
 		Since: inst.Since, Run: inst.Run, Price: inst.Price, After: inst.After,
 	}
-	if run := v.Run(inst.Run); run != nil {
+	if run := v.Run(runToExplain(v, inst)); run != nil {
 		why.Phase = run.Phase
 		if run.Phase == model.PhasePending && !run.AwaitsDependencies {
 			p := v.Explain(v.View, run)
@@ -94,12 +94,14 @@ func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, memb
 		Workspace: w.ID, Project: c.Project, Name: c.Name, Description: c.Description, Owner: v.Caller.User,
 		ClusterID: v.Cluster().ID, Template: c.Template, Resources: c.Resources, Kind: c.Kind, Spec: c.Spec,
 		Policies: c.Policies, ToBeDeletedAt: c.ToBeDeletedAt, LocalFolder: c.LocalFolder, CreatedAt: v.Now(),
+		JobArray: model.NewArray(c.JobArray), Budget: c.Budget,
 		Desired: model.DesiredStopped, Status: model.StatusStopped, Reason: "dry_run", Message: "nothing was created",
 	}
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	if err := inst.Validate(); err != nil {
 		return nil, err
 	}
+	addArrayPrice(v, inst)
 	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, User: v.Caller.User, Kind: inst.Kind, Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
 	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, members), nil).Placement}
 	wait, err := state.BindDependencies(v.View, inst, c.After)

@@ -50,7 +50,9 @@ func getStatus(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Overv
 		s.Workspaces++
 		warnAboutWorkspace(v, s, w)
 		for inst := range v.Instances(w.ID, "") {
-			s.Instances[string(inst.Status)]++
+			if inst.Array == "" {
+				s.Instances[string(inst.Status)]++
+			}
 		}
 		for run := range v.Runs(w.ID, "") {
 			s.Runs[string(run.Phase)]++

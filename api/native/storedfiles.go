@@ -80,6 +80,9 @@ func isStopping(v *api.View, inst *model.Instance) bool {
 
 // findFilesOnDisk finds the files of an instance without an active run.
 func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) {
+	if inst.JobArray != nil || inst.Array != "" && inst.Status != model.StatusPending {
+		return nil, model.Errorf(model.CodeConflict, "an array keeps only the results of its members: berth job results %s gets them", inst.Name)
+	}
 	if inst.Status == model.StatusPending {
 		return nil, model.Errorf(model.CodeConflict, "instance %s has no files yet, since it waits: berth explain %s says for what", inst.Name, inst.Name)
 	}
@@ -153,6 +156,9 @@ func findResults(v *api.View, id string) (*instanceFiles, error) {
 		return nil, err
 	}
 	volume := v.Volume(run.Volume)
+	if run.Array != "" && (volume == nil || volume.Purging) {
+		return nil, model.Errorf(model.CodeNotFound, "run %s has no results: it has written no file to $BERTH_RESULTS, or the results were deleted", run.ID)
+	}
 	if volume == nil {
 		return nil, model.Errorf(model.CodeNotFound, "run %s has no results: it has no disk, or its disk was deleted", run.ID)
 	}

@@ -48,6 +48,7 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 	if err != nil {
 		return nil, err
 	}
+	rows = api.Filter(rows, func(volume *model.Volume) bool { return volume.Array == "" })
 	return api.Paginate(v, "volumes", &in.Paging, rows, func(volume *model.Volume) string { return volume.Workspace + volume.ID })
 }
 

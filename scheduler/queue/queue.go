@@ -12,6 +12,7 @@ import (
 // admissionKey has all properties of a pending run on which admission (the check of limits and budgets) depends.
 type admissionKey struct {
 	workspace, user string
+	array           string // has a budget of its own
 	gpuMilli        int64
 	countedForMonth bool
 }
@@ -26,7 +27,7 @@ func Eligible(view state.View, now time.Time, report func(*model.Run, state.Sugg
 		if r.NotBefore.After(now) {
 			continue
 		}
-		if key := (admissionKey{r.Workspace, r.User, state.ResourceTotalsOf(&r.Resources).GPUMilli, r.CountedForMonth}); key != lastKey {
+		if key := (admissionKey{r.Workspace, r.User, r.Array, state.ResourceTotalsOf(&r.Resources).GPUMilli, r.CountedForMonth}); key != lastKey {
 			known := false
 			if denial, known = denials[key]; !known {
 				denial = view.CheckAdmission(r, nil, now)

@@ -18,6 +18,7 @@ type State interface {
 	memdb.Reader
 	Cluster() *model.Cluster
 	Workspace(id string) *model.Workspace
+	Instance(id string) *model.Instance
 	Run(id string) *model.Run
 	// ActiveRuns returns the active runs of a workspace.
 	ActiveRuns(workspace string) iter.Seq[*model.Run]
@@ -40,6 +41,7 @@ type Books struct {
 	totals   map[totalsKey]*DailyTotals
 	accounts map[string]*Account
 	usage    map[string]*Usage
+	arrays   map[string]*ArrayAccount
 }
 
 // Read opens the books of a state for reading.
@@ -48,7 +50,7 @@ func Read(state State, at time.Time) *Books { return Open(state, nil, at, 0) }
 // Open opens the books for the log entry with an index and a time.
 func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books {
 	return &Books{state: state, out: out, at: at, index: index, scopes: map[[2]string]*budgetScope{},
-		totals: map[totalsKey]*DailyTotals{}, accounts: map[string]*Account{}, usage: map[string]*Usage{}}
+		totals: map[totalsKey]*DailyTotals{}, accounts: map[string]*Account{}, usage: map[string]*Usage{}, arrays: map[string]*ArrayAccount{}}
 }
 
 // LimitsChanged must be called when the entry has written a workspace or the cluster.
@@ -177,6 +179,7 @@ func (b *Books) Flush() {
 	for _, k := range slices.Sorted(maps.Keys(b.usage)) {
 		UsageSums.Put(b.out, b.usage[k])
 	}
+	b.flushArrayAccounts()
 }
 
 // totalsOfRun returns the totals of a day that the money of a run is part of: those of the
@@ -202,6 +205,11 @@ func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, s
 		s.Reserved += reserved
 		s.Spent += spent
 		s.External += external
+	}
+	if m.Array != "" {
+		a := b.openArrayAccount(m.Array)
+		a.Reserved += reserved
+		a.Spent += spent
 	}
 	a := b.openAccount(m.Workspace)
 	a.Reserved += reserved

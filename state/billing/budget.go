@@ -15,8 +15,9 @@ type budget struct {
 	level     Level
 	workspace string
 	user      string
-	// For the spending limit, which counts all days:
+	// For the spending limit and the budget of an array, which count all days:
 	isLifetime bool
+	array      *model.Instance
 }
 
 // The kinds of budgets.
@@ -25,6 +26,7 @@ const (
 	UserDaily      = "user_daily"
 	SpendingLimit  = "spending_limit"
 	ClusterDaily   = "cluster_daily"
+	ArrayBudget    = "array"
 )
 
 // budgetScope is a user in a workspace, with the budgets that apply to the user's runs, in
@@ -92,10 +94,16 @@ func (b *Books) HasBudget(workspace, user string) bool {
 
 // isLimited reports whether a budget limits the time of a run. No budget limits a run that
 // costs nothing.
-func (b *Books) isLimited(m *Meter) bool { return m.Rate > 0 && b.HasBudget(m.Workspace, m.User) }
+func (b *Books) isLimited(m *Meter) bool {
+	return m.Rate > 0 && len(b.budgetsOf(m.Workspace, m.User, m.Array)) > 0
+}
 
 // used returns the money that counts for a budget; the day matters for daily budgets only.
 func (l *budget) used(b *Books, day model.Day) (spent, reserved int64) {
+	if l.array != nil {
+		a := b.openArrayAccount(l.array.ID)
+		return a.Spent, a.Reserved
+	}
 	if l.isLifetime {
 		a := b.openAccount(l.workspace)
 		return a.GenerationSpent, a.GenerationReserved
@@ -145,19 +153,19 @@ func (b *Books) affordableUntil(budgets []budget, s span, minEnd int64) (end int
 // budget is exhausted, a budget doesn't pay for minGrantMS (the shortest lease), or a GPU has no price although a
 // budget applies.
 func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) *model.Error {
-	scope := b.budgetScope(workspace, user)
+	scope, budgets := b.budgetScope(workspace, user), b.budgetsOf(workspace, user, q.Array)
 	rate := q.Rate + q.OtherMembersRate
 	first := span{rate: rate, to: minGrantMS, startedAtMS: b.at.UnixMilli()}
-	for i := range scope.budgets {
-		l := &scope.budgets[i]
+	for i := range budgets {
+		l := &budgets[i]
 		if l.left(b, model.DayOf(b.at)) <= 0 || q.Rate > 0 && l.affordableUntil(b, first) < minGrantMS {
 			return l.denial(b, scope.workspace, rate, minGrantMS)
 		}
 	}
-	if len(scope.budgets) > 0 && q.UnpricedType != "" {
+	if len(budgets) > 0 && q.UnpricedType != "" {
 		return model.Errorf(model.CodeMissingPrice,
 			"GPU type %s has no price, but %s applies: ask a cluster admin to set a price: berth price set gpu %s USD-PER-HOUR",
-			q.UnpricedType, scope.budgets[0].title(scope.workspace), model.ShellWord(q.UnpricedType))
+			q.UnpricedType, budgets[0].title(scope.workspace), model.ShellWord(q.UnpricedType))
 	}
 	return nil
 }
@@ -194,6 +202,8 @@ func (l *budget) title(w *model.Workspace) string {
 		return fmt.Sprintf("the daily budget of user %s in workspace %s", l.user, w.Slug)
 	case SpendingLimit:
 		return "the spending limit of workspace " + w.Slug
+	case ArrayBudget:
+		return "the budget of array " + l.array.Name
 	case ClusterDaily:
 		return "the daily budget of the whole cluster"
 	}
@@ -205,6 +215,8 @@ func (l *budget) remedy(w *model.Workspace, day model.Day) string {
 	switch l.kind {
 	case SpendingLimit:
 		return "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + " --spending-limit AMOUNT"
+	case ArrayBudget:
+		return "raise the budget: berth instance set " + l.array.Name + " --budget AMOUNT"
 	case ClusterDaily:
 		return resets + ", or ask a cluster admin to raise the budget: berth cluster set --daily-budget AMOUNT"
 	case UserDaily:

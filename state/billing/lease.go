@@ -49,7 +49,7 @@ type renewal struct {
 // reserved. A member of a gang gets only as much time as the budgets pay for all members, so
 // that the time of all members ends together.
 func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
-	budgets := b.budgetScope(m.Workspace, m.User).budgets
+	budgets := b.budgetsOf(m.Workspace, m.User, m.Array)
 	end := m.nextGrantEnd(lifetime)
 	r := renewal{span: m.spanUntil(end, lifetime, b.at), isDeadline: m.FailoverMS > 0 || m.Rate > 0 && len(budgets) > 0}
 	minEnd := min(end, max(m.GrantedMS, lifetime)+m.MinGrantMS())

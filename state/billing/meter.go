@@ -44,6 +44,7 @@ type Meter struct {
 	Unused        model.UnusedTime `cbor:"27,keyasint,omitzero"`
 	ChargedIdleMS int64            `cbor:"28,keyasint,omitempty"`
 	BrokenReason  string           `cbor:"29,keyasint,omitempty"` // which GPU was broken last
+	Array         string           `cbor:"180,keyasint,omitempty"`
 	// AssignedAt is when the run was placed. Snapshots have the time in the run only: see
 	// SetAssignedTimes.
 	AssignedAt time.Time `cbor:"-"`
@@ -75,7 +76,7 @@ type OpenEntry struct {
 // run.
 func NewMeter(run *model.Run, inst *model.Instance, q Quote) *Meter {
 	m := &Meter{
-		Run: run.ID, Instance: run.Instance, Workspace: run.Workspace, User: run.User, Kind: run.Kind, Gang: run.Group, Node: run.Node,
+		Run: run.ID, Instance: run.Instance, Workspace: run.Workspace, User: run.User, Kind: run.Kind, Gang: run.Group, Array: run.Array, Node: run.Node,
 		GPUType: q.gpuTypes, GPUMilli: q.gpuMilli, Rate: q.Rate, otherMembersRate: q.OtherMembersRate, MaxDurationMS: run.Spec.MaxDuration * 1000,
 	}
 	if inst != nil {

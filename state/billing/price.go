@@ -67,6 +67,7 @@ type Quote struct {
 	Rate             int64  // micro-USD an hour
 	OtherMembersRate int64  // of the members of a gang that are placed after this run
 	UnpricedType     string // a GPU type without a price; empty: all types have one
+	Array            string // id of the array whose budget pays too; empty: none
 	gpuTypes         string // joined by +
 	gpuMilli         int64
 }

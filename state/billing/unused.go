@@ -82,7 +82,7 @@ func (b *Books) reserveAgain(m *Meter) {
 	granted := m.GrantedMS
 	b.release(m)
 	s := m.spanUntil(granted, m.ChargedMS, b.at)
-	s.to, _ = b.affordableUntil(b.budgetScope(m.Workspace, m.User).budgets, s, 0)
+	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Array), s, 0)
 	b.reserve(m, s)
 }
 

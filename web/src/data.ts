@@ -1,5 +1,5 @@
 // Data that several screens read.
-import { api, bodyOf, listAll } from "./api";
+import { api, ApiError, bodyOf, listAll } from "./api";
 import { eventsOf, useResource } from "./live";
 import type { Device, Instance, Node, Overview, OwnWorkspace, Reading, Run, WorkspaceUsage } from "./model";
 
@@ -39,6 +39,16 @@ export const useStatus = () =>
   useResource(async () => (await bodyOf(api.GET("/berth/v1/status"))) as Overview, [], {
     changedBy: eventsOf("node.", "device.", "run.", "instance.", "cluster.", "kill_switch.", "price."),
   });
+
+/** Reads an instance; undefined: the instance is gone. */
+export async function readInstance(id: string): Promise<Instance | undefined> {
+  try {
+    return (await bodyOf(api.GET("/berth/v1/instances/{id}", { params: { path: { id } } }))) as Instance;
+  } catch (error) {
+    if (error instanceof ApiError && error.code === "not_found") return undefined;
+    throw error;
+  }
+}
 
 /** Reads all runs of an instance, the oldest first. */
 export const readRuns = (id: string) => listAll<Run>((page) => api.GET("/berth/v1/instances/{id}/runs", { params: { path: { id }, query: page } }));

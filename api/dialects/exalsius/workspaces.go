@@ -128,7 +128,7 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 	out := &list{}
 	out.Body.Workspaces = []Workspace{}
 	for _, w := range organizations {
-		for inst := range v.Instances(w.ID, "") {
+		for inst := range api.Filter(v.Instances(w.ID, ""), func(i *model.Instance) bool { return i.Array == "" }) {
 			shown := native.PresentInstance(v, inst)
 			// Lists contain no secrets, so no endpoints.
 			out.Body.Workspaces = append(out.Body.Workspaces, workspaceOf(w, shown, accessOf(shown, in.knowsSSH(), nil)))

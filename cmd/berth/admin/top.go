@@ -117,7 +117,7 @@ type instanceLoad struct {
 }
 
 func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, error) {
-	running, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Status: string(model.StatusRunning)})
+	running, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Status: string(model.StatusRunning), Array: "*"})
 	if err != nil {
 		return nil, err
 	}
@@ -129,6 +129,7 @@ func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, 
 	for _, r := range readings.Items {
 		values[r.Instance] = r.Values
 	}
+	running = slices.DeleteFunc(running, func(i model.Instance) bool { return i.JobArray != nil }) // the members have the load
 	return output.Map(running, func(i model.Instance) instanceLoad {
 		return instanceLoad{i, values[i.ID]}
 	}), nil

@@ -53,7 +53,7 @@ func (n *NameResolver) Project(id string) string {
 
 // Instance returns the name of an instance by its id, or by the id of its latest run.
 func (n *NameResolver) Instance(id string) string {
-	all := Instances.Where(&client.ListOptions{Workspace: "*"})
+	all := Instances.Where(&client.ListOptions{Workspace: "*", Array: "*"})
 	return findName(n, &n.instances, id, all, func(i *model.Instance) {
 		n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name
 		n.shortages[i.Run], n.owners[i.Run] = i.Shortage(), i.Owner

@@ -118,10 +118,18 @@ func parseSeconds(text string) (int64, error) {
 
 // LimitFlag returns a flag value for a limit, or "none". An absent flag leaves target unset.
 func LimitFlag(l *model.Limit, target *model.Optional[int64]) pflag.Value {
-	kind, parse := "number|none", parseCount
 	if l.IsMoney() {
-		kind, parse = "usd|none", ParseUSD
+		return MoneyLimitFlag(target)
 	}
+	return limitFlag("number|none", parseCount, target)
+}
+
+// MoneyLimitFlag is LimitFlag for an amount in USD.
+func MoneyLimitFlag(target *model.Optional[int64]) pflag.Value {
+	return limitFlag("usd|none", ParseUSD, target)
+}
+
+func limitFlag(kind string, parse func(string) (int64, error), target *model.Optional[int64]) pflag.Value {
 	return flagValue{kind: kind, set: func(text string) error {
 		*target = model.Optional[int64]{Set: true}
 		if text == model.NoLimit {

@@ -43,6 +43,9 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 // viewWith returns a view with the columns that instances and jobs have in common, and the columns in own between them.
 // If all workspaces are listed, the table has a column for the workspace.
 func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Instance]) output.View[model.Instance] {
+	if l.Array != "" {
+		own = append(own, output.Column[model.Instance]{Title: "VALUES", Cell: valuesText})
+	}
 	return output.View[model.Instance]{
 		ID: func(i *model.Instance) string { return i.ID },
 		Columns: slices.Concat([]output.Column[model.Instance]{
@@ -61,6 +64,9 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 
 // reasonText returns an instance's reason, with the progress of a pull or with the jobs that the instance waits for.
 func reasonText(i *model.Instance) string {
+	if i.JobArray != nil {
+		return arrayReasonText(i)
+	}
 	if run := i.LatestRun; run != nil && run.PullPercent != nil {
 		return fmt.Sprintf("%s %d %%", i.Reason, *run.PullPercent)
 	}
@@ -123,7 +129,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "To be deleted", Text: quantity.FormatTimeAndRemaining(i.ToBeDeletedAt)},
 		{Label: "Created", Text: quantity.FormatTimeAndAge(i.CreatedAt)},
 	}
-	return slices.Concat(state, warningSections(n, i.Warnings, i.Name, i.Workspace), runSections(n, i), request)
+	return slices.Concat(state, warningSections(n, i.Warnings, i.Name, i.Workspace), arraySections(n, i), runSections(n, i), request)
 }
 
 // runSections describe the latest run of an instance.
@@ -297,7 +303,7 @@ const reasonExited = "exited"
 // SUCCEEDED or CANCELLED.
 func statusText(i *model.Instance) string {
 	switch {
-	case i.Kind != model.KindJob || i.Status != model.StatusStopped || i.Run == "":
+	case i.Kind != model.KindJob || i.Status != model.StatusStopped || i.Run == "" && i.JobArray == nil && i.Array == "":
 		return string(i.Status)
 	case i.Reason == reasonExited:
 		return statusSucceeded
@@ -325,6 +331,7 @@ func (l *listFlags) addAllWorkspacesFlag(c *cobra.Command) {
 func (l *listFlags) addFlags(c *cobra.Command, statuses ...string) {
 	l.addAllWorkspacesFlag(c)
 	c.Flags().BoolVar(&l.Mine, "mine", false, "only your own")
+	c.Flags().StringVar(&l.Array, "array", "", "list the members of the array with this name")
 	c.Flags().Var(quantity.WordFlag(&l.status, statuses...), "status", "only with this status: "+strings.Join(statuses, ", "))
 }
 
@@ -355,7 +362,8 @@ func jobListCommand(a *cli.App) *cobra.Command {
 		Short: "List jobs",
 		Long: `Lists the jobs of a workspace, oldest first, including ended jobs that weren't
 deleted. COST is the cost of all attempts. -o wide also shows the attempts (the current
-one and the maximum in a row), when the job started and ended, and when it will end.`,
+one and the maximum in a row), when the job started and ended, and when it will end.
+An array is one row, and --array lists its members.`,
 		Example: `  berth job ls
   berth job ls --mine --status FAILED
   berth job ls --status PENDING -o wide`,

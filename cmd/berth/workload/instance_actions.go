@@ -227,6 +227,8 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		state := "is " + strings.ToLower(statusText(inst))
 		if inst.Owner != status.User {
 			state = "belongs to " + inst.Owner + " and " + state
+		} else if act.targetPhase == "deleted" && inst.JobArray != nil {
+			state += ", and the results of its members are deleted with it"
 		} else if act.targetPhase != "deleted" || inst.Status != model.StatusRunning {
 			continue
 		}
@@ -332,6 +334,9 @@ func warningFix(n *cli.NameResolver, reason, name, workspaceID string) string {
 		return raise("user-daily-budget")
 	case model.CodeSpendingLimit:
 		return raise("spending-limit") + ", or berth cluster set --daily-budget AMOUNT: the warning says which"
+	case model.CodeArrayBudget:
+		array, _, _ := strings.Cut(name, "_") // the name is that of the array or of a member
+		return "berth instance set " + array + " --budget AMOUNT"
 	case model.ReasonLifetime:
 		return fmt.Sprintf("berth instance extend %s --by 4h", name)
 	case model.ReasonIdle:

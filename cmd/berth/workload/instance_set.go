@@ -53,6 +53,7 @@ the time of the deletion.`,
 	f.Var(quantity.TextFlag(&description), "description", "description")
 	f.Var(quantity.TextFlag(&project), "project", "title or id of the project, or an empty text for none")
 	addAfterChangeFlag(c, &change.After)
+	addBudgetFlag(c, &change.Budget)
 	var fixed []string
 	for _, field := range model.InstanceFields {
 		if !field.CanChange {

@@ -54,6 +54,9 @@ func latestRunText(j *model.Instance, show func(*model.RunSummary) string) strin
 // attemptText returns the number of the current attempt and, if restarts are limited, the highest
 // possible number.
 func attemptText(j *model.Instance) string {
+	if j.JobArray != nil {
+		return ""
+	}
 	text := strconv.Itoa(j.Attempts)
 	if j.RestartPolicy.ShouldRestart(model.PhaseFailed) && j.RestartPolicy.MaxRestarts > 0 {
 		text += fmt.Sprintf("/%d", j.Attempts+retriesLeft(j))
@@ -187,7 +190,11 @@ deleted; a deleted job has results as long as its disk is kept. Existing files a
 replaced.
 
 Each attempt of a job has its own results. Without --run, the command gets those of the
-latest attempt that has started.`,
+latest attempt that has started.
+
+For an array, the directory gets a folder for each member with results, named by the
+member's number, and the file members.csv with the status and the values of all members.
+The results of an array are deleted with the array.`,
 		Example: `  berth job results train
   berth job results train out/monday
   berth job results train - | tar tv`,
@@ -195,6 +202,9 @@ latest attempt that has started.`,
 			to := strings.TrimSuffix(args[0], "/") + "-results"
 			if len(args) > 1 {
 				to = args[1]
+			}
+			if j, err := cl.Instances.Get(c.Context(), args[0]); err == nil && j.JobArray != nil && run == "" {
+				return fetchArrayResults(c.Context(), a, cl, j, to)
 			}
 			r, err := findRunWithResults(c.Context(), cl, args[0], run)
 			if err != nil {

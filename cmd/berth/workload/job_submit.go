@@ -20,6 +20,7 @@ type submitFlags struct {
 	createFlags
 	retries int
 	members int // size of a gang: jobs that start and end together
+	array   arrayFlags
 	wait    jobWaitFlags
 	// askFirst asks the user for confirmation before files are uploaded and the job is created; nil: no confirmation.
 	askFirst func(*model.CreateInstanceRequest) error
@@ -59,6 +60,8 @@ retries; JOB:any accepts any end. The cluster does the waiting, so your machine 
 off. If the other job fails, this job says that it can never start, and starts by itself
 when the other job is started again and succeeds.
 
+` + arrayHelp + `
+
 With --wait or --logs, the exit code is the job's. Without a job's exit code it is 5
 if the job was denied, cancelled or never started, 6 if its node was lost or after
 --timeout, and otherwise 1. -o json lets programs distinguish these from the job's own
@@ -67,6 +70,8 @@ exit codes.`,
   berth job submit nightly -t job --var command='./eval.sh | tee $BERTH_RESULTS/out' --retries 3 --max-duration 2h
   berth job submit train --members 4 --gpus 8 --retries 3 -- python train.py
   berth job submit eval --after train --gpus 1 -- python eval.py
+  berth job submit sweep --array 0-99%10 --gpus 1 --budget 50 -- python train.py --seed {index}
+  berth job submit grid --sweep lr=0.1,0.01 --sweep bs=32,64 -- python train.py --lr {lr} --bs {bs}
   berth job submit -f train --image pytorch/pytorch -- nvidia-smi`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -83,6 +88,7 @@ func (s *submitFlags) addJobFlags(c *cobra.Command) {
 	s.addSharedFlags(c)
 	f.IntVar(&s.retries, "retries", 0, "maximum number of restarts in a row after a failure (default: the template's)")
 	f.IntVar(&s.members, "members", 0, "create a gang of this many jobs (2 to 64), NAME-0, NAME-1, …, which start together")
+	s.array.addFlags(c)
 	s.wait.addFlags(c)
 	f.BoolVarP(&s.wait.logs, "logs", "f", false, "wait, and show the job's output")
 }
@@ -103,10 +109,7 @@ func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, 
 	if err := s.buildRequest(a, c, args); err != nil {
 		return err
 	}
-	if err := s.mergeRetries(c); err != nil {
-		return err
-	}
-	if err := s.mergeMembers(c); err != nil {
+	if err := cmp.Or(s.mergeRetries(c), s.mergeMembers(c), s.array.mergeInto(&s.request, s.wait.logs)); err != nil {
 		return err
 	}
 	if err := s.variables.refuseSecrets(c.Context(), cl, s.request.Template.Name); err != nil {
@@ -135,6 +138,9 @@ func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, 
 		return err
 	}
 	if s.wait.enabled || s.wait.logs {
+		if price := arrayPriceText(inst); price != "" {
+			a.PrintNote("%s", price)
+		}
 		return waitForJob(c.Context(), a, cl, inst, s.wait)
 	}
 	text := stateText(inst)
@@ -142,7 +148,7 @@ func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, 
 		text += fmt.Sprintf("; first of %d members that start together", inst.Size)
 	}
 	err = a.PrintResult(inst, inst.Name, "%s", text)
-	if price := priceText(inst.Price); price != "" && a.IsForPeople() {
+	if price := cmp.Or(arrayPriceText(inst), priceText(inst.Price)); price != "" && a.IsForPeople() {
 		a.PrintLine("  %s", price)
 	}
 	return err
@@ -212,6 +218,9 @@ const maxJobWait = 10 * 365 * 24 * time.Hour
 // waitForJob waits for the end of a job, prints the result and returns the job's exit code as an
 // error.
 func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, w jobWaitFlags) error {
+	if w.logs && job.JobArray != nil {
+		return cli.Usagef("--logs can't show all members of an array: name one member (berth job ls --array %s shows the members)", job.Name)
+	}
 	id, again := job.ID, "berth job wait "+job.Name
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
 	defer cancel()
@@ -268,7 +277,14 @@ func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.In
 // says why there is no exit code.
 func jobExitError(j *model.Instance) error {
 	r := j.LatestRun
-	if r == nil {
+	switch {
+	case j.JobArray != nil:
+		return arrayExitError(j)
+	case j.Array != "" && statusText(j) == statusSucceeded:
+		return nil
+	case j.Array != "" && (r == nil || j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped):
+		return model.Errorf(model.CodeConflict, "%s", stateText(j))
+	case r == nil:
 		return model.Errorf(model.CodeConflict, "job %s was never started: start it with berth instance start %s", j.Name, j.Name)
 	}
 	text := fmt.Sprintf("job %s has ended: %s (%s: %s)", j.Name, r.Phase, j.Reason, j.Message)

@@ -278,6 +278,9 @@ func deleteInstance(a *cli.App) func(*client.Client, context.Context, string) (*
 	return func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
 		before, _ := cl.Instances.Get(ctx, ref) // error ignored: only the note below needs before
 		inst, err := cl.DeleteInstance(ctx, ref)
+		if err == nil && inst.JobArray != nil {
+			a.PrintNote("The results of the members of %s are deleted too", inst.Name)
+		}
 		if err == nil && before != nil && before.Volume != "" {
 			if text := keptFiles(ctx, cl, before.Volume); text != "" {
 				a.PrintNote("%s", text)

@@ -12,6 +12,7 @@ import { Menu } from "./menu";
 
 /** A menu with the connections to a running instance. A stopped instance has a button that starts the instance. */
 export function Connect({ instance, kind }: { instance: Instance; kind?: "primary" }) {
+  if (instance.job_array) return null; // each member has its own container
   if (!mayChange(instance)) return <SharedPages instance={instance} kind={kind} />;
   if (instance.status === "RUNNING") {
     return (

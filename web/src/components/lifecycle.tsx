@@ -41,20 +41,27 @@ export function Lifecycle({ instance, onChange }: LifecycleProps) {
   const isOfOther = instance.owner !== me.value?.user;
   // The work of another user ends only after a question, as on the command line.
   const end = (verb: "stop" | "restart") => (isOfOther ? async () => (dialog.value = verb) : change(verb));
+  const counts = instance.job_array?.counts;
+  const notSucceeded = counts ? counts.failed + counts.cancelled : 0;
   return (
     <>
       {isStarted && <Action run={end("stop")}>Stop</Action>}
-      {isStarted && instance.status === "RUNNING" && <Action run={end("restart")}>Restart</Action>}
-      {!isStarted && <Action run={change("start")}>Start</Action>}
-      <button type="button" onClick={() => (dialog.value = "lifetime")}>
-        {instance.to_be_deleted_at ? "Extend" : "Lifetime"}
-      </button>
-      <button type="button" onClick={() => (dialog.value = "settings")}>
-        Edit
-      </button>
-      <button type="button" class="danger" onClick={() => (dialog.value = "remove")}>
-        Delete
-      </button>
+      {isStarted && instance.status === "RUNNING" && !counts && !instance.array && <Action run={end("restart")}>Restart</Action>}
+      {!isStarted && !counts && <Action run={change("start")}>Start</Action>}
+      {notSucceeded > 0 && <Action run={change("start")}>Run {notSucceeded} again</Action>}
+      {!instance.array && (
+        <>
+          <button type="button" onClick={() => (dialog.value = "lifetime")}>
+            {instance.to_be_deleted_at ? "Extend" : "Lifetime"}
+          </button>
+          <button type="button" onClick={() => (dialog.value = "settings")}>
+            Edit
+          </button>
+          <button type="button" class="danger" onClick={() => (dialog.value = "remove")}>
+            Delete
+          </button>
+        </>
+      )}
       {dialog.value === "lifetime" && <Lifetime instance={instance} onClose={close} onChange={onChange} />}
       {dialog.value === "settings" && <Settings instance={instance} onClose={close} onChange={onChange} />}
       {dialog.value && dialog.value !== "lifetime" && dialog.value !== "settings" && <Question instance={instance} verb={dialog.value} run={change(dialog.value)} onClose={close} />}
@@ -93,7 +100,8 @@ function Question({ instance, verb, run, onClose }: QuestionProps) {
 }
 
 /** Says what happens to the files of an instance after its deletion. */
-export function filesAfterDeletion({ volume, storage_policy = "retain:14" }: Instance): string {
+export function filesAfterDeletion({ volume, job_array, storage_policy = "retain:14" }: Instance): string {
+  if (job_array) return "The results of all members are deleted too.";
   if (!volume) return "The instance has no files.";
   const [policy, days] = storage_policy.split(":");
   if (policy === "delete") return "All files of the instance are deleted too.";

@@ -5,8 +5,8 @@ import { Badge, type Tone } from "./basics";
 const tones: Record<string, Tone> = { RUNNING: "good", SUCCEEDED: "good", PENDING: "warn", FAILED: "bad" };
 
 /** Returns the status as the command line shows it: a stopped job has succeeded or was cancelled. */
-export function statusOf({ kind, status, run, reason }: Instance): string {
-  if (kind !== "job" || status !== "STOPPED" || !run) return status;
+export function statusOf({ kind, status, run, reason, job_array, array }: Instance): string {
+  if (kind !== "job" || status !== "STOPPED" || !(run || job_array || array)) return status;
   return reason === "exited" ? "SUCCEEDED" : "CANCELLED";
 }
 

@@ -18,7 +18,12 @@ export function Facts({ instance }: { instance: Instance }) {
     <dl class="strip">
       <Fact title="Owner">{instance.owner}</Fact>
       {workspace && <Fact title="Workspace">{workspace}</Fact>}
-      <Fact title="Host">{run?.node ? <a href={href(`hosts/${run.node}`)}>{run.node_name ?? run.node}</a> : "–"}</Fact>
+      {instance.array && (
+        <Fact title="Array">
+          <a href={href(`jobs/${instance.array}`)}>{instance.name.split("_")[0]}</a>
+        </Fact>
+      )}
+      {!instance.job_array && <Fact title="Host">{run?.node ? <a href={href(`hosts/${run.node}`)}>{run.node_name ?? run.node}</a> : "–"}</Fact>}
       <Fact title="GPUs">
         <GpusInUse instance={instance} />
       </Fact>
@@ -27,6 +32,7 @@ export function Facts({ instance }: { instance: Instance }) {
       </Fact>
       <Fact title="Cost">
         {money(instance.cost_micro_usd)} {isActive && rate ? <span class="faint">+ {money(rate)} per hour</span> : null}
+        {instance.budget_micro_usd ? <span class="faint">of {money(instance.budget_micro_usd)}</span> : null}
       </Fact>
       <Fact title="Ends">
         <End instance={instance} />

@@ -12,6 +12,7 @@ import { copyCommand, Files } from "./files";
 import { Head } from "./head";
 import { History } from "./history";
 import { Logs } from "./logs";
+import { Members } from "./members";
 import { Metrics } from "./metrics";
 import { type TabProps, tabAddress } from "./tab";
 import { Terminal } from "./terminal";
@@ -35,6 +36,9 @@ const tabs: Tab[] = [
   { name: "history", title: "Events", view: History, command: (instance) => berth("explain", instance) },
 ];
 
+/** An array has no container of its own. */
+const arrayTabs: Tab[] = [{ name: "members", title: "Members", view: Members, command: (array) => berth("job ls --array", array) }];
+
 /** Names the instance in the title of the browser's window. */
 function useTitle(name: string | undefined) {
   useEffect(() => {
@@ -51,14 +55,14 @@ export function InstanceScreen({ id }: { id: string }) {
   const resource: Resource<Instance> = useResource(
     async () => (await bodyOf(api.GET("/berth/v1/instances/{id}", { params: { path: { id }, query: { workspace } } }))) as Instance,
     [id, workspace],
-    { changedBy: (event) => event.instance === resource.value.value?.id, polls: true }, // the costs cause no events
+    { changedBy: (event) => [event.instance, event.array].includes(resource.value.value?.id ?? id), polls: true }, // the costs cause no events
   );
   const opened = useRef(new Set<Tab>());
   const addresses = useRef(new Map<Tab, string>()); // a tab that the user opens again has the same search or folder
   const instance = resource.value.value;
   useTitle(instance?.name);
   if (!instance || !me.value) return resource.error.value ? <Failure error={resource.error.value} /> : <Empty>…</Empty>;
-  const shown = tabs.filter((tab) => !tab.isHidden?.(instance));
+  const shown = (instance.job_array ? arrayTabs : tabs).filter((tab) => !tab.isHidden?.(instance));
   const current = shown.find((tab) => tab.name === query("tab")) ?? shown[0];
   if (current.staysOpen) opened.current.add(current);
   const command = current.command(instance);

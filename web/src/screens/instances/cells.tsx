@@ -21,7 +21,7 @@ export function NameCell({ instance }: CellProps) {
       <a href={instanceHref(instance)} title={instance.name}>
         {instance.name}
       </a>
-      <small>{[workspace, instance.template?.name].filter(Boolean).join(" · ")}</small>
+      <small>{[workspace, instance.job_array ? `array of ${instance.job_array.counts.total}` : instance.template?.name].filter(Boolean).join(" · ")}</small>
     </span>
   );
 }
@@ -32,7 +32,7 @@ export function StatusCell({ instance }: CellProps) {
   const message = withWorkspace(instance.workspace, instance.message);
   const warning = withWorkspace(instance.workspace, warnings?.[0]?.message);
   const pulled = run?.phase === "pulling" && run.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of the image` : "";
-  const reason = warning || pulled || (status === "RUNNING" && code === "running" ? "" : message);
+  const reason = warning || pulled || (status === "RUNNING" && code === "running" && !instance.job_array ? "" : message);
   return (
     <span class="two-lines">
       <Status instance={instance} />

@@ -1,12 +1,13 @@
 // The lists of instances and of jobs.
 import { useMemo } from "preact/hooks";
-import { api, ApiError, bodyOf, listAll, type PageQuery } from "../../api";
+import { api, listAll, type PageQuery } from "../../api";
 import { Empty, Failure } from "../../components/basics";
 import { Connect } from "../../components/connect";
 import { Lifecycle } from "../../components/lifecycle";
 import { Menu } from "../../components/menu";
 import { statusOf } from "../../components/status";
 import { type Column, Table } from "../../components/table";
+import { readInstance } from "../../data";
 import { useCollection } from "../../live";
 import { findWorkspace, mayChange, me } from "../../me";
 import type { Instance } from "../../model";
@@ -57,7 +58,7 @@ function useInstances(kind: Kind, workspace: string) {
       all: async () => (await listAll<Instance>(readPage)).sort(kind === "job" ? byAge : byName),
       one: (id) => readOne(id, kind, workspace),
       idOf: ({ id }) => id,
-      changed: (event) => event.instance,
+      changed: (event) => event.array ?? event.instance, // an array is one row
     },
     [kind, workspace],
   );
@@ -65,15 +66,9 @@ function useInstances(kind: Kind, workspace: string) {
 
 /** Reads an instance after a change; undefined: the instance doesn't belong to the list. */
 async function readOne(id: string, kind: Kind, workspace: string): Promise<Instance | undefined> {
-  try {
-    const instance = (await bodyOf(api.GET("/berth/v1/instances/{id}", { params: { path: { id } } }))) as Instance;
-    const slug = findWorkspace(instance.workspace)?.slug;
-    const isListed = instance.kind === kind && instance.status !== "DELETED" && ["*", slug, instance.workspace].includes(workspace);
-    return isListed ? instance : undefined;
-  } catch (error) {
-    if (error instanceof ApiError && error.code === "not_found") return undefined;
-    throw error;
-  }
+  const instance = await readInstance(id);
+  const isListed = instance?.kind === kind && instance.status !== "DELETED" && ["*", findWorkspace(instance.workspace)?.slug, instance.workspace].includes(workspace);
+  return isListed ? instance : undefined;
 }
 
 const names = new Intl.Collator("en", { numeric: true }); // run-2 before run-10

@@ -1,0 +1,86 @@
+package native
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"slices"
+
+	"berth/api"
+	"berth/model"
+	"berth/state"
+)
+
+// allArrays is the value of the parameter array that adds the members in the queue and on nodes to a list.
+const allArrays = "*"
+
+// listedInstances returns the instances that the parameter array selects, and the key by which the instances are sorted.
+func listedInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.Instance], key func(*model.Instance) string, err error) {
+	if in.Array == "" || in.Array == allArrays {
+		rows, err = workspaceRows(v, in.Ref(), v.Instances)
+		return api.Filter(rows, func(i *model.Instance) bool { return i.Array == "" || in.Array == allArrays }),
+			func(i *model.Instance) string { return i.Workspace + i.ID }, err
+	}
+	array, err := v.FindInstance(in.Array, in.Ref())
+	if err != nil {
+		return nil, nil, err
+	}
+	if array.JobArray == nil {
+		return nil, nil, model.InvalidField("array", "%s is no array, so it has no members", array.Name)
+	}
+	return state.ArrayMembers(v, array), func(m *model.Instance) string { return fmt.Sprintf("%03d%s", len(m.ID), m.ID) }, nil // 9 before 10
+}
+
+// addArrayProgress adds what the members say about an array: their cost, their first warning, and why the next member
+// waits. A member gets the values of its placeholders.
+func addArrayProgress(v *api.View, inst *model.Instance) {
+	if array := v.View.Instance(inst.Array); array != nil && v.CheckOwner(array) == nil {
+		inst.Values = array.JobArray.ValuesOf(inst.ID)
+	}
+	if inst.JobArray == nil {
+		return
+	}
+	inst.Cost = v.Money(v.Now()).ArrayAccount(inst.ID).Spent
+	var first []model.Warning
+	for m := range state.StoredMembers(v.View, inst.ID) {
+		for _, w := range warnings(v, m) {
+			if len(first) == 0 || w.EndsAt.Before(first[0].EndsAt) {
+				w.Message = "member " + m.Name + ": " + w.Message
+				first = []model.Warning{w}
+			}
+		}
+	}
+	inst.Warnings = slices.Concat(first, inst.Warnings)
+	if next := nextMember(v, inst); next != nil && next.Reason != model.ReasonWaitingForPlacement {
+		shown := *next
+		addHolders(v, &shown)
+		inst.Message += "; " + next.Name + " waits: " + shown.Message
+		if inst.Status == model.StatusPending {
+			inst.Reason = next.Reason
+		}
+	}
+}
+
+// nextMember returns the first member of an array in the queue; nil: no member is in the queue, or the instance is no array.
+func nextMember(v *api.View, array *model.Instance) *model.Instance {
+	for m := range state.StoredMembers(v.View, array.ID) {
+		if v.Run(m.Run).Phase == model.PhasePending {
+			return m
+		}
+	}
+	return nil
+}
+
+// runToExplain returns the id of the latest run of an instance. For an array, the run is that of the next member.
+func runToExplain(v *api.View, inst *model.Instance) string {
+	return cmp.Or(nextMember(v, inst), inst).Run
+}
+
+// addArrayPrice adds the price of the members to a copy of an array.
+func addArrayPrice(v *api.View, inst *model.Instance) {
+	if inst.JobArray != nil {
+		priced := *inst.JobArray
+		priced.Price = state.ArrayPrice(v, inst)
+		inst.JobArray = &priced
+	}
+}

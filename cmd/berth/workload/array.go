@@ -1,0 +1,255 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/model"
+)
+
+// arrayFlags are the flags that make a job an array.
+type arrayFlags struct {
+	indexes *string
+	sweep   []model.SweepParameter
+	budget  model.Optional[int64]
+}
+
+const arrayHelp = `--array and --sweep create an array: one job with many members, NAME_0, NAME_1, ….
+--array takes indexes as in Slurm: 0-99, 1,3,7 or 0-20:5, and %10 at the end lets at
+most 10 members run at a time. --sweep makes a member for each combination of values;
+with --array too, each combination runs for each index. {index} and the names of the
+sweep, such as {lr}, are replaced in the command and the environment. Members also get
+$BERTH_ARRAY_INDEX and variables such as $BERTH_SWEEP_LR. --dry-run shows the price,
+and --budget is the sum at which the array ends. berth start NAME runs the failed
+members again. The exit code of an array is the highest exit code of its failed members.`
+
+func (f *arrayFlags) addFlags(c *cobra.Command) {
+	c.Flags().Var(quantity.TextFlag(&f.indexes), "array", "create an array with a member for each index, such as 0-99%10")
+	c.Flags().Var(quantity.ListFlag(&f.sweep, parseSweep), "sweep", `create an array with a member for each value, such as lr=0.1,0.01 (\, is a comma in a value); can be repeated`)
+	addBudgetFlag(c, &f.budget)
+}
+
+func addBudgetFlag(c *cobra.Command, budget *model.Optional[int64]) {
+	c.Flags().Var(quantity.MoneyLimitFlag(budget), "budget", "of an array: the most that all members together may cost, in USD")
+}
+
+// parseSweep parses NAME=VALUE,VALUE.
+func parseSweep(text string) ([]model.SweepParameter, error) {
+	const comma = "\x00" // no argument contains a zero byte
+	name, list, _ := strings.Cut(text, "=")
+	values := strings.Split(strings.ReplaceAll(list, `\,`, comma), ",")
+	if slices.Contains(values, "") {
+		return nil, errors.New("must be a name and values that aren't empty, such as lr=0.1,0.01")
+	}
+	return []model.SweepParameter{{Name: name, Values: output.Map(values, func(v string) string { return strings.ReplaceAll(v, comma, ",") })}}, nil
+}
+
+// mergeInto adds the flags to a request. An invalid array is refused here, before files are uploaded.
+func (f *arrayFlags) mergeInto(r *model.CreateInstanceRequest, followsLogs bool) error {
+	if f.budget.Set {
+		r.Budget = f.budget.Value
+	}
+	if f.indexes != nil || f.sweep != nil {
+		r.JobArray = &model.ArraySpec{Indexes: model.TextOf(f.indexes), Sweep: f.sweep}
+	}
+	if r.JobArray == nil {
+		return nil
+	}
+	l, err := r.JobArray.Layout()
+	if err != nil {
+		return cli.Usagef("%s", strings.NewReplacer("job_array.indexes", "--array", "job_array.sweep", "--sweep", "job_array", "the array").Replace(cli.ErrorText(err)))
+	}
+	if followsLogs {
+		return cli.Usagef("--logs can't show all members of an array: use --wait, and berth logs -f %s for one member", model.MemberRef(r.Name, l.Number(0)))
+	}
+	return nil
+}
+
+// arrayPriceText returns what an array will cost; empty: the instance is no array, or is free and has no budget.
+func arrayPriceText(i *model.Instance) string {
+	if i.JobArray == nil {
+		return ""
+	}
+	p, members := i.JobArray.Price, quantity.Pluralize(i.JobArray.Counts.Total, "member")
+	switch {
+	case p == nil && i.Budget == nil:
+		return ""
+	case p == nil:
+		return "its resources have no price, so the budget can't end it: berth price ls shows the prices"
+	}
+	text := fmt.Sprintf("%s at up to %s/h each: ", members, model.FormatUSD(p.MemberRate))
+	if p.MaxCost > 0 {
+		text += "at most " + model.FormatUSD(p.MaxCost) + " without retries"
+	} else {
+		text += model.FormatUSD(p.HourOfAll) + " if each runs for an hour"
+	}
+	if i.Budget != nil {
+		return text + "; the array ends at its budget of " + model.FormatUSD(*i.Budget)
+	}
+	return text + "; --budget sets a sum at which the array ends"
+}
+
+// printArrayPlan prints the answer to a dry run. Most members wait anyway, so only an array that can never run is an error.
+func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error {
+	p := inst.Plan.Placement
+	p.Price = nil // the price of the array replaces the price of one run
+	if err := a.PrintResult(inst, inst.Name, "%s: %s; the first %s", inst.Name, quantity.Pluralize(inst.JobArray.Counts.Total, "member"), placementText(n, &p)); err != nil {
+		return err
+	}
+	if price := arrayPriceText(inst); price != "" && a.IsForPeople() {
+		a.PrintLine("  %s", price)
+	}
+	if p.Impossible {
+		return model.Errorf(model.CodeConflict, "%s can never be placed", inst.Name)
+	}
+	return nil
+}
+
+// arrayReasonText returns the counts of an array, after the reason if the counts don't explain the status.
+func arrayReasonText(i *model.Instance) string {
+	if slices.Contains([]string{"running", model.ReasonWaitingForPlacement, model.ReasonExited, model.ReasonStopRequested, model.ReasonMembersFailed}, i.Reason) {
+		return i.JobArray.Counts.String()
+	}
+	return i.Reason + ": " + i.JobArray.Counts.String()
+}
+
+// valuesText returns the values of a member, such as "index=3 lr=0.1".
+func valuesText(i *model.Instance) string {
+	return strings.Join(output.Map(slices.Sorted(maps.Keys(i.Values)), func(name string) string { return name + "=" + i.Values[name] }), " ")
+}
+
+// arraySections describe an array or a member.
+func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
+	a := i.JobArray
+	if a == nil {
+		return []output.Section{{Label: "Values", IsVerbatim: true, Text: valuesText(i)}}
+	}
+	return []output.Section{
+		{Label: "Members", Text: n.InWorkspace(i.Workspace, fmt.Sprintf("%d: berth job ls --array %s", a.Counts.Total, i.Name))},
+		{Label: "Indexes", Text: a.Indexes},
+		{Label: "Sweep", IsVerbatim: true, Rows: output.Map(a.Sweep, func(p model.SweepParameter) []string { return []string{p.Name, strings.Join(p.Values, ",")} })},
+		{Label: "Price", Text: arrayPriceText(i)},
+		{Label: "Cost", Text: totalCostText(i)},
+	}
+}
+
+// arrayExitError returns nil if all members have succeeded. Otherwise the error has the highest exit code of the failed
+// members, or says why there is no exit code.
+func arrayExitError(j *model.Instance) error {
+	a := j.JobArray
+	text := fmt.Sprintf("array %s has ended: %s", j.Name, j.Message)
+	switch {
+	case a.Counts.Succeeded == a.Counts.Total:
+		return nil
+	case a.Counts.Failed > 0 && a.ExitCode != 0:
+		return &cli.ProcessExitError{Code: a.ExitCode}
+	case j.Reason == model.ReasonMembersFailed:
+		return errors.New(text)
+	}
+	return &model.Error{Code: model.CodeConflict, Message: text}
+}
+
+// memberTable is the file beside the folders of the members' results.
+const memberTable = "members.csv"
+
+// fetchArrayResults copies the results of each member into a folder with the member's number, and writes memberTable. A
+// member whose results can't be copied doesn't stop the others.
+func fetchArrayResults(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
+	if to == "-" {
+		return cli.Usagef("the results of an array are many archives: name a directory, or one member (berth job ls --array %s shows the members)", array.Name)
+	}
+	members, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array.ID})
+	if err != nil {
+		return err
+	}
+	if len(members) > 0 && members[0].Values == nil {
+		return model.Errorf(model.CodeDenied, "array %s belongs to %s: only this user, and owners and admins of the workspace, may read its results", array.Name, array.Owner)
+	}
+	if err := cmp.Or(os.MkdirAll(to, 0o777), writeMemberTable(filepath.Join(to, memberTable), members)); err != nil { // #nosec G301 -- the umask applies
+		return err
+	}
+	copied, failed := 0, 0
+	for i := 0; i < len(members) && ctx.Err() == nil; i++ {
+		switch hasResults, err := fetchMemberResults(ctx, a, cl, &members[i], to); {
+		case err != nil:
+			failed++
+			a.PrintNote("%s: %s", members[i].Name, cli.ErrorText(err))
+		case hasResults:
+			copied++
+		}
+	}
+	a.PrintNote("%s has the results of %d of %d members, and %s with the status and the values of each member", to, copied, len(members), memberTable)
+	if failed > 0 {
+		return fmt.Errorf("the results of %s weren't copied: see above", quantity.Pluralize(failed, "member"))
+	}
+	return ctx.Err()
+}
+
+func fetchMemberResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string) (hasResults bool, err error) {
+	run := m.LatestRun
+	if run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && m.Attempts == 1 {
+		return false, nil
+	}
+	id := run.ID
+	if run.ExitCode == nil && run.StartedAt.IsZero() { // an earlier attempt may have started
+		earlier, err := findRunWithResults(ctx, cl, m.ID, "")
+		if model.CodeOf(err) == model.CodeConflict {
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+		id = earlier.ID
+	}
+	copyResults := func() error {
+		return unpackHere(a, to, memberNumber(m), func(w io.Writer) error { return cl.Results(ctx, id, w) })
+	}
+	if err = copyResults(); model.CodeOf(err) == model.CodeConflict { // the disk of a member without results is deleted after the member's end
+		err = copyResults()
+	}
+	if model.CodeOf(err) == model.CodeNotFound {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func memberNumber(m *model.Instance) string {
+	_, number, _ := model.SplitMemberRef(m.Name)
+	return strconv.Itoa(number)
+}
+
+func writeMemberTable(path string, members []model.Instance) error {
+	var rows [][]string
+	for i := range members {
+		m := &members[i]
+		names := slices.Sorted(maps.Keys(m.Values))
+		if i == 0 {
+			rows = append(rows, append([]string{"folder", "status", "exit_code"}, names...))
+		}
+		exit := ""
+		if m.LatestRun != nil && m.LatestRun.ExitCode != nil {
+			exit = strconv.Itoa(*m.LatestRun.ExitCode)
+		}
+		rows = append(rows, append([]string{memberNumber(m), statusText(m), exit}, output.Map(names, func(name string) string { return m.Values[name] })...))
+	}
+	file, err := os.Create(path) // #nosec G304 -- the user has named the directory
+	if err != nil {
+		return err
+	}
+	return errors.Join(csv.NewWriter(file).WriteAll(rows), file.Close())
+}

@@ -1,0 +1,204 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"berth/model"
+	"berth/runtime/process"
+	"berth/state/memdb"
+)
+
+// arrayWorld has a node with four GPUs, the members ann and bob, and ann's array s.
+type arrayWorld struct{ *world }
+
+func newArrayWorld(t *testing.T, setup, array string) arrayWorld {
+	w := arrayWorld{newWorld(t)}
+	w.play("init\nreport n1 facts ready gpus=GPU-0,GPU-1,GPU-2,GPU-3\nmember w0 ann\nmember w0 bob" + setup)
+	w.want("create s kind=job gpus=1 home=/workspace run=r by=ann "+array, "] ok s")
+	return w
+}
+
+// want executes a line of a transcript, in which <3> stands for the latest run of the member s_3, and checks the output.
+func (w arrayWorld) want(line string, texts ...string) string {
+	w.t.Helper()
+	for m := range instances.Scan(w.store.View(), "id") {
+		if _, number, ok := model.SplitMemberRef(m.ID); ok {
+			line = strings.ReplaceAll(line, fmt.Sprintf("<%d>", number), m.Run)
+		}
+	}
+	out := w.command(parseLine(w.t, line))
+	for _, text := range texts {
+		if !strings.Contains(out, text) {
+			w.t.Fatalf("%s: the output lacks %q:\n%s", line, text, out)
+		}
+	}
+	return out
+}
+
+// start places a member on a GPU and lets the member run.
+func (w arrayWorld) start(number, gpu int) {
+	w.t.Helper()
+	w.want(fmt.Sprintf("place <%d>@n1/GPU-%d", number, gpu), "run.assigned")
+	w.want(fmt.Sprintf("report n1 run=<%d>:running volume=<%[1]d>:made", number), "run.running")
+}
+
+// end reports the end of a member, and returns the events.
+func (w arrayWorld) end(number int, how string) string {
+	w.t.Helper()
+	run := w.store.View().Run(w.store.View().Instance(model.MemberRef("s", number)).Run)
+	return w.want(fmt.Sprintf("report n1 released=%s/%s run=%[2]s:%s", run.Devices[0].UUID, run.ID, how))
+}
+
+func (w arrayWorld) wantStates(states string, status model.Status, reason string) {
+	w.t.Helper()
+	if s := w.store.View().Instance("s"); string(s.JobArray.States) != states || s.Status != status || s.Reason != reason {
+		w.t.Fatalf("the array has the members %s and is %s (%s: %s), want %s, %s (%s)", s.JobArray.States, s.Status, s.Reason, s.Message, states, status, reason)
+	}
+}
+
+func TestArrayRunsFailedMembersAgain(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0-6:2%2")
+	w.wantStates("qqww", model.StatusPending, model.ReasonWaitingForPlacement)
+	w.start(0, 0)
+	w.start(2, 1)
+	w.wantStates("qqww", model.StatusRunning, "running")
+	w.end(0, "succeeded exit=0")
+	w.end(2, "failed exit=3")
+	w.want("stop s_6 by=bob", "denied")
+	w.want("stop s_6 by=ann", "] ok")
+	w.want("delete s_4 by=ann", "is a member of array s")
+	w.want("restart s run=x by=ann", "berth start s runs the failed")
+	w.start(4, 0)
+	if out := w.end(4, "failed exit=2"); !strings.Contains(out, "array.ended s: array s has ended: 1 of 4 succeeded, 2 failed, 1 cancelled") {
+		t.Fatal(out)
+	}
+	w.wantStates("sffc", model.StatusFailed, model.ReasonMembersFailed)
+	if v := w.store.View(); v.Instance("s").JobArray.ExitCode != 3 || v.InstanceByName("w0", "s_2").Status != model.StatusFailed || len(v.NodeOrders("n1").TrimVolumes) != 3 {
+		t.Fatalf("the array is %+v, the orders are %+v", v.Instance("s").JobArray, v.NodeOrders("n1"))
+	}
+	w.want("restore")
+	w.want("start s_4 by=bob", "denied")
+	w.want("start s_4 by=ann", "run 2 of instance s_4")
+	w.wantStates("sfqc", model.StatusPending, model.ReasonWaitingForPlacement)
+	w.want("start s by=ann", "run 2 of instance s_2")
+	w.wantStates("sqqw", model.StatusPending, model.ReasonWaitingForPlacement)
+	for _, number := range []int{2, 4, 6} {
+		w.start(number, 0)
+		w.end(number, "succeeded exit=0")
+	}
+	w.wantStates("ssss", model.StatusStopped, model.ReasonExited)
+	w.want("start s by=ann", "all 4 members of array s have succeeded")
+}
+
+func TestOneEntryCancelsOrDeletesArray(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0-11")
+	w.start(0, 0)
+	w.wantStates("qqqqqqqqqwww", model.StatusRunning, "running")
+	w.want("stop s by=bob", "denied")
+	w.want("stop s by=ann", "run.stop_requested")
+	w.wantStates("qccccccccccc", model.StatusRunning, "stopping")
+	w.want("start s by=ann", "still stopping")
+	if out := w.end(0, "stopped"); !strings.Contains(out, "0 of 12 succeeded, 12 cancelled; stopped by ann (cancelled)") {
+		t.Fatal(out)
+	}
+	w.want("start s by=ann")
+	w.start(1, 0)
+	w.want("delete s by=ann")
+	w.want("create t name=s kind=job run=r by=bob array=0-1", "] ok t")
+	if out := w.want(fmt.Sprintf("report n1 run=%s:stopped", w.store.View().Instance("s_1").Run)); !strings.Contains(out, "instance s is gone") {
+		t.Fatal(out)
+	}
+}
+
+// Limits make members wait. Only the removal of the user ends the array.
+func TestArrayKeepsBoundsOfItsUser(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0-3%2")
+	w.start(0, 0)
+	w.want("kill-switch on")
+	w.end(0, "stopped")
+	w.want("place <2>@n1/GPU-0", "KILL_SWITCH_ACTIVE")
+	w.want("kill-switch off")
+	w.want("block w0 ann")
+	w.want("place <2>@n1/GPU-0", "user ann is blocked") // the node's report has created this member
+	w.want("unblock w0 ann")
+	w.start(2, 0)
+	w.want("remove-member w0 ann")
+	w.wantStates("ccqc", model.StatusRunning, "running")
+	w.end(2, "succeeded exit=0")
+	w.wantStates("ccsc", model.StatusFailed, "user_removed")
+}
+
+func TestArrayEndsWithoutItsSecret(t *testing.T) {
+	w := newArrayWorld(t, "\nsecret TOKEN by=ann", "array=0-1%1 secret=TOKEN")
+	w.start(0, 0)
+	w.want("remove-secret TOKEN by=ann")
+	w.end(0, "succeeded exit=0")
+	w.wantStates("sc", model.StatusFailed, "member_refused")
+}
+
+// A minute of a GPU costs 0.06 USD.
+func TestArrayBudget(t *testing.T) {
+	w := newArrayWorld(t, "\nprice gpu:A100=3.60", "array=0-3 budget=5.40")
+	w.start(0, 0) // reserves an hour
+	w.start(1, 1) // gets the other 30 minutes
+	w.want("place <2>@n1/GPU-2", "the budget of array s can't pay for this run")
+	w.want("create other kind=job gpus=1 run=o1 by=ann on=n1/GPU-3", "run.assigned")
+	w.want("clock 30m")
+	w.end(0, "succeeded exit=0 lived=10m")
+	w.end(1, "succeeded exit=0 lived=20m")
+	w.wantStates("ssqq", model.StatusPending, model.ReasonWaitingForPlacement) // the reason of member 2 is out of date
+	w.start(2, 0)
+	w.want("place <3>@n1/GPU-1", "ARRAY_BUDGET_EXCEEDED")
+	if res := w.apply(&UpdateInstance{ID: "s", Budget: model.Some(int64(5_399_999))}, annCaller); res.Err == nil {
+		t.Fatal("the budget was lowered below the reserved money")
+	}
+	w.want("clock 2h")
+	if out := w.end(2, "stopped reason=lease_expired lived=61m"); !strings.Contains(out, "its budget pays for no more, 5.40 USD are spent") {
+		t.Fatal(out)
+	}
+	w.wantStates("ssfc", model.StatusFailed, string(model.CodeArrayBudget))
+	w.apply(&UpdateInstance{ID: "s", Budget: model.Some(int64(6_000_000))}, annCaller)
+	w.want("start s by=ann")
+	w.start(2, 0)
+}
+
+// TestArrayCostsLittle measures the snapshot with 1,000 members, without the events, whose number has its own limit.
+func TestArrayCostsLittle(t *testing.T) {
+	w := newWorld(t)
+	w.play("init\nreport n1 facts ready gpus=GPU-0\nprice gpu:A100=3.60")
+	apply := func(cmd Command, by Caller) { // without the invariants, which read all runs
+		w.index++
+		if res := must(w.store.Apply(w.index, must(Encode(cmd, by, w.clock)))); res.Err != nil {
+			t.Fatal(res.Err)
+		}
+	}
+	size := func() int {
+		txn := w.store.View().txn.Fork()
+		events.DeleteAll(txn, "id")
+		var out strings.Builder
+		if err := (&Snapshot{txn}).Write(&out); err != nil {
+			t.Fatal(err)
+		}
+		return out.Len()
+	}
+	empty, c := size(), w.buildCreate(parseLine(t, "create 01980000-0000-7000-800c-000000000001 name=s kind=job gpus=1 home=/workspace run=r array=0-999"))
+	c.Spec.Command, c.Spec.Env = []string{"python", "t.py", "--seed", "{index}"}, []process.EnvVar{{Name: "LARGE", Value: strings.Repeat("x", 1000)}}
+	apply(c, rootCaller)
+	waiting := size() - empty
+	for number := range 1000 {
+		id := w.store.View().Instance(model.MemberRef(c.ID, number)).Run
+		if first := memdb.First(w.store.View().PendingRuns()); number < arrayWindow && first.ID != id || !slices.Contains(first.Spec.Command, "--seed") {
+			t.Fatalf("member %d is next, and the queue begins with %s", number, first.Instance)
+		}
+		apply(w.build(parseLine(t, "place "+id+"@n1/GPU-0")), Caller{Role: model.RoleSystem})
+		apply(w.build(parseLine(t, fmt.Sprintf("report n1 run=%s:succeeded exit=0 lived=1s released=GPU-0/%[1]s volume=%[1]s:idle/4", id))), Caller{Role: model.RoleNode, Principal: "n1"})
+	}
+	ended := size() - empty
+	t.Logf("1,000 members need %d bytes while they wait, and %d bytes after their end", waiting, ended)
+	if waiting > 30_000 || ended > 1_500_000 || countRows(instances.Scan(w.store.View(), "id")) != 1 {
+		t.Error("the members need too much space")
+	}
+}

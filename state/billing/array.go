@@ -1,0 +1,56 @@
+package billing
+
+import (
+	"maps"
+	"slices"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// ArrayAccount is the money of all members of an array, in micro-USD. An account exists without a budget as well, for a
+// budget that is set later.
+type ArrayAccount struct {
+	Array    string `cbor:"1,keyasint"`
+	Spent    int64  `cbor:"2,keyasint,omitempty"`
+	Reserved int64  `cbor:"3,keyasint,omitempty"`
+}
+
+// ArrayAccounts has the accounts by array.
+var ArrayAccounts = memdb.NewTable("array_accounts", func(a *ArrayAccount) []byte { return memdb.Key(a.Array) })
+
+// ArrayAccount returns the account of an array.
+func (b *Books) ArrayAccount(array string) ArrayAccount { return *b.openArrayAccount(array) }
+
+func (b *Books) openArrayAccount(array string) *ArrayAccount {
+	return openRow(b, b.arrays, array, ArrayAccounts, ArrayAccount{Array: array})
+}
+
+// CloseArrayAccount deletes the account of an array that is gone.
+func (b *Books) CloseArrayAccount(array string) {
+	*b.openArrayAccount(array) = ArrayAccount{Array: array}
+}
+
+func (b *Books) flushArrayAccounts() {
+	for _, array := range slices.Sorted(maps.Keys(b.arrays)) {
+		if a := b.arrays[array]; a.Spent == 0 && a.Reserved == 0 {
+			ArrayAccounts.Delete(b.out, a)
+		} else {
+			ArrayAccounts.Put(b.out, a)
+		}
+	}
+}
+
+// budgetsOf returns the budgets of a run of a user. array is empty unless the run is of a member. The budget of the array
+// is the last, so that this budget denies a run only if the other budgets would pay.
+func (b *Books) budgetsOf(workspace, user, array string) []budget {
+	budgets := b.budgetScope(workspace, user).budgets
+	if array == "" {
+		return budgets
+	}
+	inst := b.state.Instance(array)
+	if inst == nil || inst.Budget == nil {
+		return budgets
+	}
+	return append(slices.Clip(budgets), budget{kind: ArrayBudget, code: model.CodeArrayBudget, limit: *inst.Budget, workspace: workspace, isLifetime: true, array: inst})
+}
