@@ -19,7 +19,7 @@ const (
 	// historyDays is how far fair share looks back. Older GPU time would count with less than 0.4 %.
 	historyDays = 56
 	// heldWeight is the GPU time that a held GPU counts as. A GPU that was in use for ever has about this decayed time.
-	// So a user who holds all GPUs is behind all users who hold none, whatever these users have used before.
+	// So a newcomer is ahead of a colleague by only as many GPUs as the colleague has used on average.
 	heldWeight = 10 * 24 * time.Hour
 )
 

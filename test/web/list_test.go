@@ -49,6 +49,14 @@ func TestLists(t *testing.T) {
 	team.Path = "/workspace/default"
 	p.do("the form for the default workspace", browser.Open(team), browser.SeeText("Instances in default"), browser.ClickText("New instance"),
 		browser.WaitFor(`document.querySelector('select[name="workspace"]')?.value === "default"`))
+
+	if _, err := mary.Instances.Create(t.Context(), daemon.NewInstance("large", "demo", 8)); err != nil { // waits for the GPU of "other"
+		t.Fatal(err)
+	}
+	q.do("whose turn is next", browser.Open(q.address("")), browser.SeeText("Next is mary with large: no other user waits."), browser.SeeText("Recent GPU time"))
+	if err := q.b.Screenshot("../../build/web/turns.png"); err != nil {
+		t.Error(err)
+	}
 }
 
 // TestRefusedForm checks that the form shows the server's reason and keeps what was entered.
