@@ -62,6 +62,10 @@ type Array struct {
 	// StopReason says why no further member starts; empty: the array goes on.
 	StopReason  string `json:"-" cbor:"6,keyasint,omitempty"`
 	StopMessage string `json:"-" cbor:"7,keyasint,omitempty"`
+	// WaitReason says why no member is created yet: ReasonWaitingForDependency or ReasonDependencyFailed; empty: the
+	// array waits for no other job.
+	WaitReason  string `json:"-" cbor:"200,keyasint,omitempty"`
+	WaitMessage string `json:"-" cbor:"201,keyasint,omitempty"`
 	// Price is filled by the API.
 	Price *ArrayPrice `json:"price,omitempty" cbor:"-" doc:"absent in lists, and if the members are free"`
 }
@@ -125,7 +129,7 @@ func (a *Array) WithStop(reason, message string) *Array {
 		return a
 	}
 	n := *a
-	n.StopReason, n.StopMessage = reason, message
+	n.StopReason, n.StopMessage, n.WaitReason, n.WaitMessage = reason, message, "", ""
 	return &n
 }
 
@@ -155,6 +159,8 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 		return StatusRunning, "stopping", message
 	case a.Counts.Running > 0:
 		return StatusRunning, "running", message
+	case a.Counts.Waiting > 0 && a.WaitReason != "":
+		return StatusPending, a.WaitReason, a.WaitMessage
 	case a.Counts.Waiting > 0:
 		return StatusPending, ReasonWaitingForPlacement, message
 	case a.Counts.Succeeded == a.Counts.Total:

@@ -8,7 +8,7 @@ import (
 // Dependency is a job whose end an instance waits for before each start that a user asks for. A dependency belongs to
 // the id of the job, so a later job with the same name doesn't count.
 type Dependency struct {
-	Job       string              `json:"job,omitempty" cbor:"1,keyasint,omitempty" doc:"name of a job or gang in the same workspace; requests may have the id instead"`
+	Job       string              `json:"job,omitempty" cbor:"1,keyasint,omitempty" doc:"name of a job, gang or array in the same workspace; requests may have the id instead"`
 	Condition DependencyCondition `json:"condition,omitempty" cbor:"2,keyasint,omitempty" doc:"ok: the job has succeeded; any: the job has ended in any way; default: ok"`
 	ID        string              `json:"id,omitempty" cbor:"3,keyasint,omitempty" doc:"id of the job; requests don't need the id"`
 	// IsLost says that the job, or a member of its gang, was deleted without having succeeded.
@@ -35,16 +35,21 @@ const (
 	DependencyFailed  DependencyState = "failed"
 )
 
-// Reasons of a pending run that waits for dependencies.
+// Reasons of a pending run or array that waits for dependencies.
 const (
 	ReasonWaitingForDependency = "waiting_for_dependency"
 	ReasonDependencyFailed     = "dependency_failed" // the run never starts, unless a user acts
 )
 
+// AwaitsDependencies reports whether the run of an instance, or an array, waits for dependencies.
+func (i *Instance) AwaitsDependencies() bool {
+	return i.Status == StatusPending && (i.Reason == ReasonWaitingForDependency || i.Reason == ReasonDependencyFailed)
+}
+
 // Limits of dependencies. They bound the work of a log entry that ends a job.
 const (
-	MaxDependencies = 64   // of one instance
-	MaxAwaitingRuns = 1000 // runs of a user in a workspace that wait for dependencies
+	MaxDependencies      = 64   // of one instance
+	MaxAwaitingInstances = 1000 // of an owner in a workspace, that wait for dependencies
 )
 
 // dependencySize is about the number of bytes that the state needs for a dependency.

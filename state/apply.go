@@ -142,7 +142,7 @@ type entryTx struct {
 	grown           []spaceUse     // of rows that this entry has added or made larger, for checkSpace
 	openBooks       *billing.Books // cached budgets and totals; see entryTx.books
 	derivedIDs      uint64         // number of ids from derivedID
-	staleDependents idQueue        // instances whose dependencies may have another state now, for dependencyRules.updateRuns
+	staleDependents idQueue        // instances whose dependencies may have another state now, for dependencyRules.updateAll
 	gangEndingRuns  []string       // runs whose end also ends their gangs, for stopGangs
 	staleArrays     []string       // arrays that the entry has touched, for arrayRules.updateAll
 
@@ -248,8 +248,10 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		return err
 	}
 	t.instances.stopGangs()
-	t.arrays.updateAll()
-	t.dependencies.updateRuns()
+	for len(t.staleArrays) > 0 || len(t.staleDependents.ids) > 0 { // arrays can be dependencies and dependents
+		t.arrays.updateAll()
+		t.dependencies.updateAll()
+	}
 	return t.checkSpace()
 }
 

@@ -190,7 +190,7 @@ func (u *arrayUpdate) stopForBudget() {
 func (u *arrayUpdate) addMembers() {
 	n := u.countMembers()
 	room := min(arrayWindow-n.fresh, maxPendingMembers-n.pending, u.layout.MaxActive-n.pending-n.active)
-	for ; room > 0 && u.StopReason == ""; room-- {
+	for ; room > 0 && u.StopReason == "" && u.WaitReason == ""; room-- {
 		position := bytes.IndexByte(u.States, model.MemberWaiting)
 		if position < 0 {
 			return
@@ -283,6 +283,9 @@ func (u *arrayUpdate) resume() error {
 	}
 	if u.inst.Desired != model.DesiredRunning && u.Counts.Running > 0 {
 		return model.Errorf(model.CodeConflict, "members of array %s are still stopping: try again after berth job wait %[1]s", u.inst.Name)
+	}
+	if err := u.dependencies.holdArray(u.inst); err != nil {
+		return err
 	}
 	u.inst.Desired, u.inst.Spec.FreshRoot = model.DesiredRunning, false
 	u.User, u.StopReason, u.StopMessage = cmp.Or(u.env.Principal, u.inst.Owner), "", ""

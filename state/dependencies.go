@@ -13,17 +13,14 @@ import (
 )
 
 // An instance with dependencies (Instance.After) is a dependent. Its pending run stays out of the queue until all
-// dependencies are met (Run.AwaitsDependencies). A failed dependency doesn't end the run: the run says that it never
-// starts, and goes on waiting if the job is started again.
+// dependencies are met (Run.AwaitsDependencies); an array creates no members until then (Array.WaitReason). A failed
+// dependency doesn't end the wait: the dependent says that it never starts, and goes on if the job is started again.
 
 // dependencyLink leads from a job to one of its dependents. Every write of an instance updates the links. Snapshots
 // don't contain the links, so a restore computes them again.
 type dependencyLink struct{ Job, Dependent string }
 
 var dependencyLinks = memdb.NewTable("dependency_links", func(l *dependencyLink) []byte { return memdb.Key(l.Job, l.Dependent) })
-
-// runsAwaiting is the group of the runs that wait for dependencies, in the index live.
-const runsAwaiting = "awaiting"
 
 // updateLinks updates the links after the dependencies of a dependent were written.
 func updateLinks(txn *memdb.Txn, dependent string, before, after []model.Dependency) {
@@ -101,6 +98,9 @@ func indexOfDependency(all []model.Dependency, id string) int {
 // findDependency returns a dependency, without a condition, on the instance or gang with a name or an id. Jobs of other
 // workspaces get the same error as unknown jobs.
 func findDependency(in memdb.Reader, workspace, ref string) (model.Dependency, error) {
+	if name, _, isMember := model.SplitMemberRef(ref); isMember {
+		return model.Dependency{}, model.InvalidField("after", "%.80q names a member of an array, but only a whole array can be waited for: use --after %.60s", ref, name)
+	}
 	inst := instances.Get(in, "id", ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
 		inst = instances.Get(in, "name", workspace, ref)
@@ -139,26 +139,40 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	if needsSuccess && d.IsLost {
 		return result(model.DependencyFailed, nil, "was deleted without having succeeded", "")
 	}
-	var failed *model.Run
+	var failed *model.Instance
 	for _, job := range jobs {
-		switch run := runs.Get(in, "id", job.Run); {
-		case run == nil:
+		switch hasEnded, isSuccess := resultOf(in, job); {
+		case job.Attempts == 0 && job.JobArray == nil:
 			return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
-		case run.AwaitsDependencies && run.Reason == model.ReasonDependencyFailed:
+		case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed:
 			return result(model.DependencyFailed, job, "", "")
-		case !run.Phase.IsTerminal() && needsSuccess && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
+		case needsSuccess && hasUnsuccessfulMembers(job): // known before the end of the array
+			return result(model.DependencyFailed, job, "has failed or cancelled members", "berth start "+job.Name)
+		case needsSuccess && !hasEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
 			return result(model.DependencyFailed, job, "starts again after each end", "berth instance set "+job.Name+" --restart on-failure")
-		case !run.Phase.IsTerminal():
+		case !hasEnded:
 			return result(model.DependencyWaiting, job, "", "")
-		case run.Phase != model.PhaseSucceeded && (failed == nil || failed.StopReason == model.ReasonGangMemberEnded):
-			failed = run
+		case !isSuccess && (failed == nil || runs.Get(in, "id", failed.Run).StopReason == model.ReasonGangMemberEnded):
+			failed = job
 		}
 	}
 	if failed == nil || !needsSuccess {
 		return result(model.DependencyMet, nil, "", "")
 	}
-	job := instances.Get(in, "id", failed.Instance)
-	return result(model.DependencyFailed, job, describeEnd(failed), "berth start "+job.Name)
+	return result(model.DependencyFailed, failed, describeEnd(runs.Get(in, "id", failed.Run)), "berth start "+failed.Name)
+}
+
+// resultOf reports whether an instance or an array has ended, and whether it has succeeded.
+func resultOf(in memdb.Reader, job *model.Instance) (hasEnded, isSuccess bool) {
+	if a := job.JobArray; a != nil {
+		return a.HasEnded(), a.Counts.Succeeded == a.Counts.Total
+	}
+	run := runs.Get(in, "id", job.Run)
+	return run != nil && run.Phase.IsTerminal(), run != nil && run.Phase == model.PhaseSucceeded
+}
+
+func hasUnsuccessfulMembers(job *model.Instance) bool {
+	return job.JobArray != nil && job.JobArray.Counts.Failed+job.JobArray.Counts.Cancelled > 0
 }
 
 // describeEnd says how a run has ended without success.
@@ -166,7 +180,7 @@ func describeEnd(run *model.Run) string {
 	switch {
 	case run.Phase == model.PhaseLost:
 		return "was lost with its node"
-	case run.Phase == model.PhaseStopped && run.Reason == "stop_requested":
+	case run.Phase == model.PhaseStopped && run.Reason == model.ReasonStopRequested:
 		return "was cancelled"
 	case run.Phase == model.PhaseStopped:
 		return "was stopped (" + run.Reason + ")"
@@ -292,28 +306,39 @@ func (t dependencyRules) bind(inst *model.Instance, requested []model.Dependency
 	return err
 }
 
-// checkStart refuses a start of an instance whose run would never start, or would be one waiting run too many.
+// checkStart refuses the start of an instance that would never start, or would be one waiting instance too many.
 func (t dependencyRules) checkStart(inst *model.Instance) error {
 	switch reason, message := explainDependencies(t, inst); reason {
 	case model.ReasonDependencyFailed:
 		return model.Errorf(model.CodeConflict, "%s isn't started: %s", dependencyName(inst), message)
 	case model.ReasonWaitingForDependency:
-		return t.checkAwaitingRuns(inst.Workspace, t.env.Principal)
+		return t.checkAwaitingInstances(inst)
 	}
 	return nil
 }
 
-func (t dependencyRules) checkAwaitingRuns(workspace, user string) error {
-	if n := countRows(runs.Scan(t, "live", workspace, runsAwaiting, user)); n >= model.MaxAwaitingRuns {
-		return model.Errorf(model.CodeConflict, "user %s has %d runs that wait for other jobs, which is the maximum: cancel some of these runs, or wait until they have started", user, n)
+// checkAwaitingInstances refuses one more waiting instance if its owner has the largest number.
+func (t dependencyRules) checkAwaitingInstances(inst *model.Instance) error {
+	if n := countRows(instances.Scan(t, "awaiting", inst.Workspace, inst.Owner)); n >= model.MaxAwaitingInstances {
+		return model.Errorf(model.CodeConflict, "user %s has %d jobs that wait for other jobs, which is the maximum: cancel some of these jobs, or wait until they have started", inst.Owner, n)
 	}
 	return nil
+}
+
+// holdArray lets an array that a user starts wait for its dependencies. An array that waits already, or has members in
+// the queue or on nodes, stays as it is. The caller owns the copy of the array, and writes it.
+func (t dependencyRules) holdArray(inst *model.Instance) error {
+	if inst.AwaitsDependencies() || memdb.First(storedMembers(t, inst.ID)) != nil {
+		return nil
+	}
+	inst.JobArray.WaitReason, inst.JobArray.WaitMessage = explainDependencies(t, inst)
+	return t.checkStart(inst)
 }
 
 // hold keeps a new run out of the queue while a dependency of its instance isn't met. The caller writes the run.
 func (t dependencyRules) hold(inst *model.Instance, run *model.Run) {
 	if reason, message := explainDependencies(t, inst); reason != "" {
-		// updateRun sets the reason of a failed dependency, together with the event.
+		// update sets the reason of a failed dependency, together with the event.
 		run.AwaitsDependencies, run.Reason, run.Message = true, model.ReasonWaitingForDependency, message
 	}
 }
@@ -333,21 +358,33 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 		n.After = after
 		t.instances.put(&n)
 		t.addEventOf("instance.updated", &n, "", "instance "+n.Name+": after changed by "+t.env.Principal)
-		run := t.latestRun(&n)
-		if run == nil || run.Phase != model.PhasePending || run.AwaitsDependencies {
-			continue
-		}
-		held := *run
-		if t.hold(&n, &held); held.AwaitsDependencies {
-			if err := t.checkAwaitingRuns(run.Workspace, run.User); err != nil {
-				return nil, err
-			}
-			held.PlaceReserved, held.ExpiresAt = false, time.Time{}
-			t.runs.put(&held)
-			t.addEventOf("run.waiting", &held, held.Reason, held.Message)
+		if err := t.leaveQueue(&n); err != nil {
+			return nil, err
 		}
 	}
 	return instances.Get(t, "id", inst.ID), nil
+}
+
+// leaveQueue takes the pending run of an instance out of the queue if a new dependency isn't met.
+func (t dependencyRules) leaveQueue(inst *model.Instance) error {
+	if reason, _ := explainDependencies(t, inst); reason != "" && memdb.First(storedMembers(t, inst.ID)) != nil {
+		return model.Errorf(model.CodeConflict, "array %s has members in the queue or on nodes, so it is too late to wait: run berth job cancel %[1]s --wait, repeat this command, then run berth start %[1]s", inst.Name)
+	}
+	run := t.latestRun(inst)
+	if run == nil || run.Phase != model.PhasePending || run.AwaitsDependencies {
+		return nil
+	}
+	n := *run
+	if t.hold(inst, &n); !n.AwaitsDependencies {
+		return nil
+	}
+	if err := t.checkAwaitingInstances(inst); err != nil {
+		return err
+	}
+	n.PlaceReserved, n.Blockers, n.ExpiresAt = false, nil, time.Time{}
+	t.runs.put(&n)
+	t.addEventOf("run.waiting", &n, n.Reason, n.Message)
+	return nil
 }
 
 // checkNoCycle refuses dependencies by which an instance would wait for itself. A new instance needs no such check,
@@ -372,15 +409,15 @@ func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Depend
 	return nil
 }
 
-// keepResult stores in the dependents of an instance what they need after the row of the instance is deleted. run is
-// the latest run, and may be nil.
-func (t dependencyRules) keepResult(inst *model.Instance, run *model.Run) {
+// keepResult stores in the dependents of an instance what they need after the row of the instance is deleted.
+func (t dependencyRules) keepResult(inst *model.Instance) {
 	id := dependencyID(inst)
+	_, isSuccess := resultOf(t, inst)
 	for link := range dependencyLinks.Scan(t, "id", id) {
 		n := *instances.Get(t, "id", link.Dependent)
 		n.After = slices.Clone(n.After)
 		d := &n.After[indexOfDependency(n.After, id)]
-		d.Job, d.IsLost = dependencyName(inst), d.IsLost || run == nil || run.Phase != model.PhaseSucceeded
+		d.Job, d.IsLost = dependencyName(inst), d.IsLost || !isSuccess
 		t.instances.put(&n)
 	}
 }
@@ -391,10 +428,12 @@ type dependencyFacts struct {
 	status                            model.Status
 	desired                           model.Desired
 	policy                            model.RestartPolicy
+	hasUnsuccessfulMembers            bool
 }
 
 func dependencyFactsOf(i *model.Instance) dependencyFacts {
-	f := dependencyFacts{name: i.Name, owner: i.Owner, run: i.Run, reason: i.Reason, status: i.Status, desired: i.Desired, policy: i.RestartPolicy}
+	f := dependencyFacts{name: i.Name, owner: i.Owner, run: i.Run, reason: i.Reason, status: i.Status, desired: i.Desired, policy: i.RestartPolicy,
+		hasUnsuccessfulMembers: hasUnsuccessfulMembers(i)}
 	if i.Reason == model.ReasonDependencyFailed {
 		f.message = i.Message
 	}
@@ -441,28 +480,36 @@ func (q *idQueue) next() (id string) {
 	return id
 }
 
-// updateRuns updates the waiting runs of all dependents that this entry concerns, also down a chain. It is called after
-// the command, when the restarts of ended runs exist.
-func (t dependencyRules) updateRuns() {
+// updateAll updates the waiting dependents that this entry concerns, also down a chain. It is called after the command,
+// when the restarts of ended runs exist.
+func (t dependencyRules) updateAll() {
 	for len(t.staleDependents.ids) > 0 {
 		if inst := instances.Get(t, "id", t.staleDependents.next()); inst != nil {
-			t.updateRun(inst, t.latestRun(inst))
+			t.update(inst)
 		}
 	}
 }
 
-// updateRun puts a run that waits for dependencies into the queue, or updates why the run waits.
-func (t dependencyRules) updateRun(inst *model.Instance, run *model.Run) {
-	if run == nil || !run.AwaitsDependencies {
+// update ends the wait of a dependent whose dependencies are met, or updates why the dependent waits.
+func (t dependencyRules) update(inst *model.Instance) {
+	run := t.latestRun(inst)
+	if !inst.AwaitsDependencies() && (run == nil || !run.AwaitsDependencies) {
 		return
 	}
 	reason, message := explainDependencies(t, inst)
-	if reason == "" {
+	switch {
+	case reason == inst.Reason && message == inst.Message:
+	case inst.JobArray != nil:
+		n := *inst
+		n.JobArray = inst.JobArray.Clone()
+		n.JobArray.WaitReason, n.JobArray.WaitMessage = reason, message
+		t.instances.put(&n)
+	case reason == "":
 		t.release(run)
-		return
+	default:
+		t.runs.setWaiting(run, reason, message)
 	}
-	t.runs.setWaiting(run, reason, message)
-	if reason == model.ReasonDependencyFailed && run.Reason != reason && inst.Rank == 0 {
+	if reason == model.ReasonDependencyFailed && inst.Reason != reason && inst.Rank == 0 {
 		t.addEventOf("instance.never_starts", inst, reason, "instance "+inst.Name+": "+message)
 	}
 }

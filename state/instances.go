@@ -37,6 +37,8 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 		}
 		return memdb.Key(i.SSHKeyBounds.IssuedWith[0], i.ID)
 	}},
+	// awaiting: instances that wait for dependencies, by owner
+	{Name: "awaiting", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.AwaitsDependencies(), i.Workspace, i.Owner, i.ID) }},
 	// due: by the time at which a Sweep has something to do
 	{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
 }}
@@ -437,7 +439,7 @@ func (t instanceRules) afterRunEnded(id string) {
 	switch ended := run == nil || run.Phase.IsTerminal(); {
 	case ended && inst.Desired == model.DesiredDeleted:
 		instances.Delete(t, inst)
-		t.dependencies.keepResult(inst, run)
+		t.dependencies.keepResult(inst)
 		t.addEventOf("instance.gone", inst, "", "instance "+inst.Name+" is gone")
 	case ended && inst.NextRun != "":
 		next := *inst

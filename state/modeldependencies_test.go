@@ -1,6 +1,8 @@
 package state
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"berth/model"
+	"berth/state/memdb"
 )
 
 // dependencies parses after=JOB,JOB:any; nil without the key.
@@ -45,6 +48,7 @@ func (m *modelRun) dependents(t *rapid.T) {
 		m.do(t, &CreateGang{Job: job, Members: []GangMember{member(), member()}}, by)
 	case 2, 3, 4:
 		job.ID, job.Run = m.newID(t, "i", nil), m.newID(t, "r", nil)
+		job.JobArray = one(t, []*model.ArraySpec{nil, nil, {Indexes: "0-1"}}, "array")
 		m.do(t, &job, by)
 		m.placeStarted(t, job.ID)
 		if rapid.Bool().Draw(t, "chain") {
@@ -67,6 +71,7 @@ func (m *modelRun) advanceDependency(t *rapid.T) {
 	if job == nil {
 		return
 	}
+	job = cmp.Or(memdb.First(storedMembers(m.view(), job.ID)), job)
 	switch run := m.view().Run(job.Run); {
 	case run == nil || run.Phase.IsTerminal():
 		m.do(t, &StartInstance{ID: job.ID, Run: m.newID(t, "r", nil)}, rootCaller)
@@ -103,18 +108,18 @@ func expectedState(v View, inst *model.Instance, depth int) model.DependencyStat
 			if job.ID != d.ID && job.Group != d.ID {
 				continue
 			}
-			run := v.Run(job.Run)
-			if run != nil && run.AwaitsDependencies {
+			run, a := v.Run(job.Run), job.JobArray
+			if run != nil && run.AwaitsDependencies || a != nil && a.WaitReason != "" && !a.HasEnded() && job.Desired == model.DesiredRunning {
 				if s := expectedState(v, job, depth-1); s != model.DependencyWaiting {
 					return s
 				}
 			}
-			isEnded := run != nil && run.Phase.IsTerminal()
-			isEndless := run != nil && !isEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}
-			if d.Condition == model.AfterOK && (d.IsLost || isEndless) {
+			isEnded := run != nil && run.Phase.IsTerminal() || a != nil && !bytes.ContainsAny(a.States, "wq")
+			isEndless := !isEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}
+			if d.Condition == model.AfterOK && (d.IsLost || isEndless || a != nil && bytes.ContainsAny(a.States, "fc")) {
 				return model.DependencyFailed
 			}
-			isLive, isSuccess = isLive || !isEnded, isSuccess && isEnded && run.Phase == model.PhaseSucceeded
+			isLive, isSuccess = isLive || !isEnded, isSuccess && isEnded && (a != nil || run.Phase == model.PhaseSucceeded)
 		}
 		if isLive {
 			state = model.DependencyWaiting
@@ -132,6 +137,11 @@ func dependenciesHold(before, after View, cmd Command) error {
 	links := 0
 	for inst := range instances.Scan(after, "id") {
 		links += len(inst.After)
+		if inst.JobArray != nil {
+			if err := arrayAwaits(before, after, inst, reasons[expectedState(after, inst, 1000)]); err != nil {
+				return err
+			}
+		}
 		run, old := after.Run(inst.Run), before.Run(inst.Run)
 		if run == nil || len(inst.After) == 0 && !run.AwaitsDependencies {
 			continue
@@ -140,15 +150,25 @@ func dependenciesHold(before, after View, cmd Command) error {
 		isNew := old == nil && !run.CountedForMonth && !adopts // restarts are counted already
 		switch state := expectedState(after, inst, 1000); {
 		case run.AwaitsDependencies && run.Reason != reasons[state]:
-			return fmt.Errorf("I30: the dependencies of run %s are %s, and the run says %s: %s", run.ID, state, run.Reason, run.Message)
+			return fmt.Errorf("I40: the dependencies of run %s are %s, and the run says %s: %s", run.ID, state, run.Reason, run.Message)
 		case run.AwaitsDependencies && (run.Phase != model.PhasePending || run.PlaceReserved || !run.ExpiresAt.IsZero() || slices.Contains(slices.Collect(after.PendingRuns()), run)):
-			return fmt.Errorf("I30: run %s waits for dependencies, and holds something: %+v", run.ID, run)
+			return fmt.Errorf("I40: run %s waits for dependencies, and holds something: %+v", run.ID, run)
 		case !run.AwaitsDependencies && !run.Phase.IsTerminal() && (isNew || old != nil && old.AwaitsDependencies) && state != model.DependencyMet:
-			return fmt.Errorf("I30: run %s is %s, though its dependencies are %s", run.ID, run.Phase, state)
+			return fmt.Errorf("I40: run %s is %s, though its dependencies are %s", run.ID, run.Phase, state)
 		}
 	}
 	if n := countRows(dependencyLinks.Scan(after, "id")); n != links {
 		return fmt.Errorf("there are %d dependencies and %d links", links, n)
+	}
+	return nil
+}
+
+// arrayAwaits requires that an array gets its first members exactly when its dependencies are met. reason is what the
+// array must say if it waits; empty: the dependencies are met.
+func arrayAwaits(before, after View, inst *model.Instance, reason string) error {
+	hasMembers := func(v View) bool { return memdb.First(storedMembers(v, inst.ID)) != nil }
+	if inst.AwaitsDependencies() && (inst.Reason != reason || hasMembers(after)) || hasMembers(after) && !hasMembers(before) && reason != "" {
+		return fmt.Errorf("I40: array %s (%s) says %s, and its dependencies say %q", inst.ID, inst.JobArray.States, inst.Reason, reason)
 	}
 	return nil
 }
@@ -168,20 +188,20 @@ func TestLimitsOfDependencies(t *testing.T) {
 		return apply(c)
 	}
 	all := []model.Dependency{}
-	for n := range model.MaxAwaitingRuns + 1 {
+	for n := range model.MaxAwaitingInstances + 1 {
 		if err := submit(n, all[max(0, n-1):]...); err != nil {
 			t.Fatal(err)
 		}
 		all = append(all, model.Dependency{Job: fmt.Sprint("j", n)})
 	}
-	last := fmt.Sprint("j", model.MaxAwaitingRuns)
-	if err := submit(len(all), all[0]); err == nil || !strings.Contains(err.Message, "1000 runs that wait for other jobs") {
+	last := fmt.Sprint("j", model.MaxAwaitingInstances)
+	if err := submit(len(all), all[0]); err == nil || !strings.Contains(err.Message, "1000 jobs that wait for other jobs") {
 		t.Errorf("one waiting run too many: %v", err)
 	}
 	if err := apply(&UpdateInstance{ID: last, After: new(all[:model.MaxDependencies+1])}); err == nil || !strings.Contains(err.Message, "at most 64") {
 		t.Errorf("one dependency too many: %v", err)
 	}
-	if err := apply(&UpdateInstance{ID: last, After: new(all[model.MaxAwaitingRuns-model.MaxDependencies : model.MaxAwaitingRuns])}); err != nil {
+	if err := apply(&UpdateInstance{ID: last, After: new(all[model.MaxAwaitingInstances-model.MaxDependencies : model.MaxAwaitingInstances])}); err != nil {
 		t.Errorf("the largest number of dependencies: %v", err)
 	}
 	if err := apply(&StopInstance{ID: "j0"}); err != nil || !strings.Contains(w.store.View().Instance(last).Message, "j1 waits for j0, which was cancelled") {

@@ -20,10 +20,7 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 	}},
 	// live: by workspace, the active runs, which count for concurrency, and the pending runs
 	{Name: "live", Key: func(r *model.Run) []byte {
-		if r.AwaitsDependencies {
-			return memdb.Key(r.Workspace, runsAwaiting, r.User, r.ID)
-		}
-		if r.Phase == model.PhasePending {
+		if r.Phase == model.PhasePending && !r.AwaitsDependencies {
 			return memdb.Key(r.Workspace, RunsWaiting, r.ID)
 		}
 		return memdb.KeyIf(r.Phase.IsActive(), r.Workspace, RunsActive, r.ID)

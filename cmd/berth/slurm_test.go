@@ -104,7 +104,7 @@ func TestCommandsOfSlurmPage(t *testing.T) {
 			t.Errorf("%s isn't a valid command: %v", line, err)
 		}
 	}
-	source := readFile(t, "../../agent/containerspec/spec.go") + readFile(t, "../../model/run.go")
+	source := readFile(t, "../../agent/containerspec/spec.go") + readFile(t, "../../model/run.go") + readFile(t, "../../model/array.go")
 	for _, name := range berthVariable.FindAllString(page, -1) {
 		if !strings.Contains(source, `"`+name+`"`) {
 			t.Errorf("containers get no variable %s", name)

@@ -37,7 +37,7 @@ var SlurmOptions = []SlurmOption{
 	{"--ntasks -n --ntasks-per-node", "the command runs once and starts its own processes, such as with torchrun"},
 	{"--account -A", "use --workspace TEAM, and --project TITLE for the costs of a project"},
 	{"--mail-type --mail-user", "berth events shows what has happened"},
-	{"--array -a", "submit the jobs in a loop of your shell"},
+	{"--array -a", "use berth job submit NAME --array 0-99%10, with Slurm's syntax; {index} in the command is the index"},
 	{"--dependency -d", "use --after JOB for Slurm's afterok:JOB, and --after JOB:any for afterany:JOB"},
 	{"--qos -q --nice", "use --priority -10 to let others go first, and --preemptible to make way for them"},
 	{"--requeue --no-requeue", "use --restart on-loss after the loss of a host, or --retries 3 after any failure; by default a job isn't repeated"},

@@ -126,7 +126,7 @@ func arrayReasonText(i *model.Instance) string {
 	if slices.Contains([]string{"running", model.ReasonWaitingForPlacement, model.ReasonExited, model.ReasonStopRequested, model.ReasonMembersFailed}, i.Reason) {
 		return i.JobArray.Counts.String()
 	}
-	return i.Reason + ": " + i.JobArray.Counts.String()
+	return strings.TrimSpace(i.Reason+" "+awaitedJobsText(i)) + ": " + i.JobArray.Counts.String()
 }
 
 // valuesText returns the values of a member, such as "index=3 lr=0.1".

@@ -278,6 +278,8 @@ func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.In
 func jobExitError(j *model.Instance) error {
 	r := j.LatestRun
 	switch {
+	case j.Reason == model.ReasonDependencyFailed:
+		return model.Errorf(model.CodeConflict, "job %s: %s", j.Name, j.Message)
 	case j.JobArray != nil:
 		return arrayExitError(j)
 	case j.Array != "" && statusText(j) == statusSucceeded:
@@ -289,8 +291,6 @@ func jobExitError(j *model.Instance) error {
 	}
 	text := fmt.Sprintf("job %s has ended: %s (%s: %s)", j.Name, r.Phase, j.Reason, j.Message)
 	switch {
-	case j.Reason == model.ReasonDependencyFailed:
-		return model.Errorf(model.CodeConflict, "job %s: %s", j.Name, j.Message)
 	case r.Phase == model.PhaseSucceeded:
 		return nil
 	case r.ExitCode != nil && *r.ExitCode != 0:
