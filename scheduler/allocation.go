@@ -33,8 +33,12 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 	if isEnding(r) {
 		return r.Since
 	}
+	var displaced time.Time // the owner can't postpone this end
+	if r.ReservationWarning != nil {
+		displaced = r.ReservationWarning.EndsAt
+	}
 	if r.IsEndPostponed {
-		return time.Time{}
+		return displaced
 	}
 	end := r.LatestEnd()
 	if limit := timeLimit(&r.Spec); end.IsZero() && limit > 0 {
@@ -46,7 +50,7 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 	if inst := view.Instance(r.Instance); inst != nil && !inst.ToBeDeletedAt.IsZero() {
 		end = earlierTime(end, inst.ToBeDeletedAt.Add(time.Duration(r.Spec.StopGrace)*time.Second))
 	}
-	return end
+	return earlierTime(end, displaced)
 }
 
 func isEnding(r *model.Run) bool { return r.Phase.IsTerminal() || r.Desired == model.RunDesiredStopped }
@@ -109,6 +113,7 @@ func (h *host) clone() host {
 // release frees the resources of a run.
 func (h *host) release(a *allocation) {
 	h.free = h.free.Plus(a.usage)
+	h.calendar.remove(func(o fit.Occupant) bool { return o.Run == a.run.ID })
 	for _, held := range a.devices {
 		d := &h.devices[held.index]
 		d.heldMilli -= held.milli
@@ -121,6 +126,7 @@ func (h *host) release(a *allocation) {
 
 // occupy undoes release for an active run.
 func (h *host) occupy(a *allocation) {
+	h.calendar.restore(h.node.calendar.Calendar, a.run.ID)
 	h.free = h.free.Minus(a.usage)
 	for _, held := range a.devices {
 		h.devices[held.index].heldMilli += held.milli

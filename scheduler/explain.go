@@ -33,6 +33,8 @@ const (
 	CodeWaitingForMemory    Code = "waiting_for_memory"
 	CodeWaitingForStorage   Code = "waiting_for_storage"
 	CodeWaitingForTurn      Code = "waiting_for_turn" // runs earlier in the queue come first
+	// CodeWaitingForReservation: the run would overlap a reservation that an admin has made for somebody else.
+	CodeWaitingForReservation = Code(model.ReasonWaitingForReservation)
 	// CodeWaitingForOtherPlace: the previous run has just failed on the free host or GPU.
 	CodeWaitingForOtherPlace = Code(model.ReasonWaitingForOtherPlace)
 	// CodeWaitingForAcceptance: the run needs hardware of a worker that no cluster admin has accepted yet.

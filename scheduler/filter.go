@@ -62,7 +62,7 @@ func (f *filter) capacityOf(c candidate) int64 {
 
 // filters has all filters. A message counts a host under the first filter that fails.
 var filters = []*filter{volumeFilter, schedulableFilter, sharedDirFilter, kindFilter, gpuSharingFilter,
-	gpuFilter, cpuFilter, memoryFilter, storageFilter, imageFilter}
+	gpuFilter, cpuFilter, memoryFilter, storageFilter, imageFilter, calendarFilter}
 
 var volumeFilter = &filter{
 	code:       CodeWaitingForVolume,

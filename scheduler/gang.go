@@ -178,6 +178,7 @@ func (r *round) explainGang(d *demand, fit, size int) *Reason {
 	case reason.Final():
 		return reason
 	case possible == size || d.request.Node != "":
+		reason = cmp.Or(r.explainReservation(d), reason)
 		return &Reason{Code: reason.Code,
 			Message: fmt.Sprintf("only %d of the %d members of its gang fit now, and a gang starts as a whole; the next member: %s", fit, size, reason.Message),
 			Summary: fmt.Sprintf("all %d members of its gang start together, and some don't fit now: %s", size, cmp.Or(reason.Summary, reason.Message))}

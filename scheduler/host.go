@@ -22,6 +22,7 @@ type host struct {
 	freeMilli   int  // free thousandths of all usable devices
 	idleDevices int  // number of usable devices that no run holds
 	sliceKinds  []sliceKind
+	calendar    hostCalendar
 	// forecast is nil until a reservation is tried, and after each change of the host.
 	forecast *releaseForecast
 }
@@ -55,6 +56,7 @@ func findHost(hosts []host, node string) (at int, found bool) {
 
 func newHost(n *NodeInfo) host {
 	h := host{node: n, devices: make([]device, len(n.Devices)), free: n.Total.Minus(n.Used), sliceKinds: sliceKindsOf(n.Devices)}
+	h.calendar = n.calendar
 	for i := range h.devices {
 		d, info := &h.devices[i], &n.Devices[i]
 		*d = device{status: fit.DeviceStatus(info), heldMilli: info.HeldMilli(), parent: -1}
@@ -108,12 +110,13 @@ func (h *host) hasRoom(i, milli int) bool {
 func (h *host) check(d *demand) fit.Problems {
 	n := fit.Node{Status: h.node.Status, SharesGPUs: h.node.AllowsSharing, Free: h.free}
 	sharedDirs, _ := d.request.Shares.Check(h.node.Shares)
-	return n.Check(&fit.Run{Adds: d.addsTo(h), GPUMilli: d.milli}) | sharedDirs | d.request.Image.check(h.node)
+	return n.Check(&fit.Run{Adds: d.addsTo(h), GPUMilli: d.milli}) | sharedDirs | d.request.Image.check(h.node) | h.calendar.check(d)
 }
 
 // allocate gives devices, CPU, memory and storage to a run.
 func (h *host) allocate(d *demand, chosen []int) {
 	h.free = h.free.Minus(d.addsTo(h))
+	h.calendar.add(d)
 	for _, i := range chosen {
 		if h.devices[i].heldMilli == 0 {
 			if parent := h.devices[i].parent; parent >= 0 {

@@ -92,7 +92,7 @@ const maxPause = 100 * time.Millisecond
 // wakeTopics are the changes after which a waiting run may get a place.
 var wakeTopics = []state.Topic{
 	state.TopicRuns, state.TopicNodes, state.TopicDevices, state.TopicVolumes,
-	state.TopicWorkspaces, state.TopicCluster, state.TopicMembers, state.TopicPrices,
+	state.TopicWorkspaces, state.TopicCluster, state.TopicMembers, state.TopicPrices, state.TopicReservations,
 }
 
 // waitForChange waits until a waiting run may get a place. view is the state of the last round.
@@ -130,6 +130,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 			d, ok = left, true
 		}
 	}
+	considerAdvice(view, now, consider)
 	for r := range view.PendingRuns() {
 		switch {
 		case r.Reason == model.ReasonRestartBackoff:

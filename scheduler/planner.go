@@ -41,6 +41,7 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 		p.updateMix(view)
 		r := newRound(view, now, p.cache.hosts, &p.scores)
 		defer p.resetHosts(r)
+		r.placeHolders(waiting)
 		placed := 0
 		for i, run := range waiting {
 			if placed >= maxRoundPlacements && (run.Group == "" || run.Group != waiting[i-1].Group) {
@@ -94,6 +95,7 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 		devices = append(devices, *d)
 	}
 	node := newNodeInfo(n, devices, state.UsedCapacity(view, n.ID))
+	node.calendar = hostCalendar{Calendar: state.CalendarOf(view, n), now: view.At()}
 	for v := range view.NodeVolumes(n.ID) {
 		if v.Detached && !v.IsLost() {
 			node.DetachedVolumesMiB += v.PromisedMiB()
@@ -157,6 +159,9 @@ func (p *Planner) DryRun(view state.View, request Request, count int, without []
 // placeRunsAhead places the runs that are before a run in the queue. eligible is the queue; the run itself may be
 // missing there.
 func (r *round) placeRunsAhead(eligible []*model.Run, run *model.Run) {
+	if len(r.calendar.hosts) > 0 {
+		r.placeHolders(queue.Sort(r.view, slices.Clone(eligible)))
+	}
 	for _, earlier := range queue.Ahead(r.view, eligible, run) {
 		request := RequestForRun(r.view, earlier)
 		r.placeNext(&request)
@@ -274,5 +279,8 @@ func (h *host) withoutRuns() host {
 		node.Devices[i].Holders = nil
 	}
 	node.Devices = slices.DeleteFunc(node.Devices, func(d gpu.Device) bool { return fit.DeviceStatus(&d) != 0 })
-	return newHost(&node)
+	idle := newHost(&node)
+	idle.calendar = h.calendar
+	idle.calendar.remove(func(fit.Occupant) bool { return true })
+	return idle
 }

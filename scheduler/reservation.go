@@ -138,6 +138,7 @@ func (h *host) findEarliestStart(d *demand) *earliestStart {
 		a := &h.forecast.allocations[i]
 		later.release(a)
 		ended, hasPreempted = append(ended, a), hasPreempted || a.run.StopReason == model.ReasonPreempted
+		later.calendar.start = a.endsBy
 		if !d.fitsOn(&later) {
 			continue
 		}

@@ -21,6 +21,8 @@ type round struct {
 	// allocationsOn returns the runs that were on a host before the round. The caller may change the slice.
 	allocationsOn func(*host) []allocation
 
+	calendar roundCalendar
+
 	// The placements and reservations of the round so far.
 	reservations  []*reservation
 	rooms         []*reservation                     // for new MIG slices
@@ -52,16 +54,21 @@ type limitKey struct {
 }
 
 func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer) *round {
-	return &round{view: view, now: now, hosts: hosts, scores: scores,
+	r := &round{view: view, now: now, hosts: hosts, scores: scores,
 		allocationsOn: func(h *host) []allocation { return allocationsOn(view, h, now) },
 		ownPlaces:     map[string][]*reservation{}, blockedRequests: map[blockedKey]bool{},
 		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
 		deniedRequests: map[Request]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
+	r.openCalendar()
+	return r
 }
 
 // placeNext places the next run of the queue. A run that will exceed a limit as soon as the
 // runs before it have started gets neither a place nor a reservation.
 func (r *round) placeNext(request *Request) Decision {
+	if decision, ok := r.calendar.holders[request.Run]; ok {
+		return decision
+	}
 	if request.Gang != "" {
 		return r.placeMember(request)
 	}
@@ -111,8 +118,8 @@ func (r *round) checkLimits(request *Request) *Reason {
 	return reason
 }
 
-// place tries, in this order: free resources, reserved resources (backfill), a new MIG slice, and a new reservation.
-func (r *round) place(request *Request) Decision {
+// findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, and a new reservation.
+func (r *round) findPlace(request *Request) Decision {
 	if request.Gang != "" {
 		return r.placeMember(request)
 	}

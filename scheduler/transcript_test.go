@@ -168,6 +168,8 @@ func (s *scene) command(line string) string {
 	case "pass":
 		s.now = s.now.Add(span(words[1]))
 		s.settle()
+	case "reserve", "unreserve", "sweep", "break", "devices":
+		return s.calendarCommand(words, args)
 	case "nodes":
 		return s.nodes()
 	case "why": // what the API says to a member of a workspace, or to an admin

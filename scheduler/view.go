@@ -35,6 +35,7 @@ type NodeInfo struct {
 	Images             []model.NodeImage
 	// RefusesMemberImages is true if images that members have imported can't be copied to the node.
 	RefusesMemberImages bool
+	calendar            hostCalendar
 	// IfAccepted is the node with the hardware that waits for the acceptance of a cluster admin; nil: no hardware waits.
 	IfAccepted *NodeInfo
 }
@@ -60,7 +61,8 @@ type Request struct {
 	Failed         *state.FailedPlaces // where earlier runs of the instance have failed; nil: nowhere
 	// HasRetry is true if the run is restarted after a failure. Such a run may use a host or GPU on which other runs
 	// have failed: its restart elsewhere shows whether that host or GPU is the cause.
-	HasRetry bool
+	HasRetry  bool
+	applicant applicant
 }
 
 // RequestForRun returns the request of a run. The run may be missing in the state, but its
@@ -73,6 +75,7 @@ func RequestForRun(view state.View, run *model.Run) Request {
 	return Request{
 		Run: run.ID, Workspace: run.Workspace, User: run.User, Priority: run.Priority, Resources: run.Resources,
 		HasReservation: run.PlaceReserved, Gang: run.Group, Failed: view.FailedPlaces(run), HasRetry: hasRetry, WaitsSince: run.Since,
+		applicant: applicantOf(view, run),
 	}.withSpec(view, &run.Spec, owner).withVolume(state.VolumeOf(view, run))
 }
 

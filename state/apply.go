@@ -271,6 +271,7 @@ type (
 	workspaceRules  struct{ *entryTx }
 	restorer        struct{ *entryTx }
 	arrayRules      struct{ *entryTx }
+	calendarRules   struct{ *entryTx } // reservations
 )
 
 // rules has the rules for all kinds of objects.
@@ -288,13 +289,14 @@ type rules struct {
 	workspaces   workspaceRules
 	restorer     restorer
 	arrays       arrayRules
+	calendar     calendarRules
 }
 
 // withRules gives a transaction its rules.
 func withRules(t *entryTx) *entryTx {
 	t.rules = rules{
 		runRules{t}, placer{t}, restarter{t}, instanceRules{t}, dependencyRules{t}, deviceRules{t}, volumeRules{t},
-		nodeRules{t}, orphanRules{t}, keyRules{t}, workspaceRules{t}, restorer{t}, arrayRules{t},
+		nodeRules{t}, orphanRules{t}, keyRules{t}, workspaceRules{t}, restorer{t}, arrayRules{t}, calendarRules{t},
 	}
 	return t
 }

@@ -133,6 +133,9 @@ var commandKinds = map[Type]commandKind{
 	135: forAll(&UpdateInstance{}),
 	136: forAdmins(&ResetNodeKey{}),
 	137: forAll(&StoreAnswer{}),
+
+	170: forAll(&CreateReservation{}),
+	171: forAll(&DeleteReservation{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.
@@ -262,6 +265,8 @@ func (t *entryTx) rowOf(cmd Command) any {
 		return nodes.Get(t, "id", id)
 	case *RotateKey, *RevokeKey:
 		return keys.Get(t, "id", id)
+	case *DeleteReservation:
+		return reservations.Get(t, "id", id)
 	case *RevokeToken:
 		return tokens.Get(t, "id", id)
 	case *PutTemplate:

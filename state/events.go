@@ -131,6 +131,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByMembers, "instance", "created deleted ends_soon extended gone in_the_way never_starts updated"},
 		{readByMembers, "member", "added blocked changed removed unblocked"},
 		{readByMembers, "project", "created deleted updated"},
+		{readByMembers, "reservation", "created deleted ended incomplete moved started"},
 		{readByMembers, "run", "assigned ends_soon failed gpu_faulty lost pending program_error pulling renewed"},
 		{readByMembers, "run", "restarts_exhausted results_deleted running starting stop_requested stopped stopping"},
 		{readByMembers, "run", "shortage shortage_ended succeeded waiting"},

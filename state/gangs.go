@@ -240,7 +240,7 @@ func (v View) Gang(group string) (members []*model.Run) {
 // devices; empty: it would place the gang. With ignoresDevices the devices needn't be free yet, and only
 // limits are checked.
 func (v View) GangRefusal(members []Placement, now time.Time, ignoresDevices bool) (reason, message string) {
-	t := withRules(&entryTx{Txn: v.txn.Fork(), at: effectiveTime(v, now), index: v.Index() + 1})
+	t := forkAt(v, now)
 	if ignoresDevices {
 		return t.placer.tryPlaceGang(members, t.placer.assignWithoutDevices)
 	}

@@ -223,6 +223,7 @@ func (t workspaceRules) removeMember(w *model.Workspace, old *model.Member) {
 	secrets.DeleteAll(t, "id", w.ID, old.User)
 	authorizedKeys.DeleteAll(t, "id", w.ID, old.User)
 	t.arrays.stopAllOf(w.ID, old.User)
+	t.calendar.deleteOf(w.ID, old.User, "the user has left the workspace")
 	t.addEvent(model.Event{Type: "member.removed", Object: old.User, Workspace: w.ID,
 		Message: old.User + " was removed from workspace " + w.Slug + "; their runs go on"})
 }

@@ -22,6 +22,7 @@ func (m *modelRun) actions() map[string]func(*rapid.T) {
 		2: {m.host, m.volumes, m.changeExternal, m.changeReachability, m.again, m.sweep, m.operate, m.faults},
 		3: {m.dependents, m.change, m.changeLimits, m.arrays},
 		5: {m.create, m.place, m.runs, m.gangs},
+		4: {m.reserve},
 		9: {m.beat},
 	} {
 		for range often {

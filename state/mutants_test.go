@@ -27,6 +27,7 @@ var plantedBugs = []struct{ name, invariants string }{
 	{"member_takes_all", "I24"},      // external runs of a member get all that a budget has left
 	{"charge_broken", "I5"},          // time on a broken GPU is charged
 	{"idempotency", "I7"},            // snapshots lack the outcomes of requests
+	{"ignore_reservation", "I25"},    // runs are placed on the GPUs of any reservation
 	{"evict_all", "I20"},             // the number of GPUs with evicted runs has no limit
 	{"count_gpu_failure", "I20|I21"}, // the failure of a GPU uses up a restart
 }
@@ -43,6 +44,7 @@ var plantedEdits = []struct{ file, old, new string }{
 			for o := range outcomes.Scan(txn, "id") { outcomes.Delete(txn, o) }
 		}
 		return schema.WriteSnapshot(w, txn)`},
+	{"reservations.go", "if c == nil || run.Epoch", `if planted == "ignore_reservation" || c == nil || run.Epoch`},
 	{"evictions.go", "excess <= 0 {", `excess <= 0 || planted == "evict_all" {`},
 	{"restarts.go", "t.addNextRuns(inst, ended, counts, notBefore",
 		`if planted == "count_gpu_failure" { counts.restarts++ }; t.addNextRuns(inst, ended, counts, notBefore`},

@@ -33,6 +33,7 @@ var wanted = []string{
 	"node drained with runs", "replaced after a drain", "preempted", "waits anew after a preemption", "evicted from a GPU", "replaced after the failure of a GPU", "node fenced with runs", "node fenced and heard again", "node removed", "host joined anew",
 	"data lost with its node", "quarantined container ended", "token refused",
 	"slice ordered", "slice ordered in place of others", "slice made", "slice refused", "placed on a made slice",
+	"reserved", "reservation moved", "reservation ended", "kept off a reservation", "placed before a reservation", "placed in an own reservation", "stopped for a reservation",
 	"member added", "role changed", "member removed", "last owner kept", "project in use", "project deleted", "started in a project",
 	"clock went back", "day turned", "month turned", "refused for want of authority", "price set", "price removed",
 	"restored", "restored with runs that have ended", "restored with containers it doesn't know", "adopted", "adopted with a rate", "clock reset", "clock reset with a day opened early",
@@ -110,6 +111,7 @@ func (p paths) note(before, after View, cmd Command, res Result) {
 	p.count(asks && res.Err != nil && res.Err.Code.IsAdmission() && res.Err.Code != model.CodeKillSwitch, "step denied by a budget")
 	p.count(res.Err != nil && res.Err.Code == model.CodeCostTooHigh, "step with too high a cost")
 	p.noteNodes(before, after, cmd, res)
+	p.noteReservations(before, after, cmd)
 	p.noteSlices(before, after)
 	p.noteArrays(before, after)
 	p.noteTeam(cmd, res)

@@ -116,6 +116,9 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 	if reason, message = t.checkNode(node, run, volume); reason != "" {
 		return reason, message
 	}
+	if reason, message = t.calendar.check(run, node, s.Devices); reason != "" {
+		return reason, message
+	}
 	epoch := cmp.Or(run.Epoch, t.epoch()) // an adopted run keeps the epoch of its container
 	if reason, message = t.devices.reserve(run, node, s.Devices, epoch); reason != "" {
 		return reason, message

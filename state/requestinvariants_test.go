@@ -264,6 +264,9 @@ func objectOf(v View, cmd Command, by Caller) (ws, owner string) {
 		return v.Project(c.ID).Workspace, by.Principal
 	case *DeleteProject:
 		return v.Project(c.ID).Workspace, by.Principal
+	case *DeleteReservation:
+		r := FindReservation(v, c.ID)
+		return r.Workspace, r.User
 	case *SetSecret:
 		return c.Workspace, secretOwner(c.Shared, by)
 	case *RemoveSecret:

@@ -37,6 +37,8 @@ var rolesActions = []rolesAction{
 	{"archive and delete the workspace", []string{"archive w1", "delete-workspace w1"}},
 	{"change the plan, spending limit, monthly runs and ceilings; block owners", []string{"update w1 plan=enterprise", "update w1 spending=1", "update w1 month=1",
 		"update w1 most-daily=1", "update w1 default", "block w1 olly", "unblock w1 olly"}},
+	{"delete a reservation", []string{"DeleteReservation ID=res-WHOSE"}},
+	{"reserve GPUs", []string{"CreateReservation ID=new Workspace=w1 User=WHOSE GPUCount=1 Seconds=60"}},
 	{"set a priority above 0", []string{"create new in=w1 priority=1"}},
 	{"create workspaces; manage the cluster, its nodes, images, templates, prices and registries", []string{"name-image demo digest=sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", "workspace new", "cluster-set daily=1", "kill-switch on", "reset-clock",
 		"RestoreSnapshot", "cordon n1", "drain n1", "fence n1", "reset-key n1", "remove n1", "reap n1 c1", "adopt n1 c1", "template new", "delete-template shell", "price cpu=1", "unprice cpu", "price-model gpt", "unprice-model gpt",
@@ -76,6 +78,9 @@ issue k-WHOSE workspace workspace=w1 by=WHOSE`, "WHOSE", user)
 	for _, user := range []string{"mary", "adam", "olga", "root"} {
 		setup += "\nssh-key own in=w1 by=" + user
 	}
+	setup += `
+CreateReservation ID=res-mary Workspace=w1 User=mary GPUCount=1 From=2026-02-01T00:00:00Z Seconds=60
+CreateReservation ID=res-carl Workspace=w1 User=carl GPUCount=1 From=2026-02-02T00:00:00Z Seconds=60`
 	for text := range strings.SplitSeq(setup, "\n") {
 		if out := w.command(parseLine(t, text)); !strings.Contains(out, "] ok") {
 			t.Fatalf("%s: %s", text, out)

@@ -33,6 +33,8 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 	{Name: "due", Key: func(r *model.Run) []byte { return dueKey(runDueAt(r), r.ID) }},
 	// ending: by the time at which a Sweep warns of the max duration
 	{Name: "ending", Key: func(r *model.Run) []byte { return dueKey(runWarningDueAt(r), r.ID) }},
+	// displaced: by the time at which a Sweep stops the run for a reservation
+	{Name: "displaced", Key: func(r *model.Run) []byte { return dueKey(displacedAt(r), r.ID) }},
 	// expiring: ended runs whose node has to delete the result data
 	{Name: "expiring", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(r.Results == model.ResultsDeleting, r.Node, r.ID)

@@ -21,7 +21,8 @@ var tableBounds = map[string]string{
 	"months": "one row for each workspace and month, and for each member with external runs", "denials": "one row for each workspace, day and code",
 	"events": "MaxEvents", "audits": "the leader deletes the oldest", "refusals": "one row for each user or workspace",
 	"templates": "only cluster admins", "registries": "only cluster admins", "prices": "only cluster admins", "model_prices": "only cluster admins", "tokens": "only cluster admins",
-	"reaps": "only cluster admins", "parts": "only cluster admins",
+	"reservations": "only cluster admins, and MaxReservations",
+	"reaps":        "only cluster admins", "parts": "only cluster admins",
 	"image_names": "space; those of cluster admins: maxImageNames", "nodes": "only hosts with a join token", "devices": "reported by nodes", "departures": "only cluster admins",
 }
 

@@ -64,6 +64,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 }, billing.Tables(), []memdb.AnyTable{
 	months, denials, parts, tokens, removedNodes, reapOrders, keys, projects, audits, imageNames, refusals, secrets, authorizedKeys, billing.ModelPrices,
 	billing.ArrayAccounts,
+	reservations,
 })
 
 var schema = memdb.NewSchema(savedTables, []memdb.AnyTable{runCounts, usedSpaces, dependencyLinks})

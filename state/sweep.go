@@ -26,7 +26,8 @@ const maxSweptPerEntry = 1000
 
 func (c *Sweep) apply(t *entryTx) error {
 	for range maxSweptPerEntry {
-		if !t.volumes.sweep() && !t.runs.sweep() && (!c.Warns || !t.runs.sweepWarning()) && !t.instances.sweep(c.Warns) && !t.nodes.sweep() && (!c.Suspends || !t.runs.sweepFailures()) {
+		if !t.volumes.sweep() && !t.runs.sweep() && (!c.Warns || !t.runs.sweepWarning()) && !t.instances.sweep(c.Warns) && !t.nodes.sweep() && (!c.Suspends || !t.runs.sweepFailures()) &&
+			!t.calendar.sweep() {
 			return nil
 		}
 	}
@@ -39,10 +40,11 @@ func dueKey(at time.Time, id string) []byte {
 }
 
 // NextSweepAt returns when the next Sweep has something to do; zero: nothing is due at any
-// time. The answer changes only with TopicVolumes, TopicRuns, TopicInstances and TopicNodes.
+// time. The answer changes only with TopicVolumes, TopicRuns, TopicInstances, TopicNodes, TopicDevices and
+// TopicReservations.
 func (v View) NextSweepAt() time.Time {
 	_, proof := nextProof(v.txn)
-	return earliestKnown(proof, nextDueAt(v, volumes, "due", volumeDueAt), nextDueAt(v, runs, "due", runDueAt),
+	return earliestKnown(proof, calendarDueAt(v), nextDueAt(v, volumes, "due", volumeDueAt), nextDueAt(v, runs, "due", runDueAt),
 		nextDueAt(v, runs, "ending", runWarningDueAt), nextDueAt(v, instances, "due", instanceDueAt), nextDueAt(v, nodes, "due", nodeDueAt))
 }
 

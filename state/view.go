@@ -214,6 +214,7 @@ const (
 	TopicReaps      Topic = "reaps"
 
 	TopicAuthorizedKeys Topic = "authorized_keys"
+	TopicReservations   Topic = "reservations"
 )
 
 // Wait blocks until a topic has changed since this view, the cluster was restored, or ctx ends. Wait returns an error
@@ -307,6 +308,10 @@ func (t *entryTx) noteNodeChange(row any) {
 		node = row.Node
 	case *model.Volume:
 		node = row.Node
+	case *model.Reservation:
+		for _, h := range row.Hosts {
+			t.noteNodeChange(&model.Node{ID: h.Node})
+		}
 	}
 	if node != "" && !slices.Contains(t.changedNodes, node) {
 		t.changedNodes = append(t.changedNodes, node)

@@ -62,6 +62,8 @@ type Client struct {
 	Users      Collection[model.User]        // of the workspaces that the caller can see
 	Events     Collection[model.Event]       // stored events, oldest first
 	Audit      Collection[model.AuditRecord] // latest first
+
+	Reservations Collection[model.Reservation] // by id or name
 }
 
 // New makes a client without connecting.
@@ -95,6 +97,7 @@ func New(o Options) (*Client, error) {
 }
 
 func (c *Client) addCollections() {
+	c.Reservations = collection[model.Reservation](c, "reservations")
 	c.Workspaces, c.Templates = collection[model.Workspace](c, "workspaces"), collection[model.Template](c, "templates")
 	c.Instances, c.Runs = collection[model.Instance](c, "instances"), collection[model.Run](c, "runs")
 	c.Volumes, c.Users = collection[model.Volume](c, "volumes"), collection[model.User](c, "users")

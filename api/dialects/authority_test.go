@@ -69,6 +69,7 @@ func newTenants(t *testing.T) *tenants {
 	w.ids["tokens"] = in("cluster/tokens", `{}`).ID
 	w.ids["key"] = r.As(model.RoleMember, marker+"-bob", &state.AddAuthorizedKey{Workspace: ours, Name: marker + "-s", PublicKey: "ssh-ed25519 AAAA"}).Object
 	w.ids["ssh_key_id"], w.ids["node_id"] = w.ids["key"], apitest.NodeID
+	w.ids["reservations"] = r.As(model.RoleClusterAdmin, "root", &state.CreateReservation{Workspace: ours, User: marker + "-bob", GPUCount: 1, From: r.At.Add(48 * time.Hour), Seconds: 60}).Object
 	w.ids["volumes"] = absent // no volume exists; TestVolumes covers volumes
 	for who, body := range map[string]string{
 		"bound": `{"kind":"workspace","user":"` + marker + `-bob"}`, "metrics": `{"kind":"metrics"}`, "expired": `{"kind":"admin","ttl_seconds":1}`, "revoked": `{"kind":"admin"}`,
@@ -262,7 +263,7 @@ func (w *tenants) hidden(route, body string, got testResponse) {
 
 // globalRoutes reports whether a route is about an object outside of all workspaces.
 func globalRoutes(path string) bool {
-	for _, noun := range []string{"nodes", "devices", "templates", "registries", "cluster", "clusters", "model-pricing", "node", "audit", "images", "prices"} {
+	for _, noun := range []string{"nodes", "devices", "templates", "registries", "cluster", "clusters", "model-pricing", "node", "audit", "images", "prices", "reservations"} {
 		if strings.Contains(path, "/"+noun+"/") {
 			return true
 		}
@@ -294,6 +295,7 @@ var authorityBodies = map[string]string{
 	api.BasePath + "/images/pull POST":     `{"reference":"demo"}`, api.BasePath + "/instances POST": `{"name":"new","template":{"name":"demo"}}`,
 	api.BasePath + "/instances/{id} PATCH":     `{"to_be_deleted_at":"2030-01-01T00:00:00Z"}`,
 	api.BasePath + "/instances/{id}/keep POST": `{"until":"2030-01-01T00:00:00Z"}`,
+	api.BasePath + "/reservations POST":        `{"gpu_count":1,"duration_seconds":60}`,
 	api.BasePath + "/keys POST":                `{"kind":"user"}`,
 	api.BasePath + "/placements:dry-run POST":  `{"template":"demo","count":3}`, api.BasePath + "/prices PUT": `{"resource":"cpu","amount_micro_usd_per_hour":1}`,
 	api.BasePath + "/registries/{host} PUT": `{"username":"u","password":"p"}`, api.BasePath + "/templates POST": `{"name":"new","image":"demo"}`, api.BasePath + "/templates/{name} PUT": `{"name":"demo","image":"demo"}`,

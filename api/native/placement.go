@@ -73,6 +73,7 @@ func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements,
 // planPlacement returns where count copies of a run would be placed now. The budgets of w pay for the runs; w may be
 // nil.
 func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, excluded []string) *model.Placements {
+	setHolder(v, run, w)
 	answers := v.DryRun(v.View, run, count, excluded)
 	if w != nil {
 		run.Workspace, run.User = w.ID, v.Caller.User

@@ -51,6 +51,7 @@ func newLab(t *testing.T) *rig {
 	r.As(model.RoleClusterAdmin, admin, &state.AddAuthorizedKey{Workspace: lab, Name: "laptop", PublicKey: "ssh-ed25519 AAAA"})
 	r.Report(model.Report{Shares: &[]model.Share{{Name: "data", Path: "/data", Workspaces: []string{"lab"}}}})
 	r.Place(r.View().InstanceByName(lab, "i").Run)
+	r.As(model.RoleClusterAdmin, admin, &state.CreateReservation{Workspace: lab, User: "bob", GPUCount: 1, Seconds: 3600})
 	return r
 }
 
@@ -190,7 +191,8 @@ var singleObjects = map[string]string{
 	"audit": "audit/{number}", "cluster/servers": "cluster/servers/{node}", "cluster/tokens": "cluster/tokens/{id}", "devices": "devices/{uuid}",
 	"events": "events/{id}", "images": "images/{reference}?node={node}", "instances?workspace=*": "instances/{id}", "keys": "keys/{id}", "nodes": "nodes/{id}",
 	"prices": "prices/{resource}?gpu_type={gpu_type}", "registries": "registries/{host}", "runs?workspace=*": "runs/{id}", "shares": "shares/{name}?node={node}",
-	"templates": "templates/{name}", "users": "users/{name}", "volumes?workspace=*": "volumes/{id}", "workspaces": "workspaces/{id}",
+	"reservations": "reservations/{name}",
+	"templates":    "templates/{name}", "users": "users/{name}", "volumes?workspace=*": "volumes/{id}", "workspaces": "workspaces/{id}",
 	"workspaces/lab/members": "workspaces/lab/members/{user}", "workspaces/lab/projects": "workspaces/lab/projects/{id}",
 	"workspaces/lab/secrets": "workspaces/lab/secrets/{name}", "workspaces/lab/ssh-keys": "workspaces/lab/ssh-keys/{id}",
 }

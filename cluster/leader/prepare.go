@@ -17,6 +17,8 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 		ensureID(&c.ID)
 	case *state.CreateProject:
 		ensureID(&c.ID)
+	case *state.CreateReservation:
+		ensureID(&c.ID)
 	case *state.AddAuthorizedKey:
 		ensureID(&c.ID)
 	case *state.CreateInstance:

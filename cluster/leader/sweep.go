@@ -24,7 +24,7 @@ func (s *sweeper) Run(ctx context.Context) error {
 		view := s.cluster.View()
 		next, err := s.RunOnce(ctx, view)
 		if err == nil {
-			waitForChange(ctx, view, next, state.TopicVolumes, state.TopicRuns, state.TopicInstances, state.TopicNodes)
+			waitForChange(ctx, view, next, state.TopicVolumes, state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices, state.TopicReservations)
 		}
 		return err
 	})

@@ -27,6 +27,7 @@ const (
 	ShareMissing     // the node lacks a shared directory, or the workspace of the run may not use it
 	ShareUnavailable // a shared directory of the node can't be used at present
 	ImageMissing     // the node lacks the imported image of the run
+	CapacityReserved // the run would take cores or memory of a reservation ([Calendar.CheckCapacity])
 )
 
 // Problems of a device.

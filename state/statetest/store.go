@@ -74,6 +74,8 @@ func (s *Store) AssignIDs(cmd state.Command) {
 		cmd.ID = id('b')
 	case *state.CreateProject:
 		cmd.ID = id('e')
+	case *state.CreateReservation:
+		cmd.ID = id('a')
 	case *state.AddAuthorizedKey:
 		cmd.ID = id('f')
 	case *state.CreateInstance:

@@ -32,6 +32,8 @@ func TestScreens(t *testing.T) {
 	owner, member := d.As("olga", model.RoleOwner), d.As("mary", model.RoleMember)
 	d.Create("nb", "demo")
 	d.WaitFor("nb", "running")
+	d.Run("reserve", "1", "--for", "5h", "--for-user", "mary", "--name", "thesis", "--from", "+20h")
+	d.Run("reserve", "2", "--for", "8h", "--for-workspace", "default", "--name", "course", "--from", "+2d")
 	rules, err := os.ReadFile("../../web/node_modules/axe-core/axe.min.js")
 	if err != nil {
 		t.Fatalf("%v: make build installs the packages of the page", err)
@@ -42,6 +44,7 @@ func TestScreens(t *testing.T) {
 	}{{"admin", d.Client}, {"owner", owner}, {"member", member}} {
 		p := newPage(t, d)
 		p.signIn(user.c, "")
+		p.do("the timeline shows the reservations", browser.WaitFor(`document.querySelectorAll('.timeline .period').length === 2`))
 		for _, width := range []int64{1280, 390} {
 			for _, screen := range screens {
 				name := fmt.Sprintf("%s-%s-%d", user.role, screen, width)

@@ -4,6 +4,7 @@ import type { components } from "./native.gen";
 type Schemas = components["schemas"];
 
 export type Instance = Schemas["Instance"];
+export type Reservation = Schemas["Reservation"];
 export type Run = Schemas["Run"];
 export type Node = Schemas["Node"];
 export type Device = Schemas["Device"];

@@ -28,6 +28,8 @@ var (
 	Volumes    = kindOf(func(cl *client.Client) client.Collection[model.Volume] { return cl.Volumes })
 	Workspaces = kindOf(func(cl *client.Client) client.Collection[model.Workspace] { return cl.Workspaces })
 
+	Reservations = kindOf(func(cl *client.Client) client.Collection[model.Reservation] { return cl.Reservations })
+
 	Members  = kindInWorkspace((*client.Client).Members)
 	Projects = kindInWorkspace((*client.Client).Projects)
 	Secrets  = kindInWorkspace((*client.Client).Secrets)

@@ -12,6 +12,7 @@ import { href, path } from "../router";
 import { AddHost } from "./hosts/add";
 import { Capacity } from "./hosts/capacity";
 import { HostScreen } from "./hosts/host";
+import { Reservations } from "./hosts/reservations";
 import { Servers } from "./hosts/servers";
 import { hostState } from "./hosts/state";
 
@@ -47,6 +48,7 @@ function HostList() {
           <Host key={node.id} node={node} devices={byNode.get(node.id) ?? []} readings={readings.value.value} />
         ))}
       </ul>
+      <Reservations nodes={all} />
       <Servers />
       {isAdding.value && <AddHost onClose={() => (isAdding.value = false)} />}
     </>

@@ -6,6 +6,7 @@ import { money } from "../format";
 import { me, openWorkspaces } from "../me";
 import type { Device, Node, Overview as Status, WorkspaceUsage } from "../model";
 import { href } from "../router";
+import { Reservations } from "./hosts/reservations";
 import { hostState } from "./hosts/state";
 import { Budgets, EndingSoon, Waiting } from "./overview/cards";
 import { Idle } from "./overview/idle";
@@ -37,6 +38,7 @@ export function Overview() {
       <Numbers status={overview} devices={devices.value.value} usages={spending} />
       <Warnings status={overview} />
       <Hosts nodes={nodes.value.value} devices={devices.value.value} readings={readings.value.value} />
+      <Reservations nodes={nodes.value.value} most={5} />
       <div class="grid">
         <Waiting status={overview} />
         <Idle nodes={nodes.value.value} devices={devices.value.value} readings={readings.value.value} usages={spending} />

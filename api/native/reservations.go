@@ -1,0 +1,164 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"berth/api"
+	"berth/model"
+	"berth/state"
+)
+
+// ReservationTarget is a reservation in the path of a request.
+type ReservationTarget struct {
+	ID string `path:"id" doc:"id or name"`
+}
+
+type reservationInput struct {
+	ReservationTarget
+	api.ReadOptions
+}
+
+type createReservationInput struct {
+	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"id or slug, when the body has no workspace"`
+	Body            model.CreateReservationRequest
+}
+
+func registerReservations(r *api.Router) {
+	api.AddRoute(r, "GET /reservations", "list-reservations", "List the reservations that haven't ended, in order of creation", listReservations)
+	api.AddObject(r, "POST /reservations", "create-reservation", "Reserve GPUs for a user or a workspace. Runs of others that are in the way get a warning, and are stopped at the start", createReservation, api.ReturnCreated)
+	api.AddObject(r, "GET /reservations/{id}", "get-reservation", "Get a reservation, with the runs that are in its way", api.WithTarget(getReservation))
+	api.AddRoute(r, "DELETE /reservations/{id}", "delete-reservation", "Cancel or end a reservation. The runs of its holder go on", deleteReservation, api.Conditional)
+}
+
+// Find returns the reservation. Everybody sees all reservations, since they decide when anybody's runs can start.
+func (t ReservationTarget) Find(v *api.View) (*model.Reservation, error) {
+	r, err := api.Find(v, func() *model.Reservation { return state.FindReservation(v.View, model.CanonicalID(t.ID)) })
+	if r != nil || err != nil {
+		return r, err
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no reservation %q, or it has ended: berth reservation ls shows them", t.ID)
+}
+
+func listReservations(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Reservation], error) {
+	var all []*model.Reservation
+	for r := range state.Reservations(v.View) {
+		all = append(all, presentReservation(v, r))
+	}
+	return api.Paginate(v, "reservations", in, slices.Values(all), func(r *model.Reservation) string { return r.ID })
+}
+
+func getReservation(_ context.Context, v *api.View, r *model.Reservation, _ *reservationInput) (*model.Reservation, error) {
+	return presentReservation(v, r), nil
+}
+
+// presentReservation adds the runs in the way, and hides the names of other workspaces.
+func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
+	out := *r
+	if !v.CanSee(r.Workspace) {
+		out.Workspace, out.User, out.CreatedBy = "", "", ""
+	}
+	for _, h := range r.Hosts {
+		for run := range v.NodeRuns(h.Node) {
+			if name, owner := nameOfRun(v, run); run.InTheWayOf == r.ID && run.Phase.IsActive() && name != "" {
+				out.InTheWay = append(out.InTheWay, model.RunInTheWay{
+					Run: run.ID, Instance: run.Instance, Name: name, Workspace: run.Workspace, User: owner, Kind: run.Kind, EndsAt: run.ReservationWarning.EndsAt})
+			}
+		}
+	}
+	return &out
+}
+
+func createReservation(ctx context.Context, v *api.View, in *createReservationInput) (*model.Reservation, error) {
+	res, err := v.ReplayedResult(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if res == nil {
+		cmd, err := newCreateReservation(v, in)
+		if err != nil {
+			return nil, err
+		}
+		if in.Body.DryRun {
+			return tryReservation(v, cmd)
+		}
+		made, err := v.Propose(ctx, cmd)
+		if err != nil {
+			return nil, err
+		}
+		res = &made
+	}
+	r, err := ReservationTarget{res.Object}.Find(v)
+	if err != nil {
+		return nil, err
+	}
+	return presentReservation(v, r), nil
+}
+
+func newCreateReservation(v *api.View, in *createReservationInput) (*state.CreateReservation, error) {
+	b := &in.Body
+	if b.Until.IsZero() == (b.DurationSeconds == 0) {
+		return nil, model.InvalidField("until", "a reservation needs either until or duration_seconds")
+	}
+	from, fromErr := model.StoredTime("from", b.From)
+	until, untilErr := model.StoredTime("until", b.Until)
+	w, err := findHoldersWorkspace(v, cmp.Or(b.Workspace, in.WorkspaceHeader), b.User)
+	if err := cmp.Or(fromErr, untilErr, err); err != nil {
+		return nil, err
+	}
+	cmd := &state.CreateReservation{Name: b.Name, Workspace: w.ID, User: b.User, GPUCount: b.GPUCount, GPUType: b.GPUType, From: from, Until: until, Seconds: b.DurationSeconds}
+	if b.Workspace == "" {
+		cmd.User = cmp.Or(b.User, v.Caller.User)
+	}
+	if b.Node != "" {
+		n, err := v.FindNode(b.Node)
+		if err != nil {
+			return nil, asInvalidField("node", err)
+		}
+		cmd.Node = n.ID
+	}
+	return cmd, nil
+}
+
+// findHoldersWorkspace returns the named workspace. Without a name, a user's only workspace comes before the default.
+func findHoldersWorkspace(v *api.View, ref, user string) (*model.Workspace, error) {
+	if ref == "" && user != "" {
+		own := slices.Collect(api.Filter(v.Memberships(user), func(m *model.Member) bool {
+			w := v.VisibleWorkspace(m.Workspace)
+			return m.Role != "" && w != nil && !w.IsArchived()
+		}))
+		if len(own) == 1 {
+			ref = own[0].Workspace
+		}
+	}
+	return v.FindWorkspace(ref)
+}
+
+// tryReservation answers a dry run. The answer has no id.
+func tryReservation(v *api.View, cmd *state.CreateReservation) (*model.Reservation, error) {
+	cmd.ID = "dry-run"
+	after, err := state.TryReservation(v.View, cmd, v.Caller.StateCaller(), v.Now())
+	if err != nil {
+		return nil, err
+	}
+	later := *v
+	later.View = after
+	r := presentReservation(&later, state.FindReservation(after, cmd.ID))
+	r.ID, r.Name, r.ModifyIndex = "", cmd.Name, 0
+	return r, nil
+}
+
+func deleteReservation(ctx context.Context, v *api.View, in *ReservationTarget) (*struct{}, error) {
+	r, findErr := in.Find(v)
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteReservation{ID: r.ID} })
+}
+
+// setHolder gives the run of a dry run its workspace and user if the caller holds a reservation in w, which may be nil.
+func setHolder(v *api.View, run *model.Run, w *model.Workspace) {
+	for r := range state.Reservations(v.View) {
+		if w != nil && r.IsHeldBy(w.ID, v.Caller.User) {
+			run.Workspace, run.User = w.ID, v.Caller.User
+		}
+	}
+}

@@ -1,0 +1,132 @@
+package quantity
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"berth/model"
+)
+
+// momentText matches a day, a time of day, or both, and an optional "utc", in lower case.
+var momentText = regexp.MustCompile(`^(?:([a-z]+),? ?)??(\d{4}-\d\d-\d\d)?[ t]?(?:(\d\d?)(?::(\d\d)(?::(\d\d))?)? ?(am|pm)?)?( ?utc)?$`)
+
+// ParseMoment reads a time as people type it: "now", "+2h", "9:00", "tomorrow 9am", "Thu 9:00", "2026-12-31 9:00", or
+// RFC 3339. A time without "UTC" or an offset is in the zone of now. A weekday or a time of day without a date means the
+// first such time after the time "after".
+func ParseMoment(text string, now, after time.Time) (time.Time, error) {
+	words := strings.ToLower(strings.Join(strings.Fields(text), " "))
+	if words == "now" {
+		return now, nil
+	}
+	for _, prefix := range []string{"+", "now+", "in "} {
+		if span, ok := strings.CutPrefix(words, prefix); ok {
+			d, err := ParseDuration(span)
+			return now.Add(d), err
+		}
+	}
+	if at, err := model.ParseTime("", text); err == nil {
+		return at, nil
+	}
+	invalid := fmt.Errorf(`%q is not a time: use a value such as now, +2h, 9:00, "tomorrow 9:00", "Thu 9:00" or "2026-12-31 9:00"`, text)
+	m := momentText.FindStringSubmatch(words)
+	if m == nil || m[1]+m[2]+m[3] == "" {
+		return time.Time{}, invalid
+	}
+	if m[7] != "" {
+		now = now.UTC()
+	}
+	clock, ok := parseClock(m[3], m[4], m[5], m[6])
+	days := findDays(m[1], m[2], now, after.In(now.Location()))
+	if !ok || len(days) == 0 {
+		return time.Time{}, invalid
+	}
+	wall := days[0].Add(clock)
+	if len(days) > 1 && !inZone(wall, now.Location()).After(after) {
+		wall = days[1].Add(clock)
+	}
+	return checkUnique(wall, now.Location())
+}
+
+// parseClock returns the time since midnight. A number alone is refused, since it may be a day or an hour.
+func parseClock(hour, minute, second, half string) (clock time.Duration, ok bool) {
+	var parts [3]int
+	for i, text := range []string{hour, minute, second} {
+		parts[i], _ = strconv.Atoi(text) // digits, or empty for 0
+	}
+	if half != "" {
+		if parts[0] < 1 || parts[0] > 12 {
+			return 0, false
+		}
+		if parts[0] %= 12; half == "pm" {
+			parts[0] += 12
+		}
+	}
+	clock = time.Duration(parts[0]*3600+parts[1]*60+parts[2]) * time.Second
+	return clock, clock <= 24*time.Hour && parts[1] < 60 && parts[2] < 60 && (hour == "" || cmp.Or(minute, half) != "")
+}
+
+// findDays returns the first day that a word and a date can mean, and the next such day if there is one. Each day is its
+// midnight in UTC.
+func findDays(word, date string, now, after time.Time) []time.Time {
+	dayOf := func(at time.Time) time.Time { return time.Date(at.Year(), at.Month(), at.Day(), 0, 0, 0, 0, time.UTC) }
+	isNamed := func(day time.Time) bool {
+		return len(word) >= 3 && strings.HasPrefix(strings.ToLower(day.Weekday().String()), word)
+	}
+	switch day, err := time.Parse(time.DateOnly, date); {
+	case err == nil && (word == "" || isNamed(day)):
+		return []time.Time{day}
+	case date != "":
+		return nil
+	case word == "today":
+		return []time.Time{dayOf(now)}
+	case word == "tomorrow":
+		return []time.Time{dayOf(now).AddDate(0, 0, 1)}
+	case word == "":
+		return []time.Time{dayOf(after), dayOf(after).AddDate(0, 0, 1)}
+	}
+	for i := range 7 {
+		if day := dayOf(after).AddDate(0, 0, i); isNamed(day) {
+			return []time.Time{day, day.AddDate(0, 0, 7)}
+		}
+	}
+	return nil
+}
+
+// inZone returns a time at which the clocks of a zone show the date and the time of wall.
+func inZone(wall time.Time, zone *time.Location) time.Time {
+	return time.Date(wall.Year(), wall.Month(), wall.Day(), wall.Hour(), wall.Minute(), wall.Second(), 0, zone)
+}
+
+// checkUnique is inZone with an error for a time that the clocks skip or repeat when daylight saving time begins or ends.
+func checkUnique(wall time.Time, zone *time.Location) (time.Time, error) {
+	at, matches := inZone(wall, zone), 0
+	for shift := -2 * time.Hour; shift <= 2*time.Hour; shift += 30 * time.Minute {
+		if at.Add(shift).Format(time.DateTime) == wall.Format(time.DateTime) {
+			matches++
+		}
+	}
+	if matches != 1 {
+		return at, fmt.Errorf("the clocks of your time zone skip or repeat %s: write the time with its offset, such as %s", wall.Format("2006-01-02 15:04"), at.Format(time.RFC3339))
+	}
+	return at, nil
+}
+
+// FormatMoment returns a time in a zone, so that nobody can misread it: "Thu 2026-12-31 09:00 CET (08:00 UTC)".
+func FormatMoment(at time.Time, zone *time.Location) string {
+	local, clock := at.In(zone), "15:04"
+	if at.Second() != 0 {
+		clock = time.TimeOnly
+	}
+	text := local.Format("Mon 2006-01-02 " + clock + " MST")
+	switch _, offset := local.Zone(); {
+	case offset == 0:
+		return text
+	case local.Day() != at.UTC().Day():
+		clock = "Mon " + clock
+	}
+	return text + " (" + at.UTC().Format(clock) + " UTC)"
+}

@@ -1,0 +1,130 @@
+package model
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"time"
+)
+
+// Reservation keeps GPUs, with their part of the cores and memory of their hosts, for a period. The holder of a
+// reservation is one user in a workspace, or the whole workspace.
+type Reservation struct {
+	ID   string `json:"id" cbor:"1,keyasint"`
+	Name string `json:"name" cbor:"2,keyasint"`
+	// A user is the holder only within Workspace, because the admins of any other workspace can issue API keys in the
+	// user's name.
+	Workspace string         `json:"workspace,omitempty" cbor:"3,keyasint" doc:"id of the holder's workspace; absent: you may not see the workspace"`
+	User      string         `json:"user,omitempty" cbor:"4,keyasint,omitempty" doc:"the holder; absent: all members of the workspace"`
+	GPUCount  int            `json:"gpu_count" cbor:"5,keyasint"`
+	GPUType   string         `json:"gpu_type,omitempty" cbor:"6,keyasint,omitempty" doc:"accepted GPU types, separated by commas; absent: any"`
+	From      time.Time      `json:"from" cbor:"7,keyasint"`
+	Until     time.Time      `json:"until" cbor:"8,keyasint"`
+	IsActive  bool           `json:"active" cbor:"9,keyasint,omitempty" doc:"the period has begun"`
+	Hosts     []ReservedHost `json:"hosts" cbor:"10,keyasint" doc:"the reserved GPUs; they change if a GPU or a host fails"`
+	// The API fills InTheWay in answers.
+	InTheWay    []RunInTheWay `json:"in_the_way,omitempty" cbor:"-" doc:"runs that are stopped for the reservation, without those of workspaces that you may not see"`
+	Problem     string        `json:"problem,omitempty" cbor:"11,keyasint,omitempty" doc:"why the holder would get fewer GPUs than reserved; absent: all GPUs work"`
+	CreatedBy   string        `json:"created_by" cbor:"12,keyasint"`
+	CreatedAt   time.Time     `json:"created_at" cbor:"13,keyasint"`
+	ModifyIndex uint64        `json:"modify_index" cbor:"14,keyasint"`
+}
+
+// ReservedHost is the part of a reservation on one node.
+type ReservedHost struct {
+	Node      string   `json:"node" cbor:"1,keyasint" doc:"id"`
+	GPUs      []string `json:"gpus" cbor:"2,keyasint" doc:"UUIDs"`
+	Unusable  []string `json:"unusable_gpus,omitempty" cbor:"3,keyasint,omitempty" doc:"those of the GPUs that take no runs now, and have no replacement"`
+	CPUMilli  int64    `json:"cpu_milli" cbor:"4,keyasint"`
+	MemoryMiB int64    `json:"memory_mib" cbor:"5,keyasint"`
+}
+
+// RunInTheWay is a run that is stopped for a reservation.
+type RunInTheWay struct {
+	Run       string    `json:"run"`
+	Instance  string    `json:"instance"`
+	Name      string    `json:"instance_name"`
+	Workspace string    `json:"workspace"`
+	User      string    `json:"user"`
+	Kind      RunKind   `json:"kind"`
+	EndsAt    time.Time `json:"ends_at"`
+}
+
+// CreateReservationRequest reserves GPUs.
+type CreateReservationRequest struct {
+	Name            string    `json:"name,omitempty" doc:"all users see the name; default: res-NUMBER"`
+	Workspace       string    `json:"workspace,omitempty" doc:"id or slug of the holder's workspace; default: the workspace of the request, or else the only workspace of the user"`
+	User            string    `json:"user,omitempty" doc:"the holder; default: the whole workspace, or you if the body names no workspace"`
+	GPUCount        int       `json:"gpu_count" required:"true"`
+	GPUType         string    `json:"gpu_type,omitempty" doc:"accepted GPU types, separated by commas; default: any"`
+	Node            string    `json:"node,omitempty" doc:"id or host name of the node whose GPUs are reserved; default: the cluster chooses"`
+	From            time.Time `json:"from,omitzero" doc:"default: now"`
+	Until           time.Time `json:"until,omitzero" doc:"the end; or use duration_seconds"`
+	DurationSeconds int64     `json:"duration_seconds,omitempty" minimum:"0" maximum:"31622400" doc:"instead of until"`
+	DryRun          bool      `json:"dry_run,omitempty" doc:"reserve nothing, and answer with the reservation that would be made"`
+}
+
+// Bounds of reservations.
+const (
+	MaxReservations = 200
+	MaxReservedGPUs = 1024
+	// MaxReservationPeriod limits both the length of a reservation and the time until its start.
+	MaxReservationPeriod = 366 * 24 * time.Hour
+)
+
+// ReasonReserved is the reason of the warning and of the stop of a run that is in the way of a reservation.
+const ReasonReserved = "reservation"
+
+// ReasonWaitingForReservation is the reason of a run that waits because it would overlap a reservation.
+const ReasonWaitingForReservation = "waiting_for_reservation"
+
+// Validate checks the fields that a request sets. now is the time of the request.
+func (r *Reservation) Validate(now time.Time) error {
+	const days = int(MaxReservationPeriod / (24 * time.Hour))
+	switch {
+	case r.From.Before(now.Add(-time.Minute)):
+		return InvalidField("from", "%s is in the past: choose a later start, or now", r.From.Format(TimeLayout))
+	case r.From.After(now.Add(MaxReservationPeriod)):
+		return InvalidField("from", "%s is more than %d days from now", r.From.Format(TimeLayout), days)
+	case !r.Until.After(r.From) || !r.Until.After(now):
+		return InvalidField("until", "the end must be in the future, and after the start (%s)", r.From.Format(TimeLayout))
+	case r.Until.After(r.From.Add(MaxReservationPeriod)):
+		return InvalidField("until", "%s is more than %d days after the start", r.Until.Format(TimeLayout), days)
+	}
+	return cmp.Or(
+		ValidateLabel("name", r.Name, MaxSlug),
+		ValidateRange("gpu_count", r.GPUCount, 1, MaxReservedGPUs),
+		validateName("gpu_type", r.GPUType, MaxName),
+	)
+}
+
+// IsHeldBy reports whether the runs of a user in a workspace may use the reservation.
+func (r *Reservation) IsHeldBy(workspace, user string) bool {
+	return r.Workspace == workspace && (r.User == "" || r.User == user)
+}
+
+// Ownership implements Owned. The reservation of a whole workspace has no owner.
+func (r *Reservation) Ownership() Ownership {
+	return Ownership{r.Workspace, r.User, "reservation " + r.Name}
+}
+
+// Covers reports whether a time is within the period.
+func (r *Reservation) Covers(at time.Time) bool { return !at.Before(r.From) && at.Before(r.Until) }
+
+// Overlaps reports whether two reservations have a common time.
+func (r *Reservation) Overlaps(other *Reservation) bool {
+	return r.From.Before(other.Until) && other.From.Before(r.Until)
+}
+
+// Size returns the GPUs as berth reserve takes them, such as "8xH100", or "8" for GPUs of any type.
+func (r *Reservation) Size() string {
+	if r.GPUType == "" {
+		return strconv.Itoa(r.GPUCount)
+	}
+	return fmt.Sprintf("%dx%s", r.GPUCount, r.GPUType)
+}
+
+// Period returns the start and the end for messages.
+func (r *Reservation) Period() string {
+	return "from " + r.From.Format(TimeLayout) + " until " + r.Until.Format(TimeLayout)
+}

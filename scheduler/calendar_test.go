@@ -1,0 +1,87 @@
+package scheduler_test
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state"
+)
+
+// calendarCommand runs a line of a transcript about reservations:
+//
+//	reserve NAME for=WORKSPACE gpus=2 in=4h length=2h node=n1
+//	unreserve NAME
+//	sweep     does what is due, as the leader does
+//	break GPU
+//	devices   shows who holds and who has reserved each GPU
+func (s *scene) calendarCommand(words []string, args map[string]string) string {
+	span := func(key, otherwise string) time.Duration {
+		d, err := time.ParseDuration(cmp.Or(args[key], otherwise))
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		return d
+	}
+	after := fmt.Sprintf("%d.9999", s.View().Index())
+	switch words[0] {
+	case "reserve":
+		gpus, _ := strconv.Atoi(args["gpus"])
+		c := &state.CreateReservation{ID: "id-" + words[1], Name: words[1], Workspace: args["for"], GPUCount: gpus, Node: args["node"],
+			From: s.now.Add(span("in", "0s")), Seconds: int64(span("length", "2h").Seconds())}
+		if res := s.apply(model.RoleClusterAdmin, "root", c); res.Err != nil {
+			return res.Err.Error()
+		}
+	case "unreserve":
+		s.admin(&state.DeleteReservation{ID: "id-" + words[1]})
+	case "break":
+		node, _, _ := strings.Cut(words[1], "-")
+		s.report(node, model.Report{Health: []model.DeviceHealth{{Device: words[1], Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken}}})
+	case "devices":
+		return s.describeDevices()
+	}
+	if due := s.View().NextSweepAt(); !due.IsZero() && !due.After(s.now) {
+		s.must(model.RoleSystem, "system", &state.Sweep{Warns: true})
+	}
+	s.settle()
+	return cmp.Or(s.describeCalendarEvents(after)+s.describeChanges(), "nothing new")
+}
+
+func (s *scene) describeCalendarEvents(after string) string {
+	events, err := s.View().Events(after)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	var out strings.Builder
+	for e := range events {
+		switch {
+		case strings.HasPrefix(e.Type, "reservation."):
+			fmt.Fprintln(&out, e.Message)
+		case e.Type == "run.renewed" || e.Type == "run.ends_soon" && e.Reason == model.ReasonReserved:
+			fmt.Fprintf(&out, "%s is told: %s\n", s.nameOf(s.View().Run(e.Run)), e.Message)
+		}
+	}
+	return out.String()
+}
+
+func (s *scene) describeDevices() string {
+	var out strings.Builder
+	for d := range s.View().Devices() {
+		out.WriteString(d.UUID)
+		for r := range state.Reservations(s.View()) {
+			if slices.ContainsFunc(r.Hosts, func(h model.ReservedHost) bool { return slices.Contains(h.GPUs, d.UUID) }) {
+				fmt.Fprintf(&out, " [%s]", r.Name)
+			}
+		}
+		for _, h := range d.Holders {
+			out.WriteString(" " + s.nameOf(s.View().Run(h.Run)))
+		}
+		out.WriteString("\n")
+	}
+	return out.String()
+}
