@@ -136,6 +136,9 @@ func describeLimits(schemas huma.Registry) {
 				continue
 			}
 			s.Properties[l.Name].Extensions = map[string]any{"x-title": l.Title, "x-flag": l.Flag, "x-for-admins": l.IsForAdmins}
+			if l.IsGrant {
+				s.Properties[l.Name].Extensions["x-grants"] = true
+			}
 		}
 		s.PrecomputeMessages()
 	}

@@ -31,7 +31,8 @@ func TestLimitTags(t *testing.T) {
 			t.Errorf("%s: no doc, or a wrong range: %+v", f.Name, l)
 		}
 		if l.Plan != "" && l.Plan.Validate("plan") != nil || !slices.Contains([]string{"", "runs", "gpus"}, l.Holds) ||
-			!slices.Contains([]string{"", "admin"}, f.Tag.Get("who")) || !slices.Contains([]string{"", "workspace"}, f.Tag.Get("only")) {
+			!slices.Contains([]string{"", "admin"}, f.Tag.Get("who")) || !slices.Contains([]string{"", "workspace"}, f.Tag.Get("only")) ||
+			!slices.Contains([]string{"", "true"}, f.Tag.Get("grants")) || l.IsGrant && (!l.IsForAdmins || l.IsForCluster) {
 			t.Errorf("%s: a tag has an unknown value: %s", f.Name, f.Tag)
 		}
 	}

@@ -71,7 +71,7 @@ func (d *demand) checkFailures(h *host) fit.Problems {
 // doesn't wait.
 func (r *round) waitForOtherPlace(d *demand, h *host, chosen []int) *Reason {
 	failed := d.request.Failed
-	if failed == nil {
+	if failed == nil || d.request.IsGuaranteed { // other runs may have been stopped for this place
 		return nil
 	}
 	where, until := "node "+h.node.Name, time.Time{}

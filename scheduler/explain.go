@@ -37,6 +37,8 @@ const (
 	CodeWaitingForReservation = Code(model.ReasonWaitingForReservation)
 	// CodeWaitingForOtherPlace: the previous run has just failed on the free host or GPU.
 	CodeWaitingForOtherPlace = Code(model.ReasonWaitingForOtherPlace)
+	// CodeWaitingForLentGPUs: runs of other workspaces give back the guaranteed GPUs of the run's workspace.
+	CodeWaitingForLentGPUs = Code(model.ReasonWaitingForLentGPUs)
 	// CodeWaitingForAcceptance: the run needs hardware of a worker that no cluster admin has accepted yet.
 	CodeWaitingForAcceptance = Code(model.ReasonWaitingForAcceptance)
 )

@@ -40,6 +40,7 @@ func (r *round) placeMember(request *Request) Decision {
 		defer r.imposeOwnPlaces(request.User)()
 		for _, d := range r.placeOrReserveGang(request.Gang) {
 			r.gangDecisions[d.Run] = d
+			r.useGuarantee(request, &d)
 		}
 	}
 	return r.gangDecisions[request.Run]
@@ -50,8 +51,15 @@ func (r *round) placeMember(request *Request) Decision {
 func (r *round) placeOrReserveGang(group string) []Decision {
 	members := r.view.Gang(group)
 	decisions := make([]Decision, len(members))
-	failure := r.placeGang(members, decisions)
-	if failure.reason != nil {
+	failure := gangFailure{r.checkGangLimits(members[0]), len(members)}
+	if failure.reason == nil {
+		failure = r.placeGang(members, decisions)
+	}
+	if reclaiming := r.reclaimForGang(members, failure); reclaiming != nil {
+		if decisions = reclaiming; !decisions[0].HasReservation { // a limit prevents the start
+			return decisions
+		}
+	} else if failure.reason != nil {
 		for i, m := range members {
 			decisions[i] = Decision{Run: m.ID, Reason: failure.reason}
 		}
@@ -61,6 +69,23 @@ func (r *round) placeOrReserveGang(group string) []Decision {
 	}
 	r.countPlaced(members[0].Workspace, members[0].User, &members[0].Resources, len(members))
 	return decisions
+}
+
+// checkGangLimits returns a reason if the gang of a member exceeds a limit only together with the runs that the round
+// has placed. If the gang exceeds a limit without these runs, the state names the limit.
+func (r *round) checkGangLimits(m *model.Run) *Reason {
+	others := map[state.RunScope]state.RunTotals{} // the other members
+	for _, scope := range state.ScopesOf(m.Workspace, m.User) {
+		var totals state.RunTotals
+		totals.Add(&m.Resources, int64(m.Size-1))
+		others[scope] = totals
+	}
+	if len(r.placed) == 0 || r.view.WouldExceedLimits(m.Workspace, m.User, &m.Resources, others) {
+		return nil
+	}
+	r.countPlaced(m.Workspace, m.User, &m.Resources, m.Size-1)
+	defer r.countPlaced(m.Workspace, m.User, &m.Resources, 1-m.Size)
+	return r.checkLimits(&Request{Workspace: m.Workspace, User: m.User, Resources: m.Resources})
 }
 
 // placeGang writes the host and devices of each member to decisions, or returns why the members don't fit. It caches

@@ -119,7 +119,8 @@ const overdueRetryDelay = time.Second
 const recheckInterval = 20 * time.Second
 
 // timeUntilDue returns when a waiting run may get a place without any change: when a reserved place may have ended, at
-// the next delayed restart, after a late or failed order for a MIG slice, or at the end of the UTC day, when
+// the next delayed restart, at the end of a warning about lent GPUs,
+// after a late or failed order for a MIG slice, or at the end of the UTC day, when
 // budgets start again.
 func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 	consider := func(left time.Duration) {
@@ -137,6 +138,11 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 			consider(r.NotBefore.Sub(now))
 		case r.Reason == string(CodeWaitingForOtherPlace):
 			consider(timeUntilRetry(view.FailedPlaces(r), now))
+		case r.Reason == string(CodeWaitingForLentGPUs):
+			consider(recheckInterval) // a victim may be stuck
+			if end := state.NextReclaimEnd(view, now); !end.IsZero() {
+				consider(end.Sub(now))
+			}
 		case r.Reason == string(CodeWaitingForSlice):
 			consider(sliceTimeout)
 		case slices.Contains(resourceWaits, Code(r.Reason)):
@@ -162,13 +168,17 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	entries := make(chan []state.Placement, (len(waiting)+maxRoundReasons)/maxEntryPlacements+1) // large enough for all entries, so that Suggest never waits for the log
 	var proposing errgroup.Group
 	proposing.Go(func() error { return l.proposeEntries(ctx, entries) })
-	builder := entryBuilder{entries: entries}
+	builder, hasPlaced := entryBuilder{entries: entries}, false
 	for run, s := range l.Planner.Suggest(view, now, waiting) {
-		if s.Node == "" {
+		switch {
+		case s.Node != "":
+			builder.add(state.Placement{Run: run.ID, Suggestion: s}, run.Group)
+			hasPlaced = hasPlaced || s.Reason == ""
+		case hasPlaced && run.Reason == string(model.CodeConcurrency) && s.Reason == string(CodeWaitingForTurn):
+			// The next round would restore the old reason: two events for each run of a long sweep, after each start.
+		default:
 			addReason(run, s)
-			continue
 		}
-		builder.add(state.Placement{Run: run.ID, Suggestion: s}, run.Group)
 	}
 	if len(builder.all) > 0 {
 		reasons = reasons[:min(len(reasons), max(0, maxEntryPlacements-len(builder.entry)))]

@@ -20,7 +20,7 @@ func (h *host) startWithPreemption(d *demand, now time.Time) *earliestStart {
 	var ending, victims []*allocation
 	for i := range h.forecast.allocations {
 		switch a := &h.forecast.allocations[i]; {
-		case a.run.IsPreemptibleBy(d.request.Priority):
+		case a.run.IsPreemptibleBy(d.request.Workspace, d.request.Priority):
 			victims = append(victims, a)
 		case !a.endsBy.IsZero() && !a.endsBy.After(now):
 			ending = append(ending, a)
@@ -30,13 +30,7 @@ func (h *host) startWithPreemption(d *demand, now time.Time) *earliestStart {
 		return nil
 	}
 	slices.SortStableFunc(victims, compareVictims)
-	for i := 0; i < len(victims); {
-		if fewer := slices.Delete(slices.Clone(victims), i, i+1); d.fitsOn(h.without(ending, fewer)) {
-			victims = fewer
-		} else {
-			i++
-		}
-	}
+	victims = spareVictims(victims, func(fewer []*allocation) bool { return d.fitsOn(h.without(ending, fewer)) })
 	if len(victims) == 0 { // runs that end anyway make enough room
 		return nil
 	}
@@ -46,6 +40,18 @@ func (h *host) startWithPreemption(d *demand, now time.Time) *earliestStart {
 		e.victims, e.maxVictimPriority = append(e.victims, a.run.ID), max(e.maxVictimPriority, a.run.Priority)
 	}
 	return e
+}
+
+// spareVictims removes the victims without which the run still fits, the first victims first.
+func spareVictims(victims []*allocation, fits func(victims []*allocation) bool) []*allocation {
+	for i := 0; i < len(victims); {
+		if fewer := slices.Delete(slices.Clone(victims), i, i+1); fits(fewer) {
+			victims = fewer
+		} else {
+			i++
+		}
+	}
+	return victims
 }
 
 // compareVictims sorts the runs first that should not be preempted if possible: runs with a higher priority, then runs

@@ -175,3 +175,35 @@ func TestLoopIsWokenByVolumes(t *testing.T) {
 		synctest.Wait()
 	})
 }
+
+// The victim of a run within its guarantee is stopped at the end of the warning, without any other change.
+func TestLoopReclaimsInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, began := newScene(t), time.Now()
+		s.clock = func() time.Time { return s.now.Add(time.Since(began)) }
+		s.loop.Now = s.clock
+		for _, line := range []string{"node n1 gpus=1", "workspace vision", "workspace lab", "set vision guaranteed-gpus=1", "submit lab/a gpus=1", "submit vision/b gpus=1"} {
+			s.command(line)
+		}
+		const lead = 7 * time.Second // so that no periodic round is at the end of the warning
+		time.Sleep(lead)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() {
+			if err := s.loop.Run(ctx); err != nil {
+				t.Error(err)
+			}
+		}()
+		index := s.View().Index()
+		time.Sleep(model.ReclaimWarningTime - lead - time.Millisecond)
+		synctest.Wait()
+		if entries := s.View().Index() - index; entries > 0 {
+			t.Errorf("%d log entries during the warning", entries)
+		}
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if reason := s.runOf("lab/a").StopReason; reason != model.ReasonReclaimed {
+			t.Errorf("after the warning, the stop reason is %q", reason)
+		}
+	})
+}

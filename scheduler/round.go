@@ -31,6 +31,7 @@ type round struct {
 	changedNodes  []string                           // ids of the nodes of changed hosts
 	gangDecisions map[string]Decision                // by run; for gangs that the round has already handled
 	gangsChecked  int                                // number of gangs for which reservations were tried
+	reclaims      reclaims
 
 	// Caches of refusals. A refused request stays refused during a round, since hosts only fill up.
 	unplaceable    map[Request]refusal  // by refusalKey: requests that fit on no host
@@ -54,7 +55,7 @@ type limitKey struct {
 }
 
 func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer) *round {
-	r := &round{view: view, now: now, hosts: hosts, scores: scores,
+	r := &round{view: view, now: now, hosts: hosts, scores: scores, reclaims: newReclaims(),
 		allocationsOn: func(h *host) []allocation { return allocationsOn(view, h, now) },
 		ownPlaces:     map[string][]*reservation{}, blockedRequests: map[blockedKey]bool{},
 		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
@@ -84,6 +85,7 @@ func (r *round) placeNext(request *Request) Decision {
 	switch {
 	case decision.Node != "", decision.HasReservation:
 		r.countPlaced(request.Workspace, request.User, &request.Resources, 1)
+		r.useGuarantee(request, &decision)
 	case model.Code(decision.Reason.Code) == model.CodeArrayBudget, model.Code(decision.Reason.Code) == model.CodeMissingPrice:
 		// The budget of an array can cause these refusals, and the other runs of the user don't have that budget.
 	case model.Code(decision.Reason.Code).IsAdmission():
@@ -118,13 +120,13 @@ func (r *round) checkLimits(request *Request) *Reason {
 	return reason
 }
 
-// findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, and a new reservation.
+// findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, lent GPUs, and a new reservation.
 func (r *round) findPlace(request *Request) Decision {
 	if request.Gang != "" {
 		return r.placeMember(request)
 	}
 	waited := request.waited(r.now)
-	if known, ok := r.unplaceable[r.refusalKey(request)]; ok && waited <= known.waited {
+	if known, ok := r.unplaceable[r.refusalKey(request)]; ok && waited <= known.waited && !r.mayReclaim(request, 1) {
 		return r.refuse(request, known.reason)
 	}
 	defer r.imposeOwnPlaces(request.User)()
@@ -135,6 +137,9 @@ func (r *round) findPlace(request *Request) Decision {
 	decision, options, ok := r.backfillOrMakeSlice(d)
 	if ok {
 		return decision
+	}
+	if decisions := r.reclaim([]Request{*request}); decisions != nil {
+		return decisions[0]
 	}
 	reason, expected := r.explain(d), (*model.ExpectedPlace)(nil)
 	if !reason.Final() {

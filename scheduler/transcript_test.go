@@ -115,7 +115,9 @@ func (s *scene) command(line string) string {
 	switch words[0] {
 	case "node":
 		_, refuses := args["no-member-images"]
-		s.node(words[1], number("gpus", 0), func(f *model.NodeFacts) { f.RefusesMemberImages, f.CPUMilli = refuses, 1000*int64(number("cpu", 64)) })
+		s.node(words[1], number("gpus", 0), func(f *model.NodeFacts) {
+			f.RefusesMemberImages, f.CPUMilli, f.Sharing = refuses, 1000*int64(number("cpu", 64)), args["sharing"]
+		})
 	case "join": // a worker, whose reports follow with "node"
 		s.admin(&state.CreateToken{ID: words[1], Role: model.NodeWorker, Hash: "h"})
 		s.must(model.RoleSystem, "system", &state.AdmitNode{Token: words[1], Secret: "h", Node: words[1], Name: words[1], Role: model.NodeWorker, Key: "k"})
@@ -131,6 +133,8 @@ func (s *scene) command(line string) string {
 		return s.carryOut(words[1], args["why"]) + s.describeChanges()
 	case "workspace":
 		s.workspace(words[1], number("limit", 1000))
+	case "set": // a limit of a workspace, by its flag
+		s.setLimit(words[1], words[2])
 	case "import": // an image for a workspace or a member, on a node
 		s.importImage(words[1], args["for"], args["by"], args["on"])
 	case "submit", "gang":
@@ -140,7 +144,10 @@ func (s *scene) command(line string) string {
 			c.Spec.Image, c.Spec.ImageDigest = image, digestOf(image)
 		}
 		c.Resources.CPUMilli = max(c.Resources.CPUMilli, 1000*int64(number("cpu", 0)))
-		c.Priority = number("priority", 0)
+		c.Priority, c.Resources.GPUShare = number("priority", 0), number("share", 0)
+		if _, isNotebook := args["notebook"]; isNotebook {
+			c.Kind, c.Spec.VolumePath, c.Resources.StorageMiB = model.KindInteractive, "/home", 100
+		}
 		_, c.Preemptible = args["preemptible"]
 		c.Spec.MaxDuration = int64(span(cmp.Or(args["max"], "0s")).Seconds())
 		if v := args["lifetime"]; v != "" {
@@ -167,6 +174,9 @@ func (s *scene) command(line string) string {
 		s.admin(&state.UpdateWorkspace{ID: words[1], Limits: model.LimitChanges{DailyBudget: model.Some(cents)}})
 	case "pass":
 		s.now = s.now.Add(span(words[1]))
+		if _, sweeps := args["sweep"]; sweeps {
+			s.must(model.RoleSystem, "system", &state.Sweep{})
+		}
 		s.settle()
 	case "reserve", "unreserve", "sweep", "break", "devices":
 		return s.calendarCommand(words, args)
@@ -208,6 +218,20 @@ func (s *scene) report(node string, r model.Report) {
 func (s *scene) workspace(name string, limit int) {
 	s.admin(&state.CreateWorkspace{ID: name, Slug: name, Plan: model.PlanScale})
 	s.admin(&state.UpdateWorkspace{ID: name, Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(limit))}})
+}
+
+// setLimit applies a setting such as "user-gpus=2".
+func (s *scene) setLimit(workspace, setting string) {
+	flag, value, _ := strings.Cut(setting, "=")
+	n, err := strconv.ParseInt(value, 10, 64)
+	at := slices.IndexFunc(model.Limits, func(l *model.Limit) bool { return l.Flag == flag })
+	if err != nil || at < 0 {
+		s.t.Fatalf("%s is no limit with a number", setting)
+	}
+	c := &state.UpdateWorkspace{ID: workspace}
+	*model.LimitIn(&c.Limits, model.Limits[at]) = model.Some(n)
+	s.admin(c)
+	s.settle()
 }
 
 func digestOf(image string) string { return fmt.Sprintf("sha256:%064x", image) }
@@ -313,6 +337,12 @@ func (s *scene) describeChanges() string {
 			text = fmt.Sprintf("stops: %s (%s)", r.Message, r.Reason)
 		case r.Phase.IsActive():
 			text = "runs on " + r.Node
+			if state.IsLent(s.View(), r) {
+				text += ", lent"
+			}
+			if w := r.ReclaimWarning; w != nil {
+				text += ", until " + w.EndsAt.Format(time.TimeOnly)
+			}
 		}
 		if s.shown[r.ID] != text {
 			s.shown[r.ID] = text

@@ -53,6 +53,7 @@ type Request struct {
 	TimeLimit      time.Duration
 	WaitsSince     time.Time  // zero: the run is new
 	HasReservation bool       // an earlier pass over the queue has reserved resources for the run
+	IsGuaranteed   bool       // an earlier pass over the queue has reclaimed lent GPUs for the run
 	Gang           string     // group id of the run's gang; empty: none
 	Shares         fit.Shares // shared directories that the run mounts
 	Image          importedImage
@@ -74,7 +75,7 @@ func RequestForRun(view state.View, run *model.Run) Request {
 	}
 	return Request{
 		Run: run.ID, Workspace: run.Workspace, User: run.User, Priority: run.Priority, Resources: run.Resources,
-		HasReservation: run.PlaceReserved, Gang: run.Group, Failed: view.FailedPlaces(run), HasRetry: hasRetry, WaitsSince: run.Since,
+		HasReservation: run.PlaceReserved, IsGuaranteed: run.Guaranteed, Gang: run.Group, Failed: view.FailedPlaces(run), HasRetry: hasRetry, WaitsSince: run.Since,
 		applicant: applicantOf(view, run),
 	}.withSpec(view, &run.Spec, owner).withVolume(state.VolumeOf(view, run))
 }
@@ -91,7 +92,7 @@ func (r Request) withSpec(view state.View, spec *model.RunSpec, owner string) Re
 func (r *Request) withoutOwner() Request {
 	l := *r
 	l.Run, l.Workspace, l.User, l.Priority, l.HasReservation, l.Gang, l.ImageDigest, l.Failed, l.HasRetry = "", "", "", 0, false, "", "", nil, false
-	l.WaitsSince = time.Time{}
+	l.WaitsSince, l.IsGuaranteed = time.Time{}, false
 	return l
 }
 

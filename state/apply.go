@@ -145,6 +145,7 @@ type entryTx struct {
 	staleDependents idQueue        // instances whose dependencies may have another state now, for dependencyRules.updateAll
 	gangEndingRuns  []string       // runs whose end also ends their gangs, for stopGangs
 	staleArrays     []string       // arrays that the entry has touched, for arrayRules.updateAll
+	staleGuarantees []string       // ids of the workspaces whose guaranteed runs may change, for applyGuarantees
 
 	// Set by the command, and read after the command has returned:
 	deniedWorkspace string       // in which admission has refused the command
@@ -217,6 +218,7 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 		t.dependencies.noteInstance(old, now)
 		t.arrays.noteInstance(cmp.Or(now, old))
 	}
+	t.noteGuaranteeChange(was, row)
 	t.noteNodeChange(was)
 	t.noteNodeChange(row)
 }
@@ -252,7 +254,11 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		t.arrays.updateAll()
 		t.dependencies.updateAll()
 	}
-	return t.checkSpace()
+	if err := t.checkSpace(); err != nil {
+		return err
+	}
+	t.runs.applyGuarantees()
+	return nil
 }
 
 // The rules of the state are methods of these types, one type for each kind of object. Each has

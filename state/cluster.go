@@ -137,14 +137,21 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 	}
 	return cmp.Or(
 		model.ChangeLimits(&n.Limits, &c.Limits, "", checkClusterLimit),
-		model.ChangeLimits(&n.Defaults.LimitTable, &c.Defaults.LimitTable, "new_workspace_defaults.", nil),
+		model.ChangeLimits(&n.Defaults.LimitTable, &c.Defaults.LimitTable, "new_workspace_defaults.", checkDefaultLimit),
 		model.ChangeLimits(&n.Defaults.Ceilings, &c.Defaults.Ceilings.LimitTable, "new_workspace_defaults.ceilings.", checkCeiling),
 	)
 }
 
-func checkClusterLimit(l *model.Limit, _ *int64) error {
+func checkClusterLimit(l *model.Limit, n *int64) error {
 	if !l.IsForCluster {
-		return model.InvalidField(l.Name, "applies to one workspace: set it there, or in new_workspace_defaults")
+		return cmp.Or[error](checkDefaultLimit(l, n), model.InvalidField(l.Name, "applies to one workspace: set it there, or in new_workspace_defaults"))
+	}
+	return nil
+}
+
+func checkDefaultLimit(l *model.Limit, _ *int64) error {
+	if l.IsGrant {
+		return model.InvalidField(l.Name, "is given to one workspace at a time: berth workspace set SLUG --%s NUMBER", l.Flag)
 	}
 	return nil
 }
@@ -208,7 +215,8 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 		billing.Meters.Put(t, &dated)
 	}
 	n.KeptUntil = earliest(n.KeptUntil, t.at.Add(model.MaxIdleTimeout*time.Second))
-	n.IdleWarning = nil // the node reports the idle run again
+	n.IdleWarning = nil    // the node reports the idle run again
+	n.ReclaimWarning = nil // the scheduler reclaims the GPUs again
 	if e := old.ProgramError; e != nil && e.At.After(t.at) {
 		dated := *e
 		dated.At = e.At.Add(-ahead)

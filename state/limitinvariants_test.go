@@ -249,7 +249,7 @@ func preemptionsHold(before, after View, cmd Command) error {
 		c, _ := cmd.(*PlaceRuns)
 		if c == nil || !old.Preemptible || !old.Phase.IsActive() || !slices.ContainsFunc(c.Placements, func(p Placement) bool {
 			x := before.Run(p.Run)
-			return x != nil && x.Priority > old.Priority && x.Phase == model.PhasePending && p.Suggestion.Node == old.Node
+			return x != nil && x.Priority > old.Priority && (!old.Guaranteed || x.Workspace == old.Workspace) && x.Phase == model.PhasePending && p.Suggestion.Node == old.Node
 		}) {
 			return fmt.Errorf("preemption: run %s (priority %d, preemptible: %v) was stopped by %T", r.ID, old.Priority, old.Preemptible, cmd)
 		}

@@ -218,14 +218,14 @@ func (m Money) Denials(workspace string, day model.Day) map[model.Code]int64 {
 }
 
 // WithSpending returns a workspace as the API shows it: with the money that counts for the
-// spending limit.
+// spending limit, and with the GPUs that count for guarantees.
 func (m Money) WithSpending(w *model.Workspace) *model.Workspace {
-	limit := w.Limits.SpendingLimit
-	if limit == nil {
-		return w
+	n := *w
+	n.GuaranteeUsage = GuaranteeUsageOf(m, w)
+	if limit := w.Limits.SpendingLimit; limit != nil {
+		a := m.Account(w.ID)
+		n.Limits.Spending = &model.SpendingLimit{Amount: *limit, Generation: w.Generation, Accrued: a.GenerationSpent, Reserved: a.GenerationReserved}
 	}
-	n, a := *w, m.Account(w.ID)
-	n.Limits.Spending = &model.SpendingLimit{Amount: *limit, Generation: w.Generation, Accrued: a.GenerationSpent, Reserved: a.GenerationReserved}
 	return &n
 }
 

@@ -30,6 +30,7 @@ var plantedBugs = []struct{ name, invariants string }{
 	{"ignore_reservation", "I25"},    // runs are placed on the GPUs of any reservation
 	{"evict_all", "I20"},             // the number of GPUs with evicted runs has no limit
 	{"count_gpu_failure", "I20|I21"}, // the failure of a GPU uses up a restart
+	{"reclaim_beyond", "I27|I28"},    // a run reclaims GPUs beyond the guarantee of its workspace
 }
 
 // plantedEdits has a text of a source file, and the text that replaces it while a bug is planted.
@@ -46,6 +47,7 @@ var plantedEdits = []struct{ file, old, new string }{
 		return schema.WriteSnapshot(w, txn)`},
 	{"reservations.go", "if c == nil || run.Epoch", `if planted == "ignore_reservation" || c == nil || run.Epoch`},
 	{"evictions.go", "excess <= 0 {", `excess <= 0 || planted == "evict_all" {`},
+	{"evictions.go", "added > GuaranteeLeft(t, run.Workspace) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond" {`},
 	{"restarts.go", "t.addNextRuns(inst, ended, counts, notBefore",
 		`if planted == "count_gpu_failure" { counts.restarts++ }; t.addNextRuns(inst, ended, counts, notBefore`},
 	{"billing/books.go", "b.addMoney(m, p.Day, p.Generation, -amount, amount)", `reserved, day := amount, p.Day

@@ -32,6 +32,7 @@ var wanted = []string{
 	"gang placed", "gang kept whole", "gang renewed", "gang stopped for a member", "gang started again",
 	"node drained with runs", "replaced after a drain", "preempted", "waits anew after a preemption", "evicted from a GPU", "replaced after the failure of a GPU", "node fenced with runs", "node fenced and heard again", "node removed", "host joined anew",
 	"data lost with its node", "quarantined container ended", "token refused",
+	"became guaranteed", "warned about lent GPUs", "keeps lent GPUs after a warning", "gave GPUs back", "waits anew after giving GPUs back",
 	"slice ordered", "slice ordered in place of others", "slice made", "slice refused", "placed on a made slice",
 	"reserved", "reservation moved", "reservation ended", "kept off a reservation", "placed before a reservation", "placed in an own reservation", "stopped for a reservation",
 	"member added", "role changed", "member removed", "last owner kept", "project in use", "project deleted", "started in a project",
@@ -172,6 +173,7 @@ func (p paths) noteRun(before, after View, old, r *model.Run, cmd Command) {
 	}
 	p.noteGang(old, r)
 	p.noteDependencies(after, old, r)
+	p.noteGuarantee(before, old, r)
 	if old == nil {
 		p.count(r.Restarts > 0, "restarted")
 		ended := before.Run(r.Replaces)

@@ -32,6 +32,9 @@ type Suggestion struct {
 	Slice *NewSlice `cbor:"9,keyasint,omitempty"`
 	// Blockers has the ids of the active runs in the way of a run that waits. Their owners are told.
 	Blockers []string `cbor:"150,keyasint,omitempty"`
+	// Reclaims says that the run is within the guarantee of its workspace, and waits for lent GPUs. Preempt then has
+	// runs on lent GPUs; the list is empty if the runs in the way are being stopped already.
+	Reclaims bool `cbor:"160,keyasint,omitempty"`
 }
 
 // apply applies a suggestion to a pending run. If a suggestion says that no node could ever run
@@ -69,6 +72,11 @@ type Placement struct {
 
 func (c *PlaceRuns) apply(t *entryTx) error {
 	for i := 0; i < len(c.Placements); i++ {
+		if n := t.placer.leadingReclaimSize(c.Placements[i:]); n > 0 {
+			t.placer.reclaim(c.Placements[i : i+n])
+			i += n - 1
+			continue
+		}
 		if n := t.placer.leadingGangSize(c.Placements[i:]); n > 0 {
 			t.placer.placeGang(c.Placements[i : i+n])
 			i += n - 1
@@ -219,7 +227,7 @@ func UsedCapacity(in memdb.Reader, node string) (used fit.Capacity) {
 // The desired state of their instances stays "running", so instances.afterRunEnded puts them back into the queue.
 func (t placer) preempt(run *model.Run, s *Suggestion) {
 	for _, id := range s.Preempt {
-		if r := runs.Get(t, "id", id); r != nil && r.Node == s.Node && r.IsPreemptibleBy(run.Priority) {
+		if r := runs.Get(t, "id", id); r != nil && r.Node == s.Node && r.IsPreemptibleBy(run.Workspace, run.Priority) {
 			t.runs.stop(r, model.ReasonPreempted, "it is stopped for a run with a higher priority, and goes back to the queue")
 		}
 	}

@@ -230,7 +230,7 @@ func ownerMayUpdate(w *model.Workspace, c *UpdateWorkspace) bool {
 			}
 		}
 	}
-	needsAdmin := c.Plan != nil && *c.Plan != w.Plan || limits.SpendingLimit.Set || limits.MonthlyRuns.Set || ceilings != (model.LimitChanges{}) ||
+	needsAdmin := c.Plan != nil && *c.Plan != w.Plan || limits.SpendingLimit.Set || limits.MonthlyRuns.Set || limits.GuaranteedGPUs.Set || ceilings != (model.LimitChanges{}) ||
 		c.IsDefault != nil && *c.IsDefault && !w.IsDefault
 	return !needsAdmin && isBelow(w.Limits.Ceilings, &limits)
 }

@@ -35,6 +35,12 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 	{Name: "ending", Key: func(r *model.Run) []byte { return dueKey(runWarningDueAt(r), r.ID) }},
 	// displaced: by the time at which a Sweep stops the run for a reservation
 	{Name: "displaced", Key: func(r *model.Run) []byte { return dueKey(displacedAt(r), r.ID) }},
+	// guaranteed: by workspace, the runs that use the guarantee
+	{Name: "guaranteed", Key: func(r *model.Run) []byte {
+		return memdb.KeyIf(r.Guaranteed && !r.Phase.IsTerminal(), r.Workspace, r.ID)
+	}},
+	// reclaimed: by the time at which a Sweep removes the warning about lent GPUs
+	{Name: "reclaimed", Key: func(r *model.Run) []byte { return dueKey(reclaimExpiresAt(r), r.ID) }},
 	// expiring: ended runs whose node has to delete the result data
 	{Name: "expiring", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(r.Results == model.ResultsDeleting, r.Node, r.ID)

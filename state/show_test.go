@@ -163,6 +163,9 @@ func showRun(r *model.Run) string {
 	if r.Preemptible {
 		out += ", preemptible"
 	}
+	if r.Guaranteed && !r.Phase.IsTerminal() {
+		out += ", guaranteed"
+	}
 	if r.Unreleased {
 		out += ", unreleased"
 	}

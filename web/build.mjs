@@ -27,8 +27,8 @@ function optionsOf(request, parent = "") {
 
 // limitsOf returns the limits that a request can change.
 function limitsOf(request) {
-  return Object.entries(schemas[request].properties).flatMap(([name, { description, "x-title": title, "x-flag": flag, "x-for-admins": isForAdmins }]) =>
-    flag ? [{ name, title, flag, isForAdmins, isMoney: name.endsWith("_micro_usd"), hint: `${description[0].toUpperCase()}${description.slice(1)}.` }] : [],
+  return Object.entries(schemas[request].properties).flatMap(([name, { description, "x-title": title, "x-flag": flag, "x-for-admins": isForAdmins, "x-grants": isGrant = false }]) =>
+    flag ? [{ name, title, flag, isForAdmins, isGrant, isMoney: name.endsWith("_micro_usd"), hint: `${description[0].toUpperCase()}${description.slice(1)}.` }] : [],
   );
 }
 

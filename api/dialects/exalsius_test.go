@@ -223,6 +223,16 @@ func TestExalsiusDenial(t *testing.T) {
 	exalsiusRefused(t, r.exalsius("POST", "/v1/workspace/"+r.made()+"/start", ""), 409, "KILL_SWITCH_ACTIVE")
 }
 
+// The limits on GPUs hold for exalsius too.
+func TestExalsiusGPULimit(t *testing.T) {
+	r := newRig(t)
+	r.request("PATCH", "/berth/v1/workspaces/default", `{"limits":{"user_gpus":0}}`)
+	ask := strings.NewReplacer("CLUSTER", r.View().Cluster().ID, "one", "two", `"resources":{}`, `"resources":{"gpu_count":1}`).Replace(exalsiusBody)
+	if text := exalsiusRefused(t, r.exalsius("POST", "/v1/workspaces", ask), 409, "MAX_CONCURRENT_RUNS_EXCEEDED"); !strings.Contains(text, "may have 0 GPUs at a time") {
+		t.Errorf("denied with %q", text)
+	}
+}
+
 // TestExalsiusPages checks that berth publishes only pages whose programs ask for a secret themselves, because clients
 // of exalsius open pages without a login at berth.
 func TestExalsiusPages(t *testing.T) {

@@ -86,7 +86,13 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, e
 			p.Denied = denial.Message
 		}
 	}
-	return summarizePlacements(answers, count)
+	out := summarizePlacements(answers, count)
+	if out.Denied == "" && w != nil { // also a run that must wait, and a gang, may exceed a limit
+		if denial := v.CheckAdmission(run, nil, v.Now()); denial != nil && denial.Code == model.CodeConcurrency {
+			out.Denied = denial.Message
+		}
+	}
+	return out
 }
 
 // planInstance answers a request with DryRun.
@@ -104,6 +110,7 @@ func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, memb
 	}
 	addArrayPrice(v, inst)
 	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, User: v.Caller.User, Kind: inst.Kind, Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
+	run.Size = members
 	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, members), nil).Placement}
 	wait, err := state.BindDependencies(v.View, inst, c.After)
 	if err != nil {

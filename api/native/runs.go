@@ -6,6 +6,7 @@ import (
 
 	"berth/api"
 	"berth/model"
+	"berth/state"
 )
 
 type listRunsInput struct {
@@ -106,12 +107,10 @@ func workspaceRows[T any](v *api.View, ref string, rows func(workspaceID, from s
 // presentRun adds the cost of a run so far, and its lease (the time that is already paid for). Only the owner of the
 // run or its instance and the managers of the workspace see the command and its environment.
 func presentRun(v *api.View, run *model.Run) *model.Run {
-	run = v.WithMeter(run)
-	inst := v.Instance(run.Instance)
-	if v.CheckOwner(run) == nil || inst != nil && v.CheckOwner(inst) == nil {
-		return run
+	n, inst := *v.WithMeter(run), v.Instance(run.Instance)
+	n.Lent = state.IsLent(v.View, run)
+	if v.CheckOwner(run) != nil && (inst == nil || v.CheckOwner(inst) != nil) {
+		n.Spec = run.Spec.ForMembers()
 	}
-	n := *run
-	n.Spec = run.Spec.ForMembers()
 	return &n
 }

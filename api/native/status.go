@@ -45,6 +45,7 @@ func getStatus(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Overv
 		countDevice(s, d)
 	}
 	warnAboutEvictions(v, s)
+	warnAboutGuarantees(v, s)
 	warnAboutShares(v, s)
 	for w := range v.VisibleWorkspaces() {
 		s.Workspaces++

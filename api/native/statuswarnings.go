@@ -110,6 +110,20 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 		plan.Waiting, plan.Next.Format("15:04 UTC"), state.EvictionLimitMessage, about.Command)
 }
 
+// warnAboutGuarantees adds a warning if the reachable nodes have too few working GPUs for all guarantees.
+func warnAboutGuarantees(v *api.View, to *model.Overview) {
+	guaranteed, working := state.GuaranteedGPUs(v.View), int64(0)
+	for d := range v.Devices() {
+		if state.IsWholeGPU(d) && !d.Problem().Severity.IsBroken() && v.Node(d.Node).Reachable {
+			working++
+		}
+	}
+	if guaranteed > working {
+		about := model.StatusWarning{Severity: model.SeverityWarning, Kind: "cluster", Command: "berth device ls"}
+		warn(to, about, "GPUs that are guaranteed to workspaces: %d; GPUs that work: %d. So runs may wait within their guarantee. To see the GPUs: %s", guaranteed, working, about.Command)
+	}
+}
+
 // warnAboutWorkspace adds warnings about the kill switch, and about limits without an effect.
 func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 	about := model.StatusWarning{Severity: model.SeverityWarning, Kind: "workspace", ID: w.ID, Name: w.Slug}

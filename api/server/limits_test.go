@@ -109,10 +109,14 @@ func TestEachLimit(t *testing.T) {
 			{"workspaces/default", `{"limits":{%s}}`, []string{"limits"}, true},
 			{"workspaces/default", `{"limits":{"ceilings":{%s}}}`, []string{"limits", "ceilings"}, l.HasCeiling()},
 			{"cluster", `{"limits":{%s}}`, []string{"limits"}, l.IsForCluster},
-			{"cluster", `{"new_workspace_defaults":{%s}}`, []string{"new_workspace_defaults"}, true},
+			{"cluster", `{"new_workspace_defaults":{%s}}`, []string{"new_workspace_defaults"}, !l.IsGrant},
 			{"cluster", `{"new_workspace_defaults":{"ceilings":{%s}}}`, []string{"new_workspace_defaults", "ceilings"}, l.HasCeiling()},
 		} {
-			for _, value := range []any{float64(100 + i), nil} {
+			amount := float64(100 + i)
+			if l.IsGrant {
+				amount = 0 // the cluster must have what it grants
+			}
+			for _, value := range []any{amount, nil} {
 				limit, _ := json.Marshal(map[string]any{l.Name: value})
 				a := r.request("PATCH", place.path, fmt.Sprintf(place.body, strings.Trim(string(limit), "{}")))
 				if !place.exists {

@@ -24,7 +24,8 @@ type fairShare struct {
 	users        map[state.RunScope]*user
 	accounts     map[state.RunScope]*account
 	groups       map[state.RunScope]*group
-	waiting      turnHeap[*group] // groups with waiting runs
+	waiting      turnHeap[*group]             // groups with waiting runs
+	ranks        map[*model.Run]guaranteeRank // of the sorted runs
 }
 
 // user is a user in one workspace.

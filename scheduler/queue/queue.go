@@ -14,6 +14,7 @@ type admissionKey struct {
 	workspace, user string
 	array           string // has a budget of its own
 	gpuMilli        int64
+	gangSize        int
 	countedForMonth bool
 }
 
@@ -27,7 +28,7 @@ func Eligible(view state.View, now time.Time, report func(*model.Run, state.Sugg
 		if r.NotBefore.After(now) {
 			continue
 		}
-		if key := (admissionKey{r.Workspace, r.User, r.Array, state.ResourceTotalsOf(&r.Resources).GPUMilli, r.CountedForMonth}); key != lastKey {
+		if key := (admissionKey{r.Workspace, r.User, r.Array, state.ResourceTotalsOf(&r.Resources).GPUMilli, r.Size, r.CountedForMonth}); key != lastKey {
 			known := false
 			if denial, known = denials[key]; !known {
 				denial = view.CheckAdmission(r, nil, now)

@@ -36,7 +36,7 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 		}
 	}
 	for i, u := range inTurn {
-		rows[u].Why = explainTurn(inTurn, i)
+		rows[u].Why = f.explainTurn(inTurn, i)
 	}
 	report := &model.FairShare{At: now, Summary: "No run is in the queue.", Rule: rule, Items: []model.FairShareUser{}}
 	if len(inTurn) > 0 {
@@ -76,25 +76,27 @@ func compareRows(a, b *model.FairShareUser) int {
 
 // explainTurn says why the first user is before the second user, or why another user is behind the user before. The
 // text names no other user, because that user may be in another workspace.
-func explainTurn(inTurn []*user, i int) string {
+func (f *fairShare) explainTurn(inTurn []*user, i int) string {
 	switch {
 	case len(inTurn) == 1:
 		return "no other user waits"
 	case i == 0:
-		before, _ := explainOrder(inTurn[0], inTurn[1])
+		before, _ := f.explainOrder(inTurn[0], inTurn[1])
 		return before
 	}
-	_, behind := explainOrder(inTurn[i-1], inTurn[i])
+	_, behind := f.explainOrder(inTurn[i-1], inTurn[i])
 	return behind
 }
 
 // explainOrder says why the first run of user a is before the first run of user b, once for each of the two users.
-func explainOrder(a, b *user) (before, behind string) {
+func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
 	x, y := a.first, b.first
 	if a.group != b.group {
 		x.score, y.score = x.accountScore, y.accountScore
 	}
 	switch {
+	case x.run.Guaranteed, x.run.Priority == y.run.Priority && f.ranks[x.run] > f.ranks[y.run]:
+		return "within the guaranteed GPUs of the workspace", "behind a run within guaranteed GPUs"
 	case x.run.Priority != y.run.Priority:
 		return "higher priority", "lower priority"
 	case x.run.PlaceReserved != y.run.PlaceReserved:

@@ -9,7 +9,7 @@ import (
 )
 
 // Sort puts runs, given oldest first, into the order in which they are placed: by
-// priority, then by fair share, then by age. The members of a gang
+// priority, then by guarantee, then by fair share, then by age. The members of a gang
 // follow their first member. Sort reuses the slice. The time is O(n log n): there may be
 // 100 000 runs.
 func Sort(view state.View, runs []*model.Run) []*model.Run {
@@ -33,6 +33,7 @@ func (f *fairShare) sort(runs []*model.Run) []*model.Run {
 		f.takeTurns(runs[begin:end])
 		begin = end
 	}
+	f.ranks = preferGuaranteed(f.view, runs)
 	return groupGangs(runs)
 }
 

@@ -105,7 +105,7 @@ func (f *fairShare) readHardware() {
 		f.capacity.MemoryMiB += n.Facts.MemoryMiB
 	}
 	for d := range f.view.Devices() {
-		if d.Parent == "" && !d.Missing && !d.Unaccepted {
+		if state.IsWholeGPU(d) {
 			f.capacity.GPUMilli += gpu.MilliPerDevice
 		}
 		if !d.Problem().Severity.IsBroken() {

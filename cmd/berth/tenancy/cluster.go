@@ -76,7 +76,7 @@ is higher, or a cluster admin changes the workspace.`,
 	f.Var(quantity.TextFlag(&change.AutoAccept, "joining", "always", "never"), "auto-accept",
 		"which hardware of workers gets runs without berth node accept: never (as in a new cluster), joining (what a worker has at its join) or always")
 	f.Var(quantity.TextFlag(&change.Defaults.Plan, planNames...), "default-plan", "plan of new workspaces")
-	addLimitFlags(f, "default-", "new workspaces: ", &change.Defaults.LimitTable, nil)
+	addLimitFlags(f, "default-", "new workspaces: ", &change.Defaults.LimitTable, func(l *model.Limit) bool { return !l.IsGrant })
 	addLimitFlags(f, "default-ceiling-", "highest value that the owners of new workspaces may set: ", &change.Defaults.Ceilings.LimitTable, (*model.Limit).HasCeiling)
 	return c
 }

@@ -30,7 +30,7 @@ func InstanceCommand(a *cli.App) *cobra.Command {
 // instanceView shows instances in a list with the flags l.
 func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance] {
 	return l.viewWith(n, []output.Column[model.Instance]{
-		{Title: "GPUS", Cell: func(i *model.Instance) string { return gpusText(&i.Resources) }},
+		{Title: "GPUS", Cell: gpusCell},
 		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatCores(i.Resources.CPUMilli) }},
 		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatSize(i.Resources.MemoryMiB) }},
 		{Title: "TEMPLATE", Wide: true, Cell: func(i *model.Instance) string { return i.Template.Name }},
@@ -85,6 +85,25 @@ func accessText(i *model.Instance) string {
 		return accessURL(i.Access[0])
 	}
 	return fmt.Sprintf("%s +%d", accessURL(i.Access[0]), len(i.Access)-1)
+}
+
+// gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (lent)".
+func gpusCell(i *model.Instance) string {
+	if i.LatestRun != nil && i.LatestRun.Lent {
+		return gpusText(&i.Resources) + " (lent)"
+	}
+	return gpusText(&i.Resources)
+}
+
+// guaranteeText says whether another workspace can take the GPUs of a run; empty: no guarantee concerns the run.
+func guaranteeText(run *model.Run) string {
+	switch {
+	case run.Lent:
+		return "none, the GPUs are lent: the run may be stopped, after a warning, when another workspace needs its guaranteed GPUs"
+	case run.Guaranteed && !run.Phase.IsTerminal():
+		return "within the guaranteed GPUs of the workspace"
+	}
+	return ""
 }
 
 // gpusText returns the requested GPUs, such as "2×A100" or "0.5".
@@ -151,6 +170,7 @@ func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Command", IsVerbatim: true, Text: commandText(&run.Spec)},
 		{Label: "Node", Text: n.Node(run.Node)},
 		{Label: "Devices", Rows: deviceRows(n, run)},
+		{Label: "Guarantee", Text: guaranteeText(run)},
 		{Label: "Limits", Text: containerLimitsText(run)},
 		{Label: "On GPU fault", Text: string(run.Spec.OnFault)},
 		{Label: "Pages open to", Text: string(run.Spec.Page)},

@@ -341,6 +341,8 @@ func warningFix(n *cli.NameResolver, reason, name, workspaceID string) string {
 		return fmt.Sprintf("berth instance extend %s --by 4h", name)
 	case model.ReasonIdle:
 		return fmt.Sprintf("berth instance keep %s --for 4h", name)
+	case model.ReasonReclaimed:
+		return "save your work now: lent GPUs can't be kept"
 	case model.ReasonMaxDuration:
 		return "the run can't be extended; the data on its volume is kept for the next run"
 	}

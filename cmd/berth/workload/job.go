@@ -30,7 +30,7 @@ func (l *listFlags) jobView(n *cli.NameResolver) output.View[model.Instance] {
 	return l.viewWith(n, []output.Column[model.Instance]{
 		{Title: "ATTEMPT", Wide: true, Cell: attemptText},
 		{Title: "EXIT", Cell: func(j *model.Instance) string { return latestRunText(j, exitText) }},
-		{Title: "GPUS", Cell: func(j *model.Instance) string { return gpusText(&j.Resources) }},
+		{Title: "GPUS", Cell: gpusCell},
 		{Title: "COST", Cell: totalCostText},
 		{Title: "STARTED", Wide: true, Cell: func(j *model.Instance) string {
 			return latestRunText(j, func(r *model.RunSummary) string { return quantity.FormatAgo(r.StartedAt) })

@@ -10,7 +10,10 @@ export function statusOf({ kind, status, run, reason, job_array, array }: Instan
   return reason === "exited" ? "SUCCEEDED" : "CANCELLED";
 }
 
-const endReasons: Record<string, string> = { lifetime: "deletion", max_duration: "time limit", start_timeout: "start time limit" };
+const endReasons: Record<string, string> = { lifetime: "deletion", max_duration: "time limit", start_timeout: "start time limit", gpus_reclaimed: "lent GPUs" };
+
+/** What it means for a run that its GPUs are lent. */
+export const lentText = "On lent GPUs: may be stopped, after a warning, when another workspace needs its guaranteed GPUs.";
 
 /** Returns in a few words why an instance ends at the time that is known. */
 export function endReason({ ends_reason = "" }: Instance): string {

@@ -4,7 +4,7 @@ import type { ApiError } from "../../api";
 import { Copy, Failure, Meter, Time } from "../../components/basics";
 import { Connect } from "../../components/connect";
 import { filesAfterDeletion, Lifecycle } from "../../components/lifecycle";
-import { Status } from "../../components/status";
+import { lentText, Status } from "../../components/status";
 import { percent } from "../../format";
 import { me } from "../../me";
 import type { Instance } from "../../model";
@@ -47,6 +47,7 @@ export function Head({ instance, error, onChange }: HeadProps) {
       {run?.phase === "pulling" && run.pull_percent !== undefined && (
         <Meter share={run.pull_percent / 100}>{percent(run.pull_percent / 100)} of the image</Meter>
       )}
+      {run?.lent && !instance.warnings?.length && <p class="faint">{lentText}</p>}
       {instance.warnings?.map((warning) => (
         <p key={warning.message} class="warn">
           {withWorkspace(instance.workspace, warning.message)} {warning.ends_at && <Time at={warning.ends_at} />}

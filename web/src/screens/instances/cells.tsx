@@ -3,7 +3,7 @@ import type { ReadonlySignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { withWorkspace } from "../../commands";
 import { Elapsed, Meter, Time } from "../../components/basics";
-import { endReason, Status } from "../../components/status";
+import { endReason, lentText, Status } from "../../components/status";
 import { cores, money, partOf, percent, size } from "../../format";
 import { findWorkspace, me } from "../../me";
 import type { Instance } from "../../model";
@@ -36,7 +36,8 @@ export function StatusCell({ instance }: CellProps) {
   return (
     <span class="two-lines">
       <Status instance={instance} />
-      <small class={warning && "warn"} title={warning || message}>
+      <small class={warning && "warn"} title={warning || (run?.lent && !reason ? lentText : message)}>
+        {run?.lent && !warning && "on lent GPUs, "}
         {reason || <>for <Elapsed since={since} /></>}
       </small>
     </span>

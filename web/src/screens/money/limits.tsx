@@ -21,6 +21,8 @@ interface Limit {
   flag: string;
   isForAdmins: boolean;
   isMoney: boolean;
+  /** The value gives something to the workspace, so no value means nothing. */
+  isGrant: boolean;
 }
 
 /** Limits by name. Null and undefined: there is no limit. */
@@ -113,7 +115,7 @@ function Form({ limits, values, command, save, onClose }: FormProps) {
           <Field key={limit.name} label={limit.isMoney ? `${limit.title}, in USD` : limit.title} hint={limit.hint}>
             <input
               inputMode="decimal"
-              placeholder="unlimited"
+              placeholder={limit.isGrant ? "none" : "unlimited"}
               value={typed.value[limit.name] ?? textOf(limit, values)}
               onInput={(event) => (typed.value = { ...typed.value, [limit.name]: event.currentTarget.value })}
             />

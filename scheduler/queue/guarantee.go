@@ -1,0 +1,59 @@
+package queue
+
+import (
+	"cmp"
+	"slices"
+
+	"berth/model"
+	"berth/state"
+)
+
+// guaranteeRank says what the guarantee of its workspace means for a waiting run. A higher rank goes first.
+type guaranteeRank int
+
+const (
+	withinGuarantee guaranteeRank = iota + 1 // goes before the other runs of the same priority
+	reclaimsGPUs                             // goes before all priorities: otherwise another run would take the place for which runs were stopped
+)
+
+// preferGuaranteed moves the runs within the guarantee of their workspace forward, and returns their ranks. Of the runs
+// that reclaim GPUs, the largest goes first, so that no small run takes the place that was emptied for a large run.
+func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guaranteeRank {
+	if state.GuaranteedGPUs(view) == 0 {
+		return nil
+	}
+	ranks := rankByGuarantee(view, sorted)
+	slices.SortStableFunc(sorted, func(a, b *model.Run) int {
+		switch {
+		case a.Guaranteed && b.Guaranteed:
+			return cmp.Or(cmp.Compare(b.Resources.GPUMilli(), a.Resources.GPUMilli()), cmp.Compare(a.ID, b.ID))
+		case !a.Guaranteed && !b.Guaranteed && a.Priority != b.Priority:
+			return cmp.Compare(b.Priority, a.Priority)
+		}
+		return cmp.Compare(ranks[b], ranks[a])
+	})
+	return ranks
+}
+
+// rankByGuarantee ranks the runs that reclaim GPUs, and the first runs of each workspace that fit into the rest of its
+// guarantee. The first member of a gang stands for the whole gang.
+func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaranteeRank {
+	ranks, left, hasSeenGang := map[*model.Run]guaranteeRank{}, map[string]int64{}, map[string]bool{}
+	for _, r := range sorted {
+		if r.Guaranteed {
+			ranks[r] = reclaimsGPUs
+		}
+		if r.Guaranteed || r.Resources.GPUCount == 0 || hasSeenGang[r.Group] {
+			continue
+		}
+		hasSeenGang[r.Group] = r.Group != ""
+		if _, isKnown := left[r.Workspace]; !isKnown {
+			left[r.Workspace] = state.GuaranteeLeft(view, r.Workspace)
+		}
+		if needs := r.Resources.GPUMilli() * int64(max(1, r.Size)); needs <= left[r.Workspace] {
+			left[r.Workspace] -= needs
+			ranks[r] = withinGuarantee
+		}
+	}
+	return ranks
+}

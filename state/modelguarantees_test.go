@@ -1,0 +1,157 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"berth/model"
+)
+
+// guarantees changes a guarantee, or lets a new run reclaim the GPUs of any active run, whether the rule allows it or not.
+func (m *modelRun) guarantees(t *rapid.T) {
+	var holders []*model.Run
+	for r := range m.view().AllRuns() {
+		if r.Phase.IsActive() && len(r.Devices) > 0 {
+			holders = append(holders, r)
+		}
+	}
+	workspace, root := oneOf(t, m.workspaceIDs()), Caller{Role: model.RoleClusterAdmin, Principal: "root"}
+	if len(holders) > 0 && upTo(t, 3, "own workspace") > 0 { // few limits and runs, so that the new run is mostly admitted
+		if workspace = "owner"; m.view().Workspace(workspace) == nil {
+			m.do(t, &CreateWorkspace{ID: workspace, Slug: workspace}, root)
+		}
+	}
+	if len(holders) == 0 || coin.Draw(t, "change") {
+		change := model.LimitChanges{GuaranteedGPUs: one(t, []model.Optional[int64]{some[int64](2), some[int64](1), {Set: true}, some[int64](3), some[int64](6)}, "GPUs")}
+		m.do(t, &UpdateWorkspace{ID: workspace, Limits: change}, m.caller(t, model.RoleClusterAdmin))
+	}
+	if len(holders) == 0 {
+		return
+	}
+	victim := one(t, holders, "victim")
+	c := &CreateInstance{ID: m.newID(t, "i", nil), Run: m.newID(t, "r", nil), Workspace: workspace, Kind: model.KindJob, Start: true,
+		Spec: model.RunSpec{Image: "i", Stoppable: true}, Resources: victim.Resources, Policies: model.Policies{Priority: one(t, []int{0, 5}, "priority")}}
+	c.Name = c.ID
+	m.do(t, c, root)
+	s := Suggestion{Reclaims: true, Node: victim.Node, Devices: victim.Devices, Preempt: []string{victim.ID}, Message: "soon"}
+	if rarely(t, "all runs") {
+		s.Preempt = idsOf(slices.Collect(m.view().NodeRuns(victim.Node)))
+	}
+	for range one(t, []int{2, 1, 3}, "rounds") {
+		m.do(t, &PlaceRuns{Placements: []Placement{{Run: c.Run, Suggestion: s}}}, Caller{Role: model.RoleSystem})
+		m.now += one(t, []int64{60e6, 59e6, 100e6}, "wait")
+	}
+	if m.view().Run(victim.ID).StopReason == model.ReasonReclaimed {
+		m.report(t, victim.Node, func(r *model.Report) {
+			r.Runs = []model.RunReport{{Run: victim.ID, Epoch: victim.Epoch, Phase: model.PhaseStopped, Reason: model.ReasonReclaimed}}
+		})
+	}
+	if !rarely(t, "keeps waiting") {
+		m.do(t, &DeleteInstance{ID: c.ID}, root)
+	}
+}
+
+func (p paths) noteGuarantee(before View, old, r *model.Run) {
+	if old == nil {
+		ended := before.Run(r.Replaces)
+		p.count(ended != nil && ended.StopReason == model.ReasonReclaimed, "waits anew after giving GPUs back")
+		return
+	}
+	p.count(r.Guaranteed && !old.Guaranteed && old.Phase.IsActive(), "became guaranteed")
+	p.count(r.ReclaimWarning != nil && old.ReclaimWarning == nil, "warned about lent GPUs")
+	p.count(r.ReclaimWarning == nil && old.ReclaimWarning != nil, "keeps lent GPUs after a warning")
+	p.count(r.StopReason == model.ReasonReclaimed && old.StopReason == "", "gave GPUs back")
+}
+
+func gpuMilliOf(r *model.Run) int64 { return int64(r.Resources.GPUCount * r.Resources.MilliPerGPU()) }
+
+// guaranteesHold: the guaranteed runs of a workspace have at most its guarantee, no other run would fit into the rest,
+// and only a lower guarantee takes the protection from an active run.
+func guaranteesHold(before, after View, _ Command) error {
+	left, unprotected := map[string]int64{}, map[[2]string]int64{} // by workspace, and by workspace and run or gang
+	for w := range after.Workspaces("") {
+		left[w.ID] = w.GuaranteedMilli()
+	}
+	for r := range after.AllRuns() {
+		old := before.Run(r.ID)
+		switch {
+		case r.Phase.IsTerminal():
+		case r.Guaranteed:
+			if left[r.Workspace] -= gpuMilliOf(r); left[r.Workspace] < 0 || r.ReclaimWarning != nil {
+				return fmt.Errorf("I27: run %s is guaranteed with %d thousandths of GPUs left, and the warning %+v", r.ID, left[r.Workspace], r.ReclaimWarning)
+			}
+		case old != nil && old.Guaranteed && old.Phase.IsActive() && after.Workspace(r.Workspace).GuaranteedMilli() >= before.Workspace(r.Workspace).GuaranteedMilli():
+			return fmt.Errorf("I27: run %s isn't guaranteed any more", r.ID)
+		case r.Phase.IsActive() && r.Desired == model.RunDesiredRunning && r.Group != "":
+			unprotected[[2]string{r.Workspace, r.Group}] += gpuMilliOf(r)
+		case r.Phase.IsActive() && r.Desired == model.RunDesiredRunning:
+			unprotected[[2]string{r.Workspace, r.ID}] = gpuMilliOf(r)
+		}
+	}
+	for key, milli := range unprotected {
+		if milli > 0 && milli <= left[key[0]] {
+			return fmt.Errorf("I27: %s fits into the guarantee of %s, but isn't guaranteed", key[1], key[0])
+		}
+	}
+	return nil
+}
+
+// guaranteesCovered: no entry raises the sum of the guarantees above the number of GPUs.
+func guaranteesCovered(before, after View, _ Command) error {
+	sum := func(v View) (milli int64) {
+		for w := range v.Workspaces("") {
+			milli += w.GuaranteedMilli()
+		}
+		return milli
+	}
+	left := sum(after)
+	for d := range after.Devices() {
+		if d.Parent == "" {
+			left -= 1000
+		}
+	}
+	if left > 0 && sum(after) > sum(before) {
+		return fmt.Errorf("I27: %d thousandths of GPUs are guaranteed that don't exist", left)
+	}
+	return nil
+}
+
+// reclaimsHold: a run loses lent GPUs only after a warning, never within its own guarantee, only for a run of another
+// workspace within that workspace's guarantee, and without using up a restart.
+func reclaimsHold(before, after View, cmd Command) error {
+	c, _ := cmd.(*PlaceRuns)
+	for old, r := range changes(before, after, runs) {
+		if r == nil {
+			continue
+		}
+		if old == nil {
+			if ended := after.Run(r.Replaces); ended != nil && ended.StopReason == model.ReasonReclaimed && ended.Phase == model.PhaseStopped && r.Group == "" && r.Restarts > ended.Restarts {
+				return fmt.Errorf("I28: run %s has used up a restart for lent GPUs", r.ID)
+			}
+			continue
+		}
+		isStopped := r.StopReason == model.ReasonReclaimed && old.StopReason != r.StopReason
+		isWarned := r.ReclaimWarning != nil && (old.ReclaimWarning == nil || !old.ReclaimWarning.EndsAt.Equal(r.ReclaimWarning.EndsAt))
+		switch {
+		case !isStopped && !isWarned:
+		case c == nil || old.Guaranteed || gpuMilliOf(old) == 0 || !slices.ContainsFunc(c.Placements, func(p Placement) bool { return isEntitled(before, &p, old) }):
+			return fmt.Errorf("I28: run %s (guaranteed: %v) loses its GPUs by %T", r.ID, old.Guaranteed, cmd)
+		case isWarned && r.ReclaimWarning.EndsAt.Sub(after.At()) < time.Minute, isStopped && (old.ReclaimWarning == nil || old.ReclaimWarning.EndsAt.After(after.At())):
+			return fmt.Errorf("I28: run %s loses its GPUs at %s without a full warning: %+v, %+v", r.ID, after.At(), old.ReclaimWarning, r.ReclaimWarning)
+		}
+	}
+	return nil
+}
+
+// isEntitled reports whether a placement is for a run that may take the GPUs of a victim.
+func isEntitled(v View, p *Placement, victim *model.Run) bool {
+	run := v.Run(p.Run)
+	if run == nil || !p.Suggestion.Reclaims || run.Phase != model.PhasePending || run.Workspace == victim.Workspace || victim.Group == "" && p.Suggestion.Node != victim.Node {
+		return false
+	}
+	held := heldByScope(v)[RunScope{Workspace: run.Workspace}].Resources.GPUMilli
+	return run.Guaranteed || held+gpuMilliOf(run) <= v.Workspace(run.Workspace).GuaranteedMilli()
+}
