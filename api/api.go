@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"berth/api/access"
+	"berth/cluster/notify/send"
 	"berth/model"
 	"berth/state"
 )
@@ -78,6 +79,7 @@ type Config struct {
 	// aren't in excluded. DryRun stops at the first copy that fits nowhere; the last placement
 	// then has the reason.
 	DryRun  func(view state.View, run *model.Run, count int, excluded []string) []model.Placement
+	Sender  send.Sender  // checks the URLs of notification targets
 	Metrics http.Handler // serves /metrics; nil: /metrics is unknown
 	// WorkerStatus is set instead of Cluster on a worker, which has no replicated state. The
 	// function returns what the worker knows about itself.

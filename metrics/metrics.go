@@ -39,8 +39,9 @@ type Config struct {
 	Guard       func(context.Context) (Guard, error) // an error: the guard doesn't answer
 	History     func() History
 	Snapshots   func() Snapshots
-	DCGM        DCGMNames // also export the GPU readings under the names of dcgm-exporter
-	Host        string    // name of this host, for DCGM only
+	Deliveries  func() map[string]DeliveryCount // of notifications, by service; nil: none
+	DCGM        DCGMNames                       // also export the GPU readings under the names of dcgm-exporter
+	Host        string                          // name of this host, for DCGM only
 }
 
 const (
@@ -75,7 +76,7 @@ func New(c Config) *Metrics {
 	for _, collect := range []collector{
 		func(ch chan<- prometheus.Metric) { buildInfo.send(ch, 1, m.Version) },
 		m.collectRaft, m.collectAgent, m.collectGuard, m.collectDriver, m.driverEvents.collectErrors, m.collectDevices, m.collectDCGM,
-		m.collectRuns, m.collectRunLoad, m.collectNode, m.collectCluster, m.collectSnapshots,
+		m.collectRuns, m.collectRunLoad, m.collectNode, m.collectCluster, m.collectSnapshots, m.collectNotifications,
 	} {
 		registry.MustRegister(collect)
 	}

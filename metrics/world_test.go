@@ -165,8 +165,11 @@ func config(w *world, n string, r gpu.Driver) metrics.Config {
 				{Run: "run-4", Values: map[gpu.Quantity]float64{model.RunCPU: 0}},
 			}
 		},
-		Guard:     func(context.Context) (metrics.Guard, error) { return metrics.Guard{Entries: 3, HasError: true}, nil },
-		History:   func() metrics.History { return metrics.History{Retention: 90 * 24 * time.Hour, Failed: true} },
+		Guard:   func(context.Context) (metrics.Guard, error) { return metrics.Guard{Entries: 3, HasError: true}, nil },
+		History: func() metrics.History { return metrics.History{Retention: 90 * 24 * time.Hour, Failed: true} },
+		Deliveries: func() map[string]metrics.DeliveryCount {
+			return map[string]metrics.DeliveryCount{"slack": {Delivered: 3, Failed: 1}}
+		},
 		Snapshots: func() metrics.Snapshots { return metrics.Snapshots{Latest: time.Unix(1_767_225_600, 0), Failed: true} },
 	}
 }

@@ -116,6 +116,7 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	tx.storeOutcome(res)
 	tx.flushBooks()
 	tx.addAuditRecord(cmd, res)
+	tx.queueNotifications()
 	tx.storeEvents()
 	meta.Put(tx, now)
 	b.txn, b.replacement, b.at = tx.Txn, tx.replacement, time.UnixMicro(now.At).UTC()
@@ -141,6 +142,7 @@ type entryTx struct {
 	changedNodes    []string
 	grown           []spaceUse     // of rows that this entry has added or made larger, for checkSpace
 	openBooks       *billing.Books // cached budgets and totals; see entryTx.books
+	deletedRows     []any          // instances, volumes and reservations, for the notifications about their deletion
 	derivedIDs      uint64         // number of ids from derivedID
 	staleDependents idQueue        // instances whose dependencies may have another state now, for dependencyRules.updateAll
 	gangEndingRuns  []string       // runs whose end also ends their gangs, for stopGangs
@@ -219,6 +221,9 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 		t.arrays.noteInstance(cmp.Or(now, old))
 	}
 	t.noteGuaranteeChange(was, row)
+	if row == nil && (to == instances || to == volumes || to == reservations) {
+		t.deletedRows = append(t.deletedRows, was)
+	}
 	t.noteNodeChange(was)
 	t.noteNodeChange(row)
 }

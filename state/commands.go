@@ -136,6 +136,11 @@ var commandKinds = map[Type]commandKind{
 
 	170: forAll(&CreateReservation{}),
 	171: forAll(&DeleteReservation{}),
+
+	220: forAll(&AddTarget{}),
+	221: forAll(&RemoveTarget{}),
+	222: forAll(&TestTarget{}),
+	223: forSystem(&RecordDelivery{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.
@@ -267,6 +272,8 @@ func (t *entryTx) rowOf(cmd Command) any {
 		return keys.Get(t, "id", id)
 	case *DeleteReservation:
 		return reservations.Get(t, "id", id)
+	case *RemoveTarget, *TestTarget:
+		return targets.Get(t, "id", id)
 	case *RevokeToken:
 		return tokens.Get(t, "id", id)
 	case *PutTemplate:

@@ -282,7 +282,8 @@ func (c *RevokeKey) apply(t *entryTx) error {
 		return slices.ContainsFunc(with, func(id string) bool { return isInFamily[id] })
 	}
 	sshKeys, joinTokens := t.keys.removeSSHKeys(isIssued)+t.instances.expireSSHKeys(family), t.nodes.revokeTokens(isIssued)
-	t.result.Notice = t.keys.describeRevocation(old, endedKeys, sshKeys, joinTokens)
+	endedTargets := t.removeTargets(func(n *model.NotificationTarget) bool { return isIssued(n.IssuedWith) })
+	t.result.Notice = t.keys.describeRevocation(old, endedKeys, sshKeys, joinTokens, endedTargets)
 	return nil
 }
 
@@ -297,7 +298,7 @@ func (t keyRules) findRevocable(first *model.Key) []*model.Key {
 }
 
 // describeRevocation says what has ended with a key, and how many keys stay because the caller may not revoke them.
-func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTokens int) string {
+func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTokens, endedTargets int) string {
 	var sentences []string
 	if apiKeys+sshKeys+joinTokens > 0 {
 		sentences = append(sentences, fmt.Sprintf("what was issued with API key %s has ended too: %s, %s, %s", first.ID,
@@ -305,6 +306,9 @@ func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTok
 	}
 	if sshKeys > 0 {
 		sentences = append(sentences, "To use an SSH key again, its user stores the key again with berth ssh-key add FILE.pub")
+	}
+	if endedTargets > 0 {
+		sentences = append(sentences, "The revocation has removed "+counted(endedTargets, "notification target")+": to get notifications again, run berth notify add")
 	}
 	others := first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool { return k.ID != t.env.Key }))[1:]
 	if n := memdb.Count(slices.Values(others), func(k *model.Key) bool { return k.Status(t.at) == "valid" }); n > 0 {
@@ -332,6 +336,9 @@ func (t keyRules) findIssuers() map[string]bool {
 	}
 	for inst := range instances.Scan(t, "issuer") {
 		add(inst.DeletedAt.IsZero() && !inst.SSHKeyBounds.HasExpired(t.at), inst.SSHKeyBounds.IssuedWith)
+	}
+	for n := range targets.Scan(t, "id") {
+		add(!n.HasExpired(t.at), n.IssuedWith)
 	}
 	for j := range tokens.Scan(t, "id") {
 		add(j.RevokedAt.IsZero() && j.ExpiresAt.After(t.at), j.IssuedWith)

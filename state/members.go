@@ -224,6 +224,7 @@ func (t workspaceRules) removeMember(w *model.Workspace, old *model.Member) {
 	authorizedKeys.DeleteAll(t, "id", w.ID, old.User)
 	t.arrays.stopAllOf(w.ID, old.User)
 	t.calendar.deleteOf(w.ID, old.User, "the user has left the workspace")
+	t.removeTargets(func(n *model.NotificationTarget) bool { return n.Workspace == w.ID && n.User == old.User })
 	t.addEvent(model.Event{Type: "member.removed", Object: old.User, Workspace: w.ID,
 		Message: old.User + " was removed from workspace " + w.Slug + "; their runs go on"})
 }

@@ -185,6 +185,7 @@ func (t restorer) reconcile(present View) {
 		keys.Put(t, k) // a key that was revoked since the snapshot stays revoked
 	}
 	t.restoreSSHKeys(present)
+	t.restoreTargets(present)
 	t.restoreVolumeOwners(present)
 	for name := range imageNames.Scan(present.txn, "id") {
 		if name.Workspace == "" || workspaces.Get(t, "id", name.Workspace) != nil {
@@ -344,6 +345,9 @@ func (v View) SealingKeys() []string {
 	}
 	for s := range secrets.Scan(v.txn, "id") {
 		ids[s.Value.KeyID] = true
+	}
+	for n := range Targets(v) {
+		ids[n.URL.KeyID] = true
 	}
 	return slices.Sorted(maps.Keys(ids))
 }

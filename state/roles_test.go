@@ -28,6 +28,8 @@ var rolesActions = []rolesAction{
 	{"create, change and delete projects", []string{"project new in=w1", "update-project p1 title=new", "delete-project p1"}},
 	{"set own secrets, and use them and those of the workspace", []string{"secret new in=w1", "create new in=w1 secret=OURS"}},
 	{"add and delete own SSH keys", []string{"ssh-key new in=w1", "remove-ssh-key own in=w1"}},
+	{"add own notification targets", []string{"notify new"}},
+	{"get notifications about hosts; test and remove the notification targets of others", []string{"notify new kind=hosts", "TestTarget ID=ollys", "RemoveTarget ID=ollys"}},
 	{"set and delete secrets of the workspace", []string{"secret new in=w1 shared", "remove-secret OURS in=w1 shared"}},
 	{"import images for all instances of the workspace", []string{"name-image ubuntu workspace=w1 digest=sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"}},
 	{"add, remove, block and unblock members", []string{"member w1 new", "remove-member w1 carl", "block w1 carl", "unblock w1 carl"}},
@@ -63,6 +65,7 @@ price cpu=0
 price-model gpt
 login quay.io
 token t1
+notify ollys by=olly
 issue k-olly workspace workspace=w1 user=olly`
 	for _, user := range []string{"mary", "carl"} {
 		setup += strings.ReplaceAll(`

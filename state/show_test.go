@@ -22,6 +22,10 @@ func (w *world) show(l *line) (string, bool) {
 	switch l.words[0] {
 	case "run":
 		out.WriteString(showRun(v.Run(id)))
+	case "notifications":
+		out.WriteString(showQueue(v, id))
+	case "targets":
+		out.WriteString(showTargets(v))
 	case "runs":
 		for r := range v.AllRuns() {
 			out.WriteString(showRun(r))

@@ -82,6 +82,8 @@ func spaceUseOf(row any) spaceUse {
 		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace + len(r.Value.Ciphertext)}
 	case *model.AuthorizedKeys:
 		return spaceUse{r.Workspace, r.User, spaceObjects, rowSpace + r.TextSize()}
+	case *model.NotificationTarget:
+		return spaceUse{r.Workspace, r.User, spaceObjects, targetSpace}
 	case *model.Project:
 		return spaceUse{r.Workspace, "", spaceProjects, rowSpace + len(model.TextOf(r.Description)) + len(r.Settings)}
 	case *model.Volume:

@@ -23,6 +23,7 @@ var tableBounds = map[string]string{
 	"templates": "only cluster admins", "registries": "only cluster admins", "prices": "only cluster admins", "model_prices": "only cluster admins", "tokens": "only cluster admins",
 	"reservations": "only cluster admins, and MaxReservations",
 	"reaps":        "only cluster admins", "parts": "only cluster admins",
+	"notification_targets": "space", "notification_queue": "MaxQueuedNotifications for each target, in the space of the target",
 	"image_names": "space; those of cluster admins: maxImageNames", "nodes": "only hosts with a join token", "devices": "reported by nodes", "departures": "only cluster admins",
 }
 

@@ -65,6 +65,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	months, denials, parts, tokens, removedNodes, reapOrders, keys, projects, audits, imageNames, refusals, secrets, authorizedKeys, billing.ModelPrices,
 	billing.ArrayAccounts,
 	reservations,
+	targets, notificationQueue,
 })
 
 var schema = memdb.NewSchema(savedTables, []memdb.AnyTable{runCounts, usedSpaces, dependencyLinks})

@@ -63,7 +63,8 @@ type Client struct {
 	Events     Collection[model.Event]       // stored events, oldest first
 	Audit      Collection[model.AuditRecord] // latest first
 
-	Reservations Collection[model.Reservation] // by id or name
+	Reservations Collection[model.Reservation]        // by id or name
+	Targets      Collection[model.NotificationTarget] // of notifications, oldest first
 }
 
 // New makes a client without connecting.
@@ -106,6 +107,7 @@ func (c *Client) addCollections() {
 	c.Shares, c.Registries = collection[model.ShareOnNode](c, "shares"), collection[model.Registry](c, "registries")
 	c.Keys, c.Tokens = collection[model.Key](c, "keys"), collection[model.JoinToken](c, "cluster", "tokens")
 	c.Events, c.Audit = collection[model.Event](c, "events"), collection[model.AuditRecord](c, "audit")
+	c.Targets = collection[model.NotificationTarget](c, "notification-targets")
 }
 
 func dialTCP(ctx context.Context, network, address string) (net.Conn, error) {

@@ -68,6 +68,8 @@ func newTenants(t *testing.T) *tenants {
 	w.ids["api-keys"] = w.ids["keys"]
 	w.ids["tokens"] = in("cluster/tokens", `{}`).ID
 	w.ids["key"] = r.As(model.RoleMember, marker+"-bob", &state.AddAuthorizedKey{Workspace: ours, Name: marker + "-s", PublicKey: "ssh-ed25519 AAAA"}).Object
+	w.ids["notification-targets"] = r.As(model.RoleMember, marker+"-bob", &state.AddTarget{Name: marker + "-t",
+		Destination: model.Destination{Service: "webhook", URL: model.SealedSecret{Ciphertext: []byte("u")}}}).Object
 	w.ids["ssh_key_id"], w.ids["node_id"] = w.ids["key"], apitest.NodeID
 	w.ids["reservations"] = r.As(model.RoleClusterAdmin, "root", &state.CreateReservation{Workspace: ours, User: marker + "-bob", GPUCount: 1, From: r.At.Add(48 * time.Hour), Seconds: 60}).Object
 	w.ids["volumes"] = absent // no volume exists; TestVolumes covers volumes
@@ -304,6 +306,8 @@ var authorityBodies = map[string]string{
 	api.BasePath + "/workspaces/{id}/members/{user} PATCH": `{"role":"admin"}`, api.BasePath + "/workspaces/{id}/projects POST": `{"title":"New"}`,
 	api.BasePath + "/workspaces/{id}/ssh-keys POST":            `{"name":"new","public_key":"` + testPublicKey + `"}`,
 	api.BasePath + "/workspaces/{id}/projects/{project} PATCH": `{"title":"Other"}`, api.BasePath + "/workspaces/{id}/secrets/{name} PUT": `{"value":"v"}`,
+
+	api.BasePath + "/notification-targets POST": `{"url":"https://example.org/hook"}`,
 
 	"/compute/v1/admin/workspaces POST": `{"name":"New"}`, "/compute/v1/admin/workspaces/{id} POST": `{"name":"Other"}`,
 	"/compute/v1/admin/workspaces/{id}/spending-limit PUT": `{"type":"lifetime","limit":{"amount":5,"currency":"MILLI_USD"}}`,

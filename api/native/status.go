@@ -62,6 +62,7 @@ func getStatus(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Overv
 	s.EndingSoon = endingSoon(v)
 	s.LongestWaiting = longestWaiting(v)
 	warnAboutPrices(v, s)
+	warnAboutTargets(v, s)
 	return s, nil
 }
 

@@ -101,6 +101,7 @@ var enums = map[string][]string{
 		"WORKSPACE_DAILY_BUDGET_EXCEEDED",
 		"USER_DAILY_BUDGET_EXCEEDED",
 		"SPENDING_LIMIT_EXCEEDED",
+		"ARRAY_BUDGET_EXCEEDED",
 		"MONTHLY_RUN_LIMIT_EXCEEDED",
 		"MAX_CONCURRENT_RUNS_EXCEEDED",
 		"gpu_kind_absent",
@@ -137,6 +138,21 @@ var enums = map[string][]string{
 		"workspace",
 		"user",
 		"metrics",
+	},
+	"berth/model.NotificationKind": {
+		"ended",
+		"failed",
+		"ends-soon",
+		"budget",
+		"idle",
+		"started",
+		"in-the-way",
+		"problem",
+		"handed-over",
+		"reservation",
+		"hosts",
+		"gpus",
+		"disks",
 	},
 	"berth/model.OfferKind": {
 		"gpu",
@@ -222,6 +238,9 @@ var enums = map[string][]string{
 		"secret",
 		"public_key",
 	},
+	"berth/model.WaitPolicy": {
+		"ask",
+	},
 	"berth/runtime/listing.Type": {
 		"file",
 		"directory",
@@ -229,6 +248,7 @@ var enums = map[string][]string{
 		"other",
 	},
 	"berth/state.Topic": {
+		"notification_targets",
 		"workspaces",
 		"instances",
 		"runs",
@@ -243,5 +263,6 @@ var enums = map[string][]string{
 		"prices",
 		"reaps",
 		"authorized_keys",
+		"reservations",
 	},
 }

@@ -38,6 +38,7 @@ func newLab(t *testing.T) *rig {
 		{"PUT", "workspaces/lab/secrets/OWN", `{"value":"v"}`},
 		{"POST", "keys", `{"workspace":"lab","user":"olga"}`},
 		{"POST", "cluster/tokens", `{}`},
+		{"POST", "notification-targets", `{"url":"https://example.org/hook"}`},
 		{"PUT", "registries/ghcr.io", `{"username":"u","password":"p"}`},
 		{"PUT", "prices", `{"resource":"gpu","gpu_type":"A100","amount_micro_usd_per_hour":5}`},
 		{"POST", "templates", `{"name":"own","image":"demo","volume_path":"/data","idle_timeout_seconds":600,"idle_warn_seconds":700,"max_duration_seconds":900,"ports":[{"name":"web","number":"80","protocol":"HTTP"}],"restart_policy":{"mode":"always"}}`},
@@ -193,6 +194,7 @@ var singleObjects = map[string]string{
 	"prices": "prices/{resource}?gpu_type={gpu_type}", "registries": "registries/{host}", "runs?workspace=*": "runs/{id}", "shares": "shares/{name}?node={node}",
 	"reservations": "reservations/{name}",
 	"templates":    "templates/{name}", "users": "users/{name}", "volumes?workspace=*": "volumes/{id}", "workspaces": "workspaces/{id}",
+	"notification-targets":   "notification-targets/{id}",
 	"workspaces/lab/members": "workspaces/lab/members/{user}", "workspaces/lab/projects": "workspaces/lab/projects/{id}",
 	"workspaces/lab/secrets": "workspaces/lab/secrets/{name}", "workspaces/lab/ssh-keys": "workspaces/lab/ssh-keys/{id}",
 }

@@ -30,7 +30,7 @@ type Cluster interface {
 	ProposeAsync(ctx context.Context, cmd state.Command, by state.Caller) (applied func() error, err error)
 }
 
-// Config has the settings of a Leader. All fields except Templates are required.
+// Config has the settings of a Leader. All fields except Templates and Notify are required.
 type Config struct {
 	Log        *slog.Logger
 	NewCluster state.InitCluster // the first entry of a new cluster; empty ids are generated
@@ -38,6 +38,8 @@ type Config struct {
 	History    HistoryConfig
 	Now        func() time.Time     // the wall clock
 	Boottime   func() time.Duration // CLOCK_BOOTTIME of this server
+	// Notify delivers notifications until its context ends; nil: none are delivered.
+	Notify func(context.Context)
 }
 
 // Leader does the work of the cluster's leader, in each term in which this server is the
@@ -103,6 +105,9 @@ func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) e
 	loops.Go(func() error { return (&sweeper{t}).Run(ctx) })
 	loops.Go(func() error { return (&evictor{t, loop.Planner.CanMove}).Run(ctx) })
 	loops.Go(func() error { return l.history.Run(ctx, t) })
+	if l.Notify != nil {
+		loops.Go(func() error { l.Notify(ctx); return nil })
+	}
 	loops.Go(func() error { return waitForRestart(ctx, t.View) })
 	return loops.Wait()
 }

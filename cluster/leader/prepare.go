@@ -21,6 +21,8 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 		ensureID(&c.ID)
 	case *state.AddAuthorizedKey:
 		ensureID(&c.ID)
+	case *state.AddTarget:
+		ensureID(&c.ID)
 	case *state.CreateInstance:
 		ensureID(&c.ID)
 		ensureID(&c.Run)

@@ -51,6 +51,7 @@ type Config struct {
 	History      HistoryConfig    `toml:"history"`
 	Snapshots    SnapshotsConfig  `toml:"snapshots"`
 	Metrics      MetricsConfig    `toml:"metrics"`
+	Notify       NotifyConfig     `toml:"notify"`
 	Registries   []RegistryConfig `toml:"registry"`
 	Shares       []ShareConfig    `toml:"share"`
 }

@@ -16,7 +16,7 @@ func (p *components) metricsConfig() metrics.Config {
 	return metrics.Config{
 		Version: version, Node: p.node, Host: nodeName(p.config), DCGM: metrics.DCGMNames(p.config.Metrics.DCGM),
 		View: p.cluster.view, Ready: p.cluster.ready, GPU: p.gpus, Disks: p.diskMetrics,
-		History: p.historyMetrics, Snapshots: p.snapshotMetrics, Guard: p.guardMetrics,
+		History: p.historyMetrics, Snapshots: p.snapshotMetrics, Guard: p.guardMetrics, Deliveries: p.deliveryMetrics,
 		RunReadings: func() []model.RunReading {
 			readings, _ := p.agent.RunReadings(context.Background()) // from the agent's memory, which can't fail
 			return readings
@@ -34,6 +34,14 @@ func (p *components) historyMetrics() metrics.History {
 func (p *components) snapshotMetrics() metrics.Snapshots {
 	latest, err := p.snapshots.Status()
 	return metrics.Snapshots{Latest: latest, Failed: err != nil}
+}
+
+func (p *components) deliveryMetrics() map[string]metrics.DeliveryCount {
+	all := map[string]metrics.DeliveryCount{}
+	for service, count := range p.notifier.Counts() {
+		all[service] = metrics.DeliveryCount(count)
+	}
+	return all
 }
 
 func (p *components) guardMetrics(ctx context.Context) (metrics.Guard, error) {

@@ -12,6 +12,8 @@ import (
 	"berth/api/server"
 	"berth/cluster"
 	"berth/cluster/leader"
+	"berth/cluster/notify"
+	"berth/cluster/notify/send"
 	"berth/gpu"
 	"berth/metrics"
 	"berth/model"
@@ -35,6 +37,8 @@ type components struct {
 	network   *network.Networks
 	cluster   clusterNode
 	leader    *leader.Leader // nil on a worker
+	sender    send.Sender
+	notifier  notify.Notifier
 	snapshots *backup.Schedule
 	metrics   *metrics.Metrics
 	guard     *guard.Supervisor
@@ -90,10 +94,15 @@ func (p *components) openServer() error {
 	if err != nil {
 		return err
 	}
+	if p.sender, err = p.config.Notify.sender(); err != nil {
+		return err
+	}
+	p.notifier.Send, p.notifier.Log = p.sender.Send, componentLog(p.log, "notify")
 	p.leader = leader.New(leader.Config{
 		Log: p.log, Templates: packaging.Templates(), History: p.config.History.leaderConfig(),
 		NewCluster: state.InitCluster{Name: p.config.Cluster.Name, AutoAccept: model.AutoAcceptNever},
 		Now:        wallClock, Boottime: boottime,
+		Notify: func(ctx context.Context) { p.notifier.Run(ctx, p.cluster.server) },
 	})
 	c, err := cluster.Open(cluster.Config{
 		Dir: p.config.DataDir, NodeID: p.node, Name: nodeName(p.config), Store: state.New(),

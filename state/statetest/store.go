@@ -78,6 +78,8 @@ func (s *Store) AssignIDs(cmd state.Command) {
 		cmd.ID = id('a')
 	case *state.AddAuthorizedKey:
 		cmd.ID = id('f')
+	case *state.AddTarget:
+		cmd.ID = id('f')
 	case *state.CreateInstance:
 		cmd.ID, cmd.Run = id('c'), id('d')
 	case *state.StartInstance:

@@ -43,7 +43,7 @@ func (g *Registry) Sent() int64 { return g.sent.Load() }
 // ServeRegistry starts a registry with the image of an OCI archive, until ctx ends. All hosts together get rate
 // bytes per second from the registry. The hosts know the registry from their next start on.
 func (r *Rack) ServeRegistry(ctx context.Context, archive io.Reader, rate int64) (*Registry, error) {
-	listener, err := r.listen()
+	listener, err := r.Listen()
 	if err != nil {
 		return nil, fmt.Errorf("listen on the switch: %w", err)
 	}
@@ -59,9 +59,9 @@ func (r *Rack) ServeRegistry(ctx context.Context, archive io.Reader, rate int64)
 	return g, os.WriteFile(file, fmt.Appendf(nil, "[[registry]]\nhost = %q\nplain_http = true\n", g.address), 0o600)
 }
 
-// listen listens at the address of the switch. The thread enters the network namespace of the switch and ends with
+// Listen listens at the address of the switch. The thread enters the network namespace of the switch and ends with
 // the goroutine, because the goroutine never unlocks the thread.
-func (r *Rack) listen() (listener net.Listener, err error) {
+func (r *Rack) Listen() (listener net.Listener, err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

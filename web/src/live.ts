@@ -5,6 +5,7 @@ import { useEffect, useMemo } from "preact/hooks";
 import { api, ApiError, bodyOf } from "./api";
 import { type CollectionOptions, collectionUpdater } from "./collection";
 import type { Event } from "./model";
+import { showNotification } from "./notifications";
 import { throttled } from "./throttle";
 
 /** Whether events arrive. The page shows a notice while this value is false. */
@@ -38,7 +39,11 @@ export function connect() {
     // After an answer that is no stream, such as a refusal during a restart, browsers give up.
     if (source.readyState === EventSource.CLOSED) setTimeout(reconnect, 2000, source);
   };
-  source.onmessage = (message) => publish(JSON.parse(message.data));
+  source.onmessage = (message) => {
+    const event: Event = JSON.parse(message.data);
+    showNotification(event); // also while the page is hidden
+    publish(event);
+  };
   stream = source;
   return disconnect;
 }

@@ -22,6 +22,7 @@ var (
 	Registries = kindOf(func(cl *client.Client) client.Collection[model.Registry] { return cl.Registries })
 	Runs       = kindOf(func(cl *client.Client) client.Collection[model.Run] { return cl.Runs })
 	Shares     = kindOf(func(cl *client.Client) client.Collection[model.ShareOnNode] { return cl.Shares })
+	Targets    = kindOf(func(cl *client.Client) client.Collection[model.NotificationTarget] { return cl.Targets })
 	Templates  = kindOf(func(cl *client.Client) client.Collection[model.Template] { return cl.Templates })
 	Tokens     = kindOf(func(cl *client.Client) client.Collection[model.JoinToken] { return cl.Tokens })
 	Users      = kindOf(func(cl *client.Client) client.Collection[model.User] { return cl.Users })

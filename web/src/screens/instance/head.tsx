@@ -8,6 +8,7 @@ import { lentText, Status } from "../../components/status";
 import { percent } from "../../format";
 import { me } from "../../me";
 import type { Instance } from "../../model";
+import { askForNotifications, canAskForNotifications } from "../../notifications";
 import { href } from "../../router";
 import { Facts } from "./facts";
 
@@ -53,8 +54,23 @@ export function Head({ instance, error, onChange }: HeadProps) {
           {withWorkspace(instance.workspace, warning.message)} {warning.ends_at && <Time at={warning.ends_at} />}
         </p>
       ))}
+      {!isGone && <NotificationOffer instance={instance} />}
       {error?.code !== "unreachable" && !isGone && <Failure error={error} />}
       <Facts instance={instance} />
     </header>
+  );
+}
+
+/** Offers the browser's notifications while the user waits for the start or the end of an own instance. */
+function NotificationOffer({ instance }: { instance: Instance }) {
+  const isLive = instance.status === "PENDING" || instance.status === "RUNNING";
+  if (!isLive || instance.owner !== me.value?.user || !canAskForNotifications()) return null;
+  return (
+    <p class="faint">
+      <button type="button" onClick={askForNotifications}>
+        Notify me
+      </button>{" "}
+      when my instances and jobs start after a wait, end soon, or have ended, as long as a tab of berth is open.
+    </p>
   );
 }

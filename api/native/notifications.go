@@ -1,0 +1,138 @@
+package native
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"iter"
+	"strings"
+
+	"berth/api"
+	"berth/cluster/notify/send"
+	"berth/model"
+	"berth/state"
+)
+
+type addTargetInput struct {
+	Body model.AddTargetRequest
+}
+
+type targetInput struct {
+	Target string `path:"id" doc:"id, or name of a target of the caller"`
+}
+
+type getTargetInput struct {
+	Target string `path:"id" doc:"id, or name of a target of the caller"`
+	api.ReadOptions
+}
+
+func registerNotifications(r *api.Router) {
+	api.AddRoute(r, "GET /notification-targets", "list-notification-targets", "List the caller's notification targets without their URLs, the oldest first. Cluster admins see the targets of all users", listTargets)
+	api.AddObject(r, "POST /notification-targets", "add-notification-target", "Add a chat, a mailbox or a webhook that gets the caller's notifications, for as long as the caller's credential is valid. Only this response contains the signing secret of a webhook", addTarget, api.ReturnCreated)
+	api.AddObject(r, "GET /notification-targets/{id}", "get-notification-target", "Get a notification target without its URL", getTarget)
+	api.AddObject(r, "POST /notification-targets/{id}/test", "test-notification-target", "Let the leader send a test message. Read the target until pending_test is absent: then last_error has the result", testTarget, api.Conditional)
+	api.AddRoute(r, "DELETE /notification-targets/{id}", "remove-notification-target", "Remove a notification target, with the notifications that wait for it", removeTarget, api.Conditional)
+}
+
+func visibleTargets(v *api.View) iter.Seq[*model.NotificationTarget] {
+	return api.Filter(state.Targets(v.View), func(t *model.NotificationTarget) bool { return state.MaySeeTarget(v.Caller.StateCaller(), t) })
+}
+
+func listTargets(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.NotificationTarget], error) {
+	return api.Paginate(v, "notification targets", in, visibleTargets(v), func(t *model.NotificationTarget) string { return t.ID })
+}
+
+// findTarget returns a target by its id, or a target of the caller by its name. Targets that were added with credentials
+// for different workspaces can have the same name; then the target for the caller's credential comes first.
+func findTarget(v *api.View, ref string) (*model.NotificationTarget, error) {
+	found, err := api.Find(v, func() (named *model.NotificationTarget) {
+		for t := range visibleTargets(v) {
+			if t.ID == model.CanonicalID(ref) {
+				return t
+			}
+			if t.Name == ref && t.User == v.Caller.User && (named == nil || t.Workspace == v.Caller.Workspace) {
+				named = t
+			}
+		}
+		return named
+	})
+	if err == nil && found == nil {
+		if strings.ContainsAny(ref, ":@") { // a URL is a secret
+			ref = "…"
+		}
+		err = model.Errorf(model.CodeNotFound, "you have no notification target %.40q: berth notify ls shows your targets", ref)
+	}
+	return found, err
+}
+
+func getTarget(_ context.Context, v *api.View, in *getTargetInput) (*model.NotificationTarget, error) {
+	return findTarget(v, in.Target)
+}
+
+func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.AddedTarget, error) {
+	url := model.NewSecret(strings.TrimSpace(in.Body.URL))
+	parsed, err := v.Sender.Parse(url)
+	if err != nil {
+		return nil, err
+	}
+	fingerprint := hmac.New(sha256.New, v.Service.Cluster.SessionKey())
+	fingerprint.Write([]byte("notification target\x00" + v.Caller.User + "\x00" + url.Reveal()))
+	to := model.Destination{Service: parsed.Service, Address: parsed.Address, Fingerprint: hex.EncodeToString(fingerprint.Sum(nil))}
+	if to.URL, err = v.Service.Cluster.Seal(url); err != nil {
+		return nil, err
+	}
+	var secret string
+	if to.Service == send.Webhook {
+		secret, to.SigningSecret = send.NewSigningSecret(), &model.SealedSecret{}
+		if *to.SigningSecret, err = v.Service.Cluster.Seal(model.NewSecret(secret)); err != nil {
+			return nil, err
+		}
+	}
+	// The command is in the Raft log even if the state refuses the command, and a wrong name or kind may be a URL.
+	if _, err := model.ChooseNotificationKinds(in.Body.On, true); err != nil {
+		return nil, err
+	}
+	if name := in.Body.Name; name != "" && model.ValidateLabel("name", name, model.MaxSlug) != nil {
+		return nil, model.InvalidField("name", "must be a word of at most %d characters, with a-z, 0-9 and inner hyphens", model.MaxSlug)
+	}
+	res, secret, err := v.SecretProposer(ctx)(&state.AddTarget{Name: in.Body.Name, On: in.Body.On, Destination: to}, secret)
+	if err != nil {
+		return nil, err
+	}
+	added, err := findTarget(v, res.Object)
+	if err != nil {
+		return nil, err
+	}
+	return &model.AddedTarget{NotificationTarget: *added, Secret: secret}, nil
+}
+
+func testTarget(ctx context.Context, v *api.View, in *targetInput) (*model.NotificationTarget, error) {
+	t, err := findTarget(v, in.Target)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := v.Propose(ctx, &state.TestTarget{ID: t.ID}); err != nil {
+		return nil, err
+	}
+	return findTarget(v, t.ID)
+}
+
+func removeTarget(ctx context.Context, v *api.View, in *targetInput) (*struct{}, error) {
+	t, err := findTarget(v, in.Target)
+	return nil, v.ProposeDeletion(ctx, err, func() state.Command { return &state.RemoveTarget{ID: t.ID} })
+}
+
+// warnAboutTargets tells the caller which of the caller's targets get no notifications.
+func warnAboutTargets(v *api.View, s *model.Overview) {
+	for t := range visibleTargets(v) {
+		about := model.StatusWarning{Severity: model.SeverityWarning, Kind: "cluster", Command: "berth notify ls"}
+		switch {
+		case t.User != v.Caller.User:
+		case t.HasExpired(v.Now()):
+			warn(s, about, "your notification target %s has expired with the credential that added the target: add its URL again with berth notify add", t.Name)
+		case t.LastError != "":
+			warn(s, about, "your notification target %s fails since %s: %s. To try again: berth notify test %[1]s", t.Name, t.FailingSince.Format(model.TimeLayout), t.LastError)
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package notify
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"berth/cluster/notify/send"
+	"berth/model"
+	"berth/state"
+)
+
+// payload is the body of a webhook's request.
+type payload struct {
+	Type      string    `json:"type"` // of the event
+	Timestamp time.Time `json:"timestamp"`
+	Data      details   `json:"data"`
+}
+
+type details struct {
+	model.Notification
+	Cluster   string `json:"cluster"`
+	Event     string `json:"event,omitempty"`
+	Workspace string `json:"workspace,omitempty"`
+	Instance  string `json:"instance,omitempty"`
+	Run       string `json:"run,omitempty"`
+	Node      string `json:"node,omitempty"`
+	Reason    string `json:"reason,omitempty"`
+}
+
+// maxMessage limits the text of a message with several notifications, in bytes. Chats refuse longer messages.
+const maxMessage = 3000
+
+// nextMessage returns the next message for a target, and the command that records its delivery. A test comes first, then
+// the number of dropped notifications, then the queue.
+func nextMessage(view state.View, t *model.NotificationTarget, now time.Time) (send.Message, *state.RecordDelivery) {
+	record := &state.RecordDelivery{Target: t.ID}
+	if t.PendingTest != 0 {
+		record.Test = t.PendingTest
+		return ownMessage(view, t, now, "test", t.PendingTest, "this is a test", "Notifications for "+t.User+" arrive here."), record
+	}
+	var events []*model.Event
+	size := 0
+	for q := range state.QueueOf(view, t.ID) {
+		if state.MayReceive(view, t, &q.Event, now) {
+			if t.Dropped > 0 {
+				return droppedMessage(view, t, q, now), &state.RecordDelivery{Target: t.ID, Dropped: t.Dropped}
+			}
+			if size += len(paragraphOf(&q.Event)); len(events) > 0 && (t.Service == send.Webhook || size > maxMessage) {
+				break
+			}
+			events = append(events, &q.Event)
+		}
+		record.Through = q.Place
+	}
+	if len(events) == 0 {
+		record.IsDiscarded, record.Dropped = true, t.Dropped
+		return send.Message{}, record
+	}
+	m := messageOf(view, events[0])
+	if t.Service != send.Webhook { // mail programs hide a mail with the id of another mail
+		m.ID += fmt.Sprintf("_%d_%s", len(events), t.ID)
+	}
+	if len(events) > 1 {
+		m.Title, m.Text = fmt.Sprintf("%s, and %d more", m.Title, len(events)-1), ""
+		for _, e := range events {
+			m.Text += paragraphOf(e)
+		}
+		m.Text = strings.TrimSpace(m.Text)
+	}
+	return m, record
+}
+
+func droppedMessage(view state.View, t *model.NotificationTarget, oldest *state.QueuedNotification, now time.Time) send.Message {
+	m := ownMessage(view, t, now, "dropped", oldest.Place.Index, fmt.Sprintf("%d notifications were dropped", t.Dropped),
+		fmt.Sprintf("More than %d notifications have waited for this target, so those before %s are lost. The others follow.",
+			model.MaxQueuedNotifications, oldest.Event.At.Format(model.TimeLayout)))
+	m.ID += fmt.Sprintf("_%d", oldest.Place.Number)
+	return m
+}
+
+// ownMessage returns a message about the target itself. The index makes the id unique.
+func ownMessage(view state.View, t *model.NotificationTarget, now time.Time, what string, index uint64, title, text string) send.Message {
+	m := messageOf(view, &model.Event{Type: "notification." + what, At: now.UTC(),
+		Notification: &model.Notification{Kinds: []model.NotificationKind{}, User: t.User, Title: title, Text: text}})
+	m.ID = fmt.Sprintf("%s_%s_%d", what, t.ID, index)
+	return m
+}
+
+func messageOf(view state.View, e *model.Event) send.Message {
+	cluster := view.Cluster()
+	return send.Message{
+		ID:    "event_" + cluster.ID + "_" + strings.ReplaceAll(e.ID, ".", "_"), // a dot separates the parts of a signed text
+		Title: cluster.Name + ": " + e.Notification.Title,
+		Text:  e.At.Format(model.TimeLayout) + ": " + e.Notification.Text,
+		Payload: payload{e.Type, e.At, details{Notification: *e.Notification, Cluster: cluster.Name, Event: e.ID,
+			Workspace: e.Workspace, Instance: e.Instance, Run: e.Run, Node: e.Node, Reason: e.Reason}},
+	}
+}
+
+// paragraphOf returns a notification as a part of a message with several notifications.
+func paragraphOf(e *model.Event) string {
+	return e.At.Format(model.TimeLayout) + ": " + e.Notification.Title + ": " + e.Notification.Text + "\n"
+}

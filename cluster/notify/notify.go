@@ -1,0 +1,207 @@
+// Package notify delivers the queued notifications of the state to their targets. Only the leader delivers. DESIGN.md
+// describes the way of a notification.
+package notify
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"berth/cluster/notify/send"
+	"berth/model"
+	"berth/state"
+)
+
+// Cluster is the replicated state, with the keys for its secrets.
+type Cluster interface {
+	View() state.View
+	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
+	Open(model.SealedSecret) (model.Secret, error)
+}
+
+// Notifier delivers notifications. All methods are safe for concurrent use.
+type Notifier struct {
+	Send func(ctx context.Context, url, signingSecret model.Secret, m send.Message) error // send.Sender.Send
+	Log  *slog.Logger
+
+	mu       sync.Mutex
+	counts   map[string]Count
+	limiters map[limiterKey]*rate.Limiter
+}
+
+// Count is a number of attempts to deliver messages, by result.
+type Count struct{ Delivered, Failed uint64 }
+
+// Counts returns the attempts since the daemon has started, by service.
+func (n *Notifier) Counts() map[string]Count {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return maps.Clone(n.counts)
+}
+
+func (n *Notifier) countAttempt(service string, err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.counts == nil {
+		n.counts = map[string]Count{}
+	}
+	count := n.counts[service]
+	if err == nil {
+		count.Delivered++
+	} else {
+		count.Failed++
+	}
+	n.counts[service] = count
+}
+
+// A user gets messageBurst messages of a service at once, and then one in each messageInterval. The notifications of
+// an interval share a message.
+const (
+	messageBurst    = 10
+	messageInterval = 30 * time.Second
+)
+
+// limiterKey doesn't name a target, so that a new target doesn't reset the limit.
+type limiterKey struct{ user, workspace, service string }
+
+func (n *Notifier) limiterOf(t *model.NotificationTarget) *rate.Limiter {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	key := limiterKey{t.User, t.Workspace, t.Service}
+	if n.limiters == nil {
+		n.limiters = map[limiterKey]*rate.Limiter{}
+	}
+	if n.limiters[key] == nil {
+		maps.DeleteFunc(n.limiters, func(_ limiterKey, l *rate.Limiter) bool { return l.Tokens() >= messageBurst })
+		n.limiters[key] = rate.NewLimiter(rate.Every(messageInterval), messageBurst)
+	}
+	return n.limiters[key]
+}
+
+// Run delivers notifications until ctx ends. Each target has its own goroutine, so a slow target delays no other target.
+func (n *Notifier) Run(ctx context.Context, cluster Cluster) {
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	stops := map[string]context.CancelFunc{} // by target
+	for {
+		view := cluster.View()
+		for id, stop := range stops {
+			if state.Target(view, id) == nil {
+				stop()
+				delete(stops, id)
+			}
+		}
+		for t := range state.Targets(view) {
+			if stops[t.ID] == nil {
+				workerCtx, stop := context.WithCancel(ctx) // #nosec G118 -- called above, or ctx ends
+				stops[t.ID] = stop
+				workers.Go(func() { (&worker{Notifier: n, cluster: cluster, target: t.ID}).run(workerCtx) })
+			}
+		}
+		if view.Wait(ctx, state.TopicTargets) != nil {
+			return
+		}
+	}
+}
+
+// The pause after a failed attempt is a quarter of the time for which the target has failed, within these limits.
+const (
+	minRetryDelay = time.Second
+	maxRetryDelay = 15 * time.Minute
+)
+
+// worker delivers the notifications of one target, in their order.
+type worker struct {
+	*Notifier
+	cluster Cluster
+	target  string
+
+	failingSince time.Time // zero: the latest attempt has worked
+	failedAt     time.Time
+}
+
+func (w *worker) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		view := w.cluster.View()
+		t := state.Target(view, w.target)
+		if t == nil || t.Queued == 0 && t.PendingTest == 0 {
+			_ = view.Wait(ctx, state.TopicTargets) // the loop checks ctx
+		} else if delay := w.delay(t); delay > 0 {
+			waitCtx, cancel := context.WithTimeout(ctx, delay)
+			_ = view.Wait(waitCtx, state.TopicTargets) // a test shortens the delay
+			cancel()
+		} else {
+			w.deliver(ctx, view, t)
+		}
+	}
+}
+
+// delay returns the time until the next attempt.
+func (w *worker) delay(t *model.NotificationTarget) (delay time.Duration) {
+	if !w.failingSince.IsZero() {
+		pause := minRetryDelay
+		if t.PendingTest == 0 {
+			pause = min(max(pause, w.failedAt.Sub(w.failingSince)/4), maxRetryDelay)
+		}
+		delay = time.Until(w.failedAt.Add(pause))
+	}
+	if missing := 1 - w.limiterOf(t).Tokens(); isLimited(t) && missing > 0 {
+		delay = max(delay, time.Duration(missing*float64(messageInterval))+time.Millisecond)
+	}
+	return delay
+}
+
+// isLimited reports whether the next message of a target counts for the limit. A webhook gets each event by itself.
+func isLimited(t *model.NotificationTarget) bool {
+	return t.Service != send.Webhook || t.PendingTest != 0
+}
+
+// deliver makes one attempt, and stores the result.
+func (w *worker) deliver(ctx context.Context, view state.View, t *model.NotificationTarget) {
+	message, record := nextMessage(view, t, time.Now())
+	var err error
+	if !record.IsDiscarded {
+		if err = w.send(ctx, t, message); ctx.Err() != nil {
+			return
+		}
+		w.countAttempt(t.Service, err)
+		if err == nil && isLimited(t) {
+			w.limiterOf(t).Reserve()
+		}
+	}
+	if err != nil {
+		record.Error = err.Error()
+		w.noteFailure()
+		if record.Error == t.LastError && record.Test == 0 {
+			return // the state has this result
+		}
+		w.Log.Warn("a notification wasn't delivered", "target", t.ID, "user", t.User, "service", t.Service, "error", err)
+	}
+	if _, proposeErr := w.cluster.Propose(ctx, record, state.Caller{Role: model.RoleSystem}); proposeErr != nil {
+		w.noteFailure() // the message is sent again, but not at once
+	} else if err == nil {
+		w.failingSince = time.Time{}
+	}
+}
+
+func (w *worker) noteFailure() {
+	if w.failedAt = time.Now(); w.failingSince.IsZero() {
+		w.failingSince = w.failedAt
+	}
+}
+
+func (w *worker) send(ctx context.Context, t *model.NotificationTarget, m send.Message) error {
+	url, err := w.cluster.Open(t.URL)
+	var signingSecret model.Secret
+	if err == nil && t.SigningSecret != nil {
+		signingSecret, err = w.cluster.Open(*t.SigningSecret)
+	}
+	if err != nil {
+		return err
+	}
+	return w.Send(ctx, url, signingSecret, m)
+}

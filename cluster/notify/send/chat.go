@@ -1,0 +1,126 @@
+package send
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/discord"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/googlechat"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/matrix"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/mattermost"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/rocketchat"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/slack"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/teams"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/telegram"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/zulip"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/gotify"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/ntfy"
+	"github.com/nicholas-fedor/shoutrrr/pkg/types"
+)
+
+// chatService is a service of shoutrrr that takes its HTTP client from berth.
+type chatService interface {
+	types.Service
+	types.HTTPClientSetter
+}
+
+type chat struct {
+	create func() chatService
+	form   string // of the URL, for errors
+}
+
+// chats has the permitted services by scheme. A service must send each request through the given client, because only
+// that client checks addresses. TestEveryChatUsesTheGuard requires a sample for each service.
+var chats = map[string]chat{
+	"discord":    {func() chatService { return &discord.Service{} }, "discord://TOKEN@WEBHOOK_ID"},
+	"googlechat": {func() chatService { return &googlechat.Service{} }, "googlechat://chat.googleapis.com/v1/spaces/SPACE/messages?key=KEY&token=TOKEN"},
+	"gotify":     {func() chatService { return &gotify.Service{} }, "gotify://HOST/TOKEN"},
+	"matrix":     {func() chatService { return &matrix.Service{} }, "matrix://:ACCESS_TOKEN@HOST?rooms=ROOM"},
+	"mattermost": {func() chatService { return &mattermost.Service{} }, "mattermost://HOST/TOKEN"},
+	"ntfy":       {func() chatService { return &ntfy.Service{} }, "ntfy://HOST/TOPIC"},
+	"rocketchat": {func() chatService { return &rocketchat.Service{} }, "rocketchat://HOST/TOKEN_A/TOKEN_B"},
+	"slack":      {func() chatService { return &slack.Service{} }, "slack://hook:T…-B…-SECRET@webhook or https://hooks.slack.com/services/…"},
+	"teams":      {func() chatService { return &teams.Service{} }, "teams://?host=ESCAPED_URL_OF_THE_WORKFLOW"},
+	"telegram":   {func() chatService { return &telegram.Service{} }, "telegram://BOT_TOKEN@telegram?chats=CHAT"},
+	"zulip":      {func() chatService { return &zulip.Service{} }, "zulip://BOT_MAIL:KEY@HOST?stream=STREAM&topic=TOPIC"},
+}
+
+// The URLs that Slack and Discord show for their webhooks.
+var (
+	slackWebhook   = regexp.MustCompile(`^https://hooks\.slack\.com/services/(\w+)/(\w+)/(\w+)$`)
+	discordWebhook = regexp.MustCompile(`^https://discord(?:app)?\.com/api/webhooks/(\d+)/([\w-]+)$`)
+)
+
+// rewriteChatWebhook gives the webhooks of chats their schemes, since these chats don't understand berth's payload.
+func rewriteChatWebhook(text string) string {
+	return discordWebhook.ReplaceAllString(slackWebhook.ReplaceAllString(text, "slack://hook:$1-$2-$3@webhook"), "discord://$2@$1")
+}
+
+// httpClient is a function as the HTTP client of a service.
+type httpClient func(*http.Request) (*http.Response, error)
+
+func (do httpClient) Do(r *http.Request) (*http.Response, error) { return do(r) }
+
+// errRequestFailed is all that a service learns of an error, so that the service doesn't wait and retry by itself.
+var errRequestFailed = errors.New("the request has failed")
+
+// findChatEndpoint checks the URL of a chat, and returns where its first request would go.
+func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
+	service, isKnown := chats[u.Scheme]
+	if !isKnown {
+		return nil, fmt.Errorf("must begin with mailto:, smtp://, https:// for a signed webhook, or %s://", strings.Join(slices.Sorted(maps.Keys(chats)), "://, "))
+	}
+	_ = sendChat(u, Message{Title: "test", Text: "test"}, func(r *http.Request) (*http.Response, error) { // first has the result
+		first = cmp.Or(first, r.URL)
+		return nil, errRequestFailed
+	})
+	// With a user and a password, each message would be a new login at the Matrix server.
+	if first == nil || u.Scheme == "matrix" && u.User.Username() != "" {
+		return nil, fmt.Errorf("doesn't have the form %s", service.form)
+	}
+	return first, nil
+}
+
+// maxChatRequests limits the requests for one message, since a URL can list many rooms.
+const maxChatRequests = 20
+
+var slackErrorCode = regexp.MustCompile(`: ([a-z_]{1,40})$`)
+
+func sendChat(u *url.URL, m Message, do httpClient) (err error) {
+	defer func() {
+		if recover() != nil { // a URL of a user must not end the daemon
+			err = errRequestFailed
+		}
+	}()
+	var requestErr error
+	requests := 0
+	client := httpClient(func(r *http.Request) (response *http.Response, err error) {
+		if requests++; requests > maxChatRequests {
+			requestErr = failure("the URL has too many receivers")
+		} else if response, err = do(r); err == nil {
+			return response, nil
+		}
+		requestErr = cmp.Or(requestErr, err)
+		return nil, errRequestFailed
+	})
+	// Some services send requests in Initialize, and others replace their client there.
+	service := chats[u.Scheme].create()
+	service.SetHTTPClient(client)
+	if err = service.Initialize(new(*u), nil); err == nil {
+		service.SetHTTPClient(client)
+		err = service.Send(m.Title+"\n"+m.Text, &types.Params{})
+	}
+	if errors.Is(err, slack.ErrAPIResponseFailure) {
+		if code := slackErrorCode.FindStringSubmatch(err.Error()); code != nil {
+			return failure("Slack has refused the message: " + code[1])
+		}
+	}
+	return cmp.Or(requestErr, err)
+}

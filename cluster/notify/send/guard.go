@@ -1,0 +1,118 @@
+package send
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"time"
+)
+
+// internalNetworks aren't on the internet, in addition to those that netip knows: shared, reserved and site-local
+// addresses, and IPv6 addresses that tunnel to an IPv4 address.
+var internalNetworks = func() (all []netip.Prefix) {
+	for _, network := range []string{"0.0.0.0/8", "100.64.0.0/10", "192.0.0.0/24", "198.18.0.0/15", "240.0.0.0/4",
+		"::/64", "64:ff9b:1::/48", "2001::/32", "2002::/16", "fec0::/10"} {
+		all = append(all, netip.MustParsePrefix(network))
+	}
+	return all
+}()
+
+// nat64 has IPv6 addresses whose last four bytes are an IPv4 address.
+var nat64 = netip.MustParsePrefix("64:ff9b::/96")
+
+// checkAddress refuses an address that isn't on the internet, or is an address of this host, unless the operator allows
+// the address.
+func (s *Sender) checkAddress(ip netip.Addr) error {
+	ip = ip.WithZone("").Unmap()
+	if nat64.Contains(ip) {
+		ip = netip.AddrFrom4([4]byte(ip.AsSlice()[12:]))
+	}
+	contains := func(network netip.Prefix) bool { return network.Contains(ip) }
+	if slices.ContainsFunc(s.Allowed, contains) {
+		return nil
+	}
+	if !ip.IsGlobalUnicast() || ip.IsPrivate() || slices.ContainsFunc(internalNetworks, contains) || isOwnAddress(ip) {
+		return errInternalAddress
+	}
+	return nil
+}
+
+// errInternalAddress doesn't name the address, so that users can't look up internal names.
+const errInternalAddress = failure("the host has a private or local address: ask the operator to add its network to notify.allow in berthd.toml")
+
+// isOwnAddress reports whether an address belongs to this host; true if the addresses are unknown.
+func isOwnAddress(ip netip.Addr) bool {
+	own, err := net.InterfaceAddrs()
+	return err != nil || slices.ContainsFunc(own, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && network.IP.Equal(ip.AsSlice())
+	})
+}
+
+// connectTimeout leaves time for the other addresses of a host.
+const connectTimeout = 4 * time.Second
+
+// dial connects to a host that a user has chosen. The connection goes to the address that was checked, not to the name,
+// so a DNS server can't give a second answer. proxy may be nil.
+func (s *Sender) dial(ctx context.Context, address string, proxy *url.URL) (net.Conn, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	lookUp := net.DefaultResolver.LookupNetIP
+	if s.lookUp != nil {
+		lookUp = s.lookUp
+	}
+	ips, err := lookUp(ctx, "ip", host)
+	if err != nil {
+		return nil, err
+	}
+	var dialErr error
+	for _, ip := range ips {
+		if s.checkAddress(ip) != nil {
+			continue
+		}
+		conn, err := connect(ctx, net.JoinHostPort(ip.Unmap().String(), port), proxy)
+		if err == nil {
+			return conn, nil
+		}
+		dialErr = cmp.Or(dialErr, err)
+	}
+	return nil, cmp.Or(dialErr, error(errInternalAddress))
+}
+
+// connect opens a TCP connection, through an HTTP proxy unless proxy is nil.
+func connect(ctx context.Context, address string, proxy *url.URL) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: connectTimeout}
+	if proxy == nil {
+		return dialer.DialContext(ctx, "tcp", address)
+	}
+	if proxy.Scheme != "http" {
+		return nil, failure("the proxy of berthd isn't an http:// proxy: ask the operator")
+	}
+	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(proxy.Hostname(), cmp.Or(proxy.Port(), "80")))
+	if err != nil {
+		return nil, failure("the proxy of berthd doesn't answer: ask the operator")
+	}
+	_ = conn.SetDeadline(time.Now().Add(timeout)) // fails only for a closed connection
+	request := &http.Request{Method: http.MethodConnect, URL: &url.URL{Opaque: address}, Host: address, Header: http.Header{}}
+	if proxy.User != nil {
+		password, _ := proxy.User.Password()
+		request.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(proxy.User.Username()+":"+password)))
+	}
+	if err := request.Write(conn); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	response, err := http.ReadResponse(bufio.NewReader(conn), request) //nolint:bodyclose // the body is the tunnel
+	if err != nil || response.StatusCode != http.StatusOK {
+		return nil, errors.Join(failure("the proxy of berthd has refused the connection: ask the operator"), conn.Close())
+	}
+	return conn, nil
+}

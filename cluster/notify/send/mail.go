@@ -1,0 +1,190 @@
+package send
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"mime"
+	"mime/quotedprintable"
+	"net"
+	"net/mail"
+	"net/smtp"
+	"net/url"
+	"strings"
+	"time"
+
+	"berth/model"
+)
+
+// Mail doesn't use shoutrrr, whose SMTP client opens its connections without a check of the address.
+
+// MailServer is an SMTP server with the address of the sender.
+type MailServer struct {
+	host, port   string
+	from         *mail.Address
+	user         string
+	password     model.Secret
+	isTLS        bool // from the first byte on
+	usesStartTLS bool // if the server offers STARTTLS
+}
+
+// NewMailServer reads smtp://USER@HOST:PORT or smtps://…. The option starttls=no turns the encryption off. Errors don't
+// quote the URL.
+func NewMailServer(u *url.URL, password model.Secret, from string) (*MailServer, error) {
+	if u.Scheme != "smtp" && u.Scheme != "smtps" || u.Hostname() == "" {
+		return nil, errors.New("the mail server must be smtp://HOST:PORT or smtps://HOST:PORT")
+	}
+	sender, err := mail.ParseAddress(from)
+	if err != nil {
+		return nil, errors.New("the sender (from) must be an e-mail address, such as berth@example.org")
+	}
+	s := &MailServer{host: u.Hostname(), port: cmp.Or(u.Port(), "25"), from: sender, user: u.User.Username(), password: password}
+	if s.isTLS = u.Scheme == "smtps" || s.port == "465"; s.isTLS {
+		s.port = cmp.Or(u.Port(), "465")
+	}
+	s.usesStartTLS = !s.isTLS && option(u, "starttls", "usestarttls") != "no"
+	return s, nil
+}
+
+// option returns the value of a parameter with one of several names, in lower or upper case.
+func option(u *url.URL, names ...string) string {
+	query := u.Query()
+	for _, name := range names {
+		for key := range query {
+			if strings.EqualFold(key, name) {
+				return query.Get(key)
+			}
+		}
+	}
+	return ""
+}
+
+// setOwnServer reads a user's URL smtp://USER:PASSWORD@HOST:PORT?from=ADDRESS&to=ADDRESS.
+func (t *Target) setOwnServer() error {
+	password, _ := t.url.User.Password()
+	server, err := NewMailServer(t.url, model.NewSecret(password), option(t.url, "from", "fromaddress"))
+	if err == nil {
+		err = t.setRecipients(server, option(t.url, "to", "toaddresses"))
+	}
+	if err != nil {
+		return fmt.Errorf("%w; the form is smtp://USER:PASSWORD@HOST:PORT?from=ADDRESS&to=ADDRESS", err)
+	}
+	t.Service = ownSMTP
+	return nil
+}
+
+const maxRecipients = 5
+
+func (t *Target) setRecipients(server *MailServer, list string) error {
+	if server == nil {
+		return errors.New("the cluster has no mail server: ask the operator to set notify.smtp in berthd.toml, or use your own server with smtp://")
+	}
+	addresses, err := mail.ParseAddressList(list)
+	if err != nil || len(addresses) == 0 || len(addresses) > maxRecipients {
+		return fmt.Errorf("needs 1 to %d receivers, such as anna@example.org", maxRecipients)
+	}
+	for _, a := range addresses {
+		if strings.ContainsAny(a.Address, " <>\"\\\t") {
+			return errors.New("has an e-mail address with special characters: use an address such as anna@example.org")
+		}
+		t.to = append(t.to, a.Address)
+	}
+	t.server, t.Address = server, strings.Join(t.to, ", ")
+	return nil
+}
+
+// limitedConn is a connection from which only a limited number of bytes is read.
+type limitedConn struct {
+	net.Conn
+	rest io.Reader
+}
+
+func (c limitedConn) Read(p []byte) (int, error) { return c.rest.Read(p) }
+
+func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error) {
+	var tcp net.Conn
+	if address := net.JoinHostPort(t.server.host, t.server.port); t.Service == mailto { // the operator has chosen the server
+		tcp, err = connect(ctx, address, nil)
+	} else {
+		tcp, err = s.dial(ctx, address, nil)
+	}
+	if err != nil {
+		return err
+	}
+	defer tcp.Close()
+	defer context.AfterFunc(ctx, func() { _ = tcp.Close() })()
+	client, err := t.server.logIn(limitedConn{tcp, io.LimitReader(tcp, maxAnswer)})
+	if err != nil {
+		return err
+	}
+	if err := client.Mail(t.server.from.Address); err != nil {
+		return err
+	}
+	for _, to := range t.to {
+		if err := client.Rcpt(to); err != nil {
+			return err
+		}
+	}
+	data, err := client.Data()
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(t.writeMail(data, m), data.Close()); err != nil {
+		return err
+	}
+	_ = client.Quit() // the server has accepted the message
+	return nil
+}
+
+// logIn begins a session. A password is sent only over an encrypted connection, or to a server on this host.
+func (s *MailServer) logIn(conn net.Conn) (*smtp.Client, error) {
+	config := &tls.Config{ServerName: s.host, MinVersion: tls.VersionTLS12}
+	if s.isTLS {
+		conn = tls.Client(conn, config)
+	}
+	client, err := smtp.NewClient(conn, s.host)
+	if err != nil {
+		return nil, err
+	}
+	if err := client.Hello(s.domain()); err != nil {
+		return nil, err
+	}
+	if isOffered, _ := client.Extension("STARTTLS"); isOffered && s.usesStartTLS {
+		if err := client.StartTLS(config); err != nil {
+			return nil, err
+		}
+	}
+	if s.user == "" {
+		return client, nil
+	}
+	if _, isEncrypted := client.TLSConnectionState(); !isEncrypted && s.host != "localhost" && s.host != "127.0.0.1" {
+		return nil, failure("the connection to the mail server isn't encrypted, so the password isn't sent: use a port with TLS, such as 587 or 465")
+	}
+	return client, client.Auth(smtp.PlainAuth("", s.user, s.password.Reveal(), s.host))
+}
+
+// domain returns the domain of the sender's address.
+func (s *MailServer) domain() string {
+	return s.from.Address[strings.LastIndex(s.from.Address, "@")+1:]
+}
+
+func (t *Target) writeMail(w io.Writer, m Message) error {
+	_, err := io.WriteString(w, strings.Join([]string{
+		"From: " + t.server.from.String(),
+		"To: " + t.Address,
+		"Subject: " + mime.QEncoding.Encode("utf-8", m.Title),
+		"Date: " + time.Now().Format(time.RFC1123Z),
+		"Message-ID: <" + m.ID + "@" + t.server.domain() + ">",
+		"Auto-Submitted: auto-generated",
+		"MIME-Version: 1.0",
+		"Content-Type: text/plain; charset=utf-8",
+		"Content-Transfer-Encoding: quoted-printable",
+		"", "",
+	}, "\r\n"))
+	body := quotedprintable.NewWriter(w)
+	_, bodyErr := io.WriteString(body, m.Text+"\n")
+	return cmp.Or(err, bodyErr, body.Close())
+}

@@ -1,0 +1,210 @@
+// Package announce decides which events are notifications, for whom, and with which words. The state calls the package
+// at the end of each log entry, so the package is deterministic too.
+package announce
+
+import (
+	"slices"
+	"strings"
+
+	"berth/model"
+)
+
+// State is the state after a log entry.
+type State interface {
+	Instance(id string) *model.Instance
+	Run(id string) *model.Run
+	Volume(id string) *model.Volume
+	Node(id string) *model.Node
+	Reservation(id string) *model.Reservation
+	// GangMembers returns the instances of the gang of an instance, or only the instance.
+	GangMembers(inst *model.Instance) []*model.Instance
+	// WorkspaceFlag returns the slug that a command needs to find an object of a workspace; empty: none is needed.
+	WorkspaceFlag(id string) string
+}
+
+// entry is a log entry with its events.
+type entry struct {
+	State
+	events []model.Event
+}
+
+// rule returns the notification for an event; nil: nobody is notified.
+type rule func(in entry, e *model.Event) *model.Notification
+
+// rules has the event types that can be notifications.
+var rules = map[string]rule{
+	"run.succeeded": ofInstance(runEnded),
+	"run.failed":    ofInstance(runEnded),
+	"run.lost":      ofInstance(runEnded),
+	"run.stopped":   ofInstance(runEnded),
+	"run.running":   ofInstance(runStarted),
+	"run.ends_soon": ofInstance(runEndsSoon),
+
+	"run.gpu_faulty":        ofInstance(withMessage("has a faulty GPU", model.NotifyProblem)),
+	"run.shortage":          ofInstance(withMessage("lacks resources", model.NotifyProblem)),
+	"instance.ends_soon":    ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
+	"instance.deleted":      ofInstance(instanceDeleted),
+	"instance.in_the_way":   ofInstance(withMessage("is in the way", model.NotifyInTheWay)),
+	"instance.never_starts": ofInstance(withMessage("can't start", model.NotifyFailed, model.NotifyEnded)),
+	"array.ended":           ofInstance(arrayEnded),
+	"volume.purge_soon":     ofVolume("will be deleted", model.NotifyEndsSoon),
+	"volume.lost":           ofVolume("is lost", model.NotifyProblem),
+
+	"instance.given": ofInstance(withMessage("is yours now", model.NotifyHandedOver)),
+	"volume.given":   ofVolume("is yours now", model.NotifyHandedOver),
+
+	"reservation.created":    ofReservation("was made for you"),
+	"reservation.started":    ofReservation("has begun"),
+	"reservation.moved":      ofReservation("has other GPUs"),
+	"reservation.incomplete": ofReservation("lacks GPUs"),
+	"reservation.deleted":    ofReservation("was deleted"),
+
+	"node.unreachable":      ofNode("is unreachable", model.NotifyHosts),
+	"node.reachable":        ofNode("is reachable again", model.NotifyHosts),
+	"node.not_ready":        nodeNotReady,
+	"node.ready":            ofNode("is ready", model.NotifyHosts, model.NotifyDisks),
+	"node.rebooted":         ofNode("was rebooted", model.NotifyHosts),
+	"node.joined":           ofNode("has joined the cluster", model.NotifyHosts),
+	"node.hardware_waiting": ofNode("has new hardware", model.NotifyHosts, model.NotifyGPUs),
+	"node.cordoned":         nodeCordoned,
+	"device.unhealthy":      ofNode("has a faulty GPU", model.NotifyGPUs),
+	"device.healthy":        ofNode("has a GPU that works again", model.NotifyGPUs),
+	"device.missing":        ofNode("has lost a GPU", model.NotifyGPUs),
+	"device.stuck":          ofNode("can't release a GPU", model.NotifyGPUs),
+	"device.conflict":       ofNode("lists a GPU of another host", model.NotifyGPUs),
+}
+
+// HasRule reports whether events of a type can be notifications.
+func HasRule(eventType string) bool { return rules[eventType] != nil }
+
+// Annotate sets Event.Notification in the events of one log entry. Equal notifications, such as those for the members
+// of a gang, are given only once.
+func Annotate(s State, events []model.Event) {
+	isGiven := map[[3]string]bool{}
+	for i := range events {
+		e := &events[i]
+		if !HasRule(e.Type) {
+			continue
+		}
+		n := rules[e.Type](entry{s, events}, e)
+		if n == nil {
+			continue
+		}
+		key := [3]string{n.User, e.Workspace, n.Title}
+		if n.User == "" { // each GPU of a host has its own text
+			key[1] = n.Text
+		}
+		if isGiven[key] {
+			continue
+		}
+		isGiven[key] = true
+		if slug := s.WorkspaceFlag(e.Workspace); slug != "" {
+			n.Title += " (workspace " + slug + ")"
+			n.Text = strings.ReplaceAll(n.Text, " berth ", " berth -w "+slug+" ")
+		}
+		if len(n.Text) > model.MaxNotificationText {
+			n.Text = strings.ToValidUTF8(n.Text[:model.MaxNotificationText-len("…")], "") + "…"
+		}
+		e.Notification = n
+	}
+}
+
+// instanceRule returns a notification without a user. The title lacks its subject, such as "job train".
+type instanceRule func(in entry, e *model.Event, inst *model.Instance) *model.Notification
+
+// ofInstance makes a rule that notifies the owner of an instance. Members of arrays cause no notifications.
+func ofInstance(describe instanceRule) rule {
+	return func(in entry, e *model.Event) *model.Notification {
+		inst := in.Instance(e.Instance)
+		if inst == nil || inst.Owner == "" || inst.Array != "" || e.Run != "" && in.Run(e.Run) == nil {
+			return nil
+		}
+		n := describe(in, e, inst)
+		if n != nil {
+			n.User, n.Title = inst.Owner, subjectOf(inst)+" "+n.Title
+		}
+		return n
+	}
+}
+
+// subjectOf names an instance, or its gang, in a title.
+func subjectOf(inst *model.Instance) string {
+	switch {
+	case inst.JobArray != nil:
+		return "array " + inst.Name
+	case inst.Group != "":
+		return "gang " + inst.Name[:max(0, strings.LastIndex(inst.Name, "-"))]
+	case inst.Kind == model.KindJob:
+		return "job " + inst.Name
+	}
+	return "instance " + inst.Name
+}
+
+// withMessage makes a rule for events whose messages contain only texts of berth.
+func withMessage(title string, kinds ...model.NotificationKind) instanceRule {
+	return func(_ entry, e *model.Event, _ *model.Instance) *model.Notification {
+		return &model.Notification{Kinds: kinds, Title: title, Text: e.Message}
+	}
+}
+
+func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Notification {
+	if e.Principal == inst.Owner {
+		return nil
+	}
+	return withMessage("was deleted", model.NotifyEnded)(in, e, inst)
+}
+
+func ofVolume(title string, kinds ...model.NotificationKind) rule {
+	return func(in entry, e *model.Event) *model.Notification {
+		v := in.Volume(e.Object)
+		if v == nil || v.Owner == "" || v.Array != "" {
+			return nil
+		}
+		return &model.Notification{Kinds: kinds, User: v.Owner, Title: "the volume of instance " + v.Name + " " + title, Text: e.Message}
+	}
+}
+
+// ofReservation makes a rule that notifies the person who holds a reservation.
+func ofReservation(title string) rule {
+	return func(in entry, e *model.Event) *model.Notification {
+		r := in.Reservation(e.Object)
+		if r == nil || r.User == "" {
+			return nil
+		}
+		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyReservation}, User: r.User, Title: "reservation " + r.Name + " " + title, Text: e.Message}
+	}
+}
+
+// ofNode makes a rule that notifies the cluster admins.
+func ofNode(title string, kinds ...model.NotificationKind) rule {
+	return func(in entry, e *model.Event) *model.Notification {
+		node := in.Node(e.Node)
+		if node == nil {
+			return nil
+		}
+		details := "Details: berth node get " + node.Name
+		if e.Message != "" {
+			details = e.Message + ". " + details
+		}
+		return &model.Notification{Kinds: kinds, Title: "host " + node.Name + " " + title, Text: details}
+	}
+}
+
+func nodeNotReady(in entry, e *model.Event) *model.Notification {
+	if e.Reason == model.ReasonDiskFull {
+		return ofNode("has a full disk", model.NotifyDisks, model.NotifyHosts)(in, e)
+	}
+	return ofNode("isn't ready", model.NotifyHosts)(in, e)
+}
+
+func nodeCordoned(in entry, e *model.Event) *model.Notification {
+	if e.Reason == "" { // an operator has cordoned the node
+		return nil
+	}
+	return ofNode("takes no new runs", model.NotifyHosts)(in, e)
+}
+
+// hasEvent reports whether the entry has an event of a type about a run.
+func (in entry) hasEvent(eventType, run string) bool {
+	return slices.ContainsFunc(in.events, func(e model.Event) bool { return e.Type == eventType && e.Run == run })
+}

@@ -1,0 +1,145 @@
+package announce
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/model"
+)
+
+// minWait is the time in the queue from which the start of a run is a notification. A run with a free place waits some
+// milliseconds.
+const minWait = 3 * time.Second
+
+func runStarted(in entry, e *model.Event, _ *model.Instance) *model.Notification {
+	run := in.Run(e.Run)
+	waited := run.Times.Assigned.Sub(run.Times.Created)
+	if waited < minWait || run.Rank > 0 || run.Restarts > 0 {
+		return nil
+	}
+	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyStarted}, Title: "has started",
+		Text: fmt.Sprintf("It has waited for %s.", waited.Round(time.Second))}
+}
+
+// causeKinds returns the kinds that belong to the reason of a warning or of an end.
+func causeKinds(reason string) []model.NotificationKind {
+	switch {
+	case reason == model.ReasonIdle:
+		return []model.NotificationKind{model.NotifyIdle}
+	case slices.Contains([]model.Code{model.CodeWorkspaceBudget, model.CodeUserBudget, model.CodeSpendingLimit, model.CodeArrayBudget}, model.Code(reason)):
+		return []model.NotificationKind{model.NotifyBudget}
+	}
+	return nil
+}
+
+func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notification {
+	if e.Reason == model.ReasonIdle && e.Principal == inst.Owner { // the owner has just moved the end
+		return nil
+	}
+	for _, other := range in.gangRuns(inst, in.Run(e.Run)) {
+		if slices.ContainsFunc(other.Warnings(), func(w model.Warning) bool { return w.Reason == e.Reason }) && !in.hasEvent(e.Type, other.ID) {
+			return nil // an earlier entry has announced the end of the gang
+		}
+	}
+	return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon), Title: "ends soon", Text: e.Message}
+}
+
+// gangRuns returns the runs that were started together with a run, including the run.
+func (in entry) gangRuns(inst *model.Instance, run *model.Run) (all []*model.Run) {
+	for _, member := range in.GangMembers(inst) {
+		r := in.Run(member.Run)
+		for r != nil && r.Attempt > run.Attempt {
+			r = in.Run(r.Replaces)
+		}
+		if r != nil {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// findEndCause returns the run that explains the end of a gang: the first run that has ended by itself without success.
+// The result is nil until all runs have ended.
+func findEndCause(runs []*model.Run) *model.Run {
+	if len(runs) == 0 || slices.ContainsFunc(runs, func(r *model.Run) bool { return !r.Phase.IsTerminal() }) {
+		return nil
+	}
+	rank := func(r *model.Run) int {
+		switch {
+		case r.StopReason == model.ReasonGangMemberEnded:
+			return 1
+		case r.Phase == model.PhaseSucceeded:
+			return 2
+		}
+		return 0
+	}
+	return slices.MinFunc(runs, func(a, b *model.Run) int { return cmp.Or(rank(a)-rank(b), a.Times.Ended.Compare(b.Times.Ended)) })
+}
+
+// runEnded announces the end of a run or of a whole gang. Of restarts in a row, only the first and the last end are
+// announced.
+func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notification {
+	run := findEndCause(in.gangRuns(inst, in.Run(e.Run)))
+	next := in.Run(inst.Run)
+	startsAgain := next != nil && next.ID != e.Run
+	if run == nil || startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts || isEndWanted(inst, run) {
+		return nil
+	}
+	n := &model.Notification{Kinds: append(causeKinds(cmp.Or(run.StopReason, run.Reason)), model.NotifyEnded)}
+	switch run.Phase {
+	case model.PhaseSucceeded:
+		n.Title, n.Text = "has succeeded", "exit code 0"
+	case model.PhaseStopped:
+		n.Title, n.Text = "was stopped", cmp.Or(run.StopMessage, run.Message)
+	case model.PhaseLost:
+		n.Title, n.Text = "is lost", run.Message
+	default:
+		n.Title, n.Text = "has failed", describeFailure(run)
+	}
+	if run.Phase == model.PhaseFailed || run.Phase == model.PhaseLost {
+		n.Kinds = slices.Insert(n.Kinds, 0, model.NotifyFailed)
+	}
+	n.Text += "."
+	if !run.Times.Running.IsZero() {
+		n.Text += fmt.Sprintf(" It ran for %s.", run.Times.Ended.Sub(run.Times.Running).Round(time.Second))
+	}
+	if startsAgain {
+		n.Text += " It starts again."
+	}
+	if name := in.Instance(run.Instance).Name; run.ExitCode != nil {
+		n.Text += " Output: berth logs " + name
+	} else {
+		n.Text += " Details: berth explain " + name
+	}
+	return n
+}
+
+// isEndWanted reports whether the owner has asked for the end of a run. The deletion of an instance has its own event.
+func isEndWanted(inst *model.Instance, run *model.Run) bool {
+	stop := cmp.Or(run.StopMessage, run.Message)
+	return inst.Desired == model.DesiredDeleted || stop == "stopped by "+inst.Owner || stop == "restarted by "+inst.Owner
+}
+
+// describeFailure doesn't use the message of the run, which can quote the command, the image or the output.
+func describeFailure(run *model.Run) string {
+	switch {
+	case run.OOM:
+		return fmt.Sprintf("out of memory: its limit is %d MiB", run.Resources.MemoryMiB)
+	case run.Reason == model.ReasonExited && run.ExitCode != nil:
+		return fmt.Sprintf("exit code %d", *run.ExitCode)
+	}
+	return "reason: " + run.Reason
+}
+
+func arrayEnded(_ entry, e *model.Event, inst *model.Instance) *model.Notification {
+	n := &model.Notification{Kinds: append(causeKinds(inst.Reason), model.NotifyEnded), Title: "has " + e.Reason, Text: inst.Message}
+	switch e.Reason {
+	case "failed":
+		n.Kinds = slices.Insert(n.Kinds, 0, model.NotifyFailed)
+	case "cancelled":
+		n.Title = "was cancelled"
+	}
+	return n
+}

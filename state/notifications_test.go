@@ -1,0 +1,94 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"berth/model"
+	"berth/state/announce"
+)
+
+// buildAddTarget is the verb: notify ID [url=TEXT] [name=NAME] [kind=KIND]…
+func buildAddTarget(l *line) Command {
+	url := l.get("url", l.word(0))
+	c := &AddTarget{ID: l.word(0), Name: l.get("name", ""),
+		Destination: model.Destination{Service: "slack", Fingerprint: url, URL: model.SealedSecret{KeyID: "k", Ciphertext: []byte(url)}}}
+	for _, kind := range l.all("kind") {
+		c.On = append(c.On, model.NotificationKind(kind))
+	}
+	return c
+}
+
+// showQueue shows the notifications that a target hasn't received.
+func showQueue(v View, id string) (out string) {
+	for q := range QueueOf(v, id) {
+		out += fmt.Sprintf("%s %v %s: %s\n", q.Event.ID, q.Event.Notification.Kinds, q.Event.Notification.Title, q.Event.Notification.Text)
+	}
+	return out + fmt.Sprintf("%d queued\n", Target(v, id).Queued)
+}
+
+func showTargets(v View) (out string) {
+	for n := range Targets(v) {
+		out += fmt.Sprintf("%s %q of %s in %q: %d queued\n", n.ID, n.Name, n.User, n.Workspace, n.Queued)
+	}
+	return out + "no more\n"
+}
+
+// unannounced has the event types that notify nobody, by object.
+var unannounced = map[string]string{
+	"cluster": "clock_reset recovered restored updated", "image": "named unnamed", "price": "removed set", "registry": "removed set",
+	"device":   "cleared forgotten moved released replaced slice_failed slicing",
+	"instance": "created extended gone updated", "key": "created revoked rotated", "token": "created revoked",
+	"kill_switch": "off on", // the ends of the runs are announced
+	"member":      "added blocked changed removed unblocked", "project": "created deleted updated", "secret": "removed set",
+	"node": "adopted drained draining fenced hardware_accepted identified reaped reaping removed uncordoned undrained",
+	"run": "assigned cost_refused pending program_error pulling renewed restarts_exhausted results_deleted shortage_ended " +
+		"starting stop_requested stopping waiting",
+	"template": "deleted installed kept updated", "volume": "attached created detached purge_waits purged purging retained",
+	"workspace": "archived created deleted updated", "reservation": "ended",
+}
+
+func TestEachEventTypeIsAnnouncedOrNot(t *testing.T) {
+	for kind := range readersOf {
+		object, event, _ := strings.Cut(kind, ".")
+		if announce.HasRule(kind) == slices.Contains(strings.Fields(unannounced[object]), event) {
+			t.Errorf("decide whether events of type %s notify somebody: add the type either to rules in state/announce, or to unannounced", kind)
+		}
+	}
+}
+
+func TestLimitsOfTargets(t *testing.T) {
+	w := newWorld(t)
+	run := func(format string, args ...any) string { return w.command(parseLine(t, fmt.Sprintf(format, args...))) }
+	w.play("init\nmember w0 mary\nnotify first by=mary")
+	for i := 2; i <= model.MaxTargets+1; i++ {
+		expectEqual(t, fmt.Sprint("target ", i, " is added"), strings.Contains(run("notify t%d by=mary", i), "] ok"), i <= model.MaxTargets)
+		if i == model.MaxTargets {
+			expectEqual(t, "a replacement at the limit", strings.Contains(run("notify again url=first by=mary"), "] ok first"), true)
+		}
+	}
+	w.play("RemoveTarget ID=first by=mary\nnotify only name=only kind=ended by=mary")
+	for i := range model.MaxQueuedNotifications + 1 {
+		expectEqual(t, "dropped", Target(w.store.View(), "only").Dropped, 0)
+		run("create i%d by=mary unstarted", i)
+		run("delete i%d", i)
+	}
+	target, queue := Target(w.store.View(), "only"), slices.Collect(QueueOf(w.store.View(), "only"))
+	expectEqual(t, "queued, rows, dropped", [3]int{target.Queued, len(queue), target.Dropped}, [3]int{model.MaxQueuedNotifications, model.MaxQueuedNotifications, 1})
+	expectEqual(t, "the oldest", queue[0].Event.Notification.Title, "instance i1 was deleted")
+}
+
+func TestArrayHasOneNotification(t *testing.T) {
+	w := newWorld(t)
+	w.play("init\nreport n1 facts ready\nmember w0 mary\nnotify all by=mary")
+	w.apply(&CreateInstance{ID: "sweep", Workspace: "w0", Name: "sweep", Kind: model.KindJob, Start: true, Spec: model.RunSpec{Image: "demo"},
+		Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100}, JobArray: &model.ArraySpec{Indexes: "0-2"}}, Caller{Principal: "mary", Role: model.RoleMember})
+	for i, run := range slices.Collect(w.store.View().PendingRuns()) {
+		w.play(fmt.Sprintf("clock 1m\nplace %s@n1\nreport n1 run=%[1]s:running\nreport n1 run=%[1]s:%s", run.ID, []string{"failed", "succeeded", "succeeded"}[i]))
+	}
+	if got := showQueue(w.store.View(), "all"); !strings.Contains(got, "[failed ended] array sweep has failed: ") || !strings.HasSuffix(got, "\n1 queued\n") {
+		t.Error(got)
+	}
+}
