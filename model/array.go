@@ -417,8 +417,9 @@ func (i *Instance) validateArray() error {
 	return spec.validateTexts()
 }
 
-// NoContainerError says that an array has no container, and which command works on a member.
+// NoContainerError says that an array has no container, and which command works on a member. The command has %s for
+// the name of the member.
 func (i *Instance) NoContainerError(command string) error {
-	return Errorf(CodeConflict, "%s is an array, and each member has its own container: name a member, as in %s %s (berth job ls --array %[1]s shows the members)",
-		i.Name, command, MemberRef(i.Name, i.JobArray.Layout().Number(0)))
+	return Errorf(CodeConflict, "%s is an array, and each member has its own container: name a member, as in %s (berth job ls --array %[1]s shows the members)",
+		i.Name, strings.Replace(command, "%s", MemberRef(i.Name, i.JobArray.Layout().Number(0)), 1))
 }

@@ -152,8 +152,11 @@ type RestartInstance struct {
 }
 
 func (c *RestartInstance) apply(t *entryTx) error {
+	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning); isHandled {
+		return err
+	}
 	inst, err := t.instances.require(c.ID)
-	if err = cmp.Or(t.arrays.refuseMember(c.ID), err, refuseRestart(inst)); err != nil {
+	if err = cmp.Or(err, refuseRestart(inst)); err != nil {
 		return err
 	}
 	t.result.Object = inst.ID

@@ -130,7 +130,7 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	}
 	switch {
 	case v.Array != "" || inst.JobArray != nil:
-		return model.InvalidField("volume", "each member of an array gets a new volume, which keeps only the member's results: berth job results gets them")
+		return model.InvalidField("volume", "each member of an array gets a new volume, which keeps only the member's results: berth job results NAME gets them")
 	case !v.Detached:
 		return model.Errorf(model.CodeConflict, "volume %s belongs to instance %s: only a detached volume can be attached", v.ID, v.Name)
 	case v.Purging:

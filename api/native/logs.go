@@ -82,7 +82,7 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 		return nil, err
 	}
 	if inst.JobArray != nil {
-		return nil, inst.NoContainerError("berth logs")
+		return nil, inst.NoContainerError("berth logs %s")
 	}
 	run = v.Run(cmp.Or(in.Run, inst.Run))
 	if in.Previous {

@@ -37,6 +37,18 @@ func TestLists(t *testing.T) {
 	d.Run("job", "cancel", "first")
 	p.do("a job that never starts", browser.SeeText("second waits for first, which was cancelled"), browser.SeeText("(success: failed)"))
 
+	sweep := daemon.NewInstance("sweep", "demo", 8) // waits for the GPU of "other"
+	sweep.Kind, sweep.JobArray = model.KindJob, &model.ArraySpec{Indexes: "0-9", Sweep: []model.SweepParameter{{Name: "lr", Values: []string{"0.1", "0.01"}}}}
+	if _, err := d.Client.Instances.Create(t.Context(), sweep); err != nil {
+		t.Fatal(err)
+	}
+	p.do("an array is one row", browser.Open(p.address("jobs")), browser.SeeText("0 of 20 succeeded, 20 waiting"), browser.WaitFor(`document.querySelectorAll('a[title^="sweep"]').length === 1`))
+	p.do("the members", browser.ClickText("sweep"), browser.SeeText("index=9 lr=0.01"))
+	if err := p.b.Screenshot("../../build/web/array.png"); err != nil {
+		t.Error(err)
+	}
+	p.do("one cancel", browser.ClickText("Stop"), browser.SeeText("Run 20 again"), browser.WaitFor(`!document.body.innerText.includes("PENDING")`))
+
 	q := newPage(t, d)
 	q.signIn(mary, "instances")
 	q.do("the list of another member", browser.SeeText("other"), browser.SeeText("RUNNING"), browser.WaitFor(`document.querySelector(".row-actions") === null`))

@@ -53,6 +53,9 @@ func (n *NameResolver) Project(id string) string {
 
 // Instance returns the name of an instance by its id, or by the id of its latest run.
 func (n *NameResolver) Instance(id string) string {
+	if array, number, isMember := model.SplitMemberRef(id); isMember { // an ended member is in no list
+		return model.MemberRef(n.Instance(array), number)
+	}
 	all := Instances.Where(&client.ListOptions{Workspace: "*", Array: "*"})
 	return findName(n, &n.instances, id, all, func(i *model.Instance) {
 		n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name
