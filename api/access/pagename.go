@@ -159,7 +159,7 @@ func (g *Gate) PageURL(ctx context.Context, v state.View, inst *model.Instance, 
 		base, domain = g.config.LocalURL, localDomain
 	}
 	at := slices.IndexFunc(inst.Spec.Ports, func(p model.Port) bool { return p.Name == port && p.HasPage() })
-	if at < 0 || base.Host == "" {
+	if at < 0 || base.Host == "" || inst.Array != "" || inst.JobArray != nil { // the name of a member is no host name
 		return ""
 	}
 	host := g.pageLabel(v, inst, &inst.Spec.Ports[at]) + "." + domain
