@@ -191,6 +191,9 @@ func (r *round) planMembers(members []Request, candidates map[string]bool) (plan
 				continue
 			}
 			h := r.hosts[at].clone()
+			if !d.request.IsGuaranteed { // the run must still end before a reservation if it starts after its victims
+				h.calendar.start = r.now.Add(model.ReclaimWarningTime + maxStopTime)
+			}
 			for _, p := range plans {
 				if p.host == at {
 					h.allocate(p.demand, p.devices)

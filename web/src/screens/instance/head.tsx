@@ -51,7 +51,8 @@ export function Head({ instance, error, onChange }: HeadProps) {
       {run?.lent && !instance.warnings?.length && <p class="faint">{lentText}</p>}
       {instance.warnings?.map((warning) => (
         <p key={warning.message} class="warn">
-          {withWorkspace(instance.workspace, warning.message)} {warning.ends_at && <Time at={warning.ends_at} />}
+          {warning.ends_at && <>Ends <Time at={warning.ends_at} />: </>}
+          {withWorkspace(instance.workspace, warning.message)}
         </p>
       ))}
       {!isGone && <NotificationOffer instance={instance} />}
