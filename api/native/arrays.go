@@ -31,8 +31,8 @@ func listedInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.
 	return state.ArrayMembers(v, array), func(m *model.Instance) string { return fmt.Sprintf("%03d%s", len(m.ID), m.ID) }, nil // 9 before 10
 }
 
-// addArrayProgress adds what the members say about an array: their cost, their first warning, and why the next member
-// waits. A member gets the values of its placeholders.
+// addArrayProgress adds what the members say about an array: their cost, their first warning, whether their GPUs are
+// lent, and why the next member waits. A member gets the values of its placeholders.
 func addArrayProgress(v *api.View, inst *model.Instance) {
 	if array := v.View.Instance(inst.Array); array != nil && v.CheckOwner(array) == nil {
 		inst.Values = array.JobArray.ValuesOf(inst.ID)
@@ -43,6 +43,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	inst.Cost = v.Money(v.Now()).ArrayAccount(inst.ID).Spent
 	var first []model.Warning
 	for m := range state.StoredMembers(v.View, inst.ID) {
+		inst.Lent = inst.Lent || state.IsLent(v.View, v.Run(m.Run))
 		for _, w := range warnings(v, m) {
 			if len(first) == 0 || w.EndsAt.Before(first[0].EndsAt) {
 				w.Message = "member " + m.Name + ": " + w.Message

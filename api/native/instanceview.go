@@ -36,7 +36,7 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 		return
 	}
 	inst.LatestRun = run.Summary()
-	inst.LatestRun.Lent = state.IsLent(v.View, run)
+	inst.Lent = state.IsLent(v.View, run)
 	if node := v.Node(run.Node); node != nil {
 		inst.LatestRun.NodeName = node.Name
 	}

@@ -89,7 +89,7 @@ func accessText(i *model.Instance) string {
 
 // gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (lent)".
 func gpusCell(i *model.Instance) string {
-	if i.LatestRun != nil && i.LatestRun.Lent {
+	if i.Lent {
 		return gpusText(&i.Resources) + " (lent)"
 	}
 	return gpusText(&i.Resources)

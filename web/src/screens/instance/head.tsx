@@ -48,7 +48,7 @@ export function Head({ instance, error, onChange }: HeadProps) {
       {run?.phase === "pulling" && run.pull_percent !== undefined && (
         <Meter share={run.pull_percent / 100}>{percent(run.pull_percent / 100)} of the image</Meter>
       )}
-      {run?.lent && !instance.warnings?.length && <p class="faint">{lentText}</p>}
+      {instance.lent && !instance.warnings?.length && <p class="faint">{lentText}</p>}
       {instance.warnings?.map((warning) => (
         <p key={warning.message} class="warn">
           {warning.ends_at && <>Ends <Time at={warning.ends_at} />: </>}

@@ -36,8 +36,8 @@ export function StatusCell({ instance }: CellProps) {
   return (
     <span class="two-lines">
       <Status instance={instance} />
-      <small class={warning && "warn"} title={warning || (run?.lent && !reason ? lentText : message)}>
-        {run?.lent && !warning && "on lent GPUs, "}
+      <small class={warning && "warn"} title={warning || (instance.lent && !reason ? lentText : message)}>
+        {instance.lent && !warning && "on lent GPUs, "}
         {reason || <>for <Elapsed since={since} /></>}
       </small>
     </span>
