@@ -15,11 +15,11 @@ import (
 
 // Reasons that the agent reports with the phase of a run. Reasons that other packages act on are in model.
 const (
-	reasonPulling         = "pulling_image"
-	reasonStarting        = "starting"
-	reasonRunning         = "running"
-	reasonStopped         = "stopped"
-	reasonOOM             = "oom_killed" // the main process was killed
+	reasonPulling  = "pulling_image"
+	reasonStarting = "starting"
+	reasonRunning  = "running"
+	reasonStopped  = "stopped"
+
 	reasonAwaitingProbe   = "waiting_for_probe"
 	reasonNotReady        = "not_ready"
 	reasonInUse           = "in_use"
@@ -104,7 +104,7 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 			"it exceeded its memory limit of %d MiB: one of its processes was killed, and its main process ended "+
 				"with exit code %d after %s; give it more memory", a.Resources.MemoryMiB, exit.Code, formatSeconds(lifetime)))
 	case exit.OOM && (exit.Code != 0 || !exit.Known):
-		end = newEndReport(a, model.PhaseFailed, reasonOOM, fmt.Sprintf(
+		end = newEndReport(a, model.PhaseFailed, model.ReasonOOM, fmt.Sprintf(
 			"it exceeded its memory limit of %d MiB after %s; give it more memory", a.Resources.MemoryMiB, formatSeconds(lifetime)))
 	case !exit.Known:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,

@@ -411,6 +411,39 @@ func TestARunLastsAsLongAsItMay(t *testing.T) {
 	}
 }
 
+// A new max duration reaches the guard, which ends the run at the new time without the daemon.
+func TestMaxDurationChanges(t *testing.T) {
+	for name, c := range map[string]struct {
+		edit func(*model.Assignment)
+		to   time.Duration
+	}{
+		"longer": {command("ignore-term"), 30 * time.Minute}, "shorter": {command("ignore-term"), 5 * time.Minute},
+		"longer, with a lease":  {all(withLease(time.Hour), command("ignore-term")), 30 * time.Minute},
+		"shorter, with a lease": {all(withLease(time.Hour), command("ignore-term")), 5 * time.Minute},
+		"removed":               {command("ignore-term"), 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSynctest(t, func(t *testing.T, h *host) {
+				h.cluster.setGrants(true)
+				d := h.startRun(t, all(c.edit, maxDuration(10*time.Minute)))
+				h.cluster.edit("run-1", func(r *clusterRun) { maxDuration(c.to)(&r.Assignment) })
+				advance(time.Minute)
+				d.stop(t)
+				advance(40 * time.Minute)
+				d = h.startDaemon("")
+				advance(time.Minute)
+				if c.to == 0 {
+					h.cluster.checkPhase(t, "run-1", model.PhaseRunning, "running")
+				} else {
+					h.cluster.checkPhase(t, "run-1", model.PhaseFailed, "max_duration")
+					h.cluster.checkLifetime(t, "run-1", c.to)
+				}
+				d.stop(t)
+			})
+		})
+	}
+}
+
 // A short run gets SIGTERM after half of its time.
 func TestShortRunsGetSIGTERMAtHalf(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {

@@ -280,7 +280,7 @@ func TestStep(t *testing.T) {
 		// Exits.
 		{"exit 0", wanted(model.PhaseRunning), exited(runtime.Exit{Known: true}), progress{}, ended("succeeded", model.ReasonExited)},
 		{"exit 3", wanted(model.PhaseRunning), exited(runtime.Exit{Known: true, Code: 3}), progress{}, ended("failed", model.ReasonExited)},
-		{"out of memory", wanted(model.PhaseRunning), exited(runtime.Exit{Known: true, Code: 137, OOM: true}), progress{}, ended("failed", reasonOOM)},
+		{"out of memory", wanted(model.PhaseRunning), exited(runtime.Exit{Known: true, Code: 137, OOM: true}), progress{}, ended("failed", model.ReasonOOM)},
 		{"nobody saw how", wanted(model.PhaseRunning), exited(runtime.Exit{}), progress{}, ended("failed", model.ReasonExitUnknown)},
 		{"gone before it was ready", probed(model.PhaseStarting), nil, progress{lifecycle: checkpoint.Lifecycle{StartedMS: 1}}, "report-end failed exit_unknown"},
 		{"ended, network left", wanted(model.PhaseRunning), nil, progress{end: end, endSent: true, networkAttached: true, mountedDisk: "v"}, "detach"},

@@ -145,12 +145,13 @@ func describeLimits(schemas huma.Registry) {
 	schemas.Schema(reflect.TypeFor[model.CeilingChanges](), false, "").Nullable = true // see CeilingChanges.UnmarshalJSON
 }
 
-// describeInstanceUpdate marks the fields of an instance that can change only while the instance is stopped.
+// describeInstanceUpdate marks the fields of an instance that an active run doesn't get.
 func describeInstanceUpdate(schemas huma.Registry) {
 	s := schemas.Schema(reflect.TypeFor[model.UpdateInstanceRequest](), false, "")
 	for _, field := range model.InstanceFields {
-		if p := s.Properties[field.Name]; field.NeedsStop {
-			p.Description = "only while the instance is stopped: " + p.Description
+		if p := s.Properties[field.Name]; field.NeedsStart {
+			p.Description = "for a waiting run, or from the next start: " + p.Description
 		}
 	}
+	s.Properties["env"].WriteOnly, s.Properties["secrets"].WriteOnly = true, true // only runs show them, in their final form
 }

@@ -1,18 +1,24 @@
 package model
 
 import (
+	"cmp"
+	"fmt"
+	"maps"
 	"reflect"
+	"slices"
 	"time"
+
+	"berth/runtime/process"
 )
 
 // UpdateInstanceRequest changes the fields of an instance that are present. Of the options in Spec and PolicyRequest,
 // only the options with the struct tag "change" are allowed.
 type UpdateInstanceRequest struct {
-	Name          *string             `json:"name,omitempty" change:"stopped" doc:"a DNS label of at most 60 characters, unique in its workspace"`
+	Name          *string             `json:"name,omitempty" change:"always" doc:"a DNS label of at most 60 characters, unique in its workspace"`
 	Description   Optional[string]    `json:"description,omitzero" change:"always" doc:"null removes the description"`
-	Project       Optional[string]    `json:"project,omitzero" change:"stopped" doc:"id or title; null: none"`
+	Project       Optional[string]    `json:"project,omitzero" change:"start" doc:"id or title; null: none"`
 	ToBeDeletedAt Optional[time.Time] `json:"to_be_deleted_at,omitzero" change:"always" doc:"such as 2026-01-31T12:00:00Z, with any offset; null: never"`
-	Resources     ResourceRequest     `json:"resources,omitzero" change:"stopped" doc:"absent fields stay; the storage can't be smaller than the volume"`
+	Resources     ResourceRequest     `json:"resources,omitzero" change:"start" doc:"absent fields stay; the storage can't be smaller than the volume"`
 	After         *[]Dependency       `json:"after,omitempty" change:"always" doc:"replaces the jobs to wait for, also for a pending run; an empty list removes all"`
 	Budget        Optional[int64]     `json:"budget_micro_usd,omitzero" change:"always" doc:"of an array: the most that all members together may cost; null: no budget"`
 	Spec
@@ -42,10 +48,10 @@ func (s *RunSpec) Changeable() *ChangeableOptions {
 
 // InstanceField is a field of an UpdateInstanceRequest.
 type InstanceField struct {
-	Name      string // in JSON
-	Flag      string // of an option; empty for other fields
-	CanChange bool
-	NeedsStop bool // the field can change only while the instance has no run
+	Name       string // in JSON
+	Flag       string // of an option; empty for other fields
+	CanChange  bool
+	NeedsStart bool // an active run keeps the old value
 }
 
 // InstanceFields are the fields of an UpdateInstanceRequest, including all options.
@@ -53,7 +59,7 @@ var InstanceFields = func() (fields []InstanceField) {
 	for _, layer := range []any{UpdateInstanceRequest{}, Spec{}, PolicyRequest{}} {
 		for _, o := range readTags(layer)[reflect.TypeOf(layer)] {
 			if o.Name != "" { // embedded structs have no name
-				fields = append(fields, InstanceField{o.Name, o.Flag, o.change != "", o.change == "stopped"})
+				fields = append(fields, InstanceField{o.Name, o.Flag, o.change != "", o.change == "start"})
 			}
 		}
 	}
@@ -95,4 +101,161 @@ func (s *RunSpec) CheckIdleTimeout(requested *Spec, gpuCount int) error {
 		return InvalidField("idle_warn_seconds", "%d isn't less than the idle timeout of %d", *requested.IdleWarn, s.IdleTimeout)
 	}
 	return nil
+}
+
+// RenderChange checks the environment and the secrets that a request sets for the instance, and returns the options in
+// the form of a RunSpec.
+func (i *Instance) RenderChange(requested Spec) (Spec, error) {
+	if err := (&Spec{Env: requested.Env, Secrets: requested.Secrets}).validateRequest(); err != nil {
+		return requested, err
+	}
+	secrets := map[string]Secret{}
+	for name := range i.Secrets {
+		secrets[name] = Secret{}
+	}
+	requested.Env = slices.Clone(requested.Env)
+	for at, e := range requested.Env {
+		requested.Env[at].Value = escapeForNode(e.Value, secrets) // in a request, ${name} is literal
+	}
+	return requested, nil
+}
+
+// CopyChangeable copies the options that can change. Without withStart, the options that need a start stay.
+func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
+	source, target := reflect.ValueOf(from).Elem(), reflect.ValueOf(s).Elem()
+	for at, o := range layerTypes[source.Type()] {
+		if o.change == "always" || o.change != "" && withStart {
+			target.Field(at).Set(source.Field(at))
+		}
+	}
+}
+
+// WithSettingsOf returns a copy of the run with the present settings of its instance. A pending run gets all settings,
+// an active run gets the settings that need no start, and a stopping run gets only the access to its pages.
+func (r *Run) WithSettingsOf(i *Instance) *Run {
+	n, isPending := *r, r.Phase == PhasePending
+	if r.Desired == RunDesiredStopped || r.Phase == PhaseStopping {
+		n.Spec.Page = i.Spec.Page
+		return &n
+	}
+	n.Spec.CopyChangeable(&i.Spec, isPending)
+	n.Priority, n.Preemptible = i.Priority, i.Preemptible
+	if isPending {
+		n.Resources, n.Project = i.Resources, i.Project
+	}
+	return &n
+}
+
+// ChangesSince returns the settings in which the instance differs from its active run. failoverAfter is the value
+// with which the run was placed.
+func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
+	started := *i
+	started.Spec.CopyChangeable(&run.Spec, true)
+	started.Resources, started.Project = run.Resources, run.Project
+	started.Priority, started.Preemptible, started.FailoverAfter = run.Priority, run.Preemptible, failoverAfter
+	return started.ChangesTo(i)
+}
+
+// ResourcesInUse returns the resources of the active run of an instance from the API, or else the resources of the
+// next run.
+func (i *Instance) ResourcesInUse() *Resources {
+	if i.LatestRun != nil && i.LatestRun.Phase.IsActive() {
+		return &i.LatestRun.Resources
+	}
+	return &i.Resources
+}
+
+// IsWithin reports whether a run with the resources r fits wherever a run with the other resources fits.
+func (r *Resources) IsWithin(other *Resources) bool {
+	return r.GPUCount <= other.GPUCount && r.MilliPerGPU() <= other.MilliPerGPU() && r.GPUMemoryMiB <= other.GPUMemoryMiB &&
+		(r.GPUType == "" || r.GPUType == other.GPUType) && (r.GPUVendor == "" || r.GPUVendor == other.GPUVendor) &&
+		r.CPUMilli <= other.CPUMilli && r.MemoryMiB <= other.MemoryMiB && r.StorageMiB <= other.StorageMiB
+}
+
+// Remedy is a larger value for the limit that a run has reached.
+type Remedy struct {
+	Field   string `json:"field" doc:"in the request that changes the instance, such as resources.memory_mib"`
+	Value   int64  `json:"value"`
+	Amount  string `json:"amount" doc:"the value for people, such as: 4GiB of memory"`
+	Command string `json:"command" doc:"changes the instance and starts it again"`
+}
+
+// RemedyFor returns twice the amount of which the latest run had too little, as far as the node of the run offers this
+// amount. The result is nil if the run has reached no limit, or if no larger value is possible.
+func (i *Instance) RemedyFor(run *Run, node *NodeFacts) *Remedy {
+	var r *Remedy
+	var flag string
+	double := func(field, name, noun string, had, has, most int64, format func(int64) string) {
+		if value := max(has, min(2*had, most)); value > had {
+			r, flag = &Remedy{Field: field, Value: value, Amount: format(value) + " " + noun}, "--"+name+" "+format(value)
+		}
+	}
+	had, has := &run.Resources, &i.Resources
+	switch reason := run.Reason; {
+	case run.Phase != PhaseFailed && run.Shortage() == "":
+	case reason == ReasonShmFull && run.Spec.ShmMiB != 0 && run.Spec.ShmMiB < had.MemoryMiB:
+		double("shm_mib", "shm-size", "in /dev/shm", run.Spec.ShmMiB, i.Spec.ShmMiB, has.MemoryMiB, formatMiB)
+	case reason == ReasonOOM, reason == ReasonChildOOM, reason == ReasonShmFull && run.Spec.ShmMiB == 0:
+		double("resources.memory_mib", "memory", "of memory", had.MemoryMiB, has.MemoryMiB, node.MemoryMiB, formatMiB)
+	case reason == ReasonStorageFull:
+		double("resources.storage_mib", "storage", "of storage", had.StorageMiB, has.StorageMiB, node.StorageMiB, formatMiB)
+	case reason == ReasonPidsLimit:
+		double("pids_limit", "pids-limit", "processes", run.Spec.MaxPids(had.CPUMilli), i.Spec.PidsLimit, MaxPidsLimit, func(n int64) string { return fmt.Sprint(n) })
+	case reason == ReasonMaxDuration && i.Spec.MaxDuration != 0:
+		double("max_duration_seconds", "max-duration", "of time", run.Spec.MaxDuration, i.Spec.MaxDuration, LongestMaxDuration, FormatSeconds)
+	}
+	switch {
+	case r == nil:
+	case i.Kind == KindJob && run.Phase.IsTerminal():
+		r.Command = fmt.Sprintf("berth job submit %s --again %s", i.Name, flag)
+	default:
+		r.Command = fmt.Sprintf("berth set %s %s && berth restart %s", i.Name, flag, i.Name)
+	}
+	return r
+}
+
+// LongestMaxDuration is the largest max duration, in seconds.
+const LongestMaxDuration = 30 * 24 * 60 * 60
+
+// formatMiB returns a size as the value of a flag.
+func formatMiB(mib int64) string {
+	if mib%1024 == 0 {
+		return fmt.Sprintf("%dGiB", mib/1024)
+	}
+	return fmt.Sprintf("%dMiB", mib)
+}
+
+// FormatSeconds returns a duration as the value of a flag, in the largest unit that needs no fraction.
+func FormatSeconds(seconds int64) string {
+	switch {
+	case seconds%3600 == 0:
+		return fmt.Sprintf("%dh", seconds/3600)
+	case seconds%60 == 0:
+		return fmt.Sprintf("%dm", seconds/60)
+	}
+	return fmt.Sprintf("%ds", seconds)
+}
+
+// GiveRequest hands an instance or a detached volume over to another member of the workspace.
+type GiveRequest struct {
+	To string `json:"to" required:"true" doc:"user who becomes the owner"`
+}
+
+// RenderForNewOwner returns the variables and the environment that an instance of the template has after a hand-over.
+// The public keys of the old owner are left out, and the environment is that of the template alone.
+func (t *Template) RenderForNewOwner(old *Instance) (variables map[string]string, env []process.EnvVar) {
+	variables, secrets := map[string]string{}, map[string]Secret{}
+	maps.Copy(variables, old.Template.Variables)
+	for name := range old.Secrets {
+		secrets[name] = Secret{}
+	}
+	for name := range old.Template.Variables {
+		if v := cmp.Or(t.variable(name), &Variable{Type: VarPublicKey}); v.Type == VarPublicKey { // an unknown variable may have been a key
+			variables[name] = ""
+		}
+	}
+	for _, e := range t.Env {
+		env = append(env, process.EnvVar{Name: e.Name, Value: expandForNode(e.Value, variables, secrets)})
+	}
+	return variables, env
 }

@@ -25,8 +25,8 @@ func TestOptionTags(t *testing.T) {
 			if !slices.Contains([]string{"", "template", "request", "run"}, o.in) {
 				t.Errorf("%s: there is no layer %q", name, o.in)
 			}
-			if !slices.Contains([]string{"", "always", "stopped"}, o.change) {
-				t.Errorf("%s: the tag change is %q, not always or stopped", name, o.change)
+			if !slices.Contains([]string{"", "always", "start"}, o.change) {
+				t.Errorf("%s: the tag change is %q, not always or start", name, o.change)
 			}
 			if field.Type.Kind() == reflect.Slice && field.Type.Elem().Kind() == reflect.Struct && !hasKeys(field.Type) {
 				t.Errorf("the items of %s have no key, so a layer would replace the whole list", name)

@@ -10,6 +10,9 @@ const (
 	ReasonShmFull     = "shm_full"
 )
 
+// ReasonOOM is the reason of a run whose main process was killed for lack of memory.
+const ReasonOOM = "oom_killed"
+
 // isShortage reports whether the reason of a running run says that its container lacks a resource.
 func isShortage(reason string) bool {
 	return slices.Contains([]string{ReasonChildOOM, ReasonStorageFull, ReasonShmFull, ReasonPidsLimit}, reason)

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -165,7 +166,17 @@ type Warning struct {
 	Reason  string    `json:"reason" cbor:"1,keyasint" doc:"such as WORKSPACE_DAILY_BUDGET_EXCEEDED, lifetime or max_duration"`
 	Message string    `json:"message" cbor:"2,keyasint"`
 	EndsAt  time.Time `json:"ends_at" cbor:"3,keyasint"`
+	// Fix depends on the caller, so only answers of the API have the field.
+	Fix string `json:"fix,omitempty" cbor:"-" doc:"command that prevents the end, and whom to ask if the caller may not run the command"`
 }
+
+// IsOfBudget reports whether a budget ends the run. w may be nil.
+func (w *Warning) IsOfBudget() bool {
+	return w != nil && slices.Contains([]Code{CodeWorkspaceBudget, CodeUserBudget, CodeSpendingLimit, CodeArrayBudget}, Code(w.Reason))
+}
+
+// BudgetWarningTime is how long before the expected end of a budget the owners of its runs are warned.
+const BudgetWarningTime = 2 * time.Hour
 
 // RunMetering says how much of a live run is charged, and how much money is reserved for its further running time.
 type RunMetering struct {

@@ -105,6 +105,9 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 		if lifted := r.liftForBackfill(shape.member.TimeLimit); lifted != nil {
 			failure = r.placeMembers(members, decisions)
 			r.impose(lifted...)
+			for i := range decisions {
+				decisions[i].IsBackfill = failure.reason == nil
+			}
 		}
 	}
 	switch {

@@ -161,7 +161,7 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	var reasons []state.Placement
 	addReason := func(run *model.Run, s state.Suggestion) {
 		if len(reasons) < maxRoundReasons && (!isKnownReason(run, &s) || state.HasDueNotices(view, run, now)) {
-			reasons = append(reasons, state.Placement{Run: run.ID, Suggestion: s})
+			reasons = append(reasons, state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: s})
 		}
 	}
 	waiting := queue.Sort(view, queue.Eligible(view, now, addReason))
@@ -172,7 +172,7 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	for run, s := range l.Planner.Suggest(view, now, waiting) {
 		switch {
 		case s.Node != "":
-			builder.add(state.Placement{Run: run.ID, Suggestion: s}, run.Group)
+			builder.add(state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: s}, run.Group)
 			hasPlaced = hasPlaced || s.Reason == ""
 		case hasPlaced && run.Reason == string(model.CodeConcurrency) && s.Reason == string(CodeWaitingForTurn):
 			// The next round would restore the old reason: two events for each run of a long sweep, after each start.

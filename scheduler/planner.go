@@ -81,7 +81,7 @@ func (p *Planner) updateMix(view state.View) {
 
 func newSuggestion(d Decision) state.Suggestion {
 	if d.Reason == nil {
-		return state.Suggestion{Node: d.Node, Devices: d.Devices}
+		return state.Suggestion{Node: d.Node, Devices: d.Devices, IsBackfill: d.IsBackfill}
 	}
 	s := d.Preparation
 	s.Reason, s.Message = string(d.Reason.Code), cmp.Or(d.Reason.Summary, d.Reason.Message)

@@ -180,6 +180,7 @@ func (r *round) backfillOrMakeSlice(d *demand) (decision Decision, options []sli
 	if lifted := r.liftForBackfill(d.request.TimeLimit); lifted != nil {
 		defer r.impose(lifted...)
 		if decision, ok = r.placeOnFree(d); ok {
+			decision.IsBackfill = decision.Reason == nil
 			return decision, nil, true
 		}
 	}

@@ -127,6 +127,7 @@ type Decision struct {
 	Devices        []model.DeviceAllocation
 	Reason         *Reason              // nil: placed
 	HasReservation bool                 // not placed, but a place is reserved
+	IsBackfill     bool                 // placed on a reserved place, because of the time limit of the run
 	Expected       *model.ExpectedPlace // place that a waiting run will probably get; nil: unknown
 	// Preparation is what a node must do before the run fits there: stop other runs, or make a MIG slice. Zero: nothing.
 	Preparation state.Suggestion

@@ -137,6 +137,9 @@ var commandKinds = map[Type]commandKind{
 	170: forAll(&CreateReservation{}),
 	171: forAll(&DeleteReservation{}),
 
+	210: forAll(&GiveInstance{}),
+	211: forAll(&GiveVolume{}),
+
 	220: forAll(&AddTarget{}),
 	221: forAll(&RemoveTarget{}),
 	222: forAll(&TestTarget{}),
@@ -262,9 +265,9 @@ func (t *entryTx) rowOf(cmd Command) any {
 		return workspaces.Get(t, "id", id)
 	case *UpdateProject, *DeleteProject:
 		return projects.Get(t, "id", id)
-	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *DeleteInstance:
+	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *GiveInstance, *DeleteInstance:
 		return instances.Get(t, "id", id)
-	case *KeepVolume, *RemoveVolume:
+	case *KeepVolume, *GiveVolume, *RemoveVolume:
 		return volumes.Get(t, "id", id)
 	case *AcceptNode, *CordonNode, *DrainNode, *FenceNode, *ResetNodeKey, *RemoveNode, *ReapOrphan, *AdoptOrphan:
 		return nodes.Get(t, "id", id)

@@ -370,8 +370,7 @@ func TestNotesOnPrices(t *testing.T) {
 
 	changeRow(tx, workspaces, "w0", func(w *model.Workspace) { w.Limits.DailyBudget = new(int64(5)) })
 	for seconds, isBudgetFirst := range map[int64]bool{0: true, 60: false, 24 * 3600: true} {
-		run.Spec.MaxDuration = seconds
-		expectEqual(t, seconds, tx.view().Money(tx.at).priceOf(&run, 10, 10).Budget != "", isBudgetFirst)
+		expectEqual(t, seconds, len(tx.view().Money(tx.at).ShortfallsWith(run.Workspace, run.User, billing.NewDemand(10, seconds))) > 0, isBudgetFirst)
 	}
 }
 

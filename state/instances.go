@@ -3,7 +3,6 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"strings"
 	"time"
 
 	"berth/model"
@@ -218,7 +217,7 @@ func (t instanceRules) delete(inst *model.Instance, why string) {
 }
 
 // UpdateInstance changes the settings of an instance. A nil or unset field stays as it is. model.InstanceFields says
-// which fields can change, and when.
+// which fields can change, and which of them an active run gets. The members of a gang change together.
 type UpdateInstance struct {
 	ID            string                    `cbor:"1,keyasint"`
 	ToBeDeletedAt model.Optional[time.Time] `cbor:"2,keyasint,omitzero"` // null: the instance isn't deleted by time
@@ -230,6 +229,7 @@ type UpdateInstance struct {
 	Policies      model.PolicyRequest       `cbor:"8,keyasint,omitzero"`
 	After         *[]model.Dependency       `cbor:"200,keyasint,omitempty"`
 	Budget        model.Optional[int64]     `cbor:"180,keyasint,omitzero"`
+	Impossible    *model.Error              `cbor:"210,keyasint,omitempty"` // why no node could ever run the new resources; nil: one could
 }
 
 func (c *UpdateInstance) apply(t *entryTx) error {
@@ -240,146 +240,8 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	n := c.merge(old, t.workspace(old.Workspace))
-	changed := old.ChangedFields(n)
-	err = cmp.Or(t.instances.checkChangeable(old, changed), n.Validate(), c.checkIdleTimeout(old, n), t.instances.checkUpdate(old, n))
-	if err != nil {
-		return err
-	}
-	t.result.Object = n.ID
-	if len(changed) == 0 {
-		return nil
-	}
-	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
-		n.Warning = nil
-	}
-	if run := t.latestRun(n); run != nil && !run.Phase.IsTerminal() && run.Spec.Page != n.Spec.Page {
-		next := *run
-		next.Spec.Page = n.Spec.Page
-		t.runs.put(&next)
-	}
-	t.instances.put(n)
-	t.volumes.followInstance(n)
-	t.instances.addUpdateEvents(old, n, changed)
-	return nil
-}
-
-// merge returns a copy of an instance with the changes. An instance that gets its first GPU gets the idle timeout of
-// the workspace, as a new instance does. An instance without GPUs has no idle timeout.
-func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.Instance {
-	n := *old
-	n.Name, n.Description, n.Project = *cmp.Or(c.Name, &n.Name), *cmp.Or(c.Description, &n.Description), *cmp.Or(c.Project, &n.Project)
-	if c.ToBeDeletedAt.Set {
-		n.ToBeDeletedAt = cmp.Or(c.ToBeDeletedAt.Value, &time.Time{}).UTC()
-	}
-	if c.Budget.Set {
-		n.Budget = c.Budget.Value
-	}
-	if count := c.Resources.GPUCount; count != nil && *count != 1 && old.Resources.IsShared() {
-		n.Resources.GPUShare = 0 // only a single GPU can be shared
-	}
-	model.Overlay(&n.Resources, &c.Resources)
-	switch had, has := old.Resources.GPUCount > 0, n.Resources.GPUCount > 0; {
-	case had && !has:
-		n.Spec.IdleTimeout, n.Spec.IdleWarn = 0, 0
-	case has && !had && n.Kind == model.KindInteractive && n.Spec.Stoppable && n.Spec.IdleTimeout == 0:
-		n.Spec.IdleTimeout, n.Spec.IdleWarn = w.IdleTimeout, w.IdleWarn
-	}
-	model.Overlay(&n.Spec, &c.Spec)
-	model.Overlay(&n.Policies, &c.Policies)
-	return &n
-}
-
-// checkIdleTimeout checks only the idle settings that the command changes. An instance can inherit settings that have no
-// effect from its template or workspace, and a client may send these settings back.
-func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
-	requested := c.Spec
-	if n.Spec.IdleWarn == old.Spec.IdleWarn {
-		requested.IdleWarn = nil
-	}
-	if n.Spec.IdleTimeout == old.Spec.IdleTimeout && n.Resources.GPUCount == old.Resources.GPUCount {
-		requested.IdleTimeout = nil
-	}
-	return n.Spec.CheckIdleTimeout(&requested, n.Resources.GPUCount)
-}
-
-// checkChangeable refuses the change of a field that can't change, or can't change now.
-func (t instanceRules) checkChangeable(inst *model.Instance, changed []model.InstanceField) error {
-	run := t.latestRun(inst)
-	for _, field := range changed {
-		switch {
-		case !field.CanChange:
-			return model.InvalidField(field.Name, "can't be changed: delete the instance, and create a new instance with the volume of the old instance (berth up --recreate does both)")
-		case inst.Group != "" && (field.NeedsStop || field.Name == "restart_policy"):
-			return model.InvalidField(field.Name, "can't be changed, because instance %s is a member of a gang: submit a new gang", inst.Name)
-		case field.NeedsStop && run != nil && !run.Phase.IsTerminal():
-			return model.Errorf(model.CodeConflict, "%s can change only while instance %s is stopped, and its run is %s: stop the instance first, with berth stop %s --wait",
-				field.Name, inst.Name, run.Phase, inst.Name)
-		}
-	}
-	return nil
-}
-
-// checkUpdate checks the changed fields of an instance by the rules for a new instance.
-func (t instanceRules) checkUpdate(old, n *model.Instance) error {
-	w := t.workspace(n.Workspace)
-	if other := instances.Get(t, "name", n.Workspace, n.Name); other != nil && other.ID != n.ID {
-		return t.nameTakenError(w, other)
-	}
-	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
-		return model.InvalidField("resources.storage_mib", "%d is less than the %d of volume %s: a volume can't shrink", n.Resources.StorageMiB, v.SizeMiB, v.ID)
-	}
-	problems := []error{t.arrays.checkBudgetChange(n)}
-	if n.Project != old.Project {
-		problems = append(problems, t.checkProject(w, n.Project))
-	}
-	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
-		problems = append(problems, t.checkLifetime(n))
-	}
-	return cmp.Or(append(problems, t.checkChangeAtPriority(old, n))...)
-}
-
-// checkChangeAtPriority refuses a priority above 0 that no cluster admin has granted. An admin grants a priority for
-// certain resources and a certain time, so only cluster admins may then change Resources, Preemptible, MaxDuration
-// and IdleTimeout.
-func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
-	denial := t.checkPriority(n.Priority)
-	switch {
-	case denial == nil || n.Priority != old.Priority:
-		return denial
-	case n.Resources == old.Resources && n.Preemptible == old.Preemptible && n.Spec.MaxDuration == old.Spec.MaxDuration && n.Spec.IdleTimeout == old.Spec.IdleTimeout:
-		return nil
-	}
-	return t.deniedError(fmt.Sprintf("instance %s has the priority %d, so only cluster admins may change its resources, its time limits and whether it is preemptible: "+
-		"ask a cluster admin, or also set the priority to 0", old.Name, old.Priority))
-}
-
-// checkProject refuses a project that isn't in the workspace. An empty id means no project.
-func (t instanceRules) checkProject(w *model.Workspace, id string) error {
-	if p := projects.Get(t, "id", id); id != "" && (p == nil || p.Workspace != w.ID) {
-		return model.InvalidField("project", "there is no project %.40q in workspace %s: berth project ls shows them", id, w.Slug)
-	}
-	return nil
-}
-
-// addUpdateEvents reports a new time of deletion, and the names of the other changed fields.
-func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.InstanceField) {
-	var names []string
-	for _, field := range changed {
-		switch {
-		case field.Name == "name":
-			names = append(names, "name (was "+old.Name+")")
-		case field.Name != "to_be_deleted_at":
-			names = append(names, field.Name)
-		case n.ToBeDeletedAt.IsZero():
-			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" isn't deleted by time any more, changed by "+t.env.Principal)
-		default:
-			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" is deleted at "+n.ToBeDeletedAt.Format(model.TimeLayout)+", changed by "+t.env.Principal)
-		}
-	}
-	if len(names) > 0 {
-		t.addEventOf("instance.updated", n, "", "instance "+n.Name+": "+strings.Join(names, ", ")+" changed by "+t.env.Principal)
-	}
+	t.result.Object = old.ID
+	return c.changeWithMembers(t, old)
 }
 
 // checkLifetime refuses a time of deletion in the past.
@@ -572,6 +434,9 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 func (t instanceRules) nameTakenError(w *model.Workspace, old *model.Instance) error {
 	remedy := "choose another name"
 	if checkOwner(t, t.env.Caller, old) == nil {
+		if old.Kind == model.KindJob && old.Status == model.StatusFailed {
+			remedy += ", run it again (berth job submit " + old.Name + " --again)"
+		}
 		remedy += ", or delete it: berth instance rm " + old.Name
 	}
 	return model.Errorf(model.CodeExists, "instance %q exists in workspace %s: %s has it since %s, and it is %s; %s",

@@ -21,19 +21,52 @@ func (c *RenewLeases) apply(t *entryTx) error {
 	if node == nil || node.Stamp.BootID != c.Stamp.BootID {
 		return model.Errorf(model.CodeConflict, "the heartbeat is of boot %s, but node %s has another boot now", c.Stamp.BootID, c.Node)
 	}
+	var limited [][2]*billing.Meter // before and after the renewal
 	t.books().RenewLeases(c.Node, c.Stamp, c.Runs, func(before, after *billing.Meter) {
-		switch after.DenialCode {
-		case before.DenialCode:
-			t.runs.moveWarning(after.Run, after.Lease.PaidUntil)
-		case "":
-			t.runs.setWarning(after.Run, nil)
-		default:
-			t.runs.setWarning(after.Run, &model.Warning{Reason: string(after.DenialCode), EndsAt: after.Lease.PaidUntil,
-				Message: after.DenialMessage})
+		if after.Rate > 0 && (before.Lease.IsDeadline || after.Lease.IsDeadline) {
+			limited = append(limited, [2]*billing.Meter{before, after})
 		}
 	})
+	t.flushBooks()
+	money := t.view().Money(t.at)
+	for _, m := range limited {
+		t.runs.warnOfBudgets(money, m[0], m[1])
+	}
 	return nil
 }
+
+// warnOfBudgets tells the owner of a run twice that a budget ends the run: model.BudgetWarningTime before the expected
+// end, and with the exact time when the lease isn't renewed.
+func (t runRules) warnOfBudgets(money Money, before, after *billing.Meter) {
+	switch after.DenialCode {
+	case before.DenialCode:
+		t.moveWarning(after.Run, after.Lease.PaidUntil)
+	case "":
+		t.setWarning(after.Run, nil)
+	default:
+		n := *runs.Get(t, "id", after.Run)
+		n.Warning, n.IsBudgetEndAnnounced = &model.Warning{Reason: string(after.DenialCode), EndsAt: after.Lease.PaidUntil, Message: after.DenialMessage}, true
+		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)), "")
+	}
+	if after.DenialCode != "" {
+		return
+	}
+	left := 3 * model.BudgetWarningTime
+	if all := money.ShortfallsOf(after.Run); len(all) > 0 {
+		left = all[0].EndsAt.Sub(t.at)
+	}
+	switch n := *runs.Get(t, "id", after.Run); {
+	case !n.IsBudgetEndAnnounced && left <= model.BudgetWarningTime:
+		n.IsBudgetEndAnnounced = true
+		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)), "")
+	case n.IsBudgetEndAnnounced && left > 2*model.BudgetWarningTime: // a forecast that moves a little causes no second event
+		n.IsBudgetEndAnnounced = false
+		t.put(&n)
+	}
+}
+
+// callerOf returns the user of a run as a caller with the role that the user has as a member of the workspace.
+func callerOf(run *model.Run) Caller { return Caller{Principal: run.User, Role: model.RoleMember} }
 
 // setWarning sets the warning of a run, or removes the warning with nil.
 func (t runRules) setWarning(run string, w *model.Warning) {
@@ -50,13 +83,17 @@ func (t runRules) putWarned(n *model.Run, w *model.Warning, why string) {
 		t.addEventOf("run.renewed", n, "", why)
 		return
 	}
-	t.addEventOf("run.ends_soon", n, w.Reason, "it ends at "+w.EndsAt.Format("2006-01-02 15:04:05 UTC")+": "+w.Message)
+	message := "it ends at " + w.EndsAt.Format("2006-01-02 15:04:05 UTC") + ": " + w.Message
+	if w.Fix != "" {
+		message += "; to keep it running: " + w.Fix
+	}
+	t.addEventOf("run.ends_soon", n, w.Reason, message)
 }
 
-// moveWarning changes the end that the warning of a run announces. Without a warning, moveWarning does nothing.
+// moveWarning changes the end that the warning of a budget announces. Without such a warning, moveWarning does nothing.
 func (t runRules) moveWarning(run string, end time.Time) {
 	old := runs.Get(t, "id", run)
-	if old.Warning == nil || !end.After(old.Warning.EndsAt) {
+	if !old.Warning.IsOfBudget() || !end.After(old.Warning.EndsAt) {
 		return
 	}
 	n, w := *old, *old.Warning

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -206,7 +207,7 @@ func (m *modelRun) placeStarted(t *rapid.T, instance string) {
 		return
 	}
 	if s := m.suggest(t, &inst.Resources); s != nil {
-		m.do(t, &PlaceRuns{Placements: []Placement{{Run: run.ID, Suggestion: *s}}}, Caller{Role: model.RoleSystem})
+		m.do(t, &PlaceRuns{Placements: []Placement{placement(m.view(), run.ID, *s)}}, Caller{Role: model.RoleSystem})
 	}
 }
 
@@ -228,8 +229,10 @@ func (m *modelRun) change(t *rapid.T) {
 			x.ToBeDeletedAt.Value = ptr(unixMicro(m.now + m.skew + within(t, -1e6, 48*3600e6, "until")))
 		}
 		cmd = x
-	case 8:
+	case 8, 9:
 		cmd = m.drawUpdate(t, id)
+	case 10:
+		cmd = &GiveInstance{ID: id, To: one(t, receivers, "receiver"), NewID: m.newID(t, "i", m.instanceIDs())}
 	case 0, 1:
 		cmd = &StopInstance{ID: id}
 	case 2:
@@ -264,6 +267,9 @@ func (m *modelRun) volumes(t *rapid.T) {
 	case 1:
 		policy := one(t, []string{"delete", "retain", "retain:1", "retain:2", "burn", ""}, "policy")
 		m.do(t, &KeepVolume{ID: oneOf(t, m.volumeIDs()), Policy: policy}, m.caller(t, model.RoleClusterAdmin))
+		if rarely(t, "hand-over") {
+			m.do(t, &GiveVolume{ID: oneOf(t, m.volumeIDs()), To: one(t, receivers, "receiver")}, m.caller(t, model.RoleClusterAdmin))
+		}
 	default:
 		node := one(t, m.nodes, "node")
 		m.report(t, node, func(r *model.Report) {
@@ -323,7 +329,7 @@ func (m *modelRun) place(t *rapid.T) {
 				s.Preempt = append(s.Preempt, r.ID)
 			}
 		}
-		cmd.Placements = append(cmd.Placements, Placement{Run: id, Suggestion: *s})
+		cmd.Placements = append(cmd.Placements, placement(m.view(), id, *s))
 	}
 	m.do(t, cmd, m.caller(t, model.RoleSystem))
 }
@@ -458,7 +464,7 @@ func (m *modelRun) host(t *rapid.T) {
 // drawUpdate returns a change of one setting of an instance.
 func (m *modelRun) drawUpdate(t *rapid.T, id string) *UpdateInstance {
 	c := &UpdateInstance{ID: id}
-	switch upTo(t, 5, "setting") {
+	switch upTo(t, 7, "setting") {
 	case 0:
 		c.Name = ptr(oneOf(t, append(m.instanceIDs(), "renamed")))
 	case 1:
@@ -469,8 +475,19 @@ func (m *modelRun) drawUpdate(t *rapid.T, id string) *UpdateInstance {
 		c.Policies.StoragePolicy = one(t, []string{"retain", "delete", "retain:1", "for ever"}, "storage policy")
 	case 4:
 		c.Policies.RestartPolicy.Mode = one(t, []model.RestartMode{model.RestartNever, model.RestartAlways}, "restart")
+	case 5:
+		c.Spec.MaxDuration = ptr(one(t, []int64{0, 90, 7200}, "max duration"))
+	case 6:
+		c.Policies.Preemptible = ptr(rapid.Bool().Draw(t, "preemptible"))
 	default:
 		c.Spec.Page = model.PageMembers
 	}
 	return c
+}
+
+var receivers = []string{"alice", "bob", "carol", "nobody"}
+
+// placement returns a placement for the present revision of a run, which may be missing.
+func placement(v View, run string, s Suggestion) Placement {
+	return Placement{Run: run, Revision: cmp.Or(v.Run(run), &model.Run{}).Revision, Suggestion: s}
 }

@@ -28,7 +28,7 @@ func (m *modelRun) gangs(t *rapid.T) {
 			continue
 		}
 		if s := m.suggest(t, &r.Resources); s != nil {
-			cmd.Placements = append(cmd.Placements, Placement{Run: r.ID, Suggestion: *s})
+			cmd.Placements = append(cmd.Placements, placement(m.view(), r.ID, *s))
 		}
 	}
 	m.do(t, cmd, m.caller(t, model.RoleSystem))

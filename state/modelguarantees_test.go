@@ -41,7 +41,7 @@ func (m *modelRun) guarantees(t *rapid.T) {
 		s.Preempt = idsOf(slices.Collect(m.view().NodeRuns(victim.Node)))
 	}
 	for range one(t, []int{2, 1, 3}, "rounds") {
-		m.do(t, &PlaceRuns{Placements: []Placement{{Run: c.Run, Suggestion: s}}}, Caller{Role: model.RoleSystem})
+		m.do(t, &PlaceRuns{Placements: []Placement{placement(m.view(), c.Run, s)}}, Caller{Role: model.RoleSystem})
 		m.now += one(t, []int64{60e6, 59e6, 100e6}, "wait")
 	}
 	if m.view().Run(victim.ID).StopReason == model.ReasonReclaimed {

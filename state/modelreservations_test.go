@@ -38,7 +38,7 @@ func (m *modelRun) reserve(t *rapid.T) {
 		for run := range m.view().PendingRuns() {
 			if len(r.Hosts) > 0 && run.Resources.GPUCount == 1 && len(cmd.Placements) < 3 {
 				gpus := []model.DeviceAllocation{{UUID: one(t, r.Hosts[0].GPUs, "GPU"), Milli: run.Resources.MilliPerGPU()}}
-				cmd.Placements = append(cmd.Placements, Placement{run.ID, Suggestion{Node: r.Hosts[0].Node, Devices: gpus}})
+				cmd.Placements = append(cmd.Placements, placement(m.view(), run.ID, Suggestion{Node: r.Hosts[0].Node, Devices: gpus}))
 			}
 		}
 		m.do(t, cmd, m.caller(t, model.RoleSystem))

@@ -78,7 +78,7 @@ func (m *modelRun) useSlice(t *rapid.T, waiting []string) {
 		s.Reason, s.Message, s.PlaceReserved = reasonSlice, "a slice is made for the run", true
 		s.Slice = &NewSlice{GPU: one(t, []string{slicedGPU.UUID, slicedGPU.UUID, slicedGPU.UUID, "a", "unknown"}, "gpu"), Profile: profile.Name, Start: start}
 	}
-	m.do(t, &PlaceRuns{Placements: []Placement{{Run: run, Suggestion: s}}}, m.caller(t, model.RoleSystem))
+	m.do(t, &PlaceRuns{Placements: []Placement{placement(m.view(), run, s)}}, m.caller(t, model.RoleSystem))
 	if coin.Draw(t, "node is quick") {
 		m.makeSlice(t, node)
 		m.report(t, node, func(r *model.Report) { r.Devices = m.inventory(node) })

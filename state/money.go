@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,12 +48,12 @@ func (m Money) NodePrice(n *model.Node, devices []*gpu.Device) int64 {
 
 // PriceOf returns what an active run costs, and for how long the budgets pay; nil: the run isn't active, or it is free
 // and there is no warning about that (limitGap).
-func (m Money) PriceOf(run *model.Run) *model.RunPrice {
+func (m Money) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 	gap := m.limitGap(run)
 	if !run.Phase.IsActive() || run.Rate == 0 && gap == "" {
 		return nil
 	}
-	p := m.priceOf(run, run.Rate, 0)
+	p := m.priceOf(run.Workspace, run.Rate, m.ShortfallsOf(run.ID), by)
 	p.Note = cmp.Or(gap, m.brokenNote(run))
 	return p
 }
@@ -76,29 +77,101 @@ func UnchargedGPU(v View, run *model.Run) *gpu.Device {
 
 // PriceAt returns what a run would cost at a suggested place, and for how long the budgets would
 // pay; nil: the run would cost nothing. A run without a workspace has no budgets.
-func (m Money) PriceAt(run *model.Run, s *Suggestion) *model.RunPrice {
+func (m Money) PriceAt(run *model.Run, s *Suggestion, by Caller) *model.RunPrice {
 	rate := quoteFor(m, &run.Resources, s).Rate
-	if rate == 0 {
+	switch {
+	case rate == 0:
 		return nil
+	case run.Workspace == "":
+		return &model.RunPrice{Rate: rate}
 	}
-	return m.priceOf(run, rate, rate)
+	return m.priceOf(run.Workspace, rate, m.ShortfallsWith(run.Workspace, run.User, billing.NewDemand(rate, run.Spec.MaxDuration)), by)
 }
 
-func (m Money) priceOf(run *model.Run, rate, added int64) *model.RunPrice {
+func (m Money) priceOf(workspace string, rate int64, short []billing.Shortfall, by Caller) *model.RunPrice {
 	p := &model.RunPrice{Rate: rate}
-	if run.Workspace == "" || rate == 0 {
-		return p
+	if len(short) > 0 {
+		p.PaidUntil, p.Budget, p.Fix = short[0].EndsAt, short[0].Title, m.adviseRaise(m.Workspace(workspace), rate, short, by)
 	}
-	until, budget := m.Forecast(run.Workspace, run.User, added)
-	began := run.Times.Running
-	if began.IsZero() {
-		began = m.at
-	}
-	if end := run.Spec.MaxDuration; end > 0 && until.After(began.Add(time.Duration(end)*time.Second)) {
-		return p // the run ends before
-	}
-	p.PaidUntil, p.Budget = until, budget
 	return p
+}
+
+// BudgetWarning returns when a budget ends an active run, and what a caller can do about the end; nil: the budgets pay.
+// The time is a forecast until the renewal of the lease is denied.
+func (m Money) BudgetWarning(run *model.Run, by Caller) *model.Warning {
+	short, isDenied := m.ShortfallsOf(run.ID), run.Warning.IsOfBudget()
+	switch {
+	case len(short) == 0 && isDenied:
+		return new(*run.Warning)
+	case len(short) == 0:
+		return nil
+	}
+	w := &model.Warning{Reason: string(short[0].Code), EndsAt: short[0].EndsAt, Message: short[0].Title + " is used up at about that time",
+		Fix: m.adviseRaise(m.Workspace(run.Workspace), run.Rate, short, by)}
+	if isDenied {
+		w.EndsAt, w.Message = run.Warning.EndsAt, short[0].Title+" is used up then"
+	}
+	return w
+}
+
+// budgetFlags has the flag of the limit for each kind of budget.
+var budgetFlags = map[string]string{
+	billing.WorkspaceDaily: "daily-budget", billing.UserDaily: "user-daily-budget", billing.SpendingLimit: "spending-limit", billing.ClusterDaily: "daily-budget",
+}
+
+// adviseRaise returns a command line that raises all budgets that will end a run with a rate, the earliest first in
+// short. If the caller may not run the command, the text says whom to ask.
+func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Shortfall, by Caller) string {
+	const usd = 1_000_000
+	var ofArray, ofWorkspace, ofCluster string
+	needsClusterAdmin := false
+	for _, s := range short {
+		amount := min((max(s.Needed, s.Limit)+rate/60)/usd+1, model.MaxMoney/usd) * usd // with the shortest lease as a margin
+		if s.Array != nil {
+			ofArray = "berth set " + s.Array.Name + " --budget " + formatAmount(amount)
+			continue
+		}
+		if s.Kind == billing.SpendingLimit && s.EndsAt.Sub(short[0].EndsAt) > 24*time.Hour {
+			continue
+		}
+		l := model.Limits[slices.IndexFunc(model.Limits, func(l *model.Limit) bool { return l.Flag == budgetFlags[s.Kind] })]
+		switch ceiling := *model.LimitIn(&w.Limits.Ceilings, l); {
+		case by.isClusterAdmin():
+		case s.Kind == billing.ClusterDaily || l.IsForAdmins || ceiling != nil && *ceiling < min(amount, s.Limit+rate):
+			needsClusterAdmin = true
+		case ceiling != nil:
+			amount = min(amount, *ceiling)
+		}
+		if flag := " --" + l.Flag + " " + formatAmount(amount); s.Kind == billing.ClusterDaily {
+			ofCluster = "berth cluster set" + flag
+		} else {
+			ofWorkspace = cmp.Or(ofWorkspace, "berth workspace set "+w.Slug) + flag
+		}
+	}
+	command := strings.Join(slices.DeleteFunc([]string{ofArray, ofWorkspace, ofCluster}, func(c string) bool { return c == "" }), " && ")
+	switch {
+	case needsClusterAdmin:
+		return "ask a cluster admin to run " + command
+	case command == ofArray || roleOf(m, by, w.ID).IsManager():
+		return command
+	}
+	return "ask " + cmp.Or(m.nameManagers(w.ID), "a cluster admin") + " to run " + command
+}
+
+// formatAmount returns micro-USD as the value of a flag.
+func formatAmount(micro int64) string {
+	return strings.TrimSuffix(strings.TrimSuffix(model.FormatUSD(micro), " USD"), ".00")
+}
+
+// nameManagers returns up to three owners or admins of a workspace, such as "anna or bob".
+func (m Money) nameManagers(workspace string) string {
+	var names []string
+	for member := range m.Members(workspace) {
+		if member.Role.IsManager() && len(names) < 3 {
+			names = append(names, member.User)
+		}
+	}
+	return strings.Join(names, " or ")
 }
 
 // limitGap returns why a price or a budget has no effect on an active run, though it was set;

@@ -30,6 +30,8 @@ type Suggestion struct {
 	Preempt []string `cbor:"8,keyasint,omitempty"`
 	// Slice is a MIG slice to make on the node. The run waits until the slice exists.
 	Slice *NewSlice `cbor:"9,keyasint,omitempty"`
+	// IsBackfill says that the run gets a place that is reserved for another run, because the run has a max duration.
+	IsBackfill bool `cbor:"210,keyasint,omitempty"`
 	// Blockers has the ids of the active runs in the way of a run that waits. Their owners are told.
 	Blockers []string `cbor:"150,keyasint,omitempty"`
 	// Reclaims says that the run is within the guarantee of its workspace, and waits for lent GPUs. Preempt then has
@@ -68,9 +70,20 @@ type PlaceRuns struct {
 type Placement struct {
 	Run        string     `cbor:"1,keyasint"`
 	Suggestion Suggestion `cbor:"2,keyasint"`
+	Revision   int        `cbor:"210,keyasint,omitempty"` // of the run, as the scheduler has read the run
+}
+
+// withoutOutdated returns the placements without those of runs whose settings have changed since the scheduler's
+// decision. Otherwise a run could get a place for a short time, and keep the place for a long time.
+func (t placer) withoutOutdated(placements []Placement) []Placement {
+	return slices.DeleteFunc(slices.Clone(placements), func(p Placement) bool {
+		run := runs.Get(t, "id", p.Run)
+		return run != nil && run.Revision != p.Revision
+	})
 }
 
 func (c *PlaceRuns) apply(t *entryTx) error {
+	c = &PlaceRuns{Placements: t.placer.withoutOutdated(c.Placements)}
 	for i := 0; i < len(c.Placements); i++ {
 		if n := t.placer.leadingReclaimSize(c.Placements[i:]); n > 0 {
 			t.placer.reclaim(c.Placements[i : i+n])
@@ -140,7 +153,7 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billing.Quote, epoch gpu.Epoch, volume *model.Volume) {
 	n := *run
 	n.Node, n.Devices, n.Epoch = node.ID, s.Devices, epoch
-	n.Unreleased = len(s.Devices) > 0
+	n.Unreleased, n.IsBackfill = len(s.Devices) > 0, s.IsBackfill
 	n.Rate, n.ExpiresAt, n.PlaceReserved, n.Blockers = q.Rate, time.Time{}, false, nil
 	t.countRun(&n)
 	t.books().Start(billing.NewMeter(&n, instances.Get(t, "id", n.Instance), q), s.Stamp, node.Stamp.BootID)

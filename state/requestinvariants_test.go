@@ -285,6 +285,10 @@ func objectOf(v View, cmd Command, by Caller) (ws, owner string) {
 		instance = c.ID
 	case *UpdateInstance:
 		instance = c.ID
+	case *GiveInstance:
+		instance = c.ID
+	case *GiveVolume:
+		volume = c.ID
 	case *KeepInstance:
 		instance = c.ID
 	case *RenewExternal:

@@ -23,6 +23,7 @@ var rolesActions = []rolesAction{
 	{"start, stop, restart, change, extend, keep and delete an instance", []string{"start i-WHOSE run=new", "start i-WHOSE fresh run=new", "stop i-WHOSE",
 		"restart i-WHOSE run=new", "extend i-WHOSE", "KeepInstance ID=i-WHOSE", "delete i-WHOSE"}},
 	{"attach, keep and delete a detached volume", []string{"create new in=w1 home=/home volume=v-WHOSE", "keep-volume v-WHOSE policy=retain", "remove-volume v-WHOSE"}},
+	{"hand an instance or a detached volume over to another member", []string{"GiveInstance ID=i-WHOSE To=tom NewID=new", "GiveVolume ID=v-WHOSE To=tom"}},
 	{"renew and end an external run; start and end its steps", []string{"renew-external x-WHOSE", "end-external x-WHOSE succeeded", "step new of=x-WHOSE", "end-step s-WHOSE of=x-WHOSE"}},
 	{"create, rotate and revoke API keys for the workspace", []string{"issue new workspace workspace=w1 user=WHOSE", "rotate k-WHOSE", "revoke-key k-WHOSE"}},
 	{"create, change and delete projects", []string{"project new in=w1", "update-project p1 title=new", "delete-project p1"}},

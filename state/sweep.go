@@ -155,8 +155,11 @@ func (t runRules) sweepWarning() bool {
 	if r == nil || runWarningDueAt(r).After(t.at) {
 		return false
 	}
-	t.setWarning(r.ID, &model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(),
-		Message: fmt.Sprintf("its max_duration of %s ends then", maxDuration(r))})
+	n := *r
+	n.Warning = &model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(), Message: fmt.Sprintf("its max_duration of %s ends then", maxDuration(r))}
+	announced := *n.Warning
+	announced.Fix = ExtensionCommand(t.view(), r, callerOf(r), t.at)
+	t.putWarned(&n, &announced, "")
 	return true
 }
 

@@ -359,14 +359,20 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	return nil
 }
 
-// requireDetached returns a detached volume that the caller may change. Callers outside of the
-// workspace get the same error as for an unknown id.
-func (t volumeRules) requireDetached(id string) (*model.Volume, error) {
+// require returns a volume that the caller may change. Callers outside of the workspace get the same error as for an
+// unknown id.
+func (t volumeRules) require(id string) (*model.Volume, error) {
 	v := volumes.Get(t, "id", id)
 	if v == nil || !t.isMemberOf(v.Workspace) {
 		return nil, model.Errorf(model.CodeNotFound, "there is no volume %.40q", id)
 	}
-	if err := checkOwner(t, t.env.Caller, v); err != nil {
+	return v, checkOwner(t, t.env.Caller, v)
+}
+
+// requireDetached returns a detached volume that the caller may change.
+func (t volumeRules) requireDetached(id string) (*model.Volume, error) {
+	v, err := t.require(id)
+	if err != nil {
 		return nil, err
 	}
 	if !v.Detached {

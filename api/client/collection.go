@@ -69,6 +69,11 @@ func (c Collection[T]) Put(ctx context.Context, name string, request any) (*T, e
 	return c.send(ctx, http.MethodPut, request, nil, name)
 }
 
+// Give hands an instance or a detached volume over to another member of its workspace.
+func (c Collection[T]) Give(ctx context.Context, ref, to string) (*T, error) {
+	return c.send(ctx, http.MethodPost, model.GiveRequest{To: to}, nil, ref, "give")
+}
+
 // Update changes an object. If ifIndex isn't 0 and differs from the object's modify
 // index, the error has CodeVersionMismatch.
 func (c Collection[T]) Update(ctx context.Context, ref string, change any, ifIndex uint64) (*T, error) {

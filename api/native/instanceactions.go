@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 
 	"berth/api"
@@ -35,7 +36,8 @@ func registerInstanceActions(r *api.Router) {
 	api.AddObject(r, "POST /instances/{id}/start", "start-instance", "Start a stopped or failed instance", startInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance", "Stop an instance", onInstance(StopInstance), api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Stop an instance and start it again", onInstance(restartInstance), api.Conditional)
-	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Change an instance. Some fields can change only while the instance is stopped", updateInstance, api.Conditional)
+	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Change an instance, or all members of its gang. A waiting run gets all changes; next_start lists the changes that an active run doesn't get", updateInstance, api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/give", "give-instance", "Hand a stopped instance with its volume over to another member. The answer is the instance of the receiver, with a new id", giveInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance", "Keep an idle instance running until a time", keepInstance, api.Conditional)
 	api.AddObject(r, "DELETE /instances/{id}", "delete-instance", "Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteInstance), api.Conditional)
 	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance", "Wait until an instance is running, stopped or deleted", api.WithTarget(waitForInstance))
@@ -101,10 +103,11 @@ func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, comman
 	if err != nil {
 		return nil, err
 	}
-	if _, err := v.Propose(ctx, cmd); err != nil {
+	res, err := v.Propose(ctx, cmd)
+	if err != nil {
 		return nil, err
 	}
-	return instanceOrDeleted(v, inst.ID, inst), nil
+	return instanceOrDeleted(v, cmp.Or(res.Object, inst.ID), inst), nil
 }
 
 func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Instance, error) {

@@ -3,6 +3,7 @@ package native
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -22,7 +23,8 @@ func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (
 		shown := PresentInstance(v, inst)
 		err := cmp.Or(
 			api.RefuseChanges(ctx, shown, "start, stop or delete the instance", "desired"),
-			api.RefuseChanges(ctx, shown, "create a new instance", "id", "workspace", "owner", "kind", "template", "local_folder", "array"),
+			api.RefuseChanges(ctx, shown, "hand the instance over with berth instance give NAME --to USER", "owner"),
+			api.RefuseChanges(ctx, shown, "create a new instance", "id", "workspace", "kind", "template", "local_folder", "array"),
 			checkStatusAndVolume(ctx, shown), checkNoNull(api.RequestOf(ctx).Body))
 		if err != nil {
 			return nil, err
@@ -32,7 +34,11 @@ func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (
 }
 
 func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceRequest) (*state.UpdateInstance, error) {
-	cmd := &state.UpdateInstance{ID: inst.ID, Name: b.Name, ToBeDeletedAt: b.ToBeDeletedAt, Resources: b.Resources, Spec: b.Spec, Policies: b.PolicyRequest, After: b.After}
+	spec, err := inst.RenderChange(b.Spec)
+	if err != nil {
+		return nil, err
+	}
+	cmd := &state.UpdateInstance{ID: inst.ID, Name: b.Name, ToBeDeletedAt: b.ToBeDeletedAt, Resources: b.Resources, Spec: spec, Policies: b.PolicyRequest, After: b.After}
 	cmd.Budget = b.Budget
 	if b.Description.Set {
 		cmd.Description = new(model.TextOf(b.Description.Value))
@@ -93,4 +99,29 @@ func findNull(path string, value any) (found string) {
 		found = cmp.Or(found, findNull(path+"."+name, object[name]))
 	}
 	return found
+}
+
+type giveInstanceInput struct {
+	InstanceTarget
+	Body model.GiveRequest
+}
+
+func giveInstance(ctx context.Context, v *api.View, in *giveInstanceInput) (*model.Instance, error) {
+	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+		cmd := &state.GiveInstance{ID: inst.ID, To: in.Body.To, Secrets: map[string]model.SealedSecret{}}
+		cmd.Variables, cmd.Env = cmp.Or(v.Template(inst.Template.Name), &model.Template{}).RenderForNewOwner(inst)
+		for name, sealed := range inst.Secrets {
+			secret, err := v.Service.Cluster.Open(sealed)
+			if err != nil {
+				return nil, err
+			}
+			if secret.Reveal() != "" { // a random value, because an empty password may let everybody in
+				secret = model.NewSecret(rand.Text())
+			}
+			if cmd.Secrets[name], err = v.Service.Cluster.Seal(secret); err != nil {
+				return nil, err
+			}
+		}
+		return cmd, nil
+	})
 }

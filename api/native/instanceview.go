@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -19,6 +20,8 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	out.Warnings, out.ChangeableOptions = warnings(v, inst), inst.Spec.Changeable()
 	out.After = state.DescribeDependencies(v.View, inst.After)
 	addLatestRun(v, &out)
+	addNextStart(v, &out)
+	addRemedy(v, &out)
 	addPullProgress(v, &out)
 	addHolders(v, &out)
 	addGPUFault(v, &out)
@@ -35,6 +38,9 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 	if run == nil {
 		return
 	}
+	if w := budgetWarning(v, run); w != nil && (inst.EndsAt.IsZero() || w.EndsAt.Before(inst.EndsAt)) {
+		inst.EndsAt, inst.EndsReason = w.EndsAt, w.Reason
+	}
 	inst.LatestRun = run.Summary()
 	inst.Lent = state.IsLent(v.View, run)
 	if node := v.Node(run.Node); node != nil {
@@ -42,6 +48,43 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 	}
 	if meter := v.Meter(run.ID); meter != nil {
 		inst.Cost += meter.Cost
+	}
+}
+
+// addNextStart adds the settings that the active run of an instance doesn't have.
+func addNextStart(v *api.View, inst *model.Instance) {
+	inst.NextStart = state.ChangesAtNextStart(v.View, inst)
+	title := func(id any) string {
+		if p := v.Project(fmt.Sprint(id)); p != nil {
+			return p.Title
+		}
+		return ""
+	}
+	for i := range inst.NextStart {
+		switch c := &inst.NextStart[i]; {
+		case c.Flag == "project":
+			c.Has, c.Wants = title(c.Has), title(c.Wants)
+		case c.Item != "" && v.CheckOwner(inst) != nil: // the names of variables and secrets are contents
+			*c = model.Change{Flag: c.Flag, Item: "(hidden)"}
+		}
+	}
+	inst.NextStart = slices.Compact(inst.NextStart)
+}
+
+// addRemedy says how to start an instance again whose run has reached a limit, such as its memory.
+func addRemedy(v *api.View, inst *model.Instance) {
+	run := v.Run(inst.Run)
+	if run == nil || inst.Reason != run.Reason || v.Node(run.Node) == nil {
+		return
+	}
+	changed := cmp.Or(v.Instance(inst.Array), inst) // a member of an array changes with its array
+	if canRestart := inst.Group == "" && inst.Array == "" && inst.Spec.Stoppable; !run.Phase.IsTerminal() && !canRestart {
+		return
+	}
+	remedy := changed.RemedyFor(run, &v.Node(run.Node).Facts)
+	if remedy != nil && v.CheckOwner(inst) == nil && (inst.Priority <= 0 || v.IsClusterAdmin()) {
+		inst.Remedy = remedy
+		inst.Message += "; to start it again with " + remedy.Amount + ": " + remedy.Command
 	}
 }
 
@@ -74,7 +117,7 @@ func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 	out := PresentInstance(v, inst)
 	addArrayPrice(v, out)
 	if run := v.Run(inst.Run); run != nil {
-		out.Price = v.Money(v.Now()).PriceOf(run)
+		out.Price = v.CachedMoney().PriceOf(run, v.Caller.StateCaller())
 	}
 	return out
 }
@@ -102,14 +145,46 @@ func nameOfRun(v *api.View, run *model.Run) (name, owner string) {
 	return run.ID, run.User
 }
 
+// budgetWarning returns when a budget ends a run; nil: the budgets pay, or the run ends anyway.
+func budgetWarning(v *api.View, run *model.Run) *model.Warning {
+	if run.Rate == 0 || !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped {
+		return nil
+	}
+	return v.CachedMoney().BudgetWarning(run, v.Caller.StateCaller())
+}
+
+// runWarnings returns the warnings of a run with their fixes, and the expected end of a budget if the end is near.
+func runWarnings(v *api.View, run *model.Run) []model.Warning {
+	all := slices.DeleteFunc(run.Warnings(), func(w model.Warning) bool { return w.IsOfBudget() })
+	for i := range all {
+		switch w, inst := &all[i], v.Instance(run.Instance); {
+		case inst == nil:
+		case w.Reason == model.ReasonIdle:
+			w.Fix = fmt.Sprintf("berth instance keep %s --for 4h", inst.Name)
+		case w.Reason == model.ReasonMaxDuration:
+			w.Fix = state.ExtensionCommand(v.View, run, v.Caller.StateCaller(), v.Now())
+		}
+	}
+	if w := budgetWarning(v, run); w != nil && (run.Warning.IsOfBudget() || w.EndsAt.Sub(v.Now()) <= model.BudgetWarningTime) {
+		all = append(all, *w)
+	}
+	return all
+}
+
 // warnings returns the warnings of an instance and of its run, the earliest end first.
 func warnings(v *api.View, inst *model.Instance) []model.Warning {
 	var all []model.Warning
 	if inst.Warning != nil {
 		all = append(all, *inst.Warning)
+		all[0].Fix = fmt.Sprintf("berth instance extend %s --by 4h", inst.Name)
 	}
 	if run := v.Run(inst.Run); run != nil {
-		all = append(all, run.Warnings()...)
+		all = append(all, runWarnings(v, run)...)
+	}
+	if len(all) > 0 && v.CheckOwner(inst) != nil {
+		for i := range all {
+			all[i].Fix = ""
+		}
 	}
 	slices.SortStableFunc(all, func(x, y model.Warning) int { return x.EndsAt.Compare(y.EndsAt) })
 	return all

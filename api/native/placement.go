@@ -130,7 +130,7 @@ func addPrice(v *api.View, run *model.Run, p *model.Placement) {
 	if p.Expected != nil {
 		place = p.Expected.Place
 	}
-	p.Price = v.Money(v.Now()).PriceAt(run, &state.Suggestion{Node: place.Node, Devices: place.Devices})
+	p.Price = v.Money(v.Now()).PriceAt(run, &state.Suggestion{Node: place.Node, Devices: place.Devices}, v.Caller.StateCaller())
 	if p.Price != nil && !p.Fits {
 		p.Price = &model.RunPrice{Rate: p.Price.Rate}
 	}

@@ -245,7 +245,7 @@ func isInLayer(f reflect.StructField, t reflect.Type) bool {
 		return f.Tag.Get("change") != ""
 	}
 	if t == reflect.TypeFor[model.Instance]() && f.Tag.Get("see") != "" { // a field of model.ChangeableOptions
-		return f.Tag.Get("change") != ""
+		return f.Tag.Get("change") != "" && f.Tag.Get("see") == "members"
 	}
 	return f.Tag.Get("in") == "" || layers[t] == "" || layers[t] == f.Tag.Get("in")
 }

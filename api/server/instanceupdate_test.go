@@ -2,11 +2,15 @@ package server
 
 import (
 	"encoding/json"
+	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"berth/api"
 	"berth/api/access"
 	"berth/model"
+	"berth/runtime/process"
 	"berth/state"
 )
 
@@ -36,14 +40,11 @@ func TestUpdateInstance(t *testing.T) {
 	if err != nil || decode[model.Instance](t, patch(string(whole)), 200).Description != "edited" {
 		t.Errorf("a whole instance as the patch: %v", err)
 	}
-	for _, body := range []string{`{"name":"two"}`, `{"project":"P"}`, `{"resources":{"gpu_count":1}}`, `{"max_duration_seconds":60}`, `{"priority":-1}`} {
-		wantProblem(t, patch(body), 409, model.CodeConflict, "only while instance one is stopped", "berth stop one")
-	}
 	r.request("POST", "instances/one/stop", "")
 	r.SetPhase(inst.Run, model.PhaseStopped, "stopped")
 
 	for body, says := range map[string]string{
-		`{"image":"other"}`: "image: can't be changed", `{"env":[{"name":"A","value":"1"}]}`: "env: can't be changed", `{"owner":"bob"}`: "owner: can't be changed",
+		`{"image":"other"}`: "image: can't be changed", `{"env":[{"name":"BERTH_SSH_KEY","value":"ssh-ed25519 A"}]}`: "is reserved", `{"owner":"bob"}`: "owner: can't be changed",
 		`{"status":"RUNNING"}`: "start, stop or delete", `{"colour":"red"}`: "colour", `{"resources":{"gpus":1}}`: "resources.gpus",
 		`{"priority":null}`: "priority", `{"resources":{"gpu_count":null}}`: "resources.gpu_count", `{"name":"A B"}`: "name", `{"project":"none"}`: "no project",
 		`{"resources":{"storage_mib":99}}`: "can't shrink", `{"resources":{"memory_mib":1}}`: "memory_mib", `{"idle_timeout_seconds":600}`: "only an instance with GPUs",
@@ -83,5 +84,271 @@ func TestUpdateInstance(t *testing.T) {
 
 	job := state.CreateInstance{Workspace: inst.Workspace, Name: "g", Kind: model.KindJob, Resources: inst.Resources, Spec: model.RunSpec{Image: "demo"}, Start: true}
 	r.As(model.RoleClusterAdmin, admin, &state.CreateGang{Job: job, Members: []state.GangMember{{ID: "g0", Run: "r0"}, {ID: "g1", Run: "r1"}}})
-	wantProblem(t, r.request("PATCH", "instances/g-1", `{"restart_policy":{"mode":"always"}}`), 422, model.CodeInvalid, "gang")
+	wantProblem(t, r.request("PATCH", "instances/g-1", `{"name":"other"}`), 422, model.CodeInvalid, "gang")
+	wantProblem(t, r.request("PATCH", "instances/g-1", `{"preemptible":true}`), 422, model.CodeInvalid, "gang")
+	decode[model.Instance](t, r.request("PATCH", "instances/g-1", `{"restart_policy":{"mode":"always"},"resources":{"memory_mib":64}}`), 200)
+	if v := r.View(); v.Instance("g0").RestartPolicy.Mode != model.RestartAlways || v.Run("r0").Resources.MemoryMiB != 64 || v.Run("r1").Resources.MemoryMiB != 64 {
+		t.Errorf("the other member of the gang: %+v", v.Run("r0"))
+	}
+}
+
+// create creates an instance of the template demo as a user. fields are more fields of the request.
+func (r *rig) create(by access.Principal, name, fields string) model.Instance {
+	r.T.Helper()
+	return decode[model.Instance](r.T, r.requestAs(by, "POST", "instances", `{"name":"`+name+`","template":{"name":"demo"}`+fields+`}`), 201)
+}
+
+func TestChangeOfAnActiveRun(t *testing.T) {
+	r := newRig(t)
+	anna, eve := r.twoMembers()
+	id := r.create(anna, "nb", `,"max_duration_seconds":3600,"idle_timeout_seconds":600`).Run
+	r.Place(id)
+	r.SetPhase(id, model.PhaseRunning, "running")
+	patch := func(body string) testResponse { return r.requestAs(anna, "PATCH", "instances/nb", body) }
+	keeps := func(body string, seconds int64, why string) {
+		t.Helper()
+		a := patch(body)
+		if got := decode[model.Instance](t, a, 200); r.View().Run(id).Spec.MaxDuration != seconds || !strings.Contains(a.Header.Get(model.NoticeHeader), why) ||
+			!strings.Contains(fmt.Sprint(got.NextStart), "max-duration") {
+			t.Errorf("%s: the run has %d s; notice %q; at the next start %v", body, r.View().Run(id).Spec.MaxDuration, a.Header.Get(model.NoticeHeader), got.NextStart)
+		}
+	}
+	r.At = r.At.Add(55 * time.Minute)
+	r.As(model.RoleSystem, "leader", &state.Sweep{Warns: true})
+	r.Report(model.Report{Idle: &[]model.RunIdle{{Run: id, Epoch: r.View().Run(id).Epoch, IsIdle: true}}})
+	if w := decode[model.Instance](t, r.requestAs(anna, "GET", "instances/nb", ""), 200).Warnings; len(w) != 2 || !strings.Contains(fmt.Sprint(w), "berth set nb --max-duration 2h") {
+		t.Fatalf("warnings %+v", w)
+	}
+	keeps(`{"max_duration_seconds":1800}`, 3600, "the shorter time is over")
+
+	got := decode[model.Instance](t, patch(`{"max_duration_seconds":7200,"idle_timeout_seconds":0,"priority":-1,"preemptible":true,
+		"resources":{"memory_mib":1024},"env":[{"name":"PRIVATE","value":"1"}]}`), 200)
+	run := r.View().Run(id)
+	if run.Spec.MaxDuration != 7200 || run.Spec.IdleTimeout != 0 || run.Priority != -1 || run.Warnings() != nil || state.CountRuns(r.View(), state.RunScope{}, state.RunsActive).Preemptible != 1 {
+		t.Errorf("at once: %+v", run)
+	}
+	if fmt.Sprint(got.NextStart) != "[{memory  512 1024} {env PRIVATE <nil> <nil>}]" || got.ResourcesInUse().MemoryMiB != 512 || len(run.Spec.Env) > 0 {
+		t.Errorf("at the next start: %v; the run has %+v", got.NextStart, run)
+	}
+	if a := r.requestAs(eve, "GET", "instances/nb", ""); strings.Contains(string(a.Body), "PRIVATE") {
+		t.Errorf("another member reads %s", a.Body)
+	}
+	lived := (56 * time.Minute).Milliseconds()
+	r.As(model.RoleSystem, "leader", &state.RenewLeases{Node: nodeID, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: lived}, Runs: []model.RunLifetime{{Run: id, LivedMS: lived}}})
+	if granted := r.View().Meter(id).GrantedMS; granted != lived+3_600_000 {
+		t.Errorf("the lease reaches to %d ms", granted)
+	}
+
+	// More time is like a new start.
+	reservation := r.As(model.RoleClusterAdmin, admin, &state.CreateReservation{Name: "course", Workspace: run.Workspace, User: "eve", GPUCount: 1, From: r.At.Add(3 * time.Hour), Seconds: 3600})
+	keeps(`{"max_duration_seconds":18000}`, 7200, "overlap reservation course")
+	r.As(model.RoleClusterAdmin, admin, &state.DeleteReservation{ID: reservation.Object})
+	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":0}}`)
+	keeps(`{"max_duration_seconds":0}`, 7200, string(model.CodeConcurrency))
+	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":null}}`)
+	r.As(model.RoleClusterAdmin, admin, &state.BlockUser{Workspace: run.Workspace, User: "anna", Blocked: true})
+	keeps(`{"max_duration_seconds":7201}`, 7200, string(model.CodeUserBlocked))
+	wantProblem(t, r.request("PATCH", "instances/nb", `{"secrets":[{"name":"OF_ANNA"}]}`), 403, model.CodeDenied, "only anna may choose the secrets")
+}
+
+// A member can't enlarge a run that an admin has started, because the run counts for the limits of the admin.
+func TestChangeOfARunOfAnotherUser(t *testing.T) {
+	r := newRig(t)
+	anna, _ := r.twoMembers()
+	r.create(anna, "nb", `,"start":false,"max_duration_seconds":3600,"restart_policy":{"mode":"always"}`)
+	id := decode[model.Instance](t, r.request("POST", "instances/nb/start", ""), 200).Run
+	r.Place(id)
+	r.SetPhase(id, model.PhaseRunning, "running")
+	r.requestAs(anna, "PATCH", "instances/nb", `{"max_duration_seconds":0}`)
+	if run := r.View().Run(id); run.Spec.MaxDuration != 3600 {
+		t.Errorf("the run of %s has the max duration %d", run.User, run.Spec.MaxDuration)
+	}
+	r.SetPhase(id, model.PhaseFailed, "exited")
+	if next := r.View().Run(r.View().Instance(r.View().Run(id).Instance).Run); next.User != "anna" || next.Spec.MaxDuration != 0 {
+		t.Errorf("the restart: %+v", next)
+	}
+
+	r.create(anna, "waits", `,"start":false`)
+	id = decode[model.Instance](t, r.request("POST", "instances/waits/start", ""), 200).Run
+	r.requestAs(anna, "PATCH", "instances/waits", `{"resources":{"gpu_count":2}}`)
+	if run := r.View().Run(id); run.User != "anna" {
+		t.Errorf("the enlarged run counts for %s", run.User)
+	}
+}
+
+func TestChangeOfAWaitingRun(t *testing.T) {
+	r := newRig(t)
+	anna, _ := r.twoMembers()
+	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":2}}`)
+	id := r.create(anna, "nb", `,"max_duration_seconds":60`).Run
+	suggest := func(revision int, s state.Suggestion) {
+		r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{{Run: id, Revision: revision, Suggestion: s}}})
+	}
+	patch := func(body string) testResponse { return r.requestAs(anna, "PATCH", "instances/nb", body) }
+
+	// The scheduler has chosen a place for the short time, and the change overtakes the placement.
+	patch(`{"max_duration_seconds":0}`)
+	suggest(0, state.Suggestion{Node: nodeID, Devices: []model.DeviceAllocation{{UUID: gpuUUID, Milli: 1000}}})
+	if run := r.View().Run(id); run.Phase != model.PhasePending || run.Spec.MaxDuration != 0 {
+		t.Fatalf("after an outdated placement: %+v", run)
+	}
+	suggest(1, state.Suggestion{Reason: "waiting_for_gpu", PlaceReserved: true})
+	if patch(`{"resources":{"memory_mib":256}}`); !r.View().Run(id).PlaceReserved {
+		t.Error("a smaller run has lost its reserved place")
+	}
+	wantProblem(t, patch(`{"resources":{"gpu_count":3}}`), 409, model.CodeConcurrency, "0 of 2 GPUs")
+	got := decode[model.Instance](t, patch(`{"resources":{"gpu_count":2}}`), 200)
+	waiting := state.CountRuns(r.View(), state.RunScope{}, state.RunsWaiting)
+	if run := r.View().Run(id); got.Run != id || got.NextStart != nil || run.Resources.GPUCount != 2 || run.PlaceReserved || waiting.Resources.GPUMilli != 2000 {
+		t.Errorf("a larger run: %+v, counted as %+v", run, waiting)
+	}
+}
+
+// TestGiveInstance checks that the receiver gets the files and nothing of the giver's identity, and that the giver keeps only the costs.
+func TestGiveInstance(t *testing.T) {
+	r := newRig(t)
+	anna, eve := r.twoMembers()
+	template := notebookTemplate()
+	template.VolumePath, template.Command = "/data", []string{"serve", "--key=${key}", "${data}"}
+	template.Env = []process.EnvVar{{Name: "TOKEN", Value: "${token}"}, {Name: "BERTH_SSH_KEY", Value: "${key}"}, {Name: "DATA", Value: "${data}"}}
+	template.Variables = append(template.Variables, model.Variable{Name: "key", Type: model.VarPublicKey}, model.Variable{Name: "data", Type: model.VarString})
+	r.putTemplate(template)
+	r.request("PUT", "prices", `{"resource":"cpu","amount_micro_usd_per_hour":3600000}`)
+	for _, p := range []access.Principal{anna, eve} {
+		r.requestAs(p, "PUT", "workspaces/default/secrets/HF_TOKEN", `{"value":"v"}`)
+	}
+	old := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", `{"name":"nb","page":"public","secrets":[{"name":"HF_TOKEN"}],
+		"template":{"name":"notebook","variables":{"token":"canary","key":"ssh-ed25519 canary","data":"cats"}},"env":[{"name":"OWN","value":"canary"}],
+		"ports":[{"name":"db","publish":true}],"to_be_deleted_at":"2030-01-01T00:00:00Z","local_folder":{"id":"canary","name":"nb","path":"p"}}`), 201)
+	r.Place(old.Run)
+	r.Report(model.Report{Volumes: []model.VolumeReport{{ID: old.Run, OnDisk: true}}})
+	r.lives(old.Run, model.PhaseSucceeded, 1000)
+	r.request("PATCH", "instances/nb", `{"priority":5}`)
+	wantProblem(t, r.requestAs(eve, "POST", "instances/nb/give", `{"to":"eve"}`), 403, model.CodeDenied)
+
+	a := r.requestAs(anna, "POST", "instances/nb/give", `{"to":"eve"}`)
+	got := decode[model.Instance](t, a, 200)
+	if notice := a.Header.Get(model.NoticeHeader); !strings.Contains(notice, "eve doesn't get") || strings.Contains(notice, "canary") {
+		t.Errorf("notice %q", notice)
+	}
+	stored := r.View().Instance(got.ID)
+	if got.ID == old.ID || got.Owner != "eve" || got.Status != model.StatusStopped || got.Cost != 0 || got.Volume != old.Run || r.View().Volume(got.Volume).Owner != "eve" ||
+		got.Priority != 0 || !got.ToBeDeletedAt.IsZero() || stored.Spec.Page != model.PageOwner || stored.Spec.Secrets != nil || strings.Contains(fmt.Sprintf("%+v", stored.Spec.Ports), "Publish:true") {
+		t.Errorf("the receiver has %+v", stored)
+	}
+	if all := fmt.Sprintf("%+v", stored); strings.Contains(all, "canary") || fmt.Sprint(stored.Spec.Env) != "[{TOKEN ${token}} {BERTH_SSH_KEY } {DATA cats}]" {
+		t.Errorf("the receiver has %s", all)
+	}
+	for _, path := range []string{"instances/nb/access", "runs", "runs/" + old.Run, "events"} {
+		if a := r.requestAs(eve, "GET", path, ""); a.Status != 200 || strings.Contains(string(a.Body), "canary") {
+			t.Errorf("GET %s shows the receiver: %d %s", path, a.Status, a.Body)
+		}
+	}
+	if token := decode[model.InstanceEndpoints](t, r.requestAs(eve, "GET", "instances/nb/access", ""), 200).Secrets["token"]; len(token) < 20 {
+		t.Errorf("the new token is %q", token)
+	}
+	wantProblem(t, r.requestAs(eve, "GET", "instances/nb/logs?run="+old.Run, ""), 404, model.CodeNotFound)
+	for _, request := range []string{"GET instances/nb/access", "GET instances/nb/files?path=/", "GET runs/" + old.Run + "/results", "POST instances/nb/start"} {
+		method, path, _ := strings.Cut(request, " ")
+		wantProblem(t, r.requestAs(anna, method, path, ""), 403, model.CodeDenied, "belongs to eve")
+	}
+	if rows := decode[model.UsageReport](t, r.request("GET", "usage?by=user", ""), 200).Items; len(rows) != 1 || rows[0].User != "anna" || rows[0].Spent == 0 {
+		t.Errorf("usage %+v", rows)
+	}
+	decode[model.Instance](t, r.requestAs(eve, "PATCH", "instances/nb", `{"secrets":[{"name":"HF_TOKEN"}]}`), 200)
+	started := decode[model.Instance](t, r.requestAs(eve, "POST", "instances/nb/start", ""), 200)
+	if run := r.View().Run(started.Run); run.User != "eve" || len(run.Spec.Secrets) != 1 {
+		t.Errorf("the run of the receiver: %+v", run)
+	}
+}
+
+// A member can't use up the space of a colleague with hand-overs.
+func TestGiveLeavesRoom(t *testing.T) {
+	r := newRig(t)
+	anna, eve := r.twoMembers()
+	command := `,"start":false,"command":["` + strings.Repeat(strings.Repeat("x", 30<<10)+`","`, 8) + `"]`
+	for i := range 40 {
+		if a := r.requestAs(anna, "POST", "instances/"+r.create(anna, fmt.Sprint("junk-", i), command).ID+"/give", `{"to":"eve"}`); a.Status != 200 {
+			wantProblem(t, a, 409, model.CodeConflict, "eve has too many")
+			r.create(eve, "own", command)
+			return
+		}
+	}
+	t.Error("the receiver got 40 large instances")
+}
+
+// TestBudgetEndIsAnnounced follows a run with short leases, whose renewal is denied only seconds before the end.
+func TestBudgetEndIsAnnounced(t *testing.T) {
+	for _, c := range []struct{ path, limit, ofMember, command string }{
+		{"workspaces/default", "daily_budget_micro_usd", "ask leader or olga to run ", "berth workspace set default --daily-budget "},
+		{"workspaces/default", "user_daily_budget_micro_usd", "ask leader or olga to run ", "berth workspace set default --user-daily-budget "},
+		{"workspaces/default", "spending_limit_micro_usd", "ask a cluster admin to run ", "berth workspace set default --spending-limit "},
+		{"cluster", "daily_budget_micro_usd", "ask a cluster admin to run ", "berth cluster set --daily-budget "},
+	} {
+		r := newRig(t)
+		r.now = func() time.Time { return r.At }
+		anna, _ := r.twoMembers()
+		r.request("POST", "workspaces/default/members", `{"user":"olga","role":"owner"}`)
+		r.request("PUT", "prices", `{"resource":"gpu","gpu_type":"*","amount_micro_usd_per_hour":60000000}`)
+		decode[object](t, r.request("PATCH", c.path, `{"limits":{"`+c.limit+`":130000000}}`), 200)
+		id := r.create(anna, "nb", `,"failover_after_seconds":600`).Run
+		r.Place(id)
+		r.SetPhase(id, model.PhaseRunning, "running")
+		began, lived := r.At, time.Duration(0)
+		runUntil := func(end time.Duration) (events []string) {
+			for ; lived <= end; lived += 5 * time.Minute {
+				r.At = began.Add(lived)
+				ms := lived.Milliseconds()
+				r.As(model.RoleSystem, "leader", &state.RenewLeases{Node: nodeID, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1000 + ms}, Runs: []model.RunLifetime{{Run: id, LivedMS: ms}}})
+			}
+			for _, e := range decode[api.Page[model.Event]](t, r.request("GET", "events?object="+id, ""), 200).Items {
+				if e.Type == "run.ends_soon" {
+					events = append(events, e.Message)
+				}
+			}
+			return events
+		}
+		listed := func(by access.Principal) *model.Instance {
+			return decode[api.Page[model.Instance]](t, r.requestAs(by, "GET", "instances", ""), 200).Items[0]
+		}
+		if events, inst := runUntil(5*time.Minute), listed(anna); events != nil || inst.Warnings != nil || inst.EndsAt.Sub(began).Round(time.Minute) != 130*time.Minute {
+			t.Fatalf("%s, at the start: events %q, warnings %v, end %s", c.command, events, inst.Warnings, inst.EndsAt)
+		}
+		events, ofAnna := runUntil(30*time.Minute), listed(anna).Warnings
+		if len(events) != 1 || !strings.Contains(events[0], c.ofMember+c.command) || len(ofAnna) != 1 || !strings.HasPrefix(ofAnna[0].Fix, c.ofMember+c.command) {
+			t.Fatalf("%s, 100 minutes before the end: events %q, warnings %v", c.command, events, ofAnna)
+		}
+		if events := runUntil(125 * time.Minute); len(events) != 2 || r.View().Run(id).Warning == nil {
+			t.Fatalf("%s, at the denied renewal: events %q", c.command, events)
+		}
+		helper := adminPrincipal
+		if strings.Contains(c.ofMember, "olga") {
+			helper = access.Principal{User: "olga", Role: model.RoleMember}
+		}
+		usd, _ := strings.CutPrefix(listed(helper).Warnings[0].Fix, c.command)
+		decode[object](t, r.requestAs(helper, "PATCH", c.path, `{"limits":{"`+c.limit+`":`+usd+`000000}}`), 200)
+		if events := runUntil(5 * time.Hour); len(events) != 2 || listed(anna).Warnings != nil || r.View().Meter(id).GrantedMS <= lived.Milliseconds() {
+			t.Errorf("after %s%s: events %q, lease %+v", c.command, usd, events, r.View().Meter(id))
+		}
+	}
+}
+
+// The advice for an owner of the workspace stays within the ceiling, and raises all budgets that end the run.
+func TestAdviceOnBudgets(t *testing.T) {
+	r := newRig(t)
+	r.now = func() time.Time { return r.At }
+	olga := access.Principal{User: "olga", Role: model.RoleMember}
+	r.request("POST", "workspaces/default/members", `{"user":"olga","role":"owner"}`)
+	r.request("PUT", "prices", `{"resource":"gpu","gpu_type":"*","amount_micro_usd_per_hour":1000000}`)
+	r.Place(r.create(olga, "nb", "").Run)
+	for _, c := range [][2]string{
+		{`"daily_budget_micro_usd":3000000,"user_daily_budget_micro_usd":4000000`, "berth workspace set default --daily-budget 25 --user-daily-budget 25"},
+		{`"user_daily_budget_micro_usd":null,"ceilings":{"daily_budget_micro_usd":10500000}`, "berth workspace set default --daily-budget 10.50"},
+		{`"daily_budget_micro_usd":10500000`, "ask a cluster admin to run berth workspace set default --daily-budget 25"},
+	} {
+		decode[object](t, r.request("PATCH", "workspaces/default", `{"limits":{`+c[0]+`}}`), 200)
+		if fix := decode[model.Instance](t, r.requestAs(olga, "GET", "instances/nb", ""), 200).Price.Fix; fix != c[1] {
+			t.Errorf("with %s, the advice is %q", c[0], fix)
+		}
+	}
 }

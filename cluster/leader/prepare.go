@@ -33,6 +33,12 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 			ensureID(&c.Members[i].Run)
 		}
 		l.checkPossible(view, &c.Job, len(c.Members))
+	case *state.UpdateInstance:
+		if run := c.NextRequest(view); run != nil {
+			c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForRun(view, run), max(1, view.Instance(c.ID).Size))
+		}
+	case *state.GiveInstance:
+		ensureID(&c.NewID)
 	case *state.StartExternal:
 		ensureID(&c.Run)
 	case *state.StartStep:

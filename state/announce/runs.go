@@ -38,8 +38,10 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 	if e.Reason == model.ReasonIdle && e.Principal == inst.Owner { // the owner has just moved the end
 		return nil
 	}
+	isForecast := (&model.Warning{Reason: e.Reason}).IsOfBudget() && !in.Run(e.Run).Warning.IsOfBudget()
 	for _, other := range in.gangRuns(inst, in.Run(e.Run)) {
-		if slices.ContainsFunc(other.Warnings(), func(w model.Warning) bool { return w.Reason == e.Reason }) && !in.hasEvent(e.Type, other.ID) {
+		isWarned := slices.ContainsFunc(other.Warnings(), func(w model.Warning) bool { return w.Reason == e.Reason })
+		if (isWarned || isForecast && other.IsBudgetEndAnnounced) && !in.hasEvent(e.Type, other.ID) {
 			return nil // an earlier entry has announced the end of the gang
 		}
 	}

@@ -37,6 +37,8 @@ type Books struct {
 	claim  Claim                      // see SetClaim
 	scopes map[[2]string]*budgetScope // by workspace and user
 	latest *budgetScope               // used last; saves the search in scopes and totals
+	// forecasts is the cache of ShortfallsOf, which is only for books that don't change.
+	forecasts map[budget]*Shortfall
 	// Rows that Flush writes:
 	totals   map[totalsKey]*DailyTotals
 	accounts map[string]*Account
@@ -45,7 +47,11 @@ type Books struct {
 }
 
 // Read opens the books of a state for reading.
-func Read(state State, at time.Time) *Books { return Open(state, nil, at, 0) }
+func Read(state State, at time.Time) *Books {
+	b := Open(state, nil, at, 0)
+	b.forecasts = map[budget]*Shortfall{}
+	return b
+}
 
 // Open opens the books for the log entry with an index and a time.
 func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books {

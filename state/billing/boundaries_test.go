@@ -58,10 +58,10 @@ func TestForecastOfSeveralBudgets(t *testing.T) {
 		s := newFakeState()
 		s.setBudget(WorkspaceDaily, limits[0])
 		s.setBudget(ClusterDaily, limits[1])
-		if until, _ := Read(s, noon).Forecast("w1", "alice", testRate); !until.Equal(noon.Add(time.Second)) {
+		if until, _ := firstShortfall(s, testRate); !until.Equal(noon.Add(time.Second)) {
 			t.Errorf("budgets %v pay until %s", limits, until)
 		}
-		if until, _ := Read(s, noon).Forecast("w1", "alice", 0); !until.IsZero() {
+		if until, _ := firstShortfall(s, 0); !until.IsZero() {
 			t.Errorf("budgets %v pay for free runs until %s", limits, until)
 		}
 	}

@@ -22,8 +22,9 @@ func newFakeState() *fakeState {
 	return &fakeState{Txn: memdb.NewSchema(append(Tables(), ModelPrices), nil).NewDB().Begin(), workspaces: map[string]*model.Workspace{"w1": {ID: "w1", Slug: "team"}}}
 }
 
-func (s *fakeState) Cluster() *model.Cluster { return &s.cluster }
-func (s *fakeState) Run(string) *model.Run   { return nil }
+func (s *fakeState) Cluster() *model.Cluster         { return &s.cluster }
+func (s *fakeState) Run(string) *model.Run           { return nil }
+func (s *fakeState) Instance(string) *model.Instance { return nil }
 
 func (s *fakeState) Workspace(id string) *model.Workspace { return s.workspaces[id] }
 func (s *fakeState) Gang(string) (members []*model.Run) {

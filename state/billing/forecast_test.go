@@ -42,9 +42,33 @@ func TestForecast(t *testing.T) {
 		if c.want != 0 {
 			want = noon.Add(c.want)
 		}
-		until, title := Read(s, noon).Forecast("w1", "alice", c.added)
+		until, title := firstShortfall(s, c.added)
 		if !until.Equal(want) || (title == "") != want.IsZero() {
 			t.Errorf("%s of %d, added %d, bob %v: %s (%s), want %s", c.kind, c.limit, c.added, c.withBob, until, title, want)
+		}
+	}
+}
+
+// firstShortfall returns the end and the title of the first budget that ends a new run of alice without a max duration.
+func firstShortfall(s State, rate int64) (time.Time, string) {
+	all := append(Read(s, noon).ShortfallsWith("w1", "alice", NewDemand(rate, 0)), Shortfall{})
+	return all[0].EndsAt, all[0].Title
+}
+
+// TestForecastWithMaxDurations checks that a run takes no money after its max duration, and that the needed limit is enough.
+func TestForecastWithMaxDurations(t *testing.T) {
+	const hour = 3_600_000 // in ms, and the price of an hour in micro-USD
+	for kind, needed := range map[string]int64{WorkspaceDaily: 24 * hour, SpendingLimit: 29 * hour} {
+		s := newFakeState()
+		s.setBudget(kind, 5*hour)
+		Meters.Put(s, &Meter{Run: "r1", Workspace: "w1", User: "alice", Rate: testRate, Lease: model.Lease{PaidUntil: noon}})
+		Meters.Put(s, &Meter{Run: "r2", Workspace: "w1", User: "bob", Rate: testRate, MaxDurationMS: hour, Lease: model.Lease{PaidUntil: noon}})
+		books := Read(s, noon)
+		if all := books.ShortfallsOf("r1"); len(all) != 1 || !all[0].EndsAt.Equal(noon.Add(4*time.Hour)) || all[0].Needed != needed {
+			t.Errorf("%s, for the run without an end: %+v", kind, all)
+		}
+		if all := books.ShortfallsOf("r2"); all != nil {
+			t.Errorf("%s, for the run that ends before: %+v", kind, all)
 		}
 	}
 }

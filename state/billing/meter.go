@@ -233,6 +233,14 @@ func (b *Books) Close(run *model.Run, lifetime int64) {
 	Meters.Delete(b.out, run.ID)
 }
 
+// SetMaxDuration changes the max duration of an active run, in seconds. The lease stays as it is: its next renewal
+// asks the budgets for the added time, or is denied again.
+func (b *Books) SetMaxDuration(run string, seconds int64) {
+	m := *Meters.Get(b.state, run)
+	m.MaxDurationMS, m.DenialCode, m.DenialMessage = seconds*1000, "", ""
+	Meters.Put(b.out, &m)
+}
+
 // Redate moves the meter of an active run to the present day after the cluster's clock was set
 // back. The budgets of the present day may pay for less time than was reserved; the next
 // renewal reserves the rest, as far as the budgets allow.

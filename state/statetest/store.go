@@ -82,6 +82,8 @@ func (s *Store) AssignIDs(cmd state.Command) {
 		cmd.ID = id('f')
 	case *state.CreateInstance:
 		cmd.ID, cmd.Run = id('c'), id('d')
+	case *state.GiveInstance:
+		cmd.NewID = id('c')
 	case *state.StartInstance:
 		cmd.Run = id('d')
 	case *state.StartExternal:

@@ -101,3 +101,41 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 		browser.Open(q.address("instances/"+inst.ID)), browser.SeeText("RUNNING"), browser.ClickText("Events"), browser.SeeText("Why"),
 		browser.WaitFor(`!document.body.innerText.match(/Stop|Restart|Delete|Connect|Terminal|Logs|Files/)`))
 }
+
+// A job without enough memory gets more with one click, and finds its files again. A change of the running job says what
+// waits for the next start.
+func TestMoreMemory(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	d.Run("price", "set", "cpu", "10")
+	d.Run("workspace", "set", "default", "--spending-limit", "15")
+	d.Run("job", "submit", "train", "--image", daemon.ImageName, "--cpus", "1", "--memory", "128MiB", "--storage", "16MiB", "--",
+		"echo started >>/workspace/log; dd if=/dev/zero of=/dev/null bs=170M count=1 || exit 3; echo done after $(wc -l </workspace/log) starts; sleep 1000")
+	inst := d.WaitStatus("train", model.StatusFailed, model.ReasonChildOOM)
+	p := newPage(t, d)
+	p.signIn(d.Client, "instances/"+inst.ID)
+	p.do("the advice", browser.SeeText("berth job submit train --again --memory 256MiB"))
+	p.do("the button", browser.ClickText("Start again with 256MiB of memory"), browser.SeeText("done after 2 starts"))
+	p.do("the end by the budget", browser.SeeText("the spending limit of workspace default is used up"), browser.SeeText("workspace set default --spending-limit"))
+
+	replace := func(name, text string) {
+		input := `input[name="` + name + `"]`
+		p.do("the new "+name, browser.See(input), browser.Script(`document.querySelector('`+input+`').select()`), browser.Fill(input, text))
+	}
+	p.do("the dialog", browser.SeeText("RUNNING"), browser.ClickText("Edit"))
+	replace("memory", "0.5")
+	replace("max-duration", "8")
+	p.do("the change", browser.ClickText("Save"), browser.SeeText("At the next start: memory 256 MiB → 512 MiB."))
+
+	// The receiver of the job finds its files too.
+	bob := d.As("bob", model.RoleMember)
+	d.Run("stop", "train", "--wait")
+	d.Run("instance", "give", "train", "--to", "bob")
+	given, err := bob.StartInstance(t.Context(), "train")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.do("the run of the receiver", browser.Open(p.address("instances/"+given.ID)), browser.SeeText("done after 3 starts"))
+}

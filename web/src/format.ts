@@ -73,3 +73,6 @@ export function absolute(time: string | undefined): string {
   if (Number.isNaN(at.getTime())) return unknown;
   return at.toLocaleString("en-US", { month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit", hour12: false });
 }
+
+/** Converts the times in a message of the server to the time zone of the browser. */
+export const inLocalTime = (message = "") => message.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d(?::\d\d)?) UTC/g, (_, day, time) => absolute(`${day}T${time}Z`));

@@ -32,7 +32,7 @@ func eventView(n *cli.NameResolver) output.View[model.Event] {
 			{Title: "TYPE", Cell: func(e *model.Event) string { return e.Type }},
 			{Title: "INSTANCE", Cell: func(e *model.Event) string { return n.Instance(e.Instance) }},
 			{Title: "REASON", Cell: func(e *model.Event) string { return e.Reason }},
-			{Title: "MESSAGE", HasAdvice: true, Cell: func(e *model.Event) string { return n.InWorkspace(e.Workspace, e.Message) }},
+			{Title: "MESSAGE", HasAdvice: true, Cell: func(e *model.Event) string { return n.InWorkspace(e.Workspace, quantity.InLocalTime(e.Message)) }},
 			{Title: "NODE", Wide: true, Cell: func(e *model.Event) string { return n.Node(e.Node) }},
 			{Title: "BY", Wide: true, Cell: func(e *model.Event) string { return e.Principal }},
 			{Title: "OBJECT", Wide: true, Cell: func(e *model.Event) string { return e.Object }},

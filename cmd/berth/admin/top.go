@@ -142,7 +142,7 @@ func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
 			{Title: "OWNER", Cell: func(l *instanceLoad) string { return l.Owner }},
 			{Title: "CPUS", Cell: (*instanceLoad).cores},
 			{Title: "MEMORY", Cell: (*instanceLoad).memory},
-			{Title: "GPUS", Cell: func(l *instanceLoad) string { return strconv.Itoa(l.Resources.GPUCount) }},
+			{Title: "GPUS", Cell: func(l *instanceLoad) string { return strconv.Itoa(l.ResourcesInUse().GPUCount) }},
 			{Title: "LOAD", Cell: func(l *instanceLoad) string { return l.Values.text(model.RunGPUUtilization, 100, "%") }},
 			{Title: "GPU MEMORY", Cell: func(l *instanceLoad) string {
 				return l.Values.gpuMemory(model.RunGPUMemoryUsed, l.Values[model.RunGPUMemoryTotal])
@@ -177,12 +177,12 @@ func (l load) gpuMemory(q gpu.Quantity, size float64) string {
 
 // cores returns the cores in use and the limit, such as 1.5/4.
 func (l *instanceLoad) cores() string {
-	limit := quantity.FormatCores(l.Resources.CPUMilli)
+	limit := quantity.FormatCores(l.ResourcesInUse().CPUMilli)
 	return l.Values.format(model.RunCPU, func(used float64) string { return fmt.Sprintf("%.1f/%s", used, limit) })
 }
 
 // memory returns the memory in use and the limit, such as 15.5/16GiB.
 func (l *instanceLoad) memory() string {
-	limit := l.Resources.MemoryMiB
+	limit := l.ResourcesInUse().MemoryMiB
 	return l.Values.format(model.RunMemoryUsed, func(used float64) string { return quantity.FormatPart(int64(used)>>20, limit) })
 }

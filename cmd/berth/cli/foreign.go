@@ -25,6 +25,8 @@ var foreignCommands = map[string]string{
 	"open": "berth instance access NAME", "pause": "berth stop NAME", "port": "berth instance access NAME", "pull": "berth image pull NAME",
 	"push": "berth image import FILE, on a host with the image's archive", "queue": "berth job ls --status PENDING", "quota": "berth workspace usage",
 	"resume": "berth start NAME", "rmi": "berth image rm NAME", "stats": "berth top", "submit": "berth job submit NAME",
+	"give": giveHint, "transfer": giveHint, "handover": giveHint, "hand-over": giveHint, "chown": giveHint,
+	"update": "berth set NAME --memory SIZE", "rename": "berth set NAME --name NEW",
 	"wait": "berth instance wait NAME, or berth job wait NAME", "why": "berth explain NAME",
 }
 
@@ -36,6 +38,8 @@ var foreignFlags = map[string]string{
 	"password":   "all users of this host can read a password on the command line: pass it on standard input or type it when asked, and replace this one",
 	"network":    "each instance has a network of its own", "privileged": "containers are never privileged; root in a container may install packages",
 }
+
+const giveHint = "berth instance give NAME --to USER"
 
 const volumeHint = "the disk of an instance keeps its files; berth cp FILE INSTANCE: copies files"
 

@@ -33,9 +33,29 @@ func ListCommand[T any](a *App, c cobra.Command, fetch Fetcher[T], view ViewFunc
 		if err != nil {
 			return err
 		}
-		return output.PrintList(a.Printer, view(NewNameResolver(cmd.Context(), cl)), items)
+		v := view(NewNameResolver(cmd.Context(), cl))
+		err = output.PrintList(a.Printer, v, items)
+		if v.Notes != nil && a.IsForPeople() {
+			printNotes(a, v, items)
+		}
+		return err
 	})
 	return &c
+}
+
+// printNotes writes the first notes about the items of a list to standard error.
+func printNotes[T any](a *App, view output.View[T], items []T) {
+	const maxNotes = 5
+	var notes []string
+	for i := range items {
+		notes = append(notes, view.Notes(&items[i])...)
+	}
+	for _, note := range notes[:min(len(notes), maxNotes)] {
+		a.PrintNote("%s", note)
+	}
+	if more := len(notes) - maxNotes; more > 0 {
+		a.PrintNote("and %d more", more)
+	}
 }
 
 // GetCommand makes the command "get", which shows one object once or, with --watch, whenever it

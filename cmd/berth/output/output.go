@@ -14,6 +14,7 @@ type View[T any] struct {
 	ID      func(*T) string // unique; nil: the name is unique
 	Name    func(*T) string // the name that other commands take, for -o name; nil: the first column
 	Detail  func(*T) []Section
+	Notes   func(*T) []string // lines that a list shows below its table; nil: none
 }
 
 // NameOf returns the name of an object.

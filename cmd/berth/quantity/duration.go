@@ -2,6 +2,7 @@ package quantity
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -123,5 +124,27 @@ func FormatMillis(ms int64) string { return (time.Duration(ms) * time.Millisecon
 
 // WarningText says when a run or instance ends, and why.
 func WarningText(w model.Warning) string {
-	return fmt.Sprintf("ends %s: %s", FormatTimeUntil(w.EndsAt), w.Message)
+	return fmt.Sprintf("ends at %s (%s): %s", FormatClock(w.EndsAt), FormatTimeUntil(w.EndsAt), InLocalTime(w.Message))
+}
+
+// FormatClock returns a time in the time zone of the user, such as "20:08 CET". A time on another day has the date too.
+func FormatClock(at time.Time) string {
+	if at = at.Local(); at.Format(time.DateOnly) == time.Now().Format(time.DateOnly) {
+		return at.Format("15:04 MST")
+	}
+	return at.Format("2006-01-02 15:04 MST")
+}
+
+// utcTime matches the times in the messages of berthd.
+var utcTime = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)? UTC`)
+
+// InLocalTime converts the times in a message of berthd to the time zone of the user.
+func InLocalTime(message string) string {
+	return utcTime.ReplaceAllStringFunc(message, func(text string) string {
+		layout := time.DateTime[:len(text)-len(" UTC")] + " MST"
+		if at, err := time.Parse(layout, text); err == nil {
+			return at.Local().Format(layout)
+		}
+		return text
+	})
 }

@@ -23,7 +23,7 @@ import (
 func InstanceCommand(a *cli.App) *cobra.Command {
 	return a.Group("instance", "Manage instances: create, start, stop, inspect", []string{"instances", "inst", "i"}, nil,
 		instanceListCommand(a), instanceGetCommand(a), instanceCreateCommand(a),
-		instanceStartCommand(a), instanceStopCommand(a), instanceRestartCommand(a), instanceRemoveCommand(a), instanceSetCommand(a), instanceExtendCommand(a), instanceKeepCommand(a), instanceWaitCommand(a), instanceExplainCommand(a),
+		instanceStartCommand(a), instanceStopCommand(a), instanceRestartCommand(a), instanceRemoveCommand(a), instanceSetCommand(a), instanceGiveCommand(a), instanceExtendCommand(a), instanceKeepCommand(a), instanceWaitCommand(a), instanceExplainCommand(a),
 		instanceAccessCommand(a), ExecCommand(a), LogsCommand(a), PortForwardCommand(a), CopyCommand(a))
 }
 
@@ -31,8 +31,8 @@ func InstanceCommand(a *cli.App) *cobra.Command {
 func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance] {
 	return l.viewWith(n, []output.Column[model.Instance]{
 		{Title: "GPUS", Cell: gpusCell},
-		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatCores(i.Resources.CPUMilli) }},
-		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatSize(i.Resources.MemoryMiB) }},
+		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatCores(i.ResourcesInUse().CPUMilli) }},
+		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatSize(i.ResourcesInUse().MemoryMiB) }},
 		{Title: "TEMPLATE", Wide: true, Cell: func(i *model.Instance) string { return i.Template.Name }},
 		{Title: "ACCESS", Cell: accessText},
 		{Title: "AGE", Wide: true, Cell: func(i *model.Instance) string { return quantity.Age(i.CreatedAt) }},
@@ -59,6 +59,7 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(i *model.Instance) string { return n.InWorkspace(i.Workspace, i.Message) }},
 		}),
 		Detail: func(i *model.Instance) []output.Section { return instanceDetail(n, i) },
+		Notes:  func(i *model.Instance) []string { return warningNotes(n, i) },
 	}
 }
 
@@ -90,9 +91,9 @@ func accessText(i *model.Instance) string {
 // gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (lent)".
 func gpusCell(i *model.Instance) string {
 	if i.Lent {
-		return gpusText(&i.Resources) + " (lent)"
+		return gpusText(i.ResourcesInUse()) + " (lent)"
 	}
-	return gpusText(&i.Resources)
+	return gpusText(i.ResourcesInUse())
 }
 
 // guaranteeText says whether another workspace can take the GPUs of a run; empty: no guarantee concerns the run.
@@ -140,7 +141,9 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Access", Rows: output.Map(i.Access, accessCells)},
 		{Label: "Template", Text: i.Template.Name},
 		{Label: "Variables", IsVerbatim: true, Rows: variableRows(i.Template.Variables)},
-		{Label: "Resources", Text: resourcesText(&i.Resources)},
+		{Label: "Resources", Text: resourcesText(i.ResourcesInUse())},
+		{Label: "At next start", Text: n.InWorkspace(i.Workspace, nextStartText(i))},
+		{Label: "Idle timeout", Text: idleTimeoutText(i)},
 		{Label: "Storage policy", Text: i.StoragePolicy},
 		{Label: "Restart policy", Text: restartText(i.RestartPolicy)},
 		{Label: "Priority", Text: priorityText(i)},
@@ -148,7 +151,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "To be deleted", Text: quantity.FormatTimeAndRemaining(i.ToBeDeletedAt)},
 		{Label: "Created", Text: quantity.FormatTimeAndAge(i.CreatedAt)},
 	}
-	return slices.Concat(state, warningSections(n, i.Warnings, i.Name, i.Workspace), arraySections(n, i), runSections(n, i), request)
+	return slices.Concat(state, warningSections(n, i.Warnings, i.Workspace), arraySections(n, i), runSections(n, i), request)
 }
 
 // runSections describe the latest run of an instance.

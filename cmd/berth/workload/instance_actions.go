@@ -110,6 +110,9 @@ func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.
 	if price := priceText(inst.Price); price != "" && inst.Desired == model.DesiredRunning {
 		a.PrintLine("  %s", price)
 	}
+	if changes := nextStartText(inst); changes != "" && inst.Desired == model.DesiredRunning && inst.NextRun == "" {
+		a.PrintLine("  at the next start: %s", n.InWorkspace(inst.Workspace, changes))
+	}
 	for _, line := range accessLines(ctx, cl, inst) {
 		a.PrintLine("  %s", n.InWorkspace(inst.Workspace, line))
 	}
@@ -313,40 +316,27 @@ func maxDurationText(r *model.Run) string {
 }
 
 // warningSections describe what ends soon, each with a command that prevents the end.
-func warningSections(n *cli.NameResolver, warnings []model.Warning, name, workspaceID string) []output.Section {
+func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID string) []output.Section {
 	var sections []output.Section
 	for _, w := range warnings {
 		sections = append(sections, output.Section{Label: "Warning", Text: n.InWorkspace(workspaceID, quantity.WarningText(w))},
-			output.Section{Label: "Fix", Text: n.InWorkspace(workspaceID, warningFix(n, w.Reason, name, workspaceID))})
+			output.Section{Label: "Fix", Text: n.InWorkspace(workspaceID, w.Fix)})
 	}
 	return sections
 }
 
-// warningFix returns the command that prevents an end for the given reason.
-func warningFix(n *cli.NameResolver, reason, name, workspaceID string) string {
-	raise := func(flag string) string {
-		return fmt.Sprintf("berth workspace set %s --%s AMOUNT", n.Workspace(workspaceID), flag)
+// warningNotes returns a line for each end of an instance that the caller can do something about.
+func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
+	for _, w := range i.Warnings {
+		text := i.Name + " " + quantity.WarningText(w)
+		if !strings.Contains(w.Message, "berth ") { // some messages have a command of their own
+			text += "; to keep it running: " + w.Fix
+		}
+		if w.Fix != "" {
+			notes = append(notes, n.InWorkspace(i.Workspace, text))
+		}
 	}
-	switch model.Code(reason) {
-	case model.CodeWorkspaceBudget:
-		return raise("daily-budget")
-	case model.CodeUserBudget:
-		return raise("user-daily-budget")
-	case model.CodeSpendingLimit:
-		return raise("spending-limit") + ", or berth cluster set --daily-budget AMOUNT: the warning says which"
-	case model.CodeArrayBudget:
-		array, _, _ := strings.Cut(name, "_") // the name is that of the array or of a member
-		return "berth instance set " + array + " --budget AMOUNT"
-	case model.ReasonLifetime:
-		return fmt.Sprintf("berth instance extend %s --by 4h", name)
-	case model.ReasonIdle:
-		return fmt.Sprintf("berth instance keep %s --for 4h", name)
-	case model.ReasonReclaimed:
-		return "save your work now: lent GPUs can't be kept"
-	case model.ReasonMaxDuration:
-		return "the run can't be extended; the data on its volume is kept for the next run"
-	}
-	return ""
+	return notes
 }
 
 func instanceKeepCommand(a *cli.App) *cobra.Command {

@@ -1,14 +1,20 @@
 package workload
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"reflect"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
 )
@@ -16,24 +22,33 @@ import (
 func instanceSetCommand(a *cli.App) *cobra.Command {
 	var change model.UpdateInstanceRequest
 	var description, project *string
+	var env envFlags
 	c := &cobra.Command{
 		Use:   "set NAME [flags]",
-		Short: "Change the name, the resources or other settings of an instance",
-		Long: `Changes settings of an instance. All files stay.
+		Short: "Change the resources, the time limits or other settings of an instance or a job",
+		Long: `Changes settings of an instance or a job, and says when each change applies. All files
+stay. The members of a gang or an array change together.
 
---after, --description, --page, --restart, --max-restarts and --storage-policy apply at once. All
-other flags need a stopped instance, and apply from the next start. An instance with a
-volume stays on the node of the volume, so this node must have the new resources.
+A run that still waits gets all changes, and keeps its place in the queue. An active run
+gets the time limits, the priority, --preemptible, the name, --page and the policies at
+once, and the resources, the environment and the other settings at the next start. A
+run that got its GPUs only because it ends early gets no longer --max-duration while the
+run that it has passed still waits.
+An instance with a volume stays on the node of the volume, so this node must have the new
+resources.
 
-The image, the command, the environment, the ports and the shares can't be changed: berth
-up --recreate replaces the instance and keeps the files. berth instance extend changes
-the time of the deletion.`,
-		Example: `  berth instance set nb --page members
-  berth stop nb --wait && berth instance set nb --gpus 2 --memory 64GiB && berth start nb
-  berth instance set nb --name train`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+The image, the command, the ports and the shares can't be changed: berth up --recreate
+replaces the instance and keeps the files. berth instance extend changes the time of the
+deletion.`,
+		Example: `  berth instance set nb --gpus 2 --memory 32GiB --idle-timeout 2h
+  berth instance set train --max-duration 12h
+  berth instance set nb --page members --name paper`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
 			change.Description = model.Optional[string]{Set: description != nil, Value: description}
 			change.Project = model.Optional[string]{Set: project != nil, Value: project}
+			if change.Env, err = env.read(a); err != nil {
+				return err
+			}
 			if reflect.ValueOf(change).IsZero() {
 				return cli.Usagef("nothing to change: berth instance set --help lists the flags")
 			}
@@ -45,7 +60,7 @@ the time of the deletion.`,
 			if change.After != nil && inst.Status == model.StatusPending {
 				return printState(c.Context(), a, cl, inst)
 			}
-			return a.PrintResult(inst, inst.Name, "%s changed", inst.Name)
+			return printChange(a, c, cli.NewNameResolver(c.Context(), cl), inst)
 		}),
 	}
 	f := c.Flags()
@@ -54,6 +69,7 @@ the time of the deletion.`,
 	f.Var(quantity.TextFlag(&project), "project", "title or id of the project, or an empty text for none")
 	addAfterChangeFlag(c, &change.After)
 	addBudgetFlag(c, &change.Budget)
+	env.addFlags(c)
 	var fixed []string
 	for _, field := range model.InstanceFields {
 		if !field.CanChange {
@@ -64,6 +80,126 @@ the time of the deletion.`,
 		addOptionFlags(c, layer, fixed...)
 	}
 	return c
+}
+
+// printChange says which of the typed flags apply now, and what waits for the next start.
+func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.Instance) error {
+	text, run := inst.Name+" changed", inst.LatestRun
+	if inst.Size > 0 {
+		text += fmt.Sprintf(", with all %d members of its gang", inst.Size)
+	}
+	if inst.JobArray != nil && !inst.JobArray.HasEnded() {
+		text += "; members that wait have the new settings, and members that run get only the time limits and the priority"
+	}
+	if run != nil && run.Phase == model.PhasePending {
+		text += "; its waiting run has the new settings, and keeps its place in the queue"
+	}
+	if err := a.PrintResult(inst, inst.Name, "%s", text); err != nil || !a.IsForPeople() || run == nil || !run.Phase.IsActive() {
+		return err
+	}
+	var now []string
+	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {
+		isLater := slices.ContainsFunc(inst.NextStart, func(later model.Change) bool { return later.Flag == flag.Name })
+		if !isLater && !strings.HasPrefix(flag.Name, "env") { // the values of variables may be secret
+			now = append(now, flag.Name+" "+value)
+		}
+	})
+	if len(now) > 0 {
+		a.PrintLine("  now: %s", strings.Join(now, ", "))
+	}
+	if later := nextStartText(inst); later != "" {
+		a.PrintLine("  at the next start: %s", n.InWorkspace(inst.Workspace, later))
+	}
+	return nil
+}
+
+// nextStartText returns the settings that the active run of an instance doesn't have, and how to start the instance again.
+func nextStartText(i *model.Instance) string {
+	if len(i.NextStart) == 0 {
+		return ""
+	}
+	restart := "berth restart " + i.Name
+	if i.Size > 0 {
+		restart = fmt.Sprintf("berth stop %s --wait && berth start %s", i.Name, i.Name)
+	}
+	return strings.Join(output.Map(i.NextStart, changeText), ", ") + "; to end its programs and start it again with its files: " + restart
+}
+
+func idleTimeoutText(i *model.Instance) string {
+	if i.ChangeableOptions == nil || i.IdleTimeout == nil {
+		return ""
+	}
+	return quantity.FormatExactDuration(time.Duration(*i.IdleTimeout) * time.Second)
+}
+
+// submitAgain changes a job that has ended, and starts the job.
+func submitAgain(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, args []string) error {
+	args, command := splitCommand(c, args)
+	name := cmp.Or(strings.Join(args, " "), s.request.Name)
+	if len(args) > 1 || name == "" {
+		return cli.Usagef("--again takes the NAME of one job: berth job ls --status FAILED shows the failed jobs")
+	}
+	change, err := s.changeOfJob(a, c, name, len(command) > 0)
+	if err != nil {
+		return err
+	}
+	job, err := findJob(c.Context(), cl, name)
+	if model.CodeOf(err) == model.CodeNotFound {
+		if first, _ := findJob(c.Context(), cl, name+"-0"); first != nil && first.Size > 0 { // error ignored: err says more
+			job, err = first, nil
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if job.JobArray == nil && (job.Status == model.StatusPending || job.Status == model.StatusRunning) {
+		return model.Errorf(model.CodeConflict, "job %s hasn't ended, it is %s: berth set %s changes its settings, and berth restart %s starts it again", job.Name, job.Status, job.Name, job.Name)
+	}
+	if !reflect.ValueOf(*change).IsZero() { // a member of an array can start again, but can't change
+		if _, err := cl.Instances.Update(c.Context(), job.ID, change, 0); err != nil {
+			return err
+		}
+	}
+	if job, err = cl.StartInstance(c.Context(), job.ID); err != nil {
+		return err
+	}
+	s.wait.skipsEarlierRuns = true
+	return s.followJob(c.Context(), a, cl, job)
+}
+
+// changeOfJob returns the change that the flags of --again ask for. Flags that berth set doesn't have are an error.
+func (s *submitFlags) changeOfJob(a *cli.App, c *cobra.Command, name string, hasCommand bool) (*model.UpdateInstanceRequest, error) {
+	var fixed []string
+	changeable := instanceSetCommand(a).Flags()
+	a.VisitTypedFlags(c, func(flag *pflag.Flag, _ string) {
+		if changeable.Lookup(flag.Name) == nil && !slices.Contains([]string{"again", "retries", "wait", "logs", "timeout"}, flag.Name) {
+			fixed = append(fixed, "--"+flag.Name)
+		}
+	})
+	if hasCommand {
+		fixed = append(fixed, "the command")
+	}
+	switch {
+	case len(fixed) > 0:
+		return nil, cli.Usagef("--again runs %s with the image, the command and the files that it has: leave out %s, or submit a job with another name", name, strings.Join(fixed, " and "))
+	case s.wait.logs && a.IsMachineReadable():
+		return nil, cli.Usagef("--logs and -o %s can't be combined", a.Format)
+	}
+	if err := cmp.Or(s.complete(a), s.mergeRetries(c)); err != nil {
+		return nil, err
+	}
+	r := &s.request
+	change := &model.UpdateInstanceRequest{Resources: r.Resources, Spec: r.Spec, PolicyRequest: r.PolicyRequest, Budget: s.array.budget}
+	if c.Flags().Changed("description") {
+		change.Description = model.Some(r.Description)
+	}
+	if c.Flags().Changed("after") {
+		change.After = &r.After
+	}
+	if c.Flags().Changed("project") {
+		change.Project = model.Some(r.Project)
+	}
+	return change, nil
 }
 
 func instanceExtendCommand(a *cli.App) *cobra.Command {

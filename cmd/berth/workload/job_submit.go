@@ -21,6 +21,7 @@ type submitFlags struct {
 	retries int
 	members int // size of a gang: jobs that start and end together
 	array   arrayFlags
+	again   bool
 	wait    jobWaitFlags
 	// askFirst asks the user for confirmation before files are uploaded and the job is created; nil: no confirmation.
 	askFirst func(*model.CreateInstanceRequest) error
@@ -30,6 +31,8 @@ type submitFlags struct {
 type jobWaitFlags struct {
 	enabled, logs bool
 	timeout       time.Duration
+	// skipsEarlierRuns leaves out the output of the runs before the latest run.
+	skipsEarlierRuns bool
 }
 
 // defaultJobTemplate is the template of a job without --template.
@@ -62,6 +65,10 @@ when the other job is started again and succeeds.
 
 ` + arrayHelp + `
 
+--again runs a job again that has ended. The job keeps its command, its upload and the
+files in its data directory. The flags of berth set, and --retries, change its settings. Of
+an array, the failed and cancelled members run again.
+
 With --wait or --logs, the exit code is the job's. Without a job's exit code it is 5
 if the job was denied, cancelled or never started, 6 if its node was lost or after
 --timeout, and otherwise 1. -o json lets programs distinguish these from the job's own
@@ -72,12 +79,17 @@ exit codes.`,
   berth job submit eval --after train --gpus 1 -- python eval.py
   berth job submit sweep --array 0-99%10 --gpus 1 --budget 50 -- python train.py --seed {index}
   berth job submit grid --sweep lr=0.1,0.01 --sweep bs=32,64 -- python train.py --lr {lr} --bs {bs}
+  berth job submit train --again --memory 64GiB
   berth job submit -f train --image pytorch/pytorch -- nvidia-smi`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			if s.again {
+				return submitAgain(a, c, cl, s, args)
+			}
 			return submitJob(a, c, cl, s, args)
 		}),
 	}
+	c.Flags().BoolVar(&s.again, "again", false, "run the ended job NAME again, with its files and with the settings that other flags change")
 	s.addJobFlags(c)
 	return c
 }
@@ -137,17 +149,25 @@ func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, 
 	if err != nil {
 		return err
 	}
+	return s.followJob(c.Context(), a, cl, inst)
+}
+
+// followJob waits for a submitted job, or prints its status and its price.
+func (s *submitFlags) followJob(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	if s.wait.enabled || s.wait.logs {
 		if price := arrayPriceText(inst); price != "" {
 			a.PrintNote("%s", price)
 		}
-		return waitForJob(c.Context(), a, cl, inst, s.wait)
+		return waitForJob(ctx, a, cl, inst, s.wait)
+	}
+	if a.IsForPeople() && inst.JobArray == nil { // only a placed run has a price
+		inst = awaitScheduler(ctx, cl, inst)
 	}
 	text := stateText(inst)
 	if inst.Size > 0 {
 		text += fmt.Sprintf("; first of %d members that start together", inst.Size)
 	}
-	err = a.PrintResult(inst, inst.Name, "%s", text)
+	err := a.PrintResult(inst, inst.Name, "%s", text)
 	if price := cmp.Or(arrayPriceText(inst), priceText(inst.Price)); price != "" && a.IsForPeople() {
 		a.PrintLine("  %s", price)
 	}
@@ -225,8 +245,16 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	out := &jobOutput{a: a, cl: cl, id: id, seen: map[string]bool{}}
+	if w.skipsEarlierRuns {
+		out.firstAttempt = job.Attempts
+	}
 	p := output.NewProgress(a.Stderr)
+	hasNotedEnd := false
 	_, err := cl.Wait(waiting, id, "stopped", maxJobWait, func(i *model.Instance) {
+		if !hasNotedEnd && i.Price != nil {
+			p.Clear()
+			hasNotedEnd = noteBudgetEnd(a, i)
+		}
 		showProgress(a, p, i)
 		if w.logs && i.Status == model.StatusRunning {
 			p.Clear()
@@ -309,6 +337,8 @@ type jobOutput struct {
 	cl   *client.Client
 	id   string
 	seen map[string]bool // by run id
+	// firstAttempt is the number of the first run to show.
+	firstAttempt int
 }
 
 // show writes the output of runs that haven't been shown, and follows a run that goes on.
@@ -320,7 +350,7 @@ func (o *jobOutput) show(ctx context.Context) {
 	}
 	for i := range runs {
 		r := &runs[i]
-		if o.seen[r.ID] || r.Times.Running.IsZero() {
+		if o.seen[r.ID] || r.Attempt < o.firstAttempt || r.Times.Running.IsZero() {
 			continue
 		}
 		o.seen[r.ID] = true

@@ -74,7 +74,7 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		{Label: "Exit code", Text: exitText(r.Summary())},
 		{Label: "Replaces", Text: r.Replaces},
 	}
-	return slices.Concat(about, warningSections(n, r.Warnings(), n.Instance(r.Instance), r.Workspace), moneySections(r), resultSections(r),
+	return slices.Concat(about, warningSections(n, r.Warnings(), r.Workspace), moneySections(r), resultSections(r),
 		[]output.Section{{Label: "Times", Rows: timeRows(&r.Times)}})
 }
 
@@ -173,17 +173,22 @@ func priceText(p *model.RunPrice) string {
 		return ""
 	}
 	text := model.FormatUSD(p.Rate) + "/h"
-	if until := p.PaidUntil.UTC(); !until.IsZero() {
-		format := "15:04 UTC"
-		if model.DayOf(until) != model.DayOf(time.Now()) {
-			format = "2006-01-02 15:04 UTC"
-		}
-		text += fmt.Sprintf("; %s pays until about %s", p.Budget, until.Format(format))
-	}
 	if p.Note != "" {
 		text += "; " + p.Note
 	}
+	if !p.PaidUntil.IsZero() {
+		text += fmt.Sprintf("; %s ends this run at about %s; to keep it running: %s", p.Budget, quantity.FormatClock(p.PaidUntil), p.Fix)
+	}
 	return text
+}
+
+// noteBudgetEnd says when a budget ends the run of an instance, and reports whether there is such an end.
+func noteBudgetEnd(a *cli.App, inst *model.Instance) bool {
+	hasEnd := inst.Price != nil && !inst.Price.PaidUntil.IsZero()
+	if hasEnd {
+		a.PrintNote("%s: %s", inst.Name, priceText(inst.Price))
+	}
+	return hasEnd
 }
 
 // costText returns the cost of a run up to now, or "" if the run is free.

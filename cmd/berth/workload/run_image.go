@@ -100,6 +100,7 @@ func runImage(c *cobra.Command, a *cli.App, cl *client.Client, r *runFlags, args
 		return err
 	case r.detach:
 		a.PrintLine("%s", inst.Name)
+		noteBudgetEnd(a, awaitScheduler(c.Context(), cl, inst))
 	case r.isInteractive():
 		err = runAttached(c.Context(), a, cl, r, inst, command)
 	default:
@@ -123,17 +124,19 @@ func hasJobEnded(ctx context.Context, cl *client.Client, id string) bool {
 // when the command has ended. If the user interrupts the wait for the start, runAttached stops the instance too:
 // otherwise the instance would start later and cost money.
 func runAttached(ctx context.Context, a *cli.App, cl *client.Client, r *runFlags, inst *model.Instance, command []string) error {
-	if _, err := waitForInstance(ctx, a, cl, inst.ID, "running", defaultWait); err != nil {
+	running, err := waitForInstance(ctx, a, cl, inst.ID, "running", defaultWait)
+	if err != nil {
 		if ctx.Err() != nil {
 			err = fmt.Errorf("interrupted: %s is stopped", inst.Name)
 		}
 		_, stopErr := cl.StopInstance(context.WithoutCancel(ctx), inst.ID)
 		return errors.Join(err, stopErr)
 	}
+	noteBudgetEnd(a, running)
 	if len(command) == 0 {
 		command = loginShell
 	}
-	err := runExec(ctx, a, cl, inst.ID, command, &r.terminal)
+	err = runExec(ctx, a, cl, inst.ID, command, &r.terminal)
 	if _, stopErr := cl.StopInstance(context.WithoutCancel(ctx), inst.ID); stopErr != nil {
 		return errors.Join(err, stopErr)
 	}

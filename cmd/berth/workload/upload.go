@@ -255,6 +255,9 @@ func checkNameIsFree(ctx context.Context, cl *client.Client, r *model.CreateInst
 	}
 	remedy := "choose another name"
 	if me, err := cl.Identity(ctx); err == nil && me.User == inst.Owner {
+		if inst.Kind == model.KindJob && inst.Status == model.StatusFailed {
+			remedy += ", run it again (berth job submit " + inst.Name + " --again)"
+		}
 		remedy += ", or delete the instance (berth rm " + inst.Name + ")"
 	}
 	return model.Errorf(model.CodeExists, "%s has an instance %s already: %s", inst.Owner, inst.Name, remedy)

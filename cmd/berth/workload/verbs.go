@@ -9,7 +9,7 @@ import (
 	"berth/runtime/process"
 )
 
-// VerbCommands returns the commands that users of docker and ssh type: ps, stop, start, restart, rm
+// VerbCommands returns the commands that users of docker and ssh type: ps, stop, start, restart, set, rm
 // and shell, and explain. They are shorter names for commands of berth instance and berth exec.
 func VerbCommands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{
@@ -17,6 +17,7 @@ func VerbCommands(a *cli.App) []*cobra.Command {
 		shortCommand(instanceStartCommand(a), "berth start demo"),
 		shortCommand(instanceStopCommand(a), "berth stop demo --wait"),
 		shortCommand(instanceRestartCommand(a), "berth restart demo"),
+		shortCommand(instanceSetCommand(a), "berth set nb --gpus 2 --memory 32GiB --idle-timeout 2h"),
 		shortCommand(instanceRemoveCommand(a), "berth rm demo"),
 		shortCommand(instanceExplainCommand(a), "berth explain demo"),
 	}

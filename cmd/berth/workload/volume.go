@@ -18,7 +18,7 @@ import (
 
 func VolumeCommand(a *cli.App) *cobra.Command {
 	return a.Group("volume", "Manage volumes, including those of deleted instances", []string{"volumes", "vol"}, allVolumes,
-		volumeListCommand(a), volumeGetCommand(a), volumeKeepCommand(a), volumeRemoveCommand(a), volumePruneCommand(a))
+		volumeListCommand(a), volumeGetCommand(a), volumeKeepCommand(a), volumeGiveCommand(a), volumeRemoveCommand(a), volumePruneCommand(a))
 }
 
 // volumeView shows volumes in a list with the flags l.

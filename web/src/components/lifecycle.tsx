@@ -1,11 +1,12 @@
 // Buttons that start, stop, restart and delete an instance, or change its settings and the time of its deletion.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../api";
-import { berth } from "../commands";
+import { berth, withWorkspace } from "../commands";
 import { absolute } from "../format";
 import { mayChange, me } from "../me";
 import type { Instance } from "../model";
 import { Action, Command, Dialog } from "./basics";
+import { Confirm } from "./confirm";
 import { Settings, update } from "./settings";
 
 const paramsOf = ({ id, workspace }: Instance) => ({ params: { path: { id }, query: { workspace } } });
@@ -20,6 +21,25 @@ const verbs = {
 };
 
 type Verb = keyof typeof verbs;
+
+/** A button that gives an instance more of what its run had too little of, and starts the instance again. */
+export function GiveMore({ instance, onChange }: LifecycleProps) {
+  const { remedy } = instance;
+  if (!remedy || !mayChange(instance)) return null;
+  const isRunning = instance.status === "RUNNING";
+  const run = async () => {
+    const body = remedy.field.split(".").reduceRight<unknown>((value, name) => ({ [name]: value }), remedy.value) as object;
+    await bodyOf(api.PATCH("/berth/v1/instances/{id}", { params: { path: { id: instance.array ?? instance.id } }, body })); // a member changes with its array
+    await verbs[isRunning ? "restart" : "start"](instance);
+    onChange?.();
+  };
+  if (!isRunning) return <Action kind="primary" run={run}>Start again with {remedy.amount}</Action>;
+  return (
+    <Confirm text={`Restart with ${remedy.amount}`} title={`Restart ${instance.name}?`} command={withWorkspace(instance.workspace, remedy.command)} run={run}>
+      The programs of {instance.name} are stopped. All files stay.
+    </Confirm>
+  );
+}
 
 interface LifecycleProps {
   instance: Instance;

@@ -1,4 +1,4 @@
-// The dialog that changes the name, the description and the resources of an instance.
+// The dialog that changes the name, the description, the resources and the time limits of an instance.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../api";
 import { berth, quote } from "../commands";
@@ -18,9 +18,15 @@ const amounts = [
   { flag: "storage", label: "Storage in GiB", field: "storage_mib", scale: 1024, unit: "GiB" },
 ] as const;
 
+/** The inputs for time limits, in hours. An active run gets these limits at once. */
+const limits = [
+  { flag: "max-duration", label: "Max duration in hours (0: none)", field: "max_duration_seconds" },
+  { flag: "idle-timeout", label: "Idle timeout in hours (0: none)", field: "idle_timeout_seconds" },
+] as const;
+
 export function Settings({ instance, onClose, onChange }: { instance: Instance; onClose: () => void; onChange?: () => void }) {
   const typed = useSignal<Record<string, string>>({}); // by flag; only the inputs that the user has changed
-  const isStopped = instance.status === "STOPPED" || instance.status === "FAILED";
+  const isWaiting = instance.latest_run?.phase === "pending";
   const bind = (flag: string, present: string | number) => ({
     name: flag,
     value: typed.value[flag] ?? String(present),
@@ -28,13 +34,16 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
   });
   const { name, description } = typed.value;
   const resized = amounts.filter(({ flag }) => typed.value[flag]);
+  const timed = limits.filter(({ flag }) => typed.value[flag]);
   const flags = [
     ...Object.entries({ name, description }).flatMap(([flag, text]) => (text === undefined ? [] : `--${flag} ${quote(text)}`)),
     ...resized.map(({ flag, unit }) => `--${flag} ${typed.value[flag]}${unit}`),
+    ...timed.map(({ flag }) => `--${flag} ${typed.value[flag]}h`),
   ];
   const save = async () => {
     const resources = Object.fromEntries(resized.map(({ flag, field, scale }) => [field, Math.round(Number(typed.value[flag]) * scale)]));
-    await update(instance, { name, description, resources });
+    const seconds = Object.fromEntries(timed.map(({ flag, field }) => [field, Math.round(Number(typed.value[flag]) * 3600)]));
+    await update(instance, { name, description, resources, ...seconds });
     onChange?.();
     onClose();
   };
@@ -44,13 +53,18 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
         <Field label="Description">
           <input {...bind("description", instance.description)} />
         </Field>
-        <p>{isStopped ? "The name and the resources apply from the next start. All files stay." : `To change the name or the resources, stop ${instance.name} first.`}</p>
         <Field label="Name">
-          <input {...bind("name", instance.name)} disabled={!isStopped} />
+          <input {...bind("name", instance.name)} />
         </Field>
+        {limits.map(({ flag, label, field }) => (
+          <Field key={flag} label={label}>
+            <input type="number" min="0" step="any" {...bind(flag, (instance[field] ?? 0) / 3600)} />
+          </Field>
+        ))}
+        <p>{isWaiting ? "The waiting run gets all changes, and keeps its place in the queue." : "The settings above apply at once, the resources from the next start. All files stay."}</p>
         {amounts.map(({ flag, label, field, scale }) => (
           <Field key={flag} label={label}>
-            <input type="number" min="0" step={scale === 1 ? "1" : "any"} {...bind(flag, (instance.resources[field] ?? 0) / scale)} disabled={!isStopped} />
+            <input type="number" min="0" step={scale === 1 ? "1" : "any"} {...bind(flag, (instance.resources[field] ?? 0) / scale)} />
           </Field>
         ))}
         <footer>

@@ -1,6 +1,7 @@
 // The status and the end of instances and jobs.
+import { withWorkspace } from "../commands";
 import type { Instance } from "../model";
-import { Badge, type Tone } from "./basics";
+import { Badge, Command, type Tone } from "./basics";
 
 const tones: Record<string, Tone> = { RUNNING: "good", SUCCEEDED: "good", PENDING: "warn", FAILED: "bad" };
 
@@ -10,6 +11,9 @@ export function statusOf({ kind, status, run, reason, job_array, array }: Instan
   return reason === "exited" ? "SUCCEEDED" : "CANCELLED";
 }
 
+/** Whether the reason of an end is a budget. */
+export const isBudget = (reason: string) => /BUDGET|SPENDING/.test(reason);
+
 const endReasons: Record<string, string> = { lifetime: "deletion", max_duration: "time limit", start_timeout: "start time limit", gpus_reclaimed: "lent GPUs" };
 
 /** What it means for a run that its GPUs are lent. */
@@ -17,12 +21,26 @@ export const lentText = "On lent GPUs: may be stopped, after a warning, when ano
 
 /** Returns in a few words why an instance ends at the time that is known. */
 export function endReason({ ends_reason = "" }: Instance): string {
-  const isBudget = /BUDGET|SPENDING/.test(ends_reason);
-  return endReasons[ends_reason] ?? (isBudget ? "budget" : ends_reason.toLowerCase().replaceAll("_", " "));
+  return endReasons[ends_reason] ?? (isBudget(ends_reason) ? "budget" : ends_reason.toLowerCase().replaceAll("_", " "));
 }
 
 export function Status({ instance }: { instance: Instance }) {
   const status = statusOf(instance);
   const neverStarts = instance.reason === "dependency_failed";
   return <Badge tone={neverStarts ? "bad" : (tones[status] ?? "off")}>{status}</Badge>;
+}
+
+/** Returns the resources of the active run, or else those of the next run. */
+export const resourcesInUse = ({ latest_run: run, resources }: Instance) => (run?.node && !run.ended_at ? run.resources : resources);
+
+/** The command that prevents the end of a run, after the words that say whom to ask. */
+export function Fix({ workspace, fix }: { workspace?: string; fix: string | undefined }) {
+  const at = fix?.search(/\bberth /) ?? -1;
+  if (!fix || at < 0) return null;
+  return (
+    <>
+      To keep it running: {fix.slice(0, at)}
+      <Command text={withWorkspace(workspace, fix.slice(at))} />
+    </>
+  );
 }

@@ -4,7 +4,8 @@ import { useEffect, useRef } from "preact/hooks";
 import { api, bodyOf } from "../../api";
 import { Badge, Command, Failure, Time } from "../../components/basics";
 import { useNodes } from "../../data";
-import { money } from "../../format";
+import { Fix } from "../../components/status";
+import { absolute, money } from "../../format";
 import { useResource } from "../../live";
 import type { CreateInstanceRequest, Placement, Template } from "../../model";
 import { commandLine } from "./command-line";
@@ -42,7 +43,7 @@ function Answer({ answer }: { answer: Placement }) {
       {(fits || rate) && <p class="price">{rate ? `${money(rate)} an hour` : "free"}</p>}
       {price?.paid_until && (
         <p class="faint">
-          Ends <Time at={price.paid_until} />, when {price.budget} is used up.
+          Ends at about {absolute(price.paid_until)} (<Time at={price.paid_until} />), when {price.budget} is used up. <Fix fix={price.fix} />
         </p>
       )}
       {price?.note && <p class="warn">{price.note}</p>}

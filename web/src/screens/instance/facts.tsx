@@ -1,7 +1,7 @@
 // What the instance is and has: its place, resources, costs and end.
 import type { ComponentChildren } from "preact";
 import { Time } from "../../components/basics";
-import { endReason } from "../../components/status";
+import { endReason, resourcesInUse } from "../../components/status";
 import { readDevices } from "../../data";
 import { cores, money, percent, size } from "../../format";
 import { useResource } from "../../live";
@@ -28,7 +28,7 @@ export function Facts({ instance }: { instance: Instance }) {
         <GpusInUse instance={instance} />
       </Fact>
       <Fact title="CPU, memory, disk">
-        {cores(instance.resources.cpu_milli)} · {size(instance.resources.memory_mib)} · {size(instance.resources.storage_mib)}
+        {cores(resourcesInUse(instance).cpu_milli)} · {size(resourcesInUse(instance).memory_mib)} · {size(resourcesInUse(instance).storage_mib)}
       </Fact>
       <Fact title="Cost">
         {money(instance.cost_micro_usd)} {isActive && rate ? <span class="faint">+ {money(rate)} per hour</span> : null}
@@ -85,15 +85,15 @@ const Fact = ({ title, children }: { title: string; children: ComponentChildren 
 /** The GPUs that the instance holds, or the GPUs that the instance needs. */
 function GpusInUse({ instance }: { instance: Instance }) {
   const { id: run, node } = instance.latest_run ?? {};
-  const isHolding = !!instance.resources.gpu_count && instance.status === "RUNNING";
+  const isHolding = !!resourcesInUse(instance).gpu_count && instance.status === "RUNNING";
   const devices = useResource(async () => (isHolding ? await readDevices(node) : []), [run, isHolding]);
   const held = devices.value.value?.filter(({ holders }) => holders?.some((holder) => holder.run === run)) ?? [];
-  if (!held.length) return <>{neededGpus(instance.resources)}</>;
+  if (!held.length) return <>{neededGpus(resourcesInUse(instance))}</>;
   const indexes = held.map(({ index }) => index).sort((a, b) => a - b);
   return (
     <>
       <a href={href(`hosts/${node}?gpu=${held[0].uuid}`)}>
-        {neededGpus({ ...instance.resources, gpu_type: held[0].type || held[0].model, gpu_memory_mib: 0 })}
+        {neededGpus({ ...resourcesInUse(instance), gpu_type: held[0].type || held[0].model, gpu_memory_mib: 0 })}
       </a>{" "}
       <span class="faint">(number {indexes.join(", ")})</span>
     </>

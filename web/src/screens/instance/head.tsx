@@ -3,10 +3,10 @@ import { withWorkspace } from "../../commands";
 import type { ApiError } from "../../api";
 import { Copy, Failure, Meter, Time } from "../../components/basics";
 import { Connect } from "../../components/connect";
-import { filesAfterDeletion, Lifecycle } from "../../components/lifecycle";
-import { lentText, Status } from "../../components/status";
-import { percent } from "../../format";
-import { me } from "../../me";
+import { filesAfterDeletion, GiveMore, Lifecycle } from "../../components/lifecycle";
+import { Fix, isBudget, lentText, Status } from "../../components/status";
+import { absolute, cores, duration, inLocalTime, percent, size } from "../../format";
+import { mayChange, me } from "../../me";
 import type { Instance } from "../../model";
 import { askForNotifications, canAskForNotifications } from "../../notifications";
 import { href } from "../../router";
@@ -48,13 +48,24 @@ export function Head({ instance, error, onChange }: HeadProps) {
       {run?.phase === "pulling" && run.pull_percent !== undefined && (
         <Meter share={run.pull_percent / 100}>{percent(run.pull_percent / 100)} of the image</Meter>
       )}
+      {instance.remedy && !isGone && (
+        <p>
+          <GiveMore instance={instance} onChange={onChange} />
+        </p>
+      )}
+      <NextStart instance={instance} />
       {instance.lent && !instance.warnings?.length && <p class="faint">{lentText}</p>}
       {instance.warnings?.map((warning) => (
-        <p key={warning.message} class="warn">
-          {warning.ends_at && <>Ends <Time at={warning.ends_at} />: </>}
-          {withWorkspace(instance.workspace, warning.message)}
+        <p key={warning.reason} class="warn">
+          Ends at {absolute(warning.ends_at)} (<Time at={warning.ends_at} />): {withWorkspace(instance.workspace, inLocalTime(warning.message))}.{" "}
+          {!warning.message.includes("berth ") && <Fix workspace={instance.workspace} fix={warning.fix} />}
         </p>
       ))}
+      {instance.price?.paid_until && !instance.warnings?.some(({ reason }) => isBudget(reason)) && (
+        <p class="faint">
+          Ends at about {absolute(instance.price.paid_until)}, when {instance.price.budget} is used up. <Fix workspace={instance.workspace} fix={instance.price.fix} />
+        </p>
+      )}
       {!isGone && <NotificationOffer instance={instance} />}
       {error?.code !== "unreachable" && !isGone && <Failure error={error} />}
       <Facts instance={instance} />
@@ -72,6 +83,37 @@ function NotificationOffer({ instance }: { instance: Instance }) {
         Notify me
       </button>{" "}
       when my instances and jobs start after a wait, end soon, or have ended, as long as a tab of berth is open.
+    </p>
+  );
+}
+
+const seconds = (count: number) => (count ? duration(count * 1000) : "none");
+
+/** The formats of the settings with a unit, by flag. */
+const formats: Record<string, (value: number) => string> = {
+  memory: size,
+  storage: size,
+  "gpu-memory": size,
+  "shm-size": size,
+  cpus: cores,
+  "gpu-share": (milli) => percent(milli / 1000),
+  "max-duration": seconds,
+  "idle-timeout": seconds,
+  "idle-warn": seconds,
+  "stop-grace": seconds,
+  "failover-after": seconds,
+};
+
+/** The settings that the active run doesn't have yet. */
+function NextStart({ instance }: { instance: Instance }) {
+  if (!instance.next_start?.length) return null;
+  const changes = instance.next_start.map(({ flag, item, has, wants }) => {
+    const text = (value: unknown) => (typeof value === "number" && formats[flag] ? formats[flag](value) : String(value ?? "") || "none");
+    return item ? `${flag} ${item}` : `${flag} ${text(has)} → ${text(wants)}`;
+  });
+  return (
+    <p role="status">
+      At the next start: {changes.join(", ")}. {mayChange(instance) && (instance.group ? "Stop and Start apply the changes." : "Restart applies the changes, and keeps the files.")}
     </p>
   );
 }

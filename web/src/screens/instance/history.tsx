@@ -3,7 +3,7 @@ import { withWorkspace } from "../../commands";
 import { api, bodyOf, listAll } from "../../api";
 import { Badge, Card, Empty, Failure, Time, type Tone } from "../../components/basics";
 import { readRuns } from "../../data";
-import { absolute, duration, money } from "../../format";
+import { absolute, duration, money, inLocalTime } from "../../format";
 import { now, useResource } from "../../live";
 import { mayRead } from "../../me";
 import type { Event, Run } from "../../model";
@@ -39,7 +39,7 @@ function Why({ instance }: InstanceProps) {
       <Failure error={explanation.error.value} />
       <p>{withWorkspace(instance.workspace, answer?.message) || answer?.reason}</p>
       {placement?.fits && <p class="good">{placement.message || "The instance starts now."}</p>}
-      {placement?.impossible && <p class="bad">No host of the cluster can ever run this instance, so that waiting doesn't help. Create an instance with fewer resources.</p>}
+      {placement?.impossible && <p class="bad">No host of the cluster can ever run this instance, so that waiting doesn't help. Choose fewer resources under Edit.</p>}
       {price?.paid_until && (
         <p>
           Paid until about {absolute(price.paid_until)} by {price.budget}.
@@ -119,7 +119,7 @@ function Events({ instance }: InstanceProps) {
             <small>
               <Time at={event.at} />
             </small>
-            <span>{withWorkspace(event.workspace, event.message) || event.type}</span>
+            <span>{withWorkspace(event.workspace, inLocalTime(event.message)) || event.type}</span>
           </li>
         ))}
       </ol>

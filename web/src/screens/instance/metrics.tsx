@@ -2,6 +2,7 @@
 import { api, bodyOf } from "../../api";
 import { Card, Empty, Failure } from "../../components/basics";
 import { Plot, type Series } from "../../components/plot";
+import { resourcesInUse } from "../../components/status";
 import { bytes, cores, percent } from "../../format";
 import { useResource } from "../../live";
 import type { ReadingHistory } from "../../model";
@@ -25,7 +26,7 @@ export function Metrics({ instance }: TabProps) {
       <div class="measurements">
         <Quantity title="GPU utilization" times={times} series={ofGpus("utilization")} format={percent} max={1} />
         <Quantity title="GPU memory" times={times} series={ofGpus("memory_used")} format={bytes} max={largest(gpus[0]?.values?.memory_total)} isBinary />
-        <Quantity title="CPU cores in use" times={times} series={named("CPU", values.cpu)} format={(count) => cores(count && count * 1000)} max={instance.resources.cpu_milli && instance.resources.cpu_milli / 1000} />
+        <Quantity title="CPU cores in use" times={times} series={named("CPU", values.cpu)} format={(count) => cores(count && count * 1000)} max={(resourcesInUse(instance).cpu_milli ?? 0) / 1000} />
         <Quantity title="Memory" times={times} series={[...named("Used", values.memory_used), ...named("Limit", values.memory_limit)]} format={bytes} isBinary />
       </div>
     </>

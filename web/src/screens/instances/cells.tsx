@@ -3,7 +3,7 @@ import type { ReadonlySignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { withWorkspace } from "../../commands";
 import { Elapsed, Meter, Time } from "../../components/basics";
-import { endReason, lentText, Status } from "../../components/status";
+import { endReason, lentText, resourcesInUse, Status } from "../../components/status";
 import { cores, money, partOf, percent, size } from "../../format";
 import { findWorkspace, me } from "../../me";
 import type { Instance } from "../../model";
@@ -52,7 +52,7 @@ const mib = 1024 * 1024;
 
 /** The utilization and the memory of the GPUs. */
 export function GpuCell({ instance, readings }: ReadingProps) {
-  const { gpu_count = 0, gpu_share = 0 } = instance.resources;
+  const { gpu_count = 0, gpu_share = 0 } = resourcesInUse(instance);
   if (!gpu_count) return <span class="faint">none</span>;
   const values = readings.value?.get(instance.id) ?? {};
   const count = gpu_share && gpu_share < 1000 ? `${percent(gpu_share / 1000)} of a GPU` : `${gpu_count} GPU${gpu_count > 1 ? "s" : ""}`;
@@ -74,7 +74,7 @@ export function GpuCell({ instance, readings }: ReadingProps) {
 
 /** The cores in use, and the memory. */
 export function CpuCell({ instance, readings }: ReadingProps) {
-  const { cpu_milli = 0, memory_mib = 0 } = instance.resources;
+  const { cpu_milli = 0, memory_mib = 0 } = resourcesInUse(instance);
   const { cpu, memory_used: used, memory_limit: limit = memory_mib * mib } = readings.value?.get(instance.id) ?? {};
   const coresText = `${cores(cpu_milli)} core${cpu_milli === 1000 ? "" : "s"}`;
   if (cpu === undefined && used === undefined) {

@@ -1,0 +1,533 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/model"
+	"berth/runtime/oci"
+	"berth/runtime/process"
+	"berth/state/billing"
+	"berth/state/fit"
+	"berth/state/memdb"
+)
+
+// This file has the rules of UpdateInstance, and the hand-over of instances and volumes.
+
+// changeWithMembers changes an instance and the members of its gang or array, and then their runs.
+func (c *UpdateInstance) changeWithMembers(t *entryTx, named *model.Instance) error {
+	shared := *c
+	shared.Name, shared.Description, shared.ToBeDeletedAt = nil, nil, model.Optional[time.Time]{}
+	if err := c.change(t, named); err != nil {
+		return err
+	}
+	if named.JobArray != nil {
+		return c.changeMembers(t, instances.Get(t, "id", named.ID))
+	}
+	for _, member := range gangMembers(t, named) {
+		if member.ID == named.ID || member.Desired == model.DesiredDeleted {
+			continue
+		}
+		if err := shared.change(t, member); err != nil {
+			return err
+		}
+	}
+	return c.changeRuns(t, gangMembers(t, instances.Get(t, "id", named.ID)))
+}
+
+// changeMembers passes the settings of an array on to the members that are in the queue or on nodes.
+func (c *UpdateInstance) changeMembers(t *entryTx, array *model.Instance) error {
+	layout := array.JobArray.Layout()
+	for old := range storedMembers(t, array.ID) {
+		position, _ := layout.Position(old.ID)
+		n, fresh := *old, array.Member(layout, position)
+		n.Name, n.Project, n.Resources, n.Policies = fresh.Name, fresh.Project, fresh.Resources, fresh.Policies
+		n.Spec.CopyChangeable(new(array.MemberSpec(layout.Values(position))), true)
+		if len(old.ChangedFields(&n)) > 0 {
+			t.instances.put(&n)
+		}
+		if err := c.changeRuns(t, []*model.Instance{&n}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// change checks the changes of one instance, and writes the instance.
+func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
+	n := c.merge(old, t.workspace(old.Workspace))
+	changed := old.ChangedFields(n)
+	err := cmp.Or(t.instances.checkChangeable(old, n, changed), n.Validate(), c.checkIdleTimeout(old, n), t.instances.checkUpdate(old, n))
+	switch {
+	case err != nil || len(changed) == 0:
+		return err
+	case n.Resources != old.Resources && c.Impossible != nil: // a pending run would fail, and a restart would end a working run
+		return c.Impossible
+	}
+	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
+		n.Warning = nil
+	}
+	switch { // another user may have asked for the next runs, with the old settings
+	case t.env.Principal != n.Owner:
+	case n.NextRun != "":
+		n.NextUser = n.Owner
+	case n.JobArray != nil:
+		n.JobArray = n.JobArray.Clone()
+		n.JobArray.User = n.Owner
+	}
+	t.instances.put(n)
+	t.volumes.followInstance(n)
+	t.instances.addUpdateEvents(old, n, changed)
+	return nil
+}
+
+// NextRequest returns a pending run with the settings that an instance would have after the command. The result is nil
+// if the command doesn't change the resources, or if the state will refuse the resources.
+func (c *UpdateInstance) NextRequest(v View) *model.Run {
+	old := v.Instance(c.ID)
+	if old == nil {
+		return nil
+	}
+	n := c.merge(old, v.Workspace(old.Workspace))
+	if n.Resources == old.Resources || n.Resources.Validate() != nil {
+		return nil
+	}
+	return &model.Run{Instance: n.ID, Workspace: n.Workspace, User: n.Owner, Kind: n.Kind, Phase: model.PhasePending, Resources: n.Resources, Spec: n.Spec}
+}
+
+// merge returns a copy of an instance with the changes. An instance that gets its first GPU gets the idle timeout of
+// the workspace, as a new instance does. An instance without GPUs has no idle timeout.
+func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.Instance {
+	n := *old
+	n.Name, n.Description, n.Project = *cmp.Or(c.Name, &n.Name), *cmp.Or(c.Description, &n.Description), *cmp.Or(c.Project, &n.Project)
+	if c.ToBeDeletedAt.Set {
+		n.ToBeDeletedAt = cmp.Or(c.ToBeDeletedAt.Value, &time.Time{}).UTC()
+	}
+	if c.Budget.Set {
+		n.Budget = c.Budget.Value
+	}
+	if count := c.Resources.GPUCount; count != nil && *count != 1 && old.Resources.IsShared() {
+		n.Resources.GPUShare = 0 // only a single GPU can be shared
+	}
+	model.Overlay(&n.Resources, &c.Resources)
+	switch had, has := old.Resources.GPUCount > 0, n.Resources.GPUCount > 0; {
+	case had && !has:
+		n.Spec.IdleTimeout, n.Spec.IdleWarn = 0, 0
+	case has && !had && n.Kind == model.KindInteractive && n.Spec.Stoppable && n.Spec.IdleTimeout == 0:
+		n.Spec.IdleTimeout, n.Spec.IdleWarn = w.IdleTimeout, w.IdleWarn
+	}
+	model.Overlay(&n.Spec, &c.Spec)
+	model.Overlay(&n.Policies, &c.Policies)
+	return &n
+}
+
+// checkIdleTimeout checks only the idle settings that the command changes. An instance can inherit settings that have no
+// effect from its template or workspace, and a client may send these settings back.
+func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
+	requested := c.Spec
+	if n.Spec.IdleWarn == old.Spec.IdleWarn {
+		requested.IdleWarn = nil
+	}
+	if n.Spec.IdleTimeout == old.Spec.IdleTimeout && n.Resources.GPUCount == old.Resources.GPUCount {
+		requested.IdleTimeout = nil
+	}
+	return n.Spec.CheckIdleTimeout(&requested, n.Resources.GPUCount)
+}
+
+// checkChangeable refuses changes that the instance, or the caller, can never have. n is the instance with the changes.
+func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.InstanceField) error {
+	for _, field := range changed {
+		switch {
+		case !field.CanChange:
+			return model.InvalidField(field.Name, "can't be changed: delete the instance, and create a new instance with the volume of the old instance (berth up --recreate does both)")
+		case old.Group != "" && (field.Name == "name" || field.Name == "preemptible"):
+			return model.InvalidField(field.Name, "can't be changed, because instance %s is a member of a gang: submit a new gang", old.Name)
+		case field.Name == "secrets" && t.env.Principal != old.Owner:
+			return t.deniedError("only " + old.Owner + " may choose the secrets of instance " + old.Name)
+		case field.Name == "secrets":
+			if err := t.checkSecrets(n); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkUpdate checks the changed fields of an instance by the rules for a new instance.
+func (t instanceRules) checkUpdate(old, n *model.Instance) error {
+	w := t.workspace(n.Workspace)
+	if other := instances.Get(t, "name", n.Workspace, n.Name); other != nil && other.ID != n.ID {
+		return t.nameTakenError(w, other)
+	}
+	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
+		return model.InvalidField("resources.storage_mib", "%d is less than the %d of volume %s: a volume can't shrink", n.Resources.StorageMiB, v.SizeMiB, v.ID)
+	}
+	problems := []error{t.arrays.checkBudgetChange(n)}
+	if n.Project != old.Project {
+		problems = append(problems, t.checkProject(w, n.Project))
+	}
+	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
+		problems = append(problems, t.checkLifetime(n))
+	}
+	return cmp.Or(append(problems, t.checkChangeAtPriority(old, n))...)
+}
+
+// checkChangeAtPriority refuses a priority above 0 that no cluster admin has granted. An admin grants a priority for
+// certain resources and a certain time, so only cluster admins may then change Resources, Preemptible, MaxDuration
+// and IdleTimeout.
+func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
+	denial := t.checkPriority(n.Priority)
+	switch {
+	case denial == nil || n.Priority != old.Priority:
+		return denial
+	case n.Resources == old.Resources && n.Preemptible == old.Preemptible && n.Spec.MaxDuration == old.Spec.MaxDuration && n.Spec.IdleTimeout == old.Spec.IdleTimeout:
+		return nil
+	}
+	return t.deniedError(fmt.Sprintf("instance %s has the priority %d, so only cluster admins may change its resources, its time limits and whether it is preemptible: "+
+		"ask a cluster admin, or also set the priority to 0", old.Name, old.Priority))
+}
+
+// checkProject refuses a project that isn't in the workspace. An empty id means no project.
+func (t instanceRules) checkProject(w *model.Workspace, id string) error {
+	if p := projects.Get(t, "id", id); id != "" && (p == nil || p.Workspace != w.ID) {
+		return model.InvalidField("project", "there is no project %.40q in workspace %s: berth project ls shows them", id, w.Slug)
+	}
+	return nil
+}
+
+// addUpdateEvents reports a new time of deletion, and the names of the other changed fields.
+func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.InstanceField) {
+	var names []string
+	for _, field := range changed {
+		switch {
+		case field.Name == "name":
+			names = append(names, "name (was "+old.Name+")")
+		case field.Name != "to_be_deleted_at":
+			names = append(names, field.Name)
+		case n.ToBeDeletedAt.IsZero():
+			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" isn't deleted by time any more, changed by "+t.env.Principal)
+		default:
+			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" is deleted at "+n.ToBeDeletedAt.Format(model.TimeLayout)+", changed by "+t.env.Principal)
+		}
+	}
+	if len(names) > 0 {
+		t.addEventOf("instance.updated", n, "", "instance "+n.Name+": "+strings.Join(names, ", ")+" changed by "+t.env.Principal)
+	}
+}
+
+// changeRuns gives the runs of changed instances the settings that the runs can take now. The runs of a gang get
+// another max duration together or not at all.
+func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
+	blocker := ""
+	for _, inst := range gang {
+		if run := t.latestRun(inst); run != nil && run.Phase.IsActive() && run.Desired == model.RunDesiredRunning {
+			blocker = cmp.Or(blocker, MaxDurationBlocker(t.view(), run, inst.Spec.MaxDuration, t.env.Caller, t.at))
+		}
+	}
+	if blocker != "" && c.Spec.MaxDuration != nil {
+		t.result.Notice = "the active run keeps its max duration, because " + blocker
+	}
+	for _, inst := range gang {
+		old := t.latestRun(inst)
+		if old == nil || old.Phase.IsTerminal() {
+			continue
+		}
+		n := old.WithSettingsOf(inst)
+		if blocker != "" {
+			n.Spec.MaxDuration = old.Spec.MaxDuration
+		}
+		if n.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil { // only the next run has no GPUs
+			n.Spec.IdleTimeout, n.Spec.IdleWarn = old.Spec.IdleTimeout, old.Spec.IdleWarn
+		}
+		if reflect.DeepEqual(n, old) {
+			continue
+		}
+		n.Revision++
+		if old.Phase != model.PhasePending {
+			t.runs.changeActive(old, n)
+		} else if err := t.runs.changePending(inst, old, n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changePending writes a pending run with new settings. The run keeps its id, and so its age in the queue.
+func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
+	if t.env.Principal == inst.Owner { // another user has asked for the run with the old settings
+		n.User = inst.Owner
+	}
+	if !n.Resources.IsWithin(&old.Resources) { // the scheduler has reserved a place for the smaller run
+		n.PlaceReserved = false
+	}
+	if n.Kind == model.KindInteractive && ResourceTotalsOf(&n.Resources).GPUMilli > ResourceTotalsOf(&old.Resources).GPUMilli {
+		if denial := checkLimitsWithout(t.view(), n, old); denial != nil { // as at a start: only jobs wait for a limit
+			return denial
+		}
+	}
+	t.put(n)
+	return nil
+}
+
+// checkLimitsWithout checks the limits on runs and GPUs at a time for a run that takes the place of another run.
+func checkLimitsWithout(v View, run, replaced *model.Run) *model.Error {
+	return checkActiveLimits(v, v.Workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
+		held := CountRuns(v, s, RunsActive).RunTotals
+		if replaced.Phase.IsActive() {
+			held.Add(&replaced.Resources, -1)
+		}
+		return held
+	})
+}
+
+// changeActive writes an active run with new settings, and removes the warnings that followed from the old settings.
+// The sweep, the next renewal of the lease and the node warn again if the run still ends soon.
+func (t runRules) changeActive(old, n *model.Run) {
+	if n.Spec.MaxDuration != old.Spec.MaxDuration {
+		t.books().SetMaxDuration(n.ID, n.Spec.MaxDuration)
+		if w := n.Warning; w.IsOfBudget() || w != nil && w.Reason == model.ReasonMaxDuration {
+			n.Warning = nil
+		}
+	}
+	if n.Spec.IdleTimeout != old.Spec.IdleTimeout {
+		n.IdleWarning = nil
+	}
+	t.put(n)
+	if node := nodes.Get(t, "id", n.Node); !node.Reachable {
+		t.result.Notice = "node " + node.Name + " is unreachable: the run keeps its old time limits until the node is back"
+	}
+}
+
+// MaxDurationBlocker returns why an active run can't get another max duration (in seconds) from a caller now; empty:
+// the run can. More time is like a new start, and must not take a place that the run got only because of its early end.
+func MaxDurationBlocker(v View, run *model.Run, seconds int64, by Caller, now time.Time) string {
+	n := *run
+	n.Spec.MaxDuration = seconds
+	switch old, end := run.Spec.MaxDuration, n.LatestEnd(); {
+	case seconds == old:
+		return ""
+	case seconds != 0 && (old == 0 || seconds < old):
+		if !end.IsZero() && !end.Add(-n.Spec.MaxDurationGrace()).After(now) {
+			return "the shorter time is over already, and would end the run without a grace time"
+		}
+		return ""
+	case run.User != by.Principal && !roleOf(v, by, run.Workspace).IsManager():
+		return run.User + " has started the run and pays for it"
+	}
+	if denial := cmp.Or(checkBlocked(v, v.Workspace(run.Workspace), run.User), checkLimitsWithout(v, run, run)); denial != nil {
+		return "the run couldn't start now (" + string(denial.Code) + ")"
+	}
+	if r := findCrossedReservation(v, &n, now); r != nil {
+		return fmt.Sprintf("the run would overlap reservation %s, %s; a max duration that ends before is possible", r.Name, r.Period())
+	}
+	if run.IsBackfill && memdb.First(memdb.Filter(v.PendingRuns(), func(waiting *model.Run) bool { return mayHavePassed(run, waiting) })) != nil {
+		return "it has passed a waiting run by its early end; the same command gives it more time when the other run has started"
+	}
+	return ""
+}
+
+// findCrossedReservation returns a reservation for which a run would have to be stopped only because an active run gets
+// more time; nil: there is none. extended is the active run with its new max duration.
+func findCrossedReservation(v View, extended *model.Run, now time.Time) *model.Reservation {
+	c := CalendarOf(v, v.Node(extended.Node))
+	if c == nil {
+		return nil
+	}
+	before := c.Displacements(now)
+	for i := range c.Runs {
+		if c.Runs[i].Run == extended.ID {
+			c.Runs[i] = occupantOf(v, extended, extended.Times.Assigned)
+		}
+	}
+	for _, d := range c.Displacements(now) {
+		if !slices.ContainsFunc(before, func(old fit.Displacement) bool { return old.Run == d.Run }) {
+			return d.For
+		}
+	}
+	return nil
+}
+
+// ExtensionCommand returns the command that doubles the max duration of an active run; empty: the caller can't extend
+// the run now.
+func ExtensionCommand(v View, run *model.Run, by Caller, now time.Time) string {
+	seconds := min(2*run.Spec.MaxDuration, model.LongestMaxDuration)
+	if seconds == run.Spec.MaxDuration || run.Priority > 0 && !by.isClusterAdmin() || MaxDurationBlocker(v, run, seconds, by, now) != "" {
+		return ""
+	}
+	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.Array, run.Instance)).Name, model.FormatSeconds(seconds))
+}
+
+// mayHavePassed reports whether the place of an active run may have been reserved for a run that still waits.
+func mayHavePassed(active, waiting *model.Run) bool {
+	isLarger := waiting.Size > 0 || !waiting.Resources.IsWithin(&active.Resources)
+	return !waiting.Times.Created.After(active.Times.Assigned) && !model.Code(waiting.Reason).IsAdmission() && (waiting.PlaceReserved || isLarger)
+}
+
+// ChangesAtNextStart returns the settings of an instance that its active run doesn't have.
+func ChangesAtNextStart(v View, inst *model.Instance) []model.Change {
+	m := billing.Meters.Get(v, inst.Run)
+	if m == nil {
+		return nil
+	}
+	return inst.ChangesSince(v.Run(inst.Run), int(m.FailoverMS/1000))
+}
+
+// GiveInstance hands a stopped instance with its volume over to another member of the workspace. The receiver gets a
+// new instance, and the old instance is deleted. So the runs, logs and costs of the old instance, and the logins to its
+// pages, stay behind. The new instance is stopped, and has nothing that belongs to the old owner or lets others in.
+type GiveInstance struct {
+	ID    string `cbor:"1,keyasint"`
+	To    string `cbor:"2,keyasint"`
+	NewID string `cbor:"3,keyasint"`
+	// The server renders the template again, without the values of the old owner (model.Template.RenderForNewOwner).
+	Variables map[string]string             `cbor:"4,keyasint,omitempty"`
+	Env       []process.EnvVar              `cbor:"5,keyasint,omitempty"`
+	Secrets   map[string]model.SealedSecret `cbor:"6,keyasint,omitempty"`
+}
+
+func (c *GiveInstance) apply(t *entryTx) error {
+	old, err := t.instances.require(c.ID)
+	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err != nil {
+		return err
+	}
+	n := c.newInstance(old, t.at)
+	err = cmp.Or(t.checkReceiver(old, c.To), t.instances.checkGivable(old, c.To), checkNewID("instance", n.ID, instances.Get(t, "id", n.ID)), n.Validate())
+	if err != nil {
+		return err
+	}
+	withoutVolume := *old
+	withoutVolume.Volume = ""
+	t.instances.delete(&withoutVolume, "handed over to "+c.To+" by "+t.env.Principal)
+	if v := volumes.Get(t, "id", n.Volume); v != nil {
+		given := *v
+		given.Instance, given.Owner = n.ID, c.To
+		t.volumes.put(&given)
+	}
+	t.instances.put(n)
+	t.result.Object, t.result.Notice = n.ID, describeLeftBehind(old, n)
+	t.addEventOf("instance.given", n, "", fmt.Sprintf("%s has handed instance %s of %s over to %s; it is stopped, and has the programs and files of %s: berth start %s starts it",
+		t.env.Principal, n.Name, old.Owner, c.To, old.Owner, n.Name))
+	return t.checkSpaceOfReceiver(n)
+}
+
+// newInstance returns the instance of the receiver. Fields that aren't named here stay behind.
+func (c *GiveInstance) newInstance(old *model.Instance, at time.Time) *model.Instance {
+	n := &model.Instance{
+		ID: c.NewID, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,
+		ClusterID: old.ClusterID, Template: old.Template, Secrets: c.Secrets, Resources: old.Resources, Kind: old.Kind, Spec: old.Spec,
+		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, CreatedAt: at,
+	}
+	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
+	n.Spec.Env, n.Spec.Secrets, n.Spec.Page = c.Env, nil, model.PageOwner
+	n.Spec.Ports, n.Spec.Command, n.Spec.Entrypoint = slices.Clone(old.Spec.Ports), slices.Clone(old.Spec.Command), slices.Clone(old.Spec.Entrypoint)
+	for i := range n.Spec.Ports {
+		n.Spec.Ports[i].Publish = false
+	}
+	for _, name := range slices.Sorted(maps.Keys(old.Template.Variables)) {
+		if key := old.Template.Variables[name]; model.IsPublicKey(key) && c.Variables[name] == "" { // a template may have the key in its command
+			for _, words := range [][]string{n.Spec.Command, n.Spec.Entrypoint} {
+				for i := range words {
+					words[i] = strings.ReplaceAll(words[i], key, "")
+				}
+			}
+		}
+	}
+	return n
+}
+
+// describeLeftBehind tells the giver which settings the receiver doesn't get. Empty: the receiver gets all settings.
+func describeLeftBehind(old, n *model.Instance) string {
+	var names []string
+	for _, c := range old.ChangesTo(n) {
+		names = append(names, strings.TrimSpace(c.Flag+" "+c.Item))
+	}
+	for _, name := range slices.Sorted(maps.Keys(old.Secrets)) {
+		names = append(names, "var "+name)
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return n.Owner + " doesn't get these settings of " + old.Owner + ": " + shortList(names)
+}
+
+// checkGivable refuses the hand-over of an instance that is in use, or that the receiver could never start.
+func (t instanceRules) checkGivable(inst *model.Instance, to string) error {
+	onlyFiles := fmt.Sprintf("berth rm %s && berth volume give %s --to %s", inst.Name, cmp.Or(inst.Volume, inst.Name), model.ShellWord(to))
+	if storagePolicy(inst) == "delete" {
+		onlyFiles = fmt.Sprintf("berth set %s --storage-policy retain && %s", inst.Name, onlyFiles)
+	}
+	digest := inst.Spec.ImageDigest
+	isPrivate := ImportScope(t.view(), digest, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}).Owner != ""
+	switch run := t.latestRun(inst); {
+	case inst.JobArray != nil:
+		return model.Errorf(model.CodeConflict, "%s is an array, which has no files but results, and can't be handed over: berth job results %[1]s copies the results", inst.Name)
+	case run != nil && !run.Phase.IsTerminal():
+		return model.Errorf(model.CodeConflict, "instance %s can be handed over only while it is stopped, and its run is %s: berth stop %s --wait", inst.Name, run.Phase, inst.Name)
+	case inst.Group != "":
+		return model.Errorf(model.CodeConflict, "instance %s is a member of a gang, which has one owner; to hand over only its files: %s", inst.Name, onlyFiles)
+	case isPrivate && !IsImportedImage(t.view(), digest, inst.Workspace, to):
+		return model.Errorf(model.CodeConflict, "image %s was imported only for %s, so %s or an admin of the workspace must import it first; to hand over only the files: %s",
+			inst.Spec.Image, inst.Owner, to, onlyFiles)
+	}
+	return nil
+}
+
+// GiveVolume hands a detached volume over to another member of the workspace. The retention time counts from now.
+type GiveVolume struct {
+	ID string `cbor:"1,keyasint"`
+	To string `cbor:"2,keyasint"`
+}
+
+func (c *GiveVolume) apply(t *entryTx) error {
+	v, err := t.volumes.require(c.ID)
+	if err != nil {
+		return err
+	}
+	switch err := t.checkReceiver(v, c.To); {
+	case err != nil:
+		return err
+	case v.Array != "":
+		return model.Errorf(model.CodeConflict, "volume %s has the results of a member of an array, and is deleted with the array: berth job results %s copies the results", v.ID, v.Name)
+	case !v.Detached:
+		return model.Errorf(model.CodeConflict, "volume %s belongs to instance %s, which is handed over together with its files: berth instance give %s --to %s", v.ID, v.Name, v.Name, model.ShellWord(c.To))
+	case v.Purging:
+		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
+	}
+	n := *v
+	n.Owner = c.To
+	fate := t.volumes.setPurgeTime(&n)
+	t.result.Object = n.ID
+	t.addEventOf("volume.given", &n, "", fmt.Sprintf("%s has handed the files of instance %s of %s over to %s; the volume %s: berth instance create NAME --volume %s uses it",
+		t.env.Principal, n.Name, v.Owner, c.To, fate, n.ID))
+	return t.checkSpaceOfReceiver(&n)
+}
+
+// checkReceiver checks that a user can become the owner of an object.
+func (t *entryTx) checkReceiver(x model.Owned, user string) error {
+	o := x.Ownership()
+	w := t.workspace(o.Workspace)
+	switch m := members.Get(t, "id", w.ID, user); {
+	case w.IsArchived():
+		return model.Errorf(model.CodeConflict, "workspace %s is archived: nothing can be handed over in it any more", w.Slug)
+	case user == "" || m == nil || m.Role == "":
+		return model.InvalidField("to", "%.40q is no member of workspace %s: berth member ls shows them", user, w.Slug)
+	case user == o.Owner:
+		return model.Errorf(model.CodeConflict, "%s belongs to %s already", o.Object, user)
+	}
+	return nil
+}
+
+// checkSpaceOfReceiver refuses a hand-over after which the receiver uses more than half of the receiver's space in the
+// state. Nobody asks the receiver, so hand-overs must leave room for the receiver's own work.
+func (t *entryTx) checkSpaceOfReceiver(row any) error {
+	s := spaceUseOf(row)
+	if sum, limit := spaceOf(t, s, s.user); sum.Bytes > limit.bytes/2 {
+		return model.Errorf(model.CodeConflict, "%s has too many %s to get more from others: ask %s to delete some", s.user, limit.what, s.user)
+	}
+	return nil
+}
