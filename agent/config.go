@@ -45,6 +45,8 @@ type Config struct {
 	IsOnlyHost func() bool
 	// DNSProblem returns why containers can't resolve names, or "" if they can. It may be nil.
 	DNSProblem func() string
+	// DiskProblem returns a warning if the disk of the data directory is nearly full, or "". It may be nil.
+	DiskProblem func() string
 
 	Images      gc.ImagePolicy     // the zero value keeps all images
 	MaxLogBytes int64              // size of the output of all ended runs together; 0: 4 GiB

@@ -324,11 +324,14 @@ func TestAFailingDiskEndsTheAgent(t *testing.T) {
 func TestTheNodeReportsItself(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c := h.cluster
-		h.conf = func(conf *Config) { conf.DNSProblem = func() string { return "no DNS server" } }
+		h.conf = func(conf *Config) {
+			conf.DNSProblem = func() string { return "no DNS server" }
+			conf.DiskProblem = func() string { return "nearly full" }
+		}
 		d := h.startDaemon("")
 		waitIdle()
 		want := &model.NodeFacts{Name: "alpha", BootID: "boot-1", Runtime: "fake 1", GPUSource: "nvml", DriverVersion: "550.54.15", CUDAVersion: "12.4",
-			PublishAddress: "127.0.0.1", DNSProblem: "no DNS server"}
+			PublishAddress: "127.0.0.1", DNSProblem: "no DNS server", DiskProblem: "nearly full"}
 		if diff := cmp.Diff(want, c.nodeReports().facts); diff != "" {
 			t.Error(diff)
 		}

@@ -151,6 +151,9 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 	if a.cfg.DNSProblem != nil {
 		facts.DNSProblem = a.cfg.DNSProblem()
 	}
+	if a.cfg.DiskProblem != nil {
+		facts.DiskProblem = a.cfg.DiskProblem()
+	}
 	facts.GPUSource, facts.GPUMessage = inventory.Source, inventory.Message
 	facts.DriverVersion, facts.CUDAVersion = inventory.DriverVersion, inventory.CUDAVersion
 	if last.facts == nil || *last.facts != facts {

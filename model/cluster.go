@@ -93,7 +93,7 @@ var NotificationKinds = []NotificationKindInfo{
 	{NotifyReservation, false, "a reservation for you is made, begins, lacks GPUs or is deleted"},
 	{NotifyHosts, true, "a host is unreachable, isn't ready, is back, or is new"},
 	{NotifyGPUs, true, "a GPU is faulty, is missing, or works again"},
-	{NotifyDisks, true, "the disk of a host is full"},
+	{NotifyDisks, true, "the disk of a host is nearly full, is full, or has space again"},
 }
 
 // ChooseNotificationKinds returns the wanted kinds in the order of NotificationKinds. Without wanted kinds, the result

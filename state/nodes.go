@@ -127,6 +127,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	}
 	n.Stamp, n.UpdatedAt, n.ModifyIndex = r.Stamp, t.at, t.index
 	if r.Facts != nil {
+		t.addDiskEvent(&n, r.Facts.DiskProblem)
 		n.Name, n.Facts = t.chooseName(&n, r.Facts.Name), *r.Facts
 		n.Facts.Name = n.Name
 	}
@@ -158,6 +159,16 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	}
 	if rebooted || r.Orphans != nil {
 		t.orphans.pruneReapOrders(&n)
+	}
+}
+
+// addDiskEvent reports that the disk of a node is nearly full, or has space again. n has the facts before the report.
+func (t nodeRules) addDiskEvent(n *model.Node, problem string) {
+	switch wasLow := n.Facts.DiskProblem != ""; {
+	case !wasLow && problem != "":
+		t.addEventOf("node.disk_low", n, "", problem)
+	case wasLow && problem == "":
+		t.addEventOf("node.disk_freed", n, "", "the disk of node "+n.Name+" has free space again")
 	}
 }
 

@@ -92,3 +92,18 @@ func TestArrayHasOneNotification(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestNearlyFullDiskIsAnnouncedOnce(t *testing.T) {
+	w := newWorld(t)
+	w.play("init\nreport n1 facts ready\nnotify operator kind=disks")
+	for _, problem := range []string{"full", "full", "still full", "", ""} {
+		node := *w.store.View().Node("n1")
+		node.Facts.DiskProblem, node.Stamp.BoottimeMS = problem, node.Stamp.BoottimeMS+1
+		w.apply(&Report{model.Report{Node: "n1", Stamp: node.Stamp, Facts: &node.Facts}}, Caller{Principal: "n1", Role: model.RoleNode})
+	}
+	var got []string
+	for q := range QueueOf(w.store.View(), "operator") {
+		got = append(got, q.Event.Notification.Title)
+	}
+	expectEqual(t, "titles", strings.Join(got, "; "), "host host-n1 has a nearly full disk; host host-n1 has disk space again")
+}

@@ -152,3 +152,17 @@ func (d *Disk) Readiness() model.Readiness {
 	}
 	return model.Readiness{Ready: true}
 }
+
+// SpaceWatch warns early that a disk gets full, on all file systems: the cluster can't record a notification on a full
+// disk. The zero value has no warning. SpaceWatch isn't safe for concurrent use.
+type SpaceWatch struct{ isLow bool }
+
+// Problem returns the warning about the disk of a directory; empty: none. The warning begins below 4 GiB, or below a
+// twentieth of a smaller disk, and ends at twice that space. The text doesn't change with the space.
+func (w *SpaceWatch) Problem(dir string, s DiskSpace) string {
+	limit := min(4*maxDiskMark, s.Total/20)
+	if w.isLow = s.Free < limit || w.isLow && s.Free < 2*limit; !w.isLow {
+		return ""
+	}
+	return fmt.Sprintf("the free space on the disk of %s has fallen below %d MiB: delete files there, or unused images and volumes", dir, limit>>20)
+}

@@ -8,6 +8,9 @@ import (
 	"net/url"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
+	"berth/agent/hostcheck"
 	"berth/cluster/notify/send"
 	"berth/cluster/trust"
 	"berth/model"
@@ -59,4 +62,16 @@ func (n *NotifyConfig) mailServer() (*send.MailServer, error) {
 		return nil, fmt.Errorf("config: notify.smtp and notify.mail_from: %w", err)
 	}
 	return server, nil
+}
+
+// watchDisk returns the function with which the agent learns that the disk of a directory is nearly full.
+func watchDisk(dir string) func() string {
+	var watch hostcheck.SpaceWatch
+	return func() string {
+		var stat unix.Statfs_t
+		if unix.Statfs(dir, &stat) != nil {
+			return ""
+		}
+		return watch.Problem(dir, hostcheck.DiskSpace{Free: int64(stat.Bavail) * stat.Bsize, Total: int64(stat.Blocks) * stat.Bsize}) // #nosec G115 -- a host's disk
+	}
 }

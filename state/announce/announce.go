@@ -63,6 +63,8 @@ var rules = map[string]rule{
 	"node.reachable":        ofNode("is reachable again", model.NotifyHosts),
 	"node.not_ready":        nodeNotReady,
 	"node.ready":            ofNode("is ready", model.NotifyHosts, model.NotifyDisks),
+	"node.disk_low":         ofNode("has a nearly full disk", model.NotifyDisks),
+	"node.disk_freed":       ofNode("has disk space again", model.NotifyDisks),
 	"node.rebooted":         ofNode("was rebooted", model.NotifyHosts),
 	"node.joined":           ofNode("has joined the cluster", model.NotifyHosts),
 	"node.hardware_waiting": ofNode("has new hardware", model.NotifyHosts, model.NotifyGPUs),
