@@ -170,7 +170,7 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 	case a.StopReason != "":
 		return StatusFailed, a.StopReason, message
 	}
-	return StatusFailed, ReasonMembersFailed, fmt.Sprintf("%s: berth job ls --array %s --status FAILED shows which, and berth start %[2]s runs them again", message, i.Name)
+	return StatusFailed, ReasonMembersFailed, fmt.Sprintf("%s: berth job ls --array %s --status FAILED shows which, and berth job submit %[2]s --again runs them again", message, i.Name)
 }
 
 // ArrayLayout is a parsed ArraySpec. The position of a member counts from 0 in the order of the members' numbers.

@@ -182,7 +182,7 @@ func (u *arrayUpdate) checkBudget() {
 
 func (u *arrayUpdate) stopForBudget() {
 	u.StopReason = string(model.CodeArrayBudget)
-	u.StopMessage = fmt.Sprintf("its budget pays for no more, %s are spent: to run the other members, run berth instance set %s --budget AMOUNT, then berth start %[2]s",
+	u.StopMessage = fmt.Sprintf("its budget pays for no more, %s are spent: to run the other members, raise the budget: berth job submit %s --again --budget AMOUNT",
 		model.FormatUSD(u.books().ArrayAccount(u.inst.ID).Spent), u.inst.Name)
 }
 

@@ -97,6 +97,9 @@ func TestOneEntryCancelsOrDeletesArray(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0-11")
 	w.start(0, 0)
 	w.wantStates("qqqqqqqqqwww", model.StatusRunning, "running")
+	if v := w.store.View(); v.Run(v.Instance("s_8").Run).User != "ann" {
+		t.Error("ann doesn't pay for the member that the scheduler's entry has created")
+	}
 	w.want("stop s by=bob", "denied")
 	w.want("stop s by=ann", "run.stop_requested")
 	w.wantStates("qccccccccccc", model.StatusRunning, "stopping")

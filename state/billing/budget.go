@@ -216,7 +216,7 @@ func (l *budget) remedy(w *model.Workspace, day model.Day) string {
 	case SpendingLimit:
 		return "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + " --spending-limit AMOUNT"
 	case ArrayBudget:
-		return "raise the budget: berth instance set " + l.array.Name + " --budget AMOUNT"
+		return "raise the budget: berth set " + l.array.Name + " --budget AMOUNT"
 	case ClusterDaily:
 		return resets + ", or ask a cluster admin to raise the budget: berth cluster set --daily-budget AMOUNT"
 	case UserDaily:

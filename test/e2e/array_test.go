@@ -35,9 +35,7 @@ echo $1 > $BERTH_RESULTS/lr
 	}
 	equal(t, "the exit code of the array", d.RunWithInput("", "job", "wait", "sweep").Code, 7)
 	equal(t, "the output of a member", d.Run("logs", "sweep_1"), "1 0.01 0.01\n")
-	d.Run("instance", "set", "sweep", "--storage", "128MiB")
-	d.Run("start", "sweep")
-	wantText(t, d.Run("job", "wait", "sweep"), "3 of 3 succeeded")
+	wantText(t, d.Run("job", "submit", "sweep", "--again", "--storage", "128MiB", "--wait"), "3 of 3 succeeded")
 
 	volumeOf := func(member string) (*model.Volume, error) {
 		return d.Client.Volumes.Get(t.Context(), testdaemon.RunJSON[model.Instance](d.Daemon, "job", "get", member).Run)

@@ -36,8 +36,8 @@ most 10 members run at a time. --sweep makes a member for each combination of va
 with --array too, each combination runs for each index. {index} and the names of the
 sweep, such as {lr}, are replaced in the command and the environment. Members also get
 $BERTH_ARRAY_INDEX and variables such as $BERTH_SWEEP_LR. --dry-run shows the price,
-and --budget is the sum at which the array ends. berth start NAME runs the failed
-members again. The exit code of an array is the highest exit code of its failed members.`
+and --budget is the sum at which the array ends. The exit code of an array is the
+highest exit code of its failed members.`
 
 func (f *arrayFlags) addFlags(c *cobra.Command) {
 	c.Flags().Var(quantity.TextFlag(&f.indexes), "array", "create an array with a member for each index, such as 0-99%10")
