@@ -251,9 +251,10 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	p := output.NewProgress(a.Stderr)
 	hasNotedEnd := false
 	_, err := cl.Wait(waiting, id, "stopped", maxJobWait, func(i *model.Instance) {
-		if !hasNotedEnd && i.Price != nil {
+		if !hasNotedEnd && hasBudgetEnd(i) {
 			p.Clear()
-			hasNotedEnd = noteBudgetEnd(a, i)
+			noteBudgetEnd(a, i)
+			hasNotedEnd = true
 		}
 		showProgress(a, p, i)
 		if w.logs && i.Status == model.StatusRunning {

@@ -182,13 +182,15 @@ func priceText(p *model.RunPrice) string {
 	return text
 }
 
-// noteBudgetEnd says when a budget ends the run of an instance, and reports whether there is such an end.
-func noteBudgetEnd(a *cli.App, inst *model.Instance) bool {
-	hasEnd := inst.Price != nil && !inst.Price.PaidUntil.IsZero()
-	if hasEnd {
+func hasBudgetEnd(inst *model.Instance) bool {
+	return inst.Price != nil && !inst.Price.PaidUntil.IsZero()
+}
+
+// noteBudgetEnd says when a budget ends the run of an instance, if a budget does.
+func noteBudgetEnd(a *cli.App, inst *model.Instance) {
+	if hasBudgetEnd(inst) {
 		a.PrintNote("%s: %s", inst.Name, priceText(inst.Price))
 	}
-	return hasEnd
 }
 
 // costText returns the cost of a run up to now, or "" if the run is free.
