@@ -33,9 +33,8 @@ A run that still waits gets all changes, and keeps its place in the queue. An ac
 gets the time limits, the priority, --preemptible, the name, --page and the policies at
 once, and the resources, the environment and the other settings at the next start. A
 run that got its GPUs only because it ends early gets no longer --max-duration while the
-run that it has passed still waits.
-An instance with a volume stays on the node of the volume, so this node must have the new
-resources.
+run that it has passed still waits. An instance with a volume stays on the node of the
+volume, so this node must have the new resources.
 
 The image, the command, the ports and the shares can't be changed: berth up --recreate
 replaces the instance and keeps the files. berth instance extend changes the time of the
@@ -70,6 +69,12 @@ deletion.`,
 	addAfterChangeFlag(c, &change.After)
 	addBudgetFlag(c, &change.Budget)
 	env.addFlags(c)
+	addChangeableFlags(c, &change)
+	return c
+}
+
+// addChangeableFlags adds a flag for each option that can change in an existing instance.
+func addChangeableFlags(c *cobra.Command, change *model.UpdateInstanceRequest) {
 	var fixed []string
 	for _, field := range model.InstanceFields {
 		if !field.CanChange {
@@ -79,7 +84,6 @@ deletion.`,
 	for _, layer := range []any{&change.Resources, &change.Spec, &change.PolicyRequest} {
 		addOptionFlags(c, layer, fixed...)
 	}
-	return c
 }
 
 // printChange says which of the typed flags apply now, and what waits for the next start.
