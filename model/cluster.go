@@ -83,7 +83,7 @@ type NotificationKindInfo struct {
 var NotificationKinds = []NotificationKindInfo{
 	{NotifyEnded, false, "a run, a gang or an array has ended, unless you have stopped the run"},
 	{NotifyFailed, false, "a run has failed or is lost, or a job can never start"},
-	{NotifyEndsSoon, false, "berth will end a run, or delete an instance or a volume"},
+	{NotifyEndsSoon, false, "a run will be ended, or an instance or a volume will be deleted"},
 	{NotifyBudget, false, "a budget will end a run, or has ended a run"},
 	{NotifyIdle, false, "a run will be stopped for idle GPUs, or was stopped"},
 	{NotifyStarted, false, "a run has started after it had to wait"},

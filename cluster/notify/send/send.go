@@ -162,7 +162,7 @@ func (s *Sender) do(r *http.Request) (*http.Response, error) {
 		_ = response.Body.Close()
 		text := strings.TrimSpace(fmt.Sprintf("the server has answered with status %d %s", status, http.StatusText(status)))
 		if status/100 == 3 {
-			text += ", and berth follows no redirects: use the final URL"
+			text += ", and redirects aren't followed: use the final URL"
 		}
 		return nil, failure(text)
 	}

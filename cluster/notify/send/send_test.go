@@ -107,8 +107,8 @@ func TestRedirectsAndAnswers(t *testing.T) {
 	defer server.Close()
 	host := server.Listener.Addr().String()
 	for address, want := range map[string]string{
-		"http://" + host + "/moved" + secret:                             "follows no redirects",
-		"mattermost://" + host + "/moved" + secret + "?disabletls=yes":   "follows no redirects",
+		"http://" + host + "/moved" + secret:                             "use the final URL",
+		"mattermost://" + host + "/moved" + secret + "?disabletls=yes":   "use the final URL",
 		"http://" + host + "/refused" + secret:                           "status 403",
 		"ntfy://" + host + "/nonsense" + secret + "?scheme=http":         "isn't that of the service",
 		"https://" + host + "/" + secret:                                 "isn't that of the service",
