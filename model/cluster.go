@@ -293,7 +293,7 @@ const (
 // StatusWarning is a sentence for the operator, with the object that needs attention.
 type StatusWarning struct {
 	Severity Severity `json:"severity"`
-	Kind     string   `json:"kind" enum:"cluster,node,device,workspace,share,price" doc:"kind of the object"`
+	Kind     string   `json:"kind" enum:"cluster,node,device,workspace,share,price,reservation" doc:"kind of the object"`
 	ID       string   `json:"id,omitempty" doc:"id of the object; of a GPU the UUID, of a price the GPU type"`
 	Name     string   `json:"name,omitempty"`
 	Message  string   `json:"message"`

@@ -92,6 +92,15 @@ func (c *hostCalendar) remove(isGone func(fit.Occupant) bool) {
 	}
 }
 
+// countReservedGPUs returns how many free GPUs of the requested kind only a reservation keeps from the run.
+func (c candidate) countReservedGPUs() (n int) {
+	for i := range c.host.devices {
+		info := &c.host.node.Devices[i].Info
+		n += boolToInt(c.demand.matches(info) && c.host.hasRoom(i, c.demand.milli) && !c.host.calendar.allowsGPU(c.demand, info.UUID))
+	}
+	return n
+}
+
 // calendarFilter fails for hosts whose free cores or memory belong to a reservation.
 var calendarFilter = &filter{
 	code:     CodeWaitingForReservation,

@@ -2,10 +2,13 @@ package scheduler_test
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"testing"
+	"testing/synctest"
 	"time"
 
 	"berth/gpu"
@@ -84,4 +87,37 @@ func (s *scene) describeDevices() string {
 		out.WriteString("\n")
 	}
 	return out.String()
+}
+
+// The suggested max duration gets shorter without any change of the state, and the run starts when the reservation is
+// deleted.
+func TestLoopFollowsReservations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReplica(t, 1)
+		r.clock = time.Now
+		r.apply(model.RoleClusterAdmin, "root", &state.CreateWorkspace{ID: "course", Slug: "course"})
+		r.apply(model.RoleClusterAdmin, "root", &state.CreateReservation{ID: "class", Workspace: "course", GPUCount: 1, From: time.Now().Add(4 * time.Hour), Seconds: 60})
+		r.start("waits", 1, nil)
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			if err := newLoop(r).Run(ctx); err != nil {
+				t.Error(err)
+			}
+		}()
+		for _, advice := range []string{"3h", "2h", "90m"} {
+			synctest.Wait()
+			if run := r.View().Run("waits"); !strings.Contains(run.Message, "--max-duration "+advice+" ") {
+				t.Errorf("want the advice %s: %s", advice, run.Message)
+			}
+			time.Sleep(time.Hour)
+		}
+		synctest.Wait()
+		r.apply(model.RoleClusterAdmin, "root", &state.DeleteReservation{ID: "class"})
+		synctest.Wait()
+		if run := r.View().Run("waits"); run.Phase != model.PhaseAssigned {
+			t.Errorf("without the reservation, the run is %s: %s", run.Phase, run.Message)
+		}
+		cancel()
+		synctest.Wait()
+	})
 }

@@ -196,14 +196,14 @@ func (c candidate) describeGPUs() string {
 			broken++
 		}
 	}
-	kind, free := kindText(d, c.matching), len(c.freeDevices)
+	kind, free, reserved := kindText(d, c.matching), len(c.freeDevices), c.countReservedGPUs()
 	if free == 0 && c.offersNewSlice {
 		if !c.canMakeSlices() {
 			return fmt.Sprintf("%s makes a %s for the run, but its GPUs can't be used now: berth device ls", h.node.Name, kind)
 		}
 		return fmt.Sprintf("%s has no free %s, and no GPU there has room for another", h.node.Name, kind)
 	}
-	if free == 0 && broken == 0 && d.wantsWholeDevices() {
+	if free == 0 && broken == 0 && reserved == 0 && d.wantsWholeDevices() {
 		switch c.matching {
 		case 1:
 			return fmt.Sprintf("the only %s of %s is taken", kind, h.node.Name)
@@ -217,6 +217,9 @@ func (c candidate) describeGPUs() string {
 		gpuShare = fmt.Sprintf(" with %d/1000", d.milli)
 	}
 	text := fmt.Sprintf("%s has %d of %d %s%s free, and the run needs %d", h.node.Name, free, c.matching, kind, gpuShare, d.count)
+	if reserved > 0 {
+		text += fmt.Sprintf(" (%d more would be free without reservations: berth reservation ls)", reserved)
+	}
 	if broken > 0 {
 		text += fmt.Sprintf(" (%d can't be used now: berth device ls)", broken)
 	}

@@ -46,6 +46,14 @@ func (v View) At() time.Time {
 	return time.Time{}
 }
 
+// ViewAt returns a view whose time has advanced to now. In a quiet cluster, the last entry can be hours old.
+func ViewAt(v View, now time.Time) View {
+	p, txn := positionOf(v.txn), v.txn.Fork()
+	p.At = effectiveTime(v, now).UnixMicro()
+	meta.Put(txn, &p)
+	return View{txn: txn, db: v.db}
+}
+
 // Epoch returns the index of the last entry with the incarnation, a number that rises with each restore or recovery of
 // the cluster.
 func (v View) Epoch() gpu.Epoch {

@@ -24,7 +24,7 @@ func explainInstance(_ context.Context, v *api.View, inst *model.Instance, _ *in
 	if run := v.Run(runToExplain(v, inst)); run != nil {
 		why.Phase = run.Phase
 		if run.Phase == model.PhasePending && !run.AwaitsDependencies {
-			p := v.Explain(v.View, run)
+			p := v.Explain(state.ViewAt(v.View, v.Now()), run)
 			addPrice(v, run, &p)
 			why.Placement = &p
 		}
@@ -74,7 +74,7 @@ func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements,
 // nil.
 func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, excluded []string) *model.Placements {
 	setHolder(v, run, w)
-	answers := v.DryRun(v.View, run, count, excluded)
+	answers := v.DryRun(state.ViewAt(v.View, v.Now()), run, count, excluded)
 	if w != nil {
 		run.Workspace, run.User = w.ID, v.Caller.User
 	}

@@ -3,6 +3,7 @@ package native
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"berth/api"
@@ -56,7 +57,9 @@ func getReservation(_ context.Context, v *api.View, r *model.Reservation, _ *res
 // presentReservation adds the runs in the way, and hides the names of other workspaces.
 func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 	out := *r
-	if !v.CanSee(r.Workspace) {
+	if v.CanSee(r.Workspace) {
+		out.Note = describeLowLimit(v, r)
+	} else {
 		out.Workspace, out.User, out.CreatedBy = "", "", ""
 	}
 	for _, h := range r.Hosts {
@@ -68,6 +71,37 @@ func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 		}
 	}
 	return &out
+}
+
+// describeLowLimit names a limit on GPUs that is below the size of a reservation; empty: there is none.
+func describeLowLimit(v *api.View, r *model.Reservation) string {
+	w := v.Workspace(r.Workspace)
+	for _, of := range []struct {
+		command string
+		limits  *model.LimitValues
+	}{{"berth workspace set " + w.Slug, &w.Limits.LimitTable}, {"berth cluster set", &v.Cluster().Limits}} {
+		for _, l := range model.Limits {
+			if limit := *model.LimitIn(of.limits, l); l.Holds == "gpus" && limit != nil && *limit < int64(r.GPUCount) && (r.User != "" || !l.IsPerUser()) {
+				return fmt.Sprintf("a limit lets the holder use only %d of the %d GPUs at a time; to raise the limit: %s --%s %[2]d", *limit, r.GPUCount, of.command, l.Flag)
+			}
+		}
+	}
+	return ""
+}
+
+// warnAboutReservations reports the reservations whose holders would get too few GPUs. It also names the active
+// reservations, since their idle GPUs count as free.
+func warnAboutReservations(v *api.View, s *model.Overview) {
+	for r := range state.Reservations(v.View) {
+		about := model.StatusWarning{Severity: model.SeverityWarning, Kind: "reservation", ID: r.ID, Name: r.Name, Command: "berth reservation get " + r.Name}
+		switch problem := cmp.Or(r.Problem, presentReservation(v, r).Note); {
+		case problem != "":
+			warn(s, about, "reservation %s, %s: %s", r.Name, r.Period(), problem)
+		case r.IsActive:
+			about.Severity = model.SeverityInfo
+			warn(s, about, "reservation %s keeps %d of the GPUs for its holder until %s: %s", r.Name, r.GPUCount, r.Until.Format(model.TimeLayout), about.Command)
+		}
+	}
 }
 
 func createReservation(ctx context.Context, v *api.View, in *createReservationInput) (*model.Reservation, error) {

@@ -46,6 +46,7 @@ func getStatus(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Overv
 	}
 	warnAboutEvictions(v, s)
 	warnAboutGuarantees(v, s)
+	warnAboutReservations(v, s)
 	warnAboutShares(v, s)
 	for w := range v.VisibleWorkspaces() {
 		s.Workspaces++

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"berth/gpu"
 	"berth/model"
 	"berth/state"
 )
@@ -77,6 +78,44 @@ func TestSweeperAfterADowntime(t *testing.T) {
 		synctest.Wait()
 		if i := inst(); i.Desired != model.DesiredDeleted {
 			t.Errorf("an hour later: %s, until %s", i.Desired, i.ToBeDeletedAt)
+		}
+		cancel()
+		synctest.Wait()
+	})
+}
+
+// A reservation begins, moves away from a broken GPU and ends, each with one entry and without other changes.
+func TestSweeperFollowsReservations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newTestState(t)
+		report := func(r model.Report) {
+			r.Node, r.Stamp = "n1", model.BootTimestamp{BootID: "boot", BoottimeMS: 1}
+			l.apply(model.RoleNode, "n1", &state.Report{Report: r})
+			synctest.Wait()
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			if err := (&sweeper{l}).Run(ctx); err != nil {
+				t.Error(err)
+			}
+		}()
+		report(model.Report{Devices: &gpu.Inventory{Devices: []gpu.Info{{UUID: "a", Type: "H100"}, {UUID: "b", Type: "H100", Index: 1}}}})
+		l.apply(model.RoleClusterAdmin, "root", &state.CreateReservation{ID: "class", Workspace: "ws", GPUCount: 1, From: time.Now().Add(time.Minute), Seconds: 60})
+		afterPause := func(pause time.Duration) *model.Reservation {
+			time.Sleep(pause)
+			synctest.Wait()
+			return state.FindReservation(l.View(), "class")
+		}
+		if r := afterPause(time.Minute); !r.IsActive {
+			t.Errorf("at the start: %+v", r)
+		}
+		afterPause(10 * time.Second)
+		report(model.Report{Health: []model.DeviceHealth{{Device: "a", Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken}}})
+		if r := afterPause(0); r.Hosts[0].GPUs[0] != "b" {
+			t.Errorf("after the fault: %+v", r)
+		}
+		if r := afterPause(50 * time.Second); r != nil || l.proposals.Load() != 3 {
+			t.Errorf("at the end, after %d entries: %+v", l.proposals.Load(), r)
 		}
 		cancel()
 		synctest.Wait()

@@ -130,6 +130,9 @@ func reserve(ctx context.Context, a *cli.App, cl *client.Client, request model.C
 	for _, line := range describeRunsInTheWay(n, r) {
 		a.PrintLine("%s", line)
 	}
+	if r.Note != "" {
+		a.PrintLine("%s", r.Note)
+	}
 	if !r.IsActive {
 		a.PrintLine("until the start, runs of others get these GPUs only with a --max-duration that ends in time")
 	}
@@ -203,6 +206,7 @@ func reservationDetail(n *cli.NameResolver, r *model.Reservation) []output.Secti
 		{Label: "ID", Text: r.ID},
 		{Label: "Status", Text: reservationStatus(r)},
 		{Label: "Problem", Text: r.Problem},
+		{Label: "Note", Text: r.Note},
 		{Label: "For", Text: reservedForText(n, r)},
 		{Label: "From", Text: localMoment(r.From)},
 		{Label: "Until", Text: localMoment(r.Until)},
