@@ -58,6 +58,14 @@ type ClusterStatus struct {
 	SSH       *model.SSHGateway // nil: this server has no SSH gateway
 }
 
+// Forecaster says when waiting runs will start. nameOf returns "" for runs that the caller may not see.
+type Forecaster interface {
+	// Queue returns the waiting runs that the caller may see, in the order of the queue.
+	Queue(view state.View, now time.Time, nameOf func(*model.Run) (name, owner string)) []*model.QueueEntry
+	// QueueEntry returns the entry of a pending run with all details.
+	QueueEntry(view state.View, now time.Time, run *model.Run, nameOf func(*model.Run) (name, owner string)) *model.QueueEntry
+}
+
 // Config configures a Service. Cluster, Version, NodeID, Log, Explain and DryRun are required.
 type Config struct {
 	access.Config
@@ -72,6 +80,7 @@ type Config struct {
 	// these resources, or "" if the stored message of the run is complete. nameOf returns "" for runs
 	// that the caller may not see. Without DescribeWait, the API shows the stored messages.
 	DescribeWait func(view state.View, run *model.Run, nameOf func(*model.Run) (name, owner string)) string
+	Forecaster   Forecaster // nil: the API shows no queue
 	// CanMove reports whether an active run could move to other GPUs, at the latest after other runs have ended.
 	// nil: every run can move.
 	CanMove func(view state.View, run *model.Run) bool

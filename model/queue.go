@@ -20,24 +20,25 @@ type Notice struct {
 
 // QueueEntry is the place of a waiting run in the queue. The API computes an entry for each answer; the state stores none.
 type QueueEntry struct {
-	Position  int       `json:"position,omitempty" doc:"from 1, among the runs of all workspaces; absent: a limit, a volume or a delay keeps the run out of the queue"`
-	Run       string    `json:"run"`
-	Instance  string    `json:"instance"`
-	Name      string    `json:"name" doc:"of the instance"`
-	Workspace string    `json:"workspace"`
-	User      string    `json:"user"`
-	Resources Resources `json:"resources"`
-	Since     time.Time `json:"since" doc:"start of the wait"`
-	Reason    string    `json:"reason" doc:"such as waiting_for_gpu"`
+	Position  int        `json:"position,omitempty" doc:"from 1, among the runs of all workspaces; absent: a limit, a volume or a delay keeps the run out of the queue"`
+	Run       string     `json:"run"`
+	Instance  string     `json:"instance"`
+	Name      string     `json:"name" doc:"of the instance"`
+	Workspace string     `json:"workspace"`
+	User      string     `json:"user"`
+	Resources Resources  `json:"resources"`
+	Since     time.Time  `json:"since" doc:"start of the wait"`
+	Reason    string     `json:"reason" doc:"such as waiting_for_gpu"`
+	OnWait    WaitPolicy `json:"on_wait,omitempty" doc:"of the instance"`
 
 	StartsAt       time.Time `json:"starts_at,omitzero" doc:"expected start, if all runs use their whole time and no new run goes first; absent: unknown"`
 	UnknownBecause string    `json:"unknown_because,omitempty" doc:"why no start is known, such as: nb (anna) has no end"`
-	// Only the explanation of one instance has the following fields.
+	// Only the explanation of an instance has the following fields.
 	InTheWay []Blocker `json:"in_the_way,omitempty" doc:"active runs that must end first; absent in lists"`
 	Advice   []Advice  `json:"advice,omitempty" doc:"changes with which the run would start sooner; absent in lists"`
 }
 
-// Blocker is an active run that must end before a waiting run can start.
+// Blocker is an active run that must end before a waiting run can start, or a waiting run with a reserved place.
 type Blocker struct {
 	Name   string    `json:"name,omitempty" doc:"of the instance; absent: the caller may not see the workspace"`
 	Owner  string    `json:"owner,omitempty"`

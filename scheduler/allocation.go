@@ -102,6 +102,20 @@ func allocationsOn(view state.View, h *host, now time.Time) []allocation {
 	return allocations
 }
 
+// newAllocation returns the allocation of a pending run that starts on a host at a time.
+func newAllocation(view state.View, h *host, pending *model.Run, devices []model.DeviceAllocation, at time.Time) allocation {
+	run, needs := *pending, &pending.Resources
+	run.Phase, run.Node, run.Times.Assigned, run.Times.Running = model.PhaseRunning, h.node.ID, at, at
+	a := allocation{run: &run, usage: fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB}, endsBy: latestEnd(view, &run)}
+	if run.Spec.VolumePath == "" { // a volume stays after the run
+		a.usage.StorageMiB = needs.StorageMiB
+	}
+	for _, held := range devices {
+		a.devices = append(a.devices, heldDevice{slices.IndexFunc(h.node.Devices, func(d gpu.Device) bool { return d.UUID == held.UUID }), held.Milli})
+	}
+	return a
+}
+
 // clone returns a copy that can be changed without a change of the host.
 func (h *host) clone() host {
 	c := *h

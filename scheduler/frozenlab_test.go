@@ -387,6 +387,18 @@ func TestGapHasAnEnd(t *testing.T) {
 	}
 }
 
+// The GPUs that get free together go to a first run, and the rest is reserved for the next run in the same round.
+func TestNoRunPassesInTheRoundOfAStart(t *testing.T) {
+	l := newLab(t, 1)
+	l.start("anna/all", 1, 8)
+	l.start("bob/first", 1, 2, maxDuration(time.Hour))
+	l.start("carl/big", 1, 8)
+	l.start("dora/endless", 1, 1)
+	l.end(l.runOf("anna/all"), model.PhaseSucceeded)
+	l.expectRunning(true, "bob/first")
+	l.expectRunning(false, "dora/endless")
+}
+
 // Small shares don't refill the only GPU for ever.
 func TestWholeGPUAmongShares(t *testing.T) {
 	l := newLab(t, 0)
@@ -404,7 +416,7 @@ func TestOnWaitAsk(t *testing.T) {
 	l.start("anna/nb", 1, 1, notebook)
 	l.start("carl/quiet", 1, 8)
 	l.start("bob/big", 1, 8, asking)
-	const request = "nb is in the way of big (bob), which has waited for 8 GPUs since 2026-01-01 12:00 UTC, and its owner asks you to make room: berth stop nb"
+	const request = "nb is in the way of big (bob), which has waited for 8 GPUs since 2026-01-01 12:00 UTC, and its owner asks anna to make room: berth stop nb"
 	if got := l.notices("anna/nb"); len(got) != 2 || got[1] != request {
 		t.Fatalf("anna was told %q", got)
 	}

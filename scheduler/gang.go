@@ -148,7 +148,7 @@ func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failur
 		failure.fitting++
 	}
 	if failure.reason == nil {
-		failure.reason = r.checkGangAdmission(decisions, false)
+		failure.reason = r.checkGangAdmission(decisions, r.isSimulated)
 	}
 	if failure.reason == nil {
 		return failure
@@ -473,7 +473,7 @@ func (r *round) reservationsForSlots(slots []gangSlot) (reservations []*reservat
 		}
 		e := *s.earliest
 		s.earliest = &e
-		reservations = append(reservations, &reservation{hostIndex: s.host, unreserved: r.hosts[s.host].clone(), earliest: &e, milli: s.demand.milli, spare: e.remaining, isGang: true})
+		reservations = append(reservations, &reservation{request: s.demand.request, hostIndex: s.host, unreserved: r.hosts[s.host].clone(), earliest: &e, milli: s.demand.milli, spare: e.remaining, isGang: true})
 	}
 	if !known {
 		start = time.Time{}

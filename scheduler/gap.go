@@ -50,6 +50,15 @@ func (a *allocation) endsSoon(request *Request, now time.Time) bool {
 	return a.neededWait(now) <= request.waited(now)
 }
 
+// outgrowsGapAt returns the time from which an allocation without a known end is too old for the gap of a waiting run.
+func (a *allocation) outgrowsGapAt(waitsSince time.Time) time.Time {
+	began, gap := a.run.Times.Assigned, minGap
+	if a.run.Kind == model.KindJob {
+		gap = max(gap, min(began.Sub(waitsSince)/(waitPerGap-1), maxGap))
+	}
+	return began.Add(gap)
+}
+
 // allEndSoon reports whether a place may be reserved for a request behind these allocations.
 func allEndSoon(blockers []*allocation, request *Request, now time.Time) bool {
 	return !slices.ContainsFunc(blockers, func(a *allocation) bool { return !a.endsSoon(request, now) })

@@ -247,7 +247,7 @@ func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decisio
 	if order := r.admit(best.newOrder(d, best.start)); order.Reason != nil {
 		return order, true
 	}
-	res := &reservation{hostIndex: h.index, earliest: &earliestStart{start: lastEnd(best.blockers), blockers: best.blockers},
+	res := &reservation{request: d.request, hostIndex: h.index, earliest: &earliestStart{start: lastEnd(best.blockers), blockers: best.blockers},
 		room: &sliceRoom{gpu: best.gpu, place: gpu.MIGSlice{Profile: profile, Start: best.start}, overlaps: best.overlaps, adds: d.addsTo(h)}}
 	r.impose(res)
 	return Decision{Run: d.request.Run, HasReservation: r.markOwnPlace(d.request.User, res), Reason: &Reason{Code: CodeWaitingForGPU,

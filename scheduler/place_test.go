@@ -363,7 +363,7 @@ func TestNodeOf(t *testing.T) {
 	ready := model.Node{ID: "a", Name: "host", Ready: true, Reachable: true,
 		Facts: model.NodeFacts{CPUMilli: 1, MemoryMiB: 2, StorageMiB: 3, GPUSource: "none", Sharing: "timeslice"}}
 	want := NodeInfo{ID: "a", Name: "host", HasReportedDevices: true, AllowsSharing: true, Total: fit.Capacity{CPUMilli: 1, MemoryMiB: 2, StorageMiB: 3}, Used: fit.Capacity{CPUMilli: 1}}
-	if diff := cmp.Diff(want, newNodeInfo(&ready, nil, fit.Capacity{CPUMilli: 1})); diff != "" {
+	if diff := cmp.Diff(want, newNodeInfo(&ready, nil, fit.Capacity{CPUMilli: 1}), cmp.AllowUnexported(NodeInfo{}, hostCalendar{})); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 	for why, change := range map[string]func(*model.Node){

@@ -110,14 +110,13 @@ func TestLoopPlacesWhatWaits(t *testing.T) {
 	if got := r.View().Run("c").Reason; got != string(scheduler.CodeWaitingForGPU) {
 		t.Errorf("c waits for %q", got)
 	}
-	runOnce(t, l, r) // this round sees the runs that the first round has placed
 	if got := r.View().Run("c").Blockers; len(got) != 1 {
 		t.Errorf("the runs in the way of c are %v", got)
 	}
 	index := r.View().Index()
 	runOnce(t, l, r)
 	if r.View().Index() != index {
-		t.Error("another look proposed something although nothing had changed")
+		t.Error("a second look proposed something although nothing had changed")
 	}
 }
 

@@ -175,7 +175,7 @@ func TestPlaceAgainstNaiveRules(t *testing.T) {
 		mix := drawMix(t, requests)
 		before := clone(nodes)
 		decisions := placeAll(clusterInfo{Nodes: nodes, Mix: mix}, requests)
-		if diff := cmp.Diff(before, nodes); diff != "" {
+		if diff := cmp.Diff(before, nodes, cmp.AllowUnexported(NodeInfo{}, hostCalendar{})); diff != "" {
 			t.Fatalf("placeAll changed its view (-before +after):\n%s", diff)
 		}
 		if shuffled := placeAll(clusterInfo{Nodes: shuffle(t, nodes), Mix: mix}, requests); !cmp.Equal(decisions, shuffled) {

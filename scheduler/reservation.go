@@ -14,8 +14,9 @@ import (
 // everything that becomes free, and the run would wait forever. gap.go says when a place is reserved, and backfill.go
 // which other runs may use the place.
 type reservation struct {
-	hostIndex  int  // in round.hosts
-	unreserved host // the host without the reservation
+	request    *Request // of the waiting run
+	hostIndex  int      // in round.hosts
+	unreserved host     // the host without the reservation
 	earliest   *earliestStart
 	milli      int // thousandths of each reserved device
 	// spare is the capacity that runs without a known end may use: what will be free on the host after the waiting run
@@ -88,6 +89,13 @@ func (r *round) forecastOf(h *host) *releaseForecast {
 		return f
 	}
 	allocations := r.allocationsOn(h)
+	for _, d := range r.started[h.node.ID] { // without these runs, the next large run would get no place, and later runs would pass
+		if run := r.view.Run(d.Run); run != nil {
+			a := newAllocation(r.view, h, run, d.Devices, r.now)
+			a.run.Preemptible = false // the state can stop only active runs
+			allocations = append(allocations, a)
+		}
+	}
 	slices.SortStableFunc(allocations, func(a, b allocation) int {
 		return cmp.Or(cmp.Compare(a.neededWait(r.now), b.neededWait(r.now)), cmp.Compare(boolToInt(b.hasEnd()), boolToInt(a.hasEnd())), a.endsBy.Compare(b.endsBy))
 	})
@@ -229,7 +237,7 @@ func (r *round) findReservation(d *demand) *reservation {
 	if best == nil {
 		return nil
 	}
-	return &reservation{hostIndex: bestHost, unreserved: r.hosts[bestHost].clone(), earliest: best, milli: d.milli, spare: best.remaining}
+	return &reservation{request: d.request, hostIndex: bestHost, unreserved: r.hosts[bestHost].clone(), earliest: best, milli: d.milli, spare: best.remaining}
 }
 
 // reservationOn returns the reservation on a host, or nil.

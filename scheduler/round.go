@@ -20,6 +20,7 @@ type round struct {
 	scores *score.Scorer
 	// allocationsOn returns the runs that were on a host before the round. The caller may change the slice.
 	allocationsOn func(*host) []allocation
+	isSimulated   bool // the hosts are in a future state, so the state can't check a place
 
 	calendar roundCalendar
 
@@ -28,6 +29,7 @@ type round struct {
 	rooms         []*reservation                     // for new MIG slices
 	ownPlaces     map[string][]*reservation          // by user; see markOwnPlace
 	placed        map[state.RunScope]state.RunTotals // totals of the runs with a place or a reservation
+	started       map[string][]Decision              // by node: the runs with a place
 	changedNodes  []string                           // ids of the nodes of changed hosts
 	gangDecisions map[string]Decision                // by run; for gangs that the round has already handled
 	gangsChecked  int                                // number of gangs for which reservations were tried
@@ -57,7 +59,7 @@ type limitKey struct {
 func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer) *round {
 	r := &round{view: view, now: now, hosts: hosts, scores: scores, reclaims: newReclaims(),
 		allocationsOn: func(h *host) []allocation { return allocationsOn(view, h, now) },
-		ownPlaces:     map[string][]*reservation{}, blockedRequests: map[blockedKey]bool{},
+		started:       map[string][]Decision{}, ownPlaces: map[string][]*reservation{}, blockedRequests: map[blockedKey]bool{},
 		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
 		deniedRequests: map[Request]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
 	r.openCalendar()
@@ -70,6 +72,14 @@ func (r *round) placeNext(request *Request) Decision {
 	if decision, ok := r.calendar.holders[request.Run]; ok {
 		return decision
 	}
+	decision := r.placeWithinLimits(request)
+	if decision.Node != "" {
+		r.started[decision.Node] = append(r.started[decision.Node], decision)
+	}
+	return decision
+}
+
+func (r *round) placeWithinLimits(request *Request) Decision {
 	if request.Gang != "" {
 		return r.placeMember(request)
 	}

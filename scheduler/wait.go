@@ -29,7 +29,7 @@ const maxDescribedHosts = 100_000
 // runs use them, and how many runs are before the run in the queue. The state stores only a summary,
 // because these numbers change with each start and end of a run. DescribeWait returns "" if the summary is
 // the whole message. nameOf returns "" for runs that the reader may not see.
-func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf func(*model.Run) (name, owner string)) string {
+func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer) string {
 	if run.Phase != model.PhasePending || !slices.Contains(resourceWaits, Code(run.Reason)) {
 		return ""
 	}
@@ -253,7 +253,7 @@ func (all *holders) add(run string, milli int64) {
 }
 
 // describeHolders names the holders with the largest amounts, as in "g8 (root, 7), notebook (anna, 1)".
-func describeHolders(view state.View, all holders, nameOf func(*model.Run) (name, owner string)) string {
+func describeHolders(view state.View, all holders, nameOf RunNamer) string {
 	for i := range all {
 		if r := view.Run(all[i].run); r != nil {
 			all[i].name, all[i].owner = nameOf(r)

@@ -362,7 +362,7 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 	}
 	text := fmt.Sprintf("%s is in the way of %s, which has waited for %s since %s", name, who, what, waiting.Since.UTC().Format("2006-01-02 15:04 UTC"))
 	if WaitPolicyOf(in, waiting) == model.WaitAsk {
-		text += fmt.Sprintf(", and its owner asks you to make room: berth stop %s", name)
+		text += fmt.Sprintf(", and its owner asks %s to make room: berth stop %s", blocker.User, name)
 	}
 	return text
 }

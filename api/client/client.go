@@ -50,6 +50,7 @@ type Client struct {
 	Templates  Collection[model.Template]    // by name
 	Instances  Collection[model.Instance]    // of a workspace, oldest first; by id, or by name in the client's workspace
 	Runs       Collection[model.Run]         // of a workspace, oldest first
+	Queue      Collection[model.QueueEntry]  // waiting runs in their order; only for lists
 	Volumes    Collection[model.Volume]      // of a workspace, oldest first
 	Nodes      Collection[model.Node]        // by id or host name
 	Devices    Collection[gpu.Device]        // by UUID
@@ -106,6 +107,7 @@ func (c *Client) addCollections() {
 	c.Readings, c.Images = collection[gpu.Reading](c, "devices", "readings"), collection[model.ImageOnNode](c, "images")
 	c.Shares, c.Registries = collection[model.ShareOnNode](c, "shares"), collection[model.Registry](c, "registries")
 	c.Keys, c.Tokens = collection[model.Key](c, "keys"), collection[model.JoinToken](c, "cluster", "tokens")
+	c.Queue = collection[model.QueueEntry](c, "queue")
 	c.Events, c.Audit = collection[model.Event](c, "events"), collection[model.AuditRecord](c, "audit")
 	c.Targets = collection[model.NotificationTarget](c, "notification-targets")
 }

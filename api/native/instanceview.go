@@ -41,7 +41,7 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 	if w := budgetWarning(v, run); w != nil && (inst.EndsAt.IsZero() || w.EndsAt.Before(inst.EndsAt)) {
 		inst.EndsAt, inst.EndsReason = w.EndsAt, w.Reason
 	}
-	inst.LatestRun = run.Summary()
+	inst.LatestRun, inst.InTheWay = run.Summary(), state.InTheWayMessage(v.View, run, v.CanSee)
 	inst.Lent = state.IsLent(v.View, run)
 	if node := v.Node(run.Node); node != nil {
 		inst.LatestRun.NodeName = node.Name

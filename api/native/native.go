@@ -11,7 +11,7 @@ func Register(r *api.Router) {
 		registerKillSwitches, registerPrices, registerUsage, registerCluster, registerSnapshots, registerStatus,
 		registerNodes, registerNodeActions, registerShares, registerEvents, registerTemplates, registerInstances,
 		registerInstanceActions, registerUploads, registerRuns, registerReadings, registerVolumes, registerExec,
-		registerLogs, registerFiles, registerReservations, registerNotifications,
+		registerLogs, registerFiles, registerQueue, registerReservations, registerNotifications,
 	} {
 		register(r)
 	}

@@ -19,7 +19,7 @@ func explainInstance(_ context.Context, v *api.View, inst *model.Instance, _ *in
 	inst = presentWithPrice(v, inst)
 	why := &model.Explanation{
 		Instance: inst.ID, Name: inst.Name, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
-		Since: inst.Since, Run: inst.Run, Price: inst.Price, After: inst.After,
+		Since: inst.Since, Run: inst.Run, Price: inst.Price, Queue: queueEntryOf(v, inst), InTheWay: inst.InTheWay, After: inst.After,
 	}
 	if run := v.Run(runToExplain(v, inst)); run != nil {
 		why.Phase = run.Phase
@@ -33,7 +33,7 @@ func explainInstance(_ context.Context, v *api.View, inst *model.Instance, _ *in
 }
 
 func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements, error) {
-	run, defaults := &model.Run{Phase: model.PhasePending}, model.Resources{}
+	run, defaults := &model.Run{Phase: model.PhasePending, User: v.Caller.User}, model.Resources{}
 	if name := in.Body.Template; name != "" {
 		t, err := findTemplate(v, "template", name)
 		if err != nil {
@@ -53,7 +53,7 @@ func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements,
 		if err != nil {
 			return nil, err
 		}
-		run.Workspace, run.User = w.ID, v.Caller.User
+		run.Workspace = w.ID
 	}
 	run.Resources = in.Body.Resources.WithDefaults(defaults)
 	if err := run.Resources.Validate(); err != nil {

@@ -61,7 +61,7 @@ Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
 	addToGroup(root, groupCluster, admin.ReserveCommand(a), admin.ReservationCommand(a))
 	addToGroup(root, groupOther, cli.LoginCommand(a), cli.ContextCommand(a), tenancy.WhoamiCommand(a), versionCommand(a), completionCommand(), manCommand())
 	cli.SetScope(root, cli.ScopeHost, "login", "context", "doctor", "completion")
-	cli.SetScope(root, cli.ScopeCluster, "status", "node", "device", "cluster", "price", "registry", "reserve", "reservation", "template", "user", "whoami", "version",
+	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "node", "device", "cluster", "price", "registry", "reserve", "reservation", "template", "user", "whoami", "version",
 		"workspace ls", "workspace create", "workspace set", "workspace kill-switch", "key ls", "key rotate", "key revoke", "notify")
 	a.AddDefaults(root, workload.FlagCompletions(a))
 	return root

@@ -114,7 +114,7 @@ func (p *components) newAPI() (err error) {
 	planner := scheduler.NewPlanner() // the leader has another planner, so that requests don't delay placements
 	config := api.Config{
 		Version: version, NodeID: p.node, Log: componentLog(p.log, "api"), Explain: explainRun,
-		DescribeWait: planner.DescribeWait, CanMove: planner.CanMove, DryRun: newDryRun(planner),
+		DescribeWait: planner.DescribeWait, Forecaster: planner, CanMove: planner.CanMove, DryRun: newDryRun(planner),
 		Metrics: p.metrics.Handler(), Observe: p.metrics.Observe, Dialects: dialects.All(), Sender: p.sender,
 		Config: access.Config{RequestsPerSecond: int(p.config.Limits.RequestsPerSecond), LocalURL: p.config.localURL(), PublicURL: p.config.publicURL(), Page: web.Handler()},
 	}

@@ -69,6 +69,12 @@ func TestLists(t *testing.T) {
 	if err := q.b.Screenshot("../../build/web/turns.png"); err != nil {
 		t.Error(err)
 	}
+	q.do("the queue", browser.SeeText("Expected start: unknown, because other (root) has no end"), browser.ClickText("large"),
+		browser.SeeText("Position 1 in the queue"), browser.SeeText("With --gpus 7 it would start now"))
+	if err := q.b.Screenshot("../../build/web/queue.png"); err != nil {
+		t.Error(err)
+	}
+	p.do("the owner in the way", browser.Open(p.address("instances")), browser.SeeText("other is in the way of large (mary), which has waited for 8 GPUs"))
 }
 
 // TestRefusedForm checks that the form shows the server's reason and keeps what was entered.

@@ -37,6 +37,7 @@ export type Volume = Schemas["Volume"];
 export type Template = Schemas["Template"];
 export type Event = Schemas["Event"];
 export type Placement = Schemas["Placement"];
+export type QueueEntry = Schemas["QueueEntry"];
 export type Endpoint = Schemas["Endpoint"];
 export type Problem = Schemas["Problem"];
 export type Resources = Schemas["Resources"];

@@ -23,7 +23,7 @@ var foreignCommands = map[string]string{
 	"inspect": "berth instance get NAME", "kill": "berth stop NAME", "launch": "berth instance create NAME", "list": "berth ps",
 	"load": "berth image import FILE", "nodes": "berth node ls", "nvidia-smi": "berth top",
 	"open": "berth instance access NAME", "pause": "berth stop NAME", "port": "berth instance access NAME", "pull": "berth image pull NAME",
-	"push": "berth image import FILE, on a host with the image's archive", "queue": "berth job ls --status PENDING", "quota": "berth workspace usage",
+	"push": "berth image import FILE, on a host with the image's archive", "quota": "berth workspace usage",
 	"resume": "berth start NAME", "rmi": "berth image rm NAME", "stats": "berth top", "submit": "berth job submit NAME",
 	"give": giveHint, "transfer": giveHint, "handover": giveHint, "hand-over": giveHint, "chown": giveHint,
 	"update": "berth set NAME --memory SIZE", "rename": "berth set NAME --name NEW",

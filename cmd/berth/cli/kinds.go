@@ -19,6 +19,7 @@ var (
 	Instances  = kindOf(func(cl *client.Client) client.Collection[model.Instance] { return cl.Instances })
 	Keys       = kindOf(func(cl *client.Client) client.Collection[model.Key] { return cl.Keys })
 	Nodes      = kindOf(func(cl *client.Client) client.Collection[model.Node] { return cl.Nodes })
+	Queue      = kindOf(func(cl *client.Client) client.Collection[model.QueueEntry] { return cl.Queue })
 	Registries = kindOf(func(cl *client.Client) client.Collection[model.Registry] { return cl.Registries })
 	Runs       = kindOf(func(cl *client.Client) client.Collection[model.Run] { return cl.Runs })
 	Shares     = kindOf(func(cl *client.Client) client.Collection[model.ShareOnNode] { return cl.Shares })

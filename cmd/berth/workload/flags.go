@@ -51,6 +51,8 @@ func optionFlag(o model.Option) pflag.Value {
 		return quantity.WordFlag(field, o.Words...)
 	case *model.FaultPolicy:
 		return quantity.WordFlag(field, o.Words...)
+	case *model.WaitPolicy:
+		return quantity.WordFlag(field, o.Words...)
 	case *model.RestartMode:
 		return quantity.WordFlag(field, o.Words...)
 	case **string:

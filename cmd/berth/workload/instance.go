@@ -74,6 +74,9 @@ func reasonText(i *model.Instance) string {
 	if jobs := awaitedJobsText(i); jobs != "" {
 		return i.Reason + " " + jobs
 	}
+	if i.InTheWay != "" && i.Reason == string(model.PhaseRunning) {
+		return "in_the_way"
+	}
 	return i.Reason
 }
 
@@ -132,6 +135,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Status", Text: statusText(i)},
 		{Label: "Reason", Text: i.Reason},
 		{Label: "Message", Text: n.InWorkspace(i.Workspace, i.Message)},
+		{Label: "Others wait", Text: n.InWorkspace(i.Workspace, i.InTheWay)},
 		{Label: "Since", Text: quantity.FormatTimeAndAge(i.Since)},
 		{Label: "Desired state", Text: string(i.Desired)},
 		{Label: "Gang", Text: gangText(i.Gang)},
@@ -147,6 +151,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Storage policy", Text: i.StoragePolicy},
 		{Label: "Restart policy", Text: restartText(i.RestartPolicy)},
 		{Label: "Priority", Text: priorityText(i)},
+		{Label: "On wait", Text: string(i.OnWait)},
 		{Label: "Volume", Text: i.Volume},
 		{Label: "To be deleted", Text: quantity.FormatTimeAndRemaining(i.ToBeDeletedAt)},
 		{Label: "Created", Text: quantity.FormatTimeAndAge(i.CreatedAt)},
@@ -246,7 +251,8 @@ func instanceExplainCommand(a *cli.App) *cobra.Command {
 		Use:   "explain NAME",
 		Short: "Explain the status of an instance, and what it waits for",
 		Long: `Explains the status of an instance. For a pending instance the scheduler checks again
-what each node lacks, and whether waiting can help.`,
+what each node lacks, and shows the position in the queue, the expected start, who is in
+the way, and what would make the instance start sooner.`,
 		Example: `  berth instance explain demo`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			e, err := cl.ExplainInstance(c.Context(), args[0])
@@ -271,7 +277,9 @@ func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Secti
 		{Label: "Run", Text: e.Run},
 		{Label: "Phase", Text: string(e.Phase)},
 		{Label: "Rate", Text: priceText(e.Price)},
+		{Label: "Others wait", Text: e.InTheWay},
 	}
+	sections = append(sections, queueSections(n, e.Queue)...)
 	if e.Placement != nil {
 		sections = append(sections, output.Section{Label: "Placement", Text: placementText(n, e.Placement)})
 	}

@@ -33,7 +33,7 @@ func (w *waitFlags) addFlags(c *cobra.Command, end string) {
 func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, phase string, timeout time.Duration) (*model.Instance, error) {
 	p := output.NewProgress(a.Stderr)
 	defer p.Clear()
-	inst, err := cl.Wait(ctx, ref, phase, timeout, func(i *model.Instance) { showProgress(a, p, i) })
+	inst, err := cl.Wait(ctx, ref, phase, timeout, followProgress(ctx, a, cl, p))
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("interrupted: the operation on %s continues in the background", ref)
 	}
@@ -113,6 +113,7 @@ func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.
 	if changes := nextStartText(inst); changes != "" && inst.Desired == model.DesiredRunning && inst.NextRun == "" {
 		a.PrintLine("  at the next start: %s", n.InWorkspace(inst.Workspace, changes))
 	}
+	printQueueLines(ctx, a, cl, inst)
 	for _, line := range accessLines(ctx, cl, inst) {
 		a.PrintLine("  %s", n.InWorkspace(inst.Workspace, line))
 	}
@@ -325,7 +326,8 @@ func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID 
 	return sections
 }
 
-// warningNotes returns a line for each end of an instance that the caller can do something about.
+// warningNotes returns a line for each end of an instance that the caller can do something about, and a line
+// that says who waits for the instance.
 func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 	for _, w := range i.Warnings {
 		text := i.Name + " " + quantity.WarningText(w)
@@ -335,6 +337,9 @@ func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 		if w.Fix != "" {
 			notes = append(notes, n.InWorkspace(i.Workspace, text))
 		}
+	}
+	if i.InTheWay != "" {
+		notes = append(notes, n.InWorkspace(i.Workspace, i.InTheWay))
 	}
 	return notes
 }

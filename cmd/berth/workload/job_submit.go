@@ -171,6 +171,7 @@ func (s *submitFlags) followJob(ctx context.Context, a *cli.App, cl *client.Clie
 	if price := cmp.Or(arrayPriceText(inst), priceText(inst.Price)); price != "" && a.IsForPeople() {
 		a.PrintLine("  %s", price)
 	}
+	printQueueLines(ctx, a, cl, inst)
 	return err
 }
 
@@ -249,14 +250,14 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 		out.firstAttempt = job.Attempts
 	}
 	p := output.NewProgress(a.Stderr)
-	hasNotedEnd := false
+	hasNotedEnd, show := false, followProgress(waiting, a, cl, p)
 	_, err := cl.Wait(waiting, id, "stopped", maxJobWait, func(i *model.Instance) {
 		if !hasNotedEnd && hasBudgetEnd(i) {
 			p.Clear()
 			noteBudgetEnd(a, i)
 			hasNotedEnd = true
 		}
-		showProgress(a, p, i)
+		show(i)
 		if w.logs && i.Status == model.StatusRunning {
 			p.Clear()
 			out.show(waiting)

@@ -13,7 +13,7 @@ import (
 // and shell, and explain. They are shorter names for commands of berth instance and berth exec.
 func VerbCommands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{
-		runImageCommand(a), psCommand(a), shellCommand(a), sshCommand(a), sshConfigCommand(a), sshProxyCommand(a), upCommand(a), downCommand(a),
+		runImageCommand(a), psCommand(a), queueCommand(a), shellCommand(a), sshCommand(a), sshConfigCommand(a), sshProxyCommand(a), upCommand(a), downCommand(a),
 		shortCommand(instanceStartCommand(a), "berth start demo"),
 		shortCommand(instanceStopCommand(a), "berth stop demo --wait"),
 		shortCommand(instanceRestartCommand(a), "berth restart demo"),

@@ -10,6 +10,7 @@ import { Reservations } from "./hosts/reservations";
 import { hostState } from "./hosts/state";
 import { Budgets, EndingSoon, Waiting } from "./overview/cards";
 import { Idle } from "./overview/idle";
+import { Queue } from "./overview/queue";
 import { Turns } from "./overview/turns";
 
 /** The largest number of workspaces whose money the overview shows. */
@@ -45,6 +46,7 @@ export function Overview() {
         <Budgets usages={spending} />
         <EndingSoon status={overview} />
       </div>
+      <Queue />
       <Turns />
     </>
   );

@@ -11,6 +11,7 @@ import type { Instance } from "../../model";
 import { askForNotifications, canAskForNotifications } from "../../notifications";
 import { href } from "../../router";
 import { Facts } from "./facts";
+import { Queue } from "./queue";
 
 interface HeadProps {
   instance: Instance;
@@ -66,9 +67,11 @@ export function Head({ instance, error, onChange }: HeadProps) {
           Ends at about {absolute(instance.price.paid_until)}, when {instance.price.budget} is used up. <Fix workspace={instance.workspace} fix={instance.price.fix} />
         </p>
       )}
+      {instance.in_the_way && <p class="warn">{withWorkspace(instance.workspace, instance.in_the_way)}</p>}
       {!isGone && <NotificationOffer instance={instance} />}
       {error?.code !== "unreachable" && !isGone && <Failure error={error} />}
       <Facts instance={instance} />
+      {run?.phase === "pending" && !isGone && <Queue instance={instance} />}
     </header>
   );
 }

@@ -30,7 +30,7 @@ export function NameCell({ instance }: CellProps) {
 export function StatusCell({ instance }: CellProps) {
   const { warnings, status, reason: code, since, latest_run: run } = instance;
   const message = withWorkspace(instance.workspace, instance.message);
-  const warning = withWorkspace(instance.workspace, warnings?.[0]?.message);
+  const warning = withWorkspace(instance.workspace, warnings?.[0]?.message ?? instance.in_the_way);
   const pulled = run?.phase === "pulling" && run.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of the image` : "";
   const reason = warning || pulled || (status === "RUNNING" && code === "running" && !instance.job_array ? "" : message);
   return (

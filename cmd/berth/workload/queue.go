@@ -1,0 +1,148 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/model"
+)
+
+func queueCommand(a *cli.App) *cobra.Command {
+	return cli.ListCommand(a, cobra.Command{
+		Use:   "queue",
+		Short: "List the waiting runs in order, with their expected starts",
+		Long: `Lists the waiting runs of all your workspaces in the order in which they get places.
+Runs of other workspaces are left out, but count for the positions. A run without a
+position waits for something else first, such as a limit.
+
+An expected start assumes that each run uses its whole max duration, and that no new run
+goes first. berth explain shows who is in the way of a run, and what would make it start
+sooner.`,
+		Example: `  berth queue
+  berth queue -o wide`,
+	}, cli.Queue.All(), queueView)
+}
+
+func queueView(n *cli.NameResolver) output.View[model.QueueEntry] {
+	return output.View[model.QueueEntry]{
+		ID:   func(e *model.QueueEntry) string { return e.Run },
+		Name: func(e *model.QueueEntry) string { return e.Name },
+		Columns: []output.Column[model.QueueEntry]{
+			{Title: "POS", Cell: positionText},
+			{Title: "NAME", Cell: func(e *model.QueueEntry) string { return e.Name }},
+			{Title: "WORKSPACE", Wide: true, Cell: func(e *model.QueueEntry) string { return n.Workspace(e.Workspace) }},
+			{Title: "USER", Cell: func(e *model.QueueEntry) string { return e.User }},
+			{Title: "GPUS", Cell: func(e *model.QueueEntry) string { return gpusText(&e.Resources) }},
+			{Title: "WAITED", Cell: func(e *model.QueueEntry) string { return quantity.Age(e.Since) }},
+			{Title: "REASON", Wide: true, Cell: func(e *model.QueueEntry) string { return e.Reason }},
+			{Title: "START", HasAdvice: true, Cell: func(e *model.QueueEntry) string { return n.InWorkspace(e.Workspace, startText(e)) }},
+		},
+	}
+}
+
+func positionText(e *model.QueueEntry) string {
+	if e.Position == 0 {
+		return ""
+	}
+	return strconv.Itoa(e.Position)
+}
+
+// startText returns the expected start of a run, or why there is none.
+func startText(e *model.QueueEntry) string {
+	if e.StartsAt.IsZero() {
+		return "unknown, because " + e.UnknownBecause
+	}
+	return quantity.FormatTimeAndRemaining(e.StartsAt)
+}
+
+// queueSections describe the wait of a run in the queue. e may be nil.
+func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
+	if e == nil || e.Position == 0 {
+		return nil
+	}
+	return []output.Section{
+		{Label: "Position", Text: positionText(e) + " in the queue"},
+		{Label: "Expected start", Text: startText(e)},
+		{Label: "In the way", Rows: output.Map(e.InTheWay, blockerCells)},
+		{Label: "To start sooner", Rows: output.Map(adviceLines(n, e), func(line string) []string { return []string{line} })},
+	}
+}
+
+func blockerCells(b model.Blocker) []string {
+	who, end := "a run of another workspace", "no known end"
+	if b.Name != "" {
+		who = b.Name + " (" + b.Owner + ")"
+	}
+	if !b.EndsBy.IsZero() {
+		end = "ends " + quantity.FormatTimeUntil(b.EndsBy) + " at the latest"
+	}
+	return []string{who, b.Holds + " on " + b.Node, end}
+}
+
+// adviceLines say what would make a run start sooner, each with a command.
+func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
+	add := func(text, flags string) {
+		lines = append(lines, n.InWorkspace(e.Workspace, fmt.Sprintf("%s: berth set %s %s", text, e.Name, flags)))
+	}
+	for _, advice := range e.Advice {
+		when := "now"
+		if !advice.StartsAt.IsZero() {
+			when = quantity.FormatTimeUntil(advice.StartsAt)
+		}
+		add("with "+advice.Flags+" it would start "+when, advice.Flags)
+	}
+	if e.StartsAt.IsZero() && len(e.InTheWay) > 0 && e.OnWait != model.WaitAsk {
+		add("ask the owners in the way to make room", "--on-wait ask")
+	}
+	return lines
+}
+
+// isQueued reports whether the scheduler has looked at the run of an instance, and the run waits.
+func isQueued(i *model.Instance) bool {
+	return i.LatestRun != nil && i.LatestRun.Phase == model.PhasePending && i.Reason != model.ReasonWaitingForPlacement
+}
+
+// queueLines say when a waiting instance is expected to start, and what would help. There are no lines for other instances.
+func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []string {
+	if !isQueued(i) {
+		return nil
+	}
+	why, err := cl.ExplainInstance(ctx, i.ID)
+	if err != nil || why.Queue == nil || why.Queue.Position == 0 {
+		return nil // error ignored: the lines are only an addition
+	}
+	e := why.Queue
+	return append([]string{fmt.Sprintf("position %d in the queue; expected start: %s", e.Position, startText(e))}, adviceLines(cli.NewNameResolver(ctx, cl), e)...)
+}
+
+// printQueueLines prints the queueLines of an instance below its status.
+func printQueueLines(ctx context.Context, a *cli.App, cl *client.Client, i *model.Instance) {
+	if a.IsForPeople() {
+		for _, line := range queueLines(ctx, cl, i) {
+			a.PrintLine("  %s", line)
+		}
+	}
+}
+
+// followProgress returns a function that shows each new state of an instance for which a command waits. When the run
+// begins to wait in the queue, the function also prints the queueLines.
+func followProgress(ctx context.Context, a *cli.App, cl *client.Client, p *output.Progress) func(*model.Instance) {
+	described := "" // id of the run
+	return func(i *model.Instance) {
+		if isQueued(i) && i.Run != described {
+			described = i.Run
+			p.Clear()
+			for _, line := range queueLines(ctx, cl, i) {
+				a.PrintNote("%s: %s", i.Name, line)
+			}
+		}
+		showProgress(a, p, i)
+	}
+}

@@ -1,0 +1,234 @@
+package scheduler
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/scheduler/score"
+	"berth/state"
+	"berth/state/fit"
+)
+
+// simulation runs the scheduler's rounds in the future: each run uses all of its time, and no new run arrives. The
+// rounds are the real ones, so expected starts follow all rules for reserved places, backfill and preemption.
+type simulation struct {
+	view   state.View
+	now    time.Time
+	hosts  []host
+	runs   [][]allocation                     // by index of the host; the inner slices are replaced, never changed
+	totals map[state.RunScope]state.RunTotals // by how much the active runs differ from the state
+
+	waiting []waitingRun // in the order of the queue
+	starts  map[string]time.Time
+	last    *round // of the latest step
+	work    int    // see maxWork
+}
+
+// waitingRun is a run in the queue of a simulation.
+type waitingRun struct {
+	run     *model.Run
+	request Request
+	reason  *Reason // from the latest step
+}
+
+// maxWork limits the time of a simulation. The unit is one look at a waiting run, about a microsecond; hostWork is one
+// look at a host. The limit is enough for a queue of 400 equal runs on a few hosts.
+const (
+	maxWork  = 120_000
+	hostWork = 4
+)
+
+// newSimulation returns a simulation without waiting runs.
+func (p *Planner) newSimulation(view state.View, now time.Time) *simulation {
+	p.mu.Lock()
+	p.cache.update(view, &p.scores)
+	s := &simulation{view: view, now: now, hosts: cloneHosts(p.cache.hosts)}
+	p.mu.Unlock()
+	for i := range s.hosts {
+		s.runs = append(s.runs, allocationsOn(view, &s.hosts[i], now))
+	}
+	return s
+}
+
+func cloneHosts(hosts []host) []host {
+	clones := make([]host, len(hosts))
+	for i := range hosts {
+		clones[i] = hosts[i].clone()
+	}
+	return clones
+}
+
+// withQueue returns a copy of a new simulation, with waiting runs.
+func (s *simulation) withQueue(queue []*model.Run) *simulation {
+	c := &simulation{view: s.view, now: s.now, hosts: cloneHosts(s.hosts), runs: slices.Clone(s.runs),
+		totals: map[state.RunScope]state.RunTotals{}, starts: map[string]time.Time{}}
+	for _, run := range queue {
+		c.waiting = append(c.waiting, waitingRun{run: run, request: RequestForRun(s.view, run)})
+	}
+	return c
+}
+
+// newRound returns a round on copies of the simulation's hosts.
+func (s *simulation) newRound() *round {
+	r := newRound(s.view, s.now, cloneHosts(s.hosts), &score.Scorer{})
+	r.isSimulated, r.allocationsOn = true, func(h *host) []allocation { return slices.Clone(s.runs[h.index]) }
+	maps.Copy(r.placed, s.totals)
+	if s.last != nil {
+		maps.Copy(r.reclaims.left, s.last.reclaims.left)
+	}
+	return r
+}
+
+// run goes on until isDone returns true for the time of the next step, or nothing changes any more. It returns false if
+// the simulation has stopped earlier, at the limit of its work.
+func (s *simulation) run(isDone func(next time.Time) bool) (isComplete bool) {
+	for {
+		next := s.step()
+		if next.IsZero() || len(s.waiting) == 0 || isDone(next) {
+			return true
+		}
+		if s.work > maxWork {
+			return false
+		}
+		s.now = next
+		s.end(func(a *allocation) bool { return a.hasEnd() && !a.endsBy.After(next) || s.isOnReservedGPU(a.run) })
+	}
+}
+
+// isOnReservedGPU reports whether a run of the state is stopped, because a reservation of somebody else has begun.
+func (s *simulation) isOnReservedGPU(run *model.Run) bool {
+	index, _ := findHost(s.hosts, run.Node)
+	calendar := s.hosts[index].calendar
+	return calendar.Calendar != nil && slices.ContainsFunc(calendar.Bookings, func(b fit.Booking) bool {
+		return b.Covers(s.now) && !b.Reservation.IsHeldBy(run.Workspace, run.User) &&
+			slices.ContainsFunc(run.Devices, func(d model.DeviceAllocation) bool { return slices.Contains(b.Host.GPUs, d.UUID) })
+	})
+}
+
+func (s *simulation) waitingRuns() (runs []*model.Run) {
+	for i := range s.waiting {
+		runs = append(runs, s.waiting[i].run)
+	}
+	return runs
+}
+
+// step runs one round, and returns the time of the next change; zero: nothing changes by itself.
+func (s *simulation) step() (next time.Time) {
+	r, decisions := s.newRound(), make([]Decision, len(s.waiting))
+	if len(r.calendar.hosts) > 0 {
+		r.placeHolders(s.waitingRuns())
+	}
+	for i := range s.waiting {
+		decisions[i] = r.placeNext(&s.waiting[i].request)
+	}
+	s.last = r
+	s.work += len(s.waiting) + hostWork*len(s.hosts)*(1+len(r.unplaceable)+len(r.gangFailures))
+	if s.end(func(a *allocation) bool { return r.reclaims.victims[a.run.ID] }) {
+		next = s.now
+	}
+	rest := s.waiting[:0]
+	for i, w := range s.waiting {
+		switch d := &decisions[i]; {
+		case d.Node != "":
+			s.start(&w, model.Place{Node: d.Node, Devices: d.Devices}, s.now)
+		case d.Reason.Code == CodeWaitingForLentGPUs && d.Expected != nil:
+			s.start(&w, d.Expected.Place, slices.MaxFunc([]time.Time{s.now, d.Expected.StartsBy}, time.Time.Compare))
+		case d.Reason.Code == CodeWaitingForSlice && d.HasReservation:
+			s.startOnNewSlice(&w)
+		default:
+			if len(d.Preparation.Preempt) > 0 && s.end(func(a *allocation) bool { return slices.Contains(d.Preparation.Preempt, a.run.ID) }) {
+				next = s.now
+			}
+			w.reason, w.request.HasReservation = d.Reason, d.HasReservation
+			rest = append(rest, w)
+		}
+	}
+	s.waiting = rest
+	return earlierTime(next, s.nextChange())
+}
+
+// nextChange returns when the next run ends, a reserved place is given up, or a reservation begins or ends; zero: never.
+func (s *simulation) nextChange() (next time.Time) {
+	for _, onHost := range s.runs {
+		for i := range onHost {
+			next = earlierTime(next, onHost[i].endsBy)
+		}
+	}
+	for _, res := range slices.Concat(append(slices.Collect(maps.Values(s.last.ownPlaces)), s.last.reservations, s.last.rooms)...) {
+		for _, a := range res.earliest.blockers {
+			if !a.hasEnd() {
+				next = earlierTime(next, a.outgrowsGapAt(res.request.WaitsSince))
+			}
+		}
+	}
+	for res := range state.Reservations(s.view) {
+		for _, at := range []time.Time{res.From, res.Until} {
+			if at.After(s.now) {
+				next = earlierTime(next, at)
+			}
+		}
+	}
+	if !next.IsZero() && next.Before(s.now) {
+		return s.now
+	}
+	return next
+}
+
+// start makes a waiting run active at a place. The run holds the place from now on, also if it starts later.
+func (s *simulation) start(w *waitingRun, place model.Place, at time.Time) {
+	index, _ := findHost(s.hosts, place.Node)
+	h := &s.hosts[index]
+	a := newAllocation(s.view, h, w.run, place.Devices, at)
+	var chosen []int
+	for _, held := range a.devices {
+		chosen = append(chosen, held.index)
+	}
+	h.calendar.now = s.now
+	h.allocate(newDemand(&w.request), chosen)
+	s.runs[index] = append(slices.Clip(s.runs[index]), a)
+	s.count(w.run, 1)
+	s.starts[w.run.ID] = at
+}
+
+// startOnNewSlice starts a run for which the latest round makes a MIG slice. The simulation has no device for the
+// slice, so it makes no further slices on that GPU.
+func (s *simulation) startOnNewSlice(w *waitingRun) {
+	for i := range s.hosts {
+		for j := range s.hosts[i].devices {
+			s.hosts[i].devices[j].getsSlice = s.last.hosts[i].devices[j].getsSlice
+		}
+	}
+	s.count(w.run, 1)
+	s.starts[w.run.ID] = s.now
+}
+
+// end ends the active runs for which isOver returns true, and reports whether there were any.
+func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
+	for i, onHost := range s.runs {
+		var rest []allocation
+		for j := range onHost {
+			a := &onHost[j]
+			if !isOver(a) {
+				rest = append(rest, *a)
+				continue
+			}
+			s.hosts[i].release(a)
+			if hasEnded = true; a.run.Phase.IsActive() {
+				s.count(a.run, -1)
+			}
+		}
+		s.runs[i] = rest
+	}
+	return hasEnded
+}
+
+// count changes the totals for the limits by a number of runs.
+func (s *simulation) count(run *model.Run, n int64) {
+	for _, scope := range state.ScopesOf(run.Workspace, run.User) {
+		totals := s.totals[scope]
+		totals.Add(&run.Resources, n)
+		s.totals[scope] = totals
+	}
+}
