@@ -24,6 +24,7 @@ type QueueEntry struct {
 	Run       string     `json:"run"`
 	Instance  string     `json:"instance"`
 	Name      string     `json:"name" doc:"of the instance"`
+	Array     string     `json:"array,omitempty" doc:"name of the array of a member; advice is for the whole array"`
 	Workspace string     `json:"workspace"`
 	User      string     `json:"user"`
 	Resources Resources  `json:"resources"`

@@ -2,11 +2,13 @@ package scheduler_test
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"berth/model"
@@ -178,6 +180,32 @@ func TestFrozenLab(t *testing.T) {
 	l.end(l.runOf("anna/nb"), model.PhaseSucceeded)
 	l.stream(8*time.Hour+10*time.Minute, 8*time.Hour, func() bool { return l.isRunning("bob/big") })
 	l.expectRunning(true, "bob/big")
+}
+
+// The loop gives up a reserved place by its clock, although nothing changes in the state.
+func TestLoopEndsTheGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t, 1)
+		began := l.now
+		l.start("anna/nb", 1, 1, notebook)
+		l.start("bob/big", 1, 8)
+		l.start("carl/small", 1, 1)
+		ahead := time.Until(began)
+		l.clock = func() time.Time { return time.Now().Add(ahead) }
+		l.loop.Now = l.clock
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() {
+			if err := l.loop.Run(ctx); err != nil {
+				t.Error(err)
+			}
+		}()
+		time.Sleep(3*time.Minute + 20*time.Second) // simulated
+		synctest.Wait()
+		if run := l.runOf("carl/small"); run.Phase != model.PhaseAssigned {
+			t.Errorf("the small job is %s: %s", run.Phase, run.Message)
+		}
+	})
 }
 
 // Whatever is in the way for ever, and whatever waits: a run with a time limit starts at once, and another run after

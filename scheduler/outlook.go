@@ -78,6 +78,11 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 	name, _ := o.nameOf(run)
 	e := &model.QueueEntry{Position: position, Run: run.ID, Instance: run.Instance, Name: name, Workspace: run.Workspace, User: run.User,
 		Resources: run.Resources, Since: run.Since, Reason: run.Reason, OnWait: state.WaitPolicyOf(o.present.view, run), StartsAt: o.future.starts[run.ID].UTC()}
+	if run.Array != "" {
+		if array := o.present.view.Instance(run.Array); array != nil {
+			e.Array = array.Name
+		}
+	}
 	switch {
 	case !e.StartsAt.IsZero():
 	case position == 0:
@@ -178,9 +183,13 @@ type change struct {
 func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 	now, work := o.present.now, 0
 	startWith := func(c change, before time.Time) time.Time {
-		run, queue := *o.queue[at], slices.Clone(o.simulatedQueue())
-		c.apply(&run)
-		queue[at] = &run
+		run, queue := o.queue[at], slices.Clone(o.simulatedQueue())
+		for i, other := range queue {
+			if other == run || run.Array != "" && other.Array == run.Array { // the members of an array change together
+				queue[i] = new(*other)
+				c.apply(queue[i])
+			}
+		}
 		s := o.present.withQueue(queue)
 		s.work = work
 		s.run(func(next time.Time) bool {

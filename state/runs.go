@@ -197,6 +197,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	if m := billing.Meters.Get(t, run.ID); m != nil && m.DenialCode != "" && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
 		reason, message = string(m.DenialCode), "the paid time is over: "+m.DenialMessage
 	}
+	n.Blockers = nil
 	t.books().Close(&n, lived)
 	t.instances.addPastCost(n.Instance, n.Cost)
 	t.devices.markReleasing(&n)

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -89,7 +90,7 @@ func blockerCells(b model.Blocker) []string {
 // adviceLines say what would make a run start sooner, each with a command.
 func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
 	add := func(text, flags string) {
-		lines = append(lines, n.InWorkspace(e.Workspace, fmt.Sprintf("%s: berth set %s %s", text, e.Name, flags)))
+		lines = append(lines, n.InWorkspace(e.Workspace, fmt.Sprintf("%s: berth set %s %s", text, cmp.Or(e.Array, e.Name), flags)))
 	}
 	for _, advice := range e.Advice {
 		when := "now"

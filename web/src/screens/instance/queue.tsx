@@ -15,6 +15,7 @@ export function Queue({ instance }: { instance: Instance }) {
   const answer = useResource(() => bodyOf(api.GET("/berth/v1/instances/{id}/explain", { params: { path: { id: instance.id } } })), [instance.id], { changedBy: eventsOf("run.", "node."), polls: true });
   const entry = answer.value.value?.queue;
   if (!entry?.position) return null;
+  const changed = { ...instance, name: entry.array ?? instance.name };
   return (
     <Card title={`Position ${entry.position} in the queue`}>
       <p>
@@ -28,12 +29,12 @@ export function Queue({ instance }: { instance: Instance }) {
         ))}
         {entry.advice?.map(({ flags, starts_at }) => (
           <li key={flags}>
-            With {flags} it would start {starts_at ? <Time at={starts_at} /> : "now"}: <Command text={berth("set", instance, flags)} />
+            With {flags} it would start {starts_at ? <Time at={starts_at} /> : "now"}: <Command text={berth("set", changed, flags)} />
           </li>
         ))}
         {!entry.starts_at && entry.in_the_way && entry.on_wait !== "ask" && (
           <li>
-            Ask the owners in the way to make room: <Command text={berth("set", instance, "--on-wait ask")} />
+            Ask the owners in the way to make room: <Command text={berth("set", changed, "--on-wait ask")} />
           </li>
         )}
       </ul>
