@@ -149,7 +149,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 		case needsSuccess && hasUnsuccessfulMembers(job): // known before the end of the array
 			return result(model.DependencyFailed, job, "has failed or cancelled members", "berth start "+job.Name)
 		case needsSuccess && !hasEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
-			return result(model.DependencyFailed, job, "starts again after each end", "berth instance set "+job.Name+" --restart on-failure")
+			return result(model.DependencyFailed, job, "starts again after each end", "berth set "+job.Name+" --restart on-failure")
 		case !hasEnded:
 			return result(model.DependencyWaiting, job, "", "")
 		case !isSuccess && (failed == nil || runs.Get(in, "id", failed.Run).StopReason == model.ReasonGangMemberEnded):
@@ -220,7 +220,7 @@ func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason, me
 		return model.ReasonDependencyFailed, failed.job.Message
 	}
 	name := dependencyName(dependent)
-	set := func(jobs string) string { return "berth instance set " + dependent.Name + " --after " + jobs }
+	set := func(jobs string) string { return "berth set " + dependent.Name + " --after " + jobs }
 	remedy := fmt.Sprintf("submit a new job %s, then run %s", failed.Job, set(listDependencies(all)))
 	if failed.command != "" {
 		remedy = failed.remedy(dependent.Owner) + ", and the waiting jobs follow"

@@ -31,10 +31,10 @@ func queueKey(e *model.QueueEntry) string {
 	return fmt.Sprintf("%010d", e.Position)
 }
 
-// queueEntryOf returns the entry of an instance in the queue; nil: the instance has no pending run.
+// queueEntryOf returns the entry of an instance in the queue; nil: the instance has no run in the queue.
 func queueEntryOf(v *api.View, inst *model.Instance) *model.QueueEntry {
 	run := v.Run(inst.Run)
-	if run == nil || run.Phase != model.PhasePending || v.Forecaster == nil {
+	if run == nil || run.Phase != model.PhasePending || run.AwaitsDependencies || v.Forecaster == nil {
 		return nil
 	}
 	return v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))

@@ -95,7 +95,10 @@ func TestCommandsOfSlurmPage(t *testing.T) {
 	}
 	for _, line := range lines {
 		root := newRootCommand(&cli.App{})
-		c, rest := cli.FindCommand(root, strings.Fields(line)[1:])
+		c, rest := cli.FindCommand(root, shellWord.FindAllString(line, -1)[1:])
+		for i := range rest {
+			rest[i] = strings.Trim(rest[i], `"`)
+		}
 		err := c.ParseFlags(rest) // also parses the values
 		if err == nil {
 			err = c.ValidateArgs(c.Flags().Args())

@@ -33,9 +33,9 @@ func TestLists(t *testing.T) {
 
 	d.Run("job", "submit", "first", "--after", "other:any", "--image", daemon.ImageName, "--", "true")
 	d.Run("job", "submit", "second", "--after", "first", "--image", daemon.ImageName, "--", "true")
-	p.do("jobs that wait for others", browser.Open(p.address("jobs")), browser.SeeText("it waits until other has ended"), browser.ClickText("second"), browser.SeeText("(success: waiting)"))
+	p.do("jobs that wait for others", browser.Open(p.address("jobs")), browser.SeeText("it waits until other has ended"), browser.ClickText("second"), browser.SeeText("(must succeed; waiting)"))
 	d.Run("job", "cancel", "first")
-	p.do("a job that never starts", browser.SeeText("second waits for first, which was cancelled"), browser.SeeText("(success: failed)"))
+	p.do("a job that never starts", browser.SeeText("second waits for first, which was cancelled"), browser.SeeText("(must succeed; failed)"))
 
 	sweep := daemon.NewInstance("sweep", "demo", 8) // waits for the GPU of "other"
 	sweep.Kind, sweep.JobArray = model.KindJob, &model.ArraySpec{Indexes: "0-9", Sweep: []model.SweepParameter{{Name: "lr", Values: []string{"0.1", "0.01"}}}}

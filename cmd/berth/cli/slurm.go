@@ -15,7 +15,7 @@ var SlurmCommands = map[string]string{
 	"sacct": "berth job ls", "salloc": "berth run -it IMAGE", "sattach": "berth logs -f NAME", "sbatch": "berth job submit NAME --upload . -- bash SCRIPT",
 	"sbcast": "berth cp FILE NAME:", "scancel": "berth job cancel NAME", "scontrol": "berth job get NAME", "sinfo": "berth node ls",
 	"sprio": "berth explain NAME", "squeue": "berth ps", "sreport": "berth usage", "srun": "berth run IMAGE COMMAND",
-	"sshare": "berth usage", "sstat": "berth top --instances",
+	"sshare": "berth usage --fair", "sstat": "berth top --instances",
 }
 
 // SlurmOption says what to use in place of options of sbatch, salloc and srun.
@@ -36,7 +36,7 @@ var SlurmOptions = []SlurmOption{
 	{"--nodes -N", "a job runs on one host; berth job submit NAME --members 2 starts jobs together, but without a network between them"},
 	{"--ntasks -n --ntasks-per-node", "the command runs once and starts its own processes, such as with torchrun"},
 	{"--account -A", "use --workspace TEAM, and --project TITLE for the costs of a project"},
-	{"--mail-type --mail-user", "berth events shows what has happened"},
+	{"--mail-type --mail-user", "set a target once for all your jobs: berth notify add mailto:anna@example.org --on ended,failed"},
 	{"--array -a", "use berth job submit NAME --array 0-99%10, with Slurm's syntax; {index} in the command is the index"},
 	{"--dependency -d", "use --after JOB for Slurm's afterok:JOB, and --after JOB:any for afterany:JOB"},
 	{"--qos -q --nice", "use --priority -10 to let others go first, and --preemptible to make way for them"},
@@ -47,6 +47,7 @@ var SlurmOptions = []SlurmOption{
 	{"--exclusive", "GPUs are exclusive already: ask for all cores of a host with --cpus 64 to have the host alone"},
 	{"--nodelist -w --exclude -x", "a job can't choose its host, only its GPUs with --gpu-type A100"},
 	{"--begin -b", "a job can't wait for a time, only for another job with --after JOB"},
+	{"--reservation", "no flag is needed: your jobs use your reservation by themselves, and berth reservation ls shows it"},
 	{"--tmp", "use --storage 200GiB"},
 	{"--wrap", "put the command after two hyphens: berth job submit NAME -- COMMAND"},
 	{"--test-only", "use --dry-run"},

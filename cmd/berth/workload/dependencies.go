@@ -11,28 +11,22 @@ import (
 	"berth/model"
 )
 
-// addAfterFlag adds --after to a command that creates an instance. berth.yaml can't have this option, because the jobs
-// differ from start to start.
+// addAfterFlag adds --after. Without the flag *after stays nil, and with the value "none" the list is empty. berth.yaml
+// can't have this option, because the jobs differ from start to start.
 func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
-	c.Flags().Var(quantity.ListFlag(after, model.ParseDependencies), "after",
-		"start after this job has succeeded (JOB or JOB:ok), or has ended in any way (JOB:any); can be repeated")
-}
-
-// addAfterChangeFlag adds --after to a command that changes an instance. Without the flag, *after stays nil.
-func addAfterChangeFlag(c *cobra.Command, after **[]model.Dependency) {
-	all, hasNone := []model.Dependency{}, false
-	c.Flags().Var(quantity.ListFlag(&all, func(text string) (more []model.Dependency, err error) {
-		*after = &all
+	hasNone := false
+	c.Flags().Var(quantity.ListFlag(after, func(text string) (more []model.Dependency, err error) {
+		*after = append([]model.Dependency{}, *after...)
 		if text == model.NoDependencies {
 			hasNone = true
 		} else if more, err = model.ParseDependencies(text); err != nil {
 			return nil, err
 		}
-		if hasNone && len(all)+len(more) > 0 {
+		if hasNone && len(*after)+len(more) > 0 {
 			return nil, errors.New(model.NoDependencies + " can't be combined with jobs")
 		}
 		return more, nil
-	}), "after", "replace the jobs to wait for: JOB, JOB:ok or JOB:any; can be repeated; "+model.NoDependencies+": wait for no job")
+	}), "after", "start after this job has succeeded (JOB or JOB:ok), or has ended in any way (JOB:any); can be repeated; "+model.NoDependencies+": wait for no job")
 }
 
 // dependencyRows returns a row for each dependency, with its condition and its state.

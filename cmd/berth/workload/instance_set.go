@@ -22,6 +22,7 @@ import (
 func instanceSetCommand(a *cli.App) *cobra.Command {
 	var change model.UpdateInstanceRequest
 	var description, project *string
+	var after []model.Dependency
 	var env envFlags
 	c := &cobra.Command{
 		Use:   "set NAME [flags]",
@@ -45,6 +46,9 @@ deletion.`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
 			change.Description = model.Optional[string]{Set: description != nil, Value: description}
 			change.Project = model.Optional[string]{Set: project != nil, Value: project}
+			if after != nil {
+				change.After = &after
+			}
 			if change.Env, err = env.read(a); err != nil {
 				return err
 			}
@@ -66,7 +70,7 @@ deletion.`,
 	f.Var(quantity.TextFlag(&change.Name), "name", "new name; the addresses of the instance's pages change with the name")
 	f.Var(quantity.TextFlag(&description), "description", "description")
 	f.Var(quantity.TextFlag(&project), "project", "title or id of the project, or an empty text for none")
-	addAfterChangeFlag(c, &change.After)
+	addAfterFlag(c, &after)
 	addBudgetFlag(c, &change.Budget)
 	env.addFlags(c)
 	addChangeableFlags(c, &change)

@@ -56,7 +56,7 @@ function Dependencies({ instance }: { instance: Instance }) {
           {at > 0 && ", "}
           {deleted ? job : <a href={instanceHref({ id, kind: "job" })}>{job}</a>}{" "}
           <span class={state === "failed" ? "warn" : "faint"}>
-            ({condition === "any" ? "any end" : "success"}: {state}
+            ({condition === "any" ? "must end" : "must succeed"}; {state}
             {deleted && ", deleted"})
           </span>
         </span>
