@@ -127,6 +127,7 @@ func (h *host) clone() host {
 // release frees the resources of a run.
 func (h *host) release(a *allocation) {
 	h.free = h.free.Plus(a.usage)
+	h.runs -= boolToInt(a.run.Phase.IsActive())
 	h.calendar.remove(func(o fit.Occupant) bool { return o.Run == a.run.ID })
 	for _, held := range a.devices {
 		d := &h.devices[held.index]
@@ -142,6 +143,7 @@ func (h *host) release(a *allocation) {
 func (h *host) occupy(a *allocation) {
 	h.calendar.restore(h.node.calendar.Calendar, a.run.ID)
 	h.free = h.free.Minus(a.usage)
+	h.runs += boolToInt(a.run.Phase.IsActive())
 	for _, held := range a.devices {
 		h.devices[held.index].heldMilli += held.milli
 	}

@@ -62,7 +62,7 @@ func (f *filter) capacityOf(c candidate) int64 {
 
 // filters has all filters. A message counts a host under the first filter that fails.
 var filters = []*filter{volumeFilter, schedulableFilter, sharedDirFilter, kindFilter, gpuSharingFilter,
-	gpuFilter, cpuFilter, memoryFilter, storageFilter, imageFilter, calendarFilter}
+	gpuFilter, cpuFilter, memoryFilter, storageFilter, fullFilter, imageFilter, calendarFilter}
 
 var volumeFilter = &filter{
 	code:       CodeWaitingForVolume,
@@ -154,6 +154,12 @@ var storageFilter = &filter{
 	capacity:  func(c candidate) int64 { return max(c.host.node.Total.StorageMiB, c.demand.existingStorage(c.host)) },
 	format:    storage,
 	describe:  func(c candidate) string { return "without " + storage(c.demand.request.Resources.StorageMiB) + " free" },
+}
+
+var fullFilter = &filter{
+	code:     CodeWaitingForNode,
+	problems: fit.NodeFull,
+	describe: func(candidate) string { return fmt.Sprintf("with the maximum of %d runs", fit.MaxRuns) },
 }
 
 // reservedFilter describes hosts on which the run would fit if no resources were reserved for other runs. It isn't in

@@ -38,7 +38,7 @@ type gangFailure struct {
 func (r *round) placeMember(request *Request) Decision {
 	if _, known := r.gangDecisions[request.Run]; !known {
 		defer r.imposeOwnPlaces(request.User)()
-		for _, d := range r.placeOrReserveGang(request.Gang) {
+		for _, d := range r.placeOrReserveGang(request) {
 			r.gangDecisions[d.Run] = d
 			r.useGuarantee(request, &d)
 		}
@@ -48,10 +48,10 @@ func (r *round) placeMember(request *Request) Decision {
 
 // placeOrReserveGang places all members of a gang. If only some members fit, it tries to
 // reserve places for the gang.
-func (r *round) placeOrReserveGang(group string) []Decision {
-	members := r.view.Gang(group)
+func (r *round) placeOrReserveGang(request *Request) []Decision {
+	members := r.view.Gang(request.Gang)
 	decisions := make([]Decision, len(members))
-	failure := gangFailure{r.checkGangLimits(members[0]), len(members)}
+	failure := gangFailure{cmp.Or(r.checkGangLimits(members[0]), r.checkKeptRooms(request)), len(members)}
 	if failure.reason == nil {
 		failure = r.placeGang(members, decisions)
 	}

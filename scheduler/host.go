@@ -17,6 +17,7 @@ type host struct {
 	node        *NodeInfo
 	index       int // in the slice of hosts
 	free        fit.Capacity
+	runs        int // number of active runs
 	devices     []device
 	hasSlices   bool // some devices are MIG slices
 	freeMilli   int  // free thousandths of all usable devices
@@ -56,7 +57,7 @@ func findHost(hosts []host, node string) (at int, found bool) {
 
 func newHost(n *NodeInfo) host {
 	h := host{node: n, devices: make([]device, len(n.Devices)), free: n.Total.Minus(n.Used), sliceKinds: sliceKindsOf(n.Devices)}
-	h.calendar = n.calendar
+	h.calendar, h.runs = n.calendar, n.Runs
 	for i := range h.devices {
 		d, info := &h.devices[i], &n.Devices[i]
 		*d = device{status: fit.DeviceStatus(info), heldMilli: info.HeldMilli(), parent: -1}
@@ -108,7 +109,7 @@ func (h *host) hasRoom(i, milli int) bool {
 
 // check returns the problems that prevent the run from starting on the host. It doesn't check the devices.
 func (h *host) check(d *demand) fit.Problems {
-	n := fit.Node{Status: h.node.Status, SharesGPUs: h.node.AllowsSharing, Free: h.free}
+	n := fit.Node{Status: h.node.Status, SharesGPUs: h.node.AllowsSharing, Free: h.free, Runs: h.runs}
 	sharedDirs, _ := d.request.Shares.Check(h.node.Shares)
 	return n.Check(&fit.Run{Adds: d.addsTo(h), GPUMilli: d.milli}) | sharedDirs | d.request.Image.check(h.node) | h.calendar.check(d)
 }
@@ -116,6 +117,7 @@ func (h *host) check(d *demand) fit.Problems {
 // allocate gives devices, CPU, memory and storage to a run.
 func (h *host) allocate(d *demand, chosen []int) {
 	h.free = h.free.Minus(d.addsTo(h))
+	h.runs++
 	h.calendar.add(d)
 	for _, i := range chosen {
 		if h.devices[i].heldMilli == 0 {

@@ -95,6 +95,7 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 		devices = append(devices, *d)
 	}
 	node := newNodeInfo(n, devices, state.UsedCapacity(view, n.ID))
+	node.Runs = state.CountNodeRuns(view, n.ID)
 	node.calendar = hostCalendar{Calendar: state.CalendarOf(view, n), now: view.At()}
 	for v := range view.NodeVolumes(n.ID) {
 		if v.Detached && !v.IsLost() {
@@ -273,7 +274,7 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 // withoutRuns returns the host as if no run were there, without the GPUs that take no new runs.
 func (h *host) withoutRuns() host {
 	node := *h.node
-	node.Used = fit.Capacity{}
+	node.Used, node.Runs = fit.Capacity{}, 0
 	node.Devices = slices.Clone(h.node.Devices)
 	for i := range node.Devices {
 		node.Devices[i].Holders = nil

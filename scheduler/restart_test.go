@@ -2,6 +2,8 @@ package scheduler_test
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,6 +12,7 @@ import (
 	"berth/model"
 	"berth/scheduler"
 	"berth/state"
+	"berth/state/fit"
 )
 
 // createDelayedRestart creates an instance whose run has failed, and returns its next run,
@@ -206,4 +209,42 @@ func TestLoopReclaimsInTime(t *testing.T) {
 			t.Errorf("after the warning, the stop reason is %q", reason)
 		}
 	})
+}
+
+// An admin reserves the GPU after the scheduler has read the state. The run couldn't start there, so no run is stopped.
+func TestNoReclaimForReservedGPU(t *testing.T) {
+	s := newScene(t)
+	for _, line := range []string{"node n1 gpus=1", "workspace vision", "workspace lab", "set vision guaranteed-gpus=1", "submit lab/a gpus=1", "submit vision/b gpus=1"} {
+		s.command(line)
+	}
+	read := s.View()
+	s.now = s.now.Add(model.ReclaimWarningTime + time.Second)
+	s.admin(&state.CreateReservation{ID: "course", Workspace: "lab", GPUCount: 1, Seconds: 3600})
+	if proposed, err := s.loop.RunOnce(t.Context(), read, s.now); err != nil || len(proposed) != 1 || len(proposed[0].Suggestion.Preempt) != 1 {
+		t.Fatalf("the round proposes %+v: %v", proposed, err)
+	}
+	if victim, owner := s.runOf("lab/a"), s.runOf("vision/b"); victim.StopReason != "" || owner.Reason != model.ReasonWaitingForReservation {
+		t.Errorf("the stop reason of the victim is %q, and the owner's run has the reason %q", victim.StopReason, owner.Reason)
+	}
+}
+
+// The cores and the memory of a host are enough for more tiny runs than its heartbeats and its network can hold.
+func TestRunsOfANodeAreLimited(t *testing.T) {
+	s := newScene(t)
+	s.command("node n1")
+	var last *state.CreateInstance
+	for i := range fit.MaxRuns + 1 {
+		last = job(0)
+		last.Workspace, last.Name, last.ID, last.Run = "ws", fmt.Sprint("tiny-", i), fmt.Sprintf("i%04d", i), fmt.Sprintf("r%04d", i)
+		last.Resources = model.Resources{CPUMilli: 10, MemoryMiB: 16}
+		s.admin(last)
+	}
+	proposed, err := s.loop.RunOnce(t.Context(), s.View(), s.now)
+	if i := slices.IndexFunc(proposed, func(p state.Placement) bool { return p.Suggestion.Node == "" }); err != nil || i != fit.MaxRuns {
+		t.Errorf("the first proposal without a node is number %d: %v", i, err)
+	}
+	s.must(model.RoleSystem, "system", &state.PlaceRuns{Placements: []state.Placement{{Run: last.Run, Suggestion: state.Suggestion{Node: "n1"}}}})
+	if n, run := state.CountNodeRuns(s.View(), "n1"), s.View().Run(last.Run); n != fit.MaxRuns || run.Reason != string(scheduler.CodeWaitingForNode) {
+		t.Errorf("the node has %d runs, and the last run has the reason %q", n, run.Reason)
+	}
 }

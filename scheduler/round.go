@@ -34,6 +34,7 @@ type round struct {
 	gangDecisions map[string]Decision                // by run; for gangs that the round has already handled
 	gangsChecked  int                                // number of gangs for which reservations were tried
 	reclaims      reclaims
+	limitRooms    limitRooms
 
 	// Caches of refusals. A refused request stays refused during a round, since hosts only fill up.
 	unplaceable    map[Request]refusal  // by refusalKey: requests that fit on no host
@@ -58,6 +59,7 @@ type limitKey struct {
 
 func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer) *round {
 	r := &round{view: view, now: now, hosts: hosts, scores: scores, reclaims: newReclaims(),
+		limitRooms:    limitRooms{shortages: map[shortageKey]*state.GPUShortage{}},
 		allocationsOn: func(h *host) []allocation { return allocationsOn(view, h, now) },
 		started:       map[string][]Decision{}, ownPlaces: map[string][]*reservation{}, blockedRequests: map[blockedKey]bool{},
 		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
@@ -80,6 +82,9 @@ func (r *round) placeNext(request *Request) Decision {
 }
 
 func (r *round) placeWithinLimits(request *Request) Decision {
+	if reason := r.waitForRoom(request); reason != nil {
+		return Decision{Run: request.Run, Reason: reason}
+	}
 	if request.Gang != "" {
 		return r.placeMember(request)
 	}
@@ -134,6 +139,9 @@ func (r *round) checkLimits(request *Request) *Reason {
 func (r *round) findPlace(request *Request) Decision {
 	if request.Gang != "" {
 		return r.placeMember(request)
+	}
+	if reason := r.checkKeptRooms(request); reason != nil {
+		return Decision{Run: request.Run, Reason: reason}
 	}
 	waited := request.waited(r.now)
 	if known, ok := r.unplaceable[r.refusalKey(request)]; ok && waited <= known.waited && !r.mayReclaim(request, 1) {

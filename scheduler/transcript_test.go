@@ -62,6 +62,7 @@ type scene struct {
 	loop  *scheduler.Loop
 	now   time.Time
 	beats int64
+	user  string            // who submits runs
 	ids   map[string]string // of instances, by workspace/name
 	shown map[string]string // last printed state of each run
 	// drivers has the GPU drivers of the nodes that make MIG slices.
@@ -70,7 +71,7 @@ type scene struct {
 
 func newScene(t *testing.T) *scene {
 	s := &scene{replica: &replica{t: t, store: statetest.New()}, now: time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC),
-		ids: map[string]string{}, shown: map[string]string{}}
+		user: "root", ids: map[string]string{}, shown: map[string]string{}}
 	s.clock = func() time.Time { return s.now }
 	s.loop = newLoop(s.replica)
 	s.must(model.RoleSystem, "", &state.InitCluster{ID: "cluster", Name: "test", Workspace: "ws"})
@@ -153,11 +154,15 @@ func (s *scene) command(line string) string {
 		if v := args["lifetime"]; v != "" {
 			c.ToBeDeletedAt = s.now.Add(span(v))
 		}
+		s.user = cmp.Or(args["by"], "root")
 		if words[0] == "gang" {
 			s.gang(words[1], number("members", 2), c)
 		} else {
 			s.submit(words[1], c)
 		}
+	case "change": // the max duration
+		s.admin(&state.UpdateInstance{ID: s.ids[words[1]], Spec: model.Spec{MaxDuration: new(int64(span(args["max"]).Seconds()))}})
+		s.settle()
 	case "stop": // by the user; the processes still run
 		s.admin(&state.StopInstance{ID: s.ids[words[1]]})
 		s.settle()
@@ -267,7 +272,7 @@ func (s *scene) submit(name string, c *state.CreateInstance) {
 	c.ID, c.Run = "i"+number, "r"+number
 	s.ids[name] = c.ID
 	c.Impossible = s.loop.Planner.CheckPossible(s.View(), scheduler.RequestForNewInstance(s.View(), c), 1)
-	s.admin(c)
+	s.must(model.RoleClusterAdmin, s.user, c)
 	s.settle()
 }
 
@@ -280,7 +285,7 @@ func (s *scene) gang(name string, members int, job *state.CreateInstance) {
 		c.Members = append(c.Members, state.GangMember{ID: "i" + number, Run: "r" + number})
 		s.ids[fmt.Sprintf("%s-%d", name, rank)] = "i" + number
 	}
-	s.admin(c)
+	s.must(model.RoleClusterAdmin, s.user, c)
 	s.settle()
 }
 

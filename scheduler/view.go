@@ -29,6 +29,7 @@ type NodeInfo struct {
 	DetachedVolumesMiB int64
 	Total              fit.Capacity
 	Used               fit.Capacity // by active runs and by volumes
+	Runs               int          // number of active runs
 	Devices            []gpu.Device
 	Links              []gpu.Link
 	Shares             []model.Share // shared directories of the node

@@ -410,6 +410,10 @@ func (t placer) checkReclaim(members []Placement) (victims []*model.Run, reason,
 		if !t.fitsWithout(&run, victims, planned) {
 			return nil, refused, "the run wouldn't fit after the stop of the runs on lent GPUs"
 		}
+		leaving := slices.AppendSeq(slices.Clone(victims), runs.Scan(t, "reclaimed"))
+		if reason, message = t.calendar.check(&run, nodes.Get(t, "id", s.Node), s.Devices, leaving...); reason != "" {
+			return nil, reason, message
+		}
 		planned = append(planned, &run)
 	}
 	return victims, "", ""

@@ -265,6 +265,9 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	if !n.Resources.IsWithin(&old.Resources) { // the scheduler has reserved a place for the smaller run
 		n.PlaceReserved = false
 	}
+	if n.Resources != old.Resources || n.Spec.MaxDuration != old.Spec.MaxDuration { // the right to reclaim GPUs is checked again
+		n.Guaranteed = false
+	}
 	if n.Kind == model.KindInteractive && ResourceTotalsOf(&n.Resources).GPUMilli > ResourceTotalsOf(&old.Resources).GPUMilli {
 		if denial := checkLimitsWithout(t.view(), n, old); denial != nil { // as at a start: only jobs wait for a limit
 			return denial

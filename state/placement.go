@@ -175,7 +175,7 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 	f, used, r := &node.Facts, UsedCapacity(t, node.ID), &run.Resources
 	adds := fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB, StorageMiB: addedStorage(t, run, volume)}
 	n := fit.Node{
-		Status: fit.NodeStatus(node), SharesGPUs: f.Sharing != "",
+		Status: fit.NodeStatus(node), SharesGPUs: f.Sharing != "", Runs: CountNodeRuns(t, node.ID),
 		Free: fit.Capacity{CPUMilli: f.CPUMilli, MemoryMiB: f.MemoryMiB, StorageMiB: f.StorageMiB}.Minus(used),
 	}
 	problems := n.Check(&fit.Run{Adds: adds, GPUMilli: r.MilliPerGPU()})
@@ -195,6 +195,8 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 		return reasonShare, fmt.Sprintf("share %s of node %s is unavailable: %s", share.Name, node.Name, share.Problem)
 	case problems&fit.SharingOff != 0:
 		return "gpu_sharing_off", "node " + node.Name + " shares no GPUs: ask for whole ones, or set [gpu] sharing there"
+	case problems&fit.NodeFull != 0:
+		return "waiting_for_node", fmt.Sprintf("node %s has %d runs, and takes no more", node.Name, fit.MaxRuns)
 	case problems&fit.CPU != 0:
 		return "waiting_for_cpu", fmt.Sprintf("%s has %d milli-cores, %d would be used", node.Name, f.CPUMilli, used.CPUMilli+adds.CPUMilli)
 	case problems&fit.Memory != 0:
@@ -213,6 +215,11 @@ func addedStorage(in memdb.Reader, run *model.Run, volume *model.Volume) (mib in
 		return volume.SizeMiB - old.PromisedMiB()
 	}
 	return run.Resources.StorageMiB
+}
+
+// CountNodeRuns returns the number of active runs on a node.
+func CountNodeRuns(in memdb.Reader, node string) int {
+	return memdb.Count(runs.Scan(in, "node", node), func(r *model.Run) bool { return r.Phase.IsActive() })
 }
 
 // UsedCapacity returns what the active runs and the volumes of a node use. A run without

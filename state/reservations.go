@@ -273,12 +273,16 @@ func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant 
 }
 
 // check returns why a run can't be placed on a node and GPUs because of a reservation; empty: it can. The container of
-// an adopted run exists already, so such a run is placed, and then warned like other runs in the way.
-func (t calendarRules) check(run *model.Run, node *model.Node, want []model.DeviceAllocation) (reason, message string) {
+// an adopted run exists already, so such a run is placed, and then warned like other runs in the way. The runs in leaving
+// end before the run starts.
+func (t calendarRules) check(run *model.Run, node *model.Node, want []model.DeviceAllocation, leaving ...*model.Run) (reason, message string) {
 	c := CalendarOf(t, node)
 	if c == nil || run.Epoch != (gpu.Epoch{}) {
 		return "", ""
 	}
+	c.Runs = slices.DeleteFunc(c.Runs, func(o fit.Occupant) bool {
+		return slices.ContainsFunc(leaving, func(r *model.Run) bool { return r.ID == o.Run })
+	})
 	o := occupantOf(t, run, t.at)
 	r := c.CheckCapacity(&o, t.at)
 	for _, a := range want {

@@ -74,7 +74,11 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	if t.dependencies.hold(inst, run); run.AwaitsDependencies && denial != nil && denial.Code == model.CodeConcurrency {
 		denial = nil // the jobs that the run waits for may be what fills the limit
 	}
-	if denial != nil && (inst.Kind != model.KindJob || denial.Code == model.CodeWorkspaceArchived) {
+	switch {
+	case denial == nil:
+	case inst.Kind == model.KindJob && denial.Code != model.CodeWorkspaceArchived:
+	case denial.Code == model.CodeConcurrency && t.waitsForColleagues(run):
+	default:
 		return denial
 	}
 	if err := cmp.Or(t.instances.checkSecrets(inst), t.checkNewID(id), t.dependencies.checkStart(inst)); err != nil {

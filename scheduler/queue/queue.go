@@ -20,6 +20,9 @@ type admissionKey struct {
 
 // Eligible returns the runs that may be placed now, oldest first. It omits restarts that aren't due, and runs that a
 // limit or a volume blocks. report is called for each blocked run with the reason; report may be nil.
+//
+// Of the equal runs of a user that a shortage under a GPU limit blocks (state.GPUShortage), the first is reported and also
+// returned, so that the scheduler can keep room for this run.
 func Eligible(view state.View, now time.Time, report func(*model.Run, state.Suggestion)) (runs []*model.Run) {
 	denials := map[admissionKey]*model.Error{}
 	var lastKey admissionKey // in a long queue, most runs have the key of the run before
@@ -28,11 +31,13 @@ func Eligible(view state.View, now time.Time, report func(*model.Run, state.Sugg
 		if r.NotBefore.After(now) {
 			continue
 		}
+		hasShortage := false
 		if key := (admissionKey{r.Workspace, r.User, r.Array, state.ResourceTotalsOf(&r.Resources).GPUMilli, r.Size, r.CountedForMonth}); key != lastKey {
 			known := false
 			if denial, known = denials[key]; !known {
 				denial = view.CheckAdmission(r, nil, now)
 				denials[key] = denial
+				hasShortage = denial != nil && denial.Code == model.CodeConcurrency && state.FindGPUShortage(view, r) != nil
 			}
 			lastKey = key
 		}
@@ -42,10 +47,10 @@ func Eligible(view state.View, now time.Time, report func(*model.Run, state.Sugg
 		} else {
 			reason, message = state.VolumeBlocker(view, r)
 		}
-		switch {
-		case reason == "":
+		if reason == "" || hasShortage {
 			runs = append(runs, r)
-		case report != nil:
+		}
+		if reason != "" && report != nil {
 			report(r, state.Suggestion{Reason: reason, Message: message})
 		}
 	}

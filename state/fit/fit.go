@@ -28,7 +28,12 @@ const (
 	ShareUnavailable // a shared directory of the node can't be used at present
 	ImageMissing     // the node lacks the imported image of the run
 	CapacityReserved // the run would take cores or memory of a reservation ([Calendar.CheckCapacity])
+	NodeFull         // the node has MaxRuns active runs
 )
+
+// MaxRuns is the number of active runs that a node takes, however small the runs are. A bridge of Linux connects 1023
+// containers, and a heartbeat with more than model.MaxNodeRuns runs is refused.
+const MaxRuns = 1000
 
 // Problems of a device.
 const (
@@ -65,6 +70,7 @@ type Node struct {
 	Status     Problems // from NodeStatus
 	SharesGPUs bool     // several runs may share one GPU
 	Free       Capacity // negative where the node has less than its runs use
+	Runs       int      // number of active runs
 }
 
 // Run is what a run needs of a node.
@@ -87,6 +93,7 @@ func NodeStatus(n *model.Node) Problems {
 // Check returns what keeps a run off the node, GPUs aside.
 func (n *Node) Check(r *Run) Problems {
 	return n.Status |
+		when(n.Runs >= MaxRuns, NodeFull) |
 		when(r.GPUMilli < gpu.MilliPerDevice && !n.SharesGPUs, SharingOff) |
 		when(r.Adds.CPUMilli > n.Free.CPUMilli, CPU) |
 		when(r.Adds.MemoryMiB > n.Free.MemoryMiB, Memory) |

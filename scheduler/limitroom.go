@@ -1,0 +1,131 @@
+package scheduler
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+// Under the GPU limit of a workspace or of the cluster, small runs would take each GPU that gets free, and a larger run
+// would wait forever. So a round keeps the room under the limit free for such a run, by the rules for reserved places:
+// only while the runs in the way are expected to end soon (gap.go), and not against runs that end in time.
+
+// limitRooms has what a round knows about the room under GPU limits.
+type limitRooms struct {
+	shortages map[shortageKey]*state.GPUShortage
+	kept      []keptRoom
+	tries     int
+}
+
+type shortageKey struct {
+	limitKey
+	gangSize int
+}
+
+// maxRoomTries is the number of runs for which a round tries to keep room. Each try reads all hosts.
+const maxRoomTries = 8
+
+// keptRoom says that the room under a limit belongs to a waiting run.
+type keptRoom struct {
+	workspace string    // empty: the limit of the cluster
+	gang      string    // of the waiting run
+	start     time.Time // when the limit allows the run at the latest; zero: unknown
+}
+
+// waitForRoom tries to keep room for a run that a shortage holds back, and returns the limit that denies the run. The
+// result is nil also for a gang of which one member would be allowed: placeMember finds the reason of such a gang.
+func (r *round) waitForRoom(request *Request) *Reason {
+	if request.Resources.GPUCount == 0 {
+		return nil
+	}
+	key := shortageKey{limitKey: limitKey{request.Workspace, request.User, request.Resources.GPUMilli()}}
+	if request.Gang != "" {
+		key.gangSize = r.view.Run(request.Run).Size
+	}
+	shortage, isKnown := r.limitRooms.shortages[key]
+	if !isKnown {
+		run := r.view.Run(request.Run)
+		if shortage = state.FindGPUShortage(r.view, run); shortage != nil {
+			r.keepRoom(run, request, shortage)
+		}
+		r.limitRooms.shortages[key] = shortage
+	}
+	if shortage == nil {
+		return nil
+	}
+	if denial := r.view.CheckAdmission(r.view.Run(request.Run), nil, r.now); denial != nil {
+		return &Reason{Code: Code(denial.Code), Message: denial.Message}
+	}
+	return nil
+}
+
+// keepRoom keeps the room under a limit for a run, if the run can be expected to start soon.
+func (r *round) keepRoom(run *model.Run, request *Request, shortage *state.GPUShortage) {
+	isKept := slices.ContainsFunc(r.limitRooms.kept, func(k keptRoom) bool { return k.workspace == shortage.Workspace })
+	if isKept || r.limitRooms.tries >= maxRoomTries {
+		return
+	}
+	r.limitRooms.tries++
+	if blockers := r.findLimitBlockers(request, shortage); blockers != nil && r.hasPlaceSoon(run) {
+		r.limitRooms.kept = append(r.limitRooms.kept, keptRoom{shortage.Workspace, run.Group, lastEnd(blockers)})
+	}
+}
+
+// findLimitBlockers returns the runs whose end makes up for a shortage; nil: too few runs are expected to end soon.
+// The user's own runs don't count. Otherwise a user could keep the whole limit idle at the price of one small run.
+func (r *round) findLimitBlockers(request *Request, shortage *state.GPUShortage) []*allocation {
+	var all []*allocation
+	for i := range r.hosts {
+		for _, a := range r.allocationsOn(&r.hosts[i]) {
+			isUnderLimit := a.run.Phase.IsActive() && a.run.Resources.GPUCount > 0 && (shortage.Workspace == "" || a.run.Workspace == shortage.Workspace)
+			if isUnderLimit && a.run.User != request.User && a.endsSoon(request, r.now) {
+				all = append(all, &a)
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b *allocation) int {
+		return cmp.Or(cmp.Compare(boolToInt(b.hasEnd()), boolToInt(a.hasEnd())), a.endsBy.Compare(b.endsBy))
+	})
+	missing := shortage.MissingMilli
+	for i, a := range all {
+		if missing -= a.run.Resources.GPUMilli(); missing <= 0 {
+			return all[:i+1]
+		}
+	}
+	return nil
+}
+
+// hasPlaceSoon reports whether the hosts are expected to have a place for a run and its gang soon, at a price that the
+// budgets allow.
+func (r *round) hasPlaceSoon(run *model.Run) bool {
+	members := []*model.Run{run}
+	if run.Group != "" {
+		members = r.view.Gang(run.Group)
+	}
+	if r.checkVolumes(members) != nil {
+		return false
+	}
+	slots := r.slotsForMembers(members, r.onlySoon(r.startWithoutPreemption))
+	if slots == nil {
+		return false
+	}
+	reason := r.admit(newDecision(slots[0].demand, &r.hosts[slots[0].host], slots[0].earliest.expected)).Reason
+	return reason == nil || model.Code(reason.Code) == model.CodeConcurrency
+}
+
+// checkKeptRooms returns a reason if a run would take room that is kept for a run before it in the queue.
+func (r *round) checkKeptRooms(request *Request) *Reason {
+	for _, k := range r.limitRooms.kept {
+		switch {
+		case request.Resources.GPUCount == 0, k.workspace != "" && k.workspace != request.Workspace, k.gang != "" && k.gang == request.Gang:
+		case request.TimeLimit > 0 && (k.start.IsZero() || !r.now.Add(request.TimeLimit).After(k.start)):
+		default:
+			return &Reason{Code: CodeWaitingForTurn,
+				Message: "the GPUs that the limit of the workspace or of the cluster still allows are kept for a larger run before it in the queue; a run with a short --max-duration may start earlier"}
+		}
+	}
+	return nil
+}
