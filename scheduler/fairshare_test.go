@@ -240,6 +240,17 @@ func TestRunsWithoutGPUsAlternate(t *testing.T) {
 	s.wantOrder("anna ben anna ben anna")
 }
 
+func TestCoresCountIfTheyAreTheLargerPart(t *testing.T) {
+	s := newTeam(t, 8, "anna")
+	wide := job(1)
+	wide.Resources.CPUMilli = 32_000 // half of the host
+	s.enqueue("lab/anna", 1, wide)
+	s.settle()
+	if row := s.rowOf("anna"); row.HeldGPUMilli != 1000 || row.CountsAsMilli != 4000 || row.ScoreMS != 4*240*time.Hour.Milliseconds() {
+		t.Errorf("the row is %+v", row)
+	}
+}
+
 func TestAllMembersOfGangCount(t *testing.T) {
 	s := newTeam(t, 8, "anna", "ben")
 	c := &state.CreateGang{Job: *job(1), Members: []state.GangMember{{ID: "g0", Run: "a0"}, {ID: "g1", Run: "a1"}, {ID: "g2", Run: "a2"}}}

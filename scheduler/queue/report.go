@@ -57,6 +57,9 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 func (f *fairShare) newRow(u *user, waiting int) *model.FairShareUser {
 	row := &model.FairShareUser{Workspace: u.scope.Workspace, User: u.scope.User, Waiting: waiting,
 		RecentGPUMS: int64(u.use.recentGPUMS), HeldGPUMilli: u.use.held.GPUMilli, ScoreMS: int64(u.use.score(&f.capacity))}
+	if milli := int64(u.use.dominantMilli(&f.capacity)); milli > row.HeldGPUMilli {
+		row.CountsAsMilli = milli
+	}
 	if score := int64(u.account.score(&f.capacity)); score != row.ScoreMS {
 		row.GroupScoreMS = score
 	}

@@ -34,14 +34,18 @@ func (u *use) add(other use) {
 	u.held.Add(other.held, 1)
 }
 
-// score returns the use as one GPU time in ms. Held resources count with their dominant share, as in Dominant Resource
-// Fairness: a quarter of the cluster's cores or memory counts like a quarter of the cluster's GPUs.
+// score returns the use as one GPU time in ms.
 func (u *use) score(capacity *state.ResourceTotals) float64 {
+	return u.recentGPUMS + u.dominantMilli(capacity)*float64(heldWeight.Milliseconds()/gpu.MilliPerDevice)
+}
+
+// dominantMilli returns the dominant share of the held resources (as in Dominant Resource Fairness) in thousandths of
+// a GPU: a quarter of the cluster's cores or memory counts like a quarter of the cluster's GPUs.
+func (u *use) dominantMilli(capacity *state.ResourceTotals) float64 {
 	asGPUMilli := func(held, total int64) float64 {
 		return float64(held) / float64(max(total, 1)) * float64(max(capacity.GPUMilli, gpu.MilliPerDevice))
 	}
-	heldMilli := max(float64(u.held.GPUMilli), asGPUMilli(u.held.CPUMilli, capacity.CPUMilli), asGPUMilli(u.held.MemoryMiB, capacity.MemoryMiB))
-	return u.recentGPUMS + heldMilli*float64(heldWeight.Milliseconds()/gpu.MilliPerDevice)
+	return max(float64(u.held.GPUMilli), asGPUMilli(u.held.CPUMilli, capacity.CPUMilli), asGPUMilli(u.held.MemoryMiB, capacity.MemoryMiB))
 }
 
 // decay returns the part of the GPU time of a UTC day that still counts. The ledger has days, so all GPU time of a day

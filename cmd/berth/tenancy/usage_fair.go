@@ -53,7 +53,11 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 	}
 	add("RECENT GPU TIME", func(r *model.FairShareUser) string { return formatHours(r.RecentGPUMS) })
 	add("GPUS NOW", func(r *model.FairShareUser) string {
-		return strconv.FormatFloat(float64(r.HeldGPUMilli)/1000, 'f', -1, 64)
+		gpus := func(milli int64) string { return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64) }
+		if r.CountsAsMilli > 0 {
+			return gpus(r.HeldGPUMilli) + " (cores or memory count as " + gpus(r.CountsAsMilli) + ")"
+		}
+		return gpus(r.HeldGPUMilli)
 	})
 	add("SCORE", func(r *model.FairShareUser) string { return formatHours(r.ScoreMS) })
 	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.GroupScoreMS > 0 }) {

@@ -63,7 +63,10 @@ function Turn({ row, hasWorkspace }: { row: FairShareUser; hasWorkspace: boolean
         {hasWorkspace && <small> in {openWorkspaces().find(({ id }) => id === row.workspace)?.slug ?? "an archived workspace"}</small>}
       </td>
       <td class="right p2">{hours(row.recent_gpu_ms)}</td>
-      <td class="right p2">{short((row.held_gpu_milli ?? 0) / 1000)}</td>
+      <td class="right p2">
+        {short((row.held_gpu_milli ?? 0) / 1000)}
+        {row.counts_as_gpu_milli && <small> (cores or memory count as {short(row.counts_as_gpu_milli / 1000)})</small>}
+      </td>
       <td class="right">
         {hours(row.score_ms)}
         {row.group_score_ms && <small> (group: {hours(row.group_score_ms)})</small>}

@@ -1,0 +1,42 @@
+package simulate
+
+import (
+	"slices"
+	"testing"
+)
+
+// TestMonth holds the results in docs/scheduling.md, with some room. The simulation has no chance in it.
+func TestMonth(t *testing.T) {
+	for _, c := range []struct {
+		hosts, days int
+		idlePercent float64 // of the used GPU hours
+		// Longest waits in hours: of the people without sweeps and deadlines, and of anybody without an active run.
+		lightUsers, withoutGPU float64
+	}{
+		{hosts: 1, days: 30, idlePercent: 3, lightUsers: 30, withoutGPU: 72},
+		{hosts: 3, days: 5, idlePercent: 3, lightUsers: 30, withoutGPU: 72},
+	} {
+		r, err := Month(t.Context(), c.hosts, c.days, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if percent := 100 * r.IdleGPUHours / r.GPUHours; percent > c.idlePercent {
+			t.Errorf("%d hosts: %.0f GPU hours (%.1f %%) were idle although a waiting run would have fitted", c.hosts, r.IdleGPUHours, percent)
+		}
+		for i, w := range r.People {
+			if w.LongestWithoutGPUHours > c.withoutGPU || i >= sweepers+authors && w.LongestHours > c.lightUsers {
+				t.Errorf("%d hosts: %+v", c.hosts, w)
+			}
+		}
+		if slices.ContainsFunc(r.Kinds, func(w Waits) bool { return w.Runs == 0 }) {
+			t.Errorf("%d hosts: a kind of work is missing: %+v", c.hosts, r.Kinds)
+		}
+	}
+}
+
+func TestUsableGPUs(t *testing.T) {
+	waiting := [gpusPerHost + 1]int{1: 1, 4: 3, 8: 1}
+	if got := usableGPUs([]int{3, 7}, waiting); got != 5 {
+		t.Errorf("runs with 1, 4 and 8 GPUs can use %d of 3 and 7 free GPUs", got)
+	}
+}
