@@ -10,11 +10,12 @@ func TestMonth(t *testing.T) {
 	for _, c := range []struct {
 		hosts, days int
 		idlePercent float64 // of the used GPU hours
-		// Longest waits in hours: of the people without sweeps and deadlines, and of anybody without an active run.
-		lightUsers, withoutGPU float64
+		// In hours: the mean and the longest wait of each person without sweeps and deadlines, and the longest time of
+		// any person without an active run.
+		lightMean, lightLongest, withoutGPU float64
 	}{
-		{hosts: 1, days: 30, idlePercent: 3, lightUsers: 30, withoutGPU: 72},
-		{hosts: 3, days: 5, idlePercent: 3, lightUsers: 30, withoutGPU: 72},
+		{hosts: 1, days: 30, idlePercent: 3, lightMean: 7, lightLongest: 30, withoutGPU: 72},
+		{hosts: 3, days: 5, idlePercent: 3, lightMean: 3, lightLongest: 20, withoutGPU: 10},
 	} {
 		r, err := Month(t.Context(), c.hosts, c.days, 1)
 		if err != nil {
@@ -24,7 +25,7 @@ func TestMonth(t *testing.T) {
 			t.Errorf("%d hosts: %.0f GPU hours (%.1f %%) were idle although a waiting run would have fitted", c.hosts, r.IdleGPUHours, percent)
 		}
 		for i, w := range r.People {
-			if w.LongestWithoutGPUHours > c.withoutGPU || i >= sweepers+authors && w.LongestHours > c.lightUsers {
+			if w.LongestWithoutGPUHours > c.withoutGPU || i >= sweepers+authors && (w.MeanHours > c.lightMean || w.LongestHours > c.lightLongest) {
 				t.Errorf("%d hosts: %+v", c.hosts, w)
 			}
 		}

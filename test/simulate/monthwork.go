@@ -54,7 +54,7 @@ type workPlan struct {
 }
 
 // planWork returns the work of some days, ordered by the time of submission. The work grows with the number of hosts,
-// and needs about two thirds of the GPU time of a month.
+// and needs about 60 % of the GPU time of a month.
 func planWork(hosts, days int, seed uint64) []labWork {
 	p := &workPlan{random: rand.New(rand.NewPCG(seed, 0))} // #nosec G404 -- repeatable on purpose
 	for day := range days {
