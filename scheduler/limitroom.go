@@ -15,6 +15,7 @@ import (
 
 // limitRooms has what a round knows about the room under GPU limits.
 type limitRooms struct {
+	*round
 	shortages map[shortageKey]*state.GPUShortage
 	kept      []keptRoom
 	tries     int
@@ -37,7 +38,7 @@ type keptRoom struct {
 
 // waitForRoom tries to keep room for a run that a shortage holds back, and returns the limit that denies the run. The
 // result is nil also for a gang of which one member would be allowed: placeMember finds the reason of such a gang.
-func (r *round) waitForRoom(request *Request) *Reason {
+func (r *limitRooms) waitForRoom(request *Request) *Reason {
 	if request.Resources.GPUCount == 0 {
 		return nil
 	}
@@ -45,13 +46,13 @@ func (r *round) waitForRoom(request *Request) *Reason {
 	if request.Gang != "" {
 		key.gangSize = r.view.Run(request.Run).Size
 	}
-	shortage, isKnown := r.limitRooms.shortages[key]
+	shortage, isKnown := r.shortages[key]
 	if !isKnown {
 		run := r.view.Run(request.Run)
 		if shortage = state.FindGPUShortage(r.view, run); shortage != nil {
 			r.keepRoom(run, request, shortage)
 		}
-		r.limitRooms.shortages[key] = shortage
+		r.shortages[key] = shortage
 	}
 	if shortage == nil {
 		return nil
@@ -63,20 +64,20 @@ func (r *round) waitForRoom(request *Request) *Reason {
 }
 
 // keepRoom keeps the room under a limit for a run, if the run can be expected to start soon.
-func (r *round) keepRoom(run *model.Run, request *Request, shortage *state.GPUShortage) {
-	isKept := slices.ContainsFunc(r.limitRooms.kept, func(k keptRoom) bool { return k.workspace == shortage.Workspace })
-	if isKept || r.limitRooms.tries >= maxRoomTries {
+func (r *limitRooms) keepRoom(run *model.Run, request *Request, shortage *state.GPUShortage) {
+	isKept := slices.ContainsFunc(r.kept, func(k keptRoom) bool { return k.workspace == shortage.Workspace })
+	if isKept || r.tries >= maxRoomTries {
 		return
 	}
-	r.limitRooms.tries++
+	r.tries++
 	if blockers := r.findLimitBlockers(request, shortage); blockers != nil && r.hasPlaceSoon(run) {
-		r.limitRooms.kept = append(r.limitRooms.kept, keptRoom{shortage.Workspace, run.Group, lastEnd(blockers)})
+		r.kept = append(r.kept, keptRoom{shortage.Workspace, run.Group, lastEnd(blockers)})
 	}
 }
 
 // findLimitBlockers returns the runs whose end makes up for a shortage; nil: too few runs are expected to end soon.
 // The user's own runs don't count. Otherwise a user could keep the whole limit idle at the price of one small run.
-func (r *round) findLimitBlockers(request *Request, shortage *state.GPUShortage) []*allocation {
+func (r *limitRooms) findLimitBlockers(request *Request, shortage *state.GPUShortage) []*allocation {
 	var all []*allocation
 	for i := range r.hosts {
 		for _, a := range r.allocationsOn(&r.hosts[i]) {
@@ -100,7 +101,7 @@ func (r *round) findLimitBlockers(request *Request, shortage *state.GPUShortage)
 
 // hasPlaceSoon reports whether the hosts are expected to have a place for a run and its gang soon, at a price that the
 // budgets allow.
-func (r *round) hasPlaceSoon(run *model.Run) bool {
+func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 	members := []*model.Run{run}
 	if run.Group != "" {
 		members = r.view.Gang(run.Group)
@@ -116,9 +117,9 @@ func (r *round) hasPlaceSoon(run *model.Run) bool {
 	return reason == nil || model.Code(reason.Code) == model.CodeConcurrency
 }
 
-// checkKeptRooms returns a reason if a run would take room that is kept for a run before it in the queue.
-func (r *round) checkKeptRooms(request *Request) *Reason {
-	for _, k := range r.limitRooms.kept {
+// checkKept returns a reason if a run would take room that is kept for a run before it in the queue.
+func (r *limitRooms) checkKept(request *Request) *Reason {
+	for _, k := range r.kept {
 		switch {
 		case request.Resources.GPUCount == 0, k.workspace != "" && k.workspace != request.Workspace, k.gang != "" && k.gang == request.Gang:
 		case request.TimeLimit > 0 && (k.start.IsZero() || !r.now.Add(request.TimeLimit).After(k.start)):

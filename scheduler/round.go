@@ -59,11 +59,11 @@ type limitKey struct {
 
 func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer) *round {
 	r := &round{view: view, now: now, hosts: hosts, scores: scores, reclaims: newReclaims(),
-		limitRooms:    limitRooms{shortages: map[shortageKey]*state.GPUShortage{}},
 		allocationsOn: func(h *host) []allocation { return allocationsOn(view, h, now) },
 		started:       map[string][]Decision{}, ownPlaces: map[string][]*reservation{}, blockedRequests: map[blockedKey]bool{},
 		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
 		deniedRequests: map[Request]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
+	r.limitRooms = limitRooms{round: r, shortages: map[shortageKey]*state.GPUShortage{}}
 	r.openCalendar()
 	return r
 }
@@ -82,7 +82,7 @@ func (r *round) placeNext(request *Request) Decision {
 }
 
 func (r *round) placeWithinLimits(request *Request) Decision {
-	if reason := r.waitForRoom(request); reason != nil {
+	if reason := r.limitRooms.waitForRoom(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
 	if request.Gang != "" {
@@ -140,7 +140,7 @@ func (r *round) findPlace(request *Request) Decision {
 	if request.Gang != "" {
 		return r.placeMember(request)
 	}
-	if reason := r.checkKeptRooms(request); reason != nil {
+	if reason := r.limitRooms.checkKept(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
 	waited := request.waited(r.now)
