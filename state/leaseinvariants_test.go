@@ -107,7 +107,13 @@ func leasesExpire(before, after View, cmd Command, term uint64) error {
 		if !ok || old == nil || r == nil || old.Phase.IsTerminal() || !r.Phase.IsTerminal() {
 			continue
 		}
+		if old.Phase == model.PhasePending && r.Reason == string(model.CodeArrayBudget) {
+			continue // a lost member has used up the budget of its array
+		}
 		m := billing.Meters.Get(before.txn, r.ID)
+		if m == nil {
+			return fmt.Errorf("I2: %+v ended run %s, which was %s: %s (%s)", c, r.ID, old.Phase, r.Reason, r.Message)
+		}
 		told := false
 		for _, e := range c.Runs {
 			told = told || e.Run == r.ID && e.Grant == m.Lease.GrantNumber
