@@ -153,7 +153,7 @@ type FairShareUser struct {
 	Position      int    `json:"position,omitempty" doc:"of the user's next run in the queue of the cluster, from 1; absent: no run of the user is in the queue"`
 	NextInstance  string `json:"next_instance,omitempty" doc:"id of the instance of the next run"`
 	NextName      string `json:"next_name,omitempty" doc:"name of the instance of the next run"`
-	Waiting       int    `json:"waiting" doc:"number of pending runs, also those that aren't in the queue"`
+	Waiting       int    `json:"waiting" doc:"number of pending runs, also those that a limit holds back; runs that wait for other jobs don't count"`
 	RecentGPUMS   int64  `json:"recent_gpu_ms" doc:"GPU time; older time counts less"`
 	HeldGPUMilli  int64  `json:"held_gpu_milli" doc:"thousandths of GPUs that active runs hold"`
 	CountsAsMilli int64  `json:"counts_as_gpu_milli,omitempty" doc:"thousandths of GPUs that the held cores or memory count as; absent: not more than held_gpu_milli"`
