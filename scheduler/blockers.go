@@ -71,7 +71,7 @@ type blockedKey struct {
 }
 
 // blockersToTell returns the ids of the runs whose owners are told of a waiting run: interactive runs, and jobs that
-// won't end soon. Of equal waiting runs, only the first in the queue gets such a list.
+// belong to other users and won't end soon. Of equal waiting runs, only the first in the queue gets such a list.
 func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (ids []string) {
 	if len(r.blockedRequests) >= maxBlockedRequests || d.Reason == nil || !slices.Contains(shortageWaits, d.Reason.Code) || len(d.Preparation.Preempt) > 0 {
 		return nil
@@ -83,7 +83,7 @@ func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (i
 	}
 	r.blockedRequests[key] = true
 	for _, a := range r.findBlockers(request) {
-		if !isEnding(a.run) && (a.run.Kind == model.KindInteractive || !a.endsSoon(request, r.now)) {
+		if !isEnding(a.run) && (a.run.Kind == model.KindInteractive || a.run.User != run.User && !a.endsSoon(request, r.now)) {
 			ids = append(ids, a.run.ID)
 		}
 	}

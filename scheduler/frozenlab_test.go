@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/scheduler"
 	"berth/state"
 )
 
@@ -469,6 +470,50 @@ func TestOnWaitAsk(t *testing.T) {
 	l.remove("carl/quiet")
 	if got := inTheWay(); got != "" {
 		t.Errorf("nobody waits, but: %q", got)
+	}
+}
+
+// Two users take turns with large jobs, as two sweeps do.
+func TestUsersWhoTakeTurnsFloodNobody(t *testing.T) {
+	l := newLab(t, 1)
+	l.start("anna/nb", 1, 1, notebook)
+	for i := range 10 {
+		name := fmt.Sprintf("%s/big-%d", []string{"bob", "carl"}[i%2], i)
+		l.start(name, 1, 8)
+		l.pass(10 * time.Minute)
+		l.remove(name)
+	}
+	if got := l.notices("anna/nb"); len(got) != 2 {
+		t.Errorf("in 100 minutes, anna was told %q", got)
+	}
+}
+
+// The expected place of a run is the result of a search on all hosts.
+func TestSearchesForPlacesAreLimited(t *testing.T) {
+	l := newLab(t, 1)
+	l.start("anna/nb", 1, 1, notebook)
+	l.pass(time.Hour)
+	for i := range 65 {
+		l.start(fmt.Sprint("mallory/big-", i), 1, 8, needs(func(r *model.Resources) { r.MemoryMiB += int64(i) }))
+	}
+	for name, want := range map[string]bool{"mallory/big-63": true, "mallory/big-64": false} {
+		if d := scheduler.Explain(l.View(), l.runOf(name)); (d.Expected != nil) != want {
+			t.Errorf("%s has the expected place %+v", name, d.Expected)
+		}
+	}
+}
+
+func TestNoNoticeAboutOwnJobs(t *testing.T) {
+	l := newLab(t, 1)
+	l.start("anna/first", 1, 8)
+	l.pass(time.Hour)
+	l.start("anna/second", 1, 8)
+	if got := l.notices("anna/first"); got != nil {
+		t.Errorf("anna was told %q", got)
+	}
+	l.start("bob/next", 1, 8)
+	if got := l.notices("anna/first"); len(got) != 1 {
+		t.Errorf("when bob waits, anna was told %q", got)
 	}
 }
 

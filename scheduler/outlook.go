@@ -24,6 +24,7 @@ type outlook struct {
 	present    *simulation  // before the first step, without a queue
 	queue      []*model.Run // in order
 	future     *simulation  // after the last step
+	final      *round       // on the hosts of future; nil: not needed so far
 	isComplete bool         // the runs that wait in future wait without a known end
 	nameOf     RunNamer
 	causes     map[Request]string // cache of explainUnknownStart
@@ -103,8 +104,11 @@ func (o *outlook) explainUnknownStart(run *model.Run) string {
 	}
 	key := w.request.withoutOwner()
 	key.Gang = w.request.Gang
+	if o.final == nil {
+		o.final = o.future.newRound()
+	}
 	if _, known := o.causes[key]; !known {
-		o.causes[key] = o.describeEndless(o.future.newRound().findBlockers(&w.request))
+		o.causes[key] = o.describeEndless(o.final.findBlockers(&w.request))
 	}
 	return cmp.Or(o.causes[key], w.reason.Summary, w.reason.Message)
 }
@@ -196,7 +200,10 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 			return !s.starts[run.ID].IsZero() || !before.IsZero() && !next.Before(before)
 		})
 		work = s.work
-		return s.starts[run.ID]
+		if start := s.starts[run.ID]; expected.IsZero() || start.Before(expected) {
+			return start
+		}
+		return time.Time{} // for example, lent GPUs come back no sooner for a smaller run
 	}
 	for _, kind := range possibleChanges(o.queue[at], o.present.hosts) {
 		best, before := startWith(kind[len(kind)-1], expected), expected

@@ -107,7 +107,7 @@ func TestExpectedStartOnLentGPUs(t *testing.T) {
 	l.setLimit("lab", "guaranteed-gpus=4")
 	l.start("anna/borrows", 1, 8, inWorkspace("other"))
 	l.start("bob/within", 1, 4)
-	if e := l.entry("bob/within"); !e.StartsAt.Equal(l.now.Add(model.ReclaimWarningTime)) {
+	if e := l.entry("bob/within"); !e.StartsAt.Equal(l.now.Add(model.ReclaimWarningTime)) || e.Advice != nil {
 		t.Errorf("%+v", e)
 	}
 }
@@ -190,6 +190,11 @@ func TestAdviceIsTrue(t *testing.T) {
 			l.start("bob/next", 1, 8)
 			l.start("carl/mine", 1, 4)
 		}, nil},
+		"a reservation begins": {func(l *lab) {
+			l.admin(&state.SetMember{Workspace: "lab", User: "bob", Role: model.RoleMember, New: true})
+			l.admin(&state.CreateReservation{ID: "res", Workspace: "lab", User: "bob", GPUCount: 8, From: l.now.Add(5 * time.Hour), Until: l.now.Add(9 * time.Hour)})
+			l.start("carl/mine", 1, 1)
+		}, []string{"--max-duration 4h now"}},
 		"another type": {func(l *lab) {
 			l.node("n2", 0)
 			l.report("n2", model.Report{Devices: &gpu.Inventory{Source: "simulated", Devices: []gpu.Info{{UUID: "t4", Type: "T4", Model: "Tesla T4", MemoryMiB: 16000}}}})

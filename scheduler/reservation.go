@@ -54,6 +54,10 @@ func (f freeResources) compare(o freeResources) int {
 // reservation for each waiting run, a long queue would stop the cluster.
 func maxReservations(hosts int) int { return min(4, max(1, hosts/4)) }
 
+// maxVainSearches limits how often a round searches all hosts for a place and then reserves nothing. Among runs without
+// an end, each different request in the queue would cause such a search.
+const maxVainSearches = 64
+
 // isBetterThan prefers the earlier known start, then fewer and less important victims, then the
 // host that has more free already. No other run gets the free resources of a reserved host. So a later round
 // chooses the same host again, or a better host, and the run starts in the end.
@@ -216,7 +220,7 @@ func (r *round) findReservation(d *demand) *reservation {
 	for _, res := range r.reservations {
 		count += boolToInt(!res.earliest.byPreemption)
 	}
-	isFull := count >= maxReservations(len(r.hosts))
+	isFull := count >= maxReservations(len(r.hosts)) || r.vainSearches >= maxVainSearches && !d.request.HasReservation
 	if isFull && !d.request.HasReservation && !r.hasPreemptibleRuns() {
 		return nil
 	}

@@ -33,6 +33,7 @@ type round struct {
 	changedNodes  []string                           // ids of the nodes of changed hosts
 	gangDecisions map[string]Decision                // by run; for gangs that the round has already handled
 	gangsChecked  int                                // number of gangs for which reservations were tried
+	vainSearches  int                                // see maxVainSearches
 	reclaims      reclaims
 	limitRooms    limitRooms
 
@@ -266,6 +267,7 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	}
 	expected := &model.ExpectedPlace{Place: model.Place{Node: decision.Node, Devices: decision.Devices}}
 	if !allEndSoon(res.earliest.blockers, d.request, r.now) {
+		r.vainSearches++
 		return Decision{Expected: expected}, false
 	}
 	r.impose(res)

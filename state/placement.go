@@ -256,8 +256,9 @@ func (t placer) preempt(run *model.Run, s *Suggestion) {
 // MaxBlockers is the largest number of runs whose owners are told of one waiting run.
 const MaxBlockers = 64
 
-// The owner of a run in the way gets a message about the same user again after noticeInterval. A request to make room
-// is repeated sooner: after as long as the run had waited at the last request, but not before minNoticeInterval.
+// The owner of a run in the way gets a message about the same user again after noticeInterval, and about another user
+// after minNoticeInterval. The first request to make room comes at once. A request is repeated after as long as the run
+// had waited at the last request, but not before minNoticeInterval.
 const (
 	noticeInterval    = 24 * time.Hour
 	minNoticeInterval = time.Hour
@@ -312,16 +313,16 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 	if other := waitingBehind(in, blocker); other != nil && other.ID != waiting.ID && (!asks || WaitPolicyOf(in, other) == model.WaitAsk) {
 		return nil
 	}
-	isSameRun, elapsed, previous := old.Run == waiting.ID, now.Sub(old.At), runs.Get(in, "id", old.Run)
+	isSameRun, elapsed := old.Run == waiting.ID, now.Sub(old.At)
 	switch {
-	case old.User != waiting.User && (elapsed >= minNoticeInterval || previous == nil || previous.Phase != model.PhasePending),
+	case old.User != waiting.User && elapsed >= minNoticeInterval,
 		!isSameRun && elapsed >= noticeInterval,
 		asks && elapsed >= min(max(old.At.Sub(waiting.Since), minNoticeInterval), noticeInterval):
 		return next
 	case isSameRun:
 		return nil
 	}
-	// There is no new message for a run that is submitted again, or for runs that swap their positions in the queue.
+	// Another run waits now, but the next message isn't due yet.
 	return &model.Notice{Run: waiting.ID, User: old.User, At: old.At, IsRequest: old.IsRequest}
 }
 

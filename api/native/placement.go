@@ -15,15 +15,23 @@ type dryRunInput struct {
 	Body            model.PlacementDryRunRequest
 }
 
-func explainInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
+func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
 	inst = presentWithPrice(v, inst)
 	why := &model.Explanation{
 		Instance: inst.ID, Name: inst.Name, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
-		Since: inst.Since, Run: inst.Run, Price: inst.Price, Queue: queueEntryOf(v, inst), InTheWay: inst.InTheWay, After: inst.After,
+		Since: inst.Since, Run: inst.Run, Price: inst.Price, InTheWay: inst.InTheWay, After: inst.After,
 	}
 	if run := v.Run(runToExplain(v, inst)); run != nil {
 		why.Phase = run.Phase
 		if run.Phase == model.PhasePending && !run.AwaitsDependencies {
+			release, err := acquirePlanner(ctx, v)
+			if err != nil {
+				return nil, err
+			}
+			defer release()
+			if v.Forecaster != nil {
+				why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
+			}
 			p := v.Explain(state.ViewAt(v.View, v.Now()), run)
 			addPrice(v, run, &p)
 			why.Placement = &p

@@ -14,7 +14,28 @@ func registerQueue(r *api.Router) {
 	api.AddRoute(r, "GET /queue", "list-queue", "List the waiting runs of the caller's workspaces in the order of the queue, with their expected starts", listQueue)
 }
 
-func listQueue(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.QueueEntry], error) {
+// acquirePlanner waits until a request may run the scheduler's rounds, which take long if the queue is long. Only one
+// request does so at a time, and callers take turns, so many requests of one caller delay mainly this caller.
+func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error) {
+	// The keys of a workspace can have the name of any user.
+	releaseCaller, err := v.Acquire(ctx, "planner of "+v.Caller.User+" in "+v.Caller.Workspace, 1)
+	if err != nil {
+		return nil, err
+	}
+	releasePlanner, err := v.Acquire(ctx, "planner", 1)
+	if err != nil {
+		releaseCaller()
+		return nil, err
+	}
+	return func() { releasePlanner(); releaseCaller() }, nil
+}
+
+func listQueue(ctx context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.QueueEntry], error) {
+	release, err := acquirePlanner(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	var entries []*model.QueueEntry
 	if v.Forecaster != nil {
 		entries = v.Forecaster.Queue(v.View, v.Now(), runNamer(v))
@@ -29,15 +50,6 @@ func queueKey(e *model.QueueEntry) string {
 		return "~" + e.Run
 	}
 	return fmt.Sprintf("%010d", e.Position)
-}
-
-// queueEntryOf returns the entry of an instance in the queue; nil: the instance has no run in the queue.
-func queueEntryOf(v *api.View, inst *model.Instance) *model.QueueEntry {
-	run := v.Run(inst.Run)
-	if run == nil || run.Phase != model.PhasePending || run.AwaitsDependencies || v.Forecaster == nil {
-		return nil
-	}
-	return v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
 }
 
 func runNamer(v *api.View) func(*model.Run) (name, owner string) {

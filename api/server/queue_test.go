@@ -1,0 +1,57 @@
+package server
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"berth/api"
+	"berth/api/access"
+	"berth/api/apitest"
+	"berth/model"
+	"berth/state"
+)
+
+// slowForecaster sends each simulation to a test, and so lasts until the test has received the simulation.
+type slowForecaster chan string
+
+func (f slowForecaster) Queue(state.View, time.Time, func(*model.Run) (string, string)) []*model.QueueEntry {
+	f <- "queue"
+	return nil
+}
+
+func (f slowForecaster) QueueEntry(state.View, time.Time, *model.Run, func(*model.Run) (string, string)) *model.QueueEntry {
+	f <- "explain"
+	return nil
+}
+
+// One caller asks for the queue many times at once. The request of a colleague waits for only one of these requests.
+func TestCallersTakeTurnsForTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, simulations := &rig{Cluster: apitest.NewCluster(t)}, make(slowForecaster)
+		r.api = newAPI(t, r.Cluster, func(c *api.Config) { c.Forecaster = simulations })
+		r.instance("one")
+		var requests sync.WaitGroup
+		send := func(user, path string) {
+			caller := access.WithPrincipal(t.Context(), access.Principal{User: user, Role: model.RoleClusterAdmin})
+			requests.Go(func() { apitest.Request(caller, r.api.Handler(), "GET", api.BasePath+path, "") })
+			synctest.Wait()
+		}
+		for range 3 {
+			send("mallory", "/queue")
+		}
+		send("anna", "/instances/one/explain")
+		send("bob", "/queue")
+		var order []string
+		for range 5 {
+			order = append(order, <-simulations)
+			synctest.Wait()
+		}
+		requests.Wait()
+		if want := []string{"queue", "explain", "queue", "queue", "queue"}; !slices.Equal(order, want) {
+			t.Errorf("the order is %q, want %q", order, want)
+		}
+	})
+}
