@@ -37,8 +37,8 @@ type Cluster interface {
 }
 
 // Loop places pending runs. It runs on the leader, in rounds: each round is one pass over the queue. A round begins
-// when runs, nodes, devices, volumes, limits or prices change, when a delayed restart is due, and when daily budgets
-// are reset at midnight UTC.
+// when runs, instances, nodes, devices, volumes, limits or prices change, when a delayed restart is due, and when daily
+// budgets are reset at midnight UTC.
 type Loop struct {
 	Cluster Cluster
 	Planner *Planner
@@ -91,7 +91,7 @@ const maxPause = 100 * time.Millisecond
 
 // wakeTopics are the changes after which a waiting run may get a place.
 var wakeTopics = []state.Topic{
-	state.TopicRuns, state.TopicNodes, state.TopicDevices, state.TopicVolumes,
+	state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices, state.TopicVolumes,
 	state.TopicWorkspaces, state.TopicCluster, state.TopicMembers, state.TopicPrices, state.TopicReservations,
 }
 

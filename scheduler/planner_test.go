@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -118,6 +119,39 @@ func TestLoopPlacesWhatWaits(t *testing.T) {
 	if r.View().Index() != index {
 		t.Error("a second look proposed something although nothing had changed")
 	}
+}
+
+// A higher budget starts the waiting members at once, and fills more GPUs than the queue has members of one array.
+func TestLoopFollowsBudgetOfArray(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReplica(t, 24)
+		r.clock = time.Now
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			if err := newLoop(r).Run(ctx); err != nil {
+				t.Error(err)
+			}
+		}()
+		for _, step := range []struct {
+			cmd     state.Command
+			running int
+		}{
+			{&state.SetPrice{Resource: "gpu", GPUType: "*", Amount: 2_400_000}, 0},
+			{&state.CreateInstance{ID: "s", Workspace: "ws", Name: "s", Kind: model.KindJob, Resources: resourcesWithGPUs(1), Spec: model.RunSpec{Image: "demo:latest"},
+				Start: true, JobArray: &model.ArraySpec{Indexes: "0-99"}, Budget: new(int64(1_000_000))}, 2},
+			{&state.UpdateInstance{ID: "s", Budget: model.Some(int64(50_000_000))}, 24},
+		} {
+			if res := r.apply(model.RoleClusterAdmin, "root", step.cmd); res.Err != nil {
+				t.Error(res.Err)
+			}
+			time.Sleep(time.Second) // the loop pauses between rounds
+			if s := r.View().Instance("s"); s != nil && s.JobArray.Counts.Running != step.running {
+				t.Errorf("after %T: %s, want %d running", step.cmd, s.Message, step.running)
+			}
+		}
+		cancel()
+		synctest.Wait()
+	})
 }
 
 func TestLoopFailsWhatCanNeverRun(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"berth/model"
 	"berth/runtime/process"
+	"berth/state/billing"
 	"berth/state/memdb"
 )
 
@@ -144,28 +145,62 @@ func TestArrayEndsWithoutItsSecret(t *testing.T) {
 
 // A minute of a GPU costs 0.06 USD.
 func TestArrayBudget(t *testing.T) {
-	w := newArrayWorld(t, "\nprice gpu:A100=3.60", "array=0-3 budget=5.40")
-	w.start(0, 0) // reserves an hour
-	w.start(1, 1) // gets the other 30 minutes
+	w := newArrayWorld(t, "\nprice gpu:A100=3.60", "array=0-3 budget=1.25")
+	w.start(0, 0) // each member reserves 10 minutes
+	w.start(1, 1)
 	w.want("place <2>@n1/GPU-2", "the budget of array s can't pay for this run")
 	w.want("create other kind=job gpus=1 run=o1 by=ann on=n1/GPU-3", "run.assigned")
 	w.want("clock 30m")
-	w.end(0, "succeeded exit=0 lived=10m")
-	w.end(1, "succeeded exit=0 lived=20m")
+	w.end(0, "succeeded exit=0 lived=4m")
+	w.end(1, "succeeded exit=0 lived=6m")
 	w.wantStates("ssqq", model.StatusPending, model.ReasonWaitingForPlacement) // the reason of member 2 is out of date
 	w.start(2, 0)
 	w.want("place <3>@n1/GPU-1", "ARRAY_BUDGET_EXCEEDED")
-	if res := w.apply(&UpdateInstance{ID: "s", Budget: model.Some(int64(5_399_999))}, annCaller); res.Err == nil {
+	if res := w.apply(&UpdateInstance{ID: "s", Budget: model.Some(int64(1_199_999))}, annCaller); res.Err == nil {
 		t.Fatal("the budget was lowered below the reserved money")
 	}
 	w.want("clock 2h")
-	if out := w.end(2, "stopped reason=lease_expired lived=61m"); !strings.Contains(out, "its budget pays for no more, 5.40 USD are spent") {
+	if out := w.end(2, "stopped reason=lease_expired lived=61m"); !strings.Contains(out, "its budget pays for no more, 1.20 USD are spent") {
 		t.Fatal(out)
 	}
 	w.wantStates("ssfc", model.StatusFailed, string(model.CodeArrayBudget))
 	w.apply(&UpdateInstance{ID: "s", Budget: model.Some(int64(6_000_000))}, annCaller)
 	w.want("start s by=ann")
 	w.start(2, 0)
+}
+
+// The members share the budget, so the reserved money leaves no GPU idle. A minute of a GPU costs 0.06 USD.
+func TestArrayBudgetIsShared(t *testing.T) {
+	for array, minutes := range map[string]int64{"array=0-3 budget=4.80": 20, "array=0-99%4 budget=7.20": 30, "array=0-99 budget=4.80": 10, "array=0-3 budget=99": 60} {
+		w := newArrayWorld(t, "\nprice gpu:A100=3.60", array)
+		for number := range 4 {
+			w.start(number, number)
+			v := w.store.View()
+			if got := billing.Meters.Get(v, v.Instance(model.MemberRef("s", number)).Run).GrantedMS; got/60_000 != minutes {
+				t.Errorf("%s: member %d has reserved %d ms, want %d minutes", array, number, got, minutes)
+			}
+		}
+	}
+}
+
+// A member doesn't start with the few minutes that the other members haven't reserved, but gets the last money alone.
+func TestArrayMemberWaitsForWholeShare(t *testing.T) {
+	w := newArrayWorld(t, "\nprice gpu:A100=3.60", "array=0-1 budget=0.72")
+	w.start(0, 0)
+	w.want("place <1>@n1/GPU-1", "the run needs at least 0.60 USD")
+	w.want("clock 10m")
+	w.end(0, "succeeded exit=0 lived=9m")
+	w.start(1, 1)
+}
+
+// The rows of members don't take the space that colleagues need for their instances.
+func TestArraysLeaveSpaceToOthers(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0-99")
+	w.want("stop s by=ann")
+	used, _ := spaceOf(w.store.View(), spaceUse{workspace: "w0", kind: spaceObjects}, "")
+	setSpaceLimit(t, spaceObjects, used.Bytes+arrayWindow*rowSpace)
+	w.want("start s by=ann", "instance s_7")
+	w.want("create other kind=job gpus=1 run=o1 by=bob", "] ok other")
 }
 
 // TestArrayCostsLittle measures the snapshot with 1,000 members, without the events, whose number has its own limit.

@@ -437,7 +437,11 @@ func (t instanceRules) nameTakenError(w *model.Workspace, old *model.Instance) e
 		if old.Kind == model.KindJob && old.Status == model.StatusFailed {
 			remedy += ", run it again (berth job submit " + old.Name + " --again)"
 		}
-		remedy += ", or delete it: berth instance rm " + old.Name
+		remedy += ", or delete it"
+		if old.JobArray != nil {
+			remedy += " with the results of its members"
+		}
+		remedy += ": berth instance rm " + old.Name
 	}
 	return model.Errorf(model.CodeExists, "instance %q exists in workspace %s: %s has it since %s, and it is %s; %s",
 		old.Name, w.Slug, old.Owner, old.CreatedAt.Format(model.TimeLayout), old.Status, remedy)

@@ -77,7 +77,11 @@ type spaceUse struct {
 func spaceUseOf(row any) spaceUse {
 	switch r := row.(type) {
 	case *model.Instance:
-		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace + r.TextSize() + networkSpace*len(r.SSHKeyBounds.AllowedIPs)}
+		size := rowSpace + r.TextSize() + networkSpace*len(r.SSHKeyBounds.AllowedIPs)
+		if r.Array != "" { // the row comes and goes with the run, and arrayUpdate.addMember checks only the space for runs
+			return spaceUse{r.Workspace, r.Owner, spaceRuns, size}
+		}
+		return spaceUse{r.Workspace, r.Owner, spaceObjects, size}
 	case *model.NamedSecret:
 		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace + len(r.Value.Ciphertext)}
 	case *model.AuthorizedKeys:

@@ -118,16 +118,10 @@ func (c *Collector) findVolume(ctx context.Context, id string) (*runtime.Volume,
 	return nil, nil
 }
 
-// deleteMounted deletes the results of a run on the volume that is mounted at dir.
-// The open root keeps the volume mounted; a check afterwards makes sure that the
-// root is the volume and not the directory below the mount.
-func (c *Collector) deleteMounted(ctx context.Context, r model.RunResults, dir string) error {
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = root.Close() }()
-	volume, err := c.findVolume(ctx, r.Volume)
+// checkMounted makes sure that the open directory dir is a volume, and not the empty directory below the mount. The
+// open root keeps the volume mounted.
+func (c *Collector) checkMounted(ctx context.Context, id, dir string, root *os.Root) error {
+	volume, err := c.findVolume(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -137,6 +131,19 @@ func (c *Collector) deleteMounted(ctx context.Context, r model.RunResults, dir s
 	}
 	if current, err := os.Stat(dir); err != nil || volume == nil || !volume.Mounted || !os.SameFile(opened, current) {
 		return errors.Join(errors.New("it was unmounted meanwhile"), err)
+	}
+	return nil
+}
+
+// deleteMounted deletes the results of a run on the volume that is mounted at dir.
+func (c *Collector) deleteMounted(ctx context.Context, r model.RunResults, dir string) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = root.Close() }()
+	if err := c.checkMounted(ctx, r.Volume, dir, root); err != nil {
+		return err
 	}
 	results, err := root.Open(runtime.DiskResults)
 	if errors.Is(err, fs.ErrNotExist) {

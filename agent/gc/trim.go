@@ -58,7 +58,7 @@ func (c *Collector) trimVolume(ctx context.Context, id string) (model.VolumeRepo
 	if err != nil {
 		return report, err
 	}
-	report.IsEmpty, err = trimMounted(ctx, dir)
+	report.IsEmpty, err = c.trimMounted(ctx, id, dir)
 	if err := errors.Join(err, c.Volumes.Unmount(ctx, id)); err != nil {
 		return report, err
 	}
@@ -68,13 +68,17 @@ func (c *Collector) trimVolume(ctx context.Context, id string) (model.VolumeRepo
 	return report, err
 }
 
-// trimMounted deletes all files but the results from the volume that is mounted at dir.
-func trimMounted(ctx context.Context, dir string) (isEmpty bool, err error) {
+// trimMounted deletes all files but the results from the volume that is mounted at dir. The cluster deletes a volume
+// that is reported as empty.
+func (c *Collector) trimMounted(ctx context.Context, id, dir string) (isEmpty bool, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = root.Close() }() // only a handle: no data is lost
+	if err := c.checkMounted(ctx, id, dir, root); err != nil {
+		return false, err
+	}
 	top, err := root.Open(".")
 	if err != nil {
 		return false, err

@@ -3,6 +3,7 @@ package billing
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -53,4 +54,33 @@ func (b *Books) budgetsOf(workspace, user, array string) []budget {
 		return budgets
 	}
 	return append(slices.Clip(budgets), budget{kind: ArrayBudget, code: model.CodeArrayBudget, limit: *inst.Budget, workspace: workspace, isLifetime: true, array: inst})
+}
+
+// minShareMS is the shortest time to which limitToShare cuts a grant. A member ends if no leader renews its lease, so
+// the lease must outlast a restart of the servers.
+const minShareMS = int64(10 * time.Minute / time.Millisecond)
+
+// limitToShare shortens a grant that ends at a lifetime to the member's share of the array's unspent money. Otherwise
+// the first members would reserve the whole budget, and GPUs would stay idle. The grants of other runs don't change.
+func (b *Books) limitToShare(m *Meter, lifetime, end int64) int64 {
+	if m.Array == "" || m.Rate == 0 {
+		return end
+	}
+	inst := b.state.Instance(m.Array)
+	if inst == nil || inst.Budget == nil {
+		return end
+	}
+	a := inst.JobArray
+	atOnce := max(1, min(a.Counts.Waiting+a.Counts.Running, a.Layout().MaxActive))
+	share := (*inst.Budget - b.openArrayAccount(m.Array).Spent) / int64(atOnce)
+	return max(m.GrantedMS, lifetime+min(end-lifetime, max(minShareMS, model.MaxAffordableMS(m.Rate, share))))
+}
+
+// firstGrantMS returns the time that a budget must pay for a start. While members of an array have reserved money, the
+// next member waits for a whole share: with less, its lease could end although most of the budget is unspent.
+func (l *budget) firstGrantMS(b *Books, minGrantMS int64) int64 {
+	if l.array == nil || b.openArrayAccount(l.array.ID).Reserved == 0 {
+		return minGrantMS
+	}
+	return max(minGrantMS, min(minShareMS, NewDemand(0, l.array.Spec.MaxDuration).LeftMS))
 }

@@ -155,19 +155,21 @@ func (b *Books) affordableUntil(budgets []budget, s span, minEnd int64) (end int
 func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) *model.Error {
 	scope, budgets := b.budgetScope(workspace, user), b.budgetsOf(workspace, user, q.Array)
 	rate := q.Rate + q.OtherMembersRate
-	first := span{rate: rate, to: minGrantMS, startedAtMS: b.at.UnixMilli()}
 	for i := range budgets {
 		l := &budgets[i]
-		if l.left(b, model.DayOf(b.at)) <= 0 || q.Rate > 0 && l.affordableUntil(b, first) < minGrantMS {
-			return l.denial(b, scope.workspace, rate, minGrantMS)
+		first := span{rate: rate, to: l.firstGrantMS(b, minGrantMS), startedAtMS: b.at.UnixMilli()}
+		if l.left(b, model.DayOf(b.at)) <= 0 || q.Rate > 0 && l.affordableUntil(b, first) < first.to {
+			return l.denial(b, scope.workspace, rate, first.to)
 		}
 	}
-	if len(budgets) > 0 && q.UnpricedType != "" {
-		return model.Errorf(model.CodeMissingPrice,
-			"GPU type %s has no price, but %s applies: ask a cluster admin to set a price: berth price set gpu %s USD-PER-HOUR",
-			q.UnpricedType, budgets[0].title(scope.workspace), model.ShellWord(q.UnpricedType))
+	if len(budgets) == 0 || q.UnpricedType == "" {
+		return nil
 	}
-	return nil
+	remedy := "ask a cluster admin to set a price: berth price set gpu " + model.ShellWord(q.UnpricedType) + " USD-PER-HOUR"
+	if array := budgets[0].array; array != nil { // no other budget applies
+		remedy += "; or run without a budget: berth set " + array.Name + " --budget " + model.NoLimit
+	}
+	return model.Errorf(model.CodeMissingPrice, "GPU type %s has no price, but %s applies: %s", q.UnpricedType, budgets[0].title(scope.workspace), remedy)
 }
 
 // denial says why a budget doesn't pay for the shortest grant at a rate, and what to do. The

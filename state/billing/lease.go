@@ -50,7 +50,7 @@ type renewal struct {
 // that the time of all members ends together.
 func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	budgets := b.budgetsOf(m.Workspace, m.User, m.Array)
-	end := m.nextGrantEnd(lifetime)
+	end := b.limitToShare(m, lifetime, m.nextGrantEnd(lifetime))
 	r := renewal{span: m.spanUntil(end, lifetime, b.at), isDeadline: m.FailoverMS > 0 || m.Rate > 0 && len(budgets) > 0}
 	minEnd := min(end, max(m.GrantedMS, lifetime)+m.MinGrantMS())
 	whole := r.span

@@ -12,8 +12,8 @@ import (
 	testdaemon "berth/test/daemon"
 )
 
-// TestArray runs a sweep with uploaded files, one member at a time. One member fails until it has more storage, and one
-// member has no results. After the end, the disks have only the results.
+// TestArray runs a sweep with uploaded files, one member at a time, through a crash of the daemon. One member fails until
+// it has more storage, and one member has no results. After the end, the disks have only the results.
 func TestArray(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)
@@ -33,6 +33,8 @@ echo $1 > $BERTH_RESULTS/lr
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
+	d.Kill()
+	d.Up()
 	equal(t, "the exit code of the array", d.RunWithInput("", "job", "wait", "sweep").Code, 7)
 	equal(t, "the output of a member", d.Run("logs", "sweep_1"), "1 0.01 0.01\n")
 	wantText(t, d.Run("job", "submit", "sweep", "--again", "--storage", "128MiB", "--wait"), "3 of 3 succeeded")

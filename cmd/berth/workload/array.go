@@ -90,6 +90,8 @@ func arrayPriceText(i *model.Instance) string {
 	switch {
 	case p == nil && i.Budget == nil:
 		return ""
+	case p == nil && i.Resources.GPUCount > 0:
+		return "its resources have no price, and a GPU without a price starts no member under a budget: berth price ls shows the prices, and berth set " + i.Name + " --budget none removes the budget"
 	case p == nil:
 		return "its resources have no price, so the budget can't end it: berth price ls shows the prices"
 	}

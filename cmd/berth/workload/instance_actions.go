@@ -207,8 +207,9 @@ func instanceRemoveCommand(a *cli.App) *cobra.Command {
 		Use:   "rm NAME...",
 		Short: "Delete instances",
 		Long: `Deletes instances and their containers. Volumes are kept or deleted by their storage
-policy; the command says until when, and how to use them again. On a terminal the
-command asks before it deletes a running instance.`,
+policy; the command says until when, and how to use them again. The results of an array
+are deleted at once, whatever its storage policy. On a terminal the command asks before
+it deletes a running instance or an array.`,
 		Example: `  berth instance rm demo
   berth instance rm demo --yes --wait`,
 	}, instanceAction{apply: deleteInstance(a), targetPhase: "deleted", confirmVerb: "Delete"})
@@ -229,11 +230,12 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 			return err
 		}
 		state := "is " + strings.ToLower(statusText(inst))
+		if inst.JobArray != nil && act.targetPhase == "deleted" {
+			state += ", and the results of its members are deleted with it"
+		}
 		if inst.Owner != status.User {
 			state = "belongs to " + inst.Owner + " and " + state
-		} else if act.targetPhase == "deleted" && inst.JobArray != nil {
-			state += ", and the results of its members are deleted with it"
-		} else if act.targetPhase != "deleted" || inst.Status != model.StatusRunning {
+		} else if act.targetPhase != "deleted" || inst.Status != model.StatusRunning && inst.JobArray == nil {
 			continue
 		}
 		if err := a.Confirm("%s %s. %s %s?", inst.Name, state, act.confirmVerb, inst.Name); err != nil {

@@ -151,8 +151,9 @@ func jobRemoveCommand(a *cli.App) *cobra.Command {
 		Use:   "rm NAME...",
 		Short: "Delete jobs",
 		Long: `Deletes jobs and their containers. Volumes are kept or deleted by their storage
-policy, and the costs stay in the ledger. On a terminal the command asks before it
-deletes a running job.`,
+policy, and the costs stay in the ledger. The results of an array are deleted at once,
+whatever its storage policy. On a terminal the command asks before it deletes a running
+job or an array.`,
 		Example: `  berth job rm train --yes`,
 	}, instanceAction{apply: requireJob(deleteInstance(a)), targetPhase: "deleted", confirmVerb: "Delete"})
 }
