@@ -76,7 +76,8 @@ const maxOwnPlaces = 32
 // small run. When the user's runs have ended, the place holds against everybody.
 //
 // goesFirst reports whether the waiting run comes before runs without a reserved place. Of the users with own places,
-// only the first in the queue has this advantage.
+// only the first in the queue has this advantage, and not with the next job of a sweep: a sweep would pass its GPUs on
+// from job to job.
 func (r *round) markOwnPlace(user string, reservations ...*reservation) (goesFirst bool) {
 	isOwnRun := func(a *allocation) bool { return a.run.User == user && !isEnding(a.run) }
 	if reservations[0].earliest.byPreemption || len(r.ownPlaces) >= maxOwnPlaces ||
@@ -89,7 +90,14 @@ func (r *round) markOwnPlace(user string, reservations ...*reservation) (goesFir
 	if _, known := r.ownPlaces[user]; !known {
 		r.ownPlaces[user] = nil
 	}
-	return len(r.ownPlaces) == 1
+	return len(r.ownPlaces) == 1 && !reservations[0].replacesEqualRun()
+}
+
+// replacesEqualRun reports whether the waiting run needs only the end of one run with the same number of GPUs. Such a
+// run gets all its GPUs at once, so smaller runs can't take them one by one.
+func (res *reservation) replacesEqualRun() bool {
+	blockers, milli := res.earliest.blockers, res.request.Resources.GPUMilli()
+	return !res.isGang && milli > 0 && len(blockers) == 1 && blockers[0].run.Resources.GPUMilli() == milli
 }
 
 // imposeOwnPlaces makes the own places of a user hold until the returned function is called.

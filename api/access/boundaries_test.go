@@ -202,7 +202,7 @@ func TestWhoMayReadMetrics(t *testing.T) {
 	}
 }
 
-// The identity provider decides the role of a user, but a token with the present role changes nothing.
+// The identity provider decides the role of a user, but a token with the present role only confirms the member.
 func TestRolesOfTokens(t *testing.T) {
 	g := newGate(t, 0, new(time.Time))
 	c := g.api.Cluster.(*apitest.Cluster)
@@ -222,6 +222,10 @@ func TestRolesOfTokens(t *testing.T) {
 		if role, isChange := c.View().Member(w, "ann").Role, c.View().Index() != before; role != step.want || isChange != step.isChange {
 			t.Errorf("step %d: role %s, changed: %t", i, role, isChange)
 		}
+	}
+	c.As(model.RoleMember, "ann", &state.SetMember{Workspace: w, User: "cleo", Role: model.RoleMember, New: true})
+	if _, err := g.callerOf(t.Context(), TokenClaims{User: "cleo", Workspace: w, Role: model.RoleMember}); err != nil || !c.View().Member(w, "cleo").IsConfirmed {
+		t.Errorf("the identity provider hasn't confirmed a member that an admin of the workspace had added: %v", err)
 	}
 	c.As(model.RoleClusterAdmin, "root", &state.BlockUser{Workspace: w, User: "bob", Blocked: true})
 	if _, err := g.callerOf(t.Context(), TokenClaims{User: "bob", Workspace: w, Role: model.RoleMember}); err != nil || c.View().Member(w, "bob").Role != model.RoleMember {

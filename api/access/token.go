@@ -59,7 +59,7 @@ func (g *Gate) callerOf(ctx context.Context, claims TokenClaims) (Principal, err
 	}
 	p.Workspace = w.ID
 	m := view.Member(w.ID, claims.User)
-	if claims.Role == "" || m != nil && m.Role == claims.Role {
+	if claims.Role == "" || m != nil && m.Role == claims.Role && m.IsConfirmed {
 		return p, nil
 	}
 	_, err := g.api.Cluster.Propose(ctx, &state.SetMember{Workspace: w.ID, User: claims.User, Role: claims.Role, New: m == nil || m.Role == ""},

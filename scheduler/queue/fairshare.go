@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"berth/gpu"
 	"berth/model"
 	"berth/state"
 )
@@ -19,6 +20,8 @@ import (
 type fairShare struct {
 	view         state.View
 	capacity     state.ResourceTotals // of the cluster
+	attainable   map[string]int64     // by node: the thousandths of GPUs that no lasting run holds
+	largestMilli int64                // the largest of attainable, at least one GPU
 	hasBrokenGPU map[string]bool      // by run
 	fractions    map[string]float64   // cache of gpuFraction
 	users        map[state.RunScope]*user
@@ -35,13 +38,21 @@ type user struct {
 	use     *use // the use of the account for a confirmed member
 	account *account
 	group   *group
-	runs    []waitingRun // oldest first
-	first   turn         // the first turn that the user has got
+	first   turn // the first turn that the user has got
+
+	// The waiting runs, oldest first. The user's turns go to the interactive runs first, because a person waits for each.
+	interactive, jobs []*model.Run
+	ages              []int // of all these runs: the indexes among the runs of all users, oldest first
 }
 
-type waitingRun struct {
-	run *model.Run
-	age int // index among the runs of all users, oldest first
+// takeNext removes the run that gets the user's next turn. The turn has the age of the user's oldest run.
+func (u *user) takeNext() (run *model.Run) {
+	from := &u.jobs
+	if len(u.interactive) > 0 {
+		from = &u.interactive
+	}
+	run, *from, u.ages = (*from)[0], (*from)[1:], u.ages[1:]
+	return run
 }
 
 // turn is a run with the scores with which the run has got its position.
@@ -65,7 +76,7 @@ type group struct {
 }
 
 func newFairShare(view state.View) *fairShare {
-	return &fairShare{view: view, hasBrokenGPU: map[string]bool{}, fractions: map[string]float64{},
+	return &fairShare{view: view, attainable: map[string]int64{}, hasBrokenGPU: map[string]bool{}, fractions: map[string]float64{},
 		users: map[state.RunScope]*user{}, accounts: map[state.RunScope]*account{}, groups: map[state.RunScope]*group{}}
 }
 
@@ -73,6 +84,10 @@ func newFairShare(view state.View) *fairShare {
 func (f *fairShare) read(now time.Time) {
 	f.readHardware()
 	f.readUse(now)
+	f.largestMilli = gpu.MilliPerDevice
+	for _, milli := range f.attainable {
+		f.largestMilli = max(f.largestMilli, milli)
+	}
 }
 
 // userOf returns a user, and creates the user, the account and the group if they are new.
@@ -121,21 +136,26 @@ func (u *user) add(more use) {
 func (f *fairShare) takeTurns(runs []*model.Run) {
 	for i, r := range runs {
 		u := f.userOf(r.Workspace, r.User)
-		if u.runs = append(u.runs, waitingRun{r, i}); len(u.runs) == 1 {
+		if r.Kind == model.KindInteractive {
+			u.interactive = append(u.interactive, r)
+		} else {
+			u.jobs = append(u.jobs, r)
+		}
+		if u.ages = append(u.ages, i); len(u.ages) == 1 {
 			f.updateUser(u)
 		}
 	}
 	for i := range runs {
 		g := f.waiting[0]
 		u := g.waiting[0]
-		runs[i], u.runs = u.runs[0].run, u.runs[1:]
+		runs[i] = u.takeNext()
 		if u.first.run == nil {
 			u.first = turn{runs[i], u.score, g.score}
 		}
 		u.add(f.requestedUse(runs[i]))
 		f.updateUser(u)
 		for _, member := range u.account.members {
-			if member != u && len(member.runs) > 0 {
+			if member != u && len(member.ages) > 0 {
 				f.updateUser(member)
 			}
 		}
@@ -147,10 +167,10 @@ func (f *fairShare) takeTurns(runs []*model.Run) {
 
 // updateUser moves a user and the user's group to their places in the heaps.
 func (f *fairShare) updateUser(u *user) {
-	if len(u.runs) == 0 {
+	if len(u.ages) == 0 {
 		u.group.waiting.remove(u)
 	} else {
-		u.group.waiting.put(u, u.use.score(&f.capacity), u.runs[0].age)
+		u.group.waiting.put(u, u.use.score(&f.capacity), u.ages[0])
 	}
 	f.updateGroup(u.group)
 }

@@ -9,9 +9,9 @@ import (
 )
 
 // Sort puts runs, given oldest first, into the order in which they are placed: by
-// priority, then by guarantee, then by fair share, then by age. The members of a gang
-// follow their first member. Sort reuses the slice. The time is O(n log n): there may be
-// 100 000 runs.
+// priority, then by guarantee, then by fair share. Of the runs of one user, interactive runs
+// come first, and then older runs. The members of a gang follow their first member. Sort
+// reuses the slice. The time is O(n log n): there may be 100 000 runs.
 func Sort(view state.View, runs []*model.Run) []*model.Run {
 	f := newFairShare(view)
 	if slices.ContainsFunc(runs, func(r *model.Run) bool { return r.User != runs[0].User || r.Workspace != runs[0].Workspace }) {

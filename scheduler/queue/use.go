@@ -21,6 +21,8 @@ const (
 	// heldWeight is the GPU time that a held GPU counts as. A GPU that was in use for ever has about this decayed time.
 	// So a newcomer is ahead of a colleague by only as many GPUs as the colleague has used on average.
 	heldWeight = 10 * 24 * time.Hour
+	// lastingJobAge is the age from which a job is a lasting run, like each interactive run: it may hold its GPUs for days.
+	lastingJobAge = 24 * time.Hour
 )
 
 // use is what one user, or several users together, have got of the cluster.
@@ -70,7 +72,11 @@ func (f *fairShare) readUse(now time.Time) {
 		}
 		for run := range f.view.ActiveRuns(w.ID) {
 			if meter := billing.Meters.Get(f.view, run.ID); meter != nil && run.Node != "" {
-				f.userOf(w.ID, run.User).add(f.activeUse(run, meter, now))
+				active := f.activeUse(run, meter, now)
+				f.userOf(w.ID, run.User).add(active)
+				if run.Kind == model.KindInteractive || now.Sub(run.Times.Assigned) >= lastingJobAge {
+					f.attainable[run.Node] -= active.held.GPUMilli
+				}
 			}
 		}
 	}
@@ -94,10 +100,14 @@ func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Tim
 	return u
 }
 
-// requestedUse returns what a pending run will hold.
+// requestedUse returns what a pending run will hold. A run for which lasting runs leave no host enough GPUs counts
+// only with a reserved place. Otherwise the run would cost its user turns for days, and give the user nothing.
 func (f *fairShare) requestedUse(run *model.Run) use {
 	held := state.ResourceTotalsOf(&run.Resources)
 	held.GPUMilli = int64(math.Round(float64(held.GPUMilli) * f.gpuFraction(run.Resources.GPUType)))
+	if held.GPUMilli > f.largestMilli && !run.PlaceReserved {
+		return use{}
+	}
 	return use{held: held}
 }
 
@@ -111,6 +121,7 @@ func (f *fairShare) readHardware() {
 	for d := range f.view.Devices() {
 		if state.IsWholeGPU(d) {
 			f.capacity.GPUMilli += gpu.MilliPerDevice
+			f.attainable[d.Node] += gpu.MilliPerDevice
 		}
 		if !d.Problem().Severity.IsBroken() {
 			continue

@@ -13,9 +13,10 @@ func TestMonth(t *testing.T) {
 		// In hours: the mean and the longest wait of each person without sweeps and deadlines, and the longest time of
 		// any person without an active run.
 		lightMean, lightLongest, withoutGPU float64
+		notebookLongest                     float64 // in hours
 	}{
-		{hosts: 1, days: 30, idlePercent: 3, lightMean: 7, lightLongest: 30, withoutGPU: 72},
-		{hosts: 3, days: 5, idlePercent: 3, lightMean: 3, lightLongest: 20, withoutGPU: 10},
+		{hosts: 1, days: 30, idlePercent: 3, lightMean: 7, lightLongest: 30, withoutGPU: 72, notebookLongest: 30},
+		{hosts: 3, days: 5, idlePercent: 3, lightMean: 3, lightLongest: 20, withoutGPU: 10, notebookLongest: 10},
 	} {
 		r, err := Month(t.Context(), c.hosts, c.days, 1)
 		if err != nil {
@@ -28,6 +29,9 @@ func TestMonth(t *testing.T) {
 			if w.LongestWithoutGPUHours > c.withoutGPU || i >= sweepers+authors && (w.MeanHours > c.lightMean || w.LongestHours > c.lightLongest) {
 				t.Errorf("%d hosts: %+v", c.hosts, w)
 			}
+		}
+		if w := r.Kinds[slices.IndexFunc(r.Kinds, func(w Waits) bool { return w.Name == "notebook" })]; w.LongestHours > c.notebookLongest {
+			t.Errorf("%d hosts: %+v", c.hosts, w)
 		}
 		if slices.ContainsFunc(r.Kinds, func(w Waits) bool { return w.Runs == 0 }) {
 			t.Errorf("%d hosts: a kind of work is missing: %+v", c.hosts, r.Kinds)
