@@ -286,6 +286,18 @@ func (s announceState) GangMembers(inst *model.Instance) []*model.Instance {
 	return gangMembers(s.txn, inst)
 }
 
+func (s announceState) EventsSince(at time.Time) iter.Seq[*model.Event] {
+	return func(yield func(*model.Event) bool) {
+		for row := range events.ScanReverse(s.txn) {
+			for i := range row.Events {
+				if row.Events[i].At.Before(at) || !yield(&row.Events[i]) {
+					return
+				}
+			}
+		}
+	}
+}
+
 func (s announceState) WorkspaceFlag(id string) string {
 	w := s.Workspace(id)
 	if w == nil || memdb.First(memdb.Filter(s.Workspaces(""), func(other *model.Workspace) bool { return other.ID != id })) == nil {

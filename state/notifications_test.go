@@ -45,7 +45,7 @@ var unannounced = map[string]string{
 	"member":      "added blocked changed removed unblocked", "project": "created deleted updated", "secret": "removed set",
 	"node": "adopted drained draining fenced hardware_accepted identified reaped reaping removed uncordoned undrained",
 	"run": "assigned cost_refused pending program_error pulling renewed restarts_exhausted results_deleted shortage_ended " +
-		"starting stop_requested stopping waiting",
+		"starting stop_requested stopping",
 	"template": "deleted installed kept updated", "volume": "attached created detached purge_waits purged purging retained",
 	"workspace": "archived created deleted updated", "reservation": "ended",
 }
@@ -106,4 +106,62 @@ func TestNearlyFullDiskIsAnnouncedOnce(t *testing.T) {
 		got = append(got, q.Event.Notification.Title)
 	}
 	expectEqual(t, "titles", strings.Join(got, "; "), "host host-n1 has a nearly full disk; host host-n1 has disk space again")
+}
+
+// wantTitles checks the notifications that the target "all" hasn't received.
+func (w arrayWorld) wantTitles(want ...string) {
+	w.t.Helper()
+	var got []string
+	for q := range QueueOf(w.store.View(), "all") {
+		got = append(got, q.Event.Notification.Title)
+	}
+	if !slices.Equal(got, want) {
+		w.t.Fatalf("want %q, got:\n%s", want, showQueue(w.store.View(), "all"))
+	}
+}
+
+// A budget that halts a sweep causes one warning and one notice of the wait, however many runs the budget hits.
+func TestBudgetOfWorkspaceIsAnnouncedOnceForManyRuns(t *testing.T) {
+	const warning, wait = "array s runs out of budget", "your work waits for a budget"
+	w := newArrayWorld(t, "\nprice gpu:A100=3.60\nupdate w0 daily=5\nnotify all kind=budget by=ann", "array=0-3")
+	w.start(0, 0)
+	w.start(1, 1)
+	w.want("renew n1 t=900 <1>:20m", "run.ends_soon")
+	w.want("renew n1 t=3000 <0>:55m", "run.ends_soon")
+	w.wantTitles(warning)
+	w.want("place <2>@n1/GPU-2", "run.waiting")
+	w.want("place <3>@n1/GPU-2", "run.waiting")
+	w.want("create other kind=job gpus=1 run=o1 by=ann")
+	w.want("place o1@n1/GPU-2")
+	w.wantTitles(warning, wait)
+	w.play("clock 7h\ncreate later kind=job gpus=1 run=o2 by=ann\nplace o2@n1/GPU-2")
+	w.wantTitles(warning, wait, wait)
+}
+
+func TestOwnStopOfArrayIsNotAnnounced(t *testing.T) {
+	w := newArrayWorld(t, "\nnotify all by=ann", "array=0-3")
+	w.want("stop s by=ann", "array.ended")
+	w.want("start s by=ann")
+	w.wantTitles()
+	w.want("stop s", "array.ended")
+	w.wantTitles("array s was cancelled")
+}
+
+func TestRunsInTheWayAreAnnounced(t *testing.T) {
+	w := newArrayWorld(t, "\nnotify all kind=in-the-way by=ann", "array=0-3")
+	w.start(0, 0)
+	w.start(1, 1)
+	w.want("create nb gpus=1 run=nb1 on=n1/GPU-2 by=ann")
+	blockers := []string{"nb1", w.store.View().Instance("s_0").Run, w.store.View().Instance("s_1").Run}
+	wait := func(id string, policy model.WaitPolicy) {
+		w.apply(&CreateInstance{ID: id, Run: id + "1", Workspace: "w0", Name: id, Kind: model.KindJob, Start: true, Spec: model.RunSpec{Image: "demo"},
+			Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100}, Policies: model.Policies{OnWait: policy}}, Caller{Principal: "bob", Role: model.RoleMember})
+		for range 2 {
+			w.apply(&PlaceRuns{Placements: []Placement{{Run: id + "1", Suggestion: Suggestion{Reason: "waiting_for_cpu", Blockers: blockers}}}}, Caller{Role: model.RoleSystem})
+		}
+	}
+	wait("patient", model.WaitTell)
+	w.wantTitles("instance nb is in the way")
+	wait("urgent", model.WaitAsk)
+	w.wantTitles("instance nb is in the way", "instance nb is in the way", "array s is in the way")
 }

@@ -3,8 +3,10 @@
 package announce
 
 import (
+	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"berth/model"
 )
@@ -20,6 +22,8 @@ type State interface {
 	GangMembers(inst *model.Instance) []*model.Instance
 	// WorkspaceFlag returns the slug that a command needs to find an object of a workspace; empty: none is needed.
 	WorkspaceFlag(id string) string
+	// EventsSince returns the stored events of earlier entries from a time on.
+	EventsSince(at time.Time) iter.Seq[*model.Event]
 }
 
 // entry is a log entry with its events.
@@ -39,6 +43,7 @@ var rules = map[string]rule{
 	"run.stopped":   ofInstance(runEnded),
 	"run.running":   ofInstance(runStarted),
 	"run.ends_soon": ofInstance(runEndsSoon),
+	"run.waiting":   runWaitsForBudget,
 
 	"run.gpu_faulty":        ofInstance(withMessage("has a faulty GPU", model.NotifyProblem)),
 	"run.shortage":          ofInstance(withMessage("lacks resources", model.NotifyProblem)),
@@ -79,10 +84,41 @@ var rules = map[string]rule{
 // HasRule reports whether events of a type can be notifications.
 func HasRule(eventType string) bool { return rules[eventType] != nil }
 
+// repeatInterval is the shortest time between equal notifications that many runs can cause one after the other. The
+// stored events are the memory, so a notification is repeated sooner if its event has been deleted.
+const repeatInterval = 6 * time.Hour
+
+// isRepetitive reports whether repeatInterval applies to an event: the wait of a run, or an event of an array's member.
+func isRepetitive(s State, e *model.Event) bool {
+	inst := s.Instance(e.Instance)
+	return e.Type == "run.waiting" || inst != nil && inst.Array != ""
+}
+
+// sameness is equal for notifications that say the same.
+type sameness struct{ user, workspace, title, text string }
+
+func samenessOf(e *model.Event, n *model.Notification) sameness {
+	if n.User == "" { // each GPU of a host has its own text
+		return sameness{title: n.Title, text: n.Text}
+	}
+	return sameness{user: n.User, workspace: e.Workspace, title: n.Title}
+}
+
+func findGivenSince(s State, at time.Time) map[sameness]bool {
+	isGiven := map[sameness]bool{}
+	for e := range s.EventsSince(at) {
+		if e.Notification != nil {
+			isGiven[samenessOf(e, e.Notification)] = true
+		}
+	}
+	return isGiven
+}
+
 // Annotate sets Event.Notification in the events of one log entry. Equal notifications, such as those for the members
 // of a gang, are given only once.
 func Annotate(s State, events []model.Event) {
-	isGiven := map[[3]string]bool{}
+	isGiven := map[sameness]bool{}
+	var wasGiven map[sameness]bool // by earlier entries; nil: not read yet
 	for i := range events {
 		e := &events[i]
 		if !HasRule(e.Type) {
@@ -92,14 +128,6 @@ func Annotate(s State, events []model.Event) {
 		if n == nil {
 			continue
 		}
-		key := [3]string{n.User, e.Workspace, n.Title}
-		if n.User == "" { // each GPU of a host has its own text
-			key[1] = n.Text
-		}
-		if isGiven[key] {
-			continue
-		}
-		isGiven[key] = true
 		if slug := s.WorkspaceFlag(e.Workspace); slug != "" {
 			n.Title += " (workspace " + slug + ")"
 			n.Text = strings.ReplaceAll(n.Text, " berth ", " berth -w "+slug+" ")
@@ -107,21 +135,37 @@ func Annotate(s State, events []model.Event) {
 		if len(n.Text) > model.MaxNotificationText {
 			n.Text = strings.ToValidUTF8(n.Text[:model.MaxNotificationText-len("…")], "") + "…"
 		}
-		e.Notification = n
+		key := samenessOf(e, n)
+		if isRepetitive(s, e) {
+			if wasGiven == nil {
+				wasGiven = findGivenSince(s, e.At.Add(-repeatInterval))
+			}
+			if wasGiven[key] {
+				continue
+			}
+		}
+		if !isGiven[key] {
+			isGiven[key], e.Notification = true, n
+		}
 	}
 }
 
 // instanceRule returns a notification without a user. The title lacks its subject, such as "job train".
 type instanceRule func(in entry, e *model.Event, inst *model.Instance) *model.Notification
 
-// ofInstance makes a rule that notifies the owner of an instance. Members of arrays cause no notifications.
+// ofInstance makes a rule that notifies the owner of an instance. For the members of arrays, describeMember decides.
 func ofInstance(describe instanceRule) rule {
 	return func(in entry, e *model.Event) *model.Notification {
 		inst := in.Instance(e.Instance)
-		if inst == nil || inst.Owner == "" || inst.Array != "" || e.Run != "" && in.Run(e.Run) == nil {
+		if inst == nil || inst.Owner == "" || e.Run != "" && in.Run(e.Run) == nil {
 			return nil
 		}
-		n := describe(in, e, inst)
+		var n *model.Notification
+		if inst.Array == "" {
+			n = describe(in, e, inst)
+		} else {
+			n = describeMember(e, inst)
+		}
 		if n != nil {
 			n.User, n.Title = inst.Owner, subjectOf(inst)+" "+n.Title
 		}
@@ -129,9 +173,12 @@ func ofInstance(describe instanceRule) rule {
 	}
 }
 
-// subjectOf names an instance, or its gang, in a title.
+// subjectOf names an instance, or its gang or array, in a title.
 func subjectOf(inst *model.Instance) string {
 	switch {
+	case inst.Array != "":
+		array, _, _ := model.SplitMemberRef(inst.Name)
+		return "array " + array
 	case inst.JobArray != nil:
 		return "array " + inst.Name
 	case inst.Group != "":

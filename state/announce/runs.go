@@ -28,8 +28,33 @@ func causeKinds(reason string) []model.NotificationKind {
 	switch {
 	case reason == model.ReasonIdle:
 		return []model.NotificationKind{model.NotifyIdle}
-	case slices.Contains([]model.Code{model.CodeWorkspaceBudget, model.CodeUserBudget, model.CodeSpendingLimit, model.CodeArrayBudget}, model.Code(reason)):
+	case isOfBudget(reason):
 		return []model.NotificationKind{model.NotifyBudget}
+	}
+	return nil
+}
+
+func isOfBudget(reason string) bool { return (&model.Warning{Reason: reason}).IsOfBudget() }
+
+// runWaitsForBudget has the same title for all runs, so a user with many waiting runs gets one notification. An array
+// whose own budget is used up ends, and its end is announced.
+func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
+	inst := in.Instance(e.Instance)
+	if !isOfBudget(e.Reason) || model.Code(e.Reason) == model.CodeArrayBudget || inst == nil || inst.Owner == "" {
+		return nil
+	}
+	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget}, User: inst.Owner, Title: "your work waits for a budget",
+		Text: subjectOf(inst) + " waits: " + e.Message}
+}
+
+// describeMember announces only the events of an array's member on which the owner must act before the array ends.
+func describeMember(e *model.Event, member *model.Instance) *model.Notification {
+	switch {
+	case e.Type == "run.ends_soon" && isOfBudget(e.Reason):
+		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon}, Title: "runs out of budget",
+			Text: "member " + member.Name + ": " + e.Message}
+	case e.Type == "instance.in_the_way" && e.Reason == string(model.WaitAsk):
+		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyInTheWay}, Title: "is in the way", Text: e.Message}
 	}
 	return nil
 }
@@ -38,7 +63,7 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 	if e.Reason == model.ReasonIdle && e.Principal == inst.Owner { // the owner has just moved the end
 		return nil
 	}
-	isForecast := (&model.Warning{Reason: e.Reason}).IsOfBudget() && !in.Run(e.Run).Warning.IsOfBudget()
+	isForecast := isOfBudget(e.Reason) && !in.Run(e.Run).Warning.IsOfBudget()
 	for _, other := range in.gangRuns(inst, in.Run(e.Run)) {
 		isWarned := slices.ContainsFunc(other.Warnings(), func(w model.Warning) bool { return w.Reason == e.Reason })
 		if (isWarned || isForecast && other.IsBudgetEndAnnounced) && !in.hasEvent(e.Type, other.ID) {
@@ -141,6 +166,9 @@ func arrayEnded(_ entry, e *model.Event, inst *model.Instance) *model.Notificati
 	case "failed":
 		n.Kinds = slices.Insert(n.Kinds, 0, model.NotifyFailed)
 	case "cancelled":
+		if inst.JobArray.StopMessage == "stopped by "+inst.Owner {
+			return nil
+		}
 		n.Title = "was cancelled"
 	}
 	return n
