@@ -32,8 +32,8 @@ type details struct {
 const maxMessage = 3000
 
 // nextMessage returns the next message for a target, and the command that records its delivery. A test comes first, then
-// the number of dropped notifications, then the queue.
-func nextMessage(view state.View, t *model.NotificationTarget, now time.Time) (send.Message, *state.RecordDelivery) {
+// the number of dropped notifications if mayReportDrops is set, then the queue.
+func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bool, now time.Time) (send.Message, *state.RecordDelivery) {
 	record := &state.RecordDelivery{Target: t.ID}
 	if t.PendingTest != 0 {
 		record.Test = t.PendingTest
@@ -43,7 +43,7 @@ func nextMessage(view state.View, t *model.NotificationTarget, now time.Time) (s
 	size := 0
 	for q := range state.QueueOf(view, t.ID) {
 		if state.MayReceive(view, t, &q.Event, now) {
-			if t.Dropped > 0 {
+			if t.Dropped > 0 && mayReportDrops {
 				return droppedMessage(view, t, q, now), &state.RecordDelivery{Target: t.ID, Dropped: t.Dropped}
 			}
 			if size += len(paragraphOf(&q.Event)); len(events) > 0 && (t.Service == send.Webhook || size > maxMessage) {

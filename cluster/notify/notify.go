@@ -59,7 +59,8 @@ func (n *Notifier) countAttempt(service string, err error) {
 }
 
 // A user gets messageBurst messages of a service at once, and then one in each messageInterval. The notifications of
-// an interval share a message.
+// an interval share a message. A message counts before its first attempt, because a failed or interrupted attempt also
+// reaches the server, and perhaps some of the receivers.
 const (
 	messageBurst    = 10
 	messageInterval = 30 * time.Second
@@ -122,6 +123,9 @@ type worker struct {
 
 	failingSince time.Time // zero: the latest attempt has worked
 	failedAt     time.Time
+	// hasReportedDrops says that the latest delivered message was the number of dropped notifications. The next message
+	// is from the queue, so a queue that keeps overflowing still moves.
+	hasReportedDrops bool
 }
 
 func (w *worker) run(ctx context.Context) {
@@ -134,7 +138,7 @@ func (w *worker) run(ctx context.Context) {
 			waitCtx, cancel := context.WithTimeout(ctx, delay)
 			_ = view.Wait(waitCtx, state.TopicTargets) // a test shortens the delay
 			cancel()
-		} else {
+		} else if !w.isLimited(t) || w.limiterOf(t).Allow() { // another target of the user may have been faster
 			w.deliver(ctx, view, t)
 		}
 	}
@@ -149,29 +153,27 @@ func (w *worker) delay(t *model.NotificationTarget) (delay time.Duration) {
 		}
 		delay = time.Until(w.failedAt.Add(pause))
 	}
-	if missing := 1 - w.limiterOf(t).Tokens(); isLimited(t) && missing > 0 {
+	if missing := 1 - w.limiterOf(t).Tokens(); w.isLimited(t) && missing > 0 {
 		delay = max(delay, time.Duration(missing*float64(messageInterval))+time.Millisecond)
 	}
 	return delay
 }
 
-// isLimited reports whether the next message of a target counts for the limit. A webhook gets each event by itself.
-func isLimited(t *model.NotificationTarget) bool {
-	return t.Service != send.Webhook || t.PendingTest != 0
+// isLimited reports whether the next attempt counts for the limit. A webhook gets each event by itself. A repeated
+// attempt doesn't count, so a failing target doesn't use up the messages of the user's other targets.
+func (w *worker) isLimited(t *model.NotificationTarget) bool {
+	return t.PendingTest != 0 || t.Service != send.Webhook && w.failingSince.IsZero()
 }
 
 // deliver makes one attempt, and stores the result.
 func (w *worker) deliver(ctx context.Context, view state.View, t *model.NotificationTarget) {
-	message, record := nextMessage(view, t, time.Now())
+	message, record := nextMessage(view, t, !w.hasReportedDrops, time.Now())
 	var err error
 	if !record.IsDiscarded {
 		if err = w.send(ctx, t, message); ctx.Err() != nil {
 			return
 		}
 		w.countAttempt(t.Service, err)
-		if err == nil && isLimited(t) {
-			w.limiterOf(t).Reserve()
-		}
 	}
 	if err != nil {
 		record.Error = err.Error()
@@ -184,7 +186,7 @@ func (w *worker) deliver(ctx context.Context, view state.View, t *model.Notifica
 	if _, proposeErr := w.cluster.Propose(ctx, record, state.Caller{Role: model.RoleSystem}); proposeErr != nil {
 		w.noteFailure() // the message is sent again, but not at once
 	} else if err == nil {
-		w.failingSince = time.Time{}
+		w.failingSince, w.hasReportedDrops = time.Time{}, record.Dropped > 0
 	}
 }
 

@@ -83,6 +83,8 @@ func (l *lab) answer(target string, answer func(context.Context) error) {
 
 func refuse(context.Context) error { return errors.New("status 503") }
 
+func hang(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
+
 // lead starts a new notifier, and returns the function that ends its term.
 func (l *lab) lead() (end func()) {
 	l.notifier = &Notifier{Send: l.send, Log: slog.New(slog.DiscardHandler)}
@@ -133,7 +135,7 @@ func deleted(first, last int) (titles []string) {
 func TestSlowTargetDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		l.answer("hangs", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() })
+		l.answer("hangs", hang)
 		l.answer("fails", refuse)
 		for _, id := range []string{"hangs", "fails", "works"} {
 			l.addTarget(id, send.Webhook, anna)
@@ -222,13 +224,46 @@ func TestNoFlood(t *testing.T) {
 	})
 }
 
-// New targets and tests don't give a user more messages.
+// A queue that overflows between any two messages must deliver more than the numbers of its dropped notifications.
+func TestOverflowingQueueMoves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		l.addTarget("chat", "slack", anna)
+		l.lead()
+		l.notify(messageBurst + model.MaxQueuedNotifications)
+		for range 4 {
+			l.notify(1)
+			l.wait(messageInterval + time.Second)
+		}
+		if target := state.Target(l.View(), "chat"); target.Queued == model.MaxQueuedNotifications || target.Dropped > 0 {
+			t.Errorf("%d notifications wait, and %d drops aren't reported", target.Queued, target.Dropped)
+		}
+	})
+}
+
+func TestRetriesLeaveTheLimitToOtherTargets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		l.addTarget("fails", "slack", anna)
+		l.addTarget("works", "slack", anna)
+		l.answer("fails", refuse)
+		l.lead()
+		l.notify(1)
+		l.wait(20 * time.Second)
+		l.notify(3)
+		l.expectTitles("works", deleted(1, 4)...)
+	})
+}
+
+// New targets and tests don't give a user more attempts, even if the attempts fail or the user interrupts them.
 func TestNoFloodOfTests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		l.lead()
+		answers := []func(context.Context) error{nil, refuse, hang}
 		for i := range 3 * messageBurst {
 			id := fmt.Sprint("t", i)
+			l.answer(id, answers[i%len(answers)])
 			l.addTarget(id, "mailto", anna)
 			l.apply(&state.TestTarget{ID: id}, anna)
 			l.apply(&state.RemoveTarget{ID: id}, anna)

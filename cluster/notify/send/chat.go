@@ -93,6 +93,17 @@ const maxChatRequests = 20
 
 var slackErrorCode = regexp.MustCompile(`: ([a-z_]{1,40})$`)
 
+// mention finds an @ at the start of a word. The @ in a name such as anna@example.org is no mention.
+var mention = regexp.MustCompile(`(^|[^a-zA-Z0-9])@+`)
+
+var linkBreaker = strings.NewReplacer("<", "‹", "](", "] (")
+
+// withoutMarkup disables mentions such as @all and <!channel>, and links that hide their address. Other people choose
+// parts of a message, such as the names of users.
+func withoutMarkup(text string) string {
+	return mention.ReplaceAllString(linkBreaker.Replace(text), "${1}＠")
+}
+
 func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 	defer func() {
 		if recover() != nil { // a URL of a user must not end the daemon
@@ -115,7 +126,7 @@ func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 	service.SetHTTPClient(client)
 	if err = service.Initialize(new(*u), nil); err == nil {
 		service.SetHTTPClient(client)
-		err = service.Send(m.Title+"\n"+m.Text, &types.Params{})
+		err = service.Send(withoutMarkup(m.Title+"\n"+m.Text), &types.Params{})
 	}
 	if errors.Is(err, slack.ErrAPIResponseFailure) {
 		if code := slackErrorCode.FindStringSubmatch(err.Error()); code != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -116,7 +117,7 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 	}
 	defer tcp.Close()
 	defer context.AfterFunc(ctx, func() { _ = tcp.Close() })()
-	client, err := t.server.logIn(limitedConn{tcp, io.LimitReader(tcp, maxAnswer)})
+	client, err := t.server.logIn(limitedConn{tcp, io.LimitReader(tcp, maxAnswer)}, s.mailRoots)
 	if err != nil {
 		return err
 	}
@@ -140,8 +141,8 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 }
 
 // logIn begins a session. A password is sent only over an encrypted connection, or to a server on this host.
-func (s *MailServer) logIn(conn net.Conn) (*smtp.Client, error) {
-	config := &tls.Config{ServerName: s.host, MinVersion: tls.VersionTLS12}
+func (s *MailServer) logIn(conn net.Conn, roots *x509.CertPool) (*smtp.Client, error) {
+	config := &tls.Config{ServerName: s.host, RootCAs: roots, MinVersion: tls.VersionTLS12}
 	if s.isTLS {
 		conn = tls.Client(conn, config)
 	}

@@ -5,6 +5,7 @@ package send
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -27,7 +28,8 @@ type Sender struct {
 	Mail    *MailServer                           // for mailto: URLs; nil: none
 	Proxy   func(*http.Request) (*url.URL, error) // as in http.Transport; nil: none
 
-	lookUp func(ctx context.Context, network, host string) ([]netip.Addr, error) // nil: DNS
+	lookUp    func(ctx context.Context, network, host string) ([]netip.Addr, error) // nil: DNS
+	mailRoots *x509.CertPool                                                        // nil: those of the host
 }
 
 // Message is what a target gets. Chats and mailboxes get Title and Text, webhooks get Payload.
