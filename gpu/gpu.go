@@ -130,6 +130,9 @@ type Device struct {
 	RunsFailSince time.Time   `json:"runs_fail_since,omitzero" cbor:"25,keyasint,omitzero" doc:"since when the GPU gets no new runs, because runs failed there that work elsewhere; absent: it gets runs"`
 	// Unaccepted is set for a new or changed device of a worker, until a cluster admin accepts the hardware.
 	Unaccepted bool `json:"unaccepted,omitempty" cbor:"50,keyasint,omitempty" doc:"the GPU is new or has changed, and gets no runs until a cluster administrator accepts the hardware of its node"`
+	// The API fills Reservation and ReservedFrom in answers.
+	Reservation  string    `json:"reservation,omitempty" cbor:"-" doc:"name of the present or next reservation of the GPU"`
+	ReservedFrom time.Time `json:"reserved_from,omitzero" cbor:"-" doc:"start of this reservation"`
 }
 
 // Holder is a run (one execution of a container) that has a device, or a GPU share of the device. The run holds the
@@ -165,6 +168,7 @@ type State string
 // The states of a device.
 const (
 	Free        State = "free"
+	Reserved    State = "reserved" // free, but in an active reservation; only answers of the API have this state
 	Held        State = "held"
 	Releasing   State = "releasing"
 	Stuck       State = "stuck"

@@ -18,6 +18,7 @@ type Reservation struct {
 	User      string         `json:"user,omitempty" cbor:"4,keyasint,omitempty" doc:"the holder; absent: all members of the workspace"`
 	GPUCount  int            `json:"gpu_count" cbor:"5,keyasint"`
 	GPUType   string         `json:"gpu_type,omitempty" cbor:"6,keyasint,omitempty" doc:"accepted GPU types, separated by commas; absent: any"`
+	Node      string         `json:"node,omitempty" cbor:"15,keyasint,omitempty" doc:"id of the requested node; the reservation leaves this node only after a failure, and at the earliest an hour before the start"`
 	From      time.Time      `json:"from" cbor:"7,keyasint"`
 	Until     time.Time      `json:"until" cbor:"8,keyasint"`
 	IsActive  bool           `json:"active" cbor:"9,keyasint,omitempty" doc:"the period has begun"`

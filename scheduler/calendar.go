@@ -49,7 +49,8 @@ func (c *hostCalendar) occupant(d *demand) *fit.Occupant {
 	if c.start.After(start) {
 		start = c.start
 	}
-	return &fit.Occupant{Run: d.request.Run, Workspace: a.workspace, User: a.user, End: a.term.End(start), Uses: fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB}}
+	return &fit.Occupant{Run: d.request.Run, Workspace: a.workspace, User: a.user, End: a.term.End(start), StopGrace: a.term.StopGrace,
+		Uses: fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB}}
 }
 
 // allowsGPU reports whether the reservations let a run have a GPU.
@@ -188,8 +189,8 @@ func choosePreferred(c candidate) (chosen []int, sum preference) {
 }
 
 // placeHolders places runs on the GPUs of their own active reservations, ahead of the queue: otherwise runs before them
-// could use up a limit of the workspace or the cluster. A holder's first run that doesn't fit there now or belongs to a gang
-// keeps its turn in the queue, and so do the later runs of this holder.
+// could use up a limit of the workspace or the cluster. A holder's first run that doesn't fit there now keeps its turn in
+// the queue, and so do the later runs of this holder.
 func (r *round) placeHolders(waiting []*model.Run) {
 	for res := range state.Reservations(r.view) {
 		for i := 0; i < len(waiting) && res.Covers(r.now); i++ {
@@ -197,19 +198,38 @@ func (r *round) placeHolders(waiting []*model.Run) {
 			if _, isDecided := r.calendar.holders[run.ID]; isDecided || !res.IsHeldBy(run.Workspace, run.User) || !couldUse(run, res) {
 				continue
 			}
-			request := RequestForRun(r.view, run)
-			d := newDemand(&request)
-			if _, _, sum := findPreferred(r.hosts, d); run.Group != "" || sum != preferOwnActive*preference(d.count) {
+			if _, isGangDecided := r.gangDecisions[run.ID]; !isGangDecided && !r.fitsOnOwnGPUs(run) {
 				break
 			}
+			request := RequestForRun(r.view, run)
 			r.calendar.holders[run.ID] = r.placeNext(&request)
 		}
 	}
 }
 
-// couldUse reports whether a run of the holder needs GPUs, and no more than a reservation has.
+// fitsOnOwnGPUs reports whether a run, with all members of its gang, fits now on the GPUs of its active reservations.
+func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
+	members, hosts := []*model.Run{run}, []host(nil)
+	if run.Group != "" {
+		members = r.view.Gang(run.Group)
+	}
+	for _, i := range r.calendar.hosts {
+		hosts = append(hosts, r.hosts[i].clone())
+	}
+	for _, m := range members {
+		d := newDemand(new(RequestForRun(r.view, m)))
+		h, chosen, sum := findPreferred(hosts, d)
+		if sum != preferOwnActive*preference(d.count) {
+			return false
+		}
+		h.allocate(d, chosen)
+	}
+	return true
+}
+
+// couldUse reports whether a run of the holder needs GPUs, and with its gang no more than a reservation has.
 func couldUse(run *model.Run, res *model.Reservation) bool {
-	return run.Resources.GPUCount > 0 && run.Resources.GPUCount <= res.GPUCount
+	return run.Resources.GPUCount > 0 && run.Resources.GPUCount*max(1, run.Size) <= res.GPUCount
 }
 
 // place decides about a run. If the run waits because of a reservation, the reason names the reservation.

@@ -20,6 +20,7 @@ import (
 //
 //	reserve NAME for=WORKSPACE gpus=2 in=4h length=2h node=n1
 //	unreserve NAME
+//	keep NAME removes the lifetime of an instance
 //	sweep     does what is due, as the leader does
 //	break GPU
 //	devices   shows who holds and who has reserved each GPU
@@ -42,6 +43,8 @@ func (s *scene) calendarCommand(words []string, args map[string]string) string {
 		}
 	case "unreserve":
 		s.admin(&state.DeleteReservation{ID: "id-" + words[1]})
+	case "keep":
+		s.admin(&state.UpdateInstance{ID: s.ids[words[1]], ToBeDeletedAt: model.Optional[time.Time]{Set: true}})
 	case "break":
 		node, _, _ := strings.Cut(words[1], "-")
 		s.report(node, model.Report{Health: []model.DeviceHealth{{Device: words[1], Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken}}})

@@ -151,6 +151,9 @@ func (s *scene) command(line string) string {
 		}
 		_, c.Preemptible = args["preemptible"]
 		c.Spec.MaxDuration = int64(span(cmp.Or(args["max"], "0s")).Seconds())
+		if v := args["grace"]; v != "" {
+			c.Spec.StopGrace = int64(span(v).Seconds())
+		}
 		if v := args["lifetime"]; v != "" {
 			c.ToBeDeletedAt = s.now.Add(span(v))
 		}
@@ -183,7 +186,7 @@ func (s *scene) command(line string) string {
 			s.must(model.RoleSystem, "system", &state.Sweep{})
 		}
 		s.settle()
-	case "reserve", "unreserve", "sweep", "break", "devices":
+	case "reserve", "unreserve", "keep", "sweep", "break", "devices":
 		return s.calendarCommand(words, args)
 	case "nodes":
 		return s.nodes()

@@ -158,7 +158,8 @@ func calendarSwept(_, v View, _ Command) error {
 				}
 				cores += run.Resources.CPUMilli
 				isWarned := run.ReservationWarning != nil && !run.ReservationWarning.EndsAt.After(r.From)
-				if usesGPUOf(r, run, false) && (r.IsActive || !isWarned && !endsBy(v, run, run.Times.Assigned, r.From)) {
+				began := earliestKnown(run.Times.Assigned, run.Times.Starting, run.Times.Running) // the clock may have been reset
+				if usesGPUOf(r, run, false) && (r.IsActive || !isWarned && !endsBy(v, run, began, r.From)) {
 					return fmt.Errorf("I26: run %s of %s stays on a GPU of reservation %+v", run.ID, run.User, r)
 				}
 			}

@@ -49,14 +49,14 @@ func (c *CreateReservation) apply(t *entryTx) error {
 	}
 	r := c.newReservation(t)
 	if !t.env.isClusterAdmin() {
-		return model.Errorf(model.CodeDenied, "only a cluster admin may reserve GPUs, and you are %s (%s): ask a cluster admin to run %s", t.env.Principal, t.env.Role, c.commandLine(r, w))
+		return model.Errorf(model.CodeDenied, "only a cluster admin may reserve GPUs, and you are %s (%s): ask a cluster admin to run %s", t.env.Principal, t.env.Role, c.commandLine(t, r, w))
 	}
 	if err := cmp.Or(r.Validate(t.at), checkNewID("reservation", r.ID, reservations.Get(t, "id", r.ID)), t.calendar.checkNew(r, w)); err != nil {
 		return err
 	}
 	uuids := fit.ChooseGPUs(r, t.calendar.findFreeHosts(r, c.Node, nil), r.GPUCount, t.at)
 	if len(uuids) < r.GPUCount {
-		return t.calendar.explainShortage(r, c.Node, len(uuids))
+		return t.calendar.explainShortage(r, len(uuids))
 	}
 	t.calendar.setGPUs(r, uuids)
 	reservations.Put(t, r)
@@ -69,7 +69,7 @@ func (c *CreateReservation) apply(t *entryTx) error {
 func (c *CreateReservation) newReservation(t *entryTx) *model.Reservation {
 	r := &model.Reservation{
 		ID: c.ID, Name: cmp.Or(c.Name, "res-"+strconv.FormatUint(t.index, 10)), Workspace: c.Workspace, User: c.User, GPUCount: c.GPUCount, GPUType: c.GPUType,
-		From: c.From, Until: c.Until, CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index,
+		Node: c.Node, From: c.From, Until: c.Until, CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index,
 	}
 	if r.From.IsZero() {
 		r.From = t.at
@@ -83,10 +83,16 @@ func (c *CreateReservation) newReservation(t *entryTx) *model.Reservation {
 }
 
 // commandLine returns the command of berth that makes the reservation.
-func (c *CreateReservation) commandLine(r *model.Reservation, w *model.Workspace) string {
+func (c *CreateReservation) commandLine(t *entryTx, r *model.Reservation, w *model.Workspace) string {
 	line := fmt.Sprintf("berth reserve %s --from %s --until %s", model.ShellWord(r.Size()), r.From.Format(time.RFC3339), r.Until.Format(time.RFC3339))
 	if c.From.IsZero() {
 		line = fmt.Sprintf("berth reserve %s --from now --for %s", model.ShellWord(r.Size()), r.Until.Sub(r.From))
+	}
+	if c.Node != "" {
+		line += " --node " + model.ShellWord(nodeName(t, c.Node))
+	}
+	if c.Name != "" {
+		line += " --name " + model.ShellWord(c.Name)
 	}
 	if c.User != "" {
 		line += " --for-user " + model.ShellWord(c.User)
@@ -122,9 +128,9 @@ func (t calendarRules) checkNew(r *model.Reservation, w *model.Workspace) error 
 }
 
 // explainShortage returns why a reservation gets only some of its GPUs.
-func (t calendarRules) explainShortage(r *model.Reservation, node string, free int) error {
+func (t calendarRules) explainShortage(r *model.Reservation, free int) error {
 	isWanted := func(d *gpu.Device) bool {
-		return d != nil && gpu.Matches(r.GPUType, &d.Info) && (node == "" || d.Node == node)
+		return d != nil && gpu.Matches(r.GPUType, &d.Info) && (r.Node == "" || d.Node == r.Node)
 	}
 	var others []string
 	for other := range Reservations(t) {
@@ -137,7 +143,7 @@ func (t calendarRules) explainShortage(r *model.Reservation, node string, free i
 		return model.Errorf(model.CodeConflict, "%s, because of other reservations (%s): ask for fewer GPUs or another time; berth reservation ls shows all reservations", text, shortList(others))
 	}
 	switch existing := memdb.Count(devices.Scan(t, "id"), isWanted); {
-	case existing == 0 && node == "":
+	case existing == 0 && r.Node == "":
 		text = "the cluster has no " + cmp.Or(r.GPUType, "GPUs")
 	case existing > free:
 		text += ", because other GPUs are broken, have MIG slices that can change, or are on nodes that take no runs"
@@ -207,6 +213,22 @@ func reservedGPUs(r *model.Reservation) (uuids []string) {
 	return uuids
 }
 
+// WithReservation returns a copy of a device with its present or next reservation. A free GPU of an active reservation
+// gets the state gpu.Reserved.
+func WithReservation(in memdb.Reader, d *gpu.Device) *gpu.Device {
+	shown := *d
+	for _, b := range bookingsOn(in, d.Node) {
+		if slices.Contains(b.Host.GPUs, d.UUID) {
+			shown.Reservation, shown.ReservedFrom = b.Name, b.From
+			if b.IsActive && d.State == gpu.Free {
+				shown.State = gpu.Reserved
+			}
+			break
+		}
+	}
+	return &shown
+}
+
 // The calendars of nodes.
 
 // CalendarOf returns the reservations and the runs of a node; nil: the node has no reservation.
@@ -247,7 +269,7 @@ func goesOn(run *model.Run) bool {
 
 // TermOf returns the limits of the time of a run.
 func TermOf(in memdb.Reader, run *model.Run) fit.Term {
-	term := fit.Term{MaxDuration: maxDuration(run)}
+	term := fit.Term{MaxDuration: maxDuration(run), StopGrace: stopGrace(run)}
 	if inst := instances.Get(in, "id", run.Instance); inst != nil && !inst.ToBeDeletedAt.IsZero() {
 		term.Deadline = inst.ToBeDeletedAt.Add(stopGrace(run))
 	}
@@ -258,7 +280,7 @@ func stopGrace(run *model.Run) time.Duration { return time.Duration(run.Spec.Sto
 
 func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant {
 	term := TermOf(in, run)
-	o := fit.Occupant{Run: run.ID, Workspace: run.Workspace, User: run.User, End: term.End(placed),
+	o := fit.Occupant{Run: run.ID, Workspace: run.Workspace, User: run.User, End: term.End(placed), StopGrace: term.StopGrace, IsEndPostponed: run.IsEndPostponed,
 		Uses: fit.Capacity{CPUMilli: run.Resources.CPUMilli, MemoryMiB: run.Resources.MemoryMiB}}
 	if end := run.LatestEnd(); !end.IsZero() {
 		o.End = earliestKnown(end, term.Deadline)
@@ -409,17 +431,21 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 }
 
 // withBetterGPUs returns a reservation with a replacement for GPUs that can't be used; nil: no other choice has more
-// usable GPUs. While the old GPUs may still come back before the start, only a complete choice on no more hosts counts.
+// usable GPUs. While the old GPUs may still come back before the start, only a complete choice on no more hosts counts,
+// and a reservation for a certain node stays there.
 func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model.Reservation {
+	node, isUrgent := old.Node, !t.at.Before(old.From.Add(-endWarning)) || len(reservedGPUs(old)) < old.GPUCount
+	if isUrgent {
+		node = ""
+	}
 	uuids := slices.DeleteFunc(reservedGPUs(old), func(uuid string) bool { return !t.isInUse(old, devices.Get(t, "id", uuid)) })
-	uuids = append(uuids, fit.ChooseGPUs(old, t.findFreeHosts(old, "", uuids), old.GPUCount-len(uuids), t.at)...)
+	uuids = append(uuids, fit.ChooseGPUs(old, t.findFreeHosts(old, node, uuids), old.GPUCount-len(uuids), t.at)...)
 	for _, uuid := range reservedGPUs(old) {
 		if len(uuids) < old.GPUCount && !slices.Contains(uuids, uuid) {
 			uuids = append(uuids, uuid)
 		}
 	}
 	r := *old
-	isUrgent := !t.at.Before(r.From.Add(-endWarning)) || len(reservedGPUs(old)) < r.GPUCount
 	if now := t.setGPUs(&r, uuids); now <= usable || !isUrgent && (now < r.GPUCount || len(r.Hosts) > len(old.Hosts)) {
 		return nil
 	}

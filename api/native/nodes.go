@@ -24,7 +24,7 @@ type nodeInput struct {
 
 type listDevicesInput struct {
 	api.NodePaging
-	State string `query:"state" enum:"free,held,releasing,stuck,unavailable" doc:"only GPUs in this state"`
+	State string `query:"state" enum:"free,reserved,held,releasing,stuck,unavailable" doc:"only GPUs in this state"`
 }
 
 // DeviceTarget is a GPU in the path of a request.
@@ -98,15 +98,17 @@ func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.Pag
 		}
 		rows = v.NodeDevices(n.ID)
 	}
-	rows = api.Filter(rows, func(d *gpu.Device) bool { return in.State == "" || string(d.State) == in.State })
+	rows = api.Filter(rows, func(d *gpu.Device) bool {
+		return in.State == "" || string(state.WithReservation(v.View, d).State) == in.State
+	})
 	return api.Paginate(v, "devices", &in.Paging, rows, func(d *gpu.Device) string { return d.UUID },
 		func(d *gpu.Device) *gpu.Device { return presentDevice(v, d) })
 }
 
-// presentDevice adds the reason why no run can start on the GPU. In Holders (the runs that use the GPU), it clears the
-// ids of runs that the caller may not see.
+// presentDevice adds the reservation, and the reason why no run can start on the GPU. In Holders (the runs that use the
+// GPU), it clears the ids of runs that the caller may not see.
 func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
-	shown, problem := *d, d.Problem()
+	shown, problem := *state.WithReservation(v.View, d), d.Problem()
 	shown.Reason, shown.Message = problem.Reason, problem.Message
 	if v.IsClusterAdmin() {
 		return &shown

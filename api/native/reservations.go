@@ -90,7 +90,7 @@ func describeLowLimit(v *api.View, r *model.Reservation) string {
 }
 
 // warnAboutReservations reports the reservations whose holders would get too few GPUs. It also names the active
-// reservations, since their idle GPUs count as free.
+// reservations.
 func warnAboutReservations(v *api.View, s *model.Overview) {
 	for r := range state.Reservations(v.View) {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Kind: "reservation", ID: r.ID, Name: r.Name, Command: "berth reservation get " + r.Name}

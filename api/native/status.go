@@ -9,6 +9,7 @@ import (
 	"berth/api"
 	"berth/gpu"
 	"berth/model"
+	"berth/state"
 )
 
 // clockWarning is the difference between the cluster's time and this server's clock from which
@@ -42,7 +43,7 @@ func getStatus(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Overv
 		warnAboutDevices(s, n, v.NodeDevices(n.ID))
 	}
 	for d := range v.Devices() {
-		countDevice(s, d)
+		countDevice(s, state.WithReservation(v.View, d))
 	}
 	warnAboutEvictions(v, s)
 	warnAboutGuarantees(v, s)

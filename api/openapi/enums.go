@@ -60,6 +60,7 @@ var enums = map[string][]string{
 	},
 	"berth/gpu.State": {
 		"free",
+		"reserved",
 		"held",
 		"releasing",
 		"stuck",

@@ -29,12 +29,15 @@ type Occupant struct {
 	GPUs                 []string
 	End                  time.Time // latest end without a stop for a reservation; zero: unknown
 	StopsAt              time.Time // announced end for a reservation; zero: none
+	StopGrace            time.Duration
+	IsEndPostponed       bool // the owner has extended the run after its placement
 }
 
 // Term has the limits of the time of a run that hasn't started yet.
 type Term struct {
 	MaxDuration time.Duration // 0: none
 	Deadline    time.Time     // the instance is gone by this time; zero: never
+	StopGrace   time.Duration
 }
 
 // End returns the latest end of a run that is placed at a time; zero: unknown. The max duration counts from the start of
@@ -57,11 +60,12 @@ func (b Booking) Reaches(end, now time.Time) bool {
 
 // conflicts returns the reservations of other holders that a new run would overlap. While a reservation of the run's
 // user is active on the node, the run counts as ending with this reservation. Otherwise a holder whose GPUs are reserved
-// for somebody else afterwards could start no run without an end.
+// for somebody else afterwards could start no run without an end. The exception ends one grace time earlier, when such
+// runs are stopped: a stopped job would start and be stopped again and again.
 func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
 	end := o.End
 	for _, b := range c.Bookings {
-		if b.Covers(now) && b.IsHeldBy(o) && (end.IsZero() || b.Until.Before(end)) {
+		if b.Covers(now) && b.Covers(now.Add(o.StopGrace)) && b.IsHeldBy(o) && (end.IsZero() || b.Until.Before(end)) {
 			end = b.Until
 		}
 	}
@@ -177,9 +181,10 @@ func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
 }
 
 // compareClaims puts the runs first that should stay if cores or memory are short. Runs whose stop is announced come
-// last, so that the choice is stable. Small runs come before large runs, so that few runs are stopped.
+// last, so that the choice is stable. Extended runs come just before, so that an extension stops no run of a colleague.
+// Small runs come before large runs, so that few runs are stopped.
 func compareClaims(a, b *Occupant, at time.Time) int {
-	return cmp.Or(compareBools(a.isStoppedBy(at), b.isStoppedBy(at)),
+	return cmp.Or(compareBools(a.isStoppedBy(at), b.isStoppedBy(at)), compareBools(a.IsEndPostponed, b.IsEndPostponed),
 		cmp.Compare(a.Uses.CPUMilli, b.Uses.CPUMilli), cmp.Compare(a.Uses.MemoryMiB, b.Uses.MemoryMiB), cmp.Compare(a.Run, b.Run))
 }
 

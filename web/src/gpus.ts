@@ -21,6 +21,8 @@ export function gpuState(device: Device): GpuState {
       return { tone: "warn", text: "releasing", sign: "…" };
     case "held":
       return { tone: "busy", text: "in use", sign: "" };
+    case "reserved":
+      return { tone: "off", text: `reserved: ${device.reservation}`, sign: "" };
     case "unavailable":
       return { tone: "off", text: device.unaccepted ? "not accepted" : "not offered", sign: "" };
   }

@@ -13,6 +13,7 @@ import (
 	"berth/api"
 	"berth/gpu"
 	"berth/model"
+	"berth/state"
 )
 
 // Node is a node of berth. The published document requires Username and SSHKey, because exalsius logs in to
@@ -121,12 +122,12 @@ func nodeOf(v *api.View, n *model.Node) Node {
 	return out
 }
 
-// usableGPUs returns the working GPUs of a node: the free GPUs, and the GPUs in use.
+// usableGPUs returns the working GPUs of a node: the free GPUs, and the GPUs that are in use or reserved.
 func usableGPUs(v *api.View, n *model.Node) (free, used []*gpu.Device) {
 	for d := range v.NodeDevices(n.ID) {
 		switch {
 		case d.Missing || d.Unusable != "" || d.Health == gpu.Unhealthy:
-		case d.State == gpu.Free:
+		case state.WithReservation(v.View, d).State == gpu.Free:
 			free = append(free, d)
 		default:
 			used = append(used, d)

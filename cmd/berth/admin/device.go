@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -32,7 +33,7 @@ func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 			{Title: "MEMORY", Wide: true, Cell: func(d *gpu.Device) string { return quantity.FormatSize(d.MemoryMiB) }},
 			{Title: "STATE", Cell: func(d *gpu.Device) string { return string(d.State) }},
 			{Title: "HEALTH", Cell: deviceHealth},
-			{Title: "HELD BY", Cell: func(d *gpu.Device) string { return holderText(n, d) }},
+			{Title: "HELD BY", Cell: func(d *gpu.Device) string { return cmp.Or(holderText(n, d), reservationText(d)) }},
 			{Title: "SOURCE", Cell: deviceSource},
 			{Title: "PCI", Wide: true, Cell: func(d *gpu.Device) string { return d.PCIBusID }},
 			{Title: "REASON", Wide: true, Cell: func(d *gpu.Device) string { return d.Problem().Reason }},
@@ -56,6 +57,7 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 		{Label: "Reason", Text: d.Problem().Reason},
 		{Label: "Message", Text: d.Problem().Message},
 		{Label: "Since", Text: quantity.FormatTimeAndAge(d.Since)},
+		{Label: "Kept for", Text: reservationText(d)},
 		{Label: "Blocked by", Text: d.Blocked},
 		{Label: "Verified", Text: verifiedText(d)},
 		{Label: "Held by", Rows: output.Map(d.Holders, func(h gpu.Holder) []string {
@@ -119,6 +121,14 @@ func holderText(n *cli.NameResolver, d *gpu.Device) string {
 	}), ", ")
 }
 
+// reservationText names the present or next reservation of a device; empty: there is none.
+func reservationText(d *gpu.Device) string {
+	if d.Reservation == "" {
+		return ""
+	}
+	return "reservation " + d.Reservation + " from " + d.ReservedFrom.Local().Format(reservationTimeLayout)
+}
+
 func holderState(h gpu.Holder) string {
 	switch {
 	case h.Stuck:
@@ -146,17 +156,18 @@ func deviceListCommand(a *cli.App) *cobra.Command {
 	var o client.ListOptions
 	c := cli.ListCommand(a, cobra.Command{
 		Short: "List GPUs with state, health and holder",
-		Long: `Lists GPUs by node and index. States: free (can be allocated), held (allocated to a
-run), releasing (the run has ended; the node hasn't confirmed yet that its processes
-are gone), stuck (the node can't confirm that), unavailable (no run can start: see
-PROBLEM). A MIG slice has the index of its GPU and its own, such as 1:0.
+		Long: `Lists GPUs by node and index. States: free (can be allocated), reserved (free only
+for the holder of a reservation), held (allocated to a run), releasing (the run has
+ended; the node hasn't confirmed yet that its processes are gone), stuck (the node
+can't confirm that), unavailable (no run can start: see PROBLEM).
+A MIG slice has the index of its GPU and its own, such as 1:0.
 
 -o wide also shows the UUIDs, and what to do about a problem.`,
 		Example: `  berth device ls
   berth device ls --node gpu-1 --state free`,
 	}, func(ctx context.Context, cl *client.Client) ([]gpu.Device, error) { return cli.AllDevices(ctx, cl, o) }, deviceView)
 	c.Flags().StringVar(&o.Node, "node", "", "only GPUs of this node")
-	c.Flags().Var(quantity.WordFlag(&o.State, "free", "held", "releasing", "stuck", "unavailable"), "state", "only GPUs in this state: free, held, releasing, stuck or unavailable")
+	c.Flags().Var(quantity.WordFlag(&o.State, "free", "reserved", "held", "releasing", "stuck", "unavailable"), "state", "only GPUs in this state: free, reserved, held, releasing, stuck or unavailable")
 	return c
 }
 

@@ -182,8 +182,9 @@ func reservationStatus(r *model.Reservation) string {
 	return status
 }
 
+const reservationTimeLayout = "Mon 2006-01-02 15:04 MST"
+
 func reservationView(n *cli.NameResolver) output.View[model.Reservation] {
-	const layout = "Mon 2006-01-02 15:04 MST"
 	return output.View[model.Reservation]{
 		ID: func(r *model.Reservation) string { return r.ID },
 		Columns: []output.Column[model.Reservation]{
@@ -191,8 +192,8 @@ func reservationView(n *cli.NameResolver) output.View[model.Reservation] {
 			{Title: "STATUS", Cell: reservationStatus},
 			{Title: "FOR", Cell: func(r *model.Reservation) string { return cmp.Or(r.User, reservedForText(n, r)) }},
 			{Title: "GPUS", Cell: func(r *model.Reservation) string { return reservedText(n, r) }},
-			{Title: "FROM", Cell: func(r *model.Reservation) string { return r.From.Local().Format(layout) }},
-			{Title: "UNTIL", Cell: func(r *model.Reservation) string { return r.Until.Local().Format(layout) }},
+			{Title: "FROM", Cell: func(r *model.Reservation) string { return r.From.Local().Format(reservationTimeLayout) }},
+			{Title: "UNTIL", Cell: func(r *model.Reservation) string { return r.Until.Local().Format(reservationTimeLayout) }},
 			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.Reservation) string { return n.Workspace(r.Workspace) }},
 			{Title: "ID", Wide: true, Cell: func(r *model.Reservation) string { return r.ID }},
 		},

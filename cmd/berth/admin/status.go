@@ -136,7 +136,7 @@ func deviceCounts(devices []gpu.Device) string {
 	if total == 0 {
 		return "none"
 	}
-	text := fmt.Sprintf("%d: %s", total, countsText(counts, []string{"free", "held", "releasing", "stuck", "unavailable"}))
+	text := fmt.Sprintf("%d: %s", total, countsText(counts, []string{"free", "reserved", "held", "releasing", "stuck", "unavailable"}))
 	if bad > 0 {
 		text += fmt.Sprintf("; %d unhealthy or missing", bad)
 	}
