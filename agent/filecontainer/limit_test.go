@@ -29,14 +29,14 @@ func TestShareLimit(t *testing.T) {
 		{model.StoredDisk{Workspace: "w2", Owner: "ben", LimitOwner: "workspace w2"}, false},
 		{model.StoredDisk{Workspace: "w2"}, false},
 	} {
-		if got := shareLimit(&disk, &test.other); got != test.want {
+		if got := sameUser(&disk, &test.other) || sameWorkspace(&disk, &test.other); got != test.want {
 			t.Errorf("%+v: %v", test.other, got)
 		}
 	}
 }
 
 func TestUnknownOwnersShareNoLimit(t *testing.T) {
-	if shareLimit(&model.StoredDisk{Workspace: "w1"}, &model.StoredDisk{Workspace: "w2"}) {
+	if a, b := (&model.StoredDisk{Workspace: "w1"}), (&model.StoredDisk{Workspace: "w2"}); sameUser(a, b) || sameWorkspace(a, b) {
 		t.Error("two workspaces without owners share a limit")
 	}
 }

@@ -210,7 +210,7 @@ func (s *Server) containersOf(disk *model.StoredDisk, shareLimit func(a, b *mode
 	return count, unused
 }
 
-func sameUser(a, b *model.StoredDisk) bool { return a.Owner == b.Owner }
+func sameUser(a, b *model.StoredDisk) bool { return a.Owner != "" && a.Owner == b.Owner }
 
 // sameWorkspace reports whether two disks belong to the same workspace, or to workspaces that the same user has created.
 func sameWorkspace(a, b *model.StoredDisk) bool {
