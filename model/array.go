@@ -56,7 +56,7 @@ const (
 type Array struct {
 	ArraySpec `cbor:"1,keyasint"`
 	States    []MemberState `json:"-" cbor:"2,keyasint"` // by position
-	User      string        `json:"-" cbor:"3,keyasint"` // who has started the array last, and pays for new members
+	User      string        `json:"-" cbor:"3,keyasint"` // the user who has started the array last; pays for new members
 	Counts    MemberCounts  `json:"counts" cbor:"4,keyasint"`
 	ExitCode  int           `json:"exit_code,omitempty" cbor:"5,keyasint,omitempty" doc:"highest exit code of the members that have failed since the latest start"`
 	// StopReason says why no further member starts; empty: the array goes on.
@@ -123,7 +123,7 @@ func (a *Array) Count(running int) {
 // HasEnded reports whether all members have ended.
 func (a *Array) HasEnded() bool { return a.Counts.Waiting+a.Counts.Running == 0 }
 
-// WithStop returns an array that starts no further member. A nil array and an ended array stay as they are.
+// WithStop returns a copy of the array that starts no further member. A nil or ended array is returned unchanged.
 func (a *Array) WithStop(reason, message string) *Array {
 	if a == nil || a.HasEnded() {
 		return a
@@ -417,8 +417,8 @@ func (i *Instance) validateArray() error {
 	return spec.validateTexts()
 }
 
-// NoContainerError says that an array has no container, and which command works on a member. The command has %s for
-// the name of the member.
+// NoContainerError returns the error that an array has no container. The error suggests the command, with the name of
+// the first member in place of %s.
 func (i *Instance) NoContainerError(command string) error {
 	return Errorf(CodeConflict, "%s is an array, and each member has its own container: name a member, as in %s (berth job ls --array %[1]s shows the members)",
 		i.Name, strings.Replace(command, "%s", MemberRef(i.Name, i.JobArray.Layout().Number(0)), 1))

@@ -180,8 +180,8 @@ type Remedy struct {
 	Command string `json:"command" doc:"changes the instance and starts it again"`
 }
 
-// RemedyFor returns twice the amount of which the latest run had too little, as far as the node of the run offers this
-// amount. The result is nil if the run has reached no limit, or if no larger value is possible.
+// RemedyFor proposes to double the limit that the latest run has reached, up to the largest value that berth or the node
+// allows. The result is nil if the run has reached no limit, or if no larger value is possible.
 func (i *Instance) RemedyFor(run *Run, node *NodeFacts) *Remedy {
 	var r *Remedy
 	var flag string

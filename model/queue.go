@@ -2,11 +2,11 @@ package model
 
 import "time"
 
-// WaitPolicy says what the owners of the runs that are in the way of a waiting run get to hear. No policy stops a run.
+// WaitPolicy says which messages go to the owners of the runs in the way of a waiting run. No policy stops a run.
 type WaitPolicy string
 
 const (
-	WaitTell WaitPolicy = ""    // the owners are told once who waits
+	WaitTell WaitPolicy = ""    // the owners get one message that names the waiting run
 	WaitAsk  WaitPolicy = "ask" // the owners are asked to make room, and are reminded until the run starts
 )
 
@@ -18,7 +18,7 @@ type Notice struct {
 	IsRequest bool      `cbor:"4,keyasint,omitempty"` // the message has asked the owner to make room
 }
 
-// QueueEntry is the place of a waiting run in the queue. The API computes an entry for each answer; the state stores none.
+// QueueEntry is the position of a waiting run in the queue. The API computes an entry for each answer; the state stores none.
 type QueueEntry struct {
 	Position  int        `json:"position,omitempty" doc:"from 1, among the runs of all workspaces; absent: a limit, a volume or a delay keeps the run out of the queue"`
 	Run       string     `json:"run"`

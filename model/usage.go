@@ -176,7 +176,7 @@ func (w *Warning) IsOfBudget() bool {
 	return w != nil && slices.Contains([]Code{CodeWorkspaceBudget, CodeUserBudget, CodeSpendingLimit, CodeArrayBudget}, Code(w.Reason))
 }
 
-// BudgetWarningTime is how long before the expected end of a budget the owners of its runs are warned.
+// BudgetWarningTime is the time between the warning of a run's owner and the expected end of the budget.
 const BudgetWarningTime = 2 * time.Hour
 
 // RunMetering says how much of a live run is charged, and how much money is reserved for its further running time.

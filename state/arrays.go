@@ -16,8 +16,8 @@ import (
 )
 
 // An array (model.Array) is created, started, stopped, changed and deleted by the commands for instances. These commands
-// only write what the user wants. After each command, updateAll makes the members follow: it removes the rows of ended
-// members, stops members, and creates the next members.
+// write only the desired state. After each command, updateAll removes the rows of ended members, stops members, and
+// creates the next members.
 
 // The window of an array limits its members in the queue. The entry that places a member creates the next member, so a
 // small window fills a large cluster too.
@@ -201,8 +201,8 @@ func (u *arrayUpdate) addMembers() {
 	}
 }
 
-// idOrderAt is the place of three digits in an id that sort the ids of the same millisecond (RFC 9562 §6.2). With the
-// position there, the members of one entry are in the queue in their order.
+// idOrderAt is the offset of the three hex digits that sort the ids of one millisecond (RFC 9562 §6.2). addMember writes
+// the member's position there, so the members that one entry creates are queued in their order.
 const idOrderAt = len("01234567-89ab-8")
 
 // addMember creates the row and the next run of a member. The run is paid by the user who has started the array.
@@ -249,7 +249,7 @@ func (t arrayRules) deleteMembers(inst *model.Instance) {
 	t.instances.afterRunEnded(inst.ID)
 }
 
-// deleteResults deletes the disks of the members and the account of an array that is gone.
+// deleteResults deletes the volumes of the members and the account of an array that is gone.
 func (t arrayRules) deleteResults(array string) {
 	for v := range volumes.Scan(t, "array", array) {
 		if v.Detached && !v.Purging {
@@ -275,7 +275,7 @@ func (t arrayRules) start(inst *model.Instance) error {
 	return u.resume()
 }
 
-// resume writes an array that a user has started, if nothing prevents that.
+// resume checks and writes an array that a user has started.
 func (u *arrayUpdate) resume() error {
 	if denial := checkArchived(u.workspace(u.inst.Workspace)); denial != nil {
 		u.deniedWorkspace = u.inst.Workspace
@@ -294,7 +294,7 @@ func (u *arrayUpdate) resume() error {
 	return cmp.Or(u.instances.checkSecrets(u.inst), checkSpaceOf(u, spaceUse{workspace: u.inst.Workspace, user: u.User, kind: spaceRuns}))
 }
 
-// findUnstored returns the array and the position of a member without a row; nil: the id is of no such member.
+// findUnstored returns the array and the position of a member without a row; nil: no such member has the id.
 func findUnstored(in memdb.Reader, id string) (array *model.Instance, position int) {
 	arrayID, _, ok := model.SplitMemberRef(id)
 	if !ok {
@@ -349,7 +349,7 @@ func refuseRestart(inst *model.Instance) error {
 	return model.Errorf(model.CodeConflict, "%s is an array: berth start %[1]s runs the failed and cancelled members again, and berth job cancel %[1]s stops all members", inst.Name)
 }
 
-// checkBudgetChange refuses a budget below the money that the members have already.
+// checkBudgetChange refuses a budget below the money that the members have spent or reserved.
 func (t arrayRules) checkBudgetChange(n *model.Instance) error {
 	if n.Budget == nil {
 		return nil
@@ -361,7 +361,7 @@ func (t arrayRules) checkBudgetChange(n *model.Instance) error {
 	return nil
 }
 
-// stopAllOf lets no further member start in the arrays that a user owns or has started. Active members go on, as the
+// stopAllOf prevents the start of further members in the arrays that a user owns or has started. Active members go on, as the
 // other runs of a removed user do.
 func (t arrayRules) stopAllOf(workspace, user string) {
 	for inst := range instances.Scan(t, "workspace", workspace) {
@@ -401,7 +401,7 @@ func (t volumeRules) applyTrim(v *model.Volume, r *model.VolumeReport) {
 	}
 }
 
-// InstanceOrMember returns the instance with an id, also if it is a member of an array that has no row; nil: there is none.
+// InstanceOrMember returns the instance with an id; nil: there is none. The instance may be an array's member without a row.
 func InstanceOrMember(in memdb.Reader, id string) *model.Instance {
 	array, position := findUnstored(in, id)
 	if array == nil {

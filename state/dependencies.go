@@ -14,7 +14,7 @@ import (
 
 // An instance with dependencies (Instance.After) is a dependent. Its pending run stays out of the queue until all
 // dependencies are met (Run.AwaitsDependencies); an array creates no members until then (Array.WaitReason). A failed
-// dependency doesn't end the wait: the dependent says that it never starts, and goes on if the job is started again.
+// dependency doesn't end the wait: the dependent gets the reason dependency_failed, and waits on if the job starts again.
 
 // dependencyLink leads from a job to one of its dependents. Every write of an instance updates the links. Snapshots
 // don't contain the links, so a restore computes them again.
@@ -119,8 +119,8 @@ func findDependency(in memdb.Reader, workspace, ref string) (model.Dependency, e
 type verdict struct {
 	model.Dependency
 	job     *model.Instance // the instance that has caused the state; nil: the job is deleted, or no single instance
-	problem string          // what is wrong with the job, such as "has failed"; empty: nothing, or the job never starts itself
-	command string          // with which the owner of the job solves the problem; empty: none
+	problem string          // such as "has failed"; empty: no problem, or the job itself has a failed dependency
+	command string          // the command with which the owner of the job solves the problem; empty: none
 }
 
 // judgeDependency returns the state of a dependency. The entry that ends a run also creates the restart, so an ended
@@ -232,8 +232,8 @@ func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason, me
 // maxNamedJobs is the number of jobs that a message names.
 const maxNamedJobs = 4
 
-// listDependencies returns the value of --after that names the dependencies again, without those that a deleted job
-// has met.
+// listDependencies returns the value of --after that names the dependencies again, without the met dependencies
+// on deleted jobs.
 func listDependencies(all []verdict) string {
 	var items []string
 	for _, v := range all {
@@ -306,7 +306,7 @@ func (t dependencyRules) bind(inst *model.Instance, requested []model.Dependency
 	return err
 }
 
-// checkStart refuses the start of an instance that would never start, or would be one waiting instance too many.
+// checkStart refuses the start of an instance that has a failed dependency, or would exceed model.MaxAwaitingInstances.
 func (t dependencyRules) checkStart(inst *model.Instance) error {
 	switch reason, message := explainDependencies(t, inst); reason {
 	case model.ReasonDependencyFailed:
@@ -317,7 +317,7 @@ func (t dependencyRules) checkStart(inst *model.Instance) error {
 	return nil
 }
 
-// checkAwaitingInstances refuses one more waiting instance if its owner has the largest number.
+// checkAwaitingInstances refuses one more waiting instance if its owner has model.MaxAwaitingInstances already.
 func (t dependencyRules) checkAwaitingInstances(inst *model.Instance) error {
 	if n := countRows(instances.Scan(t, "awaiting", inst.Workspace, inst.Owner)); n >= model.MaxAwaitingInstances {
 		return model.Errorf(model.CodeConflict, "user %s has %d jobs that wait for other jobs, which is the maximum: cancel some of these jobs, or wait until they have started", inst.Owner, n)
@@ -391,7 +391,7 @@ func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 // because no other instance waits for a new instance.
 func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Dependency) error {
 	self, name := dependencyID(inst), dependencyName(inst)
-	follows := map[string]bool{self: true} // the instance, and all that wait for it directly or indirectly
+	follows := map[string]bool{self: true} // the instance, and its direct and indirect dependents
 	for todo := []string{self}; len(todo) > 0; todo = todo[1:] {
 		for link := range dependencyLinks.Scan(t, "id", todo[0]) {
 			if id := dependencyID(instances.Get(t, "id", link.Dependent)); !follows[id] {
@@ -409,7 +409,7 @@ func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Depend
 	return nil
 }
 
-// keepResult stores in the dependents of an instance what they need after the row of the instance is deleted.
+// keepResult copies the name and the result of a deleted instance into its dependents.
 func (t dependencyRules) keepResult(inst *model.Instance) {
 	id := dependencyID(inst)
 	_, isSuccess := resultOf(t, inst)
@@ -459,7 +459,7 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 
 var noInstance model.Instance
 
-// idQueue is a queue in which no id is twice.
+// idQueue is a queue of ids without duplicates.
 type idQueue struct {
 	ids      []string
 	isQueued map[string]bool
@@ -480,7 +480,7 @@ func (q *idQueue) next() (id string) {
 	return id
 }
 
-// updateAll updates the waiting dependents that this entry concerns, also down a chain. It is called after the command,
+// updateAll updates the waiting dependents that this entry affects, and their dependents. It is called after the command,
 // when the restarts of ended runs exist.
 func (t dependencyRules) updateAll() {
 	for len(t.staleDependents.ids) > 0 {

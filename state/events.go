@@ -36,7 +36,7 @@ func (t *entryTx) addEventOf(kind string, row any, reason, message string) {
 	case *model.Instance:
 		e.Object, e.Workspace, e.Instance, e.Array = r.ID, r.Workspace, r.ID, r.Array
 	case *model.Volume:
-		if r.Array != "" && !r.IsLost() { // users don't manage the disks of members
+		if r.Array != "" && !r.IsLost() { // users don't manage the volumes of an array's members
 			return
 		}
 		e.Object, e.Workspace, e.Instance, e.Node = r.ID, r.Workspace, r.Instance, r.Node

@@ -419,7 +419,8 @@ func (t placer) checkReclaim(members []Placement) (victims []*model.Run, reason,
 	return victims, "", ""
 }
 
-// victimsOf returns the runs that a suggestion names, except for runs that end anyway, and whether a run may stop them.
+// victimsOf returns the runs that a suggestion names, except for runs that end anyway, and whether the pending run
+// may stop these victims.
 func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, isAllowed bool) {
 	for _, id := range s.Preempt {
 		switch v := runs.Get(t, "id", id); {
@@ -471,8 +472,8 @@ func (t placer) fitsWithout(run *model.Run, victims, planned []*model.Run) bool 
 
 const reclaimCause = "its GPUs are lent, and another workspace needs its guaranteed GPUs; "
 
-// reclaimOutlook says what follows the stop of an instance whose GPUs are reclaimed. An interactive instance stays
-// stopped, unless the instance is meant to run without its owner's attention.
+// reclaimOutlook describes the state of an instance after its GPUs are reclaimed. An interactive instance stays stopped,
+// unless the instance is preemptible, isn't stoppable, or has the restart policy always.
 func reclaimOutlook(inst *model.Instance) (text string, returnsToQueue bool) {
 	switch {
 	case inst.Kind == model.KindJob || inst.Preemptible || !inst.Spec.Stoppable || inst.RestartPolicy.Mode == model.RestartAlways:

@@ -139,7 +139,8 @@ func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
 	return n.Spec.CheckIdleTimeout(&requested, n.Resources.GPUCount)
 }
 
-// checkChangeable refuses changes that the instance, or the caller, can never have. n is the instance with the changes.
+// checkChangeable refuses changes that the instance doesn't allow, or that the caller may not make.
+// n is the instance with the changes.
 func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.InstanceField) error {
 	for _, field := range changed {
 		switch {
@@ -306,8 +307,8 @@ func (t runRules) changeActive(old, n *model.Run) {
 	}
 }
 
-// MaxDurationBlocker returns why an active run can't get another max duration (in seconds) from a caller now; empty:
-// the run can. More time is like a new start, and must not take a place that the run got only because of its early end.
+// MaxDurationBlocker returns why a caller can't change the max duration (in seconds) of an active run now; empty: the
+// change is allowed. More time is checked like a new start. A backfilled run must not delay a run that it has passed.
 func MaxDurationBlocker(v View, run *model.Run, seconds int64, by Caller, now time.Time) string {
 	n := *run
 	n.Spec.MaxDuration = seconds
@@ -382,7 +383,8 @@ func ChangesAtNextStart(v View, inst *model.Instance) []model.Change {
 
 // GiveInstance hands a stopped instance with its volume over to another member of the workspace. The receiver gets a
 // new instance, and the old instance is deleted. So the runs, logs and costs of the old instance, and the logins to its
-// pages, stay behind. The new instance is stopped, and has nothing that belongs to the old owner or lets others in.
+// pages, aren't handed over. The new instance is stopped. It has no secrets or SSH keys of the old owner and no published
+// ports, and only its owner may open its pages.
 type GiveInstance struct {
 	ID    string `cbor:"1,keyasint"`
 	To    string `cbor:"2,keyasint"`
@@ -418,7 +420,7 @@ func (c *GiveInstance) apply(t *entryTx) error {
 	return t.checkSpaceOfReceiver(n)
 }
 
-// newInstance returns the instance of the receiver. Fields that aren't named here stay behind.
+// newInstance returns the instance of the receiver. Fields that aren't named here aren't handed over.
 func (c *GiveInstance) newInstance(old *model.Instance, at time.Time) *model.Instance {
 	n := &model.Instance{
 		ID: c.NewID, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,

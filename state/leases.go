@@ -35,8 +35,8 @@ func (c *RenewLeases) apply(t *entryTx) error {
 	return nil
 }
 
-// warnOfBudgets tells the owner of a run twice that a budget ends the run: model.BudgetWarningTime before the expected
-// end, and with the exact time when the lease isn't renewed.
+// warnOfBudgets warns the owner of a run that a budget ends the run. The first warning comes model.BudgetWarningTime
+// before the expected end. The second warning has the exact end, and comes when the lease isn't renewed.
 func (t runRules) warnOfBudgets(money Money, before, after *billing.Meter) {
 	switch after.DenialCode {
 	case before.DenialCode:

@@ -119,8 +119,8 @@ var budgetFlags = map[string]string{
 	billing.WorkspaceDaily: "daily-budget", billing.UserDaily: "user-daily-budget", billing.SpendingLimit: "spending-limit", billing.ClusterDaily: "daily-budget",
 }
 
-// adviseRaise returns a command line that raises all budgets that will end a run with a rate, the earliest first in
-// short. If the caller may not run the command, the text says whom to ask.
+// adviseRaise returns a command line that raises the budgets that will end a run. short has these budgets, the earliest
+// first, and rate is the rate of the run. If the caller may not run the command, the text says whom to ask.
 func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Shortfall, by Caller) string {
 	const usd = 1_000_000
 	var ofArray, ofWorkspace, ofCluster string

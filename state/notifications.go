@@ -50,7 +50,7 @@ const targetSpace = model.MaxQueuedNotifications << 10
 // ends with the credential. A target with the same URL is replaced, and keeps its queue.
 type AddTarget struct {
 	ID          string                   `cbor:"1,keyasint"`
-	Name        string                   `cbor:"2,keyasint,omitempty"` // empty: after the service
+	Name        string                   `cbor:"2,keyasint,omitempty"` // empty: the name of the service
 	On          []model.NotificationKind `cbor:"3,keyasint,omitempty"` // empty: all that the caller may get
 	Destination model.Destination        `cbor:"4,keyasint"`
 }
@@ -172,7 +172,7 @@ func (c *TestTarget) apply(t *entryTx) error {
 }
 
 // RecordDelivery stores the result of an attempt to reach a target. Without Error, the notifications up to Through leave
-// the queue. So the next leader repeats a delivery whose result isn't stored.
+// the queue. Until then they stay, so the next leader repeats a delivery whose result isn't stored.
 type RecordDelivery struct {
 	Target  string     `cbor:"1,keyasint"`
 	Through QueuePlace `cbor:"2,keyasint,omitzero"`

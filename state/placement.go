@@ -73,7 +73,7 @@ type Placement struct {
 	Revision   int        `cbor:"210,keyasint,omitempty"` // of the run, as the scheduler has read the run
 }
 
-// withoutOutdated returns the placements without those of runs whose settings have changed since the scheduler's
+// withoutOutdated drops the placements of runs whose settings have changed since the scheduler's
 // decision. Otherwise a run could get a place for a short time, and keep the place for a long time.
 func (t placer) withoutOutdated(placements []Placement) []Placement {
 	return slices.DeleteFunc(slices.Clone(placements), func(p Placement) bool {
@@ -256,9 +256,9 @@ func (t placer) preempt(run *model.Run, s *Suggestion) {
 // MaxBlockers is the largest number of runs whose owners are told of one waiting run.
 const MaxBlockers = 64
 
-// The owner of a run in the way gets a message about the same user again after noticeInterval, and about another user
-// after minNoticeInterval. The first request to make room comes at once. A request is repeated after as long as the run
-// had waited at the last request, but not before minNoticeInterval.
+// The owner of a run in the way gets the next message after noticeInterval if another run of the same user waits, and
+// after minNoticeInterval if a run of another user waits. The first request to make room (model.WaitAsk) comes at once.
+// A request is repeated each time the wait has doubled, with a pause between minNoticeInterval and noticeInterval.
 const (
 	noticeInterval    = 24 * time.Hour
 	minNoticeInterval = time.Hour
@@ -331,7 +331,7 @@ func HasDueNotices(in memdb.Reader, waiting *model.Run, now time.Time) bool {
 	return slices.ContainsFunc(waiting.Blockers, func(id string) bool { return nextNotice(in, runs.Get(in, "id", id), waiting, now) != nil })
 }
 
-// waitingBehind returns the run of the latest notice of an active run, if the active run is still in its way; otherwise nil.
+// waitingBehind returns the waiting run that the latest notice of a blocker names; nil: the blocker isn't in its way now.
 func waitingBehind(in memdb.Reader, blocker *model.Run) *model.Run {
 	if blocker.Notice == nil || !blocker.Phase.IsActive() {
 		return nil
@@ -343,7 +343,7 @@ func waitingBehind(in memdb.Reader, blocker *model.Run) *model.Run {
 	return waiting
 }
 
-// InTheWayMessage says who waits for the resources of a run; empty: nobody. canSee reports whether the reader may see
+// InTheWayMessage names the run that waits for a blocker; empty: no run waits. canSee reports whether the reader may see
 // the names in a workspace.
 func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace string) bool) string {
 	waiting := waitingBehind(in, blocker)

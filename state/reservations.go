@@ -267,7 +267,7 @@ func goesOn(run *model.Run) bool {
 	return run.Phase.IsActive() && run.Phase != model.PhaseStopping && run.Desired == model.RunDesiredRunning
 }
 
-// TermOf returns the limits of the time of a run.
+// TermOf returns the time limits of a run.
 func TermOf(in memdb.Reader, run *model.Run) fit.Term {
 	term := fit.Term{MaxDuration: maxDuration(run), StopGrace: stopGrace(run)}
 	if inst := instances.Get(in, "id", run.Instance); inst != nil && !inst.ToBeDeletedAt.IsZero() {
@@ -343,8 +343,9 @@ func (t calendarRules) works(d *gpu.Device) bool {
 	return problems == 0 && n.FencedAt.IsZero() && (absenceEnd(n).IsZero() || absenceEnd(n).After(t.at))
 }
 
-// isReservable reports whether a reservation can have a device. A GPU with slices, and a slice of a GPU that runs can
-// use or that the node slices on demand, could be taken away through the other device.
+// isReservable reports whether a reservation can have a device. A run could take a GPU through one of its MIG slices,
+// or a slice through its GPU. So a GPU that has or can get slices isn't reservable. A slice is reservable only if runs
+// can't use its GPU, and the node doesn't slice this GPU on demand.
 func (t calendarRules) isReservable(r *model.Reservation, d *gpu.Device) bool {
 	if !t.works(d) || !gpu.Matches(r.GPUType, &d.Info) || len(d.MIGProfiles) > 0 || memdb.First(devices.Scan(t, "parent", d.UUID)) != nil {
 		return false
@@ -431,8 +432,8 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 }
 
 // withBetterGPUs returns a reservation with a replacement for GPUs that can't be used; nil: no other choice has more
-// usable GPUs. While the old GPUs may still come back before the start, only a complete choice on no more hosts counts,
-// and a reservation for a certain node stays there.
+// usable GPUs. Until endWarning before the start, the old GPUs may come back unless they are gone. So until then, a
+// replacement must be complete, must not need more hosts, and must be on the requested node.
 func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model.Reservation {
 	node, isUrgent := old.Node, !t.at.Before(old.From.Add(-endWarning)) || len(reservedGPUs(old)) < old.GPUCount
 	if isUrgent {
@@ -455,8 +456,8 @@ func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model
 // The work of Sweep.
 
 // sweep begins, ends and moves reservations, and warns and stops the runs in their way. It compares the present state
-// with what the reservations need, so no other command has to know about reservations. It returns false if nothing
-// was to do.
+// with the needs of the reservations, so the commands that change nodes and devices don't update reservations. The
+// result is false if nothing has changed.
 func (t calendarRules) sweep() (hasChanged bool) {
 	for r := range Reservations(t) {
 		hasChanged = t.update(r) || hasChanged
@@ -517,8 +518,8 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 	return hasChanged
 }
 
-// displace warns a run, again shortly before the end, and stops the run so that its grace time ends when the reservation
-// begins.
+// displace warns a run in the way at once, and again endWarning before its end. Then displace stops the run, so that the
+// grace time ends when the reservation begins.
 func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged bool) {
 	w := model.Warning{Reason: model.ReasonReserved, EndsAt: d.At, Message: fmt.Sprintf("reservation %s needs the resources of this run on %s", d.For.Name, nodeName(t, run.Node))}
 	if !t.at.Before(d.At.Add(-endWarning)) {

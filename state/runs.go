@@ -72,7 +72,7 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	request.countsWaiting = true
 	denial := t.admit(request)
 	if t.dependencies.hold(inst, run); run.AwaitsDependencies && denial != nil && denial.Code == model.CodeConcurrency {
-		denial = nil // the jobs that the run waits for may be what fills the limit
+		denial = nil // the limit may be filled by the jobs that the run waits for
 	}
 	switch {
 	case denial == nil:

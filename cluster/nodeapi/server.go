@@ -126,8 +126,8 @@ func (s *Server) buildView(ctx context.Context, view state.View, complete bool) 
 // maxViewBytes limits the assignments of one view, as JSON. A node reads answers of at most 64 MiB.
 const maxViewBytes = 48 << 20
 
-// limitSize ends the runs with the largest assignments, until the node can read the view. Otherwise one user with many
-// large commands, secrets or SSH keys would keep all assignments from the node.
+// limitSize fails the runs with the largest assignments until the view fits into maxViewBytes. Otherwise the large
+// commands, secrets or SSH keys of one user would prevent the node from reading any assignment.
 func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs sentRuns) error {
 	sizes, total := map[string]int{}, 0
 	for i := range out.Upsert {

@@ -58,7 +58,7 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 		return send.Message{}, record
 	}
 	m := messageOf(view, events[0])
-	if t.Service != send.Webhook { // mail programs hide a mail with the id of another mail
+	if t.Service != send.Webhook { // the id must be unique: mail programs hide a mail whose id they have seen
 		m.ID += fmt.Sprintf("_%d_%s", len(events), t.ID)
 	}
 	if len(events) > 1 {

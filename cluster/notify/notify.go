@@ -1,5 +1,5 @@
 // Package notify delivers the queued notifications of the state to their targets. Only the leader delivers. DESIGN.md
-// describes the way of a notification.
+// describes the steps from an event to its delivery.
 package notify
 
 import (
@@ -58,9 +58,9 @@ func (n *Notifier) countAttempt(service string, err error) {
 	n.counts[service] = count
 }
 
-// A user gets messageBurst messages of a service at once, and then one in each messageInterval. The notifications of
-// an interval share a message. A message counts before its first attempt, because a failed or interrupted attempt also
-// reaches the server, and perhaps some of the receivers.
+// The rate limit for each user and service: messageBurst messages at once, then one message in each messageInterval.
+// The notifications of an interval share a message. A message counts before its first attempt, because a failed or
+// interrupted attempt can also reach the server and some of the receivers.
 const (
 	messageBurst    = 10
 	messageInterval = 30 * time.Second
@@ -136,7 +136,7 @@ func (w *worker) run(ctx context.Context) {
 			_ = view.Wait(ctx, state.TopicTargets) // the loop checks ctx
 		} else if delay := w.delay(t); delay > 0 {
 			waitCtx, cancel := context.WithTimeout(ctx, delay)
-			_ = view.Wait(waitCtx, state.TopicTargets) // a test shortens the delay
+			_ = view.Wait(waitCtx, state.TopicTargets) // TestTarget shortens the delay
 			cancel()
 		} else if !w.isLimited(t) || w.limiterOf(t).Allow() { // another target of the user may have been faster
 			w.deliver(ctx, view, t)
@@ -159,8 +159,8 @@ func (w *worker) delay(t *model.NotificationTarget) (delay time.Duration) {
 	return delay
 }
 
-// isLimited reports whether the next attempt counts for the limit. A webhook gets each event by itself. A repeated
-// attempt doesn't count, so a failing target doesn't use up the messages of the user's other targets.
+// isLimited reports whether the next attempt counts for the rate limit. Tests always count. Webhooks don't count, because
+// each event needs its own request. Retries don't count, so a failing target doesn't use up the limit of other targets.
 func (w *worker) isLimited(t *model.NotificationTarget) bool {
 	return t.PendingTest != 0 || t.Service != send.Webhook && w.failingSince.IsZero()
 }
@@ -179,7 +179,7 @@ func (w *worker) deliver(ctx context.Context, view state.View, t *model.Notifica
 		record.Error = err.Error()
 		w.noteFailure()
 		if record.Error == t.LastError && record.Test == 0 {
-			return // the state has this result
+			return // the state has this error already
 		}
 		w.Log.Warn("a notification wasn't delivered", "target", t.ID, "user", t.User, "service", t.Service, "error", err)
 	}

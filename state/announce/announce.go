@@ -85,7 +85,7 @@ var rules = map[string]rule{
 func HasRule(eventType string) bool { return rules[eventType] != nil }
 
 // repeatInterval is the shortest time between equal notifications that many runs can cause one after the other. The
-// stored events are the memory, so a notification is repeated sooner if its event has been deleted.
+// earlier notifications are looked up in the stored events, so a notification is repeated sooner if its event is deleted.
 const repeatInterval = 6 * time.Hour
 
 // isRepetitive reports whether repeatInterval applies to an event: the wait of a run, or an event of an array's member.
@@ -94,7 +94,7 @@ func isRepetitive(s State, e *model.Event) bool {
 	return e.Type == "run.waiting" || inst != nil && inst.Array != ""
 }
 
-// sameness is equal for notifications that say the same.
+// sameness is the key by which duplicate notifications are found.
 type sameness struct{ user, workspace, title, text string }
 
 func samenessOf(e *model.Event, n *model.Notification) sameness {

@@ -60,8 +60,9 @@ func (b *Books) budgetsOf(workspace, user, array string) []budget {
 // the lease must outlast a restart of the servers.
 const minShareMS = int64(10 * time.Minute / time.Millisecond)
 
-// limitToShare shortens a grant that ends at a lifetime to the member's share of the array's unspent money. Otherwise
-// the first members would reserve the whole budget, and GPUs would stay idle. The grants of other runs don't change.
+// limitToShare returns the end of a grant, shortened to the member's share of the array's unspent money. Otherwise the
+// first members would reserve the whole budget, and GPUs would stay idle. lifetime is the present age of the run, and end
+// is the age at which the grant would end, both in ms. The grants of other runs don't change.
 func (b *Books) limitToShare(m *Meter, lifetime, end int64) int64 {
 	if m.Array == "" || m.Rate == 0 {
 		return end
@@ -77,7 +78,8 @@ func (b *Books) limitToShare(m *Meter, lifetime, end int64) int64 {
 }
 
 // firstGrantMS returns the time that a budget must pay for a start. While members of an array have reserved money, the
-// next member waits for a whole share: with less, its lease could end although most of the budget is unspent.
+// next member needs minShareMS or its max duration: with less, its lease could end
+// although most of the budget is unspent.
 func (l *budget) firstGrantMS(b *Books, minGrantMS int64) int64 {
 	if l.array == nil || b.openArrayAccount(l.array.ID).Reserved == 0 {
 		return minGrantMS

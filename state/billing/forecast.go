@@ -13,7 +13,7 @@ const maxForecastMS = 365 * msPerDay
 
 const msPerDay = 24 * msPerHour
 
-// Demand is what a run will take from the budgets.
+// Demand is the expected further spending of a run.
 type Demand struct {
 	Rate   int64 // micro-USD an hour
 	LeftMS int64 // from now to the end of the max duration
@@ -36,7 +36,7 @@ type Shortfall struct {
 	Kind   string // as in model.BudgetUsage
 	Code   model.Code
 	Title  string
-	Array  *model.Instance // whose budget it is; nil for other kinds
+	Array  *model.Instance // the array that has the budget; nil for other kinds
 	EndsAt time.Time
 	Limit  int64
 	// Needed is the limit at which a daily budget pays for all runs, or a spending limit for one more day.
@@ -90,7 +90,7 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	day := model.DayOf(b.at)
 	midnight := (day + 1).Start().Sub(b.at).Milliseconds()
 	spent, reserved := l.used(b, day)
-	used := spent + reserved // becomes the money that the time until now has taken
+	used := spent + reserved // the loop subtracts the money that is reserved for the future
 	for m := range b.activeMeters(l.workspace) {
 		if m.Rate == 0 || l.user != "" && l.user != m.User || l.array != nil && l.array.ID != m.Array {
 			continue

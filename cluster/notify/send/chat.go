@@ -58,17 +58,18 @@ var (
 	discordWebhook = regexp.MustCompile(`^https://discord(?:app)?\.com/api/webhooks/(\d+)/([\w-]+)$`)
 )
 
-// rewriteChatWebhook gives the webhooks of chats their schemes, since these chats don't understand berth's payload.
+// rewriteChatWebhook turns the https:// webhook URL of Slack or Discord into a URL of shoutrrr, because these chats don't
+// understand berth's payload. Other URLs stay as they are.
 func rewriteChatWebhook(text string) string {
 	return discordWebhook.ReplaceAllString(slackWebhook.ReplaceAllString(text, "slack://hook:$1-$2-$3@webhook"), "discord://$2@$1")
 }
 
-// httpClient is a function as the HTTP client of a service.
+// httpClient adapts a function to the HTTP client interface of shoutrrr.
 type httpClient func(*http.Request) (*http.Response, error)
 
 func (do httpClient) Do(r *http.Request) (*http.Response, error) { return do(r) }
 
-// errRequestFailed is all that a service learns of an error, so that the service doesn't wait and retry by itself.
+// errRequestFailed hides the real error from a service, so that the service doesn't wait and retry by itself.
 var errRequestFailed = errors.New("the request has failed")
 
 // findChatEndpoint checks the URL of a chat, and returns where its first request would go.

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// internalNetworks aren't on the internet, in addition to those that netip knows: shared, reserved and site-local
+// internalNetworks has the non-public networks that netip doesn't know: shared, reserved and site-local
 // addresses, and IPv6 addresses that tunnel to an IPv4 address.
 var internalNetworks = func() (all []netip.Prefix) {
 	for _, network := range []string{"0.0.0.0/8", "100.64.0.0/10", "192.0.0.0/24", "198.18.0.0/15", "240.0.0.0/4",
@@ -60,7 +60,7 @@ func isOwnAddress(ip netip.Addr) bool {
 const connectTimeout = 4 * time.Second
 
 // dial connects to a host that a user has chosen. The connection goes to the address that was checked, not to the name,
-// so a DNS server can't give a second answer. proxy may be nil.
+// which prevents DNS rebinding. proxy may be nil.
 func (s *Sender) dial(ctx context.Context, address string, proxy *url.URL) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {

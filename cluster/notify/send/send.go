@@ -29,7 +29,7 @@ type Sender struct {
 	Proxy   func(*http.Request) (*url.URL, error) // as in http.Transport; nil: none
 
 	lookUp    func(ctx context.Context, network, host string) ([]netip.Addr, error) // nil: DNS
-	mailRoots *x509.CertPool                                                        // nil: those of the host
+	mailRoots *x509.CertPool                                                        // nil: the root certificates of the host
 }
 
 // Message is what a target gets. Chats and mailboxes get Title and Text, webhooks get Payload.
@@ -99,7 +99,7 @@ func (s *Sender) parse(text string) (*Target, error) {
 	return t, s.checkHost(first.Hostname())
 }
 
-// checkHost refuses early what dial would refuse, if no DNS is needed for that.
+// checkHost refuses an empty host, and localhost or an IP address that dial would refuse. It resolves no name.
 func (s *Sender) checkHost(host string) error {
 	switch host {
 	case "":
