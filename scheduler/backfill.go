@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// A reserved place doesn't hold against all runs. For a run that may use the place, the round lifts the reservation,
-// places the run as usual, and restores the reservation.
+// A reserved place doesn't hold against all runs. For a run that may use the place, the round lifts the reserved place,
+// places the run as usual, and imposes the reserved place again.
 
-// lift takes the reservations for which isLifted is true off their hosts, and returns these reservations.
+// lift takes the reserved places for which isLifted is true off their hosts, and returns these places.
 func (r *round) lift(isLifted func(*reservation) bool) (lifted []*reservation) {
 	for _, list := range []*[]*reservation{&r.rooms, &r.reservations} {
 		*list = slices.DeleteFunc(*list, func(res *reservation) bool {
@@ -28,7 +28,8 @@ func (r *round) lift(isLifted func(*reservation) bool) (lifted []*reservation) {
 	return lifted
 }
 
-// impose puts new or lifted reservations on their hosts. A host has at most one reservation, besides rooms for slices.
+// impose puts new or lifted reserved places on their hosts. A host has at most one reserved place, besides rooms for
+// MIG slices.
 func (r *round) impose(all ...*reservation) {
 	for _, res := range all {
 		switch h := &r.hosts[res.hostIndex]; {
@@ -43,7 +44,7 @@ func (r *round) impose(all ...*reservation) {
 	}
 }
 
-// changeHost changes a host so that the change stays when the reservation of the host is lifted.
+// changeHost changes a host so that the change stays when the reserved place of the host is lifted.
 func (r *round) changeHost(index int, change func(*host)) {
 	h, res := &r.hosts[index], reservationAt(r.reservations, index)
 	if res != nil {
@@ -57,8 +58,8 @@ func (r *round) changeHost(index int, change func(*host)) {
 	}
 }
 
-// liftForBackfill lifts the reservations that a run with a time limit may use: those that start after the run's end,
-// and those whose start is unknown.
+// liftForBackfill lifts the reserved places that a run with a time limit may use: places whose waiting run starts after
+// the end of the limit, or at an unknown time.
 func (r *round) liftForBackfill(limit time.Duration) (lifted []*reservation) {
 	if limit == 0 {
 		return nil
@@ -68,15 +69,16 @@ func (r *round) liftForBackfill(limit time.Duration) (lifted []*reservation) {
 	})
 }
 
-// maxOwnPlaces is the number of users for whom a round keeps own places. Each costs a search on all hosts.
+// maxOwnPlaces is the number of users for whom a round keeps own places (see markOwnPlace). Each user costs a search on
+// all hosts.
 const maxOwnPlaces = 32
 
-// markOwnPlace decides whether new reservations are an own place: a place that holds only against the other runs of the
-// same user, because runs of this user are in the way. Otherwise a user could keep a host idle at the price of one
+// markOwnPlace decides whether new reserved places are an own place: a place that holds only against the other runs of
+// the same user, because runs of this user are in the way. Otherwise a user could keep a host idle at the price of one
 // small run. When the user's runs have ended, the place holds against everybody.
 //
 // goesFirst reports whether the waiting run comes before runs without a reserved place. Of the users with own places,
-// only the first in the queue has this advantage, and not with the next job of a sweep: a sweep would pass its GPUs on
+// only the first user in the queue goes first. The next job of a sweep never goes first: the sweep would pass its GPUs on
 // from job to job.
 func (r *round) markOwnPlace(user string, reservations ...*reservation) (goesFirst bool) {
 	isOwnRun := func(a *allocation) bool { return a.run.User == user && !isEnding(a.run) }
@@ -94,7 +96,7 @@ func (r *round) markOwnPlace(user string, reservations ...*reservation) (goesFir
 }
 
 // replacesEqualRun reports whether the waiting run needs only the end of one run with the same number of GPUs. Such a
-// run gets all its GPUs at once, so smaller runs can't take them one by one.
+// run gets all its GPUs at once, so smaller runs can't take the GPUs one by one.
 func (res *reservation) replacesEqualRun() bool {
 	blockers, milli := res.earliest.blockers, res.request.Resources.GPUMilli()
 	return !res.isGang && milli > 0 && len(blockers) == 1 && blockers[0].run.Resources.GPUMilli() == milli

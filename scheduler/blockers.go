@@ -45,7 +45,8 @@ func (r *round) findGangBlockers(members []*model.Run) (all []*allocation) {
 	return all
 }
 
-// isLikelier prefers the start with fewer runs in the way that won't end soon, and then the better start.
+// isLikelier reports whether start e has fewer runs in the way that won't end soon than the other start. If the numbers
+// are equal, isBetterThan decides.
 func (r *round) isLikelier(e, other *earliestStart, request *Request) bool {
 	if c := cmp.Compare(r.countLasting(e.blockers, request), r.countLasting(other.blockers, request)); c != 0 {
 		return c < 0
@@ -71,7 +72,7 @@ type blockedKey struct {
 }
 
 // blockersToTell returns the ids of the runs whose owners are told of a waiting run: interactive runs, and jobs that
-// belong to other users and won't end soon. Of equal waiting runs, only the first in the queue gets such a list.
+// belong to other users and won't end soon. Of equal waiting runs, only the first run in the queue gets such a list.
 func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (ids []string) {
 	if len(r.blockedRequests) >= maxBlockedRequests || d.Reason == nil || !slices.Contains(shortageWaits, d.Reason.Code) || len(d.Preparation.Preempt) > 0 {
 		return nil

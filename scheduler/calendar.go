@@ -36,8 +36,8 @@ func applicantOf(view state.View, run *model.Run) (a applicant) {
 	return a
 }
 
-// hostCalendar is the calendar of a host at a time. Its methods never change the fit.Calendar, which copies of the host
-// share.
+// hostCalendar is the calendar of a host at a time. The methods of hostCalendar never change the fit.Calendar, which
+// copies of the host share.
 type hostCalendar struct {
 	*fit.Calendar // nil: the host has no reservation
 	now           time.Time
@@ -93,7 +93,7 @@ func (c *hostCalendar) remove(isGone func(fit.Occupant) bool) {
 	}
 }
 
-// countReservedGPUs returns how many free GPUs of the requested kind only a reservation keeps from the run.
+// countReservedGPUs returns how many free GPUs of the requested kind the run could use without reservations.
 func (c candidate) countReservedGPUs() (n int) {
 	for i := range c.host.devices {
 		info := &c.host.node.Devices[i].Info
@@ -188,9 +188,9 @@ func choosePreferred(c candidate) (chosen []int, sum preference) {
 	return chosen, sum
 }
 
-// placeHolders places runs on the GPUs of their own active reservations, ahead of the queue: otherwise runs before them
-// could use up a limit of the workspace or the cluster. A holder's first run that doesn't fit there now keeps its turn in
-// the queue, and so do the later runs of this holder.
+// placeHolders places runs on the GPUs of their own active reservations, ahead of the queue: otherwise earlier runs in
+// the queue could use up a limit of the workspace or the cluster. A holder's first run that doesn't fit there now keeps
+// its turn in the queue, and so do the later runs of this holder.
 func (r *round) placeHolders(waiting []*model.Run) {
 	for res := range state.Reservations(r.view) {
 		for i := 0; i < len(waiting) && res.Covers(r.now); i++ {
@@ -227,7 +227,7 @@ func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
 	return true
 }
 
-// couldUse reports whether a run of the holder needs GPUs, and with its gang no more than a reservation has.
+// couldUse reports whether a run of the holder needs GPUs, and the reservation has enough GPUs for the run and its gang.
 func couldUse(run *model.Run, res *model.Reservation) bool {
 	return run.Resources.GPUCount > 0 && run.Resources.GPUCount*max(1, run.Size) <= res.GPUCount
 }
@@ -289,8 +289,9 @@ func (r *round) explainReservation(d *demand) *Reason {
 	return describeObstacle(h, res, r.now, false)
 }
 
-// findObstacle returns a reservation that keeps a run off a host on which the run would fit otherwise. Of several hosts,
-// it returns the host whose reservation begins last. copyOf returns the host as the search should see it.
+// findObstacle returns a reservation that keeps a run off a host on which the run would fit otherwise. Of several
+// hosts, the result is the host whose reservation begins last. copyOf returns the host in the state to check: with or
+// without its runs.
 func (r *round) findObstacle(d *demand, copyOf func(*host) host) (on *host, obstacle *model.Reservation) {
 	for _, i := range r.calendar.hosts {
 		h := copyOf(&r.hosts[i])
@@ -307,8 +308,8 @@ func (r *round) findObstacle(d *demand, copyOf func(*host) host) (on *host, obst
 	return on, obstacle
 }
 
-// describeObstacle doesn't name the holder, who may be in another workspace. isFree is true if the run would start now
-// without the reservation.
+// describeObstacle returns the reason of a run that a reservation keeps off a host. The reason doesn't name the holder,
+// who may be in another workspace. isFree is true if the run would start now without the reservation.
 func describeObstacle(h *host, res *model.Reservation, now time.Time, isFree bool) *Reason {
 	text := fmt.Sprintf("it would overlap reservation %s on %s, %s", res.Name, h.node.Name, res.Period())
 	switch longest, _ := adviseDuration(res.From.Sub(now)); {
@@ -322,7 +323,7 @@ func describeObstacle(h *host, res *model.Reservation, now time.Time, isFree boo
 	return &Reason{Code: CodeWaitingForReservation, Message: text}
 }
 
-// advisedDurations are the max durations that messages suggest. They are few, because each change of a message is a
+// advisedDurations are the max durations that messages suggest. The list is short, because each change of a message is a
 // log entry and an event.
 var advisedDurations = []struct {
 	unit   time.Duration
@@ -336,7 +337,7 @@ var advisedDurations = []struct {
 }
 
 // adviseDuration returns the longest suggested max duration with which a run ends within the time that is left, and for
-// how long this stays the answer; empty: there is none. The run still fits if the user needs a moment to start it.
+// how long this stays the answer; empty: there is none. The result leaves the user up to a minute to start the run.
 func adviseDuration(left time.Duration) (text string, validFor time.Duration) {
 	for _, row := range advisedDurations {
 		for _, n := range row.counts {

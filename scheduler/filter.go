@@ -163,7 +163,7 @@ var fullFilter = &filter{
 }
 
 // reservedFilter describes hosts on which the run would fit if no resources were reserved for other runs. It isn't in
-// filters: only explainBusy sees the hosts without their reservations.
+// filters: only explainBusy sees the hosts without their reserved places.
 var reservedFilter = &filter{
 	code:     CodeWaitingForTurn,
 	describe: func(candidate) string { return "whose free place is reserved for another run" },

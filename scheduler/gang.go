@@ -13,12 +13,12 @@ import (
 	"berth/state"
 )
 
-// savedHost is the state of a host and its reservation before a gang member was placed there, for a rollback. A gang is
-// a group of runs that start together or not at all.
+// savedHost is the state of a host and its reserved place before a gang member was placed there, for a rollback. A gang
+// is a group of runs that start together or not at all.
 type savedHost struct {
 	host        host
 	reservation *reservation // nil: the host had none
-	original    reservation  // copy of the reservation
+	original    reservation  // copy of the reserved place
 }
 
 // gangShape is the request of one member and the size of the gang.
@@ -183,7 +183,7 @@ func (r *round) checkVolumes(members []*model.Run) *Reason {
 }
 
 // checkGangAdmission returns the limit that a gang would exceed with all its members; nil:
-// there is none. isLater is true for a reservation, and false for a start now.
+// there is none. isLater is true for a reserved place or a simulated start, and false for a start now.
 func (r *round) checkGangAdmission(all []Decision, isLater bool) *Reason {
 	placements := make([]state.Placement, len(all))
 	for i, d := range all {
@@ -272,7 +272,7 @@ func (s *gangSlot) expectedDecision(res *reservation) Decision {
 const maxGangsChecked = 8
 
 // reserveGang reserves resources for all members of a gang. fit is the number of members that fit now. It returns false
-// if it reserves nothing. Only one gang has reservations at a time. reserveGang updates the reasons in decisions: they
+// if it reserves nothing. Only one gang has reserved places at a time. reserveGang updates the reasons in decisions: they
 // say how long the gang waits at most, or which limit it would exceed.
 func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int) bool {
 	if r.gangsChecked >= maxGangsChecked || slices.ContainsFunc(r.reservations, func(res *reservation) bool { return res.isGang }) {
@@ -458,7 +458,7 @@ func earliestSlots(hosts [][]gangSlot, n int) (slots []gangSlot) {
 	return slots
 }
 
-// reservationsForSlots returns one reservation for each host with slots. All reservations get the latest start time of
+// reservationsForSlots returns one reserved place for each host with slots. All these places get the latest start time of
 // any slot.
 func (r *round) reservationsForSlots(slots []gangSlot) (reservations []*reservation) {
 	start, known, byPreemption := time.Time{}, true, false

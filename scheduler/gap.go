@@ -8,16 +8,16 @@ import (
 	"berth/model"
 )
 
-// A place is reserved only while each run in the way is expected to end soon. That is true for a run
+// A place is reserved only while each run in the way is expected to end soon. This is true for a run
 //
 //   - whose end is known and at most maxKnownWait away
 //   - whose whole running time is known and fits into the gap of the waiting run
 //   - without a known end that has run for less than the gap so far
 //
-// The gap is half of the time that the waiting run has waited. A run that was there before the waiting run is always
-// older than the gap, so nothing is kept free beside a run that never ends. Among jobs that do end, the gap grows until
-// it is longer than each of them, and the host gets empty. The gap depends on no stored state, so a run that is submitted
-// again gains nothing.
+// The gap is half of the time that the waiting run has waited. A run that was there before the waiting run is older
+// than the gap, so after minGap nothing is kept free beside a run that never ends. Among jobs that do end, the gap
+// grows until it is longer than each job, and the host gets empty. The gap depends on no stored state, so a run that is
+// submitted again gains nothing.
 const (
 	maxKnownWait = 25 * time.Hour // a max duration of one day counts, with the time for the start
 	// minGap is the gap of a run that has just begun to wait. For interactive runs in the way the gap doesn't grow,

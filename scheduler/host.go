@@ -24,7 +24,7 @@ type host struct {
 	idleDevices int  // number of usable devices that no run holds
 	sliceKinds  []sliceKind
 	calendar    hostCalendar
-	// forecast is nil until a reservation is tried, and after each change of the host.
+	// forecast is nil until a round needs the ends of the runs, and after each change of the host.
 	forecast *releaseForecast
 }
 

@@ -29,7 +29,7 @@ type shortageKey struct {
 // maxRoomTries is the number of runs for which a round tries to keep room. Each try reads all hosts.
 const maxRoomTries = 8
 
-// keptRoom says that the room under a limit belongs to a waiting run.
+// keptRoom is the room under a limit that a round keeps for a waiting run.
 type keptRoom struct {
 	workspace string    // empty: the limit of the cluster
 	gang      string    // of the waiting run
@@ -37,7 +37,8 @@ type keptRoom struct {
 }
 
 // waitForRoom tries to keep room for a run that a shortage holds back, and returns the limit that denies the run. The
-// result is nil also for a gang of which one member would be allowed: placeMember finds the reason of such a gang.
+// result is nil if the limit allows the single run, even if the whole gang exceeds the limit: placeMember finds the
+// reason of such a gang.
 func (r *limitRooms) waitForRoom(request *Request) *Reason {
 	if request.Resources.GPUCount == 0 {
 		return nil
@@ -117,7 +118,7 @@ func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 	return reason == nil || model.Code(reason.Code) == model.CodeConcurrency
 }
 
-// checkKept returns a reason if a run would take room that is kept for a run before it in the queue.
+// checkKept returns a reason if a run would take room that is kept for an earlier run in the queue.
 func (r *limitRooms) checkKept(request *Request) *Reason {
 	for _, k := range r.kept {
 		switch {

@@ -119,9 +119,8 @@ const overdueRetryDelay = time.Second
 const recheckInterval = 20 * time.Second
 
 // timeUntilDue returns when a waiting run may get a place without any change: when a reserved place may have ended, at
-// the next delayed restart, at the end of a warning about lent GPUs,
-// after a late or failed order for a MIG slice, or at the end of the UTC day, when
-// budgets start again.
+// the next delayed restart, at the end of a warning about lent GPUs, after a late or failed order for a MIG slice, or
+// at the end of the UTC day, when budgets start again.
 func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 	consider := func(left time.Duration) {
 		if left <= 0 {

@@ -234,7 +234,7 @@ type slicePlacement struct {
 
 // reserveSlice reserves a MIG placement for a slice for which no GPU has room now. Otherwise runs with smaller slices
 // would take all room that becomes free, and the run would wait forever. In later rounds (passes over the queue), the
-// run comes before runs without a reservation. ok is false if nothing can be reserved.
+// run comes before runs without a reserved place. ok is false if nothing can be reserved.
 func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decision, ok bool) {
 	if len(options) == 0 || len(r.rooms) >= maxReservations(len(r.hosts)) {
 		return decision, false
@@ -255,7 +255,7 @@ func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decisio
 			profile.Name, h.deviceName(best.gpu), countOf(best.inUse, "slice"))}}, true
 }
 
-// explainReservedRoom returns the reason of a run if only a reservation for another run keeps a slice off a GPU; nil:
+// explainReservedRoom returns the reason of a run if only the reserved room of another run keeps a slice off a GPU; nil:
 // other slices are in the way everywhere.
 func explainReservedRoom(options []sliceOption) *Reason {
 	for i := range options {

@@ -19,13 +19,13 @@ type RunNamer = func(*model.Run) (name, owner string)
 // maxSimulatedRuns is the length of the part of the queue that gets expected starts.
 const maxSimulatedRuns = 400
 
-// outlook is what can be said about the future of the waiting runs.
+// outlook has the expected starts of the waiting runs, from a simulation.
 type outlook struct {
 	present    *simulation  // before the first step, without a queue
 	queue      []*model.Run // in order
 	future     *simulation  // after the last step
 	final      *round       // on the hosts of future; nil: not needed so far
-	isComplete bool         // the runs that wait in future wait without a known end
+	isComplete bool         // the simulation didn't stop at maxWork
 	nameOf     RunNamer
 	causes     map[Request]string // cache of explainUnknownStart
 }
@@ -39,7 +39,7 @@ func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *o
 func (o *outlook) simulatedQueue() []*model.Run { return o.queue[:min(len(o.queue), maxSimulatedRuns)] }
 
 // Queue returns the waiting runs that the reader may see, with their expected starts: first the queue in its order,
-// then the runs that something keeps out of the queue.
+// then the pending runs that aren't eligible, for example because of a limit.
 func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) (entries []*model.QueueEntry) {
 	o := p.newOutlook(view, now, nameOf)
 	o.isComplete = o.future.run(func(time.Time) bool { return false })
@@ -175,14 +175,14 @@ func describeNeeds(r *model.Resources) string {
 	return cores(r.CPUMilli) + " and " + memory(r.MemoryMiB)
 }
 
-// A change is a setting that the owner of a waiting run could choose.
+// change is a setting that the owner of a waiting run could choose.
 type change struct {
 	flags string
 	apply func(*model.Run)
 }
 
-// advise returns changes with which the run at an index of the queue starts before expected, which may be zero for
-// unknown. Each advice is the result of a simulation. Of each kind of change, advise returns the smallest change with
+// advise returns changes with which the run at an index of the queue starts before the expected time (zero: unknown).
+// Each piece of advice is the result of a simulation. Of each kind of change, advise returns the smallest change with
 // which the run starts now, or else the smallest change that helps.
 func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 	now, work := o.present.now, 0
@@ -229,8 +229,8 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 }
 
 const (
-	// adviceLifetime is added to an advised max duration in the simulation, so that the advice is still true when the
-	// user has read it.
+	// adviceLifetime is added to an advised max duration in the simulation, so that the advice is still true when the user
+	// follows the advice.
 	adviceLifetime  = 5 * time.Minute
 	maxAdvisedGPUs  = 15
 	maxAdvisedTypes = 4

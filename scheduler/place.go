@@ -22,7 +22,8 @@ func newDecision(d *demand, on *host, chosen []int) Decision {
 
 // findCheapest returns the host where this run takes the least usable capacity from future runs, and the devices that
 // the run gets there; nil: the run fits on no host. If there are no statistics of requests yet, or the run is bound to
-// the node of its volume, bestFit chooses the host. The GPUs of reservations come before all this (findPreferred).
+// the node of its volume, bestFit chooses the host. The GPUs of an admin's reservation go before any cost
+// (findPreferred).
 func findCheapest(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen []int) {
 	if best, chosen, _ = findPreferred(hosts, d); best != nil {
 		return best, chosen

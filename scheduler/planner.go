@@ -62,7 +62,7 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 }
 
 // resetHosts marks the hosts that a round has changed as stale, so that the next update of the cache drops the round's
-// placements and reservations.
+// placements and reserved places.
 func (p *Planner) resetHosts(r *round) {
 	for _, node := range r.changedNodes {
 		p.cache.stale[node] = true

@@ -14,7 +14,7 @@ func (r *round) hasPreemptibleRuns() bool {
 	return state.CountRuns(r.view, state.RunScope{}, state.RunsActive).Preemptible > 0
 }
 
-// startWithPreemption returns a start at once, after as few runs as possible are stopped; nil:
+// startWithPreemption returns an immediate start, for which as few runs as possible are stopped; nil:
 // stopping runs doesn't help, or isn't necessary.
 func (h *host) startWithPreemption(d *demand, now time.Time) *earliestStart {
 	var ending, victims []*allocation
@@ -42,7 +42,7 @@ func (h *host) startWithPreemption(d *demand, now time.Time) *earliestStart {
 	return e
 }
 
-// spareVictims removes the victims without which the run still fits, the first victims first.
+// spareVictims removes each victim whose end the run doesn't need. Earlier victims in the slice are spared first.
 func spareVictims(victims []*allocation, fits func(victims []*allocation) bool) []*allocation {
 	for i := 0; i < len(victims); {
 		if fewer := slices.Delete(slices.Clone(victims), i, i+1); fits(fewer) {

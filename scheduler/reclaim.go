@@ -26,7 +26,8 @@ func newReclaims() reclaims {
 	return reclaims{left: map[string]int64{}, victims: map[string]bool{}, failed: map[gangShape]bool{}}
 }
 
-// maxReclaims is how many runs or gangs reclaim GPUs at a time. Each needs a search on all hosts in each round.
+// maxReclaims is how many runs or gangs reclaim GPUs at a time. Each run or gang needs a search on all hosts in each
+// round.
 const maxReclaims = 64
 
 func (r *round) guaranteeLeft(workspace string) int64 {
@@ -45,7 +46,8 @@ func (r *round) useGuarantee(request *Request, d *Decision) {
 	}
 }
 
-// mayReclaim reports whether a search for victims is allowed and worth a try, for a number of equal runs that start together.
+// mayReclaim reports whether a search for victims is allowed and worth a try. size is the number of equal runs that
+// start together.
 func (r *round) mayReclaim(request *Request, size int) bool {
 	needs := request.Resources.GPUMilli() * int64(size)
 	return needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace)) &&
@@ -112,8 +114,8 @@ func (r *round) checkReclaimAdmission(places []Decision) *Reason {
 	return r.admit(places[0]).Reason
 }
 
-// awaitVictims turns places into decisions to wait for them. The decisions name the victims only if the log entry
-// would change something.
+// awaitVictims returns the decisions that the runs wait for their places. The decisions name the victims only if the
+// log entry would change something.
 func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, victims []*model.Run) []Decision {
 	end, areWarned := state.ReclaimEnd(victims, r.now)
 	hasNews := !areWarned || len(victims) > 0 && !end.After(r.now)
@@ -225,7 +227,7 @@ func (r *round) planOnHost(h *host, d *demand, leaving, candidates map[string]bo
 			lent = append(lent, &a)
 		}
 	}
-	// The members of a gang end together, so each of them frees the resources of all.
+	// The members of a gang end together, so one victim frees the resources of all members.
 	without := func(victims []*allocation) *host {
 		return h.without(ending, slices.DeleteFunc(slices.Clone(lent), func(a *allocation) bool {
 			return !slices.ContainsFunc(victims, func(v *allocation) bool { return v == a || a.run.Group != "" && v.run.Group == a.run.Group })
@@ -243,8 +245,8 @@ func (r *round) planOnHost(h *host, d *demand, leaving, candidates map[string]bo
 		stopped: state.WithGangs(r.view, runsOf(victims)), cost: costOf(victims...)}
 }
 
-// chooseVictims returns few and cheap runs whose end is enough. It spares as many runs as possible, the smallest first,
-// and then replaces each victim by a cheaper run where it can.
+// chooseVictims returns few and cheap runs whose end is enough. chooseVictims spares as many runs as possible, unwarned
+// and small runs first, and then replaces each victim by a cheaper run where possible.
 func chooseVictims(lent []*allocation, fits func(victims []*allocation) bool) []*allocation {
 	victims := slices.SortedStableFunc(slices.Values(lent), func(a, b *allocation) int {
 		x, y := costOf(a), costOf(b)

@@ -10,19 +10,20 @@ import (
 	"berth/state/fit"
 )
 
-// reservation keeps resources of a host free for a run that fits nowhere now. Otherwise smaller runs would take
-// everything that becomes free, and the run would wait forever. gap.go says when a place is reserved, and backfill.go
-// which other runs may use the place.
+// reservation is a reserved place, not the model.Reservation of an admin (calendar.go). A reserved place keeps
+// resources of a host free for a run that fits nowhere now. Otherwise smaller runs would take everything that becomes
+// free, and the run would wait forever. gap.go says when a place is reserved, and backfill.go says which other runs may
+// use the place.
 type reservation struct {
 	request    *Request // of the waiting run
 	hostIndex  int      // in round.hosts
-	unreserved host     // the host without the reservation
+	unreserved host     // the host without the reserved place
 	earliest   *earliestStart
 	milli      int // thousandths of each reserved device
 	// spare is the capacity that runs without a known end may use: what will be free on the host after the waiting run
 	// has started.
 	spare  fit.Capacity
-	room   *sliceRoom // if not nil, the reservation is room for a new MIG slice; unreserved, milli and spare are unused then
+	room   *sliceRoom // if not nil, the reserved place is room for a new MIG slice; unreserved, milli and spare are unused then
 	isOwn  bool       // see markOwnPlace
 	isGang bool
 }
@@ -49,9 +50,9 @@ func (f freeResources) compare(o freeResources) int {
 	return cmp.Or(cmp.Compare(f.devices, o.devices), cmp.Compare(f.cpu, o.cpu), cmp.Compare(f.memory, o.memory))
 }
 
-// maxReservations returns how many runs may have a reservation: one for each four hosts, at
-// least 1 and at most 4. While a host is reserved, on average half of it stays idle. With a
-// reservation for each waiting run, a long queue would stop the cluster.
+// maxReservations returns how many runs may have a reserved place: one for each four hosts, at least 1 and at most 4.
+// While a host is reserved, on average half of it stays idle. With a reserved place for each waiting run, a long queue
+// would stop the cluster.
 func maxReservations(hosts int) int { return min(4, max(1, hosts/4)) }
 
 // maxVainSearches limits how often a round searches all hosts for a place and then reserves nothing. Among runs without
@@ -74,8 +75,8 @@ func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 	) < 0
 }
 
-// releaseForecast has the runs of a host in the order in which they are expected to end. It is valid until the host
-// changes, and at most for maxForecastAge, because the order depends on the time.
+// releaseForecast has the runs of a host in the order in which they are expected to end. The forecast is valid until
+// the host changes, and at most for maxForecastAge, because the order depends on the time.
 type releaseForecast struct {
 	at          time.Time
 	allocations []allocation
@@ -165,7 +166,7 @@ func (h *host) findEarliestStart(d *demand) *earliestStart {
 	return nil
 }
 
-// neededEnds returns those of the ended runs whose resources a run needs. later is the host after the ends.
+// neededEnds returns the ended runs whose resources a waiting run needs. later is the host after the ends.
 func neededEnds(later host, d *demand, ended []*allocation) (needed []*allocation) {
 	for _, a := range slices.Backward(ended) {
 		later.occupy(a)
@@ -178,8 +179,8 @@ func neededEnds(later host, d *demand, ended []*allocation) (needed []*allocatio
 	return needed
 }
 
-// startAtUnknownTime holds back the devices that are free now, because it is unknown which devices get free. Of the
-// expected devices, it adds those that are partly free: GPU shares would fill them again and again.
+// startAtUnknownTime holds back the devices that are free now, because it is unknown which devices get free. The
+// expected devices that are partly free are held back too: GPU shares would fill these devices again and again.
 func (h *host) startAtUnknownTime(d *demand, expected []int) *earliestStart {
 	present := h.clone()
 	e := h.newEarliestStart(&present, d)
@@ -212,9 +213,9 @@ func (d *demand) freeResourcesOn(h *host) freeResources {
 	return freeResources{int64(min(d.count, len(d.candidateOn(h).freeDevices))), min(r.CPUMilli, h.free.CPUMilli), min(r.MemoryMiB, h.free.MemoryMiB)}
 }
 
-// findReservation returns the best reservation for a run that fits nowhere now; nil: there is
-// none, or too many runs have a reservation. Reservations by preemption don't count, since they
-// are short. The caller must check whether the runs in the way end soon.
+// findReservation returns the best place to reserve for a run that fits nowhere now; nil: there is none, or too many
+// runs have a reserved place. Places that preemption frees don't count, because the wait is short. The caller must
+// check whether the runs in the way end soon.
 func (r *round) findReservation(d *demand) *reservation {
 	count := 0
 	for _, res := range r.reservations {
@@ -244,7 +245,7 @@ func (r *round) findReservation(d *demand) *reservation {
 	return &reservation{request: d.request, hostIndex: bestHost, unreserved: r.hosts[bestHost].clone(), earliest: best, milli: d.milli, spare: best.remaining}
 }
 
-// reservationOn returns the reservation on a host, or nil.
+// reservationOn returns the reserved place on a host, or nil.
 func (r *round) reservationOn(h *host) *reservation {
 	return reservationAt(r.reservations, h.index)
 }
@@ -265,7 +266,7 @@ func (r *round) applyReservation(res *reservation) {
 	r.markChanged(&r.hosts[res.hostIndex])
 }
 
-// findBlocking returns a reservation without which a run would fit; nil: there is none.
+// findBlocking returns a reserved place without which a run would fit; nil: there is none.
 func (r *round) findBlocking(d *demand) (blocking *reservation) {
 	for _, res := range r.reservations {
 		if d.fitsOn(&res.unreserved) && (blocking == nil || res.hostIndex > blocking.hostIndex) {
@@ -281,8 +282,8 @@ func (res *reservation) holdsNoGPU(d *demand) bool {
 	return d.count == 1 && !e.byPreemption && e.free.devices == 0 && !res.unreserved.hasRoom(e.expected[0], 1)
 }
 
-// reasonForOthers explains to the owner of another run why it waits. It doesn't name the run
-// with the reservation, which may be in another workspace.
+// reasonForOthers returns the reason of another run that the reserved place keeps waiting. The reason doesn't name the
+// run with the reserved place, which may be in another workspace.
 func (res *reservation) reasonForOthers(now time.Time) *Reason {
 	text := fmt.Sprintf("it would fit on %s, but the place is reserved for a run before it in the queue", res.unreserved.node.Name)
 	if start := res.earliest.start; start.IsZero() {

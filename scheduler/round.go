@@ -16,7 +16,7 @@ import (
 type round struct {
 	view   state.View
 	now    time.Time
-	hosts  []host // with the places and reservations that the round has given so far
+	hosts  []host // with the placements and reserved places of the round so far
 	scores *score.Scorer
 	// allocationsOn returns the runs that were on a host before the round. The caller may change the slice.
 	allocationsOn func(*host) []allocation
@@ -24,15 +24,15 @@ type round struct {
 
 	calendar roundCalendar
 
-	// The placements and reservations of the round so far.
+	// The placements and reserved places of the round so far.
 	reservations  []*reservation
 	rooms         []*reservation                     // for new MIG slices
 	ownPlaces     map[string][]*reservation          // by user; see markOwnPlace
-	placed        map[state.RunScope]state.RunTotals // totals of the runs with a place or a reservation
+	placed        map[state.RunScope]state.RunTotals // totals of the runs with a place or a reserved place
 	started       map[string][]Decision              // by node: the runs with a place
 	changedNodes  []string                           // ids of the nodes of changed hosts
 	gangDecisions map[string]Decision                // by run; for gangs that the round has already handled
-	gangsChecked  int                                // number of gangs for which reservations were tried
+	gangsChecked  int                                // number of gangs for which the round tried to reserve places
 	vainSearches  int                                // see maxVainSearches
 	reclaims      reclaims
 	limitRooms    limitRooms
@@ -46,7 +46,7 @@ type round struct {
 	blockedRequests map[blockedKey]bool // requests for which the runs in the way are known
 }
 
-// refusal says why a request fits on no host. An equal request that has waited longer may still get a reservation.
+// refusal says why a request fits on no host. An equal request that has waited longer may still get a reserved place.
 type refusal struct {
 	reason *Reason
 	waited time.Duration
@@ -70,7 +70,7 @@ func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer
 }
 
 // placeNext places the next run of the queue. A run that will exceed a limit as soon as the
-// runs before it have started gets neither a place nor a reservation.
+// earlier runs have started gets neither a place nor a reserved place.
 func (r *round) placeNext(request *Request) Decision {
 	if decision, ok := r.calendar.holders[request.Run]; ok {
 		return decision
@@ -110,7 +110,7 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	return decision
 }
 
-// countPlaced counts equal runs that got places or reservations.
+// countPlaced counts equal runs that got places or reserved places.
 func (r *round) countPlaced(workspace, user string, each *model.Resources, runs int) {
 	for _, scope := range state.ScopesOf(workspace, user) {
 		totals := r.placed[scope]
@@ -136,7 +136,8 @@ func (r *round) checkLimits(request *Request) *Reason {
 	return reason
 }
 
-// findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, lent GPUs, and a new reservation.
+// findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, lent GPUs, and a new
+// reserved place.
 func (r *round) findPlace(request *Request) Decision {
 	if request.Gang != "" {
 		return r.placeMember(request)
@@ -253,9 +254,9 @@ func (r *round) markChanged(h *host) {
 	r.scores.MarkChanged(h.index)
 }
 
-// reserve reserves a place for a run that fits nowhere now. ok is false if no place can be
-// reserved; the decision then has only the expected place, if one is known. If the run would exceed a limit at the place, nothing is reserved, and the decision
-// has the limit as its reason.
+// reserve reserves a place for a run that fits nowhere now. ok is false if no place can be reserved; the decision then
+// has only the expected place, if this place is known. If the run would exceed a limit at the place, nothing is
+// reserved, and the decision has the limit as its reason.
 func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) {
 	res := r.findReservation(d)
 	if res == nil {

@@ -12,13 +12,14 @@ import (
 )
 
 // simulation runs the scheduler's rounds in the future: each run uses all of its time, and no new run arrives. The
-// rounds are the real ones, so expected starts follow all rules for reserved places, backfill and preemption.
+// simulation uses the real code of a round, so expected starts follow all rules for reserved places, backfill and
+// preemption.
 type simulation struct {
 	view   state.View
 	now    time.Time
 	hosts  []host
 	runs   [][]allocation                     // by index of the host; the inner slices are replaced, never changed
-	totals map[state.RunScope]state.RunTotals // by how much the active runs differ from the state
+	totals map[state.RunScope]state.RunTotals // the simulated active runs minus the active runs of the state
 
 	waiting []waitingRun // in the order of the queue
 	starts  map[string]time.Time
@@ -81,8 +82,8 @@ func (s *simulation) newRound() *round {
 	return r
 }
 
-// run goes on until isDone returns true for the time of the next step, or nothing changes any more. It returns false if
-// the simulation has stopped earlier, at the limit of its work.
+// run makes steps until isDone returns true for the time of the next step, or nothing changes any more. isComplete is
+// false if the simulation has stopped earlier, at maxWork.
 func (s *simulation) run(isDone func(next time.Time) bool) (isComplete bool) {
 	for {
 		next := s.step()
@@ -97,7 +98,8 @@ func (s *simulation) run(isDone func(next time.Time) bool) (isComplete bool) {
 	}
 }
 
-// isOnReservedGPU reports whether a run of the state is stopped, because a reservation of somebody else has begun.
+// isOnReservedGPU reports whether a run of the state holds a GPU of another holder's active reservation. Such a run is
+// stopped.
 func (s *simulation) isOnReservedGPU(run *model.Run) bool {
 	index, _ := findHost(s.hosts, run.Node)
 	calendar := s.hosts[index].calendar
@@ -193,7 +195,7 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time) {
 }
 
 // startOnNewSlice starts a run for which the latest round makes a MIG slice. The simulation has no device for the
-// slice, so it makes no further slices on that GPU.
+// slice, and so makes no further slices on the same GPU.
 func (s *simulation) startOnNewSlice(w *waitingRun) {
 	for i := range s.hosts {
 		for j := range s.hosts[i].devices {
@@ -204,7 +206,7 @@ func (s *simulation) startOnNewSlice(w *waitingRun) {
 	s.starts[w.run.ID] = s.now
 }
 
-// end ends the active runs for which isOver returns true, and reports whether there were any.
+// end ends the active runs for which isOver returns true, and reports whether a run has ended.
 func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 	for i, onHost := range s.runs {
 		var rest []allocation

@@ -11,9 +11,9 @@ import (
 	"berth/state"
 )
 
-// fairShare gives turns to users. In each group of users, the user with the lowest score is next. Among the groups, the
-// group is next whose next user has the account with the lowest score. Each turn raises the scores by the resources
-// of the run, so the runs of different users alternate.
+// fairShare gives turns to users. In each group of users, the user with the lowest score is next. The groups compete
+// with the accounts of their next users: the lowest score wins. Each turn raises the scores by the resources of the
+// run, so the runs of different users alternate.
 //
 // Confirmed members have an account of their own, so only their own score counts. All other users share an account:
 // nobody gets more turns by inventing users or by creating workspaces.
@@ -21,7 +21,7 @@ type fairShare struct {
 	view         state.View
 	capacity     state.ResourceTotals // of the cluster
 	attainable   map[string]int64     // by node: the thousandths of GPUs that no lasting run holds
-	largestMilli int64                // the largest of attainable, at least one GPU
+	largestMilli int64                // the largest value of attainable, at least one GPU
 	hasBrokenGPU map[string]bool      // by run
 	fractions    map[string]float64   // cache of gpuFraction
 	users        map[state.RunScope]*user
@@ -55,7 +55,7 @@ func (u *user) takeNext() (run *model.Run) {
 	return run
 }
 
-// turn is a run with the scores with which the run has got its position.
+// turn is a run, with the scores that decided its position in the queue.
 type turn struct {
 	run                 *model.Run
 	score, accountScore float64
@@ -80,7 +80,7 @@ func newFairShare(view state.View) *fairShare {
 		users: map[state.RunScope]*user{}, accounts: map[state.RunScope]*account{}, groups: map[state.RunScope]*group{}}
 }
 
-// read reads all that the scores at a time depend on.
+// read reads the hardware and the use on which the scores depend.
 func (f *fairShare) read(now time.Time) {
 	f.readHardware()
 	f.readUse(now)
@@ -194,7 +194,8 @@ type turnKey struct {
 
 func (k *turnKey) key() *turnKey { return k }
 
-// turnHeap is a [heap.Interface] whose first item has the lowest score; of equal items, the oldest run.
+// turnHeap is a [heap.Interface] whose first item has the lowest score; of equal scores, the item with the oldest run
+// is first.
 type turnHeap[T interface{ key() *turnKey }] []T
 
 // put adds an item, or changes the key of an item.

@@ -8,7 +8,7 @@ import (
 	"berth/state"
 )
 
-// guaranteeRank says what the guarantee of its workspace means for a waiting run. A higher rank goes first.
+// guaranteeRank says how far the guarantee of a workspace moves a waiting run forward. A higher rank goes first.
 type guaranteeRank int
 
 const (

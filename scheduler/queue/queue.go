@@ -21,8 +21,8 @@ type admissionKey struct {
 // Eligible returns the runs that may be placed now, oldest first. It omits restarts that aren't due, and runs that a
 // limit or a volume blocks. report is called for each blocked run with the reason; report may be nil.
 //
-// Of the equal runs of a user that a shortage under a GPU limit blocks (state.GPUShortage), the first is reported and also
-// returned, so that the scheduler can keep room for this run.
+// If a GPU limit has too little room (state.GPUShortage) for several equal runs of a user, the first run is reported
+// and also returned, so that the scheduler can keep room for this run.
 func Eligible(view state.View, now time.Time, report func(*model.Run, state.Suggestion)) (runs []*model.Run) {
 	denials := map[admissionKey]*model.Error{}
 	var lastKey admissionKey // in a long queue, most runs have the key of the run before

@@ -16,7 +16,7 @@ var rule = fmt.Sprintf("The lowest score goes first. The score is the recent GPU
 	"plus %.0f hours for each GPU in use now, or for an equal part of the cluster's cores or memory.", halfLife.Hours()/24, heldWeight.Hours())
 
 // Report returns the scores and the turns of the users, from the computation that sorts the queue. The report names
-// only the users of the workspaces that includes accepts.
+// only the users of the workspaces for which includes returns true.
 func Report(view state.View, now time.Time, includes func(workspace string) bool) *model.FairShare {
 	f := newFairShare(view)
 	f.read(now)
@@ -77,8 +77,8 @@ func compareRows(a, b *model.FairShareUser) int {
 	return cmp.Or(cmp.Compare(a.Position, b.Position), cmp.Compare(a.ScoreMS, b.ScoreMS), cmp.Compare(a.User, b.User), cmp.Compare(a.Workspace, b.Workspace))
 }
 
-// explainTurn says why the first user is before the second user, or why another user is behind the user before. The
-// text names no other user, because that user may be in another workspace.
+// explainTurn says why the first user is before the second user, or why another user is behind the previous user. The
+// text names no other user, who may be in another workspace.
 func (f *fairShare) explainTurn(inTurn []*user, i int) string {
 	switch {
 	case len(inTurn) == 1:

@@ -60,9 +60,8 @@ func groupGangs(runs []*model.Run) []*model.Run {
 	return grouped
 }
 
-// comparePriority orders runs by priority. Of equal runs, a run with a reservation comes
-// first: otherwise users with a lower score would take everything that gets free
-// for the reservation, and the run would wait forever.
+// comparePriority orders runs by priority. Of equal runs, a run with a reserved place comes first: otherwise users with
+// a lower score would take everything that gets free for this place, and the run would wait forever.
 func comparePriority(a, b *model.Run) int {
 	if c := cmp.Compare(b.Priority, a.Priority); c != 0 || a.PlaceReserved == b.PlaceReserved {
 		return c

@@ -21,11 +21,12 @@ const (
 	// heldWeight is the GPU time that a held GPU counts as. A GPU that was in use for ever has about this decayed time.
 	// So a newcomer is ahead of a colleague by only as many GPUs as the colleague has used on average.
 	heldWeight = 10 * 24 * time.Hour
-	// lastingJobAge is the age from which a job is a lasting run, like each interactive run: it may hold its GPUs for days.
+	// lastingJobAge is the age from which a job is a lasting run, like each interactive run. A lasting run may hold its
+	// GPUs for days.
 	lastingJobAge = 24 * time.Hour
 )
 
-// use is what one user, or several users together, have got of the cluster.
+// use is the recent GPU time and the held resources of one user, or of several users together.
 type use struct {
 	recentGPUMS float64              // GPU time, decayed with halfLife
 	held        state.ResourceTotals // by active runs, and by runs ahead in the queue
@@ -57,7 +58,7 @@ func decay(day model.Day, now time.Time) float64 {
 	return math.Exp2(-max(0, age.Hours()) / halfLife.Hours())
 }
 
-// readUse gives each user the GPU time of the ledger and the resources of the active runs. The time for this doesn't
+// readUse gives each user the GPU time of the ledger and the resources of the active runs. The cost of readUse doesn't
 // depend on the age of the ledger.
 func (f *fairShare) readUse(now time.Time) {
 	first := max(0, model.DayOf(now)-historyDays)
@@ -100,8 +101,9 @@ func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Tim
 	return u
 }
 
-// requestedUse returns what a pending run will hold. A run for which lasting runs leave no host enough GPUs counts
-// only with a reserved place. Otherwise the run would cost its user turns for days, and give the user nothing.
+// requestedUse returns what a pending run will hold. If no host has enough GPUs beside its lasting runs (see
+// lastingJobAge), the run counts only with a reserved place. Otherwise the run would cost its user turns for days, and
+// give the user nothing.
 func (f *fairShare) requestedUse(run *model.Run) use {
 	held := state.ResourceTotalsOf(&run.Resources)
 	held.GPUMilli = int64(math.Round(float64(held.GPUMilli) * f.gpuFraction(run.Resources.GPUType)))

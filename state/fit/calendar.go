@@ -100,7 +100,7 @@ func (c *Calendar) CheckCapacity(o *Occupant, now time.Time) *model.Reservation 
 	return nil
 }
 
-// livesAt reports whether a run may still be there at a time. A run that is late is there now, whatever its end says.
+// livesAt reports whether a run may still be there at a time. A run that has passed its end still counts for the present.
 func (o *Occupant) livesAt(at, now time.Time) bool {
 	return o.End.IsZero() || o.End.After(at) || !at.After(now)
 }
@@ -116,7 +116,8 @@ func (c *Calendar) activeAt(at time.Time) (active []Booking) {
 	return active
 }
 
-// hasRoom reports whether one more run beside others leaves the cores and the memory of the active reservations free.
+// hasRoom reports whether run o, together with the other runs, leaves the cores and the memory of the active
+// reservations free.
 func (c *Calendar) hasRoom(active []Booking, others []Occupant, o *Occupant) bool {
 	all := append(slices.Clip(others), *o)
 	for _, amountOf := range []func(Capacity) int64{
@@ -188,7 +189,7 @@ func compareClaims(a, b *Occupant, at time.Time) int {
 		cmp.Compare(a.Uses.CPUMilli, b.Uses.CPUMilli), cmp.Compare(a.Uses.MemoryMiB, b.Uses.MemoryMiB), cmp.Compare(a.Run, b.Run))
 }
 
-// findDisplacer returns the reservation for which a run can't stay beside others; nil: the run can stay.
+// findDisplacer returns the reservation for which a run can't stay beside the other runs; nil: the run can stay.
 func (c *Calendar) findDisplacer(active []Booking, others []Occupant, o *Occupant) (newest *model.Reservation) {
 	for _, b := range active {
 		if b.IsHeldBy(o) {

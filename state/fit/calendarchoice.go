@@ -24,7 +24,7 @@ type FreeGPU struct {
 // choiceCost says how good a choice of GPUs is. Earlier fields count more.
 type choiceCost struct {
 	isAway    bool
-	displaced int           // runs of others that would be stopped
+	displaced int           // runs of other users that would be stopped
 	taken     int           // GPUs that runs of the holder would still use at the start
 	added     int           // GPUs that the reservation doesn't have yet
 	idle      time.Duration // sum of the times in which the GPUs would take only runs with an end
@@ -38,8 +38,8 @@ func (c choiceCost) plus(o choiceCost) choiceCost {
 	return choiceCost{c.isAway, c.displaced + o.displaced, c.taken + o.taken, c.added + o.added, c.idle + o.idle}
 }
 
-// ChooseGPUs returns the UUIDs of count GPUs for a reservation, or of all GPUs if the hosts have fewer. It takes as few
-// hosts as possible, and then the GPUs with the lowest cost (choiceCost).
+// ChooseGPUs returns the UUIDs of count GPUs for a reservation, or of all GPUs if the hosts have fewer. ChooseGPUs
+// takes as few hosts as possible, and then the GPUs with the lowest cost (choiceCost).
 func ChooseGPUs(r *model.Reservation, hosts []FreeHost, count int, now time.Time) (uuids []string) {
 	for hosts = slices.Clone(hosts); len(uuids) < count && len(hosts) > 0; {
 		best, bestCost, bestGPUs := 0, choiceCost{}, []string(nil)
@@ -60,7 +60,7 @@ func ChooseGPUs(r *model.Reservation, hosts []FreeHost, count int, now time.Time
 // gpuOption is a GPU with the cost of its choice.
 type gpuOption struct {
 	FreeGPU
-	inTheWay []string   // ids of the runs of others that would use the GPU at the start
+	inTheWay []string   // ids of the runs of other users that would use the GPU at the start
 	cost     choiceCost // without these runs
 }
 
@@ -117,8 +117,9 @@ func (h *FreeHost) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 	return o
 }
 
-// findNextGPU returns the index of the first GPU that stops no further run. If there is none, the result is the GPU whose
-// runs free the most of the needed GPUs for each stopped run, and the fewest GPUs beyond those.
+// findNextGPU returns the index of the first GPU that stops no further run. If there is none, the result is the GPU
+// that frees the most needed GPUs for each stopped run. Of equal GPUs, the GPU that frees the fewest GPUs in total
+// wins.
 func findNextGPU(options []gpuOption, stopped []string, needed int) (best int) {
 	bestRuns, bestFreed := 1, 0
 	for i := range options {

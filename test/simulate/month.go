@@ -66,7 +66,7 @@ type lab struct {
 	loop    *scheduler.Loop
 	free    map[string]int      // GPUs by host
 	waiting map[string]*labWork // by run
-	active  []labRun            // by end
+	active  []labRun            // sorted by end
 
 	result     MonthResult
 	waits      map[string]*Waits        // by person and by kind of work
@@ -169,7 +169,7 @@ func (l *lab) ProposePlacements(_ context.Context, placements []state.Placement)
 	return func() error { return nil }, nil
 }
 
-// nextEvent returns when the next run ends or the next round is due, or "latest" if that is earlier.
+// nextEvent returns when the next run ends or the next round is due, whichever is first, but no time after latest.
 func (l *lab) nextEvent(latest time.Time) time.Time {
 	times := []time.Time{latest}
 	if len(l.active) > 0 {
@@ -214,8 +214,8 @@ func (l *lab) advance(to time.Time) {
 	}
 }
 
-// usableGPUs returns how many of the free GPUs of the hosts the waiting runs could fill. All sizes are powers of two, so
-// the largest runs first give the best result.
+// usableGPUs returns how many of the free GPUs of the hosts the waiting runs could fill. All sizes are powers of two,
+// so placing the largest runs first gives the best result.
 func usableGPUs(free []int, sizes [gpusPerHost + 1]int) (usable int) {
 	for size := gpusPerHost; size > 0; size-- {
 		for host := range free {

@@ -33,7 +33,7 @@ type labWork struct {
 	limit        time.Duration // max duration; 0: none
 }
 
-// Events of one person on a working day, for each host of the lab.
+// The chances that one person submits work on a working day, for each host of the lab.
 const (
 	notebooksPerDay = 0.2
 	jobsPerDay      = 0.45
@@ -47,7 +47,7 @@ const (
 	deadlineDay, deadlineDays, deadlineFactor = 19, 5, 4
 )
 
-// workPlan draws the work of a lab.
+// workPlan generates the random work of a lab.
 type workPlan struct {
 	random *rand.Rand
 	work   []labWork

@@ -1,5 +1,5 @@
-// Command berth-sim measures berth's scheduler on described clusters, without hosts: on
-// recorded requests, on a month of a lab, on GPUs with links, on MIG slices, and for a checker over HTTP.
+// Command berth-sim measures berth's scheduler on described clusters, without hosts: on recorded requests, on a month
+// of a lab, on GPUs with links, on MIG slices, and for a checker over HTTP.
 package main
 
 import (
