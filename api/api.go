@@ -58,7 +58,7 @@ type ClusterStatus struct {
 	SSH       *model.SSHGateway // nil: this server has no SSH gateway
 }
 
-// Forecaster says when waiting runs will start. nameOf returns "" for runs that the caller may not see.
+// Forecaster predicts when waiting runs will start. The argument nameOf returns "" for runs that the caller may not see.
 type Forecaster interface {
 	// Queue returns the waiting runs that the caller may see, in the order of the queue.
 	Queue(view state.View, now time.Time, nameOf func(*model.Run) (name, owner string)) []*model.QueueEntry

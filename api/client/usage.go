@@ -30,8 +30,8 @@ func (c *Client) Usage(ctx context.Context, q UsageQuery) (*model.UsageReport, e
 	return requestObject[model.UsageReport](ctx, c, request{method: http.MethodGet, path: "/usage", query: q.params()})
 }
 
-// FairShare returns whose turn is next in the queue of c's cluster, and why. The report has the users of the workspaces
-// that Usage sums up for an empty query.
+// FairShare returns the order of the users in the queue, with their scores. The report covers the same workspaces as
+// Usage with an empty query.
 func FairShare(ctx context.Context, c *Client) (*model.FairShare, error) {
 	return requestObject[model.FairShare](ctx, c, request{method: http.MethodGet, path: "/usage/fair"})
 }

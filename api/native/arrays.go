@@ -11,7 +11,7 @@ import (
 	"berth/state"
 )
 
-// allArrays is the value of the parameter array that adds the members in the queue and on nodes to a list.
+// allArrays is the value of the parameter array with which a list also has the members in the queue and on nodes.
 const allArrays = "*"
 
 // listedInstances returns the instances that the parameter array selects, and the key by which the instances are sorted.
@@ -28,11 +28,11 @@ func listedInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.
 	if array.JobArray == nil {
 		return nil, nil, model.InvalidField("array", "%s is no array, so it has no members", array.Name)
 	}
-	return state.ArrayMembers(v, array), func(m *model.Instance) string { return fmt.Sprintf("%03d%s", len(m.ID), m.ID) }, nil // 9 before 10
+	return state.ArrayMembers(v, array), func(m *model.Instance) string { return fmt.Sprintf("%03d%s", len(m.ID), m.ID) }, nil // the length sorts member 9 before member 10
 }
 
-// addArrayProgress adds what the members say about an array: their cost, their first warning, whether their GPUs are
-// lent, and why the next member waits. A member gets the values of its placeholders.
+// addArrayProgress adds a summary of the members to an array: the cost, the earliest warning, whether any GPUs are
+// lent, and why the next member waits. If inst is a member, inst gets the values of its placeholders.
 func addArrayProgress(v *api.View, inst *model.Instance) {
 	if array := v.View.Instance(inst.Array); array != nil && v.CheckOwner(array) == nil {
 		inst.Values = array.JobArray.ValuesOf(inst.ID)
@@ -72,7 +72,7 @@ func nextMember(v *api.View, array *model.Instance) *model.Instance {
 	return nil
 }
 
-// runToExplain returns the id of the latest run of an instance. For an array, the run is that of the next member.
+// runToExplain returns the id of the latest run of an instance. For an array, the result is the run of nextMember.
 func runToExplain(v *api.View, inst *model.Instance) string {
 	return cmp.Or(nextMember(v, inst), inst).Run
 }

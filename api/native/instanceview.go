@@ -71,7 +71,7 @@ func addNextStart(v *api.View, inst *model.Instance) {
 	inst.NextStart = slices.Compact(inst.NextStart)
 }
 
-// addRemedy says how to start an instance again whose run has reached a limit, such as its memory.
+// addRemedy adds how to start an instance again after its run has reached a limit, such as the memory limit.
 func addRemedy(v *api.View, inst *model.Instance) {
 	run := v.Run(inst.Run)
 	if run == nil || inst.Reason != run.Reason || v.Node(run.Node) == nil {
@@ -145,7 +145,7 @@ func nameOfRun(v *api.View, run *model.Run) (name, owner string) {
 	return run.ID, run.User
 }
 
-// budgetWarning returns when a budget ends a run; nil: the budgets pay, or the run ends anyway.
+// budgetWarning returns the warning that a budget will end a run; nil: the budgets suffice, or the run ends anyway.
 func budgetWarning(v *api.View, run *model.Run) *model.Warning {
 	if run.Rate == 0 || !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped {
 		return nil

@@ -106,7 +106,7 @@ func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.Pag
 }
 
 // presentDevice adds the reservation, and the reason why no run can start on the GPU. In Holders (the runs that use the
-// GPU), it clears the ids of runs that the caller may not see.
+// GPU), presentDevice clears the ids of runs that the caller may not see.
 func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 	shown, problem := *state.WithReservation(v.View, d), d.Problem()
 	shown.Reason, shown.Message = problem.Reason, problem.Message

@@ -15,9 +15,9 @@ func registerQueue(r *api.Router) {
 }
 
 // acquirePlanner waits until a request may run the scheduler's rounds, which take long if the queue is long. Only one
-// request does so at a time, and callers take turns, so many requests of one caller delay mainly this caller.
+// request runs rounds at a time, and callers take turns, so many requests of one caller delay mainly this caller.
 func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error) {
-	// The keys of a workspace can have the name of any user.
+	// The name has the workspace too, because an API key of a workspace can carry the name of any user.
 	releaseCaller, err := v.Acquire(ctx, "planner of "+v.Caller.User+" in "+v.Caller.Workspace, 1)
 	if err != nil {
 		return nil, err

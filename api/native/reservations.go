@@ -33,7 +33,7 @@ func registerReservations(r *api.Router) {
 	api.AddRoute(r, "DELETE /reservations/{id}", "delete-reservation", "Cancel or end a reservation. The runs of its holder go on", deleteReservation, api.Conditional)
 }
 
-// Find returns the reservation. Everybody sees all reservations, since they decide when anybody's runs can start.
+// Find returns the reservation. All users see all reservations, because a reservation can delay any run.
 func (t ReservationTarget) Find(v *api.View) (*model.Reservation, error) {
 	r, err := api.Find(v, func() *model.Reservation { return state.FindReservation(v.View, model.CanonicalID(t.ID)) })
 	if r != nil || err != nil {
@@ -73,7 +73,7 @@ func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 	return &out
 }
 
-// describeLowLimit names a limit on GPUs that is below the size of a reservation; empty: there is none.
+// describeLowLimit names a limit on GPUs that is below the size of a reservation; empty: no such limit.
 func describeLowLimit(v *api.View, r *model.Reservation) string {
 	w := v.Workspace(r.Workspace)
 	for _, of := range []struct {
@@ -89,8 +89,8 @@ func describeLowLimit(v *api.View, r *model.Reservation) string {
 	return ""
 }
 
-// warnAboutReservations reports the reservations whose holders would get too few GPUs. It also names the active
-// reservations.
+// warnAboutReservations adds a warning for each reservation whose holder would get too few GPUs, and a note for each
+// other active reservation.
 func warnAboutReservations(v *api.View, s *model.Overview) {
 	for r := range state.Reservations(v.View) {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Kind: "reservation", ID: r.ID, Name: r.Name, Command: "berth reservation get " + r.Name}
@@ -155,7 +155,8 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 	return cmd, nil
 }
 
-// findHoldersWorkspace returns the named workspace. Without a name, a user's only workspace comes before the default.
+// findHoldersWorkspace returns the named workspace. Without a name, the result is the user's only workspace,
+// or else the default workspace.
 func findHoldersWorkspace(v *api.View, ref, user string) (*model.Workspace, error) {
 	if ref == "" && user != "" {
 		own := slices.Collect(api.Filter(v.Memberships(user), func(m *model.Member) bool {
@@ -188,7 +189,8 @@ func deleteReservation(ctx context.Context, v *api.View, in *ReservationTarget) 
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteReservation{ID: r.ID} })
 }
 
-// setHolder gives the run of a dry run its workspace and user if the caller holds a reservation in w, which may be nil.
+// setHolder sets the workspace and the user of a dry run's run if the caller holds a reservation in w, so that the run
+// may use the reserved GPUs. w may be nil.
 func setHolder(v *api.View, run *model.Run, w *model.Workspace) {
 	for r := range state.Reservations(v.View) {
 		if w != nil && r.IsHeldBy(w.ID, v.Caller.User) {

@@ -71,7 +71,7 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 	return report, nil
 }
 
-// getFairShare returns the users of the workspaces that getUsage would sum up.
+// getFairShare returns the order of the users in the queue, for the same workspaces as getUsage.
 func getFairShare(_ context.Context, v *api.View, in *fairShareInput) (*model.FairShare, error) {
 	q, err := usageQuery(v, &DateRange{Scope: in.Scope})
 	if err != nil {

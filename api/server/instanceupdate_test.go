@@ -139,7 +139,7 @@ func TestChangeOfAnActiveRun(t *testing.T) {
 		t.Errorf("the lease reaches to %d ms", granted)
 	}
 
-	// More time is like a new start.
+	// A longer max duration is checked like a new start.
 	reservation := r.As(model.RoleClusterAdmin, admin, &state.CreateReservation{Name: "course", Workspace: run.Workspace, User: "eve", GPUCount: 1, From: r.At.Add(3 * time.Hour), Seconds: 3600})
 	keeps(`{"max_duration_seconds":18000}`, 7200, "overlap reservation course")
 	r.As(model.RoleClusterAdmin, admin, &state.DeleteReservation{ID: reservation.Object})

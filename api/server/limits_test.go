@@ -114,7 +114,7 @@ func TestEachLimit(t *testing.T) {
 		} {
 			amount := float64(100 + i)
 			if l.IsGrant {
-				amount = 0 // the cluster must have what it grants
+				amount = 0 // a guarantee can't exceed the GPUs of the cluster
 			}
 			for _, value := range []any{amount, nil} {
 				limit, _ := json.Marshal(map[string]any{l.Name: value})

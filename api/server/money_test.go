@@ -363,7 +363,7 @@ func TestPriceOfAnInstance(t *testing.T) {
 	}
 }
 
-// TestFairShareHidesOtherWorkspaces checks that a member sees the own position in the queue, but no other names.
+// TestFairShareHidesOtherWorkspaces checks that a member sees their position in the queue, but no names of other workspaces.
 func TestFairShareHidesOtherWorkspaces(t *testing.T) {
 	r := newRig(t)
 	for _, user := range []string{"anna", "bob"} {

@@ -121,7 +121,7 @@ func holderText(n *cli.NameResolver, d *gpu.Device) string {
 	}), ", ")
 }
 
-// reservationText names the present or next reservation of a device; empty: there is none.
+// reservationText names the present or next reservation of a device; empty: no reservation.
 func reservationText(d *gpu.Device) string {
 	if d.Reservation == "" {
 		return ""

@@ -77,7 +77,7 @@ func (f *reserveFlags) setGPUs(text string) (err error) {
 	return err
 }
 
-// setPeriod leaves the start "now" to the cluster, whose clock may differ.
+// setPeriod sets the start and the end of the request. For "now" the start stays unset, because the cluster's clock may differ.
 func (f *reserveFlags) setPeriod(now time.Time) error {
 	from, err := quantity.ParseMoment(f.from, now, now)
 	if err != nil {
@@ -101,7 +101,7 @@ func (f *reserveFlags) setPeriod(now time.Time) error {
 	return nil
 }
 
-// reserve makes a reservation. On a terminal it asks first if runs are in the way.
+// reserve makes a reservation. If runs are in the way, reserve first asks for confirmation on a terminal.
 func reserve(ctx context.Context, a *cli.App, cl *client.Client, request model.CreateReservationRequest) error {
 	n := cli.NewNameResolver(ctx, cl)
 	if trial := request; !request.DryRun && !a.Yes && a.IsInteractive() {

@@ -129,7 +129,7 @@ func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, 
 	for _, r := range readings.Items {
 		values[r.Instance] = r.Values
 	}
-	running = slices.DeleteFunc(running, func(i model.Instance) bool { return i.JobArray != nil }) // the members have the load
+	running = slices.DeleteFunc(running, func(i model.Instance) bool { return i.JobArray != nil }) // the load of an array is in the rows of its members
 	return output.Map(running, func(i model.Instance) instanceLoad {
 		return instanceLoad{i, values[i.ID]}
 	}), nil

@@ -13,7 +13,7 @@ import (
 )
 
 // foreignCommands maps commands of docker, kubectl and similar programs to the commands of
-// berth with the same purpose. SlurmCommands has those of Slurm.
+// berth with the same purpose. SlurmCommands has the commands of Slurm.
 var foreignCommands = map[string]string{
 	"apply": "berth instance create -f FILE", "attach": "berth logs -f NAME", "build": "berth image import FILE, after docker build and docker save",
 	"cancel": "berth job cancel NAME", "commit": "berth stop NAME: the disk keeps all changes", "connect": "berth shell NAME",

@@ -72,7 +72,7 @@ func slurmHintFor(c *cobra.Command, option string) string {
 	return SlurmHint(option)
 }
 
-// slurmValueHint returns the hint for an invalid value of one of berth's flags, if the value looks like one for Slurm.
+// slurmValueHint returns the hint for an invalid value of one of berth's flags, if the value has a format of Slurm.
 func slurmValueHint(c *cobra.Command, flag, value string) string {
 	switch hasColon := strings.Contains(value, ":"); {
 	case flag == "max-duration" && value != "" && strings.Trim(value, "0123456789:-") == "" && value[0] != '-':

@@ -51,7 +51,7 @@ func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 	return checkUnique(wall, now.Location())
 }
 
-// parseClock returns the time since midnight. A number alone is refused, since it may be a day or an hour.
+// parseClock returns the time since midnight. A number alone is refused, since the number may be a day or an hour.
 func parseClock(hour, minute, second, half string) (clock time.Duration, ok bool) {
 	var parts [3]int
 	for i, text := range []string{hour, minute, second} {
@@ -69,8 +69,8 @@ func parseClock(hour, minute, second, half string) (clock time.Duration, ok bool
 	return clock, clock <= 24*time.Hour && parts[1] < 60 && parts[2] < 60 && (hour == "" || cmp.Or(minute, half) != "")
 }
 
-// findDays returns the first day that a word and a date can mean, and the next such day if there is one. Each day is its
-// midnight in UTC.
+// findDays returns the first day that a word and a date can mean, and the next such day if there is one. Each day is
+// represented by its midnight in UTC.
 func findDays(word, date string, now, after time.Time) []time.Time {
 	dayOf := func(at time.Time) time.Time { return time.Date(at.Year(), at.Month(), at.Day(), 0, 0, 0, 0, time.UTC) }
 	isNamed := func(day time.Time) bool {
@@ -115,7 +115,7 @@ func checkUnique(wall time.Time, zone *time.Location) (time.Time, error) {
 	return at, nil
 }
 
-// FormatMoment returns a time in a zone, so that nobody can misread it: "Thu 2026-12-31 09:00 CET (08:00 UTC)".
+// FormatMoment returns a time with its weekday, in a zone and in UTC: "Thu 2026-12-31 09:00 CET (08:00 UTC)".
 func FormatMoment(at time.Time, zone *time.Location) string {
 	local, clock := at.In(zone), "15:04"
 	if at.Second() != 0 {

@@ -118,7 +118,7 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
   berth notify add --on ended,failed,ends-soon,budget,idle
   berth notify add --name operators --on hosts,gpus,disks <slack-url.txt`,
 		Args: func(c *cobra.Command, args []string) error {
-			if len(args) > 1 { // the usual error would quote the argument
+			if len(args) > 1 { // the usual error would quote the argument, which may be a secret
 				return cli.Usagef("%s takes one URL: put the URL in quotes, and separate the kinds of --on by commas", c.CommandPath())
 			}
 			return nil
@@ -163,7 +163,7 @@ func printAddedTarget(a *cli.App, t *model.AddedTarget, wasArgument bool) error 
 	return nil
 }
 
-// refuseURLs is the check of arguments that are names of targets. A URL must not get into the path of a request.
+// refuseURLs refuses URLs in place of the names of targets. A URL is a secret, and must not get into the path of a request.
 func refuseURLs(names string) cobra.PositionalArgs {
 	return cobra.MatchAll(cli.Args(names), func(c *cobra.Command, args []string) error {
 		if strings.ContainsAny(strings.Join(args, ""), ":@") {

@@ -171,7 +171,7 @@ func arrayExitError(j *model.Instance) error {
 const memberTable = "members.csv"
 
 // fetchArrayResults copies the results of each member into a folder with the member's number, and writes memberTable. A
-// member whose results can't be copied doesn't stop the others.
+// member whose results can't be copied doesn't stop the copies of the other members.
 func fetchArrayResults(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
 	if to == "-" {
 		return cli.Usagef("the results of an array are many archives: name a directory, or one member (berth job ls --array %s shows the members)", array.Name)

@@ -328,7 +328,7 @@ func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID 
 	return sections
 }
 
-// warningNotes returns a line for each end of an instance that the caller can do something about, and a line
+// warningNotes returns a line for each warning of an instance that has a fix, and a line
 // that says who waits for the instance.
 func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 	for _, w := range i.Warnings {

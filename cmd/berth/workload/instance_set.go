@@ -153,7 +153,7 @@ func submitAgain(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags
 	}
 	job, err := findJob(c.Context(), cl, name)
 	if model.CodeOf(err) == model.CodeNotFound {
-		if first, _ := findJob(c.Context(), cl, name+"-0"); first != nil && first.Size > 0 { // error ignored: err says more
+		if first, _ := findJob(c.Context(), cl, name+"-0"); first != nil && first.Size > 0 { // error ignored: the error of the first search is more useful
 			job, err = first, nil
 		}
 	}

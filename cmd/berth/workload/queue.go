@@ -55,7 +55,7 @@ func positionText(e *model.QueueEntry) string {
 	return strconv.Itoa(e.Position)
 }
 
-// startText returns the expected start of a run, or why there is none.
+// startText returns the expected start of a run, or why the start is unknown.
 func startText(e *model.QueueEntry) string {
 	if e.StartsAt.IsZero() {
 		return "unknown, because " + e.UnknownBecause

@@ -186,7 +186,7 @@ func hasBudgetEnd(inst *model.Instance) bool {
 	return inst.Price != nil && !inst.Price.PaidUntil.IsZero()
 }
 
-// noteBudgetEnd says when a budget ends the run of an instance, if a budget does.
+// noteBudgetEnd prints the time at which a budget will end the run of an instance, if there is such a time.
 func noteBudgetEnd(a *cli.App, inst *model.Instance) {
 	if hasBudgetEnd(inst) {
 		a.PrintNote("%s: %s", inst.Name, priceText(inst.Price))

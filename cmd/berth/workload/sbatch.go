@@ -19,7 +19,7 @@ var (
 
 // Limits of the search for #SBATCH lines.
 const (
-	maxScriptWords = 16       // of a command, that may name a script
+	maxScriptWords = 16       // words of a command that are tried as names of scripts
 	maxScriptHead  = 16 << 10 // bytes at the beginning of a script
 )
 
@@ -71,7 +71,7 @@ func noteSbatchOptions(a *cli.App, source, text string) {
 	}
 }
 
-// refuseScriptAsName refuses a script in the place of a job's name, as sbatch takes it.
+// refuseScriptAsName refuses a script in place of a job's name, which is a habit from sbatch.
 func refuseScriptAsName(args, command []string) error {
 	if len(args) == 0 || len(command) > 0 || !strings.ContainsAny(args[0], "./") || readScriptHead(args[0]) == "" {
 		return nil
