@@ -9,9 +9,9 @@ import (
 // places the run as usual, and imposes the reserved place again.
 
 // lift takes the reserved places for which isLifted is true off their hosts, and returns these places.
-func (r *round) lift(isLifted func(*reservation) bool) (lifted []*reservation) {
-	for _, list := range []*[]*reservation{&r.rooms, &r.reservations} {
-		*list = slices.DeleteFunc(*list, func(res *reservation) bool {
+func (r *round) lift(isLifted func(*reservedPlace) bool) (lifted []*reservedPlace) {
+	for _, list := range []*[]*reservedPlace{&r.rooms, &r.reservedPlaces} {
+		*list = slices.DeleteFunc(*list, func(res *reservedPlace) bool {
 			if !isLifted(res) {
 				return false
 			}
@@ -30,7 +30,7 @@ func (r *round) lift(isLifted func(*reservation) bool) (lifted []*reservation) {
 
 // impose puts new or lifted reserved places on their hosts. A host has at most one reserved place, besides rooms for
 // MIG slices.
-func (r *round) impose(all ...*reservation) {
+func (r *round) impose(all ...*reservedPlace) {
 	for _, res := range all {
 		switch h := &r.hosts[res.hostIndex]; {
 		case res.room != nil:
@@ -38,7 +38,7 @@ func (r *round) impose(all ...*reservation) {
 			r.changeHost(res.hostIndex, res.room.hold)
 		case r.reservationOn(h) == nil:
 			res.unreserved = h.clone()
-			r.reservations = append(r.reservations, res)
+			r.reservedPlaces = append(r.reservedPlaces, res)
 			r.applyReservation(res)
 		}
 	}
@@ -46,7 +46,7 @@ func (r *round) impose(all ...*reservation) {
 
 // changeHost changes a host so that the change stays when the reserved place of the host is lifted.
 func (r *round) changeHost(index int, change func(*host)) {
-	h, res := &r.hosts[index], reservationAt(r.reservations, index)
+	h, res := &r.hosts[index], placeAt(r.reservedPlaces, index)
 	if res != nil {
 		h = &res.unreserved
 	}
@@ -60,11 +60,11 @@ func (r *round) changeHost(index int, change func(*host)) {
 
 // liftForBackfill lifts the reserved places that a run with a time limit may use: places whose waiting run starts after
 // the end of the limit, or at an unknown time.
-func (r *round) liftForBackfill(limit time.Duration) (lifted []*reservation) {
+func (r *round) liftForBackfill(limit time.Duration) (lifted []*reservedPlace) {
 	if limit == 0 {
 		return nil
 	}
-	return r.lift(func(res *reservation) bool {
+	return r.lift(func(res *reservedPlace) bool {
 		return res.earliest.start.IsZero() || !r.now.Add(limit).After(res.earliest.start)
 	})
 }
@@ -80,24 +80,24 @@ const maxOwnPlaces = 32
 // goesFirst reports whether the waiting run comes before runs without a reserved place. Of the users with own places,
 // only the first user in the queue goes first. The next job of a sweep never goes first: the sweep would pass its GPUs on
 // from job to job.
-func (r *round) markOwnPlace(user string, reservations ...*reservation) (goesFirst bool) {
+func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goesFirst bool) {
 	isOwnRun := func(a *allocation) bool { return a.run.User == user && !isEnding(a.run) }
-	if reservations[0].earliest.byPreemption || len(r.ownPlaces) >= maxOwnPlaces ||
-		!slices.ContainsFunc(reservations, func(res *reservation) bool { return slices.ContainsFunc(res.earliest.blockers, isOwnRun) }) {
+	if reservedPlaces[0].earliest.byPreemption || len(r.ownPlaces) >= maxOwnPlaces ||
+		!slices.ContainsFunc(reservedPlaces, func(res *reservedPlace) bool { return slices.ContainsFunc(res.earliest.blockers, isOwnRun) }) {
 		return true
 	}
-	for _, res := range reservations {
+	for _, res := range reservedPlaces {
 		res.isOwn = true
 	}
 	if _, known := r.ownPlaces[user]; !known {
 		r.ownPlaces[user] = nil
 	}
-	return len(r.ownPlaces) == 1 && !reservations[0].replacesEqualRun()
+	return len(r.ownPlaces) == 1 && !reservedPlaces[0].replacesEqualRun()
 }
 
 // replacesEqualRun reports whether the waiting run needs only the end of one run with the same number of GPUs. Such a
 // run gets all its GPUs at once, so smaller runs can't take the GPUs one by one.
-func (res *reservation) replacesEqualRun() bool {
+func (res *reservedPlace) replacesEqualRun() bool {
 	blockers, milli := res.earliest.blockers, res.request.Resources.GPUMilli()
 	return !res.isGang && milli > 0 && len(blockers) == 1 && blockers[0].run.Resources.GPUMilli() == milli
 }
@@ -106,7 +106,7 @@ func (res *reservation) replacesEqualRun() bool {
 func (r *round) imposeOwnPlaces(user string) (lift func()) {
 	r.impose(r.ownPlaces[user]...)
 	return func() {
-		if own := r.lift(func(res *reservation) bool { return res.isOwn }); own != nil {
+		if own := r.lift(func(res *reservedPlace) bool { return res.isOwn }); own != nil {
 			r.ownPlaces[user] = own
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // findBlockers returns the runs that must end before a request fits, on the host that is likely to get free first.
 // Reserved places count as free. The result is empty if no run is in the way, or if the ends of runs wouldn't help.
 func (r *round) findBlockers(request *Request) []*allocation {
-	defer r.impose(r.lift(func(*reservation) bool { return true })...)
+	defer r.impose(r.lift(func(*reservedPlace) bool { return true })...)
 	if request.Gang != "" {
 		return r.findGangBlockers(r.view.Gang(request.Gang))
 	}
@@ -39,7 +39,7 @@ func (r *round) findGangBlockers(members []*model.Run) (all []*allocation) {
 	if slots == nil {
 		slots = r.slotsForMembers(members, r.startWithoutPreemption)
 	}
-	for _, res := range r.reservationsForSlots(slots) {
+	for _, res := range r.placesForSlots(slots) {
 		all = append(all, res.earliest.blockers...)
 	}
 	return all

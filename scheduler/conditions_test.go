@@ -158,7 +158,7 @@ func TestSlotsAreFreeNow(t *testing.T) {
 		if got := r.areFreeNow(slots); got != want {
 			t.Errorf("a start at %v: %v", start, got)
 		}
-		if got := roundOn(newTestNode("a", t4, 1)).reservationsForSlots(slots)[0].earliest.byPreemption; got != want {
+		if got := roundOn(newTestNode("a", t4, 1)).placesForSlots(slots)[0].earliest.byPreemption; got != want {
 			t.Errorf("a start at %v: by preemption %v", start, got)
 		}
 	}
@@ -170,8 +170,8 @@ func TestSlotsAreFreeNow(t *testing.T) {
 // A gang that doesn't fit leaves a reserved host as it was.
 func TestFailedGangKeepsReservations(t *testing.T) {
 	r := roundOn(newTestNode("a", t4, 2))
-	res := &reservation{unreserved: r.hosts[0].clone(), earliest: &earliestStart{reserved: []int{0}}, milli: 1000, spare: r.hosts[0].free}
-	r.reservations = []*reservation{res}
+	res := &reservedPlace{unreserved: r.hosts[0].clone(), earliest: &earliestStart{reserved: []int{0}}, milli: 1000, spare: r.hosts[0].free}
+	r.reservedPlaces = []*reservedPlace{res}
 	r.applyReservation(res)
 	spare, member := res.spare, &model.Run{Resources: gpus(1, "")}
 	if failure := r.placeMembers([]*model.Run{member, member}, make([]Decision, 2)); failure.fitting != 1 {

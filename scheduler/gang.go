@@ -16,9 +16,9 @@ import (
 // savedHost is the state of a host and its reserved place before a gang member was placed there, for a rollback. A gang
 // is a group of runs that start together or not at all.
 type savedHost struct {
-	host        host
-	reservation *reservation // nil: the host had none
-	original    reservation  // copy of the reserved place
+	host          host
+	reservedPlace *reservedPlace // nil: the host had none
+	original      reservedPlace  // copy of the reserved place
 }
 
 // gangShape is the request of one member and the size of the gang.
@@ -154,8 +154,8 @@ func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failur
 		return failure
 	}
 	for _, s := range slices.Backward(saved) {
-		if s.reservation != nil {
-			*s.reservation = s.original
+		if s.reservedPlace != nil {
+			*s.reservedPlace = s.original
 		}
 		r.hosts[s.host.index] = s.host
 		r.scores.MarkChanged(s.host.index)
@@ -164,10 +164,10 @@ func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failur
 }
 
 func (r *round) saveHost(h *host) savedHost {
-	saved := savedHost{host: h.clone(), reservation: r.reservationOn(h)}
-	if saved.reservation != nil {
-		saved.original = *saved.reservation
-		saved.original.unreserved = saved.reservation.unreserved.clone()
+	saved := savedHost{host: h.clone(), reservedPlace: r.reservationOn(h)}
+	if saved.reservedPlace != nil {
+		saved.original = *saved.reservedPlace
+		saved.original.unreserved = saved.reservedPlace.unreserved.clone()
 	}
 	return saved
 }
@@ -262,7 +262,7 @@ func (s *gangSlot) missing() freeResources {
 
 // expectedDecision returns the place of the slot's member: its part of the devices for all
 // members on the host.
-func (s *gangSlot) expectedDecision(res *reservation) Decision {
+func (s *gangSlot) expectedDecision(res *reservedPlace) Decision {
 	each := s.demand.count / s.membersOnHost
 	return newDecision(s.demand, &res.unreserved, res.earliest.expected[(s.membersOnHost-1)*each:s.membersOnHost*each])
 }
@@ -275,7 +275,7 @@ const maxGangsChecked = 8
 // if it reserves nothing. Only one gang has reserved places at a time. reserveGang updates the reasons in decisions: they
 // say how long the gang waits at most, or which limit it would exceed.
 func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int) bool {
-	if r.gangsChecked >= maxGangsChecked || slices.ContainsFunc(r.reservations, func(res *reservation) bool { return res.isGang }) {
+	if r.gangsChecked >= maxGangsChecked || slices.ContainsFunc(r.reservedPlaces, func(res *reservedPlace) bool { return res.isGang }) {
 		return false
 	}
 	slots := r.findGangSlots(members)
@@ -283,11 +283,11 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int)
 		r.gangsChecked++
 		return false
 	}
-	reservations := r.reservationsForSlots(slots)
+	reservedPlaces := r.placesForSlots(slots)
 	expected := make([]Decision, len(slots))
 	for i := range slots {
 		s := &slots[i]
-		expected[i] = s.expectedDecision(reservationAt(reservations, s.host))
+		expected[i] = s.expectedDecision(placeAt(reservedPlaces, s.host))
 		expected[i].Run = members[s.member].ID
 	}
 	if reason := r.checkGangAdmission(expected, true); reason != nil {
@@ -299,31 +299,31 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int)
 		return false
 	}
 	r.gangsChecked++
-	reason, goesFirst := r.explainGangReservation(decisions[0].Reason.Code, reservations, len(members), fit), r.markOwnPlace(members[0].User, reservations...)
+	reason, goesFirst := r.explainGangPlaces(decisions[0].Reason.Code, reservedPlaces, len(members), fit), r.markOwnPlace(members[0].User, reservedPlaces...)
 	for i := range decisions {
 		decisions[i].Reason, decisions[i].HasReservation = reason, goesFirst
 	}
-	r.impose(reservations...)
+	r.impose(reservedPlaces...)
 	for i := range slots {
 		s := &slots[i]
-		if res := reservationAt(reservations, s.host); s.earliest == res.earliest && len(s.earliest.victims) > 0 { // only a host's last slot lists the runs to preempt
+		if res := placeAt(reservedPlaces, s.host); s.earliest == res.earliest && len(s.earliest.victims) > 0 { // only a host's last slot lists the runs to preempt
 			decisions[s.member].Preparation = state.Suggestion{Preempt: s.earliest.victims, Node: expected[i].Node, Devices: expected[i].Devices}
 		}
 	}
 	return true
 }
 
-// explainGangReservation names the reserved hosts, and the latest start.
-func (r *round) explainGangReservation(code Code, reservations []*reservation, size, fit int) *Reason {
+// explainGangPlaces names the reserved hosts, and the latest start.
+func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, size, fit int) *Reason {
 	var names []string
-	for _, res := range reservations {
+	for _, res := range reservedPlaces {
 		names = append(names, res.unreserved.node.Name)
 	}
 	if more := len(names) - 4; more > 0 {
 		names = append(names[:4], fmt.Sprintf("%d more", more))
 	}
 	text, end := fmt.Sprintf("%s %s reserved for its gang until all %d members fit", strings.Join(names, ", "), isOrAre(len(names) == 1), size), ""
-	switch e := reservations[0].earliest; {
+	switch e := reservedPlaces[0].earliest; {
 	case e.byPreemption:
 		end = "; runs with a lower priority are being stopped for it"
 	case e.start.After(r.now):
@@ -458,9 +458,9 @@ func earliestSlots(hosts [][]gangSlot, n int) (slots []gangSlot) {
 	return slots
 }
 
-// reservationsForSlots returns one reserved place for each host with slots. All these places get the latest start time of
+// placesForSlots returns one reserved place for each host with slots. All these places get the latest start time of
 // any slot.
-func (r *round) reservationsForSlots(slots []gangSlot) (reservations []*reservation) {
+func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlace) {
 	start, known, byPreemption := time.Time{}, true, false
 	for i := range slices.Backward(slots) {
 		s := &slots[i]
@@ -468,25 +468,25 @@ func (r *round) reservationsForSlots(slots []gangSlot) (reservations []*reservat
 		if s.earliest.start.After(start) {
 			start = s.earliest.start
 		}
-		if reservationAt(reservations, s.host) != nil {
+		if placeAt(reservedPlaces, s.host) != nil {
 			continue // the last slot of a host has the sum of all members there
 		}
 		e := *s.earliest
 		s.earliest = &e
-		reservations = append(reservations, &reservation{request: s.demand.request, hostIndex: s.host, unreserved: r.hosts[s.host].clone(), earliest: &e, milli: s.demand.milli, spare: e.remaining, isGang: true})
+		reservedPlaces = append(reservedPlaces, &reservedPlace{request: s.demand.request, hostIndex: s.host, unreserved: r.hosts[s.host].clone(), earliest: &e, milli: s.demand.milli, spare: e.remaining, isGang: true})
 	}
 	if !known {
 		start = time.Time{}
 	}
-	for _, res := range reservations {
+	for _, res := range reservedPlaces {
 		res.earliest.start, res.earliest.byPreemption = start, byPreemption && known && !start.After(r.now)
 	}
-	slices.SortFunc(reservations, func(a, b *reservation) int { return cmp.Compare(a.hostIndex, b.hostIndex) })
-	return reservations
+	slices.SortFunc(reservedPlaces, func(a, b *reservedPlace) int { return cmp.Compare(a.hostIndex, b.hostIndex) })
+	return reservedPlaces
 }
 
-func reservationAt(reservations []*reservation, host int) *reservation {
-	for _, res := range reservations {
+func placeAt(reservedPlaces []*reservedPlace, host int) *reservedPlace {
+	for _, res := range reservedPlaces {
 		if res.hostIndex == host {
 			return res
 		}

@@ -13,7 +13,7 @@ import (
 
 func TestNumberOfReservations(t *testing.T) {
 	for hosts, want := range map[int]int{1: 1, 7: 1, 8: 2, 15: 3, 16: 4, 17: 4, 100: 4} {
-		if got := maxReservations(hosts); got != want {
+		if got := maxReservedPlaces(hosts); got != want {
 			t.Errorf("%d hosts: %d runs with a reservation, want %d", hosts, got, want)
 		}
 	}
@@ -25,7 +25,7 @@ func TestBackfillEndsBeforeTheReservation(t *testing.T) {
 		1: true, time.Hour: true, time.Hour + 1: false,
 	} {
 		r := roundOn(newTestNode("a", t4, 1))
-		r.impose(&reservation{earliest: &earliestStart{start: r.now.Add(time.Hour), reserved: []int{0}}, milli: 1000})
+		r.impose(&reservedPlace{earliest: &earliestStart{start: r.now.Add(time.Hour), reserved: []int{0}}, milli: 1000})
 		d := r.place(&Request{Resources: gpus(1, ""), TimeLimit: limit})
 		if (d.Node != "") != fits || !fits && d.Reason.Code != CodeWaitingForTurn {
 			t.Errorf("a run of %s: %+v", limit, d)

@@ -236,7 +236,7 @@ type slicePlacement struct {
 // would take all room that becomes free, and the run would wait forever. In later rounds (passes over the queue), the
 // run comes before runs without a reserved place. ok is false if nothing can be reserved.
 func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decision, ok bool) {
-	if len(options) == 0 || len(r.rooms) >= maxReservations(len(r.hosts)) {
+	if len(options) == 0 || len(r.rooms) >= maxReservedPlaces(len(r.hosts)) {
 		return decision, false
 	}
 	best := r.findNextPlacement(options, d.request)
@@ -247,7 +247,7 @@ func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decisio
 	if order := r.admit(best.newOrder(d, best.start)); order.Reason != nil {
 		return order, true
 	}
-	res := &reservation{request: d.request, hostIndex: h.index, earliest: &earliestStart{start: lastEnd(best.blockers), blockers: best.blockers},
+	res := &reservedPlace{request: d.request, hostIndex: h.index, earliest: &earliestStart{start: lastEnd(best.blockers), blockers: best.blockers},
 		room: &sliceRoom{gpu: best.gpu, place: gpu.MIGSlice{Profile: profile, Start: best.start}, overlaps: best.overlaps, adds: d.addsTo(h)}}
 	r.impose(res)
 	return Decision{Run: d.request.Run, HasReservation: r.markOwnPlace(d.request.User, res), Reason: &Reason{Code: CodeWaitingForGPU,

@@ -25,17 +25,17 @@ type round struct {
 	calendar roundCalendar
 
 	// The placements and reserved places of the round so far.
-	reservations  []*reservation
-	rooms         []*reservation                     // for new MIG slices
-	ownPlaces     map[string][]*reservation          // by user; see markOwnPlace
-	placed        map[state.RunScope]state.RunTotals // totals of the runs with a place or a reserved place
-	started       map[string][]Decision              // by node: the runs with a place
-	changedNodes  []string                           // ids of the nodes of changed hosts
-	gangDecisions map[string]Decision                // by run; for gangs that the round has already handled
-	gangsChecked  int                                // number of gangs for which the round tried to reserve places
-	vainSearches  int                                // see maxVainSearches
-	reclaims      reclaims
-	limitRooms    limitRooms
+	reservedPlaces []*reservedPlace
+	rooms          []*reservedPlace                   // for new MIG slices
+	ownPlaces      map[string][]*reservedPlace        // by user; see markOwnPlace
+	placed         map[state.RunScope]state.RunTotals // totals of the runs with a place or a reserved place
+	started        map[string][]Decision              // by node: the runs with a place
+	changedNodes   []string                           // ids of the nodes of changed hosts
+	gangDecisions  map[string]Decision                // by run; for gangs that the round has already handled
+	gangsChecked   int                                // number of gangs for which the round tried to reserve places
+	vainSearches   int                                // see maxVainSearches
+	reclaims       reclaims
+	limitRooms     limitRooms
 
 	// Caches of refusals. A refused request stays refused during a round, since hosts only fill up.
 	unplaceable    map[Request]refusal  // by refusalKey: requests that fit on no host
@@ -61,7 +61,7 @@ type limitKey struct {
 func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer) *round {
 	r := &round{view: view, now: now, hosts: hosts, scores: scores, reclaims: newReclaims(),
 		allocationsOn: func(h *host) []allocation { return allocationsOn(view, h, now) },
-		started:       map[string][]Decision{}, ownPlaces: map[string][]*reservation{}, blockedRequests: map[blockedKey]bool{},
+		started:       map[string][]Decision{}, ownPlaces: map[string][]*reservedPlace{}, blockedRequests: map[blockedKey]bool{},
 		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
 		deniedRequests: map[Request]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
 	r.limitRooms = limitRooms{round: r, shortages: map[shortageKey]*state.GPUShortage{}}
@@ -227,7 +227,7 @@ func (r *round) refuse(request *Request, reason *Reason) Decision {
 // that waits for cores would be the GPUs that are reserved for other runs.
 func (r *round) explain(d *demand) *Reason {
 	swap := func() {
-		for _, res := range r.reservations {
+		for _, res := range r.reservedPlaces {
 			r.hosts[res.hostIndex], res.unreserved = res.unreserved, r.hosts[res.hostIndex]
 		}
 	}

@@ -158,7 +158,7 @@ func (s *simulation) nextChange() (next time.Time) {
 			next = earlierTime(next, onHost[i].endsBy)
 		}
 	}
-	for _, res := range slices.Concat(append(slices.Collect(maps.Values(s.last.ownPlaces)), s.last.reservations, s.last.rooms)...) {
+	for _, res := range slices.Concat(append(slices.Collect(maps.Values(s.last.ownPlaces)), s.last.reservedPlaces, s.last.rooms)...) {
 		for _, a := range res.earliest.blockers {
 			if !a.hasEnd() {
 				next = earlierTime(next, a.outgrowsGapAt(res.request.WaitsSince))

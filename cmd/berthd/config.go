@@ -180,7 +180,7 @@ type ImagesConfig struct {
 // LogsConfig limits the disk space for the output of ended runs. Within the limit, the output is kept for the data
 // retention period of the run's workspace.
 type LogsConfig struct {
-	MaxMiB int64 `toml:"max_mib" help:"disk space in MiB for the output of all ended runs of this node; beyond it the oldest output is deleted early"`
+	MaxMiB int64 `toml:"max_mib" help:"disk space in MiB for the output of all ended runs of this node; beyond it the person with the most output loses the oldest"`
 }
 
 // HistoryConfig configures the deletion of ended runs from the state. Daily sums of usage stay.

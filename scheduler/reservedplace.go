@@ -10,11 +10,11 @@ import (
 	"berth/state/fit"
 )
 
-// reservation is a reserved place, not the model.Reservation of an admin (calendar.go). A reserved place keeps
+// reservedPlace differs from the model.Reservation of an admin (calendar.go). A reserved place keeps
 // resources of a host free for a run that fits nowhere now. Otherwise smaller runs would take everything that becomes
 // free, and the run would wait forever. gap.go says when a place is reserved, and backfill.go says which other runs may
 // use the place.
-type reservation struct {
+type reservedPlace struct {
 	request    *Request // of the waiting run
 	hostIndex  int      // in round.hosts
 	unreserved host     // the host without the reserved place
@@ -50,10 +50,10 @@ func (f freeResources) compare(o freeResources) int {
 	return cmp.Or(cmp.Compare(f.devices, o.devices), cmp.Compare(f.cpu, o.cpu), cmp.Compare(f.memory, o.memory))
 }
 
-// maxReservations returns how many runs may have a reserved place: one for each four hosts, at least 1 and at most 4.
+// maxReservedPlaces returns how many runs may have a reserved place: one for each four hosts, at least 1 and at most 4.
 // While a host is reserved, on average half of it stays idle. With a reserved place for each waiting run, a long queue
 // would stop the cluster.
-func maxReservations(hosts int) int { return min(4, max(1, hosts/4)) }
+func maxReservedPlaces(hosts int) int { return min(4, max(1, hosts/4)) }
 
 // maxVainSearches limits how often a round searches all hosts for a place and then reserves nothing. Among runs without
 // an end, each different request in the queue would cause such a search.
@@ -216,12 +216,12 @@ func (d *demand) freeResourcesOn(h *host) freeResources {
 // findReservation returns the best place to reserve for a run that fits nowhere now; nil: there is none, or too many
 // runs have a reserved place. Places that preemption frees don't count, because the wait is short. The caller must
 // check whether the runs in the way end soon.
-func (r *round) findReservation(d *demand) *reservation {
+func (r *round) findReservation(d *demand) *reservedPlace {
 	count := 0
-	for _, res := range r.reservations {
+	for _, res := range r.reservedPlaces {
 		count += boolToInt(!res.earliest.byPreemption)
 	}
-	isFull := count >= maxReservations(len(r.hosts)) || r.vainSearches >= maxVainSearches && !d.request.HasReservation
+	isFull := count >= maxReservedPlaces(len(r.hosts)) || r.vainSearches >= maxVainSearches && !d.request.HasReservation
 	if isFull && !d.request.HasReservation && !r.hasPreemptibleRuns() {
 		return nil
 	}
@@ -242,16 +242,16 @@ func (r *round) findReservation(d *demand) *reservation {
 	if best == nil {
 		return nil
 	}
-	return &reservation{request: d.request, hostIndex: bestHost, unreserved: r.hosts[bestHost].clone(), earliest: best, milli: d.milli, spare: best.remaining}
+	return &reservedPlace{request: d.request, hostIndex: bestHost, unreserved: r.hosts[bestHost].clone(), earliest: best, milli: d.milli, spare: best.remaining}
 }
 
 // reservationOn returns the reserved place on a host, or nil.
-func (r *round) reservationOn(h *host) *reservation {
-	return reservationAt(r.reservations, h.index)
+func (r *round) reservationOn(h *host) *reservedPlace {
+	return placeAt(r.reservedPlaces, h.index)
 }
 
 // applyReservation removes the reserved part from the host that other runs see.
-func (r *round) applyReservation(res *reservation) {
+func (r *round) applyReservation(res *reservedPlace) {
 	h := res.unreserved.clone()
 	for _, i := range res.earliest.reserved {
 		h.devices[i].heldMilli += res.milli
@@ -267,8 +267,8 @@ func (r *round) applyReservation(res *reservation) {
 }
 
 // findBlocking returns a reserved place without which a run would fit; nil: there is none.
-func (r *round) findBlocking(d *demand) (blocking *reservation) {
-	for _, res := range r.reservations {
+func (r *round) findBlocking(d *demand) (blocking *reservedPlace) {
+	for _, res := range r.reservedPlaces {
 		if d.fitsOn(&res.unreserved) && (blocking == nil || res.hostIndex > blocking.hostIndex) {
 			blocking = res
 		}
@@ -277,14 +277,14 @@ func (r *round) findBlocking(d *demand) (blocking *reservation) {
 }
 
 // holdsNoGPU reports whether the run can use any GPU that gets free, so that no free part of a GPU is held back.
-func (res *reservation) holdsNoGPU(d *demand) bool {
+func (res *reservedPlace) holdsNoGPU(d *demand) bool {
 	e := res.earliest
 	return d.count == 1 && !e.byPreemption && e.free.devices == 0 && !res.unreserved.hasRoom(e.expected[0], 1)
 }
 
 // reasonForOthers returns the reason of another run that the reserved place keeps waiting. The reason doesn't name the
 // run with the reserved place, which may be in another workspace.
-func (res *reservation) reasonForOthers(now time.Time) *Reason {
+func (res *reservedPlace) reasonForOthers(now time.Time) *Reason {
 	text := fmt.Sprintf("it would fit on %s, but the place is reserved for a run before it in the queue", res.unreserved.node.Name)
 	if start := res.earliest.start; start.IsZero() {
 		text += "; it could start there now with a max duration"
@@ -296,7 +296,7 @@ func (res *reservation) reasonForOthers(now time.Time) *Reason {
 
 // reason returns the message for the owner of the run: the reserved host, the missing resource, and the
 // latest start.
-func (res *reservation) reason(d *demand, now time.Time) *Reason {
+func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	code, needed, free := d.missing(&res.earliest.free)
 	is, are := "is", "are being"
 	if d.request.Run == "" { // a dry run
