@@ -1,9 +1,7 @@
 package model
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"time"
@@ -241,21 +239,44 @@ type GiveRequest struct {
 	To string `json:"to" required:"true" doc:"user who becomes the owner"`
 }
 
-// RenderForNewOwner returns the variables and the environment that an instance of the template has after a hand-over.
-// The public keys of the old owner are left out, and the environment is that of the template alone.
-func (t *Template) RenderForNewOwner(old *Instance) (variables map[string]string, env []process.EnvVar) {
-	variables, secrets := map[string]string{}, map[string]Secret{}
-	maps.Copy(variables, old.Template.Variables)
-	for name := range old.Secrets {
-		secrets[name] = Secret{}
+// RenderForNewOwner returns the variables, the environment and the secrets that an instance of the template has after a
+// hand-over. The public keys of the old owner are left out, and the environment is that of the template alone.
+// oldSecrets has the secret variables of the old instance. Secrets get random values, because an empty password may let
+// everybody in. The template may have got more variables since the instance was created.
+func (t *Template) RenderForNewOwner(old *Instance, oldSecrets map[string]Secret, random func() string) (variables map[string]string, env []process.EnvVar, secrets map[string]Secret) {
+	variables, secrets = map[string]string{}, map[string]Secret{}
+	for _, v := range t.Variables {
+		value, isKnown := old.Template.Variables[v.Name]
+		switch {
+		case v.Type == VarSecret && (v.Generate || v.Required || v.Default != ""):
+			secrets[v.Name] = NewSecret(random())
+		case v.Type == VarSecret:
+			secrets[v.Name] = NewSecret("")
+		case t.isForSSHKey(&v):
+			variables[v.Name] = ""
+		case isKnown:
+			variables[v.Name] = value
+		default:
+			variables[v.Name] = v.Default
+		}
 	}
-	for name := range old.Template.Variables {
-		if v := cmp.Or(t.variable(name), &Variable{Type: VarPublicKey}); v.Type == VarPublicKey { // an unknown variable may have been a key
-			variables[name] = ""
+	for name, secret := range oldSecrets {
+		if secret.Reveal() != "" {
+			secret = NewSecret(random())
+		}
+		if secrets[name].Reveal() == "" {
+			secrets[name] = secret
 		}
 	}
 	for _, e := range t.Env {
 		env = append(env, process.EnvVar{Name: e.Name, Value: expandForNode(e.Value, variables, secrets)})
 	}
-	return variables, env
+	return variables, env, secrets
+}
+
+// isForSSHKey reports whether the value of a variable is a public key, by the type or by the use of the variable.
+func (t *Template) isForSSHKey(v *Variable) bool {
+	return v.Type == VarPublicKey || slices.ContainsFunc(t.Env, func(e process.EnvVar) bool {
+		return e.Name == sshKeyVariable && slices.Contains(placeholderNames(e.Value), v.Name)
+	})
 }

@@ -248,3 +248,21 @@ func TestRunsOfANodeAreLimited(t *testing.T) {
 		t.Errorf("the node has %d runs, and the last run has the reason %q", n, run.Reason)
 	}
 }
+
+// A run that takes the kept room under a GPU limit because of its early end can't keep this room for longer.
+func TestNoExtensionInKeptRoom(t *testing.T) {
+	for _, submit := range []string{"submit lab/short-0 gpus=1 max=30m by=bob", "gang lab/short members=2 gpus=1 max=30m by=bob"} {
+		s := newScene(t)
+		for _, line := range []string{"node n1 gpus=8", "workspace lab", "set lab gpus=3", "submit lab/first gpus=1 max=2h by=bob",
+			"submit lab/large gpus=3 by=anna", submit, "change lab/short-0 max=9h"} {
+			s.command(line)
+		}
+		if run := s.runOf("lab/short-0"); !run.Phase.IsActive() || run.Spec.MaxDuration != 1800 {
+			t.Errorf("%s: the run is %s, and has %d s", submit, run.Phase, run.Spec.MaxDuration)
+		}
+		s.command("stop lab/large")
+		if s.command("change lab/short-0 max=9h"); s.runOf("lab/short-0").Spec.MaxDuration != 9*3600 {
+			t.Errorf("%s: the run gets no more time although nobody waits", submit)
+		}
+	}
+}

@@ -77,6 +77,7 @@ func (r *round) placeNext(request *Request) Decision {
 	}
 	decision := r.placeWithinLimits(request)
 	if decision.Node != "" {
+		decision.IsBackfill = decision.IsBackfill || r.limitRooms.isPassedBy(*request)
 		r.started[decision.Node] = append(r.started[decision.Node], decision)
 	}
 	return decision

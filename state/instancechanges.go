@@ -69,6 +69,9 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	case n.Resources != old.Resources && c.Impossible != nil: // a pending run would fail, and a restart would end a working run
 		return c.Impossible
 	}
+	if err := t.instances.checkNextGPUs(old, n); err != nil {
+		return err
+	}
 	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
 		n.Warning = nil
 	}
@@ -83,6 +86,24 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	t.instances.put(n)
 	t.volumes.followInstance(n)
 	t.instances.addUpdateEvents(old, n, changed)
+	return nil
+}
+
+// checkNextGPUs checks more GPUs for an instance with an active run, because a restart ends this run before the limits
+// are checked. GPUs that a limit never allows are refused. GPUs that a limit doesn't allow now cause a notice.
+func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
+	run := t.latestRun(old)
+	if run == nil || !run.Phase.IsActive() || n.Resources.GPUMilli() <= old.Resources.GPUMilli() {
+		return nil
+	}
+	next := *run
+	next.Resources = n.Resources
+	if denial := checkSizeLimits(t, newAdmissionRequest(t, &next, nil, t.at)); denial != nil {
+		return denial
+	}
+	if denial := checkLimitsWithout(t.view(), &next, run); denial != nil {
+		t.result.Notice = "after a restart, the instance couldn't start now: " + denial.Message
+	}
 	return nil
 }
 
@@ -239,7 +260,7 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 			continue
 		}
 		n := old.WithSettingsOf(inst)
-		if blocker != "" {
+		if blocker != "" || c.Spec.MaxDuration == nil { // a refused time doesn't arrive with the next change of another setting
 			n.Spec.MaxDuration = old.Spec.MaxDuration
 		}
 		if n.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil { // only the next run has no GPUs
@@ -263,7 +284,7 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	if t.env.Principal == inst.Owner { // another user has asked for the run with the old settings
 		n.User = inst.Owner
 	}
-	if !n.Resources.IsWithin(&old.Resources) { // the scheduler has reserved a place for the smaller run
+	if !n.Resources.IsWithin(&old.Resources) || n.Priority < old.Priority { // the place was reserved for the old settings
 		n.PlaceReserved = false
 	}
 	if n.Resources != old.Resources || n.Spec.MaxDuration != old.Spec.MaxDuration { // the right to reclaim GPUs is checked again
@@ -302,13 +323,13 @@ func (t runRules) changeActive(old, n *model.Run) {
 		n.IdleWarning = nil
 	}
 	t.put(n)
-	if node := nodes.Get(t, "id", n.Node); !node.Reachable {
+	if node := nodes.Get(t, "id", n.Node); !node.Reachable && !reflect.DeepEqual(n.Spec, old.Spec) {
 		t.result.Notice = "node " + node.Name + " is unreachable: the run keeps its old time limits until the node is back"
 	}
 }
 
 // MaxDurationBlocker returns why a caller can't change the max duration (in seconds) of an active run now; empty: the
-// change is allowed. More time is checked like a new start. A backfilled run must not delay a run that it has passed.
+// change is allowed. More time is checked like a new start. A run must not delay a run that it has passed.
 func MaxDurationBlocker(v View, run *model.Run, seconds int64, by Caller, now time.Time) string {
 	n := *run
 	n.Spec.MaxDuration = seconds
@@ -329,8 +350,12 @@ func MaxDurationBlocker(v View, run *model.Run, seconds int64, by Caller, now ti
 	if r := findCrossedReservation(v, &n, now); r != nil {
 		return fmt.Sprintf("the run would overlap reservation %s, %s; a max duration that ends before is possible", r.Name, r.Period())
 	}
-	if run.IsBackfill && memdb.First(memdb.Filter(v.PendingRuns(), func(waiting *model.Run) bool { return mayHavePassed(run, waiting) })) != nil {
-		return "it has passed a waiting run by its early end; the same command gives it more time when the other run has started"
+	const later = "; the same command gives it more time when the other run has started"
+	switch {
+	case run.IsBackfill && hasPassed(v, run, func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }):
+		return "it has passed a waiting run by its early end" + later
+	case run.IsPlacedByPriority && !by.isClusterAdmin() && hasPassed(v, run, func(*model.Run) bool { return true }):
+		return "it has passed a waiting run by a priority that was granted for its present time" + later
 	}
 	return ""
 }
@@ -366,11 +391,25 @@ func ExtensionCommand(v View, run *model.Run, by Caller, now time.Time) string {
 	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.Array, run.Instance)).Name, model.FormatSeconds(seconds))
 }
 
-// mayHavePassed reports whether the place of an active run may have been reserved for a run that still waits.
-func mayHavePassed(active, waiting *model.Run) bool {
-	isLarger := waiting.Size > 0 || !waiting.Resources.IsWithin(&active.Resources)
-	return !waiting.Times.Created.After(active.Times.Assigned) && !model.Code(waiting.Reason).IsAdmission() && (waiting.PlaceReserved || isLarger)
+// hasPassed reports whether a matching run has waited since before an active run got its place, for hardware or for
+// GPUs under a limit that it shares with other users.
+func hasPassed(v View, active *model.Run, matches func(waiting *model.Run) bool) bool {
+	return memdb.First(memdb.Filter(v.PendingRuns(), func(waiting *model.Run) bool {
+		return !waiting.Times.Created.After(active.Times.Assigned) && matches(waiting) &&
+			(!model.Code(waiting.Reason).IsAdmission() || waitsForGPUsOf(v, waiting, active))
+	})) != nil
 }
+
+// waitsForGPUsOf reports whether a run waits under a GPU limit of a workspace or of the cluster for which an active run counts.
+func waitsForGPUsOf(v View, waiting, active *model.Run) bool {
+	needs := waiting.Resources.GPUMilli() * int64(max(1, waiting.Size))
+	return active.Resources.GPUCount > 0 && slices.ContainsFunc(activeLimitsOf(v, v.Workspace(waiting.Workspace), waiting.User), func(l activeLimit) bool {
+		isShared := l.Holds == "gpus" && !l.IsPerUser() && (l.scope.Workspace == "" || l.scope.Workspace == active.Workspace)
+		return isShared && needs <= l.value*1000 && needs+CountRuns(v, l.scope, RunsActive).milli(l.Limit) > l.value*1000
+	})
+}
+
+func isLarger(a, b *model.Run) bool { return a.Size > 0 || !a.Resources.IsWithin(&b.Resources) }
 
 // ChangesAtNextStart returns the settings of an instance that its active run doesn't have.
 func ChangesAtNextStart(v View, inst *model.Instance) []model.Change {
@@ -528,11 +567,15 @@ func (t *entryTx) checkReceiver(x model.Owned, user string) error {
 }
 
 // checkSpaceOfReceiver refuses a hand-over after which the receiver uses more than half of the receiver's space in the
-// state. Nobody asks the receiver, so hand-overs must leave room for the receiver's own work.
+// state. Nobody asks the receiver, so hand-overs must leave room for the receiver's own work. A member could fill the
+// whole workspace through several receivers, so hand-overs by members also end at half of the workspace's space.
 func (t *entryTx) checkSpaceOfReceiver(row any) error {
 	s := spaceUseOf(row)
 	if sum, limit := spaceOf(t, s, s.user); sum.Bytes > limit.bytes/2 {
 		return model.Errorf(model.CodeConflict, "%s has too many %s to get more from others: ask %s to delete some", s.user, limit.what, s.user)
+	}
+	if sum, limit := spaceOf(t, s, ""); sum.Bytes > limit.bytes/2 && !roleOf(t, t.env.Caller, s.workspace).IsManager() {
+		return model.Errorf(model.CodeConflict, "the workspace has too many %s for hand-overs by members: ask an owner or admin of the workspace to run the command", limit.what)
 	}
 	return nil
 }

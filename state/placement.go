@@ -153,7 +153,7 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billing.Quote, epoch gpu.Epoch, volume *model.Volume) {
 	n := *run
 	n.Node, n.Devices, n.Epoch = node.ID, s.Devices, epoch
-	n.Unreleased, n.IsBackfill = len(s.Devices) > 0, s.IsBackfill
+	n.Unreleased, n.IsBackfill, n.IsPlacedByPriority = len(s.Devices) > 0, s.IsBackfill, n.Priority > 0
 	n.Rate, n.ExpiresAt, n.PlaceReserved, n.Blockers = q.Rate, time.Time{}, false, nil
 	t.countRun(&n)
 	t.books().Start(billing.NewMeter(&n, instances.Get(t, "id", n.Instance), q), s.Stamp, node.Stamp.BootID)

@@ -108,16 +108,16 @@ type giveInstanceInput struct {
 
 func giveInstance(ctx context.Context, v *api.View, in *giveInstanceInput) (*model.Instance, error) {
 	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-		cmd := &state.GiveInstance{ID: inst.ID, To: in.Body.To, Secrets: map[string]model.SealedSecret{}}
-		cmd.Variables, cmd.Env = cmp.Or(v.Template(inst.Template.Name), &model.Template{}).RenderForNewOwner(inst)
+		var err error
+		secrets := map[string]model.Secret{}
 		for name, sealed := range inst.Secrets {
-			secret, err := v.Service.Cluster.Open(sealed)
-			if err != nil {
+			if secrets[name], err = v.Service.Cluster.Open(sealed); err != nil {
 				return nil, err
 			}
-			if secret.Reveal() != "" { // a random value, because an empty password may let everybody in
-				secret = model.NewSecret(rand.Text())
-			}
+		}
+		cmd := &state.GiveInstance{ID: inst.ID, To: in.Body.To, Secrets: map[string]model.SealedSecret{}}
+		cmd.Variables, cmd.Env, secrets = cmp.Or(v.Template(inst.Template.Name), &model.Template{}).RenderForNewOwner(inst, secrets, rand.Text)
+		for name, secret := range secrets {
 			if cmd.Secrets[name], err = v.Service.Cluster.Seal(secret); err != nil {
 				return nil, err
 			}

@@ -145,10 +145,40 @@ func TestChangeOfAnActiveRun(t *testing.T) {
 	r.As(model.RoleClusterAdmin, admin, &state.DeleteReservation{ID: reservation.Object})
 	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":0}}`)
 	keeps(`{"max_duration_seconds":0}`, 7200, string(model.CodeConcurrency))
+	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":1}}`)
+	keeps(`{"description":"another setting"}`, 7200, "")
+	wantProblem(t, patch(`{"resources":{"gpu_count":2}}`), 409, model.CodeConcurrency, "it can never start under this limit")
 	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":null}}`)
 	r.As(model.RoleClusterAdmin, admin, &state.BlockUser{Workspace: run.Workspace, User: "anna", Blocked: true})
 	keeps(`{"max_duration_seconds":7201}`, 7200, string(model.CodeUserBlocked))
 	wantProblem(t, r.request("PATCH", "instances/nb", `{"secrets":[{"name":"OF_ANNA"}]}`), 403, model.CodeDenied, "only anna may choose the secrets")
+}
+
+// An admin grants a priority for a certain time. A member can't give the priority back to keep the place for longer.
+func TestChangeAfterAPriority(t *testing.T) {
+	r := newRig(t)
+	anna, eve := r.twoMembers()
+	r.create(eve, "passed", "")
+	id := r.create(anna, "nb", `,"max_duration_seconds":3600`).Run
+	r.request("PATCH", "instances/nb", `{"priority":5}`)
+	r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{{Run: id, Revision: 1,
+		Suggestion: state.Suggestion{Node: nodeID, Devices: []model.DeviceAllocation{{UUID: gpuUUID, Milli: 1000}}}}}})
+	a := r.requestAs(anna, "PATCH", "instances/nb", `{"priority":0,"max_duration_seconds":0}`)
+	if run := r.View().Run(id); run.Spec.MaxDuration != 3600 || !strings.Contains(a.Header.Get(model.NoticeHeader), "by a priority") {
+		t.Errorf("the run has %d s; notice %q", run.Spec.MaxDuration, a.Header.Get(model.NoticeHeader))
+	}
+	r.requestAs(eve, "POST", "instances/passed/stop", "")
+	if r.requestAs(anna, "PATCH", "instances/nb", `{"max_duration_seconds":7200}`); r.View().Run(id).Spec.MaxDuration != 7200 {
+		t.Error("the run gets no more time although nobody waits")
+	}
+
+	id = r.create(anna, "waits", "").Run
+	r.request("PATCH", "instances/waits", `{"priority":5}`)
+	r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{{Run: id, Revision: 1, Suggestion: state.Suggestion{Reason: "waiting_for_gpu", PlaceReserved: true}}}})
+	wasReserved := r.View().Run(id).PlaceReserved
+	if r.requestAs(anna, "PATCH", "instances/waits", `{"priority":0}`); !wasReserved || r.View().Run(id).PlaceReserved {
+		t.Errorf("a place is reserved with the priority: %t, and without: %t", wasReserved, r.View().Run(id).PlaceReserved)
+	}
 }
 
 // A member can't enlarge a run that an admin has started, because the run counts for the limits of the admin.
@@ -262,19 +292,52 @@ func TestGiveInstance(t *testing.T) {
 	}
 }
 
-// A member can't use up the space of a colleague with hand-overs.
+// A key in a variable of another type stays behind too, and a password that the template has got since isn't empty.
+func TestGiveWithAChangedTemplate(t *testing.T) {
+	r := newRig(t)
+	anna, eve := r.twoMembers()
+	template := model.Template{Name: "box", Kind: model.KindInteractive, Variables: []model.Variable{{Name: "key", Type: model.VarString}},
+		Spec: model.Spec{Image: "demo", Env: []process.EnvVar{{Name: "BERTH_SSH_KEY", Value: "${key}"}}}}
+	r.putTemplate(template)
+	decode[model.Instance](t, r.requestAs(anna, "POST", "instances", `{"name":"nb","start":false,"template":{"name":"box","variables":{"key":"ssh-ed25519 canary"}}}`), 201)
+	template.Variables = append(template.Variables, model.Variable{Name: "password", Type: model.VarSecret, Generate: true}, model.Variable{Name: "login", Type: model.VarString, Default: "on"})
+	template.Env = append(template.Env, process.EnvVar{Name: "PASSWORD", Value: "${password}"}, process.EnvVar{Name: "LOGIN", Value: "${login}"})
+	r.putTemplate(template)
+	given := decode[model.Instance](t, r.requestAs(anna, "POST", "instances/nb/give", `{"to":"eve"}`), 200)
+	if env := fmt.Sprint(r.View().Instance(given.ID).Spec.Env); env != "[{BERTH_SSH_KEY } {PASSWORD ${password}} {LOGIN on}]" {
+		t.Errorf("the receiver has %s", env)
+	}
+	if password := decode[model.InstanceEndpoints](t, r.requestAs(eve, "GET", "instances/nb/access", ""), 200).Secrets["password"]; len(password) < 20 {
+		t.Errorf("the password is %q", password)
+	}
+}
+
+// A member can't use up the space of a colleague, or of the workspace, with hand-overs.
 func TestGiveLeavesRoom(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	command := `,"start":false,"command":["` + strings.Repeat(strings.Repeat("x", 30<<10)+`","`, 8) + `"]`
-	for i := range 40 {
-		if a := r.requestAs(anna, "POST", "instances/"+r.create(anna, fmt.Sprint("junk-", i), command).ID+"/give", `{"to":"eve"}`); a.Status != 200 {
-			wantProblem(t, a, 409, model.CodeConflict, "eve has too many")
-			r.create(eve, "own", command)
-			return
+	first := r.create(anna, "junk", command)
+	junk := r.View().Instance(first.ID)
+	refusalFor := func(user string) testResponse {
+		for i := range 40 {
+			id := fmt.Sprint(user, "-", i)
+			r.As(model.RoleMember, "anna", &state.CreateInstance{ID: id, Name: id, Workspace: junk.Workspace, Template: junk.Template, Kind: junk.Kind, Resources: junk.Resources, Spec: junk.Spec})
+			if a := r.requestAs(anna, "POST", "instances/"+id+"/give", `{"to":"`+user+`"}`); a.Status != 200 {
+				return a
+			}
 		}
+		t.Fatalf("%s got 40 large instances", user)
+		return testResponse{}
 	}
-	t.Error("the receiver got 40 large instances")
+	wantProblem(t, refusalFor("eve"), 409, model.CodeConflict, "eve has too many")
+	var last testResponse
+	for _, user := range []string{"bob", "carl", "dora", "fred"} {
+		r.request("POST", "workspaces/default/members", `{"user":"`+user+`"}`)
+		last = refusalFor(user)
+	}
+	wantProblem(t, last, 409, model.CodeConflict, "the workspace has too many")
+	r.create(eve, "own", command)
 }
 
 // TestBudgetEndIsAnnounced follows a run with short leases, whose renewal is denied only seconds before the end.

@@ -77,3 +77,21 @@ func TestJobOfAMaxDuration(t *testing.T) {
 	wantText(t, r.Stderr, "long: FAILED (max_duration)", "3s")
 	equal(t, "its attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "long").Attempts, 1)
 }
+
+// TestChangeOfARunningInstance checks that a container keeps its resources until the restart, and its files after it.
+func TestChangeOfARunningInstance(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	d.createByCommand("nb", "shell", "--gpus", "1")
+	const limit = "cat /sys/fs/cgroup/memory.max 2>/dev/null || cat /sys/fs/cgroup/memory/memory.limit_in_bytes"
+	d.Execute("nb", "echo kept >/note")
+	wantText(t, d.Run("set", "nb", "--gpus", "2", "--memory", "256MiB", "--idle-timeout", "2h"), "now: idle-timeout 2h", "gpus 1 → 2, memory 128MiB → 256MiB")
+	equal(t, "the memory before the restart", d.Execute("nb", limit), "134217728")
+	d.Run("restart", "nb", "--wait")
+	equal(t, "the memory after the restart", d.Execute("nb", limit), "268435456")
+	equal(t, "the file", d.Execute("nb", "cat /note"), "kept")
+	run := testdaemon.RunJSON[model.Run](d.Daemon, "runs", "get", d.WaitFor("nb", "running").Run)
+	equal(t, "the number of GPUs", len(run.Devices), 2)
+}
