@@ -275,7 +275,7 @@ func TestBoundsForWorkspaces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range 50 - 1 {
+	for i := range 200 - 1 {
 		more := images.Image{Name: scope.StoredName(fmt.Sprintf("docker.io/library/more:%d", i)), Target: stored.Target}
 		if _, err := service.Create(t.Context(), more); err != nil {
 			t.Fatal(err)
@@ -285,7 +285,7 @@ func TestBoundsForWorkspaces(t *testing.T) {
 	if _, err := r.Import(t.Context(), bytes.NewReader(archive), scope.StoredName("")); err != nil {
 		t.Errorf("a new version of an image: %v", err)
 	}
-	if _, err := r.Import(t.Context(), bytes.NewReader(archive), scope.StoredName("demo:2")); !errors.Is(err, runtime.ErrNoSpace) || !strings.Contains(err.Error(), "has 50 images") {
+	if _, err := r.Import(t.Context(), bytes.NewReader(archive), scope.StoredName("demo:2")); !errors.Is(err, runtime.ErrNoSpace) || !strings.Contains(err.Error(), "has 200 images") {
 		t.Errorf("too many images: %v", err)
 	}
 	r.Statfs = func(path string, stat *unix.Statfs_t) error {
