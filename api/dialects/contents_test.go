@@ -25,7 +25,7 @@ func TestReadOnlyKeysGetNoContents(t *testing.T) {
 		"variables":[{"name":"note","type":"string"},{"name":"token","type":"secret"}],
 		"ports":[{"name":"lab","number":"8888","protocol":"HTTP","path":"/?token=${token}"}]}`), 201)
 	inst := decode[model.Instance](t, w.request("POST", "instances", strings.NewReplacer("WORD", word, "TOKEN", token).Replace(
-		`{"name":"nb","template":{"name":"notebook","variables":{"note":"WORD","token":"TOKEN"}},"command":["echo","WORD"],
+		`{"name":"nb","template":{"name":"notebook","variables":{"note":"WORD","token":"TOKEN"}},"command":["echo","WORD"],"max_duration_seconds":3600,
 		"env":[{"name":"PASSWORD","value":"WORD"}],"local_folder":{"id":"f","name":"nb","path":"WORD"}}`), "X-Berth-Workspace", marker), 201)
 	w.Place(inst.Run)
 	w.Report(model.Report{Runs: []model.RunReport{{Run: inst.Run, Epoch: w.View().Run(inst.Run).Epoch, Phase: model.PhaseRunning,
