@@ -67,7 +67,9 @@ func (m *modelRun) view() View { return m.replicas[0].View() }
 
 func (m *modelRun) newID(t *rapid.T, kind string, taken []string) string {
 	if len(taken) > 0 && rarely(t, "id taken") {
-		return one(t, append(taken, ""), "id")
+		// The state derives the id of a member from its array. The leader never chooses such an id.
+		id, _, _ := strings.Cut(one(t, append(taken, ""), "id"), "_")
+		return id
 	}
 	m.ids++
 	return fmt.Sprintf("%s%06d", kind, m.ids)

@@ -75,6 +75,12 @@ func (l *lab) send(ctx context.Context, url, _ model.Secret, m send.Message) err
 	return nil
 }
 
+func (l *lab) messagesOf(target string) []send.Message {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.received[target])
+}
+
 func (l *lab) answer(target string, answer func(context.Context) error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -117,7 +123,7 @@ func (l *lab) wait(d time.Duration) {
 func (l *lab) expectTitles(target string, want ...string) {
 	l.Helper()
 	var got []string
-	for _, m := range l.received[target] {
+	for _, m := range l.messagesOf(target) {
 		got = append(got, strings.TrimPrefix(m.Title, "lab: "))
 	}
 	if !slices.Equal(got, want) {
@@ -207,7 +213,7 @@ func TestNoFlood(t *testing.T) {
 		l.expectTitles("chat", deleted(1, messageBurst)...)
 		l.wait(10 * messageInterval)
 		var all string
-		for _, m := range l.received["chat"] {
+		for _, m := range l.messagesOf("chat") {
 			if all += m.Text; len(m.Text) > maxMessage {
 				t.Errorf("a message has %d bytes", len(m.Text))
 			}
@@ -218,7 +224,7 @@ func TestNoFlood(t *testing.T) {
 				t.Fatalf("notification %d is missing or out of order", i)
 			}
 		}
-		if n := len(l.received["chat"]); n > messageBurst+4 {
+		if n := len(l.messagesOf("chat")); n > messageBurst+4 {
 			t.Errorf("%d messages", n)
 		}
 	})
