@@ -139,7 +139,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	if needsSuccess && d.IsLost {
 		return result(model.DependencyFailed, nil, "was deleted without having succeeded", "")
 	}
-	var failed *model.Instance
+	var failed, live *model.Instance
 	for _, job := range jobs {
 		switch hasEnded, isSuccess := resultOf(in, job); {
 		case job.Attempts == 0 && job.JobArray == nil:
@@ -150,11 +150,14 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 			return result(model.DependencyFailed, job, "has failed or cancelled members", "berth start "+job.Name)
 		case needsSuccess && !hasEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
 			return result(model.DependencyFailed, job, "starts again after each end", "berth set "+job.Name+" --restart on-failure")
-		case !hasEnded:
-			return result(model.DependencyWaiting, job, "", "")
+		case !hasEnded: // a later member of the gang can still show that the dependency has failed
+			live = cmp.Or(live, job)
 		case !isSuccess && (failed == nil || runs.Get(in, "id", failed.Run).StopReason == model.ReasonGangMemberEnded):
 			failed = job
 		}
+	}
+	if live != nil {
+		return result(model.DependencyWaiting, live, "", "")
 	}
 	if failed == nil || !needsSuccess {
 		return result(model.DependencyMet, nil, "", "")
