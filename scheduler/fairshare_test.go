@@ -59,7 +59,7 @@ func (s team) finish(name string, lived, broken time.Duration) {
 	s.end(r, model.PhaseSucceeded) // releases the GPUs
 }
 
-// work runs one job from its start to its end.
+// work starts and ends a job of a user. broken is the part of the lifetime with a broken GPU.
 func (s team) work(who string, gpus int, lived, broken time.Duration) {
 	s.t.Helper()
 	s.enqueue(who, 1, job(gpus))

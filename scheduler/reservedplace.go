@@ -266,7 +266,7 @@ func (r *round) applyReservation(res *reservedPlace) {
 	r.markChanged(&r.hosts[res.hostIndex])
 }
 
-// findBlocking returns a reserved place without which a run would fit; nil: there is none.
+// findBlocking returns a reserved place that alone keeps a run off a host; nil: no reserved place blocks the run.
 func (r *round) findBlocking(d *demand) (blocking *reservedPlace) {
 	for _, res := range r.reservedPlaces {
 		if d.fitsOn(&res.unreserved) && (blocking == nil || res.hostIndex > blocking.hostIndex) {

@@ -327,7 +327,7 @@ func (t restorer) restoreTargets(present View) {
 // Targets returns all notification targets, the oldest first.
 func Targets(v View) iter.Seq[*model.NotificationTarget] { return targets.Scan(v.txn, "id") }
 
-// Target returns a notification target; nil when there is none.
+// Target returns the notification target with an id; nil: the id is unknown.
 func Target(v View, id string) *model.NotificationTarget { return targets.Get(v.txn, "id", id) }
 
 // QueueOf returns the notifications that a target hasn't received yet, the oldest first.

@@ -101,7 +101,7 @@ func (c *Collector) endedLogs() ([]endedLog, error) {
 		}
 		name := make([]byte, 128)
 		if n, err := unix.Lgetxattr(path, ownerAttribute, name); err == nil {
-			log.workspace, log.owner, _ = strings.Cut(string(name[:n]), ".")
+			log.workspace, log.owner = oci.SplitScope(string(name[:n]))
 		}
 		byRun[run] = log
 	}

@@ -60,8 +60,14 @@ func CutScope(stored string) (scope, reference string) {
 // WorkspaceOf returns the id of the workspace to which a stored image belongs; empty: none.
 func WorkspaceOf(stored string) string {
 	scope, _ := CutScope(stored)
-	workspace, _, _ := strings.Cut(scope, ".")
+	workspace, _ := SplitScope(scope)
 	return workspace
+}
+
+// SplitScope returns the parts of a result of Scope.String. ownerHash is empty for the scope of a whole workspace.
+func SplitScope(scope string) (workspace, ownerHash string) {
+	workspace, ownerHash, _ = strings.Cut(scope, ".")
+	return workspace, ownerHash
 }
 
 // addScope adds a scope to the names of images.

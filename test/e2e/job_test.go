@@ -78,7 +78,7 @@ func TestJobOfAMaxDuration(t *testing.T) {
 	equal(t, "its attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "long").Attempts, 1)
 }
 
-// TestChangeOfARunningInstance checks that a container keeps its resources until the restart, and its files after it.
+// TestChangeOfARunningInstance checks that new resources apply only after a restart, and that the restart keeps the files.
 func TestChangeOfARunningInstance(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)

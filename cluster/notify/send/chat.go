@@ -122,7 +122,7 @@ func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 		requestErr = cmp.Or(requestErr, err)
 		return nil, errRequestFailed
 	})
-	// Some services send requests in Initialize, and others replace their client there.
+	// The client is set twice: Initialize sends requests for some services, and replaces the client for other services.
 	service := chats[u.Scheme].create()
 	service.SetHTTPClient(client)
 	if err = service.Initialize(new(*u), nil); err == nil {

@@ -8,7 +8,6 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/images"
@@ -164,9 +163,9 @@ func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) 
 // importSpaceLeft returns how many more bytes the imported images of a scope (oci.Scope as a text) may take on this host.
 // full is the error for an import that needs more. found has the new images; stored images that they replace don't count.
 func (s *Store) importSpaceLeft(ctx context.Context, scope string, found []images.Image) (left int64, full, err error) {
-	workspace, _, isOfMember := strings.Cut(scope, ".")
+	workspace, owner := oci.SplitScope(scope)
 	left, err = s.workspaceSpaceLeft(ctx, workspace, found, false)
-	if err != nil || !isOfMember || s.cfg.MaxMemberBytes == 0 {
+	if err != nil || owner == "" || s.cfg.MaxMemberBytes == 0 {
 		return left, s.newWorkspaceSpaceError(), err
 	}
 	stored, err := s.client.ImageService().List(ctx)
