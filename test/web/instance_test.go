@@ -58,7 +58,7 @@ func TestFiles(t *testing.T) {
 	p.do("the same name again", chromedp.SetUploadFiles(`input[aria-label="Upload files"]`, []string{file}), browser.SeeText("Files with the same name are replaced"), browser.ClickText("Cancel"))
 
 	d.StopInstance("nb")
-	p.do("the download", browser.SeeText("STOPPED"), browser.ClickText("Refresh"), browser.WaitFor(`(() => {
+	p.do("the download", browser.SeeText("Stopped"), browser.ClickText("Refresh"), browser.WaitFor(`(() => {
 		const link = document.querySelector('`+link+`');
 		if (link && !window.content) fetch(link.href).then((answer) => answer.text()).then((text) => (window.content = text));
 		return window.content === "42 berths";
@@ -75,7 +75,7 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 	d.WaitFor("nb", "running")
 	p := newPage(t, d)
 	p.signIn(d.As("mary", model.RoleMember), "instances/"+inst.ID)
-	p.do("the screen", browser.SeeText("RUNNING"), browser.ClickText("Events"), browser.SeeText("Why"),
+	p.do("the screen", browser.SeeText("Running"), browser.ClickText("Events"), browser.SeeText("Why"),
 		browser.WaitFor(`!document.body.innerText.match(/Stop|Restart|Delete|Connect|Terminal|Logs|Files/)`))
 
 	d.CreateInstance("shared", "demo", func(r *model.CreateInstanceRequest) {
@@ -98,7 +98,7 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 	q.do("the key", browser.Script(`document.querySelector('dialog footer button').click()`), browser.SeeText("The key expires"))
 	q.do("the read-only session", browser.Script(`fetch('/ui/session', {method: 'POST', body: JSON.stringify({key: document.querySelector('dialog').innerText.match(/berth_\w+/)[0]})})
 		.then(() => { window.isSignedIn = true })`), browser.WaitFor(`window.isSignedIn`),
-		browser.Open(q.address("instances/"+inst.ID)), browser.SeeText("RUNNING"), browser.ClickText("Events"), browser.SeeText("Why"),
+		browser.Open(q.address("instances/"+inst.ID)), browser.SeeText("Running"), browser.ClickText("Events"), browser.SeeText("Why"),
 		browser.WaitFor(`!document.body.innerText.match(/Stop|Restart|Delete|Connect|Terminal|Logs|Files/)`))
 }
 
@@ -124,7 +124,7 @@ func TestMoreMemory(t *testing.T) {
 		input := `input[name="` + name + `"]`
 		p.do("the new "+name, browser.See(input), browser.Script(`document.querySelector('`+input+`').select()`), browser.Fill(input, text))
 	}
-	p.do("the dialog", browser.SeeText("RUNNING"), browser.ClickText("Edit"))
+	p.do("the dialog", browser.SeeText("Running"), browser.ClickText("Edit"))
 	replace("memory", "0.5")
 	replace("max-duration", "8")
 	p.do("the change", browser.ClickText("Save"), browser.SeeText("At the next start: memory 256 MiB → 512 MiB."))

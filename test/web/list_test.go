@@ -47,11 +47,11 @@ func TestLists(t *testing.T) {
 	if err := p.b.Screenshot("../../build/web/array.png"); err != nil {
 		t.Error(err)
 	}
-	p.do("one cancel", browser.ClickText("Stop"), browser.SeeText("Run 20 again"), browser.WaitFor(`!document.body.innerText.includes("PENDING")`))
+	p.do("one cancel", browser.ClickText("Stop"), browser.SeeText("Run 20 again"), browser.WaitFor(`!document.body.innerText.includes("Waiting")`))
 
 	q := newPage(t, d)
 	q.signIn(mary, "instances")
-	q.do("the list of another member", browser.SeeText("other"), browser.SeeText("RUNNING"), browser.WaitFor(`document.querySelector(".row-actions") === null`))
+	q.do("the list of another member", browser.SeeText("other"), browser.SeeText("Running"), browser.WaitFor(`document.querySelector(".row-actions") === null`))
 
 	d.Run("workspace", "create", "my_team", "--slug", "my_team")
 	team := p.address("")

@@ -53,7 +53,7 @@ func (p *page) signIn(c *client.Client, screen string) {
 	}
 	u := p.address(screen)
 	u.Fragment = "code=" + code.Code
-	p.do("sign in", browser.Open(u), browser.See("header.bar"))
+	p.do("sign in", browser.Open(u), browser.See("header.top"))
 }
 
 // do runs steps. After a failure, build/web-failed-TEST.png shows the page.

@@ -25,7 +25,7 @@ func TestFromCreateToStop(t *testing.T) {
 	p.do("the form", browser.ClickText("New instance"), browser.Click(`input[value="demo"]`),
 		browser.Fill(`input[name="name"]`, "nb"), browser.Fill(`input[name="memory"]`, "0.125"), browser.Fill(`input[name="storage"]`, "0.0625"),
 		browser.SeeText("Would start now"), browser.ClickText("Create instance"))
-	p.do("its start", browser.SeeText("RUNNING"))
+	p.do("its start", browser.SeeText("Running"))
 	if inst := d.WaitFor("nb", "running"); inst.Resources.MemoryMiB != 128 {
 		t.Errorf("created with %+v", inst.Resources)
 	}
@@ -34,7 +34,7 @@ func TestFromCreateToStop(t *testing.T) {
 		browser.Script(`document.querySelector('.xterm-helper-textarea').focus()`), browser.SeeText("#"),
 		browser.Type("echo $((6*7)) berths\r"), browser.SeeText("42 berths"))
 
-	p.do("the stop", browser.ClickText("Stop"), browser.SeeText("STOPPED"))
+	p.do("the stop", browser.ClickText("Stop"), browser.SeeText("Stopped"))
 	d.WaitStatus("nb", model.StatusStopped, "stop_requested")
 
 	replace := func(name, text string) {
@@ -61,16 +61,16 @@ func TestRestartOfBerthd(t *testing.T) {
 	d.WaitFor("nb", "running")
 	p := newPage(t, d)
 	p.signIn(d.Client, "instances")
-	p.do("the list", browser.SeeText("RUNNING"), browser.Fill(`input[type="search"]`, "n"))
+	p.do("the list", browser.SeeText("Running"), browser.Fill(`input[type="search"]`, "n"))
 
 	d.Kill()
 	d.Wait()
-	p.do("the notice", browser.SeeText("The connection to berthd is lost"))
+	p.do("the notice", browser.SeeText("No connection to berth since"))
 	d.Up()
-	p.do("the connection is back", browser.WaitFor(`!document.body.innerText.includes("The connection to berthd is lost")`),
+	p.do("the connection is back", browser.WaitFor(`!document.body.innerText.includes("No connection to berth since")`),
 		browser.Type("b"), browser.WaitFor(`document.querySelector('input[type="search"]').value === "nb"`))
 	d.StopInstance("nb")
-	p.do("a later change", browser.SeeText("STOPPED"))
+	p.do("a later change", browser.SeeText("Stopped"))
 }
 
 // A revoked key ends the session. After the next sign-in, the user is back at the same screen.
@@ -96,5 +96,5 @@ func TestSessionEnds(t *testing.T) {
 	}
 	p.do("a wrong key", browser.Fill(`input[name="key"]`, "berth_wrong"), browser.ClickText("Sign in"), browser.See(`.field em`))
 	p.do("the new key", browser.Script(`document.querySelector('input[name="key"]').select()`), browser.Type(second.Secret), browser.ClickText("Sign in"),
-		browser.See("header.bar"), browser.WaitFor(`location.pathname === "/ui/jobs"`))
+		browser.See("header.top"), browser.WaitFor(`location.pathname === "/ui/jobs"`))
 }

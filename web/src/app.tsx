@@ -1,12 +1,15 @@
 // The frame around all screens: navigation, the notice about a lost connection, and the sign-in.
-import { useEffect, useRef } from "preact/hooks";
+import { useEffect, useLayoutEffect } from "preact/hooks";
 import { announcement } from "./components/basics";
-import { connect, eventsOf, isConnected, useResource } from "./live";
+import { Toasts } from "./components/undo";
+import { when } from "./format";
+import { Bar, TabBar } from "./frame/bar";
+import { connect, eventsOf, isStale, staleSince, useResource } from "./live";
 import { loadMe } from "./me";
-import { href, path } from "./router";
-import { type Screen, screens } from "./screens";
+import { navigate, path } from "./router";
+import { screens } from "./screens";
 import { SignIn } from "./screens/signin";
-import { session, signOut } from "./session";
+import { session } from "./session";
 
 export function App() {
   const user = session.value?.user;
@@ -19,50 +22,25 @@ function Frame() {
   useResource(loadMe, [], { changedBy: eventsOf("member.", "workspace.") });
   const [first = ""] = path.value;
   const screen = screens.find((candidate) => candidate.path === first) ?? screens[0];
-  useEffect(() => {
+  useLayoutEffect(() => {
     document.title = `${screen.title} · berth`;
-  }, [screen]);
+  }, [path.value.join("/")]);
   return (
     <>
-      <Bar current={screen} />
-      {!isConnected.value && (
+      <Bar current={screen} onFind={() => navigate("instances")} />
+      {isStale.value && (
         <p class="notice" role="status">
-          The connection to berthd is lost. The page connects again by itself; what you see may be old.
+          <b>No connection to berth since {when(staleSince.value)}.</b> Runs go on. This page shows what was known then, and tries again every few seconds.
         </p>
       )}
-      <main>
+      <main class={`${screen.isWide ? "" : "column"} ${isStale.value ? "stale" : ""}`}>
         <screen.view key={path.value.join("/")} />
       </main>
+      <TabBar current={screen} />
+      <Toasts />
       <p class="hidden-text" aria-live="polite">
         {announcement}
       </p>
     </>
-  );
-}
-
-function Bar({ current }: { current: Screen }) {
-  const links = useRef<HTMLElement>(null);
-  useEffect(() => links.current?.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" }), [current]);
-  return (
-    <header class="bar">
-      <a class="logo" href={href("")}>
-        berth
-      </a>
-      <nav ref={links} aria-label="Screens">
-        {screens
-          .filter((screen) => !screen.isHidden?.())
-          .map((screen) => (
-            <a key={screen.path} href={href(screen.path)} aria-current={screen === current ? "page" : undefined}>
-              {screen.title}
-            </a>
-          ))}
-      </nav>
-      <div class="rest">
-        <span class="faint">{session.value?.user}</span>
-        <button type="button" onClick={signOut}>
-          Sign out
-        </button>
-      </div>
-    </header>
   );
 }

@@ -4,35 +4,48 @@ const unknown = "–";
 
 const isKnown = (value: number | null | undefined): value is number => value !== undefined && value !== null && Number.isFinite(value);
 
-/** Formats an amount in millionths of a US dollar, such as "$1.25". Small amounts get more digits. */
+const dollars = (micro: number, digits: number) => (micro / 1e6).toLocaleString("en-US", { style: "currency", currency: "USD", minimumFractionDigits: digits, maximumFractionDigits: digits });
+
+/** Formats an amount in millionths of a US dollar: "$6.44", and without cents from $1,000 on. */
 export function money(micro: number | null | undefined): string {
   if (!isKnown(micro)) return unknown;
-  const dollars = micro / 1e6;
-  const digits = dollars !== 0 && Math.abs(dollars) < 0.1 ? 4 : 2;
-  return dollars.toLocaleString("en-US", { style: "currency", currency: "USD", minimumFractionDigits: 2, maximumFractionDigits: digits });
+  if (micro > 0 && micro < 5000) return "< $0.01";
+  return dollars(micro, Math.abs(micro) < 999_995_000 ? 2 : 0);
 }
 
-/** Formats a size in MiB, such as "1.5 GiB". */
+/** Formats an amount with cents, however large: "$12,904.18". For amounts that grow while people watch. */
+export const cents = (micro: number | null | undefined) => (isKnown(micro) ? dollars(micro, 2) : unknown);
+
+/** Formats a forecast with at most three digits that count: "$4.20", "$71", "$25,900". */
+export function roughMoney(micro: number | null | undefined): string {
+  if (!isKnown(micro) || Math.abs(micro) < 10e6) return money(micro);
+  return dollars(Number(micro.toPrecision(3)), 0);
+}
+
+/** Formats a price, such as "$2.80 an hour". */
+export const hourly = (micro: number | null | undefined) => (isKnown(micro) ? `${money(micro)} an hour` : unknown);
+
+/** Formats a size in MiB, such as "1.5 GB". A GB is 1024 MB, as on the label of a GPU. */
 export function size(mib: number | null | undefined): string {
   if (!isKnown(mib)) return unknown;
-  const units = ["MiB", "GiB", "TiB"];
+  const units = ["MB", "GB", "TB"];
   let at = 0;
   for (; mib >= 1024 && at < units.length - 1; at++) mib /= 1024;
   return `${short(mib)} ${units[at]}`;
 }
 
-/** Formats a size in bytes, such as "12 KiB". */
+/** Formats a size in bytes, such as "12 KB". */
 export function bytes(count: number | null | undefined): string {
   if (!isKnown(count)) return unknown;
   if (count < 1024) return `${count} B`;
-  if (count < 1024 * 1024) return `${short(count / 1024)} KiB`;
+  if (count < 1024 * 1024) return `${short(count / 1024)} KB`;
   return size(count / 1024 / 1024);
 }
 
-/** Formats a part of a size in the unit of the whole, both in bytes, such as "3.5 of 16 GiB". */
+/** Formats a part of a size in the unit of the whole, both in bytes, such as "3.5 of 16 GB". */
 export function partOf(part: number | undefined, whole: number): string {
   const text = bytes(whole);
-  const unit = 1024 ** ["B", "KiB", "MiB", "GiB", "TiB"].indexOf(text.split(" ")[1]);
+  const unit = 1024 ** ["B", "KB", "MB", "GB", "TB"].indexOf(text.split(" ")[1]);
   return `${isKnown(part) ? short(part / unit) : unknown} of ${text}`;
 }
 
@@ -48,31 +61,60 @@ export const withUnit = (value: number | null | undefined, unit: string) => (isK
 /** Formats a number with at most one digit after the point for small numbers. */
 export const short = (value: number) => (value < 10 ? Math.round(value * 10) / 10 : Math.round(value)).toLocaleString("en-US");
 
-/** Formats a time span in ms by its largest two units, such as "2 h 5 min". */
-export function duration(ms: number): string {
-  const units: [string, number][] = [["d", 86_400_000], ["h", 3_600_000], ["min", 60_000], ["s", 1000]];
-  const first = units.findIndex(([, length]) => ms >= length);
-  if (first < 0) return "0 s";
-  const [unit, length] = units[first];
-  const count = Math.floor(ms / length);
-  const next = units[first + 1];
-  const rest = next && count < 10 ? Math.floor((ms % length) / next[1]) : 0;
-  return rest ? `${count} ${unit} ${rest} ${next[0]}` : `${count} ${unit}`;
+/** Formats a number of things, such as "1 GPU" or "3 GPUs". */
+export const count = (number: number, one: string, many = `${one}s`) => `${number.toLocaleString("en-US")} ${number === 1 ? one : many}`;
+
+/** Joins words, such as "anna, bob and carl". */
+export const listOf = (words: string[]) => new Intl.ListFormat("en-GB").format(words);
+
+/** Returns the type of a GPU as people say it: "H100" for "NVIDIA H100 80GB HBM3". */
+export const gpuName = (type: string | undefined) => (type ?? "").replace(/^(NVIDIA |Tesla |GeForce )+/i, "").replace(/[ -](SXM\d?|PCIe|HBM\w+|\d+GB)\b/gi, "") || "GPU";
+
+/** Formats a time span in ms, such as "40 s", "2 h 18 min" or "3 days". */
+export function span(ms: number): string {
+  if (!isKnown(ms)) return unknown;
+  if (ms < 60_000) return `${Math.max(0, Math.floor(ms / 1000))} s`;
+  const minutes = Math.floor(ms / 60_000);
+  if (minutes < 60) return `${minutes} min`;
+  if (minutes >= 48 * 60) return `${Math.round(minutes / 1440)} days`;
+  return minutes % 60 ? `${Math.floor(minutes / 60)} h ${minutes % 60} min` : `${minutes / 60} h`;
 }
+
+/** A time as a text of the API, in ms, or as a date. All times are shown in the time zone of the browser. */
+type Moment = string | number | Date | null | undefined;
+
+function formatTime(at: Moment, format: (date: Date) => string): string {
+  const date = new Date(at ?? NaN);
+  return Number.isNaN(date.getTime()) ? unknown : format(date);
+}
+
+const two = (number: number) => String(number).padStart(2, "0");
+const midnight = (date: Date) => new Date(date).setHours(0, 0, 0, 0);
+
+/** Formats the time of day, such as "16:05". */
+export const clock = (at: Moment) => formatTime(at, (date) => `${two(date.getHours())}:${two(date.getMinutes())}`);
+
+/** Formats a day, such as "22 Dec". */
+export const day = (at: Moment) => formatTime(at, (date) => `${date.getDate()} ${date.toDateString().slice(4, 7)}`);
+
+/** Formats a time as people say it: "16:05" today, "Wed 09:00" within six days, otherwise "22 Dec 09:00". */
+export const when = (at: Moment, now = Date.now()) =>
+  formatTime(at, (date) => {
+    const days = Math.abs(Math.round((midnight(date) - midnight(new Date(now))) / 86_400_000));
+    if (days === 0) return clock(date);
+    if (days > 300) return `${day(date)} ${date.getFullYear()}`;
+    return `${days <= 6 ? date.toDateString().slice(0, 3) : day(date)} ${clock(date)}`;
+  });
 
 /** Formats a time as its distance from now, such as "5 min ago" or "in 2 h". */
 export function relative(time: string | undefined, now: number): string {
   const at = Date.parse(time ?? "");
   if (!Number.isFinite(at)) return unknown;
-  return at <= now ? `${duration(now - at)} ago` : `in ${duration(at - now)}`;
+  return at <= now ? `${span(now - at)} ago` : `in ${span(at - now)}`;
 }
 
-/** Formats a time in the time zone of the browser, such as "Dec 21, 15:04:05". */
-export function absolute(time: string | undefined): string {
-  const at = new Date(time ?? "");
-  if (Number.isNaN(at.getTime())) return unknown;
-  return at.toLocaleString("en-US", { month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit", hour12: false });
-}
+/** Formats an exact time, such as "21 Dec 15:04:05". */
+export const absolute = (at: Moment) => formatTime(at, (date) => `${day(date)} ${clock(date)}:${two(date.getSeconds())}`);
 
 /** Converts the times in a message of the server to the time zone of the browser. */
 export const inLocalTime = (message = "") => message.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d(?::\d\d)?) UTC/g, (_, day, time) => absolute(`${day}T${time}Z`));

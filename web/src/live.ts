@@ -1,6 +1,6 @@
 // Data that follows the cluster. One stream of events says what has changed, and the page then reads
 // only these objects again. A hidden page reads nothing.
-import { type Signal, signal } from "@preact/signals";
+import { computed, type Signal, signal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
 import { api, ApiError, bodyOf } from "./api";
 import { type CollectionOptions, collectionUpdater } from "./collection";
@@ -8,8 +8,11 @@ import type { Event } from "./model";
 import { showNotification } from "./notifications";
 import { throttled } from "./throttle";
 
-/** Whether events arrive. The page shows a notice while this value is false. */
-export const isConnected = signal(true);
+/** The time at which the stream of events broke, in ms; undefined while events arrive. */
+export const staleSince = signal<number | undefined>(undefined);
+
+/** Whether the page shows old data, because the connection is lost. */
+export const isStale = computed(() => staleSince.value !== undefined);
 
 /** The time for texts such as "5 min ago", in ms. The value changes every 10 s while the page is visible. */
 export const now = signal(Date.now());
@@ -31,11 +34,11 @@ let stream: EventSource | undefined;
 export function connect() {
   const source = new EventSource("/berth/v1/events/stream?after=now");
   source.onopen = () => {
-    if (!isConnected.value) publish("reconnected");
-    isConnected.value = true;
+    if (isStale.value) publish("reconnected");
+    staleSince.value = undefined;
   };
   source.onerror = () => {
-    isConnected.value = false;
+    staleSince.value ??= Date.now();
     // After an answer that is no stream, such as a refusal during a restart, browsers give up.
     if (source.readyState === EventSource.CLOSED) setTimeout(reconnect, 2000, source);
   };

@@ -3,8 +3,8 @@ import { signal, useSignal } from "@preact/signals";
 import { cloneElement, type ComponentChildren, type JSX } from "preact";
 import { useEffect, useId, useRef } from "preact/hooks";
 import { ApiError } from "../api";
-import { absolute, duration, relative } from "../format";
-import { now } from "../live";
+import { absolute, span, relative } from "../format";
+import { isStale, now } from "../live";
 
 /** A colour with a meaning. Each use also has a text, so that the colour is never the only sign. */
 export type Tone = "good" | "busy" | "warn" | "bad" | "off";
@@ -38,7 +38,7 @@ const CopyIcon = () => (
 );
 
 /** Copies a text, also on pages without TLS, where browsers have no clipboard API. */
-async function copyText(text: string) {
+export async function copyText(text: string) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
   const field = document.createElement("textarea");
   field.value = text;
@@ -73,7 +73,7 @@ export function Elapsed({ since }: { since: string | undefined }) {
   if (!Number.isFinite(start)) return <>–</>;
   return (
     <time dateTime={since} title={`since ${absolute(since)}`}>
-      {duration(now.value - start)}
+      {span(now.value - start)}
     </time>
   );
 }
@@ -100,21 +100,25 @@ export function Failure({ error }: { error: Error | undefined }) {
   );
 }
 
+const noConnection = "This needs a connection to berth. Try again when the connection is back.";
+
 interface ActionProps {
   run: () => Promise<unknown>;
   children: ComponentChildren;
   kind?: "primary" | "danger" | "plain";
+  small?: boolean;
   disabled?: boolean;
 }
 
 /** A button for a change. While the change runs, the button is disabled. A refusal is shown beside the button. */
-export function Action({ run, children, kind = "plain", disabled }: ActionProps) {
+export function Action({ run, children, kind = "plain", small, disabled }: ActionProps) {
   const isBusy = useSignal(false);
   const error = useSignal<Error | undefined>(undefined);
   const click = async () => {
     isBusy.value = true;
     error.value = undefined;
     try {
+      if (isStale.value) throw new ApiError(noConnection, "unreachable");
       await run();
     } catch (cause) {
       if (!(cause instanceof ApiError)) throw cause;
@@ -125,10 +129,10 @@ export function Action({ run, children, kind = "plain", disabled }: ActionProps)
   };
   return (
     <span class="action">
-      <button type="button" class={kind} disabled={disabled || isBusy.value} aria-busy={isBusy.value} onClick={click}>
+      <button type="button" class={small ? `${kind} small` : kind} title={isStale.value ? noConnection : undefined} disabled={disabled || isBusy.value} aria-busy={isBusy.value} onClick={click}>
         {children}
       </button>
-      <Failure error={error.value} />
+      <Failure error={error.value?.message === noConnection && !isStale.value ? undefined : error.value} />
     </span>
   );
 }
@@ -141,7 +145,7 @@ export function Dialog({ title, onClose, children }: { title: string; onClose: (
     <dialog ref={ref} aria-label={title} onClose={onClose}>
       <header>
         <h2>{title}</h2>
-        <button type="button" class="icon" aria-label="Close" onClick={() => ref.current?.close()}>
+        <button type="button" class="small icon" aria-label="Close" onClick={() => ref.current?.close()}>
           ✕
         </button>
       </header>

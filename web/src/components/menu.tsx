@@ -8,7 +8,8 @@ interface MenuProps {
   text: ComponentChildren;
   /** What screen readers say, if the text alone isn't clear. */
   label?: string;
-  kind?: "primary" | "icon";
+  /** The classes of the button, such as "primary" or "small icon". */
+  kind?: string;
   /** Returns the content. The content is only an element of the page while the menu is open. */
   children: (close: () => void) => ComponentChildren;
 }

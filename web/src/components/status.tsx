@@ -1,9 +1,8 @@
 // The status and the end of instances and jobs.
 import { withWorkspace } from "../commands";
 import type { Instance } from "../model";
-import { Badge, Command, type Tone } from "./basics";
-
-const tones: Record<string, Tone> = { RUNNING: "good", SUCCEEDED: "good", PENDING: "warn", FAILED: "bad" };
+import { Command } from "./basics";
+import { State, type StateKind } from "./parts";
 
 /** Returns the status as the command line shows it: a stopped job has succeeded or was cancelled. */
 export function statusOf({ kind, status, run, reason, job_array, array }: Instance): string {
@@ -24,10 +23,28 @@ export function endReason({ ends_reason = "" }: Instance): string {
   return endReasons[ends_reason] ?? (isBudget(ends_reason) ? "budget" : ends_reason.toLowerCase().replaceAll("_", " "));
 }
 
+const looks: Record<string, [StateKind, string]> = {
+  RUNNING: ["running", "Running"],
+  PENDING: ["waiting", "Waiting"],
+  SUCCEEDED: ["done", "Done"],
+  FAILED: ["failed", "Failed"],
+  CANCELLED: ["stopped", "Cancelled"],
+  STOPPED: ["stopped", "Stopped"],
+  DELETED: ["stopped", "Deleted"],
+};
+
+/** Returns the shape and the word for the status of an instance. */
+export function lookOf(instance: Instance): [StateKind, string] {
+  const { status, reason, desired, latest_run: run } = instance;
+  if (reason === "dependency_failed") return ["failed", "Can't start"];
+  if (desired !== "running" && (status === "RUNNING" || status === "PENDING")) return ["waiting", "Stopping"];
+  if (status === "PENDING" && run?.node && !run.ended_at) return ["waiting", "Starting"];
+  return looks[statusOf(instance)] ?? ["stopped", "Unknown"];
+}
+
 export function Status({ instance }: { instance: Instance }) {
-  const status = statusOf(instance);
-  const neverStarts = instance.reason === "dependency_failed";
-  return <Badge tone={neverStarts ? "bad" : (tones[status] ?? "off")}>{status}</Badge>;
+  const [kind, word] = lookOf(instance);
+  return <State kind={kind}>{word}</State>;
 }
 
 /** Returns the resources of the active run, or else those of the next run. */

@@ -12,16 +12,22 @@ export interface Screen {
   path: string;
   title: string;
   view: ComponentType;
-  /** Says that the user may not see anything on this screen. */
-  isHidden?: () => boolean;
+  /** The key that opens the screen. */
+  key?: string;
+  /** The path of an SVG icon of 20 × 20 pixels. On phones, the screens without an icon are behind "More". */
+  icon?: string;
+  /** The screen takes the whole width of the window. */
+  isWide?: boolean;
+  /** The navigation has no link to the screen. */
+  isHidden?: boolean;
 }
 
 export const screens: Screen[] = [
-  { path: "", title: "Overview", view: Overview },
-  { path: "instances", title: "Instances", view: Instances },
-  { path: "jobs", title: "Jobs", view: Jobs },
+  { path: "", title: "Timeline", view: Overview, key: "t", isWide: true, icon: "M3 5h8M7 10h10M3 15h6M13 15h4" },
+  { path: "instances", title: "Instances", view: Instances, key: "i", icon: "M4 4h12v9H4zM7 17h6M10 13v4" },
+  { path: "jobs", title: "Jobs", view: Jobs, key: "j", icon: "M4 4h5v5H4zM11 4h5v5h-5zM4 11h5v5H4zM11 11h5v5h-5z" },
   { path: "hosts", title: "Hosts", view: Hosts },
-  { path: "money", title: "Money", view: Money },
+  { path: "money", title: "Money", view: Money, key: "m", icon: "M3 16V9M8 16V5M13 16v-6M18 16V3" },
   { path: "people", title: "People", view: People },
-  { path: "create", title: "Create", view: Create, isHidden: () => true },
+  { path: "create", title: "New run", view: Create, key: "n", isHidden: true },
 ];

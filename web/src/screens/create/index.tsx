@@ -2,7 +2,7 @@
 import { useSignal } from "@preact/signals";
 import { api, ApiError, bodyOf, listAll } from "../../api";
 import { Card, Failure } from "../../components/basics";
-import { duration } from "../../format";
+import { span } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";
 import type { Template } from "../../model";
@@ -115,7 +115,7 @@ function Basics(form: FormProps) {
         <Choice form={form} name="workspace" label="Workspace" options={workspaces.map(({ slug }) => [slug, slug])} />
       )}
       {isJob ? (
-        <Choice form={form} name="max-duration" label="Time limit" options={[["", limit ? duration(limit * 1000) : "none"], ...spans]} />
+        <Choice form={form} name="max-duration" label="Time limit" options={[["", limit ? span(limit * 1000) : "none"], ...spans]} />
       ) : (
         <Choice form={form} name="lifetime" label="Delete after" path={["to_be_deleted_at"]} options={[["", "never"], ...spans]} />
       )}

@@ -1,5 +1,5 @@
 // What a drain does to a run.
-import { duration } from "../../format";
+import { span } from "../../format";
 import type { Node } from "../../model";
 
 export type NodeRun = NonNullable<Node["runs"]>[number];
@@ -13,7 +13,7 @@ const afterStop: Record<string, string> = {
 /** Says what a drain with a deadline does to a run. Both times are in ms. */
 export function consequence(run: NodeRun, deadline: number, now: number): string {
   const end = Date.parse(run.ends_at ?? "");
-  if (end <= deadline) return `Ends by itself in ${duration(end - now)}.`;
+  if (end <= deadline) return `Ends by itself in ${span(end - now)}.`;
   const stop = deadline <= now ? "Stops now" : "Stops at the deadline";
   const files = run.has_disk === undefined ? "" : run.has_disk ? " The files are kept." : " The files are lost.";
   return `${stop}${afterStop[run.after_stop ?? ""] ?? ""}.${files}`;

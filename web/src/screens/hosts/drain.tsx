@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
 import { Action, Command, Dialog, Empty, Field } from "../../components/basics";
-import { duration } from "../../format";
+import { span } from "../../format";
 import { now } from "../../live";
 import type { Node } from "../../model";
 import { consequence, type NodeRun } from "./consequence";
@@ -26,7 +26,7 @@ export function Drain({ node, onClose }: { node: Node; onClose: () => void }) {
           <select value={seconds} onChange={(event) => (seconds.value = Number(event.currentTarget.value))}>
             {deadlines.map((choice) => (
               <option key={choice} value={choice}>
-                {choice ? `in ${duration(choice * 1000)}` : "now"}
+                {choice ? `in ${span(choice * 1000)}` : "now"}
               </option>
             ))}
           </select>

@@ -5,7 +5,7 @@ import { Copy, Failure, Meter, Time } from "../../components/basics";
 import { Connect } from "../../components/connect";
 import { filesAfterDeletion, GiveMore, Lifecycle } from "../../components/lifecycle";
 import { Fix, isBudget, lentText, Status } from "../../components/status";
-import { absolute, cores, duration, inLocalTime, percent, size } from "../../format";
+import { absolute, cores, span, inLocalTime, percent, size } from "../../format";
 import { mayChange, me } from "../../me";
 import type { Instance } from "../../model";
 import { askForNotifications, canAskForNotifications } from "../../notifications";
@@ -90,7 +90,7 @@ function NotificationOffer({ instance }: { instance: Instance }) {
   );
 }
 
-const seconds = (count: number) => (count ? duration(count * 1000) : "none");
+const seconds = (count: number) => (count ? span(count * 1000) : "none");
 
 /** The formats of the settings with a unit, by flag. */
 const formats: Record<string, (value: number) => string> = {

@@ -3,7 +3,7 @@ import { withWorkspace } from "../../commands";
 import { api, bodyOf, listAll } from "../../api";
 import { Badge, Card, Empty, Failure, Time, type Tone } from "../../components/basics";
 import { readRuns } from "../../data";
-import { absolute, duration, money, inLocalTime } from "../../format";
+import { absolute, span, money, inLocalTime } from "../../format";
 import { now, useResource } from "../../live";
 import { mayRead } from "../../me";
 import type { Event, Run } from "../../model";
@@ -101,7 +101,7 @@ function Runs({ instance }: InstanceProps) {
 
 function runTime({ times }: Run): string {
   if (!times?.running) return "–";
-  return duration((times.ended ? Date.parse(times.ended) : now.value) - Date.parse(times.running));
+  return span((times.ended ? Date.parse(times.ended) : now.value) - Date.parse(times.running));
 }
 
 function Events({ instance }: InstanceProps) {

@@ -1,7 +1,7 @@
 // What a period has cost: by day, by user, by GPU type and by workspace.
 import { api, bodyOf } from "../../api";
 import { Card, Empty, Failure, Meter } from "../../components/basics";
-import { duration, money } from "../../format";
+import { span, money } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import type { UsageRow } from "../../model";
 import { query, setQuery } from "../../router";
@@ -89,8 +89,8 @@ export function Top({ workspace, period, by }: SpendingProps & { by: Dimension }
                 <td>
                   <Meter share={row.spent_micro_usd / total} />
                 </td>
-                <td class="right p2">{duration(row.gpu_ms)}</td>
-                <td class="right p3">{row.idle_gpu_ms ? `${duration(row.idle_gpu_ms)}, ${money(row.idle_micro_usd ?? 0)}` : "–"}</td>
+                <td class="right p2">{span(row.gpu_ms)}</td>
+                <td class="right p3">{row.idle_gpu_ms ? `${span(row.idle_gpu_ms)}, ${money(row.idle_micro_usd ?? 0)}` : "–"}</td>
               </tr>
             ))}
           </tbody>

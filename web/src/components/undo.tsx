@@ -1,0 +1,101 @@
+// Stopping with Undo, and other short messages at the bottom of the window.
+import { signal } from "@preact/signals";
+import { api, bodyOf } from "../api";
+import { count, listOf } from "../format";
+import type { Instance } from "../model";
+import { isMe } from "../people";
+import { Action, Dialog } from "./basics";
+
+interface Toast {
+  key: number;
+  text: string;
+  /** What Undo brings back, and what stays lost. */
+  detail?: string;
+  undo?: () => Promise<void>;
+}
+
+const toasts = signal<Toast[]>([]);
+const mostToasts = 3;
+let lastKey = 0;
+
+/** Shows a message for 10 s. */
+export function toast(text: string, more: Pick<Toast, "detail" | "undo"> = {}) {
+  toasts.value = [...toasts.value, { key: ++lastKey, text, ...more }].slice(-mostToasts);
+}
+
+const dismiss = (key: number) => void (toasts.value = toasts.value.filter((other) => other.key !== key));
+
+/** The open question about the instances of other users. */
+const question = signal<{ instances: Instance[]; answer: (isYes: boolean) => void } | undefined>(undefined);
+
+const paramsOf = ({ id, workspace }: Instance) => ({ params: { path: { id }, query: { workspace } } });
+
+const nameOf = (instances: Instance[]) => (instances.length > 3 ? count(instances.length, "run") : listOf(instances.map(({ name }) => name)));
+
+/**
+ * Stops instances at once, and offers to start them again. The work of another user ends only after a question,
+ * as on the command line. If the server refuses a stop, the other instances still stop, and the error is thrown.
+ */
+export async function stopWithUndo(instances: Instance[]) {
+  if (instances.some(({ owner }) => !isMe(owner))) {
+    const isYes = await new Promise<boolean>((answer) => (question.value = { instances, answer }));
+    question.value = undefined;
+    if (!isYes) return;
+  }
+  const answers = await Promise.allSettled(instances.map((instance) => bodyOf(api.POST("/berth/v1/instances/{id}/stop", paramsOf(instance)))));
+  const stopped = instances.filter((_, at) => answers[at].status === "fulfilled");
+  if (stopped.length > 0) toast(`Stopped ${nameOf(stopped)}. All files stay.`, { detail: whatUndoDoes(stopped), undo: () => startAgain(stopped) });
+  for (const answer of answers) if (answer.status === "rejected") throw answer.reason;
+}
+
+async function startAgain(instances: Instance[]) {
+  await Promise.all(instances.map((instance) => bodyOf(api.POST("/berth/v1/instances/{id}/start", paramsOf(instance)))));
+  toast(`${nameOf(instances)} ${instances.length === 1 ? "starts" : "start"} again.`);
+}
+
+/** Undo is a new start: the processes and the place in the queue don't come back, and the GPUs may be taken. */
+function whatUndoDoes(instances: Instance[]): string {
+  if (instances.some(({ job_array }) => job_array)) return "Undo starts each run that hasn't succeeded from its beginning, when GPUs are free.";
+  if (instances.every(({ status }) => status === "PENDING")) return "Undo joins the queue again, as a new run.";
+  if (instances.some(({ kind }) => kind === "job")) return "Undo runs the command again from its beginning, when GPUs are free.";
+  return "Undo starts again with these files, when GPUs are free. What was only in memory is lost.";
+}
+
+/** The messages, and the question before a stop. The frame shows this component once. */
+export function Toasts() {
+  return (
+    <>
+      <div class="toasts" role="status">
+        {toasts.value.map(({ key, text, detail, undo }) => (
+          <div key={key} class="toast">
+            <p>
+              {text}
+              {detail && <small>{detail}</small>}
+            </p>
+            {undo && <Action run={() => undo().then(() => dismiss(key))}>Undo</Action>}
+            <i onAnimationEnd={() => dismiss(key)} />
+          </div>
+        ))}
+      </div>
+      {question.value && <Question {...question.value} />}
+    </>
+  );
+}
+
+function Question({ instances, answer }: NonNullable<typeof question.value>) {
+  const others = instances.filter(({ owner }) => !isMe(owner));
+  return (
+    <Dialog title={`Stop ${nameOf(instances)}?`} onClose={() => answer(false)}>
+      <div class="content">
+        <p>
+          {nameOf(others)} {others.length === 1 ? "belongs" : "belong"} to {listOf([...new Set(others.map(({ owner }) => owner))])}. The programs are stopped. All files stay.
+        </p>
+        <footer>
+          <button type="button" class="danger" onClick={() => answer(true)}>
+            Stop {nameOf(instances)}
+          </button>
+        </footer>
+      </div>
+    </Dialog>
+  );
+}

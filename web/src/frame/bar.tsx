@@ -1,0 +1,103 @@
+// The bar at the top, and the tab bar of phones.
+import { Menu } from "../components/menu";
+import { Segments, Who } from "../components/parts";
+import { me } from "../me";
+import { href } from "../router";
+import { type Screen, screens } from "../screens";
+import { session, signOut } from "../session";
+import { chooseTheme, theme } from "../theme";
+
+/** The mark is a quay with a ship, and also the letter b. */
+export const Mark = () => (
+  <svg width="19" height="20" viewBox="0 0 19 20" aria-hidden="true">
+    <rect width="4.6" height="20" rx="1.6" fill="currentColor" />
+    <rect x="6.8" y="7.4" width="12" height="12.6" rx="3.6" fill="var(--accent)" />
+  </svg>
+);
+
+const Icon = ({ path, size = 20, weight = 1.7 }: { path: string; size?: number; weight?: number }) => (
+  <svg viewBox="0 0 20 20" width={size} height={size} fill="none" stroke="currentColor" stroke-width={weight} stroke-linecap="round" stroke-linejoin="round" aria-hidden="true">
+    <path d={path} />
+  </svg>
+);
+
+const listed = () => screens.filter((screen) => !screen.isHidden);
+
+function Link({ screen, current, icon }: { screen: Screen; current?: Screen; icon?: string }) {
+  return (
+    <a href={href(screen.path)} aria-current={screen === current ? "page" : undefined} aria-keyshortcuts={screen.key}>
+      {icon && <Icon path={icon} />}
+      {screen.title}
+    </a>
+  );
+}
+
+export function Bar({ current, onFind }: { current?: Screen; onFind: () => void }) {
+  return (
+    <header class="top">
+      <a class="brand" href={href("")}>
+        <Mark />
+        berth
+      </a>
+      <nav aria-label="Screens">
+        {listed().map((screen) => (
+          <Link key={screen.path} screen={screen} current={current} />
+        ))}
+      </nav>
+      <div class="end">
+        <button type="button" class="find" aria-label="Find anything" aria-keyshortcuts="Control+K Meta+K" onClick={onFind}>
+          <Icon path="M14 9A5 5 0 1 1 4 9a5 5 0 0 1 10 0zM13 13l4 4" size={16} />
+          <span>Find anything</span>
+          <kbd aria-hidden="true">{/Mac/.test(navigator.userAgent) ? "⌘ K" : "Ctrl K"}</kbd>
+        </button>
+        {!session.value?.read_only && (
+          <a class={current?.path === "" ? "button primary" : "button"} href={href("create")} aria-keyshortcuts="n">
+            New run
+          </a>
+        )}
+        <OwnMenu />
+      </div>
+    </header>
+  );
+}
+
+const themes = [["system", "Automatic"], ["light", "Light"], ["dark", "Dark"]] as const;
+
+function OwnMenu() {
+  const user = session.value?.user ?? "";
+  return (
+    <Menu text={<Who user={user} large />} kind="self" label={`Menu of ${user}`}>
+      {() => (
+        <>
+          <p class="two-lines">
+            <b>{user}</b>
+            <small>{[me.value?.cluster_admin && "Admin of the cluster", me.value?.read_only && "This key only reads"].filter(Boolean).join(". ")}</small>
+          </p>
+          <Segments label="Colours of the page" options={themes} value={theme.value} onChange={chooseTheme} />
+          <hr />
+          <button type="button" onClick={signOut}>
+            Sign out
+          </button>
+        </>
+      )}
+    </Menu>
+  );
+}
+
+export function TabBar({ current }: { current?: Screen }) {
+  const rest = listed().filter(({ icon }) => !icon);
+  const more = (
+    <>
+      <Icon path="M4 10h.01M10 10h.01M16 10h.01" weight={2.6} />
+      More
+    </>
+  );
+  return (
+    <nav class="tabbar" aria-label="Screens">
+      {listed().map((screen) => screen.icon && <Link key={screen.path} screen={screen} current={current} icon={screen.icon} />)}
+      <Menu text={more} kind={current && rest.includes(current) ? "current" : undefined}>
+        {() => rest.map((screen) => <Link key={screen.path} screen={screen} current={current} />)}
+      </Menu>
+    </nav>
+  );
+}
