@@ -79,6 +79,11 @@ func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 	a.mu.Lock()
 	assignment, known := a.view.assignments[run], a.containerState(run)
 	a.mu.Unlock()
+	if known == runtime.StateCreated { // the program already runs and prints while the worker waits for the answer to its start
+		if c, err := a.cfg.Runtime.Inspect(ctx, run); err == nil {
+			known = c.State
+		}
+	}
 	switch {
 	case assignment == nil && known == "":
 		return model.Errorf(model.CodeNotFound, "node %s has no run %s", a.cfg.Facts.Name, run)

@@ -73,6 +73,27 @@ func TestCallsToAStartingAgent(t *testing.T) {
 	})
 }
 
+// A person who has seen the first output of a program can enter the container, although the agent hasn't noted the start.
+func TestExecDuringTheStart(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		h.OnExec("true", func(context.Context, runtimetest.ExecCall) int { return 0 })
+		resume := make(chan struct{})
+		h.conf = func(c *Config) {
+			c.Crash = func(point string) {
+				if point == crashAfterStart {
+					<-resume
+				}
+			}
+		}
+		d := h.startRun(t, nil)
+		if _, err := d.Exec(t.Context(), "run-1", process.ExecSpec{Command: []string{"true"}}, process.ExecStreams{}); err != nil {
+			t.Error(err)
+		}
+		close(resume)
+		d.stop(t)
+	})
+}
+
 // Errors say what to do and never contain a secret.
 func TestServiceErrors(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {

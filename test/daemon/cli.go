@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 )
 
 // BerthCommand returns a berth command that connects to the daemon.
@@ -37,7 +39,32 @@ func (d *Daemon) RunWithInput(stdin string, args ...string) Result {
 	if ctx.Err() != nil {
 		d.T.Fatalf("berth %q: %v\n%s%s", args, ctx.Err(), stdout.String(), stderr.String())
 	}
-	return Result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
+	r := Result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
+	if r.Code != 0 {
+		d.failed.add(args, r)
+	}
+	return r
+}
+
+// failedCommands has the latest failed commands of berth with their error output, because a test may fail on a
+// consequence and not print the cause.
+type failedCommands struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (f *failedCommands) add(args []string, r Result) {
+	const kept = 5
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	line := fmt.Sprintf("berth %.200q: exit code %d: %.600s", args, r.Code, strings.TrimSpace(r.Stderr))
+	f.lines = append(f.lines[max(0, len(f.lines)+1-kept):], line)
+}
+
+func (f *failedCommands) String() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return strings.Join(f.lines, "\n")
 }
 
 // Run runs a berth command and returns the output. The test fails if the command fails.

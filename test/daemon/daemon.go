@@ -46,6 +46,7 @@ type Daemon struct {
 	Before Counts // host resources before the start of the daemon
 
 	cleanUpErrors []string
+	failed        *failedCommands
 }
 
 // New prepares a daemon, but doesn't start the process. The test fails if the daemon leaves
@@ -60,14 +61,15 @@ func New(t *testing.T, args ...string) *Daemon {
 	s := claimSlot(t)
 	d := &Daemon{
 		T: t, Dir: dir, Path: filepath.Join(dir, "berth.sock"), HTTP: FreeAddress(t), Args: args, Name: s.name(),
-		Bridge: s.bridge(), Subnet: s.subnet(), Ports: s.ports(),
+		Bridge: s.bridge(), Subnet: s.subnet(), Ports: s.ports(), failed: &failedCommands{},
 	}
 	d.Before = d.Leftovers()
 	t.Cleanup(func() {
 		d.CleanUp()
 		if t.Failed() {
 			// The most useful lines come last, because long outputs are often shown without their beginning.
-			t.Logf("log of berthd:\n%s\nwarnings and errors in it:\n%s\nerrors of the clean-up: %q", d.Log(), d.warnings(), d.cleanUpErrors)
+			t.Logf("log of berthd:\n%s\nwarnings and errors in it:\n%s\nlast failed commands:\n%s\nerrors of the clean-up: %q",
+				d.Log(), d.warnings(), d.failed, d.cleanUpErrors)
 		}
 	})
 	return d
