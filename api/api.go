@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"berth/api/access"
+	"berth/cluster/gpuhistory"
 	"berth/cluster/notify/send"
 	"berth/model"
 	"berth/state"
@@ -60,10 +61,12 @@ type ClusterStatus struct {
 
 // Forecaster predicts when waiting runs will start. The argument nameOf returns "" for runs that the caller may not see.
 type Forecaster interface {
-	// Queue returns the waiting runs that the caller may see, in the order of the queue.
+	// Queue returns the waiting runs in the order of the queue. Runs that the caller may not see have hidden entries.
 	Queue(view state.View, now time.Time, nameOf func(*model.Run) (name, owner string)) []*model.QueueEntry
 	// QueueEntry returns the entry of a pending run with all details.
 	QueueEntry(view state.View, now time.Time, run *model.Run, nameOf func(*model.Run) (name, owner string)) *model.QueueEntry
+	// LatestEnd returns the latest end of an active run; zero: unknown.
+	LatestEnd(view state.View, run *model.Run) time.Time
 }
 
 // Config configures a Service. Cluster, Version, NodeID, Log, Explain and DryRun are required.
@@ -81,6 +84,8 @@ type Config struct {
 	// that the caller may not see. Without DescribeWait, the API shows the stored messages.
 	DescribeWait func(view state.View, run *model.Run, nameOf func(*model.Run) (name, owner string)) string
 	Forecaster   Forecaster // nil: the API shows no queue
+	// GPUHistory answers requests for the timeline; nil: the timeline has only the runs and outages of the state.
+	GPUHistory *gpuhistory.Store
 	// CanMove reports whether an active run could move to other GPUs, at the latest after other runs have ended.
 	// nil: every run can move.
 	CanMove func(view state.View, run *model.Run) bool

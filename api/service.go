@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"berth/api/access"
+	"berth/cluster/gpuhistory"
 	"berth/model"
 	"berth/state"
 )
@@ -38,6 +39,9 @@ func NewService(c Config) (*Service, error) {
 	s := &Service{Config: c, streamedBodies: map[string]bool{}, streamedResponses: map[string]bool{}}
 	if s.CanMove == nil {
 		s.CanMove = func(state.View, *model.Run) bool { return true }
+	}
+	if s.GPUHistory == nil {
+		s.GPUHistory = gpuhistory.New()
 	}
 	if s.Now == nil {
 		s.Now = time.Now

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"log/slog"
 	"time"
 
@@ -39,6 +40,8 @@ type Config struct {
 	// OnHeartbeat gets the heartbeats of all nodes, on the leader. Default: heartbeats are
 	// ignored.
 	OnHeartbeat func(model.Heartbeat)
+	// GPUHistory returns this server's history of a day for another server, see Cluster.GPUHistoryOf. May be nil.
+	GPUHistory func(model.Day) (json.RawMessage, error)
 
 	// Listen is the address (host:port) for other hosts. The port opens with the first join
 	// token. Empty: this server stays alone.

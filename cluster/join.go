@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"berth/cluster/gpuhistory"
 	"berth/cluster/link"
 	"berth/cluster/trust"
 	"berth/runtime/durablefile"
@@ -191,7 +192,7 @@ func loadJoiningIdentity(dir, node string) (*trust.Identity, error) {
 func moveOldCluster(dir string) (string, error) {
 	to, err := NewOldFilesDir(dir, "join")
 	if err == nil {
-		err = errors.Join(moveAway(dir, raftFolder, to), moveAway(dir, keysFile, to))
+		err = errors.Join(moveAway(dir, raftFolder, to), moveAway(dir, keysFile, to), moveAway(dir, gpuhistory.FileName, to))
 	}
 	if err != nil {
 		return "", fmt.Errorf("move this host's own cluster out of the way: %w", err)

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"crypto"
+	"encoding/json"
 	"net/http"
 	"time"
 
@@ -12,7 +13,10 @@ import (
 	"berth/model"
 )
 
-const pathCertificate = "/node/certificate"
+const (
+	pathCertificate = "/node/certificate"
+	pathGPUHistory  = "/server/gpu-history"
+)
 
 // SetAPI sets the handler for API requests from workers. Each request has the credentials of
 // its user.
@@ -35,6 +39,16 @@ func (c *Cluster) Node(id string) (model.NodeService, error) {
 		return nil, model.Errorf(model.CodeNotFound, "there is no node %q: berth node ls lists them", id)
 	}
 	return nil, model.Errorf(model.CodeUnavailable, "node %s isn't connected: is berthd running there?", node.Name)
+}
+
+// GPUHistoryOf returns the result of Config.GPUHistory on another server.
+func (c *Cluster) GPUHistoryOf(ctx context.Context, server string, day model.Day) (history json.RawMessage, err error) {
+	client := c.network.mesh.client(server)
+	if client == nil {
+		return nil, model.Errorf(model.CodeUnavailable, "server %s isn't connected", server)
+	}
+	err = link.Call(ctx, client, pathGPUHistory, day, &history)
+	return history, err
 }
 
 // AgentServer returns a new nodeapi.Server, which answers the requests of a node's agent from this server's state.
@@ -96,6 +110,9 @@ func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
 	mux.Handle(pathStatus, link.Handle(func(context.Context, struct{}) (serverReport, error) { return c.report(), nil }))
 	mux.Handle(pathMembers, link.Handle(func(ctx context.Context, _ struct{}) ([]model.Server, error) { return c.Members(ctx) }))
 	mux.Handle(pathDiverged, link.Handle(c.handleDiverged))
+	if export := c.cfg.GPUHistory; export != nil {
+		mux.Handle(pathGPUHistory, link.Handle(func(_ context.Context, day model.Day) (json.RawMessage, error) { return export(day) }))
+	}
 	mux.HandleFunc("/agent/", c.serveLocalAgent)
 }
 

@@ -58,12 +58,12 @@ type Reading struct {
 	IdleRate int64 `json:"idle_micro_usd_per_hour,omitempty" doc:"what the runs pay for an hour of the idle device, with its part of their cores and memory"`
 }
 
-// shortestIdleTime is the shortest idle time that isn't a normal pause of the work.
-const shortestIdleTime = time.Minute
+// ShortestIdleTime is the shortest idle time that isn't a normal pause of the work.
+const ShortestIdleTime = time.Minute
 
 // IsIdle reports whether runs hold the device without using the device for at least a minute.
 func (r *Reading) IsIdle(now time.Time) bool {
-	return !r.IdleSince.IsZero() && now.Sub(r.IdleSince) >= shortestIdleTime
+	return !r.IdleSince.IsZero() && now.Sub(r.IdleSince) >= ShortestIdleTime
 }
 
 // Process is a process that uses a device.

@@ -34,6 +34,15 @@ type QueueEntry struct {
 
 	StartsAt       time.Time `json:"starts_at,omitzero" doc:"expected start, if all runs use their whole time and no new run goes first; absent: unknown"`
 	UnknownBecause string    `json:"unknown_because,omitempty" doc:"why no start is known, such as: nb (anna) has no end"`
+	Why            string    `json:"why,omitempty" doc:"the cause of the expected start, such as: when train ends on gpu-1; without a start, the same as unknown_because"`
+	// The expected place and end are absent without an expected start.
+	Node     string    `json:"node,omitempty" doc:"id of the expected node"`
+	NodeName string    `json:"node_name,omitempty"`
+	GPUs     []int     `json:"gpus,omitempty" doc:"indexes of the expected GPUs, ascending; absent: no GPUs, or a MIG slice that doesn't exist yet"`
+	EndsAt   time.Time `json:"ends_at,omitzero" doc:"expected end; absent: unknown"`
+	IsHidden bool      `json:"hidden,omitempty" doc:"the run is in a workspace that you may not see, so the entry has only the position, the number of GPUs, the place and the times"`
+	// Devices has the expected GPUs for the price of the run.
+	Devices []DeviceAllocation `json:"-"`
 	// Only the explanation of an instance has the following fields.
 	InTheWay []Blocker `json:"in_the_way,omitempty" doc:"active runs that must end first; absent in lists"`
 	Advice   []Advice  `json:"advice,omitempty" doc:"changes with which the run would start sooner; absent in lists"`

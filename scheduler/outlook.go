@@ -38,8 +38,9 @@ func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *o
 
 func (o *outlook) simulatedQueue() []*model.Run { return o.queue[:min(len(o.queue), maxSimulatedRuns)] }
 
-// Queue returns the waiting runs that the reader may see, with their expected starts: first the queue in its order,
-// then the pending runs that aren't eligible, for example because of a limit.
+// Queue returns the waiting runs with their expected starts: first the queue in its order, then the pending runs that
+// aren't eligible, for example because of a limit. A run that the reader may not see has a hidden entry if the run is
+// in the queue, and else no entry.
 func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) (entries []*model.QueueEntry) {
 	o := p.newOutlook(view, now, nameOf)
 	o.isComplete = o.future.run(func(time.Time) bool { return false })
@@ -47,6 +48,8 @@ func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) (entrie
 	add := func(run *model.Run, position int) {
 		if name, _ := nameOf(run); name != "" && !isListed[run.ID] {
 			entries, isListed[run.ID] = append(entries, o.entryOf(run, position)), true
+		} else if name == "" && position > 0 {
+			entries = append(entries, o.hiddenEntryOf(run, position))
 		}
 	}
 	for i, run := range o.queue {
@@ -76,9 +79,10 @@ func (p *Planner) QueueEntry(view state.View, now time.Time, run *model.Run, nam
 
 // entryOf returns the entry of a run for a list. position is 0 for a run that isn't in the queue.
 func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
-	name, _ := o.nameOf(run)
-	e := &model.QueueEntry{Position: position, Run: run.ID, Instance: run.Instance, Name: name, Workspace: run.Workspace, User: run.User,
-		Resources: run.Resources, Since: run.Since, Reason: run.Reason, OnWait: state.WaitPolicyOf(o.present.view, run), StartsAt: o.future.starts[run.ID].UTC()}
+	e := o.hiddenEntryOf(run, position)
+	e.Name, _ = o.nameOf(run)
+	e.IsHidden, e.Run, e.Instance, e.Workspace, e.User = false, run.ID, run.Instance, run.Workspace, run.User
+	e.Resources, e.Reason, e.OnWait = run.Resources, run.Reason, state.WaitPolicyOf(o.present.view, run)
 	if run.Array != "" {
 		if array := o.present.view.Instance(run.Array); array != nil {
 			e.Array = array.Name
@@ -86,6 +90,7 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 	}
 	switch {
 	case !e.StartsAt.IsZero():
+		e.Why = o.explainStart(run)
 	case position == 0:
 		e.UnknownBecause = "it isn't in the queue yet: " + run.Message
 	case position > maxSimulatedRuns || !o.isComplete:
@@ -93,6 +98,7 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 	default:
 		e.UnknownBecause = o.explainUnknownStart(run)
 	}
+	e.Why = cmp.Or(e.Why, e.UnknownBecause)
 	return e
 }
 

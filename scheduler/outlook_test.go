@@ -29,6 +29,9 @@ func (l *lab) entry(name string) *model.QueueEntry {
 // queue returns a line for each waiting run.
 func (l *lab) queue() (lines []string) {
 	for _, e := range l.loop.Planner.Queue(l.View(), l.now, l.nameOf) {
+		if e.IsHidden {
+			continue
+		}
 		start := e.UnknownBecause
 		if !e.StartsAt.IsZero() {
 			start = "in " + e.StartsAt.Sub(l.now).String()

@@ -23,8 +23,10 @@ type simulation struct {
 
 	waiting []waitingRun // in the order of the queue
 	starts  map[string]time.Time
-	last    *round // of the latest step
-	work    int    // see maxWork
+	places  map[string]expectedPlace // of the runs in starts
+	ended   []endedRun               // at the time now
+	last    *round                   // of the latest step
+	work    int                      // see maxWork
 }
 
 // waitingRun is a run in the queue of a simulation.
@@ -64,7 +66,7 @@ func cloneHosts(hosts []host) []host {
 // withQueue returns a copy of a new simulation, with waiting runs.
 func (s *simulation) withQueue(queue []*model.Run) *simulation {
 	c := &simulation{view: s.view, now: s.now, hosts: cloneHosts(s.hosts), runs: slices.Clone(s.runs),
-		totals: map[state.RunScope]state.RunTotals{}, starts: map[string]time.Time{}}
+		totals: map[state.RunScope]state.RunTotals{}, starts: map[string]time.Time{}, places: map[string]expectedPlace{}}
 	for _, run := range queue {
 		c.waiting = append(c.waiting, waitingRun{run: run, request: RequestForRun(s.view, run)})
 	}
@@ -93,7 +95,9 @@ func (s *simulation) run(isDone func(next time.Time) bool) (isComplete bool) {
 		if s.work > maxWork {
 			return false
 		}
-		s.now = next
+		if next.After(s.now) {
+			s.now, s.ended = next, nil
+		}
 		s.end(func(a *allocation) bool { return a.hasEnd() && !a.endsBy.After(next) || s.isOnReservedGPU(a.run) })
 	}
 }
@@ -138,7 +142,7 @@ func (s *simulation) step() (next time.Time) {
 		case d.Reason.Code == CodeWaitingForLentGPUs && d.Expected != nil:
 			s.start(&w, d.Expected.Place, slices.MaxFunc([]time.Time{s.now, d.Expected.StartsBy}, time.Time.Compare))
 		case d.Reason.Code == CodeWaitingForSlice && d.HasReservation:
-			s.startOnNewSlice(&w)
+			s.startOnNewSlice(&w, d.Preparation.Node)
 		default:
 			if len(d.Preparation.Preempt) > 0 && s.end(func(a *allocation) bool { return slices.Contains(d.Preparation.Preempt, a.run.ID) }) {
 				next = s.now
@@ -192,11 +196,12 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time) {
 	s.runs[index] = append(slices.Clip(s.runs[index]), a)
 	s.count(w.run, 1)
 	s.starts[w.run.ID] = at
+	s.places[w.run.ID] = expectedPlace{Place: place, endsBy: a.endsBy, isLent: at.After(s.now), after: s.findPredecessor(place.Node, a.devices)}
 }
 
 // startOnNewSlice starts a run for which the latest round makes a MIG slice. The simulation has no device for the
 // slice, and so makes no further slices on the same GPU.
-func (s *simulation) startOnNewSlice(w *waitingRun) {
+func (s *simulation) startOnNewSlice(w *waitingRun, node string) {
 	for i := range s.hosts {
 		for j := range s.hosts[i].devices {
 			s.hosts[i].devices[j].getsSlice = s.last.hosts[i].devices[j].getsSlice
@@ -204,6 +209,9 @@ func (s *simulation) startOnNewSlice(w *waitingRun) {
 	}
 	s.count(w.run, 1)
 	s.starts[w.run.ID] = s.now
+	run := *w.run
+	run.Times.Assigned, run.Times.Running = s.now, s.now
+	s.places[w.run.ID] = expectedPlace{Place: model.Place{Node: node}, endsBy: latestEnd(s.view, &run), after: s.findPredecessor(node, nil)}
 }
 
 // end ends the active runs for which isOver returns true, and reports whether a run has ended.
@@ -217,6 +225,7 @@ func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 				continue
 			}
 			s.hosts[i].release(a)
+			s.ended = append(s.ended, endedRun{allocation: a, isStopped: !a.hasEnd() || a.endsBy.After(s.now)})
 			if hasEnded = true; a.run.Phase.IsActive() {
 				s.count(a.run, -1)
 			}

@@ -12,6 +12,7 @@ func Register(r *api.Router) {
 		registerNodes, registerNodeActions, registerShares, registerEvents, registerTemplates, registerInstances,
 		registerInstanceActions, registerUploads, registerRuns, registerReadings, registerVolumes, registerExec,
 		registerLogs, registerFiles, registerQueue, registerReservations, registerNotifications,
+		registerTimeline,
 	} {
 		register(r)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"berth/api"
 	"berth/model"
@@ -33,6 +34,11 @@ func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *
 				why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
 			}
 			p := v.Explain(state.ViewAt(v.View, v.Now()), run)
+			if q := why.Queue; q != nil && q.Node != "" && !p.Fits { // the queue has the only forecast
+				p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}
+			} else if p.Expected != nil {
+				p.Expected.StartsBy = time.Time{}
+			}
 			addPrice(v, run, &p)
 			why.Placement = &p
 		}

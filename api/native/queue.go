@@ -30,7 +30,12 @@ func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error
 	return func() { releasePlanner(); releaseCaller() }, nil
 }
 
-func listQueue(ctx context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.QueueEntry], error) {
+type queueInput struct {
+	api.Paging
+	Others bool `query:"others" doc:"also the runs of workspaces that you may not see, without names"`
+}
+
+func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageResponse[model.QueueEntry], error) {
 	release, err := acquirePlanner(ctx, v)
 	if err != nil {
 		return nil, err
@@ -40,8 +45,9 @@ func listQueue(ctx context.Context, v *api.View, in *api.Paging) (*api.PageRespo
 	if v.Forecaster != nil {
 		entries = v.Forecaster.Queue(v.View, v.Now(), runNamer(v))
 	}
+	entries = slices.DeleteFunc(entries, func(e *model.QueueEntry) bool { return e.IsHidden && !in.Others })
 	slices.SortFunc(entries, func(a, b *model.QueueEntry) int { return strings.Compare(queueKey(a), queueKey(b)) })
-	return api.Paginate(v, "queue", in, slices.Values(entries), queueKey)
+	return api.Paginate(v, "queue", &in.Paging, slices.Values(entries), queueKey)
 }
 
 // queueKey sorts entries by position, and entries without a position last.

@@ -242,6 +242,11 @@ var enums = map[string][]string{
 	"berth/model.WaitPolicy": {
 		"ask",
 	},
+	"berth/model/timeline.OutageKind": {
+		"broken",
+		"down",
+		"maintenance",
+	},
 	"berth/runtime/listing.Type": {
 		"file",
 		"directory",

@@ -27,6 +27,8 @@ func (f slowForecaster) QueueEntry(state.View, time.Time, *model.Run, func(*mode
 	return nil
 }
 
+func (slowForecaster) LatestEnd(state.View, *model.Run) time.Time { return time.Time{} }
+
 // One caller asks for the queue many times at once. The request of a colleague waits for only one of these requests.
 func TestCallersTakeTurnsForTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -115,7 +115,7 @@ func (p *components) newAPI() (err error) {
 	config := api.Config{
 		Version: version, NodeID: p.node, Log: componentLog(p.log, "api"), Explain: explainRun,
 		DescribeWait: planner.DescribeWait, Forecaster: planner, CanMove: planner.CanMove, DryRun: newDryRun(planner),
-		Metrics: p.metrics.Handler(), Observe: p.metrics.Observe, Dialects: dialects.All(), Sender: p.sender,
+		Metrics: p.metrics.Handler(), Observe: p.metrics.Observe, Dialects: dialects.All(), Sender: p.sender, GPUHistory: p.gpuHistory,
 		Config: access.Config{RequestsPerSecond: int(p.config.Limits.RequestsPerSecond), LocalURL: p.config.localURL(), PublicURL: p.config.publicURL(), Page: web.Handler()},
 	}
 	if p.cluster.worker != nil {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"berth/cluster/connlimit"
+	"berth/cluster/gpuhistory"
 	"berth/state"
 )
 
@@ -81,6 +82,8 @@ func (p *components) runServices(ctx context.Context, l *listeners) error {
 	run(p.metrics.Run)
 	if p.cluster.server != nil {
 		run(p.api.Run)
+		recorder := &gpuhistory.Recorder{Store: p.gpuHistory, Cluster: p.cluster.server, NodeID: p.node, Now: wallClock, Log: componentLog(p.log, "gpu-history")}
+		run(p.whenReady(recorder.Run))
 	}
 
 	control := p.api.Server(p.api.Handler())

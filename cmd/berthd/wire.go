@@ -11,6 +11,7 @@ import (
 	"berth/agent/guard"
 	"berth/api/server"
 	"berth/cluster"
+	"berth/cluster/gpuhistory"
 	"berth/cluster/leader"
 	"berth/cluster/notify"
 	"berth/cluster/notify/send"
@@ -44,6 +45,8 @@ type components struct {
 	guard     *guard.Supervisor
 	agent     *agent.Agent
 	api       *server.API
+
+	gpuHistory *gpuhistory.Store // nil on a worker
 }
 
 // open opens and connects all components; none of them runs yet. The caller calls close, also after an error.
@@ -104,11 +107,12 @@ func (p *components) openServer() error {
 		Now:        wallClock, Boottime: boottime,
 		Notify: func(ctx context.Context) { p.notifier.Run(ctx, p.cluster.server) },
 	})
+	p.gpuHistory = gpuhistory.Open(p.config.DataDir, componentLog(p.log, "gpu-history"))
 	c, err := cluster.Open(cluster.Config{
 		Dir: p.config.DataDir, NodeID: p.node, Name: nodeName(p.config), Store: state.New(),
 		Log: componentLog(p.log, "cluster"), Prepare: p.leader.Prepare, OnHeartbeat: p.leader.RecordHeartbeat,
 		RunLeader: func(ctx context.Context, term uint64) error { return p.leader.Run(ctx, p.cluster.server, term) },
-		Listen:    p.config.TLSListen, Advertise: p.config.TLSAdvertise, Version: version,
+		Listen:    p.config.TLSListen, Advertise: p.config.TLSAdvertise, Version: version, GPUHistory: p.gpuHistory.Export,
 		WebCertificate: web, MaxConnections: int(p.config.Limits.Connections),
 		LogSpace: raftLogSpace, Now: wallClock, RaftMultiplier: int(p.config.Cluster.RaftMultiplier),
 	})

@@ -21,9 +21,10 @@ type NameResolver struct {
 	instances  map[string]string       // by id of the instance, and by id of its latest run
 	devices    map[string][]gpu.Device // by node
 	projects   map[string]string
-	shortages  map[string]string // by id of the run; filled together with instances
-	owners     map[string]string // by id of the latest run of an instance
-	current    string            // slug or id of the workspace of the call; empty: not requested yet
+	shortages  map[string]string  // by id of the run; filled together with instances
+	owners     map[string]string  // by id of the latest run of an instance
+	queue      []model.QueueEntry // nil: not requested yet
+	current    string             // slug or id of the workspace of the call; empty: not requested yet
 }
 
 // NewNameResolver returns a resolver for one output. ctx applies to all requests.
@@ -67,6 +68,21 @@ func (n *NameResolver) Instance(id string) string {
 func (n *NameResolver) Shortage(run string) string {
 	n.Instance(run)
 	return n.shortages[run]
+}
+
+// QueueEntry returns the first entry of an instance or an array in the queue; nil: there is none.
+func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
+	if n.queue == nil {
+		entries, _ := Queue.All()(n.ctx, n.cl)
+		n.queue = append([]model.QueueEntry{}, entries...)
+	}
+	for i := range n.queue {
+		e := &n.queue[i]
+		if array, _, isMember := model.SplitMemberRef(e.Instance); e.Position > 0 && (e.Instance == instance || isMember && array == instance) {
+			return e
+		}
+	}
+	return nil
 }
 
 // findName returns the name for an id, or the id if the name is unknown. *names is a cache. On the first use, findName

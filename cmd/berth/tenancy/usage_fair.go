@@ -8,6 +8,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
 	"berth/model"
 )
 
@@ -65,6 +66,15 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 	}
 	add("WAITING", func(r *model.FairShareUser) string { return strconv.Itoa(r.Waiting) })
 	add("NEXT", func(r *model.FairShareUser) string { return r.NextName })
+	start := func(r *model.FairShareUser) string {
+		if e := n.QueueEntry(r.NextInstance); e != nil && !e.StartsAt.IsZero() {
+			return quantity.FormatTimeAndRemaining(e.StartsAt)
+		}
+		return ""
+	}
+	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.Position > 0 && start(&r) != "" }) {
+		add("EXPECTED START", start)
+	}
 	add("WHY", func(r *model.FairShareUser) string { return r.Why })
 	return columns
 }

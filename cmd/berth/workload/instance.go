@@ -46,6 +46,7 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 	if l.Array != "" {
 		own = append(own, output.Column[model.Instance]{Title: "VALUES", Cell: valuesText})
 	}
+	waitNotes := newWaitNotes(n)
 	return output.View[model.Instance]{
 		ID: func(i *model.Instance) string { return i.ID },
 		Columns: slices.Concat([]output.Column[model.Instance]{
@@ -59,7 +60,7 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(i *model.Instance) string { return n.InWorkspace(i.Workspace, i.Message) }},
 		}),
 		Detail: func(i *model.Instance) []output.Section { return instanceDetail(n, i) },
-		Notes:  func(i *model.Instance) []string { return warningNotes(n, i) },
+		Notes:  func(i *model.Instance) []string { return append(warningNotes(n, i), waitNotes(i)...) },
 	}
 }
 

@@ -60,7 +60,32 @@ func startText(e *model.QueueEntry) string {
 	if e.StartsAt.IsZero() {
 		return "unknown, because " + e.UnknownBecause
 	}
-	return quantity.FormatTimeAndRemaining(e.StartsAt)
+	return quantity.FormatTimeAndRemaining(e.StartsAt) + ", " + e.Why
+}
+
+// maxWaitNotes is the number of waiting instances whose expected start a list of instances shows.
+const maxWaitNotes = 5
+
+// newWaitNotes returns a function with the note for each instance of one list: the position and the expected start.
+func newWaitNotes(n *cli.NameResolver) func(*model.Instance) []string {
+	count := 0
+	return func(i *model.Instance) []string {
+		if count > maxWaitNotes || !isQueued(i) && (i.JobArray == nil || !isActiveOrFailed(i)) {
+			return nil
+		}
+		e := n.QueueEntry(i.ID)
+		if e == nil {
+			return nil
+		}
+		if count++; count > maxWaitNotes {
+			return []string{"berth queue shows the expected starts of all waiting runs"}
+		}
+		return []string{fmt.Sprintf("%s: %s", e.Name, positionAndStartText(e))}
+	}
+}
+
+func positionAndStartText(e *model.QueueEntry) string {
+	return fmt.Sprintf("position %d in the queue; expected start: %s", e.Position, startText(e))
 }
 
 // queueSections describe the wait of a run in the queue. e may be nil.
@@ -120,7 +145,7 @@ func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []str
 		return nil // error ignored: the lines are only an addition
 	}
 	e := why.Queue
-	return append([]string{fmt.Sprintf("position %d in the queue; expected start: %s", e.Position, startText(e))}, adviceLines(cli.NewNameResolver(ctx, cl), e)...)
+	return append([]string{positionAndStartText(e)}, adviceLines(cli.NewNameResolver(ctx, cl), e)...)
 }
 
 // printQueueLines prints the queueLines of an instance below its status.

@@ -1,0 +1,20 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"berth/model/timeline"
+)
+
+// Timeline returns who had which GPU in a period.
+func Timeline(ctx context.Context, c *Client, q timeline.Query) (*timeline.Timeline, error) {
+	query := params{"step": q.StepSeconds, "node": q.Node, "instance": q.Instance}
+	for name, at := range map[string]time.Time{"from": q.From, "to": q.To} {
+		if !at.IsZero() {
+			query[name] = at.UTC().Format(time.RFC3339Nano)
+		}
+	}
+	return requestObject[timeline.Timeline](ctx, c, request{method: http.MethodGet, path: path("timeline"), query: query})
+}

@@ -1,0 +1,134 @@
+package gpuhistory
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"berth/model"
+	"berth/runtime/durablefile"
+)
+
+// FileName is the name of the history in the data directory.
+const FileName = "gpu-history"
+
+const (
+	// minGrowth is how many bytes may be appended to a small file before the file is written again.
+	minGrowth = 1 << 20
+	// maxLine is more than the length of any record. A longer line is the result of damage.
+	maxLine = 1 << 20
+)
+
+// file has a line for each record: a checksum, a blank, and JSON. So damage costs only the damaged lines.
+type file struct {
+	path string
+
+	mu   sync.Mutex
+	room int // bytes that may be appended; below 0, the next Save writes the whole file again
+}
+
+// Open reads the history in a data directory. Open never fails: it logs what can't be read, and continues with the rest.
+func Open(dir string, log *slog.Logger) *Store {
+	s := New()
+	s.file = &file{path: filepath.Join(dir, FileName), room: -1}
+	leftovers, _ := filepath.Glob(s.file.path + ".new-*") // of a crash during a Save
+	for _, path := range leftovers {
+		_ = os.Remove(path) // the next start tries again
+	}
+	damaged, err := readRecords(s.file.path, func(r record) { s.merge(r) })
+	if damaged > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		log.Warn("a part of the GPU history can't be read, so the timeline may have gaps", "file", s.file.path, "damaged_lines", damaged, "error", err)
+	}
+	return s
+}
+
+func readRecords(path string, add func(record)) (damaged int, err error) {
+	f, err := os.Open(path) // #nosec G304 -- below the operator's data_dir
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	lines := bufio.NewReaderSize(f, maxLine)
+	for err == nil || errors.Is(err, bufio.ErrBufferFull) {
+		var line []byte
+		line, err = lines.ReadSlice('\n')
+		sum, text, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte(" "))
+		var r record
+		if string(sum) == checksum(text) && json.Unmarshal(text, &r) == nil {
+			add(r)
+		} else if len(line) > 0 {
+			damaged++
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return damaged, err
+}
+
+func checksum(text []byte) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE(text)) }
+
+func writeRecords(to io.Writer, records []record) (size int, err error) {
+	w := bufio.NewWriter(to)
+	for _, r := range records {
+		text, err := json.Marshal(r)
+		if err != nil {
+			return size, err
+		}
+		n, _ := fmt.Fprintf(w, "%s %s\n", checksum(text), text) // Flush returns the error
+		size += n
+	}
+	return size, w.Flush()
+}
+
+// Save appends the changes to the file. Save writes the whole file again when the file has doubled, after a start, and
+// after an error. So the size of the file is bounded, and no line is appended to a torn line.
+func (s *Store) Save() (err error) {
+	f := s.file
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s.mu.Lock()
+	records := s.unsaved
+	if s.unsaved = nil; f.room < 0 {
+		records = s.records(func(model.Day) bool { return true })
+	}
+	s.mu.Unlock()
+	if f.room < 0 {
+		err = f.replace(records)
+	} else if len(records) > 0 {
+		err = f.append(records)
+	}
+	if err != nil {
+		f.room = -1
+		return fmt.Errorf("save the GPU history: %w", err)
+	}
+	return nil
+}
+
+func (f *file) replace(records []record) error {
+	return durablefile.WriteFrom(f.path, func(w io.Writer) error {
+		size, err := writeRecords(w, records)
+		f.room = max(size, minGrowth)
+		return err
+	})
+}
+
+// append doesn't wait for the disk: a power failure may cost the last lines.
+func (f *file) append(records []record) error {
+	out, err := os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return err
+	}
+	size, err := writeRecords(out, records)
+	f.room -= size
+	return errors.Join(err, out.Close())
+}

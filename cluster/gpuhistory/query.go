@@ -1,0 +1,188 @@
+package gpuhistory
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/model/timeline"
+	"berth/state"
+	"berth/state/billing"
+)
+
+// Bounds of an answer.
+const (
+	defaultPeriod = 24 * time.Hour
+	defaultSteps  = 200
+	maxSteps      = 1500
+	maxLoadBytes  = 1 << 20 // of all lanes together
+	maxRuns       = 10_000
+	maxIdleSpans  = 10_000
+)
+
+// Reader says what the caller of a query may see.
+type Reader struct {
+	CanSee func(workspaceID string) bool
+	// LatestEnd returns the latest end of an active run; zero: unknown.
+	LatestEnd func(*model.Run) time.Time
+}
+
+// window is the period of an answer.
+type window struct {
+	from, to, now time.Time
+	stepSeconds   int64
+}
+
+// newWindow applies the defaults and the bounds. It counts in seconds, because a time.Duration ends at 292 years.
+func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
+	to, toErr := model.StoredTime("to", cmp.Or(q.To, now))
+	from, fromErr := model.StoredTime("from", cmp.Or(q.From, to.Add(-defaultPeriod)))
+	switch err := cmp.Or(toErr, fromErr); {
+	case err != nil:
+		return nil, err
+	case q.To.IsZero() && !from.Before(to):
+		return nil, model.InvalidField("from", "%s is in the future: choose an earlier start, or add the end with to", from.Format(model.TimeLayout))
+	case !from.Before(to):
+		return nil, model.InvalidField("to", "the end (%s) must be after the start (%s)", to.Format(time.RFC3339), from.Format(time.RFC3339))
+	case to.Unix() <= 0:
+		return nil, model.InvalidField("to", "%s is before 1970: choose a later end", to.Format(model.TimeLayout))
+	}
+	first := max(0, from.Unix())
+	seconds, steps := to.Unix()-first, int64(max(1, min(maxSteps, maxLoadBytes/max(1, lanes))))
+	step := max(1, cmp.Or(q.StepSeconds, seconds/defaultSteps), (seconds+steps-1)/steps)
+	step = (step + 59) / 60 * 60
+	return &window{from: time.Unix(first-first%step, 0).UTC(), to: to, now: now.UTC(), stepSeconds: step}, nil
+}
+
+// overlaps reports whether a span has a time in the window. A span without an end goes on forever.
+func (w *window) overlaps(from, until time.Time) bool {
+	return from.Before(w.to) && (until.IsZero() || until.After(w.from))
+}
+
+// query builds one answer.
+type query struct {
+	timeline.Query
+	Reader
+	*window
+	store *Store
+	view  state.View
+	lanes laneCache
+	hosts map[string]*timeline.HostLanes // by id
+}
+
+// Timeline answers a query from memory. q.Node and q.Instance are ids. The error for a bad period has CodeInvalid.
+func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reader Reader) (*timeline.Timeline, error) {
+	s.Observe(view, now)
+	b := &query{Query: q, Reader: reader, store: s, view: view, lanes: laneCache{view, map[string]lanes{}}, hosts: map[string]*timeline.HostLanes{}}
+	count := 0
+	for n := range view.Nodes() {
+		if q.Instance == "" && (q.Node == "" || q.Node == n.ID) && len(b.lanes.of(n.ID)) > 0 {
+			count += len(b.lanes.of(n.ID))
+			b.addLanes(n.ID, n.Name, "", slices.Collect(maps.Keys(b.lanes.of(n.ID))))
+		}
+	}
+	var err error
+	if b.window, err = newWindow(q, now, count); err != nil {
+		return nil, err
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	answer := &timeline.Timeline{From: b.from, To: b.to, Now: b.now, StepSeconds: b.stepSeconds, OmittedRuns: b.addRuns()}
+	b.addOutages()
+	b.addReservations()
+	for _, h := range b.hosts {
+		b.completeLanes(h)
+		answer.Hosts = append(answer.Hosts, *h)
+	}
+	slices.SortFunc(answer.Hosts, func(x, y timeline.HostLanes) int { return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.ID, y.ID)) })
+	return answer, nil
+}
+
+// addLanes adds a host and lanes, unless the answer has them. name and gpuType count if the state has lost the hardware.
+func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.HostLanes {
+	h := b.hosts[node]
+	if h == nil {
+		h = &timeline.HostLanes{ID: node, Name: name, IsRemoved: true}
+		if n := b.view.Node(node); n != nil {
+			h.Name, h.IsRemoved = n.Name, false
+		}
+		b.hosts[node] = h
+	}
+	for _, index := range indexes {
+		if at, found := findLane(h, index); !found {
+			h.Lanes = slices.Insert(h.Lanes, at, timeline.Lane{Index: index, Type: gpuType})
+		}
+	}
+	return h
+}
+
+func findLane(h *timeline.HostLanes, index int) (at int, found bool) {
+	return slices.BinarySearchFunc(h.Lanes, index, func(l timeline.Lane, index int) int { return cmp.Compare(l.Index, index) })
+}
+
+// onLanes returns the indexes for which the host has a lane in the answer. h may be nil.
+func onLanes(h *timeline.HostLanes, indexes []int) (shown []int) {
+	for _, index := range indexes {
+		if h == nil {
+			break
+		}
+		if _, found := findLane(h, index); found {
+			shown = append(shown, index)
+		}
+	}
+	return shown
+}
+
+func (b *query) completeLanes(h *timeline.HostLanes) {
+	latest, n := b.store.samples[h.ID], b.view.Node(h.ID)
+	for i := range h.Lanes {
+		lane := &h.Lanes[i]
+		lane.Load = b.store.loadOf(laneKey{h.ID, lane.Index}, b.window)
+		if latest.isFresh(b.now) {
+			if percent, ok := latest.percent[lane.Index]; ok {
+				lane.LoadNow = new(int(percent))
+			}
+		}
+		if d := b.lanes.of(h.ID)[lane.Index]; d != nil && n != nil {
+			lane.UUID, lane.Type = d.UUID, d.Type
+			lane.Rate, _ = billing.FindGPUPrice(b.view, d)
+			lane.IsFree = outageOfNode(b.view, n).Kind == "" && state.WithReservation(b.view, d).State == gpu.Free
+		}
+	}
+}
+
+func (b *query) addOutages() {
+	all := b.store.allOutages()
+	slices.SortFunc(all, func(x, y Outage) int { return cmp.Or(x.From.Compare(y.From), slices.Compare(x.GPUs, y.GPUs)) })
+	for _, o := range all {
+		if shown := onLanes(b.hosts[o.Node], o.GPUs); shown != nil && b.overlaps(o.From, o.Until) {
+			o.Cost = model.Cost(o.Rate*int64(len(shown))/int64(len(o.GPUs)), cmp.Or(o.Until, b.now).Sub(o.From).Milliseconds())
+			o.GPUs = shown
+			b.hosts[o.Node].Outages = append(b.hosts[o.Node].Outages, o.Outage)
+		}
+	}
+}
+
+func (b *query) addReservations() {
+	for r := range state.Reservations(b.view) {
+		for _, part := range r.Hosts {
+			var indexes []int
+			for _, uuid := range part.GPUs {
+				if index, ok := b.lanes.of(part.Node).indexOf(b.view.Device(uuid)); ok {
+					indexes = append(indexes, index)
+				}
+			}
+			slices.Sort(indexes)
+			shown := timeline.LaneReservation{ID: r.ID, Name: r.Name, GPUs: onLanes(b.hosts[part.Node], slices.Compact(indexes)), From: r.From, Until: r.Until}
+			if b.CanSee(r.Workspace) {
+				shown.User, shown.Workspace = r.User, r.Workspace
+			}
+			if h := b.hosts[part.Node]; shown.GPUs != nil && b.overlaps(r.From, r.Until) {
+				h.Reservations = append(h.Reservations, shown)
+			}
+		}
+	}
+}

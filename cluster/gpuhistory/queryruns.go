@@ -1,0 +1,164 @@
+package gpuhistory
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/model/timeline"
+)
+
+// namelessRun is the name of a run whose instance was deleted before any server has recorded the run.
+const namelessRun = "deleted instance"
+
+// addRuns adds the runs in the window, and returns the number of runs that exceed maxRuns.
+func (b *query) addRuns() (omitted int) {
+	var selected []*Run
+	for _, r := range b.store.runs {
+		if b.overlaps(r.From, r.Until) && (b.Node == "" || r.Node == b.Node) && (b.Instance == "" || r.Instance == b.Instance || r.ArrayID == b.Instance) {
+			selected = append(selected, r)
+		}
+	}
+	slices.SortFunc(selected, func(x, y *Run) int { return cmp.Or(x.From.Compare(y.From), cmp.Compare(x.Run, y.Run)) })
+	runs := keepLongest(b.joinShortRuns(selected), maxRuns, time.Time{}, func(r *Run) (_, _ time.Time) { return r.From, cmp.Or(r.Until, r.From.Add(Retention)) })
+	omitted = len(selected)
+	var spans []*timeline.IdleSpan
+	for _, r := range runs {
+		omitted -= max(1, r.Count)
+		for i := range r.Idle {
+			spans = append(spans, &r.Idle[i])
+		}
+	}
+	isKept := map[*timeline.IdleSpan]bool{}
+	for _, span := range keepLongest(spans, maxIdleSpans, time.Time{}, func(s *timeline.IdleSpan) (_, _ time.Time) { return s.From, cmp.Or(s.Until, s.From.Add(Retention)) }) {
+		isKept[span] = true
+	}
+	for _, r := range runs {
+		var idle []timeline.IdleSpan
+		for i := range r.Idle {
+			if isKept[&r.Idle[i]] {
+				idle = append(idle, r.Idle[i])
+			}
+		}
+		r.Idle = idle
+		h := b.addLanes(r.Node, r.NodeName, r.GPUType, r.GPUs)
+		h.Runs = append(h.Runs, b.present(r.LaneRun))
+	}
+	return omitted
+}
+
+// joinShortRuns returns copies of the runs with their idle spans. Consecutive runs of one owner on the same GPUs become
+// one run if each of them is shorter than a step.
+func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
+	isShort := func(from, until time.Time) bool { return !until.IsZero() && until.Unix()-from.Unix() < b.stepSeconds }
+	open := map[laneKey]*Run{} // the latest short run, by its first lane
+	for _, stored := range runs {
+		r, lane := b.withIdleSpans(stored), laneKey{stored.Node, stored.GPUs[0]}
+		last := open[lane]
+		if last != nil && isShort(r.From, r.Until) && isShort(last.Until, r.From) && isSameWork(last, r) {
+			last.join(r)
+			continue
+		}
+		for _, index := range r.GPUs {
+			delete(open, laneKey{r.Node, index})
+		}
+		if joined = append(joined, r); isShort(r.From, r.Until) && b.Instance == "" {
+			open[lane] = r
+		}
+	}
+	return joined
+}
+
+// isSameWork reports whether two runs can have one label.
+func isSameWork(a, b *Run) bool {
+	return a.Workspace == b.Workspace && a.Owner == b.Owner && a.ArrayID == b.ArrayID && a.Array == b.Array && (a.Array != "" || a.Name == b.Name) &&
+		a.ShareMilli == b.ShareMilli && slices.Equal(a.GPUs, b.GPUs)
+}
+
+func (r *Run) join(next *Run) {
+	r.Count, r.Run, r.Until, r.Phase = max(1, r.Count)+1, "", later(r.Until, next.Until), next.Phase
+	r.Cost, r.IdleCost, r.Idle = r.Cost+next.Cost, r.IdleCost+next.IdleCost, append(r.Idle, next.Idle...)
+	if r.Instance != next.Instance {
+		r.Instance, r.Name = "", cmp.Or(r.Array, r.Name)
+	}
+}
+
+// withIdleSpans returns a copy of a run with its present cost, and with the priced idle spans in the window.
+func (b *query) withIdleSpans(stored *Run) *Run {
+	r := *stored
+	r.Idle = b.idleSpansOf(stored)
+	var sum int64
+	for _, span := range r.Idle {
+		sum += span.Cost
+	}
+	if !r.Until.IsZero() {
+		settle(r.Idle, r.IdleCost-sum, model.Cost(r.Rate, int64(len(r.Idle))*maxClockError.Milliseconds()))
+	} else if run := b.view.Run(r.Run); run != nil {
+		metered := b.view.WithMeter(run)
+		r.Cost, r.IdleCost = metered.Cost, max(sum, model.Cost(r.Rate, metered.Unused.IdleMS))
+		if end := b.LatestEnd(run); !end.IsZero() {
+			r.EndsBy = later(end, b.now).UTC()
+		}
+	}
+	r.Idle = slices.DeleteFunc(r.Idle, func(s timeline.IdleSpan) bool { return !b.overlaps(s.From, s.Until) })
+	return &r
+}
+
+// idleSpansOf returns all idle spans of a run. GPUs that were idle at the same time have one span.
+func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
+	latest, end := b.store.samples[r.Node], cmp.Or(r.Until, b.now)
+	for _, idle := range b.store.idle[r.Run] {
+		until := earlier(idle.Until, end)
+		shown := until
+		if r.Until.IsZero() && latest.isFresh(b.now) && latest.isIdle[runLane{r.Run, idle.GPU}] && idle.Until.After(latest.at.Add(-maxClockError)) {
+			until, shown = b.now, time.Time{}
+		}
+		if !until.After(idle.From) {
+			continue
+		}
+		if len(spans) == 0 || !isSameTime(spans[len(spans)-1].From, idle.From) || !isSameTime(spans[len(spans)-1].Until, shown) {
+			spans = append(spans, timeline.IdleSpan{From: idle.From, Until: shown})
+		}
+		span, rate := &spans[len(spans)-1], r.Rate/int64(len(r.GPUs))
+		span.GPUs = append(span.GPUs, idle.GPU)
+		slices.Sort(span.GPUs)
+		span.Rate += rate
+		span.Cost += model.Cost(rate, (until.Sub(idle.From) - gpu.ShortestIdleTime).Milliseconds())
+	}
+	return spans
+}
+
+// isSameTime reports whether two times can belong to one measurement.
+func isSameTime(a, b time.Time) bool { return a.Sub(b).Abs() < sampleInterval }
+
+// settle spreads a difference between the ledger and the sum of the spans over the spans. The node counts idle time
+// more exactly than a server can sample the time. A difference beyond the tolerance has another cause, such as a gap in
+// the history, and stays.
+func settle(spans []timeline.IdleSpan, difference, tolerance int64) {
+	if max(difference, -difference) > tolerance {
+		return
+	}
+	for range 2 { // the second pass takes the rest that cheap spans can't give
+		for i := range spans {
+			part := max(-spans[i].Cost, difference/int64(len(spans)-i))
+			spans[i].Cost, difference = spans[i].Cost+part, difference-part
+		}
+	}
+}
+
+// present removes the fields that the reader may not see, and the ids of deleted instances.
+func (b *query) present(r timeline.LaneRun) timeline.LaneRun {
+	if r.Workspace == "" || !b.CanSee(r.Workspace) {
+		for i := range r.Idle {
+			r.Idle[i].Rate, r.Idle[i].Cost = 0, 0
+		}
+		return timeline.LaneRun{GPUs: r.GPUs, From: r.From, Until: r.Until, EndsBy: r.EndsBy, ShareMilli: r.ShareMilli, Slice: r.Slice, Count: r.Count, IsHidden: true, Idle: r.Idle}
+	}
+	if b.view.Instance(cmp.Or(r.ArrayID, r.Instance)) == nil { // members of an array exist as long as the array
+		r.Instance, r.ArrayID = "", ""
+	}
+	r.Name = cmp.Or(r.Name, namelessRun)
+	return r
+}

@@ -1,0 +1,170 @@
+package gpuhistory
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+// Intervals of the recorder.
+const (
+	observePause = time.Second // between two looks at a state that keeps changing
+	thinInterval = 10 * time.Minute
+	copyInterval = 15 * time.Minute
+	copyTimeout  = 5 * time.Minute
+)
+
+// Cluster is the part of a server that a Recorder needs.
+type Cluster interface {
+	View() state.View
+	// Node returns the agent of a node.
+	Node(id string) (model.NodeService, error)
+	// GPUHistoryOf returns the result of Store.Export on another server.
+	GPUHistoryOf(ctx context.Context, server string, day model.Day) (json.RawMessage, error)
+}
+
+// Recorder fills the Store of a server. All fields are required, and the Store needs a file.
+type Recorder struct {
+	Store   *Store
+	Cluster Cluster
+	NodeID  string // of this server
+	Now     func() time.Time
+	Log     *slog.Logger
+}
+
+// Run records until ctx ends, and then saves the history. Run always returns nil, because no failure of the history is
+// a reason to end the daemon.
+func (r *Recorder) Run(ctx context.Context) error {
+	var loops sync.WaitGroup
+	loops.Go(func() { r.observeState(ctx) })
+	loops.Go(func() { r.measureNodes(ctx) })
+	loops.Go(func() { r.copyFromServers(ctx) })
+	loops.Go(func() { r.saveRegularly(ctx) })
+	loops.Wait()
+	r.Store.mu.Lock()
+	for node, last := range r.Store.samples {
+		r.Store.closeMinute(node, last)
+	}
+	r.Store.mu.Unlock()
+	if err := r.Store.Save(); err != nil {
+		r.Log.Warn("the latest GPU history is lost", "error", err)
+	}
+	return nil
+}
+
+// repeat calls step at once and after each pause, until ctx ends.
+func repeat(ctx context.Context, pause time.Duration, step func()) {
+	for ctx.Err() == nil {
+		step()
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause):
+		}
+	}
+}
+
+func (r *Recorder) observeState(ctx context.Context) {
+	repeat(ctx, observePause, func() {
+		view := r.Cluster.View()
+		r.Store.Observe(view, r.Now())
+		_ = view.Wait(ctx, state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices) // fails only when ctx ends
+		r.Store.Observe(r.Cluster.View(), r.Now())
+	})
+}
+
+// measureNodes asks all nodes for their readings. A node that hangs delays no other node.
+func (r *Recorder) measureNodes(ctx context.Context) {
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	repeat(ctx, sampleInterval, func() {
+		view := r.Cluster.View()
+		for n := range view.Nodes() {
+			for range view.NodeDevices(n.ID) {
+				requests.Go(func() { r.measure(ctx, n.ID) })
+				break
+			}
+		}
+	})
+}
+
+func (r *Recorder) measure(ctx context.Context, node string) {
+	ctx, cancel := context.WithTimeout(ctx, sampleInterval)
+	defer cancel()
+	agent, err := r.Cluster.Node(node)
+	if err != nil {
+		return // the load stays unknown
+	}
+	if readings, err := agent.Readings(ctx); err == nil {
+		r.Store.AddReadings(r.Cluster.View(), node, readings, r.Now())
+	}
+}
+
+// saveRegularly saves the changes. After an error, the next attempt waits until the next thinning, because each attempt
+// writes the whole file.
+func (r *Recorder) saveRegularly(ctx context.Context) {
+	var thinned time.Time
+	var err error
+	repeat(ctx, sampleInterval, func() {
+		if now := r.Now(); now.Sub(thinned).Abs() >= thinInterval {
+			r.Store.Observe(r.Cluster.View(), now)
+			r.Store.thinOut(now)
+			thinned, err = now, nil
+		}
+		if err != nil {
+			return
+		}
+		if err = r.Store.Save(); err != nil {
+			r.Log.Warn("the GPU history is only in memory until the file can be written", "error", err)
+		}
+	})
+}
+
+// copyFromServers fills the gaps from the times in which this server was off, cut off, or no member yet. After a start,
+// all days are copied from each other server; later only the days since the previous copy.
+func (r *Recorder) copyFromServers(ctx context.Context) {
+	copied := map[string]time.Time{} // by server
+	repeat(ctx, sampleInterval, func() {
+		for n := range r.Cluster.View().Nodes() {
+			now := r.Now()
+			if n.Role != model.NodeServer || n.ID == r.NodeID || !n.Reachable || now.Sub(copied[n.ID]).Abs() < copyInterval {
+				continue
+			}
+			if err := r.copyDays(ctx, n.ID, later(copied[n.ID].Add(-time.Minute), now.Add(-Retention)), now); err != nil {
+				r.Log.Debug("the GPU history of another server can't be copied", "server", n.Name, "error", err)
+				continue
+			}
+			copied[n.ID] = now
+		}
+	})
+}
+
+func (r *Recorder) copyDays(ctx context.Context, server string, from, until time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	defer cancel()
+	for day := model.DayOf(until); day >= model.DayOf(from); day-- {
+		text, err := r.Cluster.GPUHistoryOf(ctx, server, day)
+		if err != nil {
+			return err
+		}
+		var records []record
+		if err := json.Unmarshal(text, &records); err != nil {
+			return fmt.Errorf("read the history of %s: %w", day, err)
+		}
+		r.Store.addAll(records...)
+	}
+	return nil
+}
+
+// Export returns, for another server, the load of a day and everything that has ended on that day.
+func (s *Store) Export(day model.Day) (json.RawMessage, error) {
+	s.mu.RLock()
+	records := s.records(func(d model.Day) bool { return d == day })
+	s.mu.RUnlock()
+	return json.Marshal(records)
+}

@@ -1,0 +1,121 @@
+package gpuhistory
+
+import (
+	"math"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state"
+)
+
+// sampleInterval is the time between two measurements of a node.
+const sampleInterval = 10 * time.Second
+
+// maxClockError is the largest difference between the time of a reading and the server's clock at which the times of the
+// reading are used unchanged.
+const maxClockError = 3 * sampleInterval
+
+// sample is the latest measurement of a node.
+type sample struct {
+	at      time.Time
+	percent map[int]byte     // by lane
+	minute  map[int]*mean    // of all measurements in the minute of at, by lane
+	isIdle  map[runLane]bool // GPUs that are idle now
+}
+
+type runLane struct {
+	run string
+	gpu int
+}
+
+// isFresh reports whether the sample describes the present. x may be nil.
+func (x *sample) isFresh(now time.Time) bool { return x != nil && now.Sub(x.at) < 4*sampleInterval }
+
+// AddReadings records the load and the idle times that a node has measured. Readings of other nodes' GPUs are ignored.
+func (s *Store) AddReadings(view state.View, node string, readings []gpu.Reading, now time.Time) {
+	s.Observe(view, now) // idle time needs its run
+	lanes := lanesOf(view, node)
+	next := &sample{at: now, percent: map[int]byte{}, minute: map[int]*mean{}, isIdle: map[runLane]bool{}}
+	whole, sliced := map[int]float64{}, map[int]float64{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range readings {
+		d := view.Device(r.UUID)
+		index, ok := lanes.indexOf(d)
+		utilization, isKnown := r.Values[gpu.Utilization]
+		if !ok || !isKnown || math.IsNaN(utilization) {
+			continue
+		}
+		if d.Parent == "" {
+			whole[index] = utilization
+		} else {
+			sliced[index] += utilization * float64(lanes.shareOf(d, index)) / gpu.MilliPerDevice
+		}
+		for _, span := range idleSpansOf(view, d, &r, now) {
+			span.GPU = index
+			next.isIdle[runLane{span.Run, index}] = true
+			s.add(record{Idle: &span})
+		}
+	}
+	for _, utilizations := range []map[int]float64{sliced, whole} {
+		for index, utilization := range utilizations {
+			next.percent[index] = byte(math.Round(100 * min(1, max(0, utilization))))
+		}
+	}
+	s.addSample(node, next)
+}
+
+// addSample replaces the latest sample of a node, and makes the mean of the present minute the load of that minute.
+func (s *Store) addSample(node string, next *sample) {
+	minute, day := next.at.Truncate(time.Minute), model.DayOf(next.at)
+	if last := s.samples[node]; last != nil && last.at.Truncate(time.Minute).Equal(minute) {
+		next.minute = last.minute
+	} else if last != nil {
+		s.closeMinute(node, last)
+	}
+	s.samples[node] = next
+	for index, percent := range next.percent {
+		if next.minute[index] == nil {
+			next.minute[index] = &mean{}
+		}
+		next.minute[index].add(percent, 1)
+		cells := s.cellsOf(laneKey{node, index}, day, false)
+		cells[int(minute.Sub(day.Start())/time.Minute)*len(cells)/minutesPerDay] = next.minute[index].percent()
+	}
+}
+
+// closeMinute keeps the load of the minute of a sample for the next Save.
+func (s *Store) closeMinute(node string, x *sample) {
+	for index, m := range x.minute {
+		if s.file != nil {
+			s.unsaved = append(s.unsaved, record{Load: &Load{Node: node, GPU: index, From: x.at.Truncate(time.Minute).UTC(), Percent: []byte{m.percent()}}})
+		}
+	}
+}
+
+// idleSpansOf returns a span, without the lane, for each run that pays for an idle device. As in the ledger, a reading
+// counts until the next reading, and a run with a broken GPU isn't idle.
+func idleSpansOf(view state.View, d *gpu.Device, r *gpu.Reading, now time.Time) (spans []Idle) {
+	var clockError time.Duration
+	if now.Sub(r.At).Abs() > maxClockError {
+		clockError = now.Sub(r.At)
+	}
+	if !r.IsIdle(r.At) {
+		return nil
+	}
+	for _, holder := range d.Holders {
+		run := view.Run(holder.Run)
+		if run == nil || run.Times.Running.IsZero() || run.Phase.IsTerminal() || state.UnchargedGPU(view, run) != nil {
+			continue
+		}
+		from := later(r.IdleSince.Add(clockError), run.Times.Assigned)
+		for _, held := range run.Devices {
+			if other := view.Device(held.UUID); other != nil {
+				from = later(from, other.Since) // the end of a fault
+			}
+		}
+		spans = append(spans, Idle{Run: run.ID, From: from.Truncate(time.Second).UTC(), Until: r.At.Add(clockError + sampleInterval).Truncate(time.Second).UTC()})
+	}
+	return spans
+}

@@ -1,0 +1,110 @@
+package scheduler
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+// expectedPlace says where a simulation has started a run, and why not earlier.
+type expectedPlace struct {
+	model.Place
+	endsBy time.Time // zero: unknown
+	isLent bool      // the run waits for GPUs that its workspace has lent
+	after  *endedRun // nil: no run has ended at the start
+}
+
+// endedRun is a run that has ended in a simulation.
+type endedRun struct {
+	*allocation
+	isStopped bool // before its time was over, to make room
+}
+
+// findPredecessor returns the run whose end lets another run start now on devices of a node. Of the runs that have just
+// ended, a run on the same devices is the best cause, and then a run on the same node. A run elsewhere has counted for a
+// limit, or has made room for another member of a gang.
+func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *endedRun) {
+	bestScore := -1
+	for i := range s.ended {
+		ended, score := &s.ended[i], 0
+		if ended.run.Node == node {
+			score = 1 + boolToInt(slices.ContainsFunc(ended.devices, func(held heldDevice) bool {
+				return slices.ContainsFunc(devices, func(d heldDevice) bool { return d.index == held.index })
+			}))
+		}
+		if score > bestScore {
+			best, bestScore = ended, score
+		}
+	}
+	return best
+}
+
+// hiddenEntryOf returns the part of a run's entry that all readers may see.
+func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry {
+	view, place, needs := o.present.view, o.future.places[run.ID], &run.Resources
+	e := &model.QueueEntry{IsHidden: true, Position: position, Since: run.Since, StartsAt: o.future.starts[run.ID].UTC(), EndsAt: place.endsBy.UTC(),
+		Resources: model.Resources{GPUCount: needs.GPUCount, GPUShare: needs.GPUShare}, Node: place.Node, Devices: place.Devices}
+	if n := view.Node(place.Node); n != nil {
+		e.NodeName = n.Name
+	}
+	for _, held := range place.Devices {
+		d := view.Device(held.UUID)
+		if d != nil && d.Parent != "" {
+			d = view.Device(d.Parent)
+		}
+		if d != nil {
+			e.GPUs = append(e.GPUs, d.Index)
+		}
+	}
+	slices.Sort(e.GPUs)
+	e.GPUs = slices.Compact(e.GPUs)
+	return e
+}
+
+// explainStart says why a run starts at its expected time, as in "when train ends on gpu-1".
+func (o *outlook) explainStart(run *model.Run) string {
+	view, place, at := o.present.view, o.future.places[run.ID], o.future.starts[run.ID]
+	if place.isLent {
+		return "when the lent GPUs come back on " + view.Node(place.Node).Name
+	}
+	for r := range state.Reservations(view) {
+		switch {
+		case r.From.Equal(at) && r.IsHeldBy(run.Workspace, run.User) && at.After(o.present.now):
+			return "when the reservation " + r.Name + " begins"
+		case r.Until.Equal(at):
+			return "when the reservation " + r.Name + " ends"
+		}
+	}
+	switch {
+	case place.after != nil:
+		return o.describeEnd(place.after)
+	case at.After(o.present.now):
+		return "when the place is no longer kept for an earlier run"
+	}
+	return "there is room now"
+}
+
+func (o *outlook) describeEnd(ended *endedRun) string {
+	view := o.present.view
+	name, _ := o.nameOf(ended.run)
+	if array := view.Instance(ended.run.Array); name == "" {
+		name = "a run of another workspace"
+	} else if array != nil {
+		name = "a run of " + array.Name
+	}
+	if ended.isStopped {
+		return fmt.Sprintf("when %s is stopped on %s", name, view.Node(ended.run.Node).Name)
+	}
+	return fmt.Sprintf("when %s ends on %s", name, view.Node(ended.run.Node).Name)
+}
+
+// LatestEnd returns the end of an active run with which the expected starts are computed; zero: unknown. Unlike the
+// expected starts, LatestEnd also trusts an end that the owner has postponed before.
+func (*Planner) LatestEnd(view state.View, run *model.Run) time.Time {
+	trusted := *run
+	trusted.IsEndPostponed = false
+	return latestEnd(view, &trusted)
+}
