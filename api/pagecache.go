@@ -30,6 +30,7 @@ type pageKey struct {
 	limit  int
 	caller access.Principal
 	chosen string // View.Chosen
+	second int64  // Unix time; sums of money grow without a change of the state
 }
 
 func (p *pageCache) get(index uint64, id pageKey) any {
@@ -54,13 +55,13 @@ func (p *pageCache) put(index uint64, id pageKey, answer any, size int) {
 	p.size += size
 }
 
-// PaginateCached is Paginate for a list that depends only on the state, the caller and the paging.
+// PaginateCached is Paginate for a list that depends only on the state, the caller, the paging and the present second.
 func PaginateCached[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key func(*T) string,
 	show ...func(*T) *T) (*PageResponse[T], error) {
 	if in.Cursor != "" {
 		return Paginate(v, list, in, rows, key, show...)
 	}
-	id := pageKey{list, in.Limit, v.Caller, v.Chosen}
+	id := pageKey{list, in.Limit, v.Caller, v.Chosen, v.Now().Unix()}
 	if old, ok := v.pageCache.get(v.Index(), id).(*PageResponse[T]); ok {
 		answer := *old
 		answer.Meta = v.Meta()

@@ -29,8 +29,8 @@ func usd(micro int64) float64 { return float64(micro) / microUSD }
 
 func sendBudgets(ch chan<- prometheus.Metric, view state.View, money state.Money) {
 	killSwitch.send(ch, boolValue(view.Cluster().KillSwitch), "cluster", "")
-	if b := money.ClusterGauge(); b != nil {
-		sendBudget(ch, "", b)
+	for _, b := range money.Gauges("") {
+		sendBudget(ch, "", &b)
 	}
 	for w := range view.Workspaces("") {
 		sendWorkspaceMoney(ch, w, money)

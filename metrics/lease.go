@@ -31,7 +31,5 @@ func sendLeases(ch chan<- prometheus.Metric, money state.Money) {
 // isLeaseEnd reports whether a run ended because its lease ended. If the node stopped the run before the deadline, the
 // reason is the code of the budget that couldn't pay for a renewal.
 func isLeaseEnd(phase model.Phase, reason string) bool {
-	isBudget := reason == string(model.CodeWorkspaceBudget) || reason == string(model.CodeUserBudget) ||
-		reason == string(model.CodeSpendingLimit) || reason == string(model.CodeArrayBudget)
-	return reason == model.ReasonLeaseExpired || isBudget && phase == model.PhaseStopped
+	return reason == model.ReasonLeaseExpired || model.Code(reason).IsOfBudget() && phase == model.PhaseStopped
 }

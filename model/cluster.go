@@ -87,7 +87,7 @@ var NotificationKinds = []NotificationKindInfo{
 	{NotifyBudget, false, "a budget will end a run, or has ended a run"},
 	{NotifyIdle, false, "a run will be stopped for idle GPUs, or was stopped"},
 	{NotifyStarted, false, "a run has started after it had to wait"},
-	{NotifyInTheWay, false, "your run keeps another run waiting"},
+	{NotifyInTheWay, false, "your run keeps another run waiting, or a colleague asks whether you still need the run"},
 	{NotifyProblem, false, "a run has a faulty GPU or lacks memory or disk space, or a volume is lost"},
 	{NotifyHandedOver, false, "a colleague has handed an instance or a volume over to you"},
 	{NotifyReservation, false, "a reservation for you is made, begins, lacks GPUs or is deleted"},

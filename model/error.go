@@ -35,6 +35,7 @@ const (
 	CodeUserBlocked       Code = "USER_BLOCKED"
 	CodeWorkspaceBudget   Code = "WORKSPACE_DAILY_BUDGET_EXCEEDED"
 	CodeUserBudget        Code = "USER_DAILY_BUDGET_EXCEEDED"
+	CodeMonthlyBudget     Code = "MONTHLY_BUDGET_EXCEEDED"
 	CodeSpendingLimit     Code = "SPENDING_LIMIT_EXCEEDED"
 	CodeArrayBudget       Code = "ARRAY_BUDGET_EXCEEDED"
 	CodeMonthlyRuns       Code = "MONTHLY_RUN_LIMIT_EXCEEDED"
@@ -59,11 +60,15 @@ func (c Code) IsImpossible() bool {
 // is broken.
 func (c Code) IsAdmission() bool {
 	switch c {
-	case CodeWorkspaceArchived, CodeKillSwitch, CodeUserBlocked, CodeWorkspaceBudget, CodeUserBudget, CodeSpendingLimit,
-		CodeArrayBudget, CodeMonthlyRuns, CodeConcurrency, CodeMissingPrice, CodeCostTooHigh:
+	case CodeWorkspaceArchived, CodeKillSwitch, CodeUserBlocked, CodeMonthlyRuns, CodeConcurrency, CodeMissingPrice, CodeCostTooHigh:
 		return true
 	}
-	return false
+	return c.IsOfBudget()
+}
+
+// IsOfBudget reports whether the code says that a budget is used up.
+func (c Code) IsOfBudget() bool {
+	return slices.Contains([]Code{CodeWorkspaceBudget, CodeUserBudget, CodeMonthlyBudget, CodeSpendingLimit, CodeArrayBudget}, c)
 }
 
 // Error is the error type that packages and processes exchange.

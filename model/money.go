@@ -117,6 +117,13 @@ func (d Day) Start() time.Time { return time.UnixMilli(d.StartMS()).UTC() }
 // StartMS returns Start in milliseconds since 1970.
 func (d Day) StartMS() int64 { return int64(d) * msPerDay }
 
+// Month returns the first day of the day's month, and the first day of the next month.
+func (d Day) Month() (first, next Day) {
+	year, month, _ := d.Start().Date()
+	start := time.Date(year, month, 1, 0, 0, 0, 0, time.UTC)
+	return DayOf(start), DayOf(start.AddDate(0, 1, 0))
+}
+
 func (d Day) String() string { return d.Start().Format(time.DateOnly) }
 
 // MarshalText formats the day as 2006-01-02.

@@ -18,6 +18,19 @@ type Notice struct {
 	IsRequest bool      `cbor:"4,keyasint,omitempty"` // the message has asked the owner to make room
 }
 
+// Ask is the latest question of a colleague whether the owner of a run still needs the run.
+type Ask struct {
+	By string    `json:"by" cbor:"1,keyasint"`
+	At time.Time `json:"at" cbor:"2,keyasint"`
+}
+
+// Limits of questions to the owners of runs.
+const (
+	AskInterval     = time.Hour      // shortest time between two questions about a run
+	MaxAsksPerOwner = 5              // runs of one owner about which one colleague may ask within AskInterval
+	AskLifetime     = 12 * time.Hour // for how long an instance shows the question
+)
+
 // QueueEntry is the position of a waiting run in the queue. The API computes an entry for each answer; the state stores none.
 type QueueEntry struct {
 	Position  int        `json:"position,omitempty" doc:"from 1, among the runs of all workspaces; absent: a limit, a volume or a delay keeps the run out of the queue"`

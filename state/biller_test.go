@@ -238,7 +238,10 @@ func (b *biller) compare(t *testing.T, v View) {
 	broken, free := map[string]int64{}, map[string]int64{}
 	for _, x := range b.order {
 		perRun[x.run] = owed{x.cost(x.paid()), x.unpaid}
-		r := v.WithMeter(v.Run(x.run))
+		r := v.WithMeter(v.Run(x.run), time.Time{})
+		if m := v.Meter(x.run); m != nil {
+			r.Cost = m.Cost // without the time since the latest charge
+		}
 		cost[x.run] = owed{r.Cost, r.UnpaidMS}
 		broken[x.run], free[x.run] = x.broken, r.Unused.BrokenMS
 	}

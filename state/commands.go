@@ -144,6 +144,8 @@ var commandKinds = map[Type]commandKind{
 	221: forAll(&RemoveTarget{}),
 	222: forAll(&TestTarget{}),
 	223: forSystem(&RecordDelivery{}),
+
+	270: forAll(&AskOwner{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.
@@ -265,7 +267,7 @@ func (t *entryTx) rowOf(cmd Command) any {
 		return workspaces.Get(t, "id", id)
 	case *UpdateProject, *DeleteProject:
 		return projects.Get(t, "id", id)
-	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *GiveInstance, *DeleteInstance:
+	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *AskOwner, *GiveInstance, *DeleteInstance:
 		return instances.Get(t, "id", id)
 	case *KeepVolume, *GiveVolume, *RemoveVolume:
 		return volumes.Get(t, "id", id)

@@ -128,7 +128,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByAll, "price", "removed set"},
 		{readByAll, "template", "deleted installed kept updated"},
 		{readByMembers, "array", "ended"},
-		{readByMembers, "instance", "created deleted ends_soon extended given gone in_the_way never_starts updated"},
+		{readByMembers, "instance", "asked created deleted ends_soon extended given gone in_the_way never_starts updated"},
 		{readByMembers, "member", "added blocked changed removed unblocked"},
 		{readByMembers, "project", "created deleted updated"},
 		{readByMembers, "reservation", "created deleted ended incomplete moved started"},

@@ -176,17 +176,64 @@ func (v View) LeaseIndex(run string) uint64 {
 	return 0
 }
 
-// WithMeter returns a run as the API shows it: an active run with its cost so far, and with its
+// WithMeter returns a run as the API shows it: an active run with its cost until now, and with its
 // lease if the lease is a deadline.
-func (v View) WithMeter(run *model.Run) *model.Run {
-	m := v.Meter(run.ID)
+func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
+	m := billing.Meters.Get(v, run.ID)
 	if m == nil {
 		return run
 	}
 	n := *run
-	n.Cost, n.ChargedMS, n.Unused, n.BrokenReason = m.Cost, m.ChargedMS, m.Unused, m.BrokenReason
+	n.ChargedMS, _ = estimateLifetime(v, m, now)
+	n.Cost, n.Unused, n.BrokenReason = m.Spent()+m.Cost(m.ChargedMS, n.ChargedMS), m.UnusedTime(), m.ExplainBrokenTime()
 	if m.Lease.IsDeadline {
-		n.Lease = m.Lease
+		n.Lease = new(m.Lease)
 	}
 	return &n
+}
+
+// estimateLifetime returns the time that a run would be charged for if its node reported now, in ms, and by how much
+// the cost grows, in micro-USD an hour. Nodes report the lifetime only every quarter of a lease.
+func estimateLifetime(v View, m *billing.Meter, now time.Time) (lifetime, rate int64) {
+	run := v.Run(m.Run)
+	if run.Times.Running.IsZero() || run.Kind == model.KindExternal {
+		return m.ChargedMS, 0
+	}
+	from := run.Times.Running
+	if d := UnchargedGPU(v, run); d != nil {
+		return m.EstimateLifetime(from, d.FaultySince), 0
+	}
+	for _, a := range run.Devices {
+		if d := v.Device(a.UUID); d != nil && m.BrokenReason != "" && d.Since.After(from) { // the GPU may have been broken until then
+			from = d.Since
+		}
+	}
+	if lifetime = m.EstimateLifetime(from, effectiveTime(v, now)); lifetime == m.GrantedMS {
+		return lifetime, 0
+	}
+	return lifetime, m.Rate
+}
+
+// UnchargedCost returns what a run has cost since its latest charge, in micro-USD, and by how much the cost grows an hour.
+// Both are 0 unless the run is active.
+func UnchargedCost(v View, run string, now time.Time) (cost, rate int64) {
+	m := billing.Meters.Get(v, run)
+	if m == nil {
+		return 0, 0
+	}
+	lifetime, rate := estimateLifetime(v, m, now)
+	return m.Cost(m.ChargedMS, lifetime), rate
+}
+
+// LiveMoney is like View.Money, but all sums contain the time of the active runs until now. The charges are made in a
+// private copy of the state, so the ledger stays as it is. LiveMoney reads all active runs.
+func LiveMoney(v View, now time.Time) Money {
+	live := View{txn: v.txn.Fork(), db: v.db}
+	books := billing.Open(live, live.txn, effectiveTime(v, now), v.Index())
+	for m := range billing.Meters.All(v) {
+		lifetime, _ := estimateLifetime(v, m, now)
+		books.Charge(m.Run, lifetime, m.Unused)
+	}
+	books.Flush()
+	return live.Money(now)
 }

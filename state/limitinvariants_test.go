@@ -108,6 +108,8 @@ func checkBudgetsAtPlacement(before, after View, r *model.Run, cmd Command) erro
 	}{
 		{after.Cluster().Limits.DailyBudget, books.DailyTotals(billing.ClusterLevel, "", "", day)},
 		{w.Limits.DailyBudget, books.DailyTotals(billing.WorkspaceLevel, w.ID, "", day)},
+		{after.Cluster().Limits.MonthlyBudget, monthTotals(before, billing.ClusterLevel, "", day)},
+		{w.Limits.MonthlyBudget, monthTotals(before, billing.WorkspaceLevel, w.ID, day)},
 		{w.Limits.UserDailyBudget, books.DailyTotals(billing.UserLevel, w.ID, r.User, day)},
 	} {
 		if err := check(c.limit, c.used.Spent, c.used.Reserved); err != nil {

@@ -60,8 +60,8 @@ func (m *modelRun) liftBudgets(t *rapid.T, id string) {
 		}
 	}
 	none := model.Optional[int64]{Set: true}
-	m.do(t, &UpdateCluster{KillSwitch: ptr(false), Limits: model.LimitChanges{DailyBudget: none}}, m.caller(t, model.RoleClusterAdmin))
-	m.do(t, &UpdateWorkspace{ID: id, Limits: model.LimitChanges{DailyBudget: none, UserDailyBudget: none, SpendingLimit: none}}, m.caller(t, model.RoleClusterAdmin))
+	m.do(t, &UpdateCluster{KillSwitch: ptr(false), Limits: model.LimitChanges{DailyBudget: none, MonthlyBudget: none}}, m.caller(t, model.RoleClusterAdmin))
+	m.do(t, &UpdateWorkspace{ID: id, Limits: model.LimitChanges{DailyBudget: none, UserDailyBudget: none, MonthlyBudget: none, SpendingLimit: none}}, m.caller(t, model.RoleClusterAdmin))
 	m.now += within(t, 0, 60e6, "minute")
 	m.beatOf(t, node)
 }
@@ -84,7 +84,7 @@ func (m *modelRun) tightenBudget(t *rapid.T) {
 	near := func(s billing.DailyTotals) model.Optional[int64] {
 		return some(min(model.MaxMoney-1, s.Spent+s.Reserved+within(t, 0, x.Rate/8, "more")))
 	}
-	switch upTo(t, 3, "budget") {
+	switch upTo(t, 5, "budget") {
 	case 0:
 		c.Limits.DailyBudget = near(in.DailyTotals(billing.WorkspaceLevel, x.Workspace, "", today))
 	case 1:
@@ -94,6 +94,11 @@ func (m *modelRun) tightenBudget(t *rapid.T) {
 		c.Limits.SpendingLimit = near(billing.DailyTotals{Spent: a.GenerationSpent, Reserved: a.GenerationReserved})
 	case 3:
 		all.Limits.DailyBudget = near(in.DailyTotals(billing.ClusterLevel, "", "", today))
+		m.do(t, all, by)
+	case 4:
+		c.Limits.MonthlyBudget = near(monthTotals(m.view(), billing.WorkspaceLevel, x.Workspace, today))
+	case 5:
+		all.Limits.MonthlyBudget = near(monthTotals(m.view(), billing.ClusterLevel, "", today))
 		m.do(t, all, by)
 	}
 	m.do(t, c, Caller{Principal: "root", Role: model.RoleClusterAdmin})
@@ -109,7 +114,10 @@ func (m *modelRun) tightenBudget(t *rapid.T) {
 func (m *modelRun) drawLimit(t *rapid.T, c *UpdateWorkspace) {
 	in, today := m.view().Money(time.Time{}), model.DayOf(unixMicro(m.now+m.skew))
 	switch upTo(t, 15, "limit") {
-	case 0, 1, 2:
+	case 2:
+		s := monthTotals(m.view(), billing.WorkspaceLevel, c.ID, today)
+		c.Limits.MonthlyBudget = m.drawBudget(t, s.Spent+s.Reserved)
+	case 0, 1:
 		s := in.DailyTotals(billing.WorkspaceLevel, c.ID, "", today)
 		c.Limits.DailyBudget = m.drawBudget(t, s.Spent+s.Reserved)
 	case 3, 4:

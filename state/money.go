@@ -114,11 +114,6 @@ func (m Money) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	return w
 }
 
-// budgetFlags has the flag of the limit for each kind of budget.
-var budgetFlags = map[string]string{
-	billing.WorkspaceDaily: "daily-budget", billing.UserDaily: "user-daily-budget", billing.SpendingLimit: "spending-limit", billing.ClusterDaily: "daily-budget",
-}
-
 // adviseRaise returns a command line that raises the budgets that will end a run. short has these budgets, the earliest
 // first, and rate is the rate of the run. If the caller may not run the command, the text says whom to ask.
 func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Shortfall, by Caller) string {
@@ -134,15 +129,15 @@ func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 		if s.Kind == billing.SpendingLimit && s.EndsAt.Sub(short[0].EndsAt) > 24*time.Hour {
 			continue
 		}
-		l := model.Limits[slices.IndexFunc(model.Limits, func(l *model.Limit) bool { return l.Flag == budgetFlags[s.Kind] })]
+		l := model.Limits[slices.IndexFunc(model.Limits, func(l *model.Limit) bool { return l.Flag == s.Flag })]
 		switch ceiling := *model.LimitIn(&w.Limits.Ceilings, l); {
 		case by.isClusterAdmin():
-		case s.Kind == billing.ClusterDaily || l.IsForAdmins || ceiling != nil && *ceiling < min(amount, s.Limit+rate):
+		case s.Level == billing.ClusterLevel || l.IsForAdmins || ceiling != nil && *ceiling < min(amount, s.Limit+rate):
 			needsClusterAdmin = true
 		case ceiling != nil:
 			amount = min(amount, *ceiling)
 		}
-		if flag := " --" + l.Flag + " " + formatAmount(amount); s.Kind == billing.ClusterDaily {
+		if flag := " --" + l.Flag + " " + formatAmount(amount); s.Level == billing.ClusterLevel {
 			ofCluster = "berth cluster set" + flag
 		} else {
 			ofWorkspace = cmp.Or(ofWorkspace, "berth workspace set "+w.Slug) + flag
@@ -300,6 +295,53 @@ func (m Money) WithSpending(w *model.Workspace) *model.Workspace {
 		n.Limits.Spending = &model.SpendingLimit{Amount: *limit, Generation: w.Generation, Accrued: a.GenerationSpent, Reserved: a.GenerationReserved}
 	}
 	return &n
+}
+
+// Spending returns the costs of some workspaces with their forecast, as a user sees them. queue has the waiting runs of
+// all workspaces.
+func (m Money) Spending(workspaces []*model.Workspace, user string, queue []*model.QueueEntry) *model.Spending {
+	var expenses []billing.Expense
+	for meter := range billing.Meters.All(m) {
+		if run := m.Run(meter.Run); run.Rate > 0 && UnchargedGPU(m.View, run) == nil {
+			_, rate := estimateLifetime(m.View, meter, m.at)
+			e := m.expenseOf(run, run.Rate, m.at)
+			e.IsCharging = rate > 0
+			expenses = append(expenses, e)
+		}
+	}
+	for _, e := range queue {
+		if run := m.Run(e.Run); run != nil && !e.StartsAt.IsZero() {
+			expenses = append(expenses, m.expenseOf(run, m.expectedRate(run, "", nil), e.StartsAt))
+		}
+	}
+	return m.Forecast(expenses).Spending(workspaces, user)
+}
+
+// expenseOf returns what a run will cost from a time on, until its earliest known end. A run without a process starts at that time.
+func (m Money) expenseOf(run *model.Run, rate int64, from time.Time) billing.Expense {
+	e, n := billing.Expense{Workspace: run.Workspace, User: run.User, Rate: rate, From: from, Until: from}, *run
+	if n.Times.Running.IsZero() {
+		n.Times, n.ExpiresAt = model.RunTimes{Running: from}, time.Time{}
+	}
+	if n.Warning.IsOfBudget() { // the forecast finds the end of a budget by itself
+		n.Warning = nil
+	}
+	if inst := m.Instance(run.Instance); inst != nil && run.Desired == model.RunDesiredRunning {
+		e.Until, _ = inst.EarliestEnd(&n)
+	}
+	return e
+}
+
+// expectedRate returns what an hour of a run would cost on a node, on the GPUs with these indexes.
+func (m Money) expectedRate(run *model.Run, node string, gpus []int) int64 {
+	s := &Suggestion{Node: node}
+	for d := range m.NodeDevices(node) {
+		if at := slices.Index(gpus, d.Index); at >= 0 {
+			s.Devices = append(s.Devices, model.DeviceAllocation{UUID: d.UUID, Milli: run.Resources.MilliPerGPU()})
+			gpus = slices.Delete(slices.Clone(gpus), at, at+1) // the slices of a GPU have the same index
+		}
+	}
+	return quoteFor(m, &run.Resources, s).Rate
 }
 
 // LeaseGauges count the leases of active runs.

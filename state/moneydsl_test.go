@@ -286,7 +286,7 @@ func showMoney(v View, r *model.Run) string {
 		return "no such run\n"
 	}
 	m, unused := v.Meter(r.ID), ""
-	x := v.WithMeter(r)
+	x := v.WithMeter(r, time.Time{})
 	if x.Unused.IdleMS > 0 {
 		unused = ", idle for " + ms(x.Unused.IdleMS).String()
 	}
@@ -347,7 +347,7 @@ func showUsage(u *model.WorkspaceUsage) string {
 }
 
 var admissionCodes = []model.Code{model.CodeWorkspaceArchived, model.CodeKillSwitch, model.CodeUserBlocked,
-	model.CodeWorkspaceBudget, model.CodeUserBudget, model.CodeSpendingLimit, model.CodeMonthlyRuns,
+	model.CodeWorkspaceBudget, model.CodeUserBudget, model.CodeMonthlyBudget, model.CodeSpendingLimit, model.CodeMonthlyRuns,
 	model.CodeConcurrency, model.CodeMissingPrice, model.CodeCostTooHigh}
 
 // addStamps adds the time of the node's latest message to each suggested place, as the leader

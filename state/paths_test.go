@@ -40,7 +40,7 @@ var wanted = []string{
 	"restored", "restored with runs that have ended", "restored with containers it doesn't know", "adopted", "adopted with a rate", "clock reset", "clock reset with a day opened early",
 	"denied: " + string(model.CodeWorkspaceArchived), "denied: " + string(model.CodeKillSwitch), "denied: " + string(model.CodeUserBlocked),
 	"denied: " + string(model.CodeWorkspaceBudget), "denied: " + string(model.CodeUserBudget), "denied: " + string(model.CodeSpendingLimit),
-	"denied: " + string(model.CodeMonthlyRuns), "denied: " + string(model.CodeConcurrency), "denied: " + string(model.CodeMissingPrice),
+	"denied: " + string(model.CodeMonthlyBudget), "denied: " + string(model.CodeMonthlyRuns), "denied: " + string(model.CodeConcurrency), "denied: " + string(model.CodeMissingPrice),
 }
 
 func newPaths() paths { return paths{mu: new(sync.Mutex), n: map[string]int{}} }
@@ -155,8 +155,8 @@ func (p paths) noteMeter(before View, old, m *billing.Meter, cmd Command) {
 	p.count(m.MaxDurationMS > 0 && m.ChargedMS >= m.MaxDurationMS, "max duration reached")
 	if m.DenialCode != "" && m.DenialCode != old.DenialCode {
 		kind := map[model.Code]string{model.CodeWorkspaceBudget: billing.WorkspaceDaily, model.CodeUserBudget: billing.UserDaily,
-			model.CodeSpendingLimit: billing.SpendingLimit}[m.DenialCode]
-		if strings.Contains(m.DenialMessage, "whole cluster") {
+			model.CodeSpendingLimit: billing.SpendingLimit, model.CodeMonthlyBudget: "monthly"}[m.DenialCode]
+		if strings.Contains(m.DenialMessage, "daily budget of the whole cluster") {
 			kind = billing.ClusterDaily
 		}
 		p.count(true, "denied renewal: "+kind)

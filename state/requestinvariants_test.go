@@ -153,6 +153,8 @@ func may(v View, cmd Command, by Caller) bool {
 	case *CreateInstance:
 		volume := v.Volume(c.Volume)
 		return admin || belongs(v, c.Workspace, by) && c.Priority <= 0 && (volume == nil || decides(v, volume.Workspace, volume.Owner, by))
+	case *AskOwner:
+		return admin || belongs(v, v.Instance(c.ID).Workspace, by)
 	case *CreateGang:
 		return may(v, &c.Job, by)
 	case *CreateWorkspace:

@@ -337,6 +337,42 @@ func (c *KeepInstance) apply(t *entryTx) error {
 	return nil
 }
 
+// AskOwner asks the owner of an instance whether the active run is still needed. Every member of the workspace may ask.
+// The message has no text of the caller, and stops nothing.
+type AskOwner struct {
+	ID string `cbor:"1,keyasint"`
+}
+
+func (c *AskOwner) apply(t *entryTx) error {
+	inst := instances.Get(t, "id", c.ID)
+	if inst == nil || !t.isMemberOf(inst.Workspace) {
+		return model.Errorf(model.CodeNotFound, "there is no instance %q", c.ID)
+	}
+	run, by := t.latestRun(inst), t.env.Principal
+	isRecent := func(r *model.Run) bool { return r.Asked != nil && t.at.Sub(r.Asked.At).Abs() < model.AskInterval }
+	switch {
+	case inst.JobArray != nil:
+		return model.Errorf(model.CodeConflict, "%s is an array: ask about one of its members, which berth job ls --array %[1]s shows", inst.Name)
+	case run == nil || !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped:
+		return model.Errorf(model.CodeConflict, "%s isn't running, so there is nothing to give back", inst.Name)
+	case inst.Owner == by:
+		return model.Errorf(model.CodeConflict, "%s is yours. To give its resources back: berth stop %[1]s", inst.Name)
+	case isRecent(run):
+		return model.Errorf(model.CodeConflict, "%s has already asked %s about %s: the next question is possible at %s",
+			run.Asked.By, inst.Owner, inst.Name, run.Asked.At.Add(model.AskInterval).Format(model.TimeLayout))
+	}
+	isAskedByCaller := func(r *model.Run) bool { return r.User == run.User && isRecent(r) && r.Asked.By == by }
+	if memdb.Count(t.view().ActiveRuns(inst.Workspace), isAskedByCaller) >= model.MaxAsksPerOwner {
+		return model.Errorf(model.CodeConflict, "you have asked %s about %d runs within an hour: wait for the answer", inst.Owner, model.MaxAsksPerOwner)
+	}
+	n := *run
+	n.Asked = &model.Ask{By: by, At: t.at}
+	t.runs.put(&n)
+	t.result.Object, t.result.Run = inst.ID, run.ID
+	t.addEventOf("instance.asked", inst, "", by+" asks whether you still need "+inst.Name+". To give its resources back: berth stop "+inst.Name)
+	return nil
+}
+
 // applyProgramError tells the users of a run that the driver of a GPU has reported an error of a program. The report
 // may arrive after the end of the run.
 func (t runRules) applyProgramError(node string, r *model.RunProgramError) {

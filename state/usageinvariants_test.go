@@ -202,6 +202,10 @@ func shownHolds(v View, w *model.Workspace) error {
 			want = in.DailyTotals(billing.UserLevel, w.ID, b.User, day)
 		case billing.ClusterDaily:
 			want = in.DailyTotals(billing.ClusterLevel, "", "", day)
+		case billing.WorkspaceMonthly:
+			want = monthTotals(in.View, billing.WorkspaceLevel, w.ID, day)
+		case billing.ClusterMonthly:
+			want = monthTotals(in.View, billing.ClusterLevel, "", day)
 		case billing.SpendingLimit:
 			want.Spent, want.Reserved = a.Spent, a.Reserved
 			if w.Limits.SpendingLimit != nil {

@@ -36,6 +36,11 @@ func FairShare(ctx context.Context, c *Client) (*model.FairShare, error) {
 	return requestObject[model.FairShare](ctx, c, request{method: http.MethodGet, path: "/usage/fair"})
 }
 
+// Spending returns the costs of today and of this month with their forecasts, for the same workspaces as Usage with an empty query.
+func Spending(ctx context.Context, c *Client) (*model.Spending, error) {
+	return requestObject[model.Spending](ctx, c, request{method: http.MethodGet, path: "/spending"})
+}
+
 // Ledger yields the ledger entries of one point in time and ignores q.By. It ends after the first
 // error. An interrupted response is an error.
 func (c *Client) Ledger(ctx context.Context, q UsageQuery) iter.Seq2[model.LedgerEntry, error] {

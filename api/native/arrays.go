@@ -43,6 +43,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	inst.Cost = v.Money(v.Now()).ArrayAccount(inst.ID).Spent
 	var first []model.Warning
 	for m := range state.StoredMembers(v.View, inst.ID) {
+		addUnchargedCost(v, inst, m.Run)
 		inst.Lent = inst.Lent || state.IsLent(v.View, v.Run(m.Run))
 		for _, w := range warnings(v, m) {
 			if len(first) == 0 || w.EndsAt.Before(first[0].EndsAt) {

@@ -39,6 +39,7 @@ func registerInstanceActions(r *api.Router) {
 	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Change an instance, or all members of its gang. A waiting run gets all changes; next_start lists the changes that an active run doesn't get", updateInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/give", "give-instance", "Hand a stopped instance with its volume over to another member. The answer is the instance of the receiver, with a new id", giveInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance", "Keep an idle instance running until a time", keepInstance, api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/ask", "ask-owner", "Ask the owner of a running instance whether the instance is still needed. Every member of the workspace may ask, once an hour", askOwner, api.Conditional)
 	api.AddObject(r, "DELETE /instances/{id}", "delete-instance", "Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteInstance), api.Conditional)
 	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance", "Wait until an instance is running, stopped or deleted", api.WithTarget(waitForInstance))
 	api.AddObject(r, "GET /instances/{id}/explain", "explain-instance", "Explain the status of an instance, and where its pending run would be placed", api.WithTarget(explainInstance))
@@ -115,6 +116,21 @@ func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Ins
 		digest, err := images.Repin(ctx, v, inst)
 		return &state.StartInstance{ID: inst.ID, ImageDigest: digest, FreshVolume: in.FreshVolume, FreshRoot: in.FreshRoot}, err
 	})
+}
+
+// askOwner doesn't use changeInstance, which is only for callers who may change the instance.
+func askOwner(ctx context.Context, v *api.View, in *InstanceTarget) (*model.Instance, error) {
+	inst, findErr := in.Find(v)
+	if answer, err := replayedInstance(ctx, v, &model.Instance{}); answer != nil || err != nil {
+		return answer, err
+	}
+	if findErr != nil {
+		return nil, findErr
+	}
+	if _, err := v.Propose(ctx, &state.AskOwner{ID: inst.ID}); err != nil {
+		return nil, err
+	}
+	return instanceOrDeleted(v, inst.ID, inst), nil
 }
 
 func keepInstance(ctx context.Context, v *api.View, in *keepInput) (*model.Instance, error) {

@@ -48,7 +48,17 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 	}
 	if meter := v.Meter(run.ID); meter != nil {
 		inst.Cost += meter.Cost
+		addUnchargedCost(v, inst, run.ID)
 	}
+	if run.Asked != nil && run.Phase.IsActive() && v.Now().Sub(run.Asked.At) < model.AskLifetime {
+		inst.Asked = run.Asked
+	}
+}
+
+// addUnchargedCost adds to the cost of an instance or an array what a run has cost since its latest charge.
+func addUnchargedCost(v *api.View, inst *model.Instance, run string) {
+	cost, rate := state.UnchargedCost(v.View, run, v.Now())
+	inst.Cost, inst.CostRate = inst.Cost+cost, inst.CostRate+rate
 }
 
 // addNextStart adds the settings that the active run of an instance doesn't have.

@@ -107,7 +107,7 @@ func workspaceRows[T any](v *api.View, ref string, rows func(workspaceID, from s
 // presentRun adds the cost of a run so far, and its lease (the time that is already paid for). Only the owner of the
 // run or its instance and the managers of the workspace see the command and its environment.
 func presentRun(v *api.View, run *model.Run) *model.Run {
-	n, inst := *v.WithMeter(run), v.Instance(run.Instance)
+	n, inst := *v.WithMeter(run, v.Now()), v.Instance(run.Instance)
 	n.Lent = state.IsLent(v.View, run)
 	if v.CheckOwner(run) != nil && (inst == nil || v.CheckOwner(inst) != nil) {
 		n.Spec = run.Spec.ForMembers()

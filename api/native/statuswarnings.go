@@ -159,9 +159,9 @@ func warnAboutPrices(v *api.View, s *model.Overview) {
 // limit.
 func hasMoneyLimit(v *api.View) bool {
 	for w := range v.VisibleWorkspaces() {
-		if l := &w.Limits; !w.IsArchived() && (l.DailyBudget != nil || l.UserDailyBudget != nil || l.SpendingLimit != nil) {
+		if !w.IsArchived() && model.HasBudget(&w.Limits.LimitTable) {
 			return true
 		}
 	}
-	return v.Cluster().Limits.DailyBudget != nil
+	return model.HasBudget(&v.Cluster().Limits)
 }

@@ -29,7 +29,7 @@ type usageInput struct {
 	By []string `query:"by" enum:"workspace,user,project,day,hour,gpu_type,model" doc:"group the sums by these fields; absent: one sum. By hour, only runs count that history has kept"`
 }
 
-type fairShareInput struct {
+type scopeInput struct {
 	api.Scope
 	api.ReadOptions
 }
@@ -41,14 +41,15 @@ type ledgerInput struct {
 
 func registerUsage(r *api.Router) {
 	api.AddObject(r, "GET /workspaces/{id}/usage", "get-workspace-usage", "Get the usage of each limit of a workspace", api.WithTarget(getWorkspaceUsage))
-	api.AddObject(r, "GET /usage", "get-usage", "Sum up the ledger of a workspace or of all workspaces", getUsage)
+	api.AddObject(r, "GET /usage", "get-usage", "Sum up the costs of a workspace or of all workspaces, with the time of active runs until now", getUsage)
+	api.AddObject(r, "GET /spending", "get-spending", "Get the costs of today and of this month, with forecasts and budgets", getSpending)
 	api.AddObject(r, "GET /usage/fair", "get-fair-share", "Get whose turn is next in the queue, and why", getFairShare)
 	api.AddRoute(r, "GET /ledger", "export-ledger", "Export the cost of each run on each day, as one JSON object per line. Entries that aren't final may still rise", exportLedger,
 		api.ReturnStream(api.NDJSON, api.SchemaOf[model.LedgerEntry](r)), api.ReturnsMetadata)
 }
 
 func getWorkspaceUsage(_ context.Context, v *api.View, w *model.Workspace, _ *workspaceInput) (*model.WorkspaceUsage, error) {
-	return v.Money(v.Now()).WorkspaceUsage(w.ID), nil
+	return v.LiveMoney().WorkspaceUsage(w.ID), nil
 }
 
 func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageReport, error) {
@@ -63,23 +64,41 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 		}
 		report.By = append(report.By, by)
 	}
-	if total := v.Money(v.At()).Usage(q); len(total) > 0 {
+	if total := v.LiveMoney().Usage(q); len(total) > 0 {
 		report.Total = total[0]
 	}
 	q.By = report.By
-	report.Items = append(report.Items, v.Money(v.At()).Usage(q)...)
+	report.Items = append(report.Items, v.LiveMoney().Usage(q)...)
 	return report, nil
 }
 
 // getFairShare returns the order of the users in the queue, for the same workspaces as getUsage.
-func getFairShare(_ context.Context, v *api.View, in *fairShareInput) (*model.FairShare, error) {
+func getFairShare(_ context.Context, v *api.View, in *scopeInput) (*model.FairShare, error) {
 	q, err := usageQuery(v, &DateRange{Scope: in.Scope})
 	if err != nil {
 		return nil, err
 	}
-	return queue.Report(v.View, v.Now(), func(workspace string) bool {
-		return (q.Workspace == "" || q.Workspace == workspace) && (q.Includes == nil || q.Includes(workspace))
-	}), nil
+	return queue.Report(v.View, v.Now(), q.HasWorkspace), nil
+}
+
+// getSpending returns the sums and forecasts for the same workspaces as getUsage.
+func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spending, error) {
+	q, err := usageQuery(v, &DateRange{Scope: in.Scope})
+	if err != nil {
+		return nil, err
+	}
+	var waiting []*model.QueueEntry
+	if v.Forecaster != nil && len(v.Prices()) > 0 {
+		release, err := acquirePlanner(ctx, v)
+		if err != nil {
+			return nil, err
+		}
+		// The runs of other workspaces count for the budgets of the cluster. The answer names no run.
+		waiting = v.Forecaster.Queue(v.View, v.Now(), func(run *model.Run) (name, owner string) { return run.ID, run.User })
+		release()
+	}
+	workspaces := slices.DeleteFunc(slices.Collect(v.Workspaces("")), func(w *model.Workspace) bool { return !q.HasWorkspace(w.ID) })
+	return v.LiveMoney().Spending(workspaces, v.Caller.User, waiting), nil
 }
 
 // usageQuery selects ledger entries. Cluster admins who name no workspace get all entries, other callers the

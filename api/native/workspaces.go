@@ -47,11 +47,11 @@ func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput)
 }
 
 func listWorkspaces(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Workspace], error) {
-	return api.PaginateCached(v, "workspaces", in, v.VisibleWorkspaces(), func(w *model.Workspace) string { return w.ID }, v.Money(v.At()).WithSpending)
+	return api.PaginateCached(v, "workspaces", in, v.VisibleWorkspaces(), func(w *model.Workspace) string { return w.ID }, v.WithSpending)
 }
 
 func getWorkspace(_ context.Context, v *api.View, w *model.Workspace, _ *workspaceInput) (*model.Workspace, error) {
-	return v.Money(v.At()).WithSpending(w), nil
+	return v.WithSpending(w), nil
 }
 
 func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updateWorkspaceInput) (*model.Workspace, error) {
@@ -83,7 +83,7 @@ func ChangeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*mode
 	if err != nil {
 		return nil, err
 	}
-	return v.Money(v.At()).WithSpending(w), nil
+	return v.WithSpending(w), nil
 }
 
 func deleteWorkspace(ctx context.Context, v *api.View, in *api.WorkspaceTarget) (*struct{}, error) {

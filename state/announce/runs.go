@@ -34,7 +34,7 @@ func causeKinds(reason string) []model.NotificationKind {
 	return nil
 }
 
-func isOfBudget(reason string) bool { return (&model.Warning{Reason: reason}).IsOfBudget() }
+func isOfBudget(reason string) bool { return model.Code(reason).IsOfBudget() }
 
 // runWaitsForBudget has the same title for all runs, so a user with many waiting runs gets one notification. An array
 // whose own budget is used up ends, and its end is announced.
@@ -53,6 +53,8 @@ func describeMember(e *model.Event, member *model.Instance) *model.Notification 
 	case e.Type == "run.ends_soon" && isOfBudget(e.Reason):
 		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon}, Title: "runs out of budget",
 			Text: "member " + member.Name + ": " + e.Message}
+	case e.Type == "instance.asked":
+		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyInTheWay}, Title: askedTitle, Text: e.Message}
 	case e.Type == "instance.in_the_way" && e.Reason == string(model.WaitAsk):
 		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyInTheWay}, Title: "is in the way", Text: e.Message}
 	}

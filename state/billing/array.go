@@ -53,7 +53,7 @@ func (b *Books) budgetsOf(workspace, user, array string) []budget {
 	if inst == nil || inst.Budget == nil {
 		return budgets
 	}
-	return append(slices.Clip(budgets), budget{kind: ArrayBudget, code: model.CodeArrayBudget, limit: *inst.Budget, workspace: workspace, isLifetime: true, array: inst})
+	return append(slices.Clip(budgets), budget{budgetKind: arrayKind, limit: *inst.Budget, workspace: workspace, array: inst})
 }
 
 // minShareMS is the shortest time to which limitToShare cuts a grant. A member ends if no leader renews its lease, so

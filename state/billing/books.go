@@ -39,6 +39,7 @@ type Books struct {
 	latest *budgetScope               // used last; saves the search in scopes and totals
 	// forecasts is the cache of ShortfallsOf, which is only for books that don't change.
 	forecasts map[budget]*Shortfall
+	months    map[totalsKey][]*DailyTotals // cache of sumTotals, by the first day of a month
 	// Rows that Flush writes:
 	totals   map[totalsKey]*DailyTotals
 	accounts map[string]*Account
@@ -55,7 +56,7 @@ func Read(state State, at time.Time) *Books {
 
 // Open opens the books for the log entry with an index and a time.
 func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books {
-	return &Books{state: state, out: out, at: at, index: index, scopes: map[[2]string]*budgetScope{},
+	return &Books{state: state, out: out, at: at, index: index, scopes: map[[2]string]*budgetScope{}, months: map[totalsKey][]*DailyTotals{},
 		totals: map[totalsKey]*DailyTotals{}, accounts: map[string]*Account{}, usage: map[string]*Usage{}, arrays: map[string]*ArrayAccount{}}
 }
 
@@ -141,6 +142,26 @@ func (b *Books) openTotals(level Level, workspace, user string, day model.Day) *
 	return openRow(b, b.totals, totalsKey{level, workspace, user, day}, Totals, DailyTotals{Level: level, Workspace: workspace, User: user, Day: day})
 }
 
+// sumTotals returns the money of all days in the period that contains the day of a key.
+func (b *Books) sumTotals(k totalsKey, p period) (sum DailyTotals) {
+	if p == daily {
+		return *b.openTotals(k.level, k.workspace, k.user, k.day)
+	}
+	var next model.Day
+	k.day, next = p.around(k.day)
+	days := b.months[k]
+	if days == nil {
+		for day := k.day; day < next; day++ {
+			days = append(days, b.openTotals(k.level, k.workspace, k.user, day))
+		}
+		b.months[k] = days
+	}
+	for _, s := range days {
+		sum.Spent, sum.Reserved, sum.External = sum.Spent+s.Spent, sum.Reserved+s.Reserved, sum.External+s.External
+	}
+	return sum
+}
+
 // openRow returns the copy of a row that the books may change, and that Flush writes. opened has the copies so far.
 // empty is the row if the table has none with this id.
 func openRow[K comparable, T any](b *Books, opened map[K]*T, key K, table *memdb.Table[T], empty T) *T {
@@ -172,7 +193,7 @@ func (b *Books) StartGeneration(workspace string, generation uint64) {
 func (b *Books) Flush() {
 	for _, k := range slices.SortedFunc(maps.Keys(b.totals), totalsKey.compare) {
 		s := b.totals[k]
-		if s.Spent != 0 || s.Reserved != 0 || Totals.Get(b.state, "id", s.Key()) != nil {
+		if old := Totals.Get(b.state, "id", s.Key()); old == nil && (s.Spent != 0 || s.Reserved != 0) || old != nil && *old != *s {
 			Totals.Put(b.out, s)
 		}
 	}

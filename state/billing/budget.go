@@ -8,26 +8,81 @@ import (
 
 // budget is a limit on money that applies to a run.
 type budget struct {
-	kind  string // as in model.BudgetUsage
-	code  model.Code
-	limit int64 // micro-USD
-	// For daily budgets:
-	level     Level
-	workspace string
-	user      string
-	// For the spending limit and the budget of an array, which count all days:
-	isLifetime bool
-	array      *model.Instance
+	*budgetKind
+	limit     int64  // micro-USD
+	workspace string // empty at ClusterLevel
+	user      string // only at UserLevel
+	array     *model.Instance
+}
+
+// budgetKind says whose money a budget counts, and for how long.
+type budgetKind struct {
+	kind    string // as in model.BudgetUsage
+	code    model.Code
+	level   Level
+	period  period
+	flag    string // of the limit in model.Limits
+	limitIn func(*model.LimitValues) *int64
 }
 
 // The kinds of budgets.
 const (
-	WorkspaceDaily = "workspace_daily"
-	UserDaily      = "user_daily"
-	SpendingLimit  = "spending_limit"
-	ClusterDaily   = "cluster_daily"
-	ArrayBudget    = "array"
+	WorkspaceDaily   = "workspace_daily"
+	UserDaily        = "user_daily"
+	WorkspaceMonthly = "workspace_monthly"
+	SpendingLimit    = "spending_limit"
+	ClusterDaily     = "cluster_daily"
+	ClusterMonthly   = "cluster_monthly"
+	ArrayBudget      = "array"
 )
+
+// budgetKinds has the budgets that are limits of a workspace or of the cluster, in the order in which admission checks them.
+var budgetKinds = []*budgetKind{
+	{WorkspaceDaily, model.CodeWorkspaceBudget, WorkspaceLevel, daily, "daily-budget", func(l *model.LimitValues) *int64 { return l.DailyBudget }},
+	{UserDaily, model.CodeUserBudget, UserLevel, daily, "user-daily-budget", func(l *model.LimitValues) *int64 { return l.UserDailyBudget }},
+	{WorkspaceMonthly, model.CodeMonthlyBudget, WorkspaceLevel, monthly, "monthly-budget", func(l *model.LimitValues) *int64 { return l.MonthlyBudget }},
+	{SpendingLimit, model.CodeSpendingLimit, WorkspaceLevel, forever, "spending-limit", func(l *model.LimitValues) *int64 { return l.SpendingLimit }},
+	{ClusterDaily, model.CodeSpendingLimit, ClusterLevel, daily, "daily-budget", func(l *model.LimitValues) *int64 { return l.DailyBudget }},
+	{ClusterMonthly, model.CodeMonthlyBudget, ClusterLevel, monthly, "monthly-budget", func(l *model.LimitValues) *int64 { return l.MonthlyBudget }},
+}
+
+var arrayKind = &budgetKind{kind: ArrayBudget, code: model.CodeArrayBudget, level: WorkspaceLevel, period: forever}
+
+// budgetOf returns the budget of this kind for a user in a workspace, and whether a limit is set. w may be nil at ClusterLevel.
+func (k *budgetKind) budgetOf(state State, w *model.Workspace, user string) (l budget, isSet bool) {
+	l.budgetKind = k
+	limits := &state.Cluster().Limits
+	if k.level != ClusterLevel {
+		l.workspace, limits = w.ID, &w.Limits.LimitTable
+	}
+	if k.level == UserLevel {
+		l.user = user
+	}
+	if limit := k.limitIn(limits); limit != nil {
+		l.limit, isSet = *limit, true
+	}
+	return l, isSet
+}
+
+// period is the time after which a budget starts again.
+type period string
+
+const (
+	daily   period = "daily"
+	monthly period = "monthly"
+	forever period = ""
+)
+
+// around returns the first day of the period that contains a day, and the first day of the next period. Both are 0 for forever.
+func (p period) around(day model.Day) (first, next model.Day) {
+	switch p {
+	case daily:
+		return day, day + 1
+	case monthly:
+		return day.Month()
+	}
+	return 0, 0
+}
 
 // budgetScope is a user in a workspace, with the budgets that apply to the user's runs, in
 // the order in which admission checks budgets.
@@ -56,16 +111,11 @@ func (b *Books) budgetScope(workspace, user string) *budgetScope {
 func newBudgetScope(state State, workspace, user string) *budgetScope {
 	w := state.Workspace(workspace)
 	p := &budgetScope{workspace: w, user: user, budgets: make([]budget, 0, 4)}
-	add := func(limit *int64, b budget) {
-		if limit != nil {
-			b.limit = *limit
-			p.budgets = append(p.budgets, b)
+	for _, k := range budgetKinds {
+		if l, isSet := k.budgetOf(state, w, user); isSet {
+			p.budgets = append(p.budgets, l)
 		}
 	}
-	add(w.Limits.DailyBudget, budget{kind: WorkspaceDaily, code: model.CodeWorkspaceBudget, level: WorkspaceLevel, workspace: w.ID})
-	add(w.Limits.UserDailyBudget, budget{kind: UserDaily, code: model.CodeUserBudget, level: UserLevel, workspace: w.ID, user: user})
-	add(w.Limits.SpendingLimit, budget{kind: SpendingLimit, code: model.CodeSpendingLimit, workspace: w.ID, isLifetime: true})
-	add(state.Cluster().Limits.DailyBudget, budget{kind: ClusterDaily, code: model.CodeSpendingLimit, level: ClusterLevel})
 	return p
 }
 
@@ -98,29 +148,30 @@ func (b *Books) isLimited(m *Meter) bool {
 	return m.Rate > 0 && len(b.budgetsOf(m.Workspace, m.User, m.Array)) > 0
 }
 
-// used returns the money that counts for a budget; the day matters for daily budgets only.
+// used returns the money that counts for a budget in the period that contains a day.
 func (l *budget) used(b *Books, day model.Day) (spent, reserved int64) {
 	if l.array != nil {
 		a := b.openArrayAccount(l.array.ID)
 		return a.Spent, a.Reserved
 	}
-	if l.isLifetime {
+	if l.period == forever {
 		a := b.openAccount(l.workspace)
 		return a.GenerationSpent, a.GenerationReserved
 	}
-	s := b.openTotals(l.level, l.workspace, l.user, day)
+	s := b.sumTotals(totalsKey{l.level, l.workspace, l.user, day}, l.period)
 	return s.Spent, s.Reserved
 }
 
 // affordableUntil returns the end of the part of a span that the budget pays, in ms of the
 // run's lifetime.
 func (l *budget) affordableUntil(b *Books, s span) int64 {
+	periodFrom := s.from // where the part of the span begins that the same period pays
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
-		left := l.left(b, day)
-		if l.isLifetime { // the days before this one have used the same budget
-			left -= model.Cost(s.rate, from) - model.Cost(s.rate, s.from)
+		if first, _ := l.period.around(day); first == day {
+			periodFrom = from
 		}
+		left := l.left(b, day) - (model.Cost(s.rate, from) - model.Cost(s.rate, periodFrom))
 		if left < 0 {
 			return from
 		}
@@ -199,30 +250,30 @@ func (l *budget) denialOf(b *Books, w *model.Workspace, what, needs string) *mod
 }
 
 func (l *budget) title(w *model.Workspace) string {
-	switch l.kind {
-	case UserDaily:
-		return fmt.Sprintf("the daily budget of user %s in workspace %s", l.user, w.Slug)
-	case SpendingLimit:
-		return "the spending limit of workspace " + w.Slug
-	case ArrayBudget:
+	name := "the " + string(l.period) + " budget of "
+	switch {
+	case l.array != nil:
 		return "the budget of array " + l.array.Name
-	case ClusterDaily:
-		return "the daily budget of the whole cluster"
+	case l.period == forever:
+		return "the spending limit of workspace " + w.Slug
+	case l.level == UserLevel:
+		return name + "user " + l.user + " in workspace " + w.Slug
+	case l.level == ClusterLevel:
+		return name + "the whole cluster"
 	}
-	return "the daily budget of workspace " + w.Slug
+	return name + "workspace " + w.Slug
 }
 
 func (l *budget) remedy(w *model.Workspace, day model.Day) string {
-	resets := "wait until " + (day + 1).Start().Format(model.TimeLayout)
-	switch l.kind {
-	case SpendingLimit:
-		return "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + " --spending-limit AMOUNT"
-	case ArrayBudget:
+	_, next := l.period.around(day)
+	resets, flag := "wait until "+next.Start().Format(model.TimeLayout), " --"+l.flag+" AMOUNT"
+	switch {
+	case l.array != nil:
 		return "raise the budget: berth set " + l.array.Name + " --budget AMOUNT"
-	case ClusterDaily:
-		return resets + ", or ask a cluster admin to raise the budget: berth cluster set --daily-budget AMOUNT"
-	case UserDaily:
-		return resets + ", or raise the budget: berth workspace set " + w.Slug + " --user-daily-budget AMOUNT"
+	case l.period == forever:
+		return "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + flag
+	case l.level == ClusterLevel:
+		return resets + ", or ask a cluster admin to raise the budget: berth cluster set" + flag
 	}
-	return resets + ", or raise the budget: berth workspace set " + w.Slug + " --daily-budget AMOUNT"
+	return resets + ", or raise the budget: berth workspace set " + w.Slug + flag
 }

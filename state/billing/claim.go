@@ -26,10 +26,10 @@ func (l *budget) left(b *Books, day model.Day) int64 {
 
 // isHalved reports whether the claim of this entry gets only half of what is left of the budget.
 func (l *budget) isHalved(b *Books) bool {
-	switch l.kind {
-	case UserDaily:
+	switch l.level {
+	case UserLevel:
 		return false
-	case ClusterDaily:
+	case ClusterLevel:
 		return b.claim.HalfOfCluster
 	default:
 		return b.claim.HalfOfWorkspace
@@ -40,12 +40,12 @@ func (l *budget) isHalved(b *Books) bool {
 // for a spending limit, all external runs under the budget count; otherwise only the runs of the claim's user.
 func (l *budget) claimed(b *Books, day model.Day) int64 {
 	switch {
-	case l.isLifetime:
+	case l.period == forever:
 		return b.openAccount(l.workspace).GenerationExternal
-	case l.kind == ClusterDaily:
-		return b.openTotals(ClusterLevel, "", "", day).External
+	case l.level == ClusterLevel:
+		return b.sumTotals(totalsKey{level: ClusterLevel, day: day}, l.period).External
 	}
-	return b.openTotals(UserLevel, b.claim.Workspace, b.claim.User, day).External
+	return b.sumTotals(totalsKey{UserLevel, b.claim.Workspace, b.claim.User, day}, l.period).External
 }
 
 // leftForStep returns the highest estimated cost of a new Step. The real cost may be above the estimate, and must still
@@ -77,7 +77,7 @@ func (l *budget) explainHalf(b *Books, day model.Day) string {
 		return ""
 	}
 	whose := "all external runs together"
-	if l.kind == WorkspaceDaily {
+	if l.level == WorkspaceLevel && l.period != forever {
 		whose = "external runs of " + b.claim.User
 	}
 	return "; " + whose + " get at most half of what the others leave, so " + model.FormatUSD(max(0, l.left(b, day))) + " more"

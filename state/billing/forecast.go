@@ -34,12 +34,14 @@ func (m *Meter) demandAt(at time.Time) Demand {
 // Shortfall is a budget that will be used up, if all active runs go on to their max duration and no other run starts.
 type Shortfall struct {
 	Kind   string // as in model.BudgetUsage
+	Flag   string // of the limit in model.Limits; empty for an array
+	Level  Level
 	Code   model.Code
 	Title  string
 	Array  *model.Instance // the array that has the budget; nil for other kinds
 	EndsAt time.Time
 	Limit  int64
-	// Needed is the limit at which a daily budget pays for all runs, or a spending limit for one more day.
+	// Needed is the limit at which a daily or monthly budget pays for all runs, or a spending limit for one more day.
 	Needed int64
 }
 
@@ -88,7 +90,9 @@ func (b *Books) shortfalls(workspace, user, array string, withinMS int64, foreca
 // reserved for the active runs pays them until the end of their leases, and the free money after that.
 func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Shortfall {
 	day := model.DayOf(b.at)
-	midnight := (day + 1).Start().Sub(b.at).Milliseconds()
+	_, next := l.period.around(day)
+	_, afterNext := l.period.around(next)
+	reset, nextReset := next.Start().Sub(b.at).Milliseconds(), afterNext.Start().Sub(b.at).Milliseconds()
 	spent, reserved := l.used(b, day)
 	used := spent + reserved // the loop subtracts the money that is reserved for the future
 	for m := range b.activeMeters(l.workspace) {
@@ -96,22 +100,22 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 			continue
 		}
 		paid := m.Lease.PaidUntil.Sub(b.at).Milliseconds()
-		if !l.isLifetime {
-			paid = min(paid, midnight)
+		if l.period != forever {
+			paid = min(paid, reset)
 		}
 		used -= model.Cost(m.Rate, paid)
 		demands = append(demands, m.demandAt(b.at))
 	}
 	slices.SortFunc(demands, func(x, y Demand) int { return cmp.Compare(x.LeftMS, y.LeftMS) })
 	end := usedUpAfter(demands, 0, l.limit-used)
-	s := &Shortfall{Kind: l.kind, Code: l.code, Title: l.title(w), Array: l.array, Limit: l.limit, Needed: used + costBetween(demands, 0, end+msPerDay)}
-	if !l.isLifetime {
-		s.Needed = max(used+costBetween(demands, 0, midnight), costBetween(demands, midnight, midnight+msPerDay))
-		if end >= midnight { // the budget starts again
-			end = usedUpAfter(demands, midnight, l.limit)
+	s := &Shortfall{Kind: l.kind, Flag: l.flag, Level: l.level, Code: l.code, Title: l.title(w), Array: l.array, Limit: l.limit, Needed: used + costBetween(demands, 0, end+msPerDay)}
+	if l.period != forever {
+		s.Needed = max(used+costBetween(demands, 0, reset), costBetween(demands, reset, nextReset))
+		if end >= reset { // the budget starts again
+			end = usedUpAfter(demands, reset, l.limit)
 		}
 	}
-	if end >= maxForecastMS || !l.isLifetime && end >= midnight+msPerDay {
+	if end >= maxForecastMS || l.period != forever && end >= nextReset {
 		return nil
 	}
 	s.EndsAt = b.at.Add(millis(end))

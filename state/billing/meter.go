@@ -45,6 +45,8 @@ type Meter struct {
 	ChargedIdleMS int64            `cbor:"28,keyasint,omitempty"`
 	BrokenReason  string           `cbor:"29,keyasint,omitempty"` // which GPU was broken last
 	Array         string           `cbor:"180,keyasint,omitempty"`
+	// ReportedAtMS is the time of the log entry with the latest news about the lifetime, in ms since 1970; 0: there was none.
+	ReportedAtMS int64 `cbor:"270,keyasint,omitempty"`
 	// AssignedAt is when the run was placed. Snapshots have the time in the run only: see
 	// SetAssignedTimes.
 	AssignedAt time.Time `cbor:"-"`
@@ -99,6 +101,12 @@ func (m *Meter) Reserved() int64 {
 
 // Cost returns the price of a part of the lifetime, in micro-USD.
 func (m *Meter) Cost(from, to int64) int64 { return model.Cost(m.Rate, to) - model.Cost(m.Rate, from) }
+
+// EstimateLifetime returns the lifetime of a run whose process has worked during a time: the charged time, and the part
+// of the time after the latest report. The result doesn't exceed the granted time.
+func (m *Meter) EstimateLifetime(from, until time.Time) int64 {
+	return min(m.GrantedMS, m.ChargedMS+max(0, until.UnixMilli()-max(from.UnixMilli(), m.ReportedAtMS)))
+}
 
 // MinGrantMS returns the shortest grant. If the budgets pay for less time, the start or the renewal is denied.
 func (m *Meter) MinGrantMS() int64 {

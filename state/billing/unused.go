@@ -34,6 +34,9 @@ func (m *Meter) ExplainBrokenTime() string {
 
 // chargeTimes charges a run for a lifetime, and adds the unused time that is new to the ledger.
 func (b *Books) chargeTimes(m *Meter, lifetime int64, unused model.UnusedTime) {
+	if lifetime > m.ChargedMS || unused.BrokenMS > m.Unused.BrokenMS {
+		m.ReportedAtMS = b.at.UnixMilli()
+	}
 	m.Unused.IdleMS = max(m.Unused.IdleMS, unused.IdleMS)
 	b.chargeLifetime(m, lifetime)
 	b.addBroken(m, unused.BrokenMS)

@@ -14,24 +14,21 @@ type Gauge struct {
 	Limit, Spent, Reserved int64
 }
 
-// Gauges returns the workspace's own budgets: the daily budget and the spending limit.
+// Gauges returns the own budgets of a workspace, without those of its users. An empty workspace stands for the cluster.
 func (b *Books) Gauges(workspace string) (all []Gauge) {
-	for _, l := range b.budgetScope(workspace, "").budgets {
-		if l.kind == WorkspaceDaily || l.kind == SpendingLimit {
+	w, level := b.state.Workspace(workspace), WorkspaceLevel
+	if workspace == "" {
+		level = ClusterLevel
+	}
+	for _, k := range budgetKinds {
+		if k.level != level {
+			continue
+		}
+		if l, isSet := k.budgetOf(b.state, w, ""); isSet {
 			all = append(all, l.gauge(b))
 		}
 	}
 	return all
-}
-
-// ClusterGauge returns the cluster's daily budget, nil without one.
-func (b *Books) ClusterGauge() *Gauge {
-	limit := b.state.Cluster().Limits.DailyBudget
-	if limit == nil {
-		return nil
-	}
-	l := budget{kind: ClusterDaily, limit: *limit, level: ClusterLevel}
-	return new(l.gauge(b))
 }
 
 func (l *budget) gauge(b *Books) Gauge {
@@ -40,34 +37,46 @@ func (l *budget) gauge(b *Books) Gauge {
 	return g
 }
 
-// BudgetUsages returns what is used of the workspace's daily budget, of the daily budget of
-// each user with money on this day, of the spending limit, and of the cluster's daily budget,
-// also where no limit is set.
-func (b *Books) BudgetUsages(w *model.Workspace) []model.BudgetUsage {
-	day := model.DayOf(b.at)
-	daily := func(kind string, level Level, workspace, user string, limit *int64) model.BudgetUsage {
-		s := b.openTotals(level, workspace, user, day)
-		return model.BudgetUsage{Budget: kind, User: user, Day: day, Limit: limit, Spent: s.Spent, Reserved: s.Reserved,
-			Left: remaining(limit, s.Spent+s.Reserved), ResetsAt: (day + 1).Start()}
+// BudgetUsages returns what is used of each budget that applies in a workspace, with a daily budget for each user who
+// has money on this day. Daily budgets and the spending limit are also listed where no limit is set.
+func (b *Books) BudgetUsages(w *model.Workspace) (all []model.BudgetUsage) {
+	for _, k := range budgetKinds {
+		for _, user := range b.usersOf(k, w.ID) {
+			if l, isSet := k.budgetOf(b.state, w, user); isSet || k.period != monthly {
+				all = append(all, l.usage(b, isSet))
+			}
+		}
 	}
-	all := []model.BudgetUsage{daily(WorkspaceDaily, WorkspaceLevel, w.ID, "", w.Limits.DailyBudget)}
-	for s := range usersWithMoney(b.state, w.ID, day) {
-		all = append(all, daily(UserDaily, UserLevel, w.ID, s.User, w.Limits.UserDailyBudget))
-	}
-	a := b.openAccount(w.ID)
-	lifetime := model.BudgetUsage{Budget: SpendingLimit, Spent: a.Spent, Reserved: a.Reserved}
-	if limit := w.Limits.SpendingLimit; limit != nil {
-		lifetime = model.BudgetUsage{Budget: SpendingLimit, Spent: a.GenerationSpent, Reserved: a.GenerationReserved,
-			Generation: w.Generation, Limit: limit, Left: remaining(limit, a.GenerationSpent+a.GenerationReserved)}
-	}
-	return append(all, lifetime, daily(ClusterDaily, ClusterLevel, "", "", b.state.Cluster().Limits.DailyBudget))
+	return all
 }
 
-func remaining(limit *int64, used int64) *int64 {
-	if limit == nil {
-		return nil
+// usersOf returns the users with money on this day if each user has a budget of a kind. Otherwise the result has one empty name.
+func (b *Books) usersOf(k *budgetKind, workspace string) (users []string) {
+	if k.level != UserLevel {
+		return []string{""}
 	}
-	return new(max(0, *limit-used))
+	for s := range usersWithMoney(b.state, workspace, model.DayOf(b.at)) {
+		users = append(users, s.User)
+	}
+	return users
+}
+
+func (l *budget) usage(b *Books, isSet bool) model.BudgetUsage {
+	u, day := model.BudgetUsage{Budget: l.kind, User: l.user}, model.DayOf(b.at)
+	u.Spent, u.Reserved = l.used(b, day)
+	switch first, next := l.period.around(day); {
+	case l.period != forever:
+		u.Day, u.ResetsAt = first, next.Start()
+	case isSet:
+		u.Generation = b.state.Workspace(l.workspace).Generation
+	default:
+		a := b.openAccount(l.workspace)
+		u.Spent, u.Reserved = a.Spent, a.Reserved
+	}
+	if isSet {
+		u.Limit, u.Left = new(l.limit), new(max(0, l.limit-u.Spent-u.Reserved))
+	}
+	return u
 }
 
 // ExhaustedUsers counts the users who have used up a daily budget of some amount.

@@ -68,10 +68,10 @@ type setLimitInput struct {
 
 func getLimit(_ context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceTarget) (*spendingResponse, error) {
 	r := &spendingResponse{}
-	if s := v.Money(v.At()).WithSpending(w).Limits.Spending; s != nil {
+	if s := v.WithSpending(w).Limits.Spending; s != nil {
 		r.Body.Value = &Spending{"lifetime", milliUSD(s.Amount), milliUSD(s.Accrued)}
 	} else if l := w.NominalLimit; l != nil {
-		r.Body.Value = &Spending{"lifetime", Money{l.MilliUSD, currency}, milliUSD(v.Money(v.At()).Account(w.ID).Spent - l.SpentBefore)}
+		r.Body.Value = &Spending{"lifetime", Money{l.MilliUSD, currency}, milliUSD(v.LiveMoney().Account(w.ID).Spent - l.SpentBefore)}
 	}
 	return r, nil
 }

@@ -187,7 +187,7 @@ func renewLease(ctx context.Context, v *api.View, run *model.Run) error {
 
 func detailsOf(v *api.View, run *model.Run) runDetails {
 	d := runDetails{ID: run.ID, User: run.User, CreatedAt: run.Times.Created, EndedAt: api.NilIfZero(run.Times.Ended)}
-	d.Cost = usd(v.WithMeter(run).Cost)
+	d.Cost = usd(v.WithMeter(run, v.Now()).Cost)
 	d.Status, d.Decision = statusOf(v, run)
 	for e := range v.Money(v.At()).RunLedger(run.ID) {
 		d.Tokens += e.PromptTokens + e.CompletionTokens

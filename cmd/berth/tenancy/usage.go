@@ -55,7 +55,12 @@ func UsageCommand(a *cli.App) *cobra.Command {
 admins see the costs of all workspaces, other users those of their default workspace.
 --by groups the costs. --since and --until are inclusive UTC days. TIME is the running
 time of the runs; GPU TIME is this time multiplied by the number of GPUs. Sums by hour
-are only available while the cluster keeps the runs (history.keep_days).
+are only available while the cluster keeps the runs (history.keep_days). Active runs
+count until now.
+
+Below the table is the forecast for today and for this month: the active runs go on until
+their ends, the waiting runs start as the queue expects, and a later day costs at least the
+mean of the last 14 days.
 
 IDLE GPU TIME is the part of the GPU TIME in which the GPUs were idle, and SPENT IDLE is
 its cost. FREE GPU TIME isn't charged, because a GPU of the run was broken.
@@ -87,7 +92,10 @@ together against other workspaces, with their GROUP SCORE.`,
 			if err != nil {
 				return err
 			}
-			return showUsage(c.Context(), a, cl, report)
+			if err := showUsage(c.Context(), a, cl, report); err != nil || days.until != "" || a.IsMachineReadable() || a.Format == "csv" || a.NoHeaders {
+				return err
+			}
+			return showForecast(c.Context(), a, cl)
 		}),
 	}
 	days.addTo(c)
@@ -121,6 +129,31 @@ func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model
 		}
 	}
 	return output.PrintList(a.Printer, output.View[model.UsageRow]{Columns: columns}, rows)
+}
+
+// showForecast prints what today and this month have cost and are expected to cost.
+func showForecast(ctx context.Context, a *cli.App, cl *client.Client) error {
+	s, err := client.Spending(ctx, cl)
+	if err != nil || s.Month.Forecast == 0 {
+		return err
+	}
+	a.PrintLine("")
+	a.PrintLine("%s", forecastText("Today", "by midnight UTC", &s.Day))
+	a.PrintLine("%s", forecastText(s.Month.From.Month().String(), "at its end", &s.Month))
+	return nil
+}
+
+func forecastText(period, end string, p *model.SpendingPeriod) string {
+	const cent = 10_000
+	inCents := func(micro int64) string { return model.FormatUSD((micro + cent/2) / cent * cent) }
+	text := fmt.Sprintf("%s has cost %s so far, and will cost about %s %s.", period, inCents(p.Spent), inCents(p.Forecast), end)
+	switch {
+	case p.Limit == nil:
+		return text
+	case p.UsedUpAt.IsZero():
+		return text + " The budget is " + model.FormatUSD(*p.Limit) + "."
+	}
+	return text + " The budget of " + model.FormatUSD(*p.Limit) + " lasts until about " + p.UsedUpAt.Format(model.TimeLayout) + "."
 }
 
 // dimensionCells maps a dimension of --by to its cell.

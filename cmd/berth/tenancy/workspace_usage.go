@@ -98,7 +98,8 @@ func resetText(now, at time.Time) string {
 
 var budgetNames = map[string]string{
 	"workspace_daily": "daily budget", "user_daily": "user daily budget",
-	"spending_limit": "spending limit", "cluster_daily": "cluster's daily budget",
+	"workspace_monthly": "monthly budget", "spending_limit": "spending limit",
+	"cluster_daily": "cluster's daily budget", "cluster_monthly": "cluster's monthly budget",
 }
 
 func budgetRows(u *model.WorkspaceUsage) [][]string {

@@ -23,7 +23,7 @@ import (
 func InstanceCommand(a *cli.App) *cobra.Command {
 	return a.Group("instance", "Manage instances: create, start, stop, inspect", []string{"instances", "inst", "i"}, nil,
 		instanceListCommand(a), instanceGetCommand(a), instanceCreateCommand(a),
-		instanceStartCommand(a), instanceStopCommand(a), instanceRestartCommand(a), instanceRemoveCommand(a), instanceSetCommand(a), instanceGiveCommand(a), instanceExtendCommand(a), instanceKeepCommand(a), instanceWaitCommand(a), instanceExplainCommand(a),
+		instanceStartCommand(a), instanceStopCommand(a), instanceRestartCommand(a), instanceRemoveCommand(a), instanceSetCommand(a), instanceGiveCommand(a), instanceExtendCommand(a), instanceKeepCommand(a), instanceAskCommand(a), instanceWaitCommand(a), instanceExplainCommand(a),
 		instanceAccessCommand(a), ExecCommand(a), LogsCommand(a), PortForwardCommand(a), CopyCommand(a))
 }
 
@@ -137,6 +137,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Reason", Text: i.Reason},
 		{Label: "Message", Text: n.InWorkspace(i.Workspace, i.Message)},
 		{Label: "Others wait", Text: n.InWorkspace(i.Workspace, i.InTheWay)},
+		{Label: "Asked for by", Text: askText(i.Asked)},
 		{Label: "Since", Text: quantity.FormatTimeAndAge(i.Since)},
 		{Label: "Desired state", Text: string(i.Desired)},
 		{Label: "Gang", Text: gangText(i.Gang)},
