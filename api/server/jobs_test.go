@@ -34,6 +34,7 @@ func TestJobs(t *testing.T) {
 // of runs that history has deleted.
 func TestCostAndLatestRun(t *testing.T) {
 	r := newRig(t)
+	r.now = func() time.Time { return r.View().At() }
 	r.request("PUT", "prices", `{"resource":"gpu","gpu_type":"*","amount_micro_usd_per_hour":3600000}`)
 	inst := r.started("nb")
 	r.lives(inst.Run, model.PhaseFailed, 10_000)

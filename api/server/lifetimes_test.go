@@ -118,6 +118,7 @@ func TestExtend(t *testing.T) {
 // When the budget can't extend a run's lease, the instance and the run contain a warning.
 func TestBudgetWarning(t *testing.T) {
 	r := newRig(t)
+	r.now = func() time.Time { return r.View().At() }
 	r.As(model.RoleClusterAdmin, admin, &state.SetPrice{Resource: "gpu", GPUType: "*", Amount: 3_600_000})
 	budget, w := int64(1_000_000), r.View().DefaultWorkspace().ID
 	r.As(model.RoleClusterAdmin, admin, &state.UpdateWorkspace{ID: w, Limits: model.LimitChanges{DailyBudget: model.Some(budget)}})

@@ -61,6 +61,10 @@ func (s *fakeState) setBudget(kind string, amount int64) {
 		limits.SpendingLimit, s.workspaces["w1"].Generation = &amount, 1
 	case ClusterDaily:
 		s.cluster.Limits.DailyBudget = &amount
+	case WorkspaceMonthly:
+		limits.MonthlyBudget = &amount
+	case ClusterMonthly:
+		s.cluster.Limits.MonthlyBudget = &amount
 	}
 }
 
@@ -75,13 +79,13 @@ func (s *fakeState) spend(amount int64) {
 	Accounts.Put(s, &Account{Workspace: "w1", Spent: spent, Reserved: reserved, Generation: 1, GenerationSpent: spent, GenerationReserved: reserved})
 }
 
-var budgetKinds = []string{WorkspaceDaily, UserDaily, SpendingLimit, ClusterDaily}
+var testedKinds = []string{WorkspaceDaily, UserDaily, WorkspaceMonthly, SpendingLimit, ClusterDaily, ClusterMonthly}
 
 // A budget denies a free run from the micro-USD on that uses the budget up, and a run with a
 // price as soon as the budget lacks a micro-USD for the shortest grant.
 func TestCheckBudgetsAtTheLimit(t *testing.T) {
 	const limit, minGrantMS = 1_000_000, 60_000
-	for _, kind := range budgetKinds {
+	for _, kind := range testedKinds {
 		for _, c := range []struct {
 			used, rate int64
 			isDenied   bool
@@ -103,11 +107,11 @@ func TestCheckBudgetsAtTheLimit(t *testing.T) {
 // The gauges of a workspace are only the budgets of the whole workspace.
 func TestGauges(t *testing.T) {
 	s := newFakeState()
-	for _, kind := range budgetKinds {
+	for _, kind := range testedKinds {
 		s.setBudget(kind, 100)
 	}
 	s.spend(7)
-	want := []Gauge{{WorkspaceDaily, 100, 3, 4}, {SpendingLimit, 100, 3, 4}}
+	want := []Gauge{{WorkspaceDaily, 100, 3, 4}, {WorkspaceMonthly, 100, 3, 4}, {SpendingLimit, 100, 3, 4}}
 	if got := Read(s, noon).Gauges("w1"); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}

@@ -1,4 +1,5 @@
-// Amounts that people type.
+// Amounts that people choose.
+import { money } from "../../format";
 
 /** Returns an amount such as "12.50" in millionths of a US dollar, or undefined if the text is no amount. */
 export function parseAmount(text: string): number | undefined {
@@ -8,3 +9,6 @@ export function parseAmount(text: string): number | undefined {
 
 /** Returns an amount as people type it: 12500000 is "12.5". */
 export const amountText = (micro: number | null | undefined) => (typeof micro === "number" ? String(micro / 1e6) : "");
+
+/** Formats a limit, which is mostly a round amount: "$80", "$12.50". */
+export const limitText = (micro: number) => money(micro).replace(/\.00$/, "");
