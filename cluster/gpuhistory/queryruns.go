@@ -96,7 +96,7 @@ func (b *query) withIdleSpans(stored *Run) *Run {
 	if !r.Until.IsZero() {
 		settle(r.Idle, r.IdleCost-sum, model.Cost(r.Rate, int64(len(r.Idle))*maxClockError.Milliseconds()))
 	} else if run := b.view.Run(r.Run); run != nil {
-		metered := b.view.WithMeter(run)
+		metered := b.view.WithMeter(run, b.now)
 		r.Cost, r.IdleCost = metered.Cost, max(sum, model.Cost(r.Rate, metered.Unused.IdleMS))
 		if end := b.LatestEnd(run); !end.IsZero() {
 			r.EndsBy = later(end, b.now).UTC()
