@@ -190,7 +190,33 @@ func (t workspaceRules) putMember(m *model.Member) {
 		members.Delete(t, m)
 		return
 	}
+	if m.Colour == 0 {
+		m.Colour = colourFor(t, m.User)
+	}
 	members.Put(t, m)
+}
+
+// colourFor returns the colour that a user has in another workspace, or else the colour that the fewest users have.
+func colourFor(in memdb.Reader, user string) int {
+	for m := range members.Scan(in, "user", user) {
+		if m.Colour != 0 {
+			return m.Colour
+		}
+	}
+	const maxCounted = 500 // among more users, each colour is in use many times
+	var uses [1 + model.Colours]int
+	counted, last := 0, ""
+	for m := range members.Scan(in, "user") {
+		if m.User == last {
+			continue
+		}
+		if counted++; counted > maxCounted {
+			break
+		}
+		last = m.User
+		uses[m.Colour]++
+	}
+	return 1 + slices.Index(uses[1:], slices.Min(uses[1:]))
 }
 
 // RemoveMember ends the membership of a user. A blocked user stays blocked.

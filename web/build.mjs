@@ -3,7 +3,7 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import { gzipSync } from "node:zlib";
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { context } from "esbuild";
+import { context, transformSync } from "esbuild";
 
 const watch = process.argv.includes("--watch");
 
@@ -63,7 +63,12 @@ function writeIndex(result) {
   if (!result.metafile) return;
   const names = Object.entries(result.metafile.outputs);
   const find = (source) => names.find(([, output]) => output.entryPoint === source)?.[0].replace("dist/", "");
-  let html = readFileSync("src/index.html", "utf8").replace("STYLE", find("src/style.css")).replace("SCRIPT", find("src/main.tsx"));
+  let html = readFileSync("src/index.html", "utf8").replace("/ui/STYLE", "/ui/" + find("src/style.css")).replace("SCRIPT", find("src/main.tsx"));
+  // The first paint needs nothing but the document, and the browser learns of all other first files at once.
+  const firstStyle = ["src/base.css", "src/frame/style.css"].map((name) => readFileSync(name, "utf8")).join("");
+  html = html.replace("FIRST_STYLE", () => transformSync(firstStyle, { loader: "css", minify: true }).code.trim());
+  const chunks = result.metafile.outputs[`dist/${find("src/main.tsx")}`].imports.filter(({ kind }) => kind === "import-statement");
+  html = html.replace("PRELOADS", chunks.map(({ path }) => `<link rel="modulepreload" href="${path.replace("dist/", "/ui/")}">`).join("\n"));
   html = html.replace("ICON", `data:image/svg+xml,${encodeURIComponent(readFileSync("src/icon.svg", "utf8").trim())}`);
   writeFileSync("dist/index.html", html);
 }

@@ -2,6 +2,8 @@ package server
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"testing"
 
 	"berth/api"
@@ -51,6 +53,38 @@ func TestIdentity(t *testing.T) {
 	}
 	if me = decode[model.Identity](t, r.request("GET", "me", ""), 200); !me.ClusterAdmin || len(me.Workspaces) != 3 || me.Workspaces[1].Role != model.RoleClusterAdmin {
 		t.Errorf("the cluster admin is %+v", me)
+	}
+}
+
+// TestColours checks that 15 users have 15 colours, that a colour stays when other users come and go, and that callers
+// learn only the colours of the users whom they see.
+func TestColours(t *testing.T) {
+	r := newRig(t)
+	first, second := r.workspaceOf("bob", "first"), r.workspaceOf("carl", "second")
+	add := func(workspace, user string) {
+		r.As(model.RoleClusterAdmin, "root", &state.SetMember{Workspace: workspace, User: user, Role: model.RoleMember, New: true})
+	}
+	colours := func() map[string]int { return decode[model.Identity](t, r.request("GET", "me", ""), 200).Colours }
+	add(second, "bob")
+	for i := len(colours()); i < model.Colours; i++ {
+		add(second, fmt.Sprint("user", i))
+	}
+	want := colours()
+	if used := slices.Compact(slices.Sorted(maps.Values(want))); len(used) != model.Colours || used[0] != 1 {
+		t.Errorf("15 users have the colours %v", want)
+	}
+	r.As(model.RoleClusterAdmin, "root", &state.RemoveMember{Workspace: second, User: "user7"})
+	add(second, "anna")
+	add(first, "user9")
+	want["anna"] = want["user7"]
+	delete(want, "user7")
+	if got := colours(); !maps.Equal(got, want) {
+		t.Errorf("the colours are %v, want %v", got, want)
+	}
+	bob := access.Principal{User: "bob", Role: model.RoleMember, Workspace: first}
+	got := decode[model.Identity](t, r.requestAs(bob, "GET", "me", ""), 200).Colours
+	if !maps.Equal(got, map[string]int{"bob": want["bob"], "user9": want["user9"]}) {
+		t.Errorf("in the first workspace, bob sees the colours %v of %v", got, want)
 	}
 }
 

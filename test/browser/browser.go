@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
@@ -60,6 +62,8 @@ func (f *failures) explain(err error) error {
 // Options change the tab. The zero value has a window of 1280 × 860 pixels.
 type Options struct {
 	Width, Height int
+	// HidesScrollbars is for pictures in documents. Tests see the scrollbars that people see.
+	HidesScrollbars bool
 }
 
 // New starts Chromium with an empty tab. Close ends Chromium.
@@ -73,11 +77,12 @@ func New(o Options) (*Browser, error) {
 		return nil, err
 	}
 	if o.Width == 0 {
-		o = Options{Width: 1280, Height: 860}
+		o.Width, o.Height = 1280, 860
 	}
 	flags := append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(program), chromedp.DisableGPU, chromedp.WindowSize(o.Width, o.Height),
 		chromedp.ModifyCmdFunc(own.enter), chromedp.ProxyServer("socks5://"+own.proxy.Addr().String()), chromedp.Flag("proxy-bypass-list", "<-loopback>"),
+		chromedp.Flag("hide-scrollbars", o.HidesScrollbars),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-sync", true))
 	if os.Geteuid() == 0 { // Chromium's sandbox doesn't work for root
 		flags = append(flags, chromedp.NoSandbox)
@@ -187,6 +192,15 @@ func asKeyboard(k *input.DispatchKeyEventParams) {
 // Fill clicks on an input and types a text.
 func Fill(selector, text string) Step {
 	return chromedp.Steps(See(selector), Script(fmt.Sprintf(`document.querySelector(%q).focus()`, selector)), Type(text))
+}
+
+// PreferTheme sets the theme of the system: "light" or "dark".
+func PreferTheme(theme string) Step {
+	return chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
+		features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: theme}}
+		_, err := cdp.Call(ctx, tab, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: features})
+		return err
+	})
 }
 
 // Script runs JavaScript.

@@ -53,7 +53,7 @@ func TestAddPerson(t *testing.T) {
 	p.do("the members", browser.ClickText("✕"), browser.SeeText("paul"))
 	q := newPage(t, d)
 	q.signIn(paul, "people")
-	q.do("the members", browser.SeeText("(you)"), browser.WaitFor(`!document.body.innerText.match(/Add a person|Remove|Audit log/)`))
+	q.do("the members", browser.SeeText("(you)"), browser.WaitFor(`!document.body.innerText.match(/Add a person|Audit log/) && !document.querySelector("main td button")`))
 }
 
 // A shell runs the lines that the page shows for a new host, and the page says from where the host has joined.

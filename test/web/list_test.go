@@ -56,10 +56,10 @@ func TestLists(t *testing.T) {
 	d.Run("workspace", "create", "my_team", "--slug", "my_team")
 	team := p.address("")
 	team.Path = "/workspace/my_team"
-	p.do("the page of a workspace", browser.Open(team), browser.SeeText("Instances in my_team"), browser.SeeText("No instances yet"))
+	p.do("the page of a workspace", browser.Open(team), browser.SeeText("No instances in my_team yet"))
 	p.do("the form for this workspace", browser.ClickText("New instance"), browser.WaitFor(`document.querySelector('select[name="workspace"]')?.value === "my_team"`))
 	team.Path = "/workspace/default"
-	p.do("the form for the default workspace", browser.Open(team), browser.SeeText("Instances in default"), browser.ClickText("New instance"),
+	p.do("the form for the default workspace", browser.Open(team), browser.SeeText("1 instance runs in default"), browser.ClickText("New instance"),
 		browser.WaitFor(`document.querySelector('select[name="workspace"]')?.value === "default"`))
 
 	if _, err := mary.Instances.Create(t.Context(), daemon.NewInstance("large", "demo", 8)); err != nil { // waits for the GPU of "other"

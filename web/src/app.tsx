@@ -1,25 +1,31 @@
-// The frame around all screens: navigation, the notice about a lost connection, and the sign-in.
+// The frame around all screens: navigation, Find, notices, and the sign-in.
+import { useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect } from "preact/hooks";
 import { announcement } from "./components/basics";
 import { Toasts } from "./components/undo";
-import { when } from "./format";
-import { Bar, TabBar } from "./frame/bar";
-import { connect, eventsOf, isStale, staleSince, useResource } from "./live";
+import { Bar, EmptyBar, TabBar } from "./frame/bar";
+import { Find } from "./frame/find";
+import { RefusedCode, StaleNotice } from "./frame/notices";
+import { useShortcuts } from "./frame/shortcuts";
+import { connect, eventsOf, isStale, useResource } from "./live";
 import { loadMe } from "./me";
-import { navigate, path } from "./router";
+import { path } from "./router";
 import { screens } from "./screens";
 import { SignIn } from "./screens/signin";
 import { session } from "./session";
 
 export function App() {
   const user = session.value?.user;
-  if (!session.value) return null; // the answer arrives within milliseconds
+  if (!session.value) return <EmptyBar />;
   return user ? <Frame key={user} /> : <SignIn />;
 }
 
 function Frame() {
   useEffect(connect, []);
   useResource(loadMe, [], { changedBy: eventsOf("member.", "workspace.") });
+  const isFinding = useSignal(false);
+  const find = () => void (isFinding.value = true);
+  useShortcuts(find);
   const [first = ""] = path.value;
   const screen = screens.find((candidate) => candidate.path === first) ?? screens[0];
   useLayoutEffect(() => {
@@ -27,16 +33,14 @@ function Frame() {
   }, [path.value.join("/")]);
   return (
     <>
-      <Bar current={screen} onFind={() => navigate("instances")} />
-      {isStale.value && (
-        <p class="notice" role="status">
-          <b>No connection to berth since {when(staleSince.value)}.</b> Runs go on. This page shows what was known then, and tries again every few seconds.
-        </p>
-      )}
+      <Bar current={screen} onFind={find} />
+      <StaleNotice />
       <main class={`${screen.isWide ? "" : "column"} ${isStale.value ? "stale" : ""}`}>
         <screen.view key={path.value.join("/")} />
       </main>
       <TabBar current={screen} />
+      {isFinding.value && <Find onClose={() => (isFinding.value = false)} />}
+      <RefusedCode />
       <Toasts />
       <p class="hidden-text" aria-live="polite">
         {announcement}

@@ -1,5 +1,5 @@
 // The state of GPUs for people.
-import type { Tone } from "./components/basics";
+import type { Tone } from "./components/parts";
 import type { Device } from "./model";
 
 interface GpuState {
@@ -13,16 +13,16 @@ interface GpuState {
 export function gpuState(device: Device): GpuState {
   if (device.missing) return { tone: "bad", text: "missing", sign: "✕" };
   if (device.severity === "worn") return { tone: "warn", text: "worn", sign: "!" };
-  if (device.health === "unhealthy") return { tone: "bad", text: "unhealthy", sign: "!" };
+  if (device.health === "unhealthy") return { tone: "bad", text: "broken", sign: "✕" };
   switch (device.state) {
     case "stuck":
       return { tone: "bad", text: "stuck: an ended run still holds the GPU", sign: "!" };
     case "releasing":
-      return { tone: "warn", text: "releasing", sign: "…" };
+      return { tone: "warn", text: "being cleaned", sign: "…" };
     case "held":
       return { tone: "busy", text: "in use", sign: "" };
     case "reserved":
-      return { tone: "off", text: `reserved: ${device.reservation}`, sign: "" };
+      return { tone: "off", text: device.reservation ? `reserved for ${device.reservation}` : "reserved", sign: "res." };
     case "unavailable":
       return { tone: "off", text: device.unaccepted ? "not accepted" : "not offered", sign: "" };
   }

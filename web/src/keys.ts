@@ -1,11 +1,11 @@
 // Single keys as commands.
-import { useEffect, useRef } from "preact/hooks";
+import { useLayoutEffect, useRef } from "preact/hooks";
 
 /** Calls a function when a key is pressed, except while the user types or a dialog is open. */
 export function useKey(key: string, act: () => void) {
   const latest = useRef(act);
   latest.current = act;
-  useEffect(() => {
+  useLayoutEffect(() => {
     const listener = (event: KeyboardEvent) => {
       if (event.key !== key || event.ctrlKey || event.metaKey || event.altKey || event.defaultPrevented) return;
       if (isTyping(event) || document.querySelector("dialog:modal")) return;

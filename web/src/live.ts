@@ -6,6 +6,7 @@ import { api, ApiError, bodyOf } from "./api";
 import { type CollectionOptions, collectionUpdater } from "./collection";
 import type { Event } from "./model";
 import { showNotification } from "./notifications";
+import { isServerAnswering } from "./session";
 import { throttled } from "./throttle";
 
 /** The time at which the stream of events broke, in ms; undefined while events arrive. */
@@ -69,10 +70,26 @@ const publish: Listener = (event) => {
   listeners.forEach((listener) => listener(event));
 };
 
+/** Whether only checkConnection knows that the connection is lost. */
+let isSilent = false;
+
+/** A stream reports no error when the network or the server silently stops, so the page asks the server. */
+async function checkConnection() {
+  if (listeners.size === 0 || (isStale.value && !isSilent)) return;
+  const since = Date.now();
+  const wasSilent = isSilent;
+  const hasAnswer = await isServerAnswering(15_000);
+  if (!hasAnswer && !isStale.value) [isSilent, staleSince.value] = [true, since];
+  if (!hasAnswer || !wasSilent) return;
+  [isSilent, staleSince.value] = [false, undefined];
+  publish("reconnected");
+}
+
 setInterval(() => {
   if (document.hidden) return;
   now.value = Date.now();
   tickers.forEach((tick) => tick());
+  void checkConnection();
 }, 10_000);
 
 document.addEventListener("visibilitychange", () => {

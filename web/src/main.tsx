@@ -1,6 +1,9 @@
 import { render } from "preact";
 import { App } from "./app";
-import { loadSession } from "./session";
+import { loadPastedCode, loadSession } from "./session";
 
 void loadSession();
-render(<App />, document.getElementById("app")!);
+addEventListener("hashchange", loadPastedCode);
+const root = document.getElementById("app")!;
+root.replaceChildren();
+render(<App />, root);

@@ -8,7 +8,7 @@ import { session } from "./session";
 export const me = signal<Me | undefined>(undefined);
 
 effect(() => {
-  if (!session.value?.user) me.value = undefined;
+  if (session.value?.user !== me.peek()?.user) me.value = undefined;
 });
 
 /** Reads the workspaces and the roles of the user. */

@@ -1,5 +1,6 @@
 // The colours and short names of people. A name or initials always go with a colour.
-import { computed, signal } from "@preact/signals";
+import { computed } from "@preact/signals";
+import { me } from "./me";
 import { session } from "./session";
 import { isDark } from "./theme";
 
@@ -13,11 +14,11 @@ const palette = [
   [330, -0.1], [170, 0.09], [50, -0.1], [270, -0.1], [90, -0.05], [210, 0.09], [170, -0.1],
 ];
 
-/** The number that the server has given to each user. */
-export const colourNumbers = signal<Record<string, number>>({});
+/** The number that the server has given to each member of the user's workspaces. */
+export const colourNumbers = computed(() => new Map(Object.entries(me.value?.colours ?? {})));
 
 /** Whether there are more people than colours. Pictures of many people then have a colour for each project. */
-export const isCrowd = computed(() => Object.keys(colourNumbers.value).length > palette.length);
+export const isCrowd = computed(() => colourNumbers.value.size > palette.length);
 
 function shade(hue: number, step: number, strength: number, use: Use): string {
   const [lightness, chroma] = isDark.value
@@ -36,8 +37,11 @@ export function colourOf(number: number, use: Use = "load"): string {
 
 const hash = (name: string) => [...name].reduce((sum, letter) => (sum * 31 + letter.charCodeAt(0)) % 65_521, 0);
 
+/** Cluster admins and former members have no number. The server gives the first colour of the palette last. */
+const numberOf = (user: string) => colourNumbers.value.get(user) ?? (user === "root" ? 0 : hash(user));
+
 /** Returns the colour of a user. Without a user, as for the runs of another workspace, the colour is grey. */
-export const colour = (user: string | undefined, use: Use = "load") => (user ? colourOf(colourNumbers.value[user] ?? hash(user), use) : grey(use));
+export const colour = (user: string | undefined, use: Use = "load") => (user ? colourOf(numberOf(user), use) : grey(use));
 
 /** Returns the colour of a project, which follows from the name. */
 export const projectColour = (name: string | undefined, use: Use = "load") => (name ? colourOf(hash(name), use) : grey(use));

@@ -1,5 +1,6 @@
 // The address of the page: the path selects a screen, the query contains its filters.
 import { computed, signal } from "@preact/signals";
+import { enterEntry, leaveEntry } from "./scroll";
 
 const base = "/ui/";
 
@@ -8,12 +9,20 @@ export const url = signal(new URL(location.href));
 /** The path below /ui/, as a list of its parts. */
 export const path = computed(() => url.value.pathname.slice(base.length).split("/").filter(Boolean).map(decodeURIComponent));
 
-addEventListener("popstate", () => (url.value = new URL(location.href)));
+enterEntry();
+
+addEventListener("popstate", () => {
+  leaveEntry();
+  url.value = new URL(location.href);
+  enterEntry();
+});
 
 /** Opens another screen, such as navigate("instances/0192…"). */
 export function navigate(to: string, options: { replace?: boolean } = {}) {
   const next = new URL(href(to), location.href);
-  history[options.replace ? "replaceState" : "pushState"](null, "", next);
+  leaveEntry();
+  history[options.replace || next.href === location.href ? "replaceState" : "pushState"](null, "", next);
+  enterEntry();
   if (next.pathname !== url.value.pathname) scrollTo(0, 0);
   url.value = next;
 }
@@ -34,7 +43,7 @@ export function setQuery(values: Record<string, string>) {
     if (value) next.searchParams.set(name, value);
     else next.searchParams.delete(name);
   }
-  history.replaceState(null, "", next);
+  history.replaceState(history.state, "", next);
   url.value = next;
 }
 

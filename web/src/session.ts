@@ -8,7 +8,7 @@ interface Session {
   read_only: boolean;
   expires_at?: string;
   provider: string; // host of the identity provider; empty: users sign in with an API key only
-  problem?: string; // why an earlier session has ended
+  problem?: string; // why an earlier session has ended, or why a one-time code has signed nobody in
 }
 
 const path = "/ui/session";
@@ -20,9 +20,9 @@ const signedOut: Session = { user: "", role: "", workspace: "", read_only: false
 
 /** Reads the session. A one-time code in the address, as "berth ui" prints, signs the user in. */
 export async function loadSession() {
-  const code = new URLSearchParams(location.hash.slice(1)).get("code");
+  const code = codeInAddress();
   if (code) {
-    history.replaceState(null, "", location.pathname + location.search);
+    history.replaceState(history.state, "", location.pathname + location.search);
     const problem = await signIn({ code });
     if (!problem) return;
     session.value = { ...signedOut, ...(await readSession()), problem };
@@ -32,9 +32,23 @@ export async function loadSession() {
   if (session.value.user) continueToPage();
 }
 
+const codeInAddress = () => new URLSearchParams(location.hash.slice(1)).get("code");
+
+/** Browsers don't load the page again when a pasted address differs only in the code. */
+export const loadPastedCode = () => void (codeInAddress() && loadSession());
+
 async function readSession(): Promise<Session | undefined> {
   const response = await fetch(path).catch(() => undefined);
   return response?.ok ? response.json() : undefined;
+}
+
+/** Says whether the server answers in time. If another tab has signed in as another user, this tab follows. */
+export async function isServerAnswering(timeoutMs: number): Promise<boolean> {
+  const before = session.value;
+  const response = await fetch(path, { signal: AbortSignal.timeout(timeoutMs) }).catch(() => undefined);
+  const current: Session | undefined = response?.ok ? await response.json().catch(() => undefined) : undefined;
+  if (current?.user && current.user !== before?.user && session.value === before) session.value = current;
+  return !!response;
 }
 
 /** Signs in with an API key or a one-time code. Returns why the server has refused, or undefined. */
@@ -60,6 +74,7 @@ function continueToPage() {
 
 export async function signOut() {
   await fetch(path, { method: "DELETE" }).catch(() => undefined);
+  sessionStorage.clear(); // the next user must not find the forms of this user
   session.value = { ...signedOut, provider: session.value?.provider ?? "" };
 }
 

@@ -1,17 +1,10 @@
 // Small parts that all screens use.
 import { signal, useSignal } from "@preact/signals";
 import { cloneElement, type ComponentChildren, type JSX } from "preact";
-import { useEffect, useId, useRef } from "preact/hooks";
+import { useId, useLayoutEffect, useRef } from "preact/hooks";
 import { ApiError } from "../api";
 import { absolute, span, relative } from "../format";
 import { isStale, now } from "../live";
-
-/** A colour with a meaning. Each use also has a text, so that the colour is never the only sign. */
-export type Tone = "good" | "busy" | "warn" | "bad" | "off";
-
-export function Badge({ tone, children }: { tone: Tone; children: ComponentChildren }) {
-  return <span class={`badge ${tone}`}>{children}</span>;
-}
 
 /** A button that copies a text, such as an id or a command. */
 export function Copy({ text, label }: { text: string; label?: string }) {
@@ -79,13 +72,13 @@ export function Elapsed({ since }: { since: string | undefined }) {
 }
 
 /** A share from 0 to 1 as a bar, with a text that says the same. */
-export function Meter({ share, tone = "busy", children }: { share: number | undefined; tone?: Tone; children?: ComponentChildren }) {
+export function Meter({ share, colour, children }: { share: number | undefined; colour?: string; children?: ComponentChildren }) {
   return (
     <span class="meter">
-      <span class="track" aria-hidden="true">
-        <span class={`fill ${tone}`} style={{ width: `${Math.min(100, Math.max(0, 100 * (share ?? 0)))}%` }} />
+      <span class="track fades" aria-hidden="true">
+        <i style={{ background: colour, width: `${Math.min(100, Math.max(0, 100 * (share ?? 0)))}%` }} />
       </span>
-      {children && <span class="value">{children}</span>}
+      {children && <span>{children}</span>}
     </span>
   );
 }
@@ -118,11 +111,10 @@ export function Action({ run, children, kind = "plain", small, disabled }: Actio
     isBusy.value = true;
     error.value = undefined;
     try {
-      if (isStale.value) throw new ApiError(noConnection, "unreachable");
       await run();
     } catch (cause) {
       if (!(cause instanceof ApiError)) throw cause;
-      error.value = cause;
+      error.value = cause.code === "unreachable" && isStale.value ? new Error(noConnection) : cause;
     } finally {
       isBusy.value = false;
     }
@@ -140,7 +132,7 @@ export function Action({ run, children, kind = "plain", small, disabled }: Actio
 /** A window above the page. The browser keeps the focus inside, and Escape closes the window. */
 export function Dialog({ title, onClose, children }: { title: string; onClose: () => void; children: ComponentChildren }) {
   const ref = useRef<HTMLDialogElement>(null);
-  useEffect(() => ref.current?.showModal(), []);
+  useLayoutEffect(() => ref.current?.showModal(), []);
   return (
     <dialog ref={ref} aria-label={title} onClose={onClose}>
       <header>
@@ -190,3 +182,5 @@ export const Empty = ({ children }: { children: ComponentChildren }) => <p class
 
 /** A message for screen readers about a change that happened elsewhere on the screen. */
 export const announcement = signal("");
+
+export { Badge, type Tone } from "./parts";

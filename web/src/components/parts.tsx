@@ -46,6 +46,14 @@ export function State({ kind, label, children }: { kind: StateKind; label?: stri
   );
 }
 
+/** How a host, a GPU or a request is doing. */
+export type Tone = "good" | "busy" | "warn" | "bad" | "off";
+
+const toneStates = { good: "running", busy: "stopped", warn: "idle", bad: "failed", off: "stopped" } as const;
+
+/** The state of something that isn't a run. */
+export const Badge = ({ tone, children }: { tone: Tone; children: ComponentChildren }) => <State kind={toneStates[tone]}>{children}</State>;
+
 interface SegmentsProps<T> {
   label: string;
   options: readonly (readonly [value: T, text: ComponentChildren])[];

@@ -1,27 +1,14 @@
 // The search of a screen. The text is in the address: ?q=…
-import { useEffect, useRef } from "preact/hooks";
 import { query, setQuery } from "../router";
 
-/** The search field. The key "/" moves the focus into the field. */
+/** The search field. The frame moves the focus into the field when "/" is pressed. */
 export function Search({ label }: { label: string }) {
-  const field = useRef<HTMLInputElement>(null);
-  useEffect(() => {
-    const focus = (event: KeyboardEvent) => {
-      const isTyping = (event.target as Element).closest?.("input, select, textarea, [contenteditable], dialog");
-      if (event.key !== "/" || isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
-      event.preventDefault();
-      field.current?.select();
-    };
-    addEventListener("keydown", focus);
-    return () => removeEventListener("keydown", focus);
-  }, []);
   return (
     <input
-      ref={field}
       type="search"
       aria-label={label}
       aria-keyshortcuts="/"
-      placeholder={`${label} ( / )`}
+      placeholder={label}
       value={query("q")}
       onInput={(event) => setQuery({ q: event.currentTarget.value })}
     />

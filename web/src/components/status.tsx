@@ -33,6 +33,9 @@ const looks: Record<string, [StateKind, string]> = {
   DELETED: ["stopped", "Deleted"],
 };
 
+/** Each status with its word. */
+export const statusWords = Object.entries(looks).map(([status, [, word]]) => [status, word] as const);
+
 /** Returns the shape and the word for the status of an instance. */
 export function lookOf(instance: Instance): [StateKind, string] {
   const { status, reason, desired, latest_run: run } = instance;

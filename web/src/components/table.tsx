@@ -12,6 +12,8 @@ export interface Column<T> {
   /** Narrow screens leave out columns with a low priority: 1 stays, 2 needs a tablet, 3 needs a wide window. */
   priority?: 1 | 2 | 3;
   align?: "right";
+  /** Only screen readers get the title. */
+  isTitleHidden?: boolean;
   /** Such as "20%". Columns without a width share the rest of the table. */
   width?: string;
 }
@@ -92,7 +94,7 @@ function Title<T>({ column }: { column: Column<T> }) {
   if (!column.sort) {
     return (
       <th class={classOf(column)} style={style}>
-        {column.title}
+        <span class={column.isTitleHidden ? "hidden-text" : undefined}>{column.title}</span>
       </th>
     );
   }
@@ -108,11 +110,13 @@ function Title<T>({ column }: { column: Column<T> }) {
 
 const order = () => ({ name: query("sort").replace(/^-/, ""), isDescending: query("sort").startsWith("-") });
 
+const texts = new Intl.Collator("en", { numeric: true }); // run-2 before run-10
+
 function sortRows<T>(rows: T[], columns: Column<T>[]): T[] {
   const { name, isDescending } = order();
   const key = columns.find((column) => column.title === name)?.sort;
   if (!key) return rows;
-  const sorted = rows.map((row) => ({ row, key: key(row) })).sort((a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : 0));
+  const sorted = rows.map((row) => ({ row, key: key(row) })).sort((a, b) => (typeof a.key === "string" ? texts.compare(a.key, String(b.key)) : a.key - Number(b.key)));
   if (isDescending) sorted.reverse();
   return sorted.map(({ row }) => row);
 }

@@ -1,5 +1,6 @@
 // Stopping with Undo, and other short messages at the bottom of the window.
 import { signal } from "@preact/signals";
+import { useEffect } from "preact/hooks";
 import { api, bodyOf } from "../api";
 import { count, listOf } from "../format";
 import type { Instance } from "../model";
@@ -63,6 +64,7 @@ function whatUndoDoes(instances: Instance[]): string {
 
 /** The messages, and the question before a stop. The frame shows this component once. */
 export function Toasts() {
+  useEffect(() => () => void ([toasts.value, question.value] = [[], undefined]), []); // the next user has other runs
   return (
     <>
       <div class="toasts" role="status">

@@ -8,7 +8,7 @@ import { session, signOut } from "../session";
 import { chooseTheme, theme } from "../theme";
 
 /** The mark is a quay with a ship, and also the letter b. */
-export const Mark = () => (
+const Mark = () => (
   <svg width="19" height="20" viewBox="0 0 19 20" aria-hidden="true">
     <rect width="4.6" height="20" rx="1.6" fill="currentColor" />
     <rect x="6.8" y="7.4" width="12" height="12.6" rx="3.6" fill="var(--accent)" />
@@ -31,6 +31,16 @@ function Link({ screen, current, icon }: { screen: Screen; current?: Screen; ico
     </a>
   );
 }
+
+/** The bar before the user is known. index.html has the same bar, which browsers show before any script arrives. */
+export const EmptyBar = () => (
+  <div class="top" role="banner">
+    <span class="brand">
+      <Mark />
+      berth
+    </span>
+  </div>
+);
 
 export function Bar({ current, onFind }: { current?: Screen; onFind: () => void }) {
   return (

@@ -1,9 +1,10 @@
 // The hosts of the cluster, or one of them: /ui/hosts and /ui/hosts/ID.
 import { useSignal } from "@preact/signals";
-import { Badge, Empty, Failure } from "../components/basics";
-import { Gpus, holderNames } from "../components/gpus";
+import { Empty } from "../components/basics";
+import { Badge, Bone, Head, Problem } from "../components/parts";
 import { Search, searchFilter } from "../components/search";
 import { useDevices, useNodes, useReadings } from "../data";
+import { count } from "../format";
 import { brokenGpus, gpuCause, gpuIndex, gpuState } from "../gpus";
 import { groupBy } from "../group";
 import { mayManageCluster } from "../me";
@@ -11,10 +12,12 @@ import type { Device, Node, Reading } from "../model";
 import { href, path } from "../router";
 import { AddHost } from "./hosts/add";
 import { Capacity } from "./hosts/capacity";
+import { Gpus, holdersOf } from "./hosts/cells";
 import { HostScreen } from "./hosts/host";
 import { Reservations } from "./hosts/reservations";
 import { Servers } from "./hosts/servers";
 import { hostState } from "./hosts/state";
+import { FreeGpus, gpuSummary } from "./hosts/summary";
 
 export const Hosts = () => (path.value[1] ? <HostScreen id={path.value[1]} /> : <HostList />);
 
@@ -24,72 +27,79 @@ function HostList() {
   const readings = useReadings();
   const isAdding = useSignal(false);
   const matches = searchFilter();
-  const all = nodes.value.value?.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
-  const byNode = groupBy(devices.value.value ?? [], (device) => device.node);
+  const gpus = devices.value.value;
+  const all = (gpus || devices.error.value) && nodes.value.value?.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+  const byNode = groupBy(gpus ?? [], (device) => device.node);
   const list = all?.filter((node) => matches(searchText(node, byNode.get(node.id) ?? [])));
+  const isLoading = !all && !nodes.error.value;
   return (
     <>
-      <div class="title">
-        <h1>Hosts</h1>
-        {all && <span class="faint">{summary(all, devices.value.value ?? [])}</span>}
+      <Head title={all ? titleOf(all) : "Hosts"} sentence={all && gpus ? <FreeGpus nodes={all} devices={gpus} /> : isLoading && <Bone width={280} />}>
         {mayManageCluster() && (
-          <div class="rest">
-            <button type="button" class="primary" onClick={() => (isAdding.value = true)}>
-              Add a host
-            </button>
-          </div>
+          <button type="button" class="primary" onClick={() => (isAdding.value = true)}>
+            Add a host
+          </button>
         )}
-      </div>
-      <Failure error={nodes.error.value ?? devices.error.value} />
-      {!!all && all.length > 5 && <Search label="Search hosts" />}
-      {list?.length === 0 && <Empty>No host matches the search.</Empty>}
-      <ul class="list">
+      </Head>
+      <Problem of={nodes.error.value ? nodes : devices} />
+      {!!all && all.length > 5 && (
+        <div class="tools plain">
+          <Search label="Search hosts" />
+        </div>
+      )}
+      {!!all?.length && list?.length === 0 && <Empty>No host matches the search.</Empty>}
+      <ul class="host-rows">
+        {isLoading && (
+          <li class="host-row">
+            <Bone width={160} />
+            <Bone width={380} height={44} />
+          </li>
+        )}
         {list?.map((node) => (
           <Host key={node.id} node={node} devices={byNode.get(node.id) ?? []} readings={readings.value.value} />
         ))}
       </ul>
-      <Reservations nodes={all} />
-      <Servers />
+      {all && <Reservations nodes={all} />}
+      {all && <Servers />}
       {isAdding.value && <AddHost onClose={() => (isAdding.value = false)} />}
     </>
   );
 }
 
-const plural = (count: number, noun: string) => `${count} ${noun}${count === 1 ? "" : "s"}`;
-
-function summary(nodes: Node[], devices: Device[]) {
+function titleOf(nodes: Node[]): string {
   const ready = nodes.filter((node) => hostState(node).isReady).length;
-  const closed = new Set(nodes.filter((node) => !hostState(node).isReady).map((node) => node.id));
-  const offered = devices.filter((device) => !device.unusable);
-  const free = offered.filter((device) => gpuState(device).tone === "good" && !closed.has(device.node)).length;
-  const hosts = ready === nodes.length ? plural(ready, "host") : `${ready} of ${plural(nodes.length, "host")} ready`;
-  return offered.length ? `${hosts}, ${free} of ${plural(offered.length, "GPU")} free` : hosts;
+  if (nodes.length === 0) return "No hosts yet";
+  if (nodes.length === 1) return ready ? "The host is ready" : "The host takes no new runs";
+  return ready === nodes.length ? `All ${ready} hosts are ready` : `${ready} of ${count(nodes.length, "host")} ${ready === 1 ? "is" : "are"} ready`;
 }
 
 /**
  * Returns what the search finds: the name and the state of a host, and its GPUs with their problems and the
- * instances that use them.
+ * instances and users that hold them.
  */
 const searchText = (node: Node, devices: Device[]) =>
-  [node.name, hostState(node).text, ...devices.flatMap((device) => [device.type, gpuState(device).text, ...holderNames(device, node)])].join(" ");
+  [node.name, hostState(node).text, ...devices.flatMap((device) => [device.type, gpuState(device).text, ...holdersOf(device, node).flatMap(({ name, user }) => [name, user])])].join(" ");
 
 function Host({ node, devices, readings }: { node: Node; devices: Device[]; readings: Map<string, Reading> | undefined }) {
   const state = hostState(node);
   return (
-    <li class="card host-row">
+    <li class="host-row">
       <div>
         <h2>
           <a href={href(`hosts/${node.id}`)}>{node.name}</a>
         </h2>
+        <p class="soft">{gpuSummary(devices)}</p>
         <Badge tone={state.tone}>{state.text}</Badge>
-        {state.message && <p class="faint reason">{state.message}</p>}
+      </div>
+      <div class="stack">
+        <Gpus devices={devices} readings={readings} node={node} />
+        {state.message && <p class="soft reason">{state.message}</p>}
         {brokenGpus(devices).map((device) => (
           <p key={device.uuid} class="bad">
             GPU {gpuIndex(device, devices)}: {gpuCause(device) || gpuState(device).text}
           </p>
         ))}
       </div>
-      {devices.length ? <Gpus devices={devices} readings={readings} node={node} /> : <span class="faint">no GPUs</span>}
       <Capacity node={node} />
     </li>
   );

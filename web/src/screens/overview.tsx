@@ -39,7 +39,7 @@ export function Overview() {
       <Numbers status={overview} devices={devices.value.value} usages={spending} />
       <Warnings status={overview} />
       <Hosts nodes={nodes.value.value} devices={devices.value.value} readings={readings.value.value} />
-      <Reservations nodes={nodes.value.value} most={5} />
+      <Reservations nodes={nodes.value.value ?? []} />
       <div class="grid">
         <Waiting status={overview} />
         <Idle nodes={nodes.value.value} devices={devices.value.value} readings={readings.value.value} usages={spending} />

@@ -2,6 +2,7 @@
 import { useSignal } from "@preact/signals";
 import type { ComponentType } from "preact";
 import { Command } from "../components/basics";
+import { Bone, Head } from "../components/parts";
 import { workspaceOption } from "../commands";
 import { mayManage, mayManageCluster, me, openWorkspaces } from "../me";
 import type { OwnWorkspace } from "../model";
@@ -12,12 +13,13 @@ import { Keys } from "./people/keys";
 import { Members } from "./people/members";
 import { NewWorkspace } from "./people/newworkspace";
 import { SshKeys } from "./people/sshkeys";
+import { type Team, TeamSentence, teamTitle, useTeam } from "./people/team";
 import { chosenWorkspace, NoWorkspace, WorkspaceChoice } from "./workspaces";
 
 interface Tab {
   name: string;
   title: string;
-  view: ComponentType<{ workspace: OwnWorkspace }>;
+  view: ComponentType<{ workspace: OwnWorkspace; team: Team }>;
   /** The command that does the same. */
   command: (workspace: OwnWorkspace) => string;
   isHidden?: () => boolean;
@@ -34,32 +36,33 @@ const tabs: Tab[] = [
 
 export function People() {
   const workspaces = openWorkspaces();
-  const dialog = useSignal<"" | "person" | "workspace">("");
-  if (!me.value) return null;
+  if (!me.value) return <Head title="People" sentence={<Bone width={280} />} />;
   const workspace = chosenWorkspace() ?? workspaces.find((candidate) => candidate.default) ?? workspaces[0];
-  if (!workspace) return <NoWorkspace title="People" />;
+  return workspace ? <Workspace workspace={workspace} /> : <NoWorkspace title="People" />;
+}
+
+function Workspace({ workspace }: { workspace: OwnWorkspace }) {
+  const dialog = useSignal<"" | "person" | "workspace">("");
+  const team = useTeam(workspace.id);
   const close = () => (dialog.value = "");
   const shown = tabs.filter((tab) => !tab.isHidden?.());
   const current = shown.find(({ name }) => name === query("tab")) ?? shown[0];
   return (
     <>
-      <div class="title">
-        <h1>People</h1>
-        <div class="rest">
-          <WorkspaceChoice workspace={workspace} />
-          {mayManageCluster() && (
-            <button type="button" onClick={() => (dialog.value = "workspace")}>
-              New workspace
-            </button>
-          )}
-          {mayManage(workspace.id) && (
-            <button type="button" class="primary" onClick={() => (dialog.value = "person")}>
-              Add a person
-            </button>
-          )}
-        </div>
-      </div>
-      <div class="tabs">
+      <Head title={teamTitle(team, workspace)} sentence={<TeamSentence team={team} />}>
+        <WorkspaceChoice workspace={workspace} />
+        {mayManageCluster() && (
+          <button type="button" onClick={() => (dialog.value = "workspace")}>
+            New workspace
+          </button>
+        )}
+        {mayManage(workspace.id) && (
+          <button type="button" class="primary" onClick={() => (dialog.value = "person")}>
+            Add a person
+          </button>
+        )}
+      </Head>
+      <div class="tabs people-tabs">
         <nav aria-label="Parts of this screen">
           {shown.map((tab) => (
             <a key={tab.name} href={`?${new URLSearchParams({ workspace: workspace.slug, tab: tab.name })}`} aria-current={tab === current ? "page" : undefined}>
@@ -67,9 +70,13 @@ export function People() {
             </a>
           ))}
         </nav>
-        <Command text={current.command(workspace)} />
+        <span class="hide">
+          <Command text={current.command(workspace)} />
+        </span>
       </div>
-      <current.view key={workspace.id} workspace={workspace} />
+      <div class="people-tab">
+        <current.view key={workspace.id} workspace={workspace} team={team} />
+      </div>
       {dialog.value === "person" && <AddPerson workspace={workspace} onClose={close} />}
       {dialog.value === "workspace" && <NewWorkspace onClose={close} />}
     </>

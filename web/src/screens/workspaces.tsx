@@ -1,5 +1,5 @@
 // The choice of a workspace on the screens about instances, money and people.
-import { Empty } from "../components/basics";
+import { Head } from "../components/parts";
 import { findWorkspace, openWorkspaces } from "../me";
 import type { OwnWorkspace } from "../model";
 import { query, setQuery } from "../router";
@@ -37,9 +37,4 @@ export function WorkspaceChoice({ workspace, hasAll }: WorkspaceChoiceProps) {
 export const workspaceName = (id: string | undefined) => findWorkspace(id)?.slug ?? "a former workspace";
 
 /** What a screen shows to a user without workspaces. */
-export const NoWorkspace = ({ title }: { title: string }) => (
-  <>
-    <h1>{title}</h1>
-    <Empty>You aren't a member of a workspace yet. Ask an administrator to add you.</Empty>
-  </>
-);
+export const NoWorkspace = ({ title }: { title: string }) => <Head title={title} sentence="You aren't a member of a workspace yet. Ask an administrator to add you." />;

@@ -1,17 +1,21 @@
 // The screen that creates an instance or a job. The address selects the kind and the template.
 import { useSignal } from "@preact/signals";
+import { useLayoutEffect } from "preact/hooks";
 import { api, ApiError, bodyOf, listAll } from "../../api";
-import { Card, Failure } from "../../components/basics";
+import { Command, Failure } from "../../components/basics";
+import { Head, Problem, Segments } from "../../components/parts";
 import { span } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";
 import type { Template } from "../../model";
-import { navigate, query } from "../../router";
+import { navigate, query, setQuery } from "../../router";
+import { session } from "../../session";
+import { commandLine } from "./command-line";
 import { type Draft, hasCommandVariable, requestOf, variablesOf } from "./draft";
 import { Extras, Variable } from "./extras";
 import { Image } from "./image";
 import { Choice, type FormProps, Lines, Text } from "./input";
-import { Preview } from "./preview";
+import { Answer, Outlook, usePlacement } from "./preview";
 import { Resources } from "./resources";
 import { forget, useDraft, useSaved } from "./state";
 import { Templates } from "./templates";
@@ -59,29 +63,37 @@ function Form({ kind }: { kind: Draft["kind"] }) {
       isBusy.value = false;
     }
   };
-  const what = kind === "job" ? "job" : "instance";
+  const placement = usePlacement(entered, template);
+  const isReadOnly = session.value?.read_only;
   return (
-    <form class="create" onSubmit={submit}>
-      <h1>New {what}</h1>
-      <div class="inputs card">
-        <Failure error={templates.error.value} />
-        <Templates {...form} templates={fitting} />
-        <Basics {...form} />
-        <Resources {...form} />
-        <Extras {...form} />
-      </div>
-      <aside>
-        <Card title="What will happen">
-          <Preview draft={entered} template={template} />
-          <button class="primary" disabled={isBusy.value || !template} aria-busy={isBusy.value}>
+    <>
+      <Head title="New run" sentence={isReadOnly ? "Your key only reads, so it can't start a run." : <Outlook kind={kind} answer={placement.answer} />}>
+        <Segments label="Kind of the run" options={kinds} value={kind} onChange={(chosen) => setQuery({ kind: chosen === "job" ? chosen : "", template: "" })} />
+      </Head>
+      <form class="create" onSubmit={submit}>
+        <div class="inputs">
+          <Problem of={templates} />
+          <Templates {...form} templates={fitting} />
+          <Basics {...form} />
+          <Resources {...form} />
+          <Extras {...form} />
+        </div>
+        <aside aria-label="What will happen">
+          <h2>What will happen</h2>
+          <div aria-live="polite">{placement.answer ? <Answer answer={placement.answer} /> : !placement.error && <p class="soft">The start and the price show here when the form is complete.</p>}</div>
+          {!isReadOnly && <Failure error={error.value ?? placement.error} />}
+          <button class="primary" disabled={isBusy.value || !template || isReadOnly} aria-busy={isBusy.value}>
             {kind === "job" ? "Submit job" : "Create instance"}
           </button>
-          <Failure error={error.value} />
-        </Card>
-      </aside>
-    </form>
+          <small>The same as a command:</small>
+          <Command text={commandLine(entered, template)} />
+        </aside>
+      </form>
+    </>
   );
 }
+
+const kinds = [["interactive", "Notebook or shell"], ["job", "Job"]] as const;
 
 /** Returns the slug of the default workspace, or else of the first workspace; empty: the user has only the default workspace. */
 function standardWorkspace(): string {
@@ -107,10 +119,14 @@ function Basics(form: FormProps) {
   const { template, draft } = form;
   const workspaces = openWorkspaces();
   const isJob = draft.kind === "job";
+  // A letter outside an input would open another screen. Phones have no such keys, and would cover the form with their keyboard.
+  useLayoutEffect(() => {
+    if (!matchMedia("(pointer: coarse)").matches) document.querySelector<HTMLElement>('input[name="name"]')?.focus({ preventScroll: true });
+  }, []);
   const limit = template?.max_duration_seconds;
   return (
     <fieldset>
-      <Text form={form} name="name" label="Name" required autofocus placeholder={isJob ? "train" : "nb"} hint="small letters, digits and hyphens" />
+      <Text form={form} name="name" label="Name" required placeholder={isJob ? "train" : "nb"} hint="small letters, digits and hyphens" />
       {workspaces.length > 1 && (
         <Choice form={form} name="workspace" label="Workspace" options={workspaces.map(({ slug }) => [slug, slug])} />
       )}

@@ -31,12 +31,12 @@ function bind({ form, name, label, path, hint, placeholder }: InputProps) {
   return { field: { label, hint, problem: form.problem(...paths) }, input: { name, value, placeholder, onInput } };
 }
 
-export function Text(props: InputProps & { required?: boolean; autofocus?: boolean; list?: string; pattern?: string }) {
+export function Text(props: InputProps & { required?: boolean; list?: string; pattern?: string }) {
   const { field, input } = bind(props);
-  const { required, autofocus, list, pattern } = props;
+  const { required, list, pattern } = props;
   return (
     <Field {...field}>
-      <input type="text" {...{ required, autofocus, list, pattern }} {...input} autocomplete="off" spellcheck={false} />
+      <input type="text" {...{ required, list, pattern }} {...input} autocomplete="off" spellcheck={false} />
     </Field>
   );
 }
@@ -79,7 +79,7 @@ export function Lines(props: InputProps & { required?: boolean }) {
 export function OptionInput({ form, option }: { form: FormProps; option: Option }) {
   const { flag, type, unit, hint } = option;
   const words = flag.replaceAll("-", " ").replace("gpu", "GPU");
-  const label = words[0].toUpperCase() + words.slice(1) + (unit === "MiB" ? " in GiB" : "");
+  const label = words[0].toUpperCase() + words.slice(1) + (unit === "MiB" ? " in GB" : "");
   const props = { form, name: flag, label, hint };
   if (option.words || type === "boolean") {
     return <Choice {...props} options={[["", "default"], ...(option.words ?? ["true", "false"]).map((word): [string, string] => [word, word])]} />;

@@ -1,52 +1,50 @@
-// The preview of a new instance: whether the instance would start now, the price, and the same as a command.
+// The preview of a new instance: when the instance would start, and the price.
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { api, bodyOf } from "../../api";
-import { Badge, Command, Failure, Time } from "../../components/basics";
-import { useNodes } from "../../data";
+import { State } from "../../components/parts";
 import { Fix } from "../../components/status";
-import { absolute, money } from "../../format";
+import { useNodes } from "../../data";
+import { hourly, inLocalTime, money, when } from "../../format";
 import { useResource } from "../../live";
 import type { CreateInstanceRequest, Placement, Template } from "../../model";
-import { commandLine } from "./command-line";
 import { type Draft, isComplete, requestOf } from "./draft";
 
-export function Preview({ draft, template }: { draft: Draft; template: Template | undefined }) {
-  const { answer, error } = usePlacement(draft, template);
-  return (
-    <>
-      <div aria-live="polite">{answer ? <Answer answer={answer} /> : <p class="faint">…</p>}</div>
-      <Failure error={error} />
-      <p>The same as a command:</p>
-      <Command text={commandLine(draft, template)} />
-    </>
-  );
+/** The sentence at the top of the form. */
+export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Placement | undefined }) {
+  if (!answer) return <>{kind === "job" ? "A job runs a command to its end." : "An instance keeps its files when it stops."}</>;
+  const { fits, impossible, denied, price, expected } = answer;
+  const subject = kind === "job" ? "This job" : "This instance";
+  const rate = price?.rate_micro_usd_per_hour;
+  if (denied || impossible) return <>{subject} <b>can't start</b> as it is.</>;
+  const start = fits ? <>start <b>now</b></> : expected?.starts_by ? <>start at about <b>{when(expected.starts_by)}</b></> : <b>wait</b>;
+  return <>{subject} would {start}{!!rate && <>, for <b>{hourly(rate)}</b></>}.</>;
 }
 
-function Answer({ answer }: { answer: Placement }) {
+export function Answer({ answer }: { answer: Placement }) {
   const nodes = useNodes().value.value;
-  const { fits, impossible, message, node, price, expected, denied } = answer;
+  const { fits, impossible, message, node, price, denied } = answer;
   const name = nodes?.find(({ id }) => id === node)?.name;
   const rate = price?.rate_micro_usd_per_hour;
   return (
     <>
-      {denied && <Badge tone="bad">Can't start now</Badge>}
-      {denied && <p>{denied}</p>}
-      {fits && !denied && <Badge tone="good">Would start now{name && ` on ${name}`}</Badge>}
-      {!fits && <Badge tone={impossible ? "bad" : "warn"}>{impossible ? "Can't start" : "Would wait"}</Badge>}
-      {!fits && <p>{message}</p>}
-      {expected?.starts_by && (
-        <p>
-          Starts <Time at={expected.starts_by} /> at the latest.
+      {!!rate && (
+        <p class="price">
+          {money(rate)} <span class="unit">an hour</span>
         </p>
       )}
-      {(fits || rate) && <p class="price">{rate ? `${money(rate)} an hour` : "free"}</p>}
+      {fits && !rate && <p class="price">No charge</p>}
+      {denied && <State kind="failed">Can't start now</State>}
+      {denied && <p class="reason">{inLocalTime(denied)}</p>}
+      {fits && !denied && <State kind="running">Would start now{name && ` on ${name}`}</State>}
+      {!fits && <State kind={impossible ? "failed" : "waiting"}>{impossible ? "Can't start" : "Would wait"}</State>}
+      {!fits && <p class="reason">{inLocalTime(message)}</p>}
       {price?.paid_until && (
-        <p class="faint">
-          Ends at about {absolute(price.paid_until)} (<Time at={price.paid_until} />), when {price.budget} is used up. <Fix fix={price.fix} />
+        <p class="soft">
+          Ends at about {when(price.paid_until)}, when {price.budget} is used up. <Fix fix={price.fix} />
         </p>
       )}
-      {price?.note && <p class="warn">{price.note}</p>}
+      {price?.note && <p class="warn reason">{price.note}</p>}
     </>
   );
 }
@@ -54,7 +52,7 @@ function Answer({ answer }: { answer: Placement }) {
 const pause = 300; // ms without typing, before the server is asked
 
 /** Asks the server about a place for the instance, after each change of the form and of the cluster. */
-function usePlacement(draft: Draft, template: Template | undefined) {
+export function usePlacement(draft: Draft, template: Template | undefined) {
   const request: CreateInstanceRequest = { ...requestOf(draft, template, 0), name: draft.flags.name || "new", to_be_deleted_at: undefined, dry_run: true };
   const text = isComplete(draft, template) ? JSON.stringify(request) : "";
   const question = useSignal(text);

@@ -15,7 +15,7 @@ export function HostActions({ node }: { node: Node }) {
   const params = { params: { path: { id: node.id } } };
   const isClosed = node.cordoned || node.fenced_at !== undefined;
   return (
-    <div class="rest">
+    <>
       {!node.reachable && !node.fenced_at && <Fence node={node} />}
       {node.draining && <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/undrain", params))}>Cancel the drain</Action>}
       {isClosed && !node.draining && <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/uncordon", params))}>Uncordon</Action>}
@@ -27,7 +27,7 @@ export function HostActions({ node }: { node: Node }) {
       )}
       {(node.fenced_at || (node.draining && !node.runs?.length)) && <Remove node={node} />}
       {isDraining.value && <Drain node={node} onClose={() => (isDraining.value = false)} />}
-    </div>
+    </>
   );
 }
 

@@ -84,7 +84,7 @@ function Arrivals({ token }: { token: IssuedJoinToken }) {
           ✓ <a href={href(`hosts/${node}`)}>{name}</a> has joined the cluster from {from}.
         </p>
       ))}
-      {hosts.length < (token.uses_left ?? 1) && <p class="faint">Waiting for the host… This window shows when the host has joined. You can also close the window.</p>}
+      {hosts.length < (token.uses_left ?? 1) && <p class="soft">Waiting for the host… This window shows when the host has joined. You can also close the window.</p>}
     </div>
   );
 }

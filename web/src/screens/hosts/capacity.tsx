@@ -1,14 +1,16 @@
 // What a host has, and what is free.
 import { Fragment } from "preact";
 import { Meter } from "../../components/basics";
-import { cores, size } from "../../format";
+import { cores, partOf, size } from "../../format";
 import type { Node } from "../../model";
+
+const mib = 1024 * 1024;
 
 /** The parts of a host's cores, memory and disk that runs have reserved. */
 export function Capacity({ node }: { node: Node }) {
   const { facts, free } = node;
   const rows: [string, number | undefined, number | undefined, (value: number | undefined) => string][] = [
-    ["CPU", free.cpu_milli, facts.cpu_milli, cores],
+    ["Cores", free.cpu_milli, facts.cpu_milli, cores],
     ["Memory", free.memory_mib, facts.memory_mib, size],
     ["Disk", free.storage_mib, facts.storage_mib, size],
   ];
@@ -19,7 +21,7 @@ export function Capacity({ node }: { node: Node }) {
           <dt>{title}</dt>
           <dd>
             <Meter share={total ? 1 - (left ?? 0) / total : undefined}>
-              {format(left)} of {format(total)} free
+              {format === size && total ? partOf((left ?? 0) * mib, total * mib) : `${format(left)} of ${format(total)}`} free
             </Meter>
           </dd>
         </Fragment>

@@ -46,7 +46,7 @@ export function Drain({ node, onClose }: { node: Node; onClose: () => void }) {
 function Affected({ runs, deadline }: { runs: NodeRun[]; deadline: number }) {
   return (
     <div class="scroll">
-      <table class="plain" aria-label="Runs on this host">
+      <table aria-label="Runs on this host">
         <thead>
           <tr>
             <th>Instance</th>
@@ -57,9 +57,9 @@ function Affected({ runs, deadline }: { runs: NodeRun[]; deadline: number }) {
         <tbody>
           {runs.map((run) => (
             <tr key={run.run}>
-              <td>{run.instance_name || "–"}</td>
+              <td class="text">{run.instance_name || "–"}</td>
               <td>{run.user || "–"}</td>
-              <td>{consequence(run, deadline, now.value)}</td>
+              <td class="text">{consequence(run, deadline, now.value)}</td>
             </tr>
           ))}
         </tbody>

@@ -1,7 +1,9 @@
 // One GPU: its health with the remedy, and its measurements of the last hour.
+import { useEffect } from "preact/hooks";
 import { api, bodyOf } from "../../api";
-import { Badge, Card, Copy, Empty, Failure } from "../../components/basics";
+import { Copy, Empty } from "../../components/basics";
 import { Confirm } from "../../components/confirm";
+import { Badge, Problem, Section } from "../../components/parts";
 import { Plot } from "../../components/plot";
 import { bytes, percent, size, withUnit } from "../../format";
 import { gpuProblem, gpuState } from "../../gpus";
@@ -9,13 +11,15 @@ import { useResource } from "../../live";
 import { mayManageCluster } from "../../me";
 import type { Device } from "../../model";
 
-export function GpuCard({ device, index, refresh }: { device: Device; index: string; refresh: () => Promise<void> }) {
+export function GpuDetails({ device, index, refresh }: { device: Device; index: string; refresh: () => Promise<void> }) {
   const state = gpuState(device);
   const { uuid } = device;
   const clear = () => bodyOf(api.POST("/berth/v1/devices/{uuid}/clear", { params: { path: { uuid } } })).then(refresh);
+  // Links from other screens lead to a GPU, whose details are below the table.
+  useEffect(() => document.querySelector(".gpu-details")?.scrollIntoView({ block: "nearest" }), []);
   return (
-    <Card title={`GPU ${index}`} aside={<Badge tone={state.tone}>{state.text}</Badge>}>
-      {gpuProblem(device) && <p class={`${state.tone} reason`}>{gpuProblem(device)}</p>}
+    <Section class="gpu-details" title={`GPU ${index}`} note={<Badge tone={state.tone}>{state.text}</Badge>}>
+      {gpuProblem(device) && <p class={state.tone === "bad" ? "bad reason" : "reason"}>{gpuProblem(device)}</p>}
       {gpuProblem(device).includes("berth device clear") && mayManageCluster() && (
         <Confirm text="Clear the fault…" title="Clear the fault?" command={`berth device clear ${uuid}`} run={clear}>
           New runs can use the GPU again. Clear the fault after a reset or a repair, if the driver hasn't reported by itself that the GPU works.
@@ -29,30 +33,30 @@ export function GpuCard({ device, index, refresh }: { device: Device; index: str
         </dd>
         <dt>PCI address</dt>
         <dd>{device.pci_bus_id || "–"}</dd>
-        <dt>UUID</dt>
+        <dt>For nvidia-smi</dt>
         <dd>
-          <code>{uuid}</code> <Copy text={uuid} />
+          <Copy text={uuid} label="UUID" />
         </dd>
       </dl>
-    </Card>
+    </Section>
   );
 }
 
 function LastHour({ uuid }: { uuid: string }) {
   const history = useResource(() => bodyOf(api.GET("/berth/v1/devices/{uuid}/readings", { params: { path: { uuid } } })), [uuid], { polls: true });
   const { times, values = {} } = history.value.value ?? {};
-  if (history.error.value) return <Failure error={history.error.value} />;
+  if (history.error.value && !times) return <Problem of={history} />;
   if (!history.value.value) return null;
   if (!times?.length) return <Empty>The host has no measurements of this GPU yet.</Empty>;
   const total = values.memory_total?.findLast((value) => value !== null) ?? undefined;
   const plots = [
-    { title: "Utilization", name: "utilization", format: percent, max: 1 },
+    { title: "Load", name: "utilization", format: percent, max: 1 },
     { title: "Memory", name: "memory_used", format: bytes, max: total, isBinary: true },
     { title: "Power", name: "power", format: (value: number | null | undefined) => withUnit(value, "W") },
     { title: "Temperature", name: "temperature", format: (value: number | null | undefined) => withUnit(value, "°C") },
   ];
   return (
-    <div class="plots">
+    <div class="gpu-plots">
       {plots.map(
         ({ title, name, format, max, isBinary }) =>
           values[name] && <Plot key={name} label={title} times={times} series={[{ label: title, values: values[name] }]} format={format} max={max} isBinary={isBinary} />,

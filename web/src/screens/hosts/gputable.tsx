@@ -1,9 +1,12 @@
 // The GPUs of a host: who holds each GPU, and what the GPU measures.
-import { Badge, Elapsed, Meter } from "../../components/basics";
-import { partOf, percent, withUnit } from "../../format";
+import { Elapsed, Meter } from "../../components/basics";
+import { Badge, Who } from "../../components/parts";
+import { gpuName, partOf, percent, withUnit } from "../../format";
 import { gpuCause, gpuIndex, gpuState, sortGpus } from "../../gpus";
 import type { Device, Node, Reading } from "../../model";
+import { colour } from "../../people";
 import { href, query } from "../../router";
+import { holdersOf } from "./cells";
 
 interface GpuTableProps {
   devices: Device[];
@@ -13,18 +16,17 @@ interface GpuTableProps {
 
 export function GpuTable({ devices, readings, node }: GpuTableProps) {
   return (
-    <div class="card scroll">
-      <table class="plain" aria-label="GPUs">
+    <div class="scroll">
+      <table aria-label="GPUs">
         <thead>
           <tr>
             <th>GPU</th>
-            <th>Status</th>
-            <th>Held by</th>
-            <th>Utilization</th>
+            <th>Used by</th>
+            <th>Load</th>
             <th class="p2">Memory</th>
             <th class="p2 right">Power</th>
             <th class="p3 right">Temperature</th>
-            <th class="p3">Idle for</th>
+            <th class="p3 right">Idle for</th>
           </tr>
         </thead>
         <tbody>
@@ -40,54 +42,47 @@ export function GpuTable({ devices, readings, node }: GpuTableProps) {
 function Row({ device, index, reading, node }: { device: Device; index: string; reading: Reading | undefined; node: Node }) {
   const state = gpuState(device);
   const values = reading?.values ?? {};
+  const ink = colour(holdersOf(device, node)[0]?.user, "edge");
   const isSelected = query("gpu") === device.uuid;
   return (
     <tr class={isSelected ? "selected" : ""}>
       <td>
         <a href={href(`hosts/${device.node}${isSelected ? "" : `?gpu=${device.uuid}`}`)} aria-expanded={isSelected}>
-          GPU {index}
+          <b>GPU {index}</b>
         </a>
-        <small class="p2"> {device.type}</small>
+        <small class="p2"> {gpuName(device.type)}</small>
       </td>
       <td class="text">
-        <Badge tone={state.tone}>{state.text}</Badge>
+        {state.tone !== "busy" && <Badge tone={state.tone}>{state.text}</Badge>}
+        <Holders device={device} node={node} />
         {gpuCause(device) && <p class="reason">{gpuCause(device)}</p>}
       </td>
       <td>
-        <Holders device={device} node={node} />
-      </td>
-      <td>
-        <Meter share={values.utilization}>{percent(values.utilization)}</Meter>
+        <Meter share={values.utilization} colour={ink}>{percent(values.utilization)}</Meter>
       </td>
       <td class="p2">
-        <Meter share={values.memory_used / values.memory_total || undefined}>
+        <Meter share={values.memory_used / values.memory_total || undefined} colour={ink}>
           {values.memory_total ? partOf(values.memory_used, values.memory_total) : "–"}
         </Meter>
       </td>
       <td class="p2 right">{withUnit(values.power, "W")}</td>
       <td class="p3 right">{withUnit(values.temperature, "°C")}</td>
-      <td class="p3"><Elapsed since={reading?.idle_since} /></td>
+      <td class="p3 right"><Elapsed since={reading?.idle_since} /></td>
     </tr>
   );
 }
 
 function Holders({ device, node }: { device: Device; node: Node }) {
-  const holders = device.holders ?? [];
-  if (!holders.length) return <>–</>;
   return (
-    <span class="two-lines">
-      {holders.map((holder, at) => {
-        const run = node.runs?.find((candidate) => candidate.run && candidate.run === holder.run);
-        return (
-          <span key={at}>
-            {run?.instance ? <a href={href(`instances/${run.instance}`)}>{run.instance_name}</a> : "another workspace"}
-            {(holder.milli ?? 1000) < 1000 && ` ${percent((holder.milli ?? 0) / 1000)}`}
-          </span>
-        );
-      })}
-      <small>
-        for <Elapsed since={device.since} />
-      </small>
-    </span>
+    <>
+      {holdersOf(device, node).map(({ name, user, to, milli }, at) => (
+        <div key={at}>
+          {user && <Who user={user} />} {to ? <a href={to}>{name}</a> : <span class="soft">{name}</span>}{" "}
+          <small>
+            {user} {milli < 1000 && `(${percent(milli / 1000)} of the GPU)`}
+          </small>
+        </div>
+      ))}
+    </>
   );
 }

@@ -1,47 +1,61 @@
 // One host: its GPUs with their users, its runs, and the actions for administrators.
 import { Fragment } from "preact";
 import { api, bodyOf } from "../../api";
-import { Badge, Card, Copy, Elapsed, Empty, Failure } from "../../components/basics";
+import { Elapsed, Empty } from "../../components/basics";
+import { Badge, Bone, Head, Problem, Section, Who } from "../../components/parts";
 import { useDevices, useReadings } from "../../data";
-import { bytes } from "../../format";
+import { bytes, inLocalTime } from "../../format";
 import { gpuIndex } from "../../gpus";
 import { useResource } from "../../live";
-import type { Node } from "../../model";
-import { href, query } from "../../router";
+import type { Device, Node } from "../../model";
+import { query } from "../../router";
 import { HostActions } from "./actions";
 import { Capacity } from "./capacity";
-import { GpuCard } from "./gpu";
+import { runHref } from "./cells";
+import { GpuDetails } from "./gpu";
 import { GpuTable } from "./gputable";
 import { Orphans } from "./orphans";
 import { hostState, hostWarnings } from "./state";
+import { FreeGpus } from "./summary";
 import { WaitingHardware } from "./waiting";
+
+const crumb = ["Hosts", "hosts"] as const;
 
 export function HostScreen({ id }: { id: string }) {
   const node = useNode(id);
   const devices = useDevices(id);
   const readings = useReadings(id);
   const host = node.value.value;
-  if (node.error.value?.code === "not_found") return <HostNotFound />;
-  if (!host) return <Failure error={node.error.value} />;
+  if (node.error.value?.code === "not_found") return <Head crumb={crumb} title="Host not found" sentence="The cluster has no such host. The host may have been removed." />;
+  if (!host) {
+    return (
+      <>
+        <Head crumb={crumb} title={node.error.value ? "Host" : <Bone width={160} />} sentence={!node.error.value && <Bone width={300} />} />
+        <Problem of={node} />
+      </>
+    );
+  }
   const gpus = devices.value.value ?? [];
   const selected = gpus.find((device) => device.uuid === query("gpu"));
   return (
     <>
-      <Title node={host} />
-      <Failure error={node.error.value ?? devices.error.value ?? readings.error.value} />
-      <WaitingHardware node={host} />
-      {gpus.length > 0 && <GpuTable devices={gpus} readings={readings.value.value} node={host} />}
-      {selected && <GpuCard key={selected.uuid} device={selected} index={gpuIndex(selected, gpus)} refresh={devices.refresh} />}
-      <Orphans node={host} />
-      <div class="stacks">
+      <Title node={host} devices={devices.value.value} />
+      <Problem of={[node, devices, readings].find(({ error }) => error.value) ?? node} />
+      <div class="split host-screen">
         <div>
-          <Card title="Capacity">
-            <Capacity node={host} />
-          </Card>
+          <WaitingHardware node={host} />
+          <Orphans node={host} />
+          {gpus.length > 0 && <GpuTable devices={gpus} readings={readings.value.value} node={host} />}
+          {selected && <GpuDetails key={selected.uuid} device={selected} index={gpuIndex(selected, gpus)} refresh={devices.refresh} />}
           <Runs node={host} />
+          <Images node={host} />
         </div>
-        <Software node={host} />
-        <Images node={host} />
+        <div>
+          <Section title="Capacity">
+            <Capacity node={host} />
+          </Section>
+          <Software node={host} />
+        </div>
       </div>
     </>
   );
@@ -52,57 +66,60 @@ const useNode = (id: string) =>
     changedBy: (event) => event.node === id || event.object === id || event.type.startsWith("run."),
   });
 
-function Title({ node }: { node: Node }) {
-  const state = hostState(node);
+function Title({ node, devices }: { node: Node; devices: Device[] | undefined }) {
+  const { tone, text, message } = hostState(node);
+  const sentence = devices ? <FreeGpus nodes={[node]} devices={devices} /> : <Bone width={200} />;
   return (
-    <div>
-      <nav class="faint" aria-label="Path">
-        <a href={href("hosts")}>Hosts</a> /
-      </nav>
-      <div class="title">
-        <h1>{node.name}</h1>
-        <Badge tone={state.tone}>{state.text}</Badge>
+    <>
+      <Head crumb={crumb} title={node.name} state={<Badge tone={tone}>{text}</Badge>} sentence={sentence}>
         <HostActions node={node} />
-      </div>
-      {state.message && <p class="reason">{state.message}</p>}
+      </Head>
+      {message && <p class="reason">{inLocalTime(message)}</p>}
       {hostWarnings(node).map((warning) => (
-        <p key={warning} class="faint">
+        <p key={warning} class="host-notes reason">
           {warning}
         </p>
       ))}
-    </div>
+    </>
   );
 }
+
+const phaseWords: Record<string, string> = { running: "runs", pulling: "loads its image", stopping: "stops" };
+const startPhases = ["pending", "assigned", "starting"];
 
 function Runs({ node }: { node: Node }) {
   const runs = node.runs ?? [];
   return (
-    <Card title="Runs">
+    <Section title="Runs">
       {runs.length === 0 && <Empty>Nothing runs on this host.</Empty>}
-      <ul class="list tight">
+      <ul class="host-lines">
         {runs.map((run, at) => (
-          <li key={run.run || at} class="pair">
-            {run.instance ? <a href={href(`instances/${run.instance}`)}>{run.instance_name || run.instance}</a> : <span>a run of another workspace</span>}
-            <span class="faint">{run.phase}</span>
+          <li key={run.run || at}>
+            <span>
+              {run.user && <Who user={run.user} />}{" "}
+              {run.instance ? <a href={runHref(run)}><b>{run.instance_name}</b></a> : <span class="soft">{run.user ? "an external run" : "a run of another workspace"}</span>}
+              {run.user && <span class="soft"> of {run.user}</span>}
+            </span>
+            <span class="soft">{phaseWords[run.phase ?? ""] ?? (startPhases.includes(run.phase ?? "") ? "starts" : "has ended")}</span>
           </li>
         ))}
       </ul>
-    </Card>
+    </Section>
   );
 }
 
 function Software({ node }: { node: Node }) {
   const { facts } = node;
   const rows = {
-    "Role in the cluster": node.role,
+    Role: node.role,
     "GPU driver": facts.driver_version && `${facts.driver_version}, CUDA ${facts.cuda_version}`,
     Kernel: facts.kernel,
-    "Container runtime": facts.runtime,
+    Containers: facts.runtime,
     Architecture: facts.arch,
     berth: facts.version,
   };
   return (
-    <Card title="Software">
+    <Section title="Software">
       <dl class="facts">
         {Object.entries(rows).map(([title, value]) => (
           <Fragment key={title}>
@@ -110,40 +127,28 @@ function Software({ node }: { node: Node }) {
             <dd>{value || "–"}</dd>
           </Fragment>
         ))}
-        <dt>Id</dt>
-        <dd>
-          <code>{node.id}</code> <Copy text={node.id} />
-        </dd>
-        <dt>{node.reachable ? "Reachable for" : "Unreachable for"}</dt>
+        <dt>{node.reachable ? "Answers for" : "Silent for"}</dt>
         <dd>
           <Elapsed since={node.since} />
         </dd>
       </dl>
-    </Card>
+    </Section>
   );
 }
 
 function Images({ node }: { node: Node }) {
   const images = node.images ?? [];
   return (
-    <Card title="Images" aside={<small>Instances start faster from images that the host has.</small>}>
+    <Section title="Images" note="Runs start faster from images that the host has.">
       {images.length === 0 && <Empty>No images yet. The host pulls an image when an instance needs the image.</Empty>}
-      <ul class="list tight">
+      <ul class="host-lines">
         {images.map((image) => (
-          <li key={image.reference} class="pair">
-            <span class="text">{image.reference}</span>
-            <span class="faint">{bytes(image.size_bytes)}</span>
+          <li key={image.reference}>
+            <span class="mono">{image.reference}</span>
+            <span class="soft">{bytes(image.size_bytes)}</span>
           </li>
         ))}
       </ul>
-    </Card>
+    </Section>
   );
 }
-
-const HostNotFound = () => (
-  <Card title="Host not found">
-    <Empty>
-      The cluster has no host with this id. It may have been removed. <a href={href("hosts")}>Show all hosts</a>
-    </Empty>
-  </Card>
-);

@@ -1,7 +1,8 @@
 // Quarantined containers: they run on a host, but the cluster has no run for them.
 import { api, bodyOf } from "../../api";
-import { Action, Card, Copy } from "../../components/basics";
+import { Action, Copy } from "../../components/basics";
 import { Confirm } from "../../components/confirm";
+import { Section } from "../../components/parts";
 import { mayManageCluster } from "../../me";
 import type { Node } from "../../model";
 
@@ -9,7 +10,7 @@ export function Orphans({ node }: { node: Node }) {
   const orphans = node.orphans ?? [];
   if (!orphans.length) return null;
   return (
-    <Card title="Quarantined containers">
+    <Section title="Quarantined containers">
       <p>These containers run on this host, but the cluster has no run for them. They keep their GPUs until somebody decides.</p>
       <ul class="list">
         {orphans.map((orphan, at) => (
@@ -17,11 +18,11 @@ export function Orphans({ node }: { node: Node }) {
             <p>
               <code>{orphan.container || "a container"}</code> {orphan.container && <Copy text={orphan.container} />} {orphan.reason}
             </p>
-            {orphan.reaping ? <p class="faint">The container is being killed.</p> : orphan.container && <Decision node={node.id} container={orphan.container} />}
+            {orphan.reaping ? <p class="soft">The container is being killed.</p> : orphan.container && <Decision node={node.id} container={orphan.container} />}
           </li>
         ))}
       </ul>
-    </Card>
+    </Section>
   );
 }
 

@@ -1,10 +1,10 @@
-// The reservations on a timeline. Without reservations, nothing is shown.
+// The reservations as a table. Without reservations, nothing is shown.
 import { api, listAll } from "../../api";
-import { Badge, Card } from "../../components/basics";
+import { Person, Section } from "../../components/parts";
+import { count, gpuName, inLocalTime, listOf, when } from "../../format";
 import { eventsOf, now, useResource } from "../../live";
 import { findWorkspace } from "../../me";
 import type { Node, Reservation } from "../../model";
-import { period, positionOf, type Scale, scaleFor } from "./timeline";
 
 /** The reservations of other workspaces cause no events that the user may read, so the page also polls. */
 const useReservations = () =>
@@ -13,69 +13,53 @@ const useReservations = () =>
     changedBy: eventsOf("reservation.", "run.ends_soon", "run.renewed"),
   });
 
-/** Shows the next reservations. most limits their number. */
-export function Reservations({ nodes, most }: { nodes: Node[] | undefined; most?: number }) {
+export function Reservations({ nodes }: { nodes: Node[] }) {
   const all = useReservations().value.value?.toSorted((a, b) => Date.parse(a.from) - Date.parse(b.from));
   if (!all?.length) return null;
-  const shown = all.slice(0, most);
-  const scale = scaleFor(now.value, Math.max(...shown.map(({ until }) => Date.parse(until))));
-  const more = all.length > shown.length ? `${all.length - shown.length} more on the screen Hosts; ` : "";
   return (
-    <Card title="Reservations" aside={<small>{`${more}times in ${Intl.DateTimeFormat().resolvedOptions().timeZone}`}</small>}>
-      <ul class="timeline">
-        <li aria-hidden="true">
-          <div class="axis">
-            <small class="now">now</small>
-            {scale.ticks.map(({ at, text }) => (
-              <small key={at} style={{ left: percent(at) }}>
-                {text}
-              </small>
-            ))}
-          </div>
-        </li>
-        {shown.map((reservation) => (
-          <Row key={reservation.id} reservation={reservation} nodes={nodes} scale={scale} />
-        ))}
-      </ul>
-    </Card>
+    <Section title="Reservations" class="block">
+      <table aria-label="Reservations">
+        <thead>
+          <tr>
+            <th>Name</th>
+            <th>For</th>
+            <th class="hide">GPUs</th>
+            <th>When</th>
+          </tr>
+        </thead>
+        <tbody>
+          {all.map((reservation) => (
+            <Row key={reservation.id} reservation={reservation} nodes={nodes} />
+          ))}
+        </tbody>
+      </table>
+    </Section>
   );
 }
 
-const percent = (part: number) => `${100 * part}%`;
-
-function holderOf({ user, workspace }: Reservation) {
-  return user || (workspace ? `workspace ${findWorkspace(workspace)?.slug ?? workspace}` : "another workspace");
-}
-
-function gpusOf({ hosts, gpu_type: type }: Reservation, nodes: Node[] | undefined) {
+function gpusOf({ hosts, gpu_type: type }: Reservation, nodes: Node[]) {
   const parts = (hosts ?? []).map(({ node, gpus }) => {
-    const count = gpus?.length ?? 0;
-    return `${count} ${type || (count === 1 ? "GPU" : "GPUs")} on ${nodes?.find(({ id }) => id === node)?.name ?? "…"}`;
+    const number = gpus?.length ?? 0;
+    return `${type ? `${number} × ${gpuName(type)}` : count(number, "GPU")} on ${nodes.find(({ id }) => id === node)?.name ?? "a former host"}`;
   });
   return parts.join(", ") || "no GPUs";
 }
 
-function Row({ reservation, nodes, scale }: { reservation: Reservation; nodes: Node[] | undefined; scale: Scale }) {
-  const { name, from, until, active, problem, in_the_way: inTheWay } = reservation;
-  const [left, right] = [positionOf(scale, from), positionOf(scale, until)];
+function Row({ reservation, nodes }: { reservation: Reservation; nodes: Node[] }) {
+  const { name, user, workspace, from, until, active, problem, in_the_way: inTheWay } = reservation;
+  const slug = findWorkspace(workspace)?.slug;
   return (
-    <li>
-      <div>
-        <p>
-          <b>{name}</b> for {holderOf(reservation)} {active && <Badge tone="busy">active</Badge>}
-        </p>
-        <p class="faint">
-          {gpusOf(reservation, nodes)} · {period(from, until)}
-        </p>
-        {problem && <p class="bad">{problem}</p>}
-        {!!inTheWay?.length && <p class="warn">stops {inTheWay.map((run) => `${run.instance_name} (${run.user})`).join(", ")}</p>}
-      </div>
-      <div class="track" aria-hidden="true">
-        {scale.ticks.map(({ at }) => (
-          <i key={at} style={{ left: percent(at) }} />
-        ))}
-        {left < 1 ? <span class={active ? "period active" : "period"} style={{ left: percent(left), width: percent(right - left) }} /> : <small>later →</small>}
-      </div>
-    </li>
+    <tr>
+      <td class="text">
+        <b>{name}</b>
+        {problem && <p class="bad reason">{inLocalTime(problem)}</p>}
+        {!!inTheWay?.length && <p class="warn">Stops {listOf(inTheWay.map((run) => `${run.instance_name} of ${run.user}`))}.</p>}
+      </td>
+      <td class="text">{user ? <Person user={user} /> : slug ? `everybody in ${slug}` : "another workspace"}</td>
+      <td class="text hide">{gpusOf(reservation, nodes)}</td>
+      <td class="text">
+        {active ? <b>now</b> : when(from, now.value)} until {when(until, active ? now.value : Date.parse(from))}
+      </td>
+    </tr>
   );
 }

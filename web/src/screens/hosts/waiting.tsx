@@ -1,8 +1,8 @@
 // Hardware that a worker has reported, and that gets no runs until a cluster administrator accepts it.
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
-import { Card } from "../../components/basics";
 import { Confirm } from "../../components/confirm";
+import { Section } from "../../components/parts";
 import type { Node } from "../../model";
 
 export function WaitingHardware({ node: { id, name, waiting_hardware: waiting } }: { node: Node }) {
@@ -20,12 +20,12 @@ export function WaitingHardware({ node: { id, name, waiting_hardware: waiting } 
     </Confirm>
   );
   return (
-    <Card title="Hardware that isn't accepted" aside={accept}>
-      <ul class="list tight">
+    <Section title="Hardware that isn't accepted" end={accept}>
+      <ul class="host-lines">
         {waiting.items.map((item) => (
           <li key={item}>{item}</li>
         ))}
       </ul>
-    </Card>
+    </Section>
   );
 }

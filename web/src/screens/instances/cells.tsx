@@ -1,130 +1,144 @@
 // The cells of the lists of instances and jobs.
-import type { ReadonlySignal } from "@preact/signals";
-import type { ComponentChildren } from "preact";
 import { withWorkspace } from "../../commands";
-import { Elapsed, Meter, Time } from "../../components/basics";
-import { endReason, lentText, resourcesInUse, Status } from "../../components/status";
-import { cores, money, partOf, percent, size } from "../../format";
+import { LiveAmount } from "../../components/amount";
+import { Elapsed, Meter } from "../../components/basics";
+import { State, Who } from "../../components/parts";
+import { endReason, lentText, lookOf, resourcesInUse, Status } from "../../components/status";
+import { cores, count, gpuName, hourly, inLocalTime, money, partOf, percent, size, span, when } from "../../format";
+import { now } from "../../live";
 import { findWorkspace, me } from "../../me";
 import type { Instance } from "../../model";
+import { colour } from "../../people";
 import { instanceHref } from "../../router";
-import type { RunReading } from "./readings";
+import type { Activity } from "./activity";
 
 interface CellProps {
   instance: Instance;
 }
 
+interface ActivityProps extends CellProps {
+  activity: Activity;
+}
+
 export function NameCell({ instance }: CellProps) {
+  const { name, job_array, description, template, kind } = instance;
   const workspace = (me.value?.workspaces.length ?? 0) > 1 && findWorkspace(instance.workspace)?.slug;
+  const what = job_array ? `sweep of ${count(job_array.counts.total, "run")}` : description || (kind !== "job" && template?.name);
   return (
-    <span class="two-lines">
-      <a href={instanceHref(instance)} title={instance.name}>
-        {instance.name}
-      </a>
-      <small>{[workspace, instance.job_array ? `array of ${instance.job_array.counts.total}` : instance.template?.name].filter(Boolean).join(" · ")}</small>
+    <span class="listed-name">
+      <Who user={instance.owner} />
+      <span class="two-lines">
+        <a href={instanceHref(instance)} title={name}>
+          <b>{name}</b>
+        </a>
+        <small>{[what, workspace && `in ${workspace}`].filter(Boolean).join(" ")}</small>
+      </span>
     </span>
   );
 }
 
 /** The status with its reason, or with the time since the last change of the status. */
-export function StatusCell({ instance }: CellProps) {
-  const { warnings, status, reason: code, since, latest_run: run } = instance;
-  const message = withWorkspace(instance.workspace, instance.message);
-  const warning = withWorkspace(instance.workspace, warnings?.[0]?.message ?? instance.in_the_way);
-  const pulled = run?.phase === "pulling" && run.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of the image` : "";
-  const reason = warning || pulled || (status === "RUNNING" && code === "running" && !instance.job_array ? "" : message);
+export function StatusCell({ instance, activity }: CellProps & { activity?: Activity }) {
+  const { warnings, status, since, lent, job_array, latest_run: run } = instance;
+  const readable = (text: string | undefined) => inLocalTime(withWorkspace(instance.workspace, text));
+  const warning = readable(warnings?.[0]?.message ?? instance.in_the_way);
+  const pulled = run?.phase === "pulling" && run.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of the image is loaded` : "";
+  const start = status === "PENDING" && activity?.starts.value?.get(instance.id);
+  const idleSince = status === "RUNNING" && activity?.gpus.value.get(instance.run)?.idleSince;
+  const isPlain = !job_array && ["running", "exited", "stop_requested"].includes(instance.reason) && lookOf(instance)[0] !== "failed";
+  const reason = warning || pulled || (start ? `starts at about ${when(start)}` : "") || (isPlain ? "" : readable(instance.message));
   return (
     <span class="two-lines">
-      <Status instance={instance} />
-      <small class={warning && "warn"} title={warning || (instance.lent && !reason ? lentText : message)}>
-        {instance.lent && !warning && "on lent GPUs, "}
-        {reason || <>for <Elapsed since={since} /></>}
+      <span>
+        {idleSince ? <State kind="idle">Idle for {span(now.value - idleSince)}</State> : <Status instance={instance} />}
+        {job_array && <Progress instance={instance} />}
+      </span>
+      <small class={warning && "warn"} title={warning || (lent && !reason ? lentText : readable(instance.message))}>
+        {lent && !warning && "on lent GPUs, "}
+        {reason || (status === "RUNNING" ? <>{run?.node_name && `on ${run.node_name} `}for <Elapsed since={since} /></> : when(since, now.value))}
       </small>
     </span>
   );
 }
 
-interface ReadingProps extends CellProps {
-  readings: ReadonlySignal<Map<string, RunReading> | undefined>;
+/** How far a sweep is. The text below the bar has the numbers. */
+function Progress({ instance: { job_array, owner } }: CellProps) {
+  const { total, succeeded, failed, running } = job_array!.counts;
+  const parts = [[succeeded, colour(owner, "edge")], [failed, "var(--bad)"], [running, colour(owner)]] as const;
+  return (
+    <span class="sweep-progress fades" aria-hidden="true">
+      {parts.map(([number, background], at) => (
+        <i key={at} style={{ width: `${(100 * number) / total}%`, background }} />
+      ))}
+    </span>
+  );
 }
 
-const mib = 1024 * 1024;
-
-/** The utilization and the memory of the GPUs. */
-export function GpuCell({ instance, readings }: ReadingProps) {
-  const { gpu_count = 0, gpu_share = 0 } = resourcesInUse(instance);
-  if (!gpu_count) return <span class="faint">none</span>;
-  const values = readings.value?.get(instance.id) ?? {};
-  const count = gpu_share && gpu_share < 1000 ? `${percent(gpu_share / 1000)} of a GPU` : `${gpu_count} GPU${gpu_count > 1 ? "s" : ""}`;
-  const { gpu_utilization: utilization, gpu_memory_used: used, gpu_memory_total: total } = values;
-  if (utilization === undefined && !total) return <>{count}</>;
+/** The GPUs, with their load and their memory. */
+export function GpuCell({ instance, activity }: ActivityProps) {
+  const { gpu_count = 0, gpu_share = 0, gpu_type } = resourcesInUse(instance);
+  if (!gpu_count) return <span class="soft">none</span>;
+  const { gpu_utilization: load, gpu_memory_used: used, gpu_memory_total: total } = activity.readings.value?.get(instance.id) ?? {};
+  const type = activity.gpus.value.get(instance.run)?.type || gpu_type;
+  const whole = type ? `${gpu_count} × ${gpuName(type)}` : count(gpu_count, "GPU");
+  const text = gpu_share && gpu_share < 1000 ? `${percent(gpu_share / 1000)} of one ${gpuName(type)}` : whole;
   return (
     <span class="two-lines">
-      <Share of={1} part={utilization} title="Utilization of the GPUs">
-        {percent(utilization)} of {count}
-      </Share>
-      {total && (
-        <Share of={total} part={used} title="Memory of the GPUs">
-          {partOf(used, total)}
-        </Share>
+      <span class={instance.status === "RUNNING" ? "" : "soft"}>{instance.job_array ? `${text} for each run` : text}</span>
+      {instance.status === "RUNNING" && load !== undefined && (
+        <small title="Load and memory of the GPUs">
+          <Meter share={load} colour={colour(instance.owner, "edge")}>
+            {percent(load)}
+            {!!total && `, ${partOf(used, total)}`}
+          </Meter>
+        </small>
       )}
     </span>
   );
 }
 
-/** The cores in use, and the memory. */
-export function CpuCell({ instance, readings }: ReadingProps) {
+/** The cores and the memory, and how much of them is in use. */
+export function CpuCell({ instance, activity }: ActivityProps) {
   const { cpu_milli = 0, memory_mib = 0 } = resourcesInUse(instance);
-  const { cpu, memory_used: used, memory_limit: limit = memory_mib * mib } = readings.value?.get(instance.id) ?? {};
-  const coresText = `${cores(cpu_milli)} core${cpu_milli === 1000 ? "" : "s"}`;
-  if (cpu === undefined && used === undefined) {
-    return (
-      <span class="two-lines faint">
-        <span>{coresText}</span>
-        <small>{size(memory_mib)}</small>
-      </span>
-    );
-  }
+  const isRunning = instance.status === "RUNNING";
+  const { cpu, memory_used: used, memory_limit: limit = memory_mib * 1024 * 1024 } = (isRunning && activity.readings.value?.get(instance.id)) || {};
   return (
-    <span class="two-lines">
-      <Share of={cpu_milli / 1000} part={cpu} title="Cores in use">
-        {cores(cpu && cpu * 1000)} of {coresText}
-      </Share>
-      <Share of={limit} part={used} title="Memory">
-        {partOf(used, limit)}
-      </Share>
+    <span class={isRunning ? "two-lines" : "two-lines soft"}>
+      <span>
+        {cpu !== undefined && `${cores(cpu * 1000)} of `}
+        {cores(cpu_milli)} {cpu_milli === 1000 ? "core" : "cores"}
+      </span>
+      <small>{used === undefined ? size(memory_mib) : partOf(used, limit)}</small>
     </span>
   );
 }
 
-/** A used part of a whole as a bar with a text. */
-function Share({ part, of, title, children }: { part?: number; of: number; title: string; children: ComponentChildren }) {
-  return (
-    <small class="share" title={title}>
-      <span class="hidden-text">{title}: </span>
-      <Meter share={part === undefined ? part : part / of}>{children}</Meter>
-    </small>
-  );
+/** Returns what an instance, or the running members of a sweep, cost now, in micro-USD an hour. */
+export function rateOf({ status, latest_run, job_array }: Instance): number {
+  if (job_array) return job_array.counts.running * (job_array.price?.member_rate_micro_usd_per_hour ?? 0);
+  return status === "RUNNING" ? (latest_run?.rate_micro_usd_per_hour ?? 0) : 0;
 }
 
 /** The cost until now, and the price of an hour. */
 export function CostCell({ instance }: CellProps) {
-  const rate = instance.status === "RUNNING" ? instance.latest_run?.rate_micro_usd_per_hour : 0;
+  const rate = rateOf(instance);
+  const cost = instance.cost_micro_usd ?? 0;
+  if (!rate) return <span class={cost ? "" : "soft"}>{money(cost)}</span>;
   return (
     <span class="two-lines">
-      <span>{money(instance.cost_micro_usd)}</span>
-      {!!rate && <small>{money(rate)} / h</small>}
+      <LiveAmount micro={cost} perHour={rate} />
+      <small>{hourly(rate)}</small>
     </span>
   );
 }
 
 /** When the instance ends by itself, and why. */
 export function EndCell({ instance }: CellProps) {
-  const { status, ends_at } = instance;
-  if (!ends_at) return status === "RUNNING" || status === "PENDING" ? <span class="faint">never</span> : null;
+  const { status, ends_at, job_array } = instance;
+  if (!ends_at) return status === "RUNNING" && !job_array ? <span class="soft">no limit</span> : null;
   return (
     <span class="two-lines">
-      <Time at={ends_at} />
+      <span>{when(ends_at, now.value)}</span>
       <small>{endReason(instance)}</small>
     </span>
   );

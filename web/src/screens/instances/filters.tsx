@@ -1,58 +1,62 @@
 // The filters of the lists of instances and jobs. All filters are in the address.
+import { Segments } from "../../components/parts";
 import { Search, searchFilter } from "../../components/search";
-import { statusOf } from "../../components/status";
-import { short } from "../../format";
+import { statusOf, statusWords } from "../../components/status";
+import { count } from "../../format";
 import { groupBy } from "../../group";
-import { me } from "../../me";
 import type { Instance } from "../../model";
+import { isMe } from "../../people";
 import { query, setQuery } from "../../router";
+import { session } from "../../session";
 import { chosenWorkspace, WorkspaceChoice } from "../workspaces";
 
 /** The workspace whose instances are shown; "*" stands for all workspaces of the user. */
 export const workspaceFilter = () => query("workspace") || "*";
 
-/** Returns a function that says whether an instance passes the filters. */
-export function instanceFilter(): (instance: Instance) => boolean {
+/** Returns the instances that pass the search and the choice of an owner. */
+export function searched(all: Instance[]): Instance[] {
   const matches = searchFilter();
-  const status = query("status");
-  const owner = query("mine") ? me.value?.user : undefined;
-  return (instance) => {
-    if (status && statusOf(instance) !== status) return false;
-    if (owner && instance.owner !== owner) return false;
-    return matches([instance.name, instance.owner, instance.id, instance.template?.name, instance.resources.gpu_type, instance.message].join(" "));
-  };
+  const [owner, text] = [query("owner"), query("q").trim()];
+  const textOf = (instance: Instance) => [instance.name, instance.owner, instance.description, instance.template?.name, instance.resources.gpu_type, instance.latest_run?.node_name, instance.message];
+  return all.filter((instance) => (!owner || instance.owner === owner) && (instance.id === text || matches(textOf(instance).join(" "))));
 }
 
+export const hasChosenStatus = (instance: Instance) => !query("status") || statusOf(instance) === query("status");
+
+export const clearFilters = () => setQuery({ q: "", status: "", owner: "" });
+
 interface FiltersProps {
-  rows: Instance[];
-  /** The number of rows that pass the filters. */
+  all: Instance[];
+  /** The rows that pass all filters except the status. */
+  found: Instance[];
+  /** The number of rows that pass all filters. */
   shown: number;
   /** What the rows are: "instance" or "job". */
   noun: string;
 }
 
-export function Filters({ rows, shown, noun }: FiltersProps) {
-  const byStatus = groupBy(rows, statusOf);
+export function Filters({ all, found, shown, noun }: FiltersProps) {
+  const [present, byStatus] = [new Set(all.map(statusOf)), groupBy(found, statusOf)];
+  const states = statusWords.filter(([status]) => present.has(status) || status === query("status"));
+  const options = states.map(([status, word]) => [status, `${word} ${byStatus.get(status)?.length ?? 0}`] as const);
+  const owners = [...new Set([session.value?.user, ...all.map(({ owner }) => owner).sort(), query("owner")])].filter((owner) => !!owner);
   return (
-    <div class="filters" role="search">
+    <div class="tools plain filters" role="search">
       <Search label={`Search ${noun}s`} />
-      <select aria-label="Status" value={query("status")} onChange={(event) => setQuery({ status: event.currentTarget.value })}>
-        <option value="">All states</option>
-        {[...new Set([...byStatus.keys(), query("status")])].filter(Boolean).map((status) => (
-          <option key={status} value={status}>
-            {status} ({byStatus.get(status)?.length ?? 0})
-          </option>
-        ))}
-      </select>
+      {all.length > 0 && <Segments label="Status" options={[["", `All ${found.length}`], ...options]} value={query("status")} onChange={(status) => setQuery({ status })} />}
+      {(owners.length > 1 || query("owner")) && (
+        <select aria-label="Owner" value={query("owner")} onChange={(event) => setQuery({ owner: event.currentTarget.value })}>
+          <option value="">Everybody</option>
+          {owners.map((owner) => (
+            <option key={owner} value={owner}>
+              {isMe(owner) ? "Only mine" : owner}
+            </option>
+          ))}
+        </select>
+      )}
       <WorkspaceChoice workspace={chosenWorkspace()} hasAll />
-      <label class="check">
-        <input type="checkbox" checked={!!query("mine")} onChange={(event) => setQuery({ mine: event.currentTarget.checked ? "1" : "" })} />
-        only mine
-      </label>
-      <span class="faint rest" role="status">
-        {shown < rows.length && `${short(shown)} of `}
-        {short(rows.length)} {noun}
-        {rows.length === 1 ? "" : "s"}
+      <span class="end small soft" role="status">
+        {shown < all.length && `${shown} of ${count(all.length, noun)}`}
       </span>
     </div>
   );

@@ -1,67 +1,122 @@
 // The lists of instances and of jobs.
 import { useMemo } from "preact/hooks";
 import { api, listAll, type PageQuery } from "../../api";
-import { Empty, Failure } from "../../components/basics";
+import { Empty } from "../../components/basics";
 import { Connect } from "../../components/connect";
 import { Lifecycle } from "../../components/lifecycle";
 import { Menu } from "../../components/menu";
-import { statusOf } from "../../components/status";
+import { Bone, CopyLine, Head, Person, Problem } from "../../components/parts";
+import { statusOf, statusWords } from "../../components/status";
 import { type Column, Table } from "../../components/table";
 import { readInstance } from "../../data";
 import { useCollection } from "../../live";
-import { findWorkspace, mayChange, me } from "../../me";
+import { findWorkspace, mayChange } from "../../me";
 import type { Instance } from "../../model";
 import { href, query } from "../../router";
+import { session } from "../../session";
+import { type Activity, useActivity } from "./activity";
 import { CostCell, CpuCell, EndCell, GpuCell, NameCell, StatusCell } from "./cells";
-import { Filters, instanceFilter, workspaceFilter } from "./filters";
-import { useRunReadings } from "./readings";
+import { clearFilters, Filters, hasChosenStatus, searched, workspaceFilter } from "./filters";
+import { OwnWork, titleOf } from "./summary";
 
 type Kind = "interactive" | "job";
 
 const texts = {
-  interactive: { title: "Instances", create: "New instance", noun: "instance", none: "No instances yet. An instance is a notebook, a shell or a desktop that keeps its files." },
-  job: { title: "Jobs", create: "New job", noun: "job", none: "No jobs yet. A job runs a command to its end, and waits until GPUs are free." },
+  interactive: { title: "Instances", create: "New instance", noun: "instance", what: "An instance is a notebook, a shell or a desktop that keeps its files." },
+  job: { title: "Jobs", create: "New job", noun: "job", what: "A job waits until GPUs are free, runs a command to its end, and keeps the results." },
+};
+
+const beginnings = {
+  interactive: [
+    ["Open a notebook", "Jupyter with a GPU, in your browser.", "berth instance create nb -t jupyter-notebook --gpus 1"],
+    ["Get a shell", "Any image, with a terminal.", "berth run -it --gpus 1 debian:12"],
+  ],
+  job: [
+    ["Run a command", "The output and the results stay.", "berth job submit check --gpus 1 --image debian:12 -- nvidia-smi"],
+    ["Try many parameters", "One run for each value, side by side.", "berth job submit lr --sweep lr=0.1,0.01 --image debian:12 -- echo {lr}"],
+  ],
 };
 
 export function List({ kind }: { kind: Kind }) {
-  const text = texts[kind];
-  const { value, error } = useInstances(kind, workspaceFilter());
-  const columns = useColumns(!me.value?.read_only);
-  const all = value.value;
-  const rows = useMemo(() => all?.filter(instanceFilter()), [all, query("q"), query("status"), query("mine")]);
-  const workspace = findWorkspace(query("workspace"));
-  const form = new URLSearchParams({ ...(kind === "job" && { kind }), ...(workspace && { workspace: workspace.slug }) }).toString();
+  const { title, create, noun, what } = texts[kind];
+  const { resource, all } = useInstances(kind, workspaceFilter());
+  const activity = useActivity(workspaceFilter());
+  const isWriter = !session.value?.read_only;
+  const columns = useMemo(() => columnsOf(activity, isWriter), [activity, isWriter]);
+  const found = useMemo(() => searched(all ?? []), [all, query("q"), query("owner")]);
+  const rows = useMemo(() => found.filter(hasChosenStatus), [found, query("status")]);
+  const workspace = findWorkspace(query("workspace"))?.slug;
+  const form = new URLSearchParams({ ...(kind === "job" && { kind }), ...(workspace && { workspace }) }).toString();
+  const isLoading = !all && !resource.error.value;
+  const sentence = all && (all.length ? <OwnWork all={all} noun={noun} activity={activity} /> : what);
   return (
     <>
-      <div class="title">
-        <h1>{workspace ? `${text.title} in ${workspace.slug}` : text.title}</h1>
-        {!me.value?.read_only && (
-          <a class="button primary rest" href={href(form ? `create?${form}` : "create")}>
-            {text.create}
+      <Head title={all ? titleOf(all, noun, workspace) : title} sentence={isLoading ? <Bone width={300} /> : sentence}>
+        {isWriter && (
+          <a class="button primary" href={href(form ? `create?${form}` : "create")}>
+            {create}
           </a>
         )}
-      </div>
-      {!!all?.length && <Filters rows={all} shown={rows!.length} noun={text.noun} />}
-      <Failure error={error.value} />
-      {rows && rows.length > 0 && <Table label={text.title} rows={rows} columns={columns} idOf={({ id }) => id} />}
-      {rows?.length === 0 && <Empty>{all?.length ? "Nothing matches the filters." : text.none}</Empty>}
-      {!rows && !error.value && <Empty>Loading…</Empty>}
+      </Head>
+      {(!!all?.length || (query("workspace") && !isLoading)) && <Filters all={all ?? []} found={found} shown={rows.length} noun={noun} />}
+      <Problem of={resource} />
+      {rows.length > 0 && <Table label={title} rows={rows} columns={columns} idOf={({ id }) => id} />}
+      {rows.length === 0 && !!all?.length && (
+        <Empty>
+          Nothing matches the filters.{" "}
+          <button type="button" class="link" onClick={clearFilters}>
+            Show all {noun}s
+          </button>
+        </Empty>
+      )}
+      {all?.length === 0 && isWriter && <Beginnings kind={kind} />}
+      {isLoading && <LoadingRows />}
     </>
   );
 }
 
+const Beginnings = ({ kind }: { kind: Kind }) => (
+  <ul class="starts">
+    {beginnings[kind].map(([title, text, command]) => (
+      <li key={title}>
+        <h2>{title}</h2>
+        <p>{text}</p>
+        <CopyLine text={command} />
+      </li>
+    ))}
+  </ul>
+);
+
+const LoadingRows = () => (
+  <ul class="loading-rows">
+    {[140, 100, 120].map((width) => (
+      <li key={width}>
+        <Bone width={width} />
+        <Bone width={2 * width} />
+      </li>
+    ))}
+  </ul>
+);
+
+/** The latest rows of each list. After Back, the list is there at once, and then gets the changes. */
+const remembered = new Map<string, Instance[]>();
+
 /** Reads the instances or jobs, and follows their changes. */
 function useInstances(kind: Kind, workspace: string) {
   const readPage = (page: PageQuery) => api.GET("/berth/v1/instances", { params: { query: { workspace, kind, ...page } } });
-  return useCollection<Instance>(
+  const resource = useCollection<Instance>(
     {
-      all: async () => (await listAll<Instance>(readPage)).sort(kind === "job" ? byAge : byName),
+      all: () => listAll<Instance>(readPage),
       one: (id) => readOne(id, kind, workspace),
       idOf: ({ id }) => id,
       changed: (event) => event.array ?? event.instance, // an array is one row
     },
     [kind, workspace],
   );
+  const key = JSON.stringify([session.value?.user, session.value?.workspace, kind, workspace]);
+  const sorted = useMemo(() => resource.value.value?.toSorted(kind === "job" ? byAge : byName), [resource.value.value]);
+  if (sorted) remembered.set(key, sorted);
+  return { resource, all: remembered.get(key) };
 }
 
 /** Reads an instance after a change; undefined: the instance doesn't belong to the list. */
@@ -73,26 +128,22 @@ async function readOne(id: string, kind: Kind, workspace: string): Promise<Insta
 
 const names = new Intl.Collator("en", { numeric: true }); // run-2 before run-10
 const byName = (a: Instance, b: Instance) => names.compare(a.name, b.name);
-const byAge = (a: Instance, b: Instance) => (a.created_at > b.created_at ? -1 : 1);
+const byAge = (a: Instance, b: Instance) => Date.parse(b.created_at) - Date.parse(a.created_at) || byName(a, b);
 
-function useColumns(hasActions: boolean): Column<Instance>[] {
-  const readings = useRunReadings(workspaceFilter()).value;
-  return useMemo(
-    () => [
-      { title: "Name", sort: ({ name }) => name, cell: (instance) => <NameCell instance={instance} /> },
-      { title: "Status", sort: statusOf, cell: (instance) => <StatusCell instance={instance} /> },
-      { title: "Owner", priority: 2, width: "8%", sort: ({ owner }) => owner, cell: ({ owner }) => <span title={owner}>{owner}</span> },
-      { title: "GPUs", priority: 2, width: "170px", sort: ({ resources }) => resources.gpu_count ?? 0, cell: (instance) => <GpuCell instance={instance} readings={readings} /> },
-      { title: "CPU, memory", priority: 3, width: "170px", cell: (instance) => <CpuCell instance={instance} readings={readings} /> },
-      { title: "Cost", priority: 2, width: "90px", align: "right", sort: ({ cost_micro_usd }) => cost_micro_usd ?? 0, cell: (instance) => <CostCell instance={instance} /> },
-      { title: "Ends", priority: 3, width: "112px", sort: ({ ends_at }) => ends_at ?? "~", cell: (instance) => <EndCell instance={instance} /> },
-      ...(hasActions ? [actions] : []),
-    ],
-    [readings, hasActions],
-  );
-}
+const statusOrder = (instance: Instance) => statusWords.findIndex(([status]) => status === statusOf(instance));
 
-const actions: Column<Instance> = { title: "Actions", width: "136px", align: "right", cell: (instance) => <Actions instance={instance} /> };
+const columnsOf = (activity: Activity, hasActions: boolean): Column<Instance>[] => [
+  { title: "Name", sort: ({ name }) => name, cell: (instance) => <NameCell instance={instance} /> },
+  { title: "Status", sort: statusOrder, cell: (instance) => <StatusCell instance={instance} activity={activity} /> },
+  { title: "Owner", priority: 2, width: "10%", sort: ({ owner }) => owner, cell: ({ owner }) => <Person user={owner} /> },
+  { title: "GPUs", priority: 2, width: "176px", sort: ({ resources }) => resources.gpu_count ?? 0, cell: (instance) => <GpuCell instance={instance} activity={activity} /> },
+  { title: "Cores, memory", priority: 3, width: "128px", cell: (instance) => <CpuCell instance={instance} activity={activity} /> },
+  { title: "Ends", priority: 3, width: "104px", sort: ({ ends_at }) => Date.parse(ends_at ?? "9999"), cell: (instance) => <EndCell instance={instance} /> },
+  { title: "Cost", priority: 2, width: "116px", align: "right", sort: ({ cost_micro_usd }) => cost_micro_usd ?? 0, cell: (instance) => <CostCell instance={instance} /> },
+  ...(hasActions ? [actions] : []),
+];
+
+const actions: Column<Instance> = { title: "Actions", isTitleHidden: true, width: "116px", align: "right", cell: (instance) => <Actions instance={instance} /> };
 
 function Actions({ instance }: { instance: Instance }) {
   if (!mayChange(instance)) return <Connect instance={instance} />;

@@ -47,7 +47,7 @@ function Budget({ name, budget }: { name: string; budget: BudgetUsage }) {
   const share = budget.limit_micro_usd ? used / budget.limit_micro_usd : undefined;
   return (
     <Line name={name}>
-      <Meter share={share} tone={(share ?? 0) > 0.9 ? "bad" : "busy"}>
+      <Meter share={share}>
         {money(budget.spent_micro_usd)} of {money(budget.limit_micro_usd)}
       </Meter>
     </Line>

@@ -1,15 +1,19 @@
 // Who changed what, the latest change first. The filters are in the address.
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { api, type ApiError, bodyOf } from "../../api";
-import { Action, Badge, Copy, Empty, Failure, Time } from "../../components/basics";
-import type { AuditRecord } from "../../model";
-import { href, query, setQuery } from "../../router";
+import { api, type ApiError, bodyOf, listAll } from "../../api";
+import { Action, Copy, Empty, Failure, Time } from "../../components/basics";
+import { Badge, Person } from "../../components/parts";
+import { useNodes } from "../../data";
+import { useResource } from "../../live";
+import { findWorkspace } from "../../me";
+import type { AuditRecord, Instance } from "../../model";
+import { href, instanceHref, query, setQuery } from "../../router";
 import { workspaceName } from "../workspaces";
 
 const filters = [
-  { name: "actor", label: "User" },
-  { name: "action", label: "Action, such as delete_instance" },
+  { name: "actor", label: "Person" },
+  { name: "action", label: "Action, such as delete instance" },
   { name: "object", label: "Id of an object" },
 ];
 
@@ -22,7 +26,7 @@ export function Audit() {
           <input key={name} type="search" aria-label={label} placeholder={label} value={query(name)} onChange={(event) => setQuery({ [name]: event.currentTarget.value.trim() })} />
         ))}
       </div>
-      <Changes key={JSON.stringify([actor, action, object])} filter={{ actor, action, object }} />
+      <Changes key={JSON.stringify([actor, action, object])} filter={{ actor, action: action?.replaceAll(" ", "_"), object }} />
     </>
   );
 }
@@ -33,6 +37,7 @@ export function Audit() {
  */
 function Changes({ filter }: { filter: { actor?: string; action?: string; object?: string } }) {
   const records = useSignal<AuditRecord[] | undefined>(undefined);
+  const known = useKnown();
   const cursor = useSignal<string | undefined>(undefined);
   const error = useSignal<ApiError | undefined>(undefined);
   const readMore = async () => {
@@ -45,7 +50,7 @@ function Changes({ filter }: { filter: { actor?: string; action?: string; object
     <>
       <Failure error={error.value} />
       {records.value?.length === 0 && <Empty>No changes match the filters.</Empty>}
-      {!!records.value?.length && <Records records={records.value} />}
+      {!!records.value?.length && <Records records={records.value} known={known} />}
       {cursor.value && (
         <div>
           <Action run={readMore}>Show older changes</Action>
@@ -55,13 +60,13 @@ function Changes({ filter }: { filter: { actor?: string; action?: string; object
   );
 }
 
-const Records = ({ records }: { records: AuditRecord[] }) => (
-  <div class="card scroll" tabIndex={0}>
-    <table class="plain" aria-label="Changes">
+const Records = ({ records, known }: { records: AuditRecord[]; known: Known }) => (
+  <div class="scroll">
+    <table aria-label="Changes">
       <thead>
         <tr>
           <th>Time</th>
-          <th>User</th>
+          <th>Person</th>
           <th>Action</th>
           <th>Result</th>
           <th class="p2">Object</th>
@@ -74,13 +79,15 @@ const Records = ({ records }: { records: AuditRecord[] }) => (
             <td>
               <Time at={record.at} />
             </td>
-            <td class="text">{record.actor}</td>
-            <td>{record.action.replaceAll("_", " ")}</td>
-            <td>
-              <Badge tone={record.result === "ok" ? "good" : "bad"}>{record.result === "ok" ? "done" : record.result}</Badge>
+            <td class="text">
+              <Person user={record.actor} />
             </td>
-            <td class="p2">
-              <Target record={record} />
+            <td class="text">{record.action.replaceAll("_", " ")}</td>
+            <td class="text">
+              {record.result === "ok" ? <span class="soft">done</span> : <><Badge tone="bad">refused</Badge> <small>{record.result.toLowerCase().replaceAll("_", " ")}</small></>}
+            </td>
+            <td class="p2 text">
+              <Target record={record} known={known} />
             </td>
             <td class="p2">{record.workspace ? workspaceName(record.workspace) : "–"}</td>
           </tr>
@@ -90,13 +97,31 @@ const Records = ({ records }: { records: AuditRecord[] }) => (
   </div>
 );
 
-/** The changed object. Instances have a link, also those that are deleted. */
-function Target({ record: { target, action } }: { record: AuditRecord }) {
+/** The names and screens of the instances and hosts that exist, by id. */
+type Known = Map<string, { name: string; to: string }>;
+
+function useKnown(): Known {
+  const instances = useResource(() => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { workspace: "*", ...page } } })), []).value.value ?? [];
+  const nodes = useNodes().value.value ?? [];
+  return new Map([
+    ...instances.map((instance) => [instance.id, { name: instance.name, to: instanceHref(instance) }] as const),
+    ...nodes.map(({ id, name }) => [id, { name, to: href(`hosts/${id}`) }] as const),
+  ]);
+}
+
+/** The changed object by its name. An object that has only an id leads to its other changes. */
+function Target({ record: { target, action }, known }: { record: AuditRecord; known: Known }) {
   if (!target) return <>–</>;
-  const text = <code>{target.length > 20 ? `${target.slice(0, 13)}…` : target}</code>;
+  const found = known.get(target);
+  if (found) return <a href={found.to}>{found.name}</a>;
+  if (findWorkspace(target)) return <>{workspaceName(target)}</>;
+  if (!/[0-9a-f]{8}-[0-9a-f]{4}-|[0-9a-f]{16}/.test(target)) return <>{target}</>;
   return (
     <>
-      {action.endsWith("_instance") ? <a href={href(`instances/${target}`)}>{text}</a> : text} <Copy text={target} />
+      <a class="soft" href={href(action.endsWith("_instance") ? `instances/${target}` : `people?tab=audit&object=${encodeURIComponent(target)}`)}>
+        {action.endsWith("_instance") ? "the instance" : "its changes"}
+      </a>{" "}
+      <Copy text={target} label="id" />
     </>
   );
 }

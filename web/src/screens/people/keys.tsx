@@ -1,8 +1,9 @@
 // API keys: create, replace the secret, revoke.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf, listAll } from "../../api";
-import { Action, Copy, Dialog, Empty, Failure, Field, Time } from "../../components/basics";
+import { Action, Copy, Dialog, Empty, Field, Time } from "../../components/basics";
 import { Confirm } from "../../components/confirm";
+import { Person, Problem } from "../../components/parts";
 import { eventsOf, now, useResource } from "../../live";
 import { mayManage, me } from "../../me";
 import type { IssuedKey, Key, OwnWorkspace } from "../../model";
@@ -24,7 +25,7 @@ export function Keys({ workspace }: { workspace: OwnWorkspace }) {
   return (
     <>
       <div class="toolbar">
-        <p class="faint">With an API key, a person logs in from another host, and a program uses the API.</p>
+        <p class="soft">With an API key, a person logs in from another host, and a program uses the API.</p>
         <div class="rest">
           {!me.value?.read_only && (
             <button type="button" onClick={() => (isCreating.value = true)}>
@@ -33,7 +34,7 @@ export function Keys({ workspace }: { workspace: OwnWorkspace }) {
           )}
         </div>
       </div>
-      <Failure error={keys.error.value} />
+      <Problem of={keys} />
       {valid?.length === 0 && <Empty>No API keys are valid.</Empty>}
       {!!valid?.length && <KeyTable keys={valid} refresh={keys.refresh} onRotated={show} />}
       {isCreating.value && <CreateKey workspace={workspace} onClose={() => (isCreating.value = false)} onCreated={show} />}
@@ -55,12 +56,12 @@ interface KeyTableProps {
 }
 
 const KeyTable = ({ keys, refresh, onRotated }: KeyTableProps) => (
-  <div class="card scroll">
-    <table class="plain" aria-label="API keys">
+  <div class="scroll">
+    <table aria-label="API keys">
       <thead>
         <tr>
           <th>Name</th>
-          <th>User</th>
+          <th>Person</th>
           <th class="p2">Valid for</th>
           <th class="p3">Limits</th>
           <th class="p2">Last used</th>
@@ -91,11 +92,13 @@ function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys">
   return (
     <tr>
       <td class="text">
-        {key.name || "–"} <Copy text={key.id} />
+        {key.name || "without a name"} <Copy text={key.id} label="id" />
       </td>
-      <td class="text">{key.user}</td>
+      <td class="text">
+        <Person user={key.user} />
+      </td>
       <td class="p2">{scopes[key.kind] ?? workspaceName(key.workspace)}</td>
-      <td class="p3">{limits || "–"}</td>
+      <td class="p3 text">{limits || "–"}</td>
       <td class="p2">{key.last_used_at ? <Time at={key.last_used_at} /> : "never"}</td>
       <td class="p2">{key.expires_at ? <Time at={key.expires_at} /> : "never"}</td>
       <td class="right">

@@ -1,16 +1,18 @@
 // The members of a workspace, with what each member runs now and has spent today.
 import { useSignal } from "@preact/signals";
-import { api, bodyOf, listAll } from "../../api";
+import { api, bodyOf } from "../../api";
 import { quote, workspaceOption } from "../../commands";
-import { Action, Badge, Empty, Failure } from "../../components/basics";
+import { Action, Empty, Failure } from "../../components/basics";
 import { Confirm } from "../../components/confirm";
+import { Menu } from "../../components/menu";
+import { Badge, Person, Problem } from "../../components/parts";
 import { Search, searchFilter } from "../../components/search";
 import { money } from "../../format";
-import { eventsOf, now, useResource } from "../../live";
 import { mayManage, me, roleIn } from "../../me";
-import type { Member, OwnWorkspace, UsageRow, WorkspaceUsage } from "../../model";
+import type { Member, OwnWorkspace } from "../../model";
+import { colour } from "../../people";
 import { href } from "../../router";
-import { dayOf } from "../money/period";
+import type { Activity, Team } from "./team";
 
 export type Role = Exclude<OwnWorkspace["role"], "cluster_admin">;
 
@@ -23,31 +25,27 @@ export const roleHints: Record<Role, string> = {
 
 const maxRows = 200;
 
-export function Members({ workspace }: { workspace: OwnWorkspace }) {
-  const { id } = workspace;
-  const members = useResource(
-    () => listAll<Member>((page) => api.GET("/berth/v1/workspaces/{id}/members", { params: { path: { id }, query: page } })),
-    [id],
-    { changedBy: eventsOf("member.") },
-  );
-  const activity = useActivity(id);
+export function Members({ team: { members, activity } }: { team: Team }) {
   const matches = searchFilter();
   const list = members.value.value;
   const found = list?.filter((member) => matches(`${member.user} ${member.role} ${member.blocked ? "blocked" : ""}`)) ?? [];
   return (
     <>
-      <Failure error={members.error.value ?? activity.error.value} />
+      <Problem of={members.error.value ? members : activity} />
       {list?.length === 0 && <Empty>This workspace has no members yet. Cluster administrators can use the workspace too.</Empty>}
       {!!list && list.length > 10 && <Search label="Search members" />}
       {!!list?.length && (
-        <div class="card scroll">
-          <table class="plain" aria-label="Members">
+        <div class="scroll">
+          <table aria-label="Members">
             <thead>
               <tr>
-                <th>User</th>
+                <th>Person</th>
                 <th>Role</th>
                 <th class="p2">Running now</th>
-                <th class="p2 right">Spent today</th>
+                <th class="p2 right">
+                  Spent today
+                  <span class="spent-bar p3" />
+                </th>
                 <th>
                   <span class="hidden-text">Actions</span>
                 </th>
@@ -59,7 +57,7 @@ export function Members({ workspace }: { workspace: OwnWorkspace }) {
               ))}
             </tbody>
           </table>
-          {found.length > maxRows && <p class="faint">and {found.length - maxRows} more: search for their names</p>}
+          {found.length > maxRows && <p class="soft">and {found.length - maxRows} more: search for their names</p>}
           {found.length === 0 && <Empty>No member matches the search.</Empty>}
         </div>
       )}
@@ -67,32 +65,13 @@ export function Members({ workspace }: { workspace: OwnWorkspace }) {
   );
 }
 
-interface Activity {
-  runs: NonNullable<WorkspaceUsage["concurrency"]["holders"]>;
-  spent: Map<string | undefined, number>;
-}
-
-const useActivity = (id: string) =>
-  useResource<Activity>(
-    async () => {
-      const today = dayOf(now.peek());
-      const [usage, costs] = await Promise.all([
-        bodyOf(api.GET("/berth/v1/workspaces/{id}/usage", { params: { path: { id } } })),
-        bodyOf(api.GET("/berth/v1/usage", { params: { query: { workspace: id, since: today, until: today, by: ["user"] } } })),
-      ]);
-      const rows = (costs.items ?? []) as UsageRow[];
-      return { runs: usage.concurrency?.holders ?? [], spent: new Map(rows.map((row) => [row.user, row.spent_micro_usd])) };
-    },
-    [id],
-    { changedBy: eventsOf("run.") },
-  );
-
 function Row({ member, activity, refresh }: { member: Member; activity: Activity | undefined; refresh: () => Promise<void> }) {
   const runs = activity?.runs.filter((run) => run.user === member.user) ?? [];
+  const spent = activity?.spent.get(member.user) ?? 0;
   return (
     <tr>
       <td class="text">
-        {member.user} {member.user === me.value?.user && <small>(you)</small>} {member.blocked && <Badge tone="bad">blocked</Badge>}
+        <Person user={member.user} /> {member.user === me.value?.user && <small>(you)</small>} {member.blocked && <Badge tone="bad">blocked</Badge>}
       </td>
       <td>
         <RoleOf member={member} refresh={refresh} />
@@ -105,17 +84,22 @@ function Row({ member, activity, refresh }: { member: Member; activity: Activity
           </span>
         ))}
         {runs.length > 3 && ` and ${runs.length - 3} more`}
-        {runs.length === 0 && "–"}
+        {runs.length === 0 && <span class="soft">–</span>}
       </td>
-      <td class="p2 right">{activity ? money(activity.spent.get(member.user) ?? 0) : "–"}</td>
-      <td class="right">{mayManage(member.workspace) && <MemberActions member={member} refresh={refresh} />}</td>
+      <td class="p2 right">
+        {activity ? money(spent) : "–"}
+        <span class="spent-bar fades p3">
+          <i style={{ width: `${(100 * spent) / Math.max(1, ...(activity?.spent.values() ?? []))}%`, background: colour(member.user) }} />
+        </span>
+      </td>
+      <td class="right">{mayManage(member.workspace) && member.user !== me.value?.user && <MemberActions member={member} refresh={refresh} />}</td>
     </tr>
   );
 }
 
 function RoleOf({ member, refresh }: { member: Member; refresh: () => Promise<void> }) {
   const problem = useSignal<Error | undefined>(undefined);
-  const mayAppoint = !me.value?.read_only && ["owner", "cluster_admin"].includes(roleIn(member.workspace) ?? "");
+  const mayAppoint = !me.value?.read_only && member.user !== me.value?.user && ["owner", "cluster_admin"].includes(roleIn(member.workspace) ?? "");
   if (!mayAppoint || !member.role) return <>{member.role || "no member"}</>;
   const change = async (select: HTMLSelectElement) => {
     problem.value = undefined;
@@ -149,13 +133,19 @@ function MemberActions({ member, refresh }: { member: Member; refresh: () => Pro
   const block = () => bodyOf(api.POST("/berth/v1/workspaces/{id}/members/{user}/block", params)).then(refresh);
   const unblock = () => bodyOf(api.POST("/berth/v1/workspaces/{id}/members/{user}/unblock", params)).then(refresh);
   return (
-    <span class="buttons">
-      {member.blocked ? <Action run={unblock}>Unblock</Action> : <Action run={block}>Block</Action>}
-      {member.role && (
-        <Confirm text="Remove" title={`Remove ${user}?`} command={`berth member rm ${quote(user)} ${workspaceOption(workspace)}`.trim()} run={remove}>
-          {user} no longer sees this workspace, and the secrets of {user} here are deleted. Instances of {user} keep running until somebody stops them.
-        </Confirm>
-      )}
+    <span class="row-actions">
+      <Menu text="⋯" kind="icon" label={`Actions for ${user}`}>
+        {(close) => (
+          <>
+            <Action run={() => (member.blocked ? unblock() : block()).then(close)}>{member.blocked ? "Unblock" : "Block"}</Action>
+            {member.role && (
+              <Confirm text="Remove" title={`Remove ${user}?`} command={`berth member rm ${quote(user)} ${workspaceOption(workspace)}`.trim()} run={() => remove().then(close)}>
+                {user} no longer sees this workspace, and the secrets of {user} here are deleted. Instances of {user} keep running until somebody stops them.
+              </Confirm>
+            )}
+          </>
+        )}
+      </Menu>
     </span>
   );
 }

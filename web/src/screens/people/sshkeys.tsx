@@ -1,7 +1,9 @@
 // The SSH keys of the user: they open the user's instances whose images have an SSH server.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf, listAll } from "../../api";
-import { Action, Empty, Failure, Field, Time } from "../../components/basics";
+import { Action, Empty, Field, Time } from "../../components/basics";
+import { Confirm } from "../../components/confirm";
+import { Problem } from "../../components/parts";
 import { now, useResource } from "../../live";
 import { me } from "../../me";
 import type { OwnWorkspace, SSHKey } from "../../model";
@@ -17,13 +19,13 @@ export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }
   const remove = (key: string) => bodyOf(api.DELETE("/berth/v1/workspaces/{id}/ssh-keys/{key}", { params: { path: { id, key } } })).then(keys.refresh);
   const list = keys.value.value;
   return (
-    <div class="card ssh-keys">
-      <Failure error={keys.error.value} />
+    <div class="ssh-keys">
+      <Problem of={keys} />
       {list?.length === 0 && <Empty>You have no SSH keys in workspace {slug}.</Empty>}
       <ul class="list">
         {list?.map((key) => (
-          <li key={key.id} class="pair">
-            <div class="text">
+          <li key={key.id}>
+            <div>
               <strong>{key.name}</strong>{" "}
               <small>
                 added <Time at={key.created_at} />
@@ -37,7 +39,11 @@ export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }
               <br />
               <code>{key.public_key}</code>
             </div>
-            {!me.value?.read_only && <Action run={() => remove(key.id)}>Delete</Action>}
+            {!me.value?.read_only && (
+              <Confirm text="Delete" title="Delete the SSH key?" run={() => remove(key.id)}>
+                The key {key.name} no longer opens your instances in workspace {slug}.
+              </Confirm>
+            )}
           </li>
         ))}
       </ul>
@@ -47,7 +53,7 @@ export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }
             <textarea rows={3} value={text} spellcheck={false} placeholder="ssh-ed25519 AAAA… you@laptop" onInput={(event) => (text.value = event.currentTarget.value)} />
           </Field>
           <div>
-            <Action kind="primary" disabled={!text.value.trim()} run={add}>
+            <Action disabled={!text.value.trim()} run={add}>
               Add the key
             </Action>
           </div>

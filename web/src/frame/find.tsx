@@ -1,0 +1,131 @@
+// Find: one search over screens, instances, jobs, hosts, people and workspaces.
+import { useSignal } from "@preact/signals";
+import type { ComponentChildren } from "preact";
+import { useLayoutEffect, useRef } from "preact/hooks";
+import { api, listAll } from "../api";
+import { Problem, Who } from "../components/parts";
+import { Status } from "../components/status";
+import { useDevices, useNodes } from "../data";
+import { gpuName } from "../format";
+import { useResource } from "../live";
+import { findWorkspace, me, openWorkspaces } from "../me";
+import type { Device, Instance, Node } from "../model";
+import { colourNumbers, isMe } from "../people";
+import { navigate } from "../router";
+import { screens } from "../screens";
+import { type Findable, rank } from "./rank";
+
+interface Entry extends Findable {
+  /** The path of the screen that shows the thing. */
+  to: string;
+  /** What the thing is, such as "Job of anna". */
+  what: string;
+  user?: string;
+  end?: ComponentChildren;
+}
+
+const mostShown = 9;
+
+export function Find({ onClose }: { onClose: () => void }) {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const text = useSignal("");
+  const chosen = useSignal(""); // not a position, so that late answers don't change the choice
+  const instances = useResource(() => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { workspace: "*", ...page } } })), []);
+  const hosts = hostEntries(useNodes().value.value ?? [], useDevices().value.value ?? []);
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  const found = rank([...screenEntries(), ...(instances.value.value ?? []).map(instanceEntry), ...hosts, ...peopleEntries()], text.value);
+  const shown = found.slice(0, mostShown);
+  const at = Math.max(0, shown.findIndex(({ to }) => to === chosen.value));
+  const open = ({ to }: Entry) => {
+    dialog.current?.close();
+    navigate(to);
+  };
+  const onKeyDown = (event: KeyboardEvent) => {
+    const step = { ArrowDown: 1, ArrowUp: -1, Enter: 0 }[event.key];
+    if (step === undefined || shown.length === 0 || event.isComposing) return;
+    event.preventDefault();
+    if (step === 0) return open(shown[at]);
+    chosen.value = shown[(at + step + shown.length) % shown.length].to;
+  };
+  const isLoading = !instances.value.value && !instances.error.value;
+  return (
+    <dialog ref={dialog} class="finder" aria-label="Find anything" onClose={onClose} onClick={({ target }) => target === dialog.current && dialog.current?.close()}>
+      <input
+        type="text"
+        role="combobox"
+        aria-label="Find anything"
+        aria-expanded="true"
+        aria-controls="found"
+        aria-activedescendant={shown.length ? `found-${at}` : undefined}
+        placeholder="Instances, jobs, hosts, people…"
+        autocomplete="off"
+        autocapitalize="off"
+        spellcheck={false}
+        value={text.value}
+        onInput={(event) => ([text.value, chosen.value] = [event.currentTarget.value, ""])}
+        onKeyDown={onKeyDown}
+      />
+      <ul id="found" role="listbox" aria-label="Results" aria-busy={isLoading}>
+        {shown.map((entry, index) => (
+          <li key={entry.to} id={`found-${index}`} role="option" aria-selected={index === at} onClick={() => open(entry)} onPointerMove={() => (chosen.value = entry.to)}>
+            {entry.user ? <Who user={entry.user} /> : <span aria-hidden="true">→</span>}
+            <span>
+              <b>{entry.name}</b> <span class="soft">{entry.what}</span>
+            </span>
+            {entry.end}
+          </li>
+        ))}
+      </ul>
+      <Problem of={instances} />
+      <p class="small soft" role="status">
+        {advice(text.value.trim(), found.length, isLoading)}
+      </p>
+    </dialog>
+  );
+}
+
+function advice(text: string, found: number, isLoading: boolean): string {
+  if (found === 0) return isLoading ? "Searching…" : `Nothing matches “${text}”.`;
+  return text && found > mostShown ? `${found - mostShown} more match. Add a word, such as an owner.` : "Arrow keys choose, Enter opens, Esc closes.";
+}
+
+function screenEntries(): Entry[] {
+  const isWriter = !me.value?.read_only;
+  const own = screens.filter(({ path }) => isWriter || path !== "create");
+  const parts = [
+    ["New job", "create?kind=job", "submit", isWriter],
+    ["API keys", "people?tab=keys", "token", true],
+    ["Your SSH keys", "people?tab=ssh", "", true],
+    ["Audit log", "people?tab=audit", "", openWorkspaces().some(({ role }) => role !== "member")],
+  ] as const;
+  return [
+    ...own.map(({ title, path, key }) => ({ name: title, to: path, what: "", isSuggested: true, end: key && <kbd>{key}</kbd> })),
+    ...parts.flatMap(([name, to, words, isShown]) => (isShown ? { name, to, words, what: "" } : [])),
+  ];
+}
+
+function instanceEntry(instance: Instance): Entry {
+  const { id, name, kind, owner, job_array, status, description, template } = instance;
+  const noun = job_array ? "Sweep" : kind === "job" ? "Job" : "Instance";
+  const workspace = openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug;
+  const what = `${isMe(owner) ? `Your ${noun.toLowerCase()}` : `${noun} of ${owner}`}${workspace ? ` in ${workspace}` : ""}`;
+  const words = [what, owner, description, template?.name, instance.latest_run?.node_name].join(" ");
+  const isSuggested = isMe(owner) && (status === "RUNNING" || status === "PENDING");
+  return { name, id, to: `${kind === "job" ? "jobs" : "instances"}/${id}`, what, words, user: owner, isSuggested, end: <Status instance={instance} /> };
+}
+
+function hostEntries(nodes: Node[], devices: Device[]): Entry[] {
+  return nodes.map(({ id, name }) => {
+    const types = [...new Set(devices.filter(({ node }) => node === id).map(({ type }) => gpuName(type)))].join(", ");
+    const what = types ? `Host with ${types}` : "Host";
+    return { name, id, to: `hosts/${id}`, what, words: what };
+  });
+}
+
+function peopleEntries(): Entry[] {
+  const people = [...colourNumbers.value.keys()].flatMap((user) =>
+    ["instances", "jobs"].map((list) => ({ name: user, user, to: `${list}?${new URLSearchParams({ owner: user })}`, what: `All ${list}`, words: list })),
+  );
+  const workspaces = openWorkspaces().map(({ slug }) => ({ name: slug, to: `people?workspace=${slug}`, what: "Workspace", words: "workspace" }));
+  return [...people, ...workspaces];
+}

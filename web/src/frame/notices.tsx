@@ -1,0 +1,36 @@
+// What the frame says about the connection and the session.
+import { Dialog } from "../components/basics";
+import { when } from "../format";
+import { isStale, staleSince } from "../live";
+import { session, signOut } from "../session";
+
+export function StaleNotice() {
+  if (!isStale.value) return null;
+  return (
+    <p class="notice" role="status">
+      <b>No connection to berth since {when(staleSince.value)}.</b> Runs go on. This page shows what was known then, and tries again every few seconds.
+    </p>
+  );
+}
+
+/** Says that the address from "berth ui" has signed nobody in, so that nobody works as another user unawares. */
+export function RefusedCode() {
+  const { user, problem } = session.value!;
+  if (!problem) return null;
+  const stay = () => (session.value = { ...session.value!, problem: undefined });
+  return (
+    <Dialog title={`This browser is signed in as ${user}`} onClose={stay}>
+      <div class="content">
+        <p class="reason">{problem}</p>
+        <footer>
+          <button type="button" onClick={stay}>
+            Continue as {user}
+          </button>
+          <button type="button" class="primary" onClick={signOut}>
+            Sign out
+          </button>
+        </footer>
+      </div>
+    </Dialog>
+  );
+}

@@ -1,0 +1,65 @@
+// What the lists know about instances besides the instances themselves: their use of GPUs, and their turn in the queue.
+import { computed, type ReadonlySignal } from "@preact/signals";
+import { useMemo } from "preact/hooks";
+import { api, bodyOf } from "../../api";
+import { useDevices, useReadings } from "../../data";
+import { groupBy } from "../../group";
+import { eventsOf, now, useResource } from "../../live";
+import type { Device, Reading } from "../../model";
+
+/** What a run has used in the last seconds. A value that can't be measured is missing. */
+export interface RunReading {
+  cpu?: number; // cores
+  memory_used?: number; // bytes
+  memory_limit?: number; // bytes
+  gpu_utilization?: number; // share from 0 to 1
+  gpu_memory_used?: number; // bytes
+  gpu_memory_total?: number; // bytes
+}
+
+interface HeldGpus {
+  type: string | undefined;
+  /** Since when all GPUs of the run are idle, in ms; undefined: the run works, or only pauses. */
+  idleSince: number | undefined;
+}
+
+export interface Activity {
+  /** By the id of the instance. */
+  readings: ReadonlySignal<Map<string, RunReading> | undefined>;
+  /** By the id of the run. */
+  gpus: ReadonlySignal<Map<string | undefined, HeldGpus>>;
+  /** The expected starts, by the id of the instance. */
+  starts: ReadonlySignal<Map<string | undefined, string | undefined> | undefined>;
+}
+
+const shortestIdleMs = 10 * 60_000;
+
+function heldGpus(devices: Device[], readings: Map<string, Reading> | undefined, at: number): Activity["gpus"]["value"] {
+  const held = devices.flatMap((device) => (device.holders ?? []).flatMap(({ run }) => (run ? { run, device } : [])));
+  const entries = [...groupBy(held, ({ run }) => run)].map(([run, all]): [string, HeldGpus] => {
+    const since = Math.max(...all.map(({ device }) => Date.parse(readings?.get(device.uuid)?.idle_since ?? "")));
+    return [run, { type: all[0].device.type, idleSince: at - since >= shortestIdleMs ? since : undefined }];
+  });
+  return new Map(entries);
+}
+
+export function useActivity(workspace: string): Activity {
+  const readings = useResource(
+    async () => {
+      const { items } = await bodyOf(api.GET("/berth/v1/runs/readings", { params: { query: { workspace } } }));
+      return new Map((items ?? []).map(({ instance = "", values = {} }): [string, RunReading] => [instance, values]));
+    },
+    [workspace],
+    { polls: true },
+  ).value;
+  const starts = useResource(
+    async () => {
+      const { items } = await bodyOf(api.GET("/berth/v1/queue", { params: { query: { limit: 200 } } }));
+      return new Map((items ?? []).map(({ instance, starts_at }) => [instance, starts_at]));
+    },
+    [],
+    { polls: true, changedBy: eventsOf("run.") },
+  ).value;
+  const [devices, measured] = [useDevices().value, useReadings().value];
+  return useMemo(() => ({ readings, starts, gpus: computed(() => heldGpus(devices.value ?? [], measured.value, now.value)) }), [readings]);
+}

@@ -1,0 +1,51 @@
+// The sentences at the top of the lists: what runs, and what the user should know about the user's own work.
+import { statusOf } from "../../components/status";
+import { count, hourly, when } from "../../format";
+import { now } from "../../live";
+import type { Instance } from "../../model";
+import { isMe } from "../../people";
+import { instanceHref } from "../../router";
+import type { Activity } from "./activity";
+import { rateOf } from "./cells";
+
+const withStatus = (all: Instance[], status: string) => all.filter((instance) => statusOf(instance) === status);
+
+/** Returns a title such as "3 jobs run in vision, 2 wait". */
+export function titleOf(all: Instance[], noun: string, workspace: string | undefined): string {
+  const place = workspace ? ` in ${workspace}` : "";
+  if (all.length === 0) return `No ${noun}s${place} yet`;
+  const [running, waiting] = [withStatus(all, "RUNNING").length, withStatus(all, "PENDING").length];
+  const waits = waiting === 1 ? "waits" : "wait";
+  if (running === 0) return waiting ? `${count(waiting, noun)} ${waits}${place}` : `No ${noun} runs${place}`;
+  return `${count(running, noun)} ${running === 1 ? "runs" : "run"}${place}${waiting ? `, ${waiting} ${waits}` : ""}`;
+}
+
+const Name = ({ of }: { of: Instance }) => (
+  <a href={instanceHref(of)}>
+    <b>{of.name}</b>
+  </a>
+);
+
+const dayMs = 86_400_000;
+
+export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string; activity: Activity }) {
+  const own = all.filter(({ owner }) => isMe(owner));
+  const running = withStatus(own, "RUNNING");
+  const rate = running.reduce((sum, instance) => sum + rateOf(instance), 0);
+  const idleSince = ({ run }: Instance) => activity.gpus.value.get(run)?.idleSince;
+  const startOf = ({ id }: Instance) => activity.starts.value?.get(id);
+  const idle = running.find(idleSince);
+  const [next] = withStatus(own, "PENDING").sort((a, b) => (startOf(a) ?? "z").localeCompare(startOf(b) ?? "z"));
+  const failed = withStatus(own, "FAILED").find(({ since }) => now.value - Date.parse(since ?? "") < dayMs);
+  const price = rate > 0 && <> for <b>{hourly(rate)}</b></>;
+  return (
+    <>
+      {running.length === 0 && !next && `None of your ${noun}s runs. `}
+      {running.length === 1 && <>Your {noun} <Name of={running[0]} /> runs{price}. </>}
+      {running.length > 1 && <><b>{running.length}</b> of your {noun}s run{price}. </>}
+      {idle && <><Name of={idle} /> has been idle since <b>{when(idleSince(idle))}</b>. </>}
+      {next && (startOf(next) ? <>Your {noun} <Name of={next} /> starts at about <b>{when(startOf(next))}</b>. </> : <>Your {noun} <Name of={next} /> waits. </>)}
+      {failed && <><Name of={failed} /> failed at {when(failed.since)}.</>}
+    </>
+  );
+}
