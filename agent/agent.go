@@ -27,6 +27,7 @@ import (
 	"berth/agent/locks"
 	"berth/agent/readings"
 	"berth/agent/reports"
+	"berth/agent/results"
 	"berth/agent/retry"
 	"berth/agent/runio"
 	"berth/agent/uploads"
@@ -95,6 +96,7 @@ type Agent struct {
 	images     *images.Store
 	files      *filecontainer.Server
 	uploads    *uploads.Store
+	results    *results.Store
 	readings   *readings.Store // of runs and GPUs
 	meter      *readings.Meter
 	disk       *hostcheck.Disk
@@ -159,6 +161,7 @@ func (a *Agent) addParts() {
 		Node: cfg.Facts.Name, Runtime: cfg.Runtime, Peers: cfg.Cluster, Reports: a.reports, Unavailable: a.runtimeUnavailable,
 		Pulled: func() { a.collector.DiscardLayers() },
 	})
+	a.results = results.New(a.LogPath)
 	a.Service = images.NewService(a.images)
 	a.collector, a.files = a.newCollector(), a.newFileContainers()
 	a.devices = devices.New(cfg.Devices, devices.Host{

@@ -46,6 +46,7 @@ func (w *worker) unmountDisk(ctx context.Context, in input) {
 	}
 	w.failures, w.progress.release.failedAt = 0, 0
 	w.progress.mountedDisk, w.progress.resources = "", nil
+	a.results.Forget(w.run)
 	w.unlockIfUnused()
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"berth/runtime/jobmetrics"
 	"berth/agent/gc"
 	"berth/agent/retry"
 	"berth/model"
@@ -219,4 +220,52 @@ func TestNothingButResultsIsDeleted(t *testing.T) {
 		d.stop(t)
 		c.check(t)
 	})
+}
+
+// TestMetricsOutliveTheRun checks that the metrics of a job can be read while the job runs and after each kind of end, and
+// that they are deleted with the results.
+func TestMetricsOutliveTheRun(t *testing.T) {
+	for name, end := range map[string]func(*host){
+		"stop": func(h *host) { h.cluster.stop("run-1", "user_stop") },
+		"reboot": func(h *host) {
+			h.Vanish("run-1")
+			h.volumes.Reboot()
+			h.conf = func(conf *Config) { conf.BootID = "boot-2" }
+			h.cluster.markLost("run-1", true)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSynctest(t, func(t *testing.T, h *host) {
+				d := h.startPrepared(t, func(a *model.Assignment) { a.Kind = model.KindJob })
+				want := func(loss string) {
+					t.Helper()
+					got, err := d.RunMetrics(t.Context(), jobmetrics.Request{Runs: []string{"run-1"}})
+					if got = append(got, jobmetrics.Summary{}); err != nil || got[0].Format("loss", -1) != loss {
+						t.Errorf("got %+v and %v, want the loss %q", got, err, loss)
+					}
+				}
+				path := filepath.Join(h.volumeDir(t, "volume-1"), "results/run-1/metrics.json")
+				write := func(text string) {
+					if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+						t.Fatal(err)
+					}
+				}
+				write(`{"loss": 2}`)
+				want("2")
+				write(`{"loss": 1.5}`)
+				d.stop(t)
+				end(h)
+				d = h.startDaemon("")
+				advance(time.Minute)
+				want("1.5")
+				if left := h.leftovers(); len(left) > 0 {
+					t.Errorf("left: %v", left)
+				}
+				h.cluster.expire(model.RunResults{Run: "run-1", Volume: "volume-1"})
+				advance(time.Minute)
+				want("")
+				d.stop(t)
+			})
+		})
+	}
 }

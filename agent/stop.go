@@ -122,6 +122,7 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 		}
 	}
 	w.progress.end = next.end
+	w.saveMetrics(ctx, in.assignment)
 	a.cfg.Crash(crashBeforeDelete)
 	if err := a.cfg.Runtime.Delete(ctx, w.run); err != nil {
 		w.handleDeleteError(in, err)

@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"berth/runtime/jobmetrics"
 	"berth/runtime/process"
 )
 
@@ -422,4 +424,54 @@ func (i *Instance) validateArray() error {
 func (i *Instance) NoContainerError(command string) error {
 	return Errorf(CodeConflict, "%s is an array, and each member has its own container: name a member, as in %s (berth job ls --array %[1]s shows the members)",
 		i.Name, strings.Replace(command, "%s", MemberRef(i.Name, i.JobArray.Layout().Number(0)), 1))
+}
+
+// MemberNumber returns the number in the name of a member.
+func (i *Instance) MemberNumber() string {
+	_, number, _ := SplitMemberRef(i.Name)
+	return strconv.Itoa(number)
+}
+
+// MemberTableName is the name of the file with MemberTable, beside the folders with the results of the members.
+const MemberTableName = "members.csv"
+
+// MemberTable returns a row of titles, and a row with the status, the values and the metrics of each member from the API.
+func MemberTable(members []Instance, reports []jobmetrics.Report) (rows [][]string) {
+	metrics, summaries := jobmetrics.Names(reports), jobmetrics.ByInstance(reports)
+	for i := range members {
+		m := &members[i]
+		names := slices.Sorted(maps.Keys(m.Values))
+		if i == 0 {
+			rows = append(rows, slices.Concat([]string{"folder", "status", "exit_code"}, names, metrics))
+		}
+		row, summary := []string{m.MemberNumber(), m.JobStatus(), ""}, summaries[m.ID]
+		if m.LatestRun != nil && m.LatestRun.ExitCode != nil {
+			row[2] = strconv.Itoa(*m.LatestRun.ExitCode)
+		}
+		for _, name := range names {
+			row = append(row, m.Values[name])
+		}
+		for _, name := range metrics {
+			row = append(row, summary.Format(name, -1))
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+// The words of JobStatus for a job that has ended without a failure.
+const (
+	JobSucceeded = "SUCCEEDED"
+	JobCancelled = "CANCELLED"
+)
+
+// JobStatus returns the status, but JobSucceeded or JobCancelled for a stopped job that was started.
+func (i *Instance) JobStatus() string {
+	switch {
+	case i.Kind != KindJob || i.Status != StatusStopped || i.Run == "" && i.JobArray == nil && i.Array == "":
+		return string(i.Status)
+	case i.Reason == ReasonExited:
+		return JobSucceeded
+	}
+	return JobCancelled
 }

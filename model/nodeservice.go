@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/runtime/jobmetrics"
 	"berth/runtime/listing"
 	"berth/runtime/oci"
 	"berth/runtime/process"
@@ -56,6 +57,8 @@ type NodeService interface {
 	// CopyTo unpacks a tar archive into an existing directory of a run's container, as the user
 	// of the container. No entry is written outside of dir.
 	CopyTo(ctx context.Context, run, dir string, r io.Reader) error
+	// RunMetrics returns the summaries of the results of runs, which may have ended. Runs without results are left out.
+	RunMetrics(ctx context.Context, request jobmetrics.Request) ([]jobmetrics.Summary, error)
 
 	// VerifyGPUs tests the free GPUs of the node.
 	VerifyGPUs(ctx context.Context, request VerifyNodeRequest) ([]DeviceVerification, error)

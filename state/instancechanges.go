@@ -466,6 +466,9 @@ func (c *GiveInstance) newInstance(old *model.Instance, at time.Time) *model.Ins
 		ClusterID: old.ClusterID, Template: old.Template, Secrets: c.Secrets, Resources: old.Resources, Kind: old.Kind, Spec: old.Spec,
 		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, CreatedAt: at,
 	}
+	if old.Code != nil { // the archive may have files that the giver has deleted from the volume
+		n.Code = &model.Upload{}
+	}
 	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
 	n.Spec.Env, n.Spec.Secrets, n.Spec.Page = c.Env, nil, model.PageOwner
 	n.Spec.Ports, n.Spec.Command, n.Spec.Entrypoint = slices.Clone(old.Spec.Ports), slices.Clone(old.Spec.Command), slices.Clone(old.Spec.Entrypoint)

@@ -455,6 +455,9 @@ func (t instanceRules) forgetUpload(id string) {
 		return
 	}
 	n := *inst
+	if n.Kind == model.KindJob {
+		n.Code = n.Spec.Upload
+	}
 	n.Spec.Upload = nil
 	t.put(&n)
 }

@@ -39,8 +39,9 @@ const (
 
 // Store stores archives in one directory. All methods are safe for concurrent use and return API errors.
 type Store struct {
-	dir   string
-	users sync.Map // uploader → *semaphore.Weighted, held during an upload
+	dir    string
+	users  sync.Map   // uploader → *semaphore.Weighted, held during an upload
+	moving sync.Mutex // held while archives become spares, or spares become archives
 }
 
 // Open returns the store in a directory, which it creates, and deletes unfinished archives.
@@ -142,6 +143,7 @@ func (s *Store) Read(id string, offset int64) ([]byte, error) {
 	if !model.IsUploadID(id) {
 		return nil, model.InvalidField("id", "%.80q isn't the id of an upload", id)
 	}
+	s.restoreSpare(id)
 	file, err := os.Open(filepath.Join(s.dir, id)) // #nosec G304 -- the id has no separators
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, model.Errorf(model.CodeNotFound, "the uploaded files don't exist any more: upload them again, for a new instance")
@@ -158,17 +160,18 @@ func (s *Store) Read(id string, offset int64) ([]byte, error) {
 	return data[:n], nil
 }
 
-// RemoveUnused deletes the archives that are older than minAge and whose ids aren't in needed.
+// RemoveUnused makes spares of the archives that are older than minAge and whose ids aren't in needed, and deletes the
+// spares that exceed their limits.
 func (s *Store) RemoveUnused(needed []string) error {
+	s.moving.Lock()
+	defer s.moving.Unlock()
 	entries, err := os.ReadDir(s.dir)
 	for _, entry := range entries {
 		info, infoErr := entry.Info() // fails if the archive was deleted after ReadDir
-		if infoErr != nil || time.Since(info.ModTime()) < minAge || strings.HasPrefix(entry.Name(), unfinishedPrefix) || slices.Contains(needed, entry.Name()) {
+		if infoErr != nil || time.Since(info.ModTime()) < minAge || strings.HasPrefix(entry.Name(), ".") || slices.Contains(needed, entry.Name()) {
 			continue
 		}
-		if removeErr := os.Remove(filepath.Join(s.dir, entry.Name())); !errors.Is(removeErr, fs.ErrNotExist) {
-			err = errors.Join(err, removeErr)
-		}
+		err = errors.Join(err, s.move(entry.Name(), sparePrefix+entry.Name()))
 	}
-	return err
+	return errors.Join(err, s.removeSpares())
 }

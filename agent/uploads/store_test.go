@@ -59,7 +59,7 @@ func TestStore(t *testing.T) {
 			t.Errorf("%q: %v", id, err)
 		}
 	}
-	// An archive without an instance is deleted after an hour.
+	// An archive without an instance becomes a spare after an hour, returns when it is read, and is deleted at maxSpareAge.
 	old := time.Now().Add(-minAge - time.Second)
 	for _, id := range ids[1:] {
 		if err := os.Chtimes(filepath.Join(dir, id), old, old); err != nil {
@@ -70,6 +70,16 @@ func TestStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.RemoveUnused([]string{ids[0]}); err != nil {
+		t.Fatal(err)
+	}
+	if used, _ := s.usedBy(ben); used != minSize {
+		t.Errorf("a spare counts for the quota: %d bytes are used", used)
+	}
+	if _, err := s.Read(ids[2], 0); err != nil {
+		t.Errorf("a spare: %v", err)
+	}
+	expired := time.Now().Add(-maxSpareAge)
+	if err := errors.Join(s.move(ids[2], sparePrefix+ids[2]), os.Chtimes(filepath.Join(dir, sparePrefix+ids[2]), expired, expired), s.RemoveUnused(ids[:1])); err != nil {
 		t.Fatal(err)
 	}
 	if entries, _ := os.ReadDir(dir); len(entries) != 2 {
@@ -153,4 +163,25 @@ func TestAgeOfArchives(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestSparesAreLimited checks that the oldest spares of a user go first, and that the spares of a colleague stay.
+func TestSparesAreLimited(t *testing.T) {
+	s, dir := openStore(t)
+	anna, ben := sparePrefix+model.UploaderID("w", "w", "anna"), sparePrefix+model.UploaderID("w", "w", "ben")
+	names := []string{anna + "new", anna + "middle", anna + "old", ben + "oldest"}
+	for i, name := range names {
+		path, at := filepath.Join(dir, name), time.Now().Add(-time.Duration(i)*time.Hour)
+		if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, maxSparesOfUser/2), os.Chtimes(path, at, at)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := s.RemoveUnused(nil); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range names {
+		if _, err := os.Stat(filepath.Join(dir, name)); (err != nil) != (name == anna+"old") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 }

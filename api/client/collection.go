@@ -8,6 +8,7 @@ import (
 	"net/url"
 
 	"berth/model"
+	"berth/runtime/jobmetrics"
 )
 
 // Collection has the objects below one path of the API. Not every collection supports every method.
@@ -37,6 +38,11 @@ func (c *Client) Secrets(workspace string) Collection[model.NamedSecret] {
 // SSHKeys returns the SSH keys of the caller in a workspace.
 func (c *Client) SSHKeys(workspace string) Collection[model.SSHKey] {
 	return collection[model.SSHKey](c, "workspaces", workspace, "ssh-keys")
+}
+
+// Metrics returns what a job, or each member of an array, has written to $BERTH_RESULTS/metrics.json.
+func Metrics(c *Client, job string) Collection[jobmetrics.Report] {
+	return collection[jobmetrics.Report](c, "instances", job, "metrics")
 }
 
 // Orphans returns the quarantined containers of a node: containers that belong to no run and wait for an operator's

@@ -1,13 +1,23 @@
 package native
 
 import (
+	"bytes"
 	"cmp"
+	"context"
+	"encoding/csv"
 	"fmt"
+	"io"
 	"iter"
 	"slices"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
+	"berth/cluster/stream"
 	"berth/model"
+	"berth/runtime/archive"
+	"berth/runtime/jobmetrics"
 	"berth/state"
 )
 
@@ -28,8 +38,11 @@ func listedInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.
 	if array.JobArray == nil {
 		return nil, nil, model.InvalidField("array", "%s is no array, so it has no members", array.Name)
 	}
-	return state.ArrayMembers(v, array), func(m *model.Instance) string { return fmt.Sprintf("%03d%s", len(m.ID), m.ID) }, nil // the length sorts member 9 before member 10
+	return state.ArrayMembers(v, array), func(m *model.Instance) string { return memberKey(m.ID) }, nil
 }
+
+// memberKey returns a key for the id of a member that sorts member 9 before member 10.
+func memberKey(id string) string { return fmt.Sprintf("%03d%s", len(id), id) }
 
 // addArrayProgress adds a summary of the members to an array: the cost, the earliest warning, whether any GPUs are
 // lent, and why the next member waits. If inst is a member, inst gets the values of its placeholders.
@@ -85,4 +98,87 @@ func addArrayPrice(v *api.View, inst *model.Instance) {
 		priced.Price = state.ArrayPrice(v, inst)
 		inst.JobArray = &priced
 	}
+}
+
+type arrayResultsInput struct {
+	InstanceTarget
+	api.RawConnection
+}
+
+// getArrayResults answers with one folder that has members.csv, and a folder with the results of each member. A member
+// whose results can't be copied doesn't stop the other copies: problems.txt names the member.
+func getArrayResults(ctx context.Context, v *api.View, array *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
+	if err := v.CheckOwner(array); err != nil {
+		return nil, err
+	}
+	if array.JobArray == nil {
+		return nil, model.Errorf(model.CodeConflict, "%s is no array: berth job results %[1]s gets its results", array.Name)
+	}
+	var members []model.Instance
+	var reports []*jobmetrics.Report
+	layout := array.JobArray.Layout()
+	for m := range state.ArrayMembers(v, array) {
+		shown := *m
+		shown.Values = layout.Values(len(members))
+		addLatestRun(v, &shown)
+		members = append(members, shown)
+		if report := newReport(v, m); report != nil {
+			reports = append(reports, report)
+		}
+	}
+	fillReports(ctx, v, reports, "")
+	copies := map[string]memberCopy{}
+	var filled []jobmetrics.Report
+	for _, report := range reports {
+		if filled = append(filled, *report); !report.IsEmpty() {
+			files, err := findResults(v, report.Run)
+			copies[report.Instance] = memberCopy{files, err}
+		}
+	}
+	var table bytes.Buffer
+	if err := csv.NewWriter(&table).WriteAll(model.MemberTable(members, filled)); err != nil {
+		return nil, err
+	}
+	return v.Stream(ctx, &in.RawConnection, api.TarType, array.ID, false, func(ctx context.Context, w *stream.Response) error {
+		return writeArrayResults(ctx, archive.NewBundle(w, array.Name+"-results"), table.Bytes(), members, copies)
+	})
+}
+
+// memberCopy says where the results of a member are, or why they can't be copied.
+type memberCopy struct {
+	files *instanceFiles
+	err   error
+}
+
+func writeArrayResults(ctx context.Context, bundle *archive.Bundle, table []byte, members []model.Instance, copies map[string]memberCopy) error {
+	if err := bundle.AddFile(model.MemberTableName, table); err != nil {
+		return err
+	}
+	var problems strings.Builder
+	for i := range members {
+		c, hasResults := copies[members[i].ID]
+		if hasResults && c.err == nil {
+			c.err = bundle.AddArchive(members[i].MemberNumber(), func(w io.Writer) error { return c.files.copyResults(ctx, w) })
+		}
+		if err := cmp.Or(ctx.Err(), bundle.Err()); err != nil {
+			return err
+		}
+		if c.err != nil && model.CodeOf(c.err) != model.CodeNotFound {
+			fmt.Fprintf(&problems, "%s: %s\n", members[i].Name, model.ErrorOf(c.err).Message)
+		}
+	}
+	if problems.Len() > 0 {
+		if err := bundle.AddFile("problems.txt", []byte(problems.String())); err != nil {
+			return err
+		}
+	}
+	return bundle.Close()
+}
+
+func (f *instanceFiles) copyResults(ctx context.Context, w io.Writer) error {
+	id, err := f.open(ctx)
+	if err != nil {
+		return err
+	}
+	return f.agent.CopyFrom(ctx, id, "", w)
 }

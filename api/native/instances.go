@@ -4,7 +4,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"fmt"
+	"maps"
 	"slices"
+	"strconv"
+	"strings"
 
 	"berth/api"
 	"berth/api/images"
@@ -37,6 +41,8 @@ func registerInstances(r *api.Router) {
 	api.AddRoute(r, "GET /instances", "list-instances", "List the instances of a workspace (* for all workspaces), oldest first", listInstances)
 	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance", api.WithTarget(getInstance))
 	api.AddRoute(r, "GET /instances/{id}/access", "get-instance-access", "Get the URLs and commands that lead into an instance, with their secrets", api.WithTarget(getAccess), api.ReturnsContents)
+	api.AddObject(r, "GET /instances/{id}/source", "get-job-source", "Get the image, the command and the code of a job or an array", api.WithTarget(getSource))
+	api.AddObject(r, "POST /instances/{id}/again", "submit-job-again", "Submit a new job with the image, the code and the settings of a job, an array or a member of an array. The existing job stays as it is", submitAgain, api.ReturnCreated)
 }
 
 func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (*model.Instance, error) {
@@ -61,9 +67,14 @@ func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *mo
 	if b.DryRun {
 		return planInstance(v, w, cmd, b.Members)
 	}
+	return proposeInstance(ctx, v, cmd, b.Members)
+}
+
+// proposeInstance creates an instance, or a gang if members isn't 0.
+func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance, members int) (*model.Instance, error) {
 	var proposed state.Command = cmd
-	if b.Members != 0 {
-		proposed = &state.CreateGang{Job: *cmd, Members: slices.Repeat([]state.GangMember{{}}, b.Members)}
+	if members != 0 {
+		proposed = &state.CreateGang{Job: *cmd, Members: slices.Repeat([]state.GangMember{{}}, members)}
 	}
 	res, err := v.Propose(ctx, proposed)
 	if err != nil {
@@ -71,7 +82,7 @@ func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *mo
 	}
 	// The result of a replayed request may name an instance that has been deleted since.
 	return instanceOrDeleted(v, res.Object, &model.Instance{
-		ID: res.Object, Workspace: w.ID, Name: cmd.Name, Template: cmd.Template, Resources: cmd.Resources, Kind: cmd.Kind, Run: res.Run,
+		ID: res.Object, Workspace: cmd.Workspace, Name: cmd.Name, Template: cmd.Template, Resources: cmd.Resources, Kind: cmd.Kind, Run: res.Run,
 	}), nil
 }
 
@@ -200,3 +211,131 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {
 	return presentWithPrice(v, inst), nil
 }
+
+// originalOf returns the job as it was submitted. A member of an array becomes a single job with the member's values.
+func originalOf(v *api.View, job *model.Instance) *model.Instance {
+	original := *job
+	if array := v.Instance(job.Array); array != nil {
+		original = *array
+		original.Name, original.Spec = job.Name, array.MemberSpec(array.JobArray.ValuesOf(job.ID))
+		original.JobArray, original.Budget = nil, nil
+	}
+	original.Spec.Upload = cmp.Or(original.Spec.Upload, original.Code)
+	return &original
+}
+
+func getSource(_ context.Context, v *api.View, job *model.Instance, _ *instanceInput) (*model.JobSource, error) {
+	spec := originalOf(v, job).Spec
+	if v.CheckOwner(job) != nil {
+		return &model.JobSource{Image: spec.Image}, nil
+	}
+	return &model.JobSource{Image: spec.Image, Entrypoint: spec.Entrypoint, Command: spec.Command, Code: spec.Upload}, nil
+}
+
+type againInput struct {
+	InstanceTarget
+	Body model.AgainRequest
+}
+
+func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Instance, error) {
+	if answer, err := replayedInstance(ctx, v, &model.Instance{Name: in.Body.Name, Kind: model.KindJob}); answer != nil || err != nil {
+		return answer, err
+	}
+	job, err := v.FindOwnInstance(in.ID, in.Ref())
+	if err != nil {
+		return nil, err
+	}
+	job = originalOf(v, job)
+	if err := checkRepeatable(ctx, v, job); err != nil {
+		return nil, err
+	}
+	cmd := againCommand(job, &in.Body)
+	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
+	if in.Body.DryRun {
+		return planInstance(v, v.Workspace(job.Workspace), cmd, job.Size)
+	}
+	job.Owner, job.Desired = v.Caller.User, model.DesiredStopped // the image must be available to the owner of the new job
+	digest, err := images.Repin(ctx, v, job)
+	if err != nil {
+		return nil, err
+	}
+	cmd.Spec.ImageDigest = cmp.Or(digest, cmd.Spec.ImageDigest)
+	return proposeInstance(ctx, v, cmd, job.Size)
+}
+
+// checkRepeatable refuses a job whose code is gone, and a colleague's job with secrets or keys of the colleague.
+func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) error {
+	keys, _ := job.Spec.SplitSSHKeys()
+	code := job.Spec.Upload
+	switch {
+	case job.Kind != model.KindJob:
+		return model.Errorf(model.CodeConflict, "%s is no job: berth restart %[1]s starts it again", job.Name)
+	case job.Owner != v.Caller.User && len(job.Secrets)+len(keys) > 0:
+		return model.Errorf(model.CodeDenied, "%s has secret variables or SSH keys of %s, so only %[2]s can submit it again", job.Name, job.Owner)
+	case code == nil:
+		return nil
+	case code.ID == "":
+		return model.Errorf(model.CodeConflict, "the code of %s was uploaded by its previous owner: berth job submit %[1]s --again runs the job with the files on its disk", job.Name)
+	}
+	agent, err := v.Service.Cluster.Node(code.Node)
+	if err == nil {
+		_, err = agent.ReadUpload(ctx, code.ID, model.MaxUploadBytes) // beyond the end, so no data is sent
+	}
+	if model.CodeOf(err) == model.CodeNotFound {
+		return model.Errorf(model.CodeConflict, "the server doesn't have the uploaded code of %s any more: submit a new job from your folder, or run this job with the files on its disk: berth job submit %[1]s --again", job.Name)
+	}
+	return err
+}
+
+// againCommand returns the command for a new job like the given job, without a name. The new job has its own disk,
+// waits for no other job, and has no time of deletion.
+func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInstance {
+	cmd := &state.CreateInstance{
+		Workspace: job.Workspace, Project: job.Project, Description: job.Description, Template: job.Template, Secrets: job.Secrets,
+		Resources: job.Resources, Kind: job.Kind, Spec: job.Spec, Policies: job.Policies, JobArray: b.JobArray, Budget: job.Budget, Start: true,
+	}
+	cmd.Spec.FreshRoot = false
+	if count := b.Resources.GPUCount; count != nil && *count != 1 {
+		cmd.Resources.GPUShare = 0 // only a single GPU can be shared
+	}
+	model.Overlay(&cmd.Resources, &b.Resources)
+	if cmd.Resources.GPUCount == 0 {
+		cmd.Spec.IdleTimeout, cmd.Spec.IdleWarn = 0, 0
+	}
+	if b.JobArray == nil && job.JobArray != nil {
+		cmd.JobArray = &job.JobArray.ArraySpec
+	}
+	if b.Budget.Set {
+		cmd.Budget = b.Budget.Value
+	}
+	if len(b.Command) > 0 {
+		cmd.Spec.Command, cmd.Template.Variables = b.Command, maps.Clone(job.Template.Variables)
+		delete(cmd.Template.Variables, "command") // has the old command
+	}
+	return cmd
+}
+
+// nextJobName returns the first free name of NAME-2, NAME-3, …. The job NAME-2 leads to NAME-3 while NAME exists.
+func nextJobName(v *api.View, job *model.Instance) string {
+	isTaken := func(name string) bool {
+		return v.InstanceByName(job.Workspace, name) != nil || job.Size > 0 && v.InstanceByName(job.Workspace, name+"-0") != nil
+	}
+	base := strings.ReplaceAll(job.Name, "_", "-")
+	if job.Size > 0 {
+		base = strings.TrimSuffix(base, "-"+strconv.Itoa(job.Rank)) + "-again"
+	}
+	if base != job.Name && !isTaken(base) && len(base) <= maxBaseName {
+		return base
+	}
+	if shorter, hasNumber := strings.CutSuffix(strings.TrimRight(base, "0123456789"), "-"); hasNumber && job.Name == base && isTaken(shorter) {
+		base = shorter
+	}
+	for n := 2; ; n++ {
+		if name := fmt.Sprintf("%.*s-%d", maxBaseName, base, n); !isTaken(name) {
+			return name
+		}
+	}
+}
+
+// maxBaseName leaves room in a name for the number of nextJobName and for the number of a member.
+const maxBaseName = 50

@@ -33,6 +33,8 @@ func schemaName(t reflect.Type, hint string) string {
 		return strings.TrimPrefix(name, "Page") + "List"
 	case t.Kind() == reflect.String && pkg == "gpu" && name != "Quantity" && name != "PCIeLink":
 		return "Device" + name
+	case pkg == "jobmetrics" && (name == "Report" || name == "Curve"):
+		return "Metrics" + name
 	case t.Kind() == reflect.String && pkg == "listing":
 		return "File" + name
 	}

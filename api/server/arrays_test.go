@@ -1,12 +1,16 @@
 package server
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"berth/api"
 	"berth/model"
+	"berth/runtime/jobmetrics"
+	"berth/state"
 )
 
 // TestArrayOfOtherMember sends requests about anna's array as eve: about the array, a member in the queue, a cancelled
@@ -18,11 +22,12 @@ func TestArrayOfOtherMember(t *testing.T) {
 	array := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", body), 201)
 	decode[model.Instance](t, r.requestAs(anna, "POST", "instances/s_0/stop", ""), 200)
 	for _, name := range []string{"s", "s_0", "s_1", "s_11"} {
-		for _, request := range []string{"GET %s/logs", "GET %s/access", "GET %s/files?path=/", "POST %s/start", "POST %s/stop", "POST %s/restart", "DELETE %s"} {
+		for _, request := range []string{"GET %s/logs", "GET %s/access", "GET %s/metrics", "GET %s/results", "GET %s/files?path=/", "POST %s/start", "POST %s/stop", "POST %s/restart", "DELETE %s"} {
 			method, path, _ := strings.Cut(fmt.Sprintf(request, name), " ")
 			wantProblem(t, r.requestAs(eve, method, "instances/"+path, ""), 403, model.CodeDenied, "belongs to anna")
 		}
-		for _, path := range []string{"instances/" + name, "instances/" + name + "/runs", "instances/" + name + "/explain", "instances?array=s", "instances?array=*", "runs", "events"} {
+		wantProblem(t, r.requestAs(eve, "POST", "instances/"+name+"/again", "{}"), 403, model.CodeDenied, "belongs to anna")
+		for _, path := range []string{"instances/" + name, "instances/" + name + "/runs", "instances/" + name + "/explain", "instances/" + name + "/source", "instances?array=s", "instances?array=*", "runs", "events"} {
 			if a := r.requestAs(eve, "GET", path, ""); a.Status != 200 || strings.Contains(string(a.Body), "patients") {
 				t.Errorf("GET %s shows another member: %d %s", path, a.Status, a.Body)
 			}
@@ -42,4 +47,80 @@ func TestArrayOfOtherMember(t *testing.T) {
 	if got := decode[model.Instance](t, r.requestAs(anna, "PATCH", "instances/s", changed), 200); got.Budget == nil || *got.Budget != 5 {
 		t.Errorf("an answer that is sent back with a budget gives %+v", got)
 	}
+}
+
+// TestMetricsOfAnArray checks that a node is asked in batches, that it can't speak for other runs, and that a node that
+// doesn't answer is named.
+func TestMetricsOfAnArray(t *testing.T) {
+	r := newRig(t)
+	agent := r.withAgent()
+	decode[model.Instance](t, r.request("POST", "instances", `{"name":"s","kind":"job","template":{"name":"demo"},"resources":{"gpu_count":0},"job_array":{"indexes":"0-39"}}`), 201)
+	for i := range jobmetrics.MaxRuns + 1 {
+		run := decode[model.Instance](t, r.request("GET", fmt.Sprint("instances/s_", i), ""), 200).Run
+		r.Place(run)
+		r.SetPhase(run, model.PhaseStarting, "starting")
+		r.SetPhase(run, model.PhaseSucceeded, model.ReasonExited)
+	}
+	var batches []int
+	agent.metrics = func(request jobmetrics.Request) ([]jobmetrics.Summary, error) {
+		batches = append(batches, len(request.Runs))
+		summaries := []jobmetrics.Summary{{Run: "of another node", Problem: "forged"}}
+		for _, run := range request.Runs {
+			s := jobmetrics.Parse([]byte(`{"loss": [2, 1], "accuracy": [0, 1]}`)).WithCurve(request.Curve)
+			s.Run = run
+			summaries = append(summaries, s)
+		}
+		return summaries, nil
+	}
+	reports := decode[api.Page[jobmetrics.Report]](t, r.request("GET", "instances/s/metrics?curve=loss", ""), 200).Items
+	if len(reports) != jobmetrics.MaxRuns+1 || !slices.Equal(batches, []int{jobmetrics.MaxRuns, 1}) {
+		t.Fatalf("%d reports from requests for %v runs", len(reports), batches)
+	}
+	for i, report := range reports {
+		if report.Name != fmt.Sprint("s_", i) || report.Problem != "" || report.Metrics[0].Curve == nil || report.Metrics[1].Curve != nil {
+			t.Errorf("report %d is %+v", i, report)
+		}
+	}
+	wantProblem(t, r.request("GET", "instances/s/metrics?curve=*", ""), 422, model.CodeInvalid, "name one metric")
+	agent.metrics = func(jobmetrics.Request) ([]jobmetrics.Summary, error) { return nil, errors.New("no answer") }
+	for _, report := range decode[api.Page[jobmetrics.Report]](t, r.request("GET", "instances/s/metrics", ""), 200).Items {
+		if !strings.Contains(report.Problem, "doesn't answer") {
+			t.Errorf("the report of a silent node is %+v", report)
+		}
+	}
+}
+
+// TestJobAgain submits jobs again: with the code that the first run has unpacked, as a single member, and after a hand-over.
+func TestJobAgain(t *testing.T) {
+	r := newRig(t)
+	r.withAgent()
+	anna, _ := r.twoMembers()
+	r.putTemplate(model.Template{Name: "batch", Kind: model.KindJob, Spec: model.Spec{Image: "demo", VolumePath: "/data"}, Variables: []model.Variable{{Name: "token", Type: model.VarSecret}}})
+	code := decode[model.Upload](t, r.requestAs(anna, "POST", "uploads", "\x1f\x8barchive", "Content-Type", "application/octet-stream"), 201)
+	job := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", fmt.Sprintf(
+		`{"name":"train","template":{"name":"batch","variables":{"token":"t"}},"command":["echo","{lr}"],"upload":{"id":%q,"size_bytes":9,"node":%q}}`, code.ID, code.Node)), 201)
+	r.Place(job.Run)
+	r.SetPhase(job.Run, model.PhaseRunning, "running")
+	r.SetPhase(job.Run, model.PhaseSucceeded, model.ReasonExited)
+	again := func(of, body, wantName string, wantCommand ...string) *model.Instance {
+		t.Helper()
+		id := decode[model.Instance](t, r.requestAs(anna, "POST", "instances/"+of+"/again", body), 201).ID
+		inst := r.View().Instance(id)
+		if inst.Name != wantName || !slices.Equal(inst.Spec.Command, wantCommand) || inst.Spec.Upload == nil || *inst.Spec.Upload != code || len(inst.Secrets) != 1 {
+			t.Errorf("%s again with %s is %+v", of, body, inst)
+		}
+		return inst
+	}
+	if got := again("train", `{"command":["true"],"resources":{"memory_mib":777}}`, "train-2", "true").Resources; got.MemoryMiB != 777 || got.CPUMilli != job.Resources.CPUMilli {
+		t.Errorf("the resources are %+v", got)
+	}
+	again("train-2", `{"command":["echo","{lr}"],"job_array":{"sweep":[{"name":"lr","values":["1","2"]}]}}`, "train-3", "echo", "{lr}")
+	if array := again("train-3", `{}`, "train-4", "echo", "{lr}").JobArray; array == nil || array.Counts.Total != 2 {
+		t.Errorf("the copy of an array has %+v", array)
+	}
+	again("train-3_1", `{}`, "train-3-1", "echo", "2")
+	wantProblem(t, r.request("POST", "instances/train/again", "{}"), 403, model.CodeDenied, "only anna can")
+
+	given := r.As(model.RoleMember, "anna", &state.GiveInstance{ID: job.ID, To: "eve"}).Object
+	wantProblem(t, r.request("POST", "instances/"+given+"/again", "{}"), 409, model.CodeConflict, "uploaded by its previous owner")
 }

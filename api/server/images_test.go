@@ -20,6 +20,7 @@ import (
 	"berth/api"
 	"berth/gpu"
 	"berth/model"
+	"berth/runtime/jobmetrics"
 	"berth/runtime/listing"
 	"berth/runtime/oci"
 	"berth/runtime/process"
@@ -47,6 +48,7 @@ type testAgent struct {
 	readings func(context.Context) ([]gpu.Reading, error)
 	pulling  map[string]oci.PullProgress
 	runs     func(context.Context) ([]model.RunReading, error)
+	metrics  func(jobmetrics.Request) ([]jobmetrics.Summary, error)
 	history  func(id string) (model.ReadingHistory, error)
 }
 
@@ -108,6 +110,13 @@ func (a *testAgent) RunReadings(ctx context.Context) ([]model.RunReading, error)
 
 func (a *testAgent) ReadingHistory(_ context.Context, id string) (model.ReadingHistory, error) {
 	return a.history(id)
+}
+
+func (a *testAgent) RunMetrics(_ context.Context, request jobmetrics.Request) ([]jobmetrics.Summary, error) {
+	if a.metrics == nil {
+		return nil, nil
+	}
+	return a.metrics(request)
 }
 
 func (a *testAgent) Pulling(run string) (oci.PullProgress, bool) {

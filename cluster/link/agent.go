@@ -16,6 +16,7 @@ import (
 	"berth/cluster/stream"
 	"berth/gpu"
 	"berth/model"
+	"berth/runtime/jobmetrics"
 	"berth/runtime/listing"
 	"berth/runtime/oci"
 	"berth/runtime/process"
@@ -46,6 +47,7 @@ const (
 	pathVerify      = "/agent/verify-gpus"
 	pathReadings    = "/agent/readings"
 	pathRunReadings = "/agent/run-readings"
+	pathRunMetrics  = "/agent/run-metrics"
 	pathHistory     = "/agent/reading-history"
 )
 
@@ -217,6 +219,10 @@ func (a *agent) RunReadings(ctx context.Context) ([]model.RunReading, error) {
 
 func (a *agent) ReadingHistory(ctx context.Context, id string) (model.ReadingHistory, error) {
 	return ask[model.ReadingHistory](ctx, a, pathHistory, id)
+}
+
+func (a *agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]jobmetrics.Summary, error) {
+	return ask[[]jobmetrics.Summary](ctx, a, pathRunMetrics, request)
 }
 
 func (a *agent) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {

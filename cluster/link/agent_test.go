@@ -19,6 +19,7 @@ import (
 	"berth/cluster/stream"
 	"berth/cluster/trust"
 	"berth/model"
+	"berth/runtime/jobmetrics"
 	"berth/runtime/oci"
 	"berth/runtime/process"
 )
@@ -299,6 +300,11 @@ func testImages(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	wantRuns, _ := (&fakeAgent{}).RunReadings(t.Context())
 	if readings, err := agent.RunReadings(t.Context()); err != nil || !cmp.Equal(readings, wantRuns) {
 		t.Errorf("readings of runs %v, %v", readings, err)
+	}
+	ofLoss := jobmetrics.Request{Runs: []string{"r1"}, Curve: "loss"}
+	wantMetrics, _ := (&fakeAgent{}).RunMetrics(t.Context(), ofLoss)
+	if metrics, err := agent.RunMetrics(t.Context(), ofLoss); err != nil || !cmp.Equal(metrics, wantMetrics) {
+		t.Errorf("metrics %v, %v", metrics, err)
 	}
 	wantHistory, _ := (&fakeAgent{}).ReadingHistory(t.Context(), "r1")
 	if history, err := agent.ReadingHistory(t.Context(), "r1"); err != nil || !cmp.Equal(history, wantHistory) {

@@ -12,6 +12,7 @@ import (
 	"berth/cluster/stream"
 	"berth/gpu"
 	"berth/model"
+	"berth/runtime/jobmetrics"
 	"berth/runtime/listing"
 	"berth/runtime/oci"
 )
@@ -39,6 +40,9 @@ func ServeAgent(agent model.NodeService) http.Handler {
 	mux.Handle(pathRunReadings, Handle(func(ctx context.Context, _ empty) ([]model.RunReading, error) { return agent.RunReadings(ctx) }))
 	mux.Handle(pathHistory, Handle(func(ctx context.Context, id string) (model.ReadingHistory, error) {
 		return agent.ReadingHistory(ctx, id)
+	}))
+	mux.Handle(pathRunMetrics, Handle(func(ctx context.Context, in jobmetrics.Request) ([]jobmetrics.Summary, error) {
+		return agent.RunMetrics(ctx, in)
 	}))
 	mux.Handle(pathOpenDisk, Handle(func(ctx context.Context, in diskRequest) (string, error) {
 		in.Disk.Image = in.Image.source()

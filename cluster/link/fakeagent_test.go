@@ -12,6 +12,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/runtime/jobmetrics"
 	"berth/runtime/listing"
 	"berth/runtime/oci"
 	"berth/runtime/process"
@@ -229,4 +230,10 @@ func (a *fakeAgent) ReadingHistory(_ context.Context, id string) (model.ReadingH
 
 func (a *fakeAgent) Readings(context.Context) ([]gpu.Reading, error) {
 	return []gpu.Reading{{UUID: "GPU-1", At: time.Unix(1, 5000).UTC(), Values: map[gpu.Quantity]float64{gpu.Power: 12.5}}}, nil
+}
+
+func (a *fakeAgent) RunMetrics(_ context.Context, in jobmetrics.Request) ([]jobmetrics.Summary, error) {
+	s := jobmetrics.Parse([]byte(`{"loss": [2, NaN], "accuracy": [0.5, 0.6]}`)).WithCurve(in.Curve)
+	s.Run = in.Runs[0]
+	return []jobmetrics.Summary{s}, nil
 }

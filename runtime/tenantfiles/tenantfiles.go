@@ -56,33 +56,43 @@ func (f mountedFiles) Lstat(name string) (os.FileInfo, error) {
 // Readlink implements securejoin.VFS.
 func (mountedFiles) Readlink(name string) (string, error) { return os.Readlink(name) }
 
-// ReadFile returns the content of a regular file with at most limit bytes. Symbolic links lead to
-// files below root, as for a process in the container. If the file doesn't exist, the error is
-// fs.ErrNotExist.
-func ReadFile(root, name string, limit int64) ([]byte, error) {
+// Open opens a regular file for reading. Symbolic links lead to files below root, as for a process in the container.
+// If the file doesn't exist, the error is fs.ErrNotExist. A tenant who changes the files during the call can't
+// make Open block or leave root.
+func Open(root, name string) (*os.File, os.FileInfo, error) {
 	path, err := Resolve(root, name)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	dir, err := os.OpenRoot(root)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer func() { _ = dir.Close() }()
 	path = "." + path
 	if info, err := dir.Lstat(path); err != nil {
-		return nil, err
+		return nil, nil, err
 	} else if !info.Mode().IsRegular() { // opening a device can change the device
-		return nil, errNotRegular(name)
+		return nil, nil, errNotRegular(name)
 	}
 	file, err := dir.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, nil, err
+	}
+	info, err := file.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return nil, nil, errors.Join(errNotRegular(name), err, file.Close())
+	}
+	return file, info, nil
+}
+
+// ReadFile returns the content of a file that Open accepts and that has at most limit bytes.
+func ReadFile(root, name string, limit int64) ([]byte, error) {
+	file, _, err := Open(root, name)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
-		return nil, errors.Join(errNotRegular(name), err)
-	}
 	content, err := io.ReadAll(io.LimitReader(file, limit+1))
 	if err != nil {
 		return nil, err

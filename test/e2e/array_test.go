@@ -23,6 +23,7 @@ func TestArray(t *testing.T) {
 	const script = `echo "$BERTH_ARRAY_INDEX $1 $BERTH_SWEEP_LR"; dd if=/dev/urandom of=checkpoint bs=1M count=24 2>/dev/null
 [ $1 = none ] && exit 0
 echo $1 > $BERTH_RESULTS/lr
+printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/metrics.json
 [ $1 != 0.01 ] || [ $(df -m . | awk 'END { print $2 }') -gt 64 ] || exit 7
 `
 	if err := os.CopyFS(dir, fstest.MapFS{"t.sh": {Data: []byte(script)}}); err != nil {
@@ -52,13 +53,16 @@ echo $1 > $BERTH_RESULTS/lr
 	})
 	d.Run("job", "results", "sweep", out)
 	for name, want := range map[string]string{
-		"0/lr": "0.1\n", "1/lr": "0.01\n", "members.csv": "folder,status,exit_code,index,lr\n0,SUCCEEDED,0,0,0.1\n1,SUCCEEDED,0,1,0.01\n2,SUCCEEDED,0,2,none\n",
+		"0/lr": "0.1\n", "1/lr": "0.01\n", "members.csv": "folder,status,exit_code,index,lr,step,loss\n0,SUCCEEDED,0,0,0.1,2,0.1\n1,SUCCEEDED,0,1,0.01,2,0.01\n2,SUCCEEDED,0,2,none,,\n",
 	} {
 		got, err := os.ReadFile(filepath.Join(out, name))
 		if err != nil || string(got) != want {
 			t.Errorf("%s has %q (%v), want %q", name, got, err, want)
 		}
 	}
+	wantText(t, d.Run("job", "ls", "--array", "sweep"), "STEP  LOSS")
+	d.Run("job", "again", "sweep_0", "--wait", "--", "sh", "t.sh", "0.5")
+	equal(t, "the metrics of a member that ran again", d.Run("job", "metrics", "sweep-0"), "NAME     STEP  LOSS\nsweep-0  2     0.5\n")
 	kept, err := volumeOf("sweep_0")
 	if err != nil {
 		t.Fatal(err)

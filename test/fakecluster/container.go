@@ -21,6 +21,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/runtime/archive"
+	"berth/runtime/jobmetrics"
 	"berth/runtime/listing"
 	"berth/runtime/oci"
 	"berth/runtime/process"
@@ -123,6 +124,11 @@ func (c *cluster) RunReadings(context.Context) ([]model.RunReading, error) {
 func (c *cluster) ReadingHistory(context.Context, string) (model.ReadingHistory, error) {
 	value := float32(1.5)
 	return model.ReadingHistory{Times: []int64{1797867600, 1797867610}, Values: model.ReadingSeries{model.RunCPU: {nil, &value}}}, nil
+}
+
+// RunMetrics reports that no run has results.
+func (c *cluster) RunMetrics(context.Context, jobmetrics.Request) ([]jobmetrics.Summary, error) {
+	return nil, nil
 }
 
 // Exec runs a process on this host, on a pseudo-terminal if the spec asks for a terminal.

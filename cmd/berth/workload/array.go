@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -167,10 +166,7 @@ func arrayExitError(j *model.Instance) error {
 	return &model.Error{Code: model.CodeConflict, Message: text}
 }
 
-// memberTable is the file beside the folders of the members' results.
-const memberTable = "members.csv"
-
-// fetchArrayResults copies the results of each member into a folder with the member's number, and writes memberTable. A
+// fetchArrayResults copies the results of each member into a folder with the member's number, and writes the table of the members. A
 // member whose results can't be copied doesn't stop the copies of the other members.
 func fetchArrayResults(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
 	if to == "-" {
@@ -183,7 +179,11 @@ func fetchArrayResults(ctx context.Context, a *cli.App, cl *client.Client, array
 	if len(members) > 0 && members[0].Values == nil {
 		return model.Errorf(model.CodeDenied, "array %s belongs to %s: only this user, and owners and admins of the workspace, may read its results", array.Name, array.Owner)
 	}
-	if err := cmp.Or(os.MkdirAll(to, 0o777), writeMemberTable(filepath.Join(to, memberTable), members)); err != nil { // #nosec G301 -- the umask applies
+	reports, err := readMetrics(ctx, cl, array.ID)
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(os.MkdirAll(to, 0o777), writeMemberTable(filepath.Join(to, model.MemberTableName), model.MemberTable(members, reports))); err != nil { // #nosec G301 -- the umask applies
 		return err
 	}
 	copied, failed := 0, 0
@@ -196,7 +196,7 @@ func fetchArrayResults(ctx context.Context, a *cli.App, cl *client.Client, array
 			copied++
 		}
 	}
-	a.PrintNote("%s has the results of %d of %d members, and %s with the status and the values of each member", to, copied, len(members), memberTable)
+	a.PrintNote("%s has the results of %d of %d members, and %s with the status and the values of each member", to, copied, len(members), model.MemberTableName)
 	if failed > 0 {
 		return fmt.Errorf("the results of %s weren't copied: see above", quantity.Pluralize(failed, "member"))
 	}
@@ -219,7 +219,7 @@ func fetchMemberResults(ctx context.Context, a *cli.App, cl *client.Client, m *m
 		id = earlier.ID
 	}
 	copyResults := func() error {
-		return unpackHere(a, to, memberNumber(m), func(w io.Writer) error { return cl.Results(ctx, id, w) })
+		return unpackHere(a, to, m.MemberNumber(), func(w io.Writer) error { return cl.Results(ctx, id, w) })
 	}
 	if err = copyResults(); model.CodeOf(err) == model.CodeConflict { // the disk of a member without results is deleted after the member's end
 		err = copyResults()
@@ -230,25 +230,7 @@ func fetchMemberResults(ctx context.Context, a *cli.App, cl *client.Client, m *m
 	return err == nil, err
 }
 
-func memberNumber(m *model.Instance) string {
-	_, number, _ := model.SplitMemberRef(m.Name)
-	return strconv.Itoa(number)
-}
-
-func writeMemberTable(path string, members []model.Instance) error {
-	var rows [][]string
-	for i := range members {
-		m := &members[i]
-		names := slices.Sorted(maps.Keys(m.Values))
-		if i == 0 {
-			rows = append(rows, append([]string{"folder", "status", "exit_code"}, names...))
-		}
-		exit := ""
-		if m.LatestRun != nil && m.LatestRun.ExitCode != nil {
-			exit = strconv.Itoa(*m.LatestRun.ExitCode)
-		}
-		rows = append(rows, append([]string{memberNumber(m), statusText(m), exit}, output.Map(names, func(name string) string { return m.Values[name] })...))
-	}
+func writeMemberTable(path string, rows [][]string) error {
 	file, err := os.Create(path) // #nosec G304 -- the user has named the directory
 	if err != nil {
 		return err

@@ -45,6 +45,7 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Instance]) output.View[model.Instance] {
 	if l.Array != "" {
 		own = append(own, output.Column[model.Instance]{Title: "VALUES", Cell: valuesText})
+		own = append(own, l.metrics.columns()...)
 	}
 	waitNotes := newWaitNotes(n)
 	return output.View[model.Instance]{
@@ -53,14 +54,16 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 			{Title: "NAME", Cell: func(i *model.Instance) string { return i.Name }},
 			{Title: "WORKSPACE", Wide: l.Workspace == "", Cell: func(i *model.Instance) string { return n.Workspace(i.Workspace) }},
 			{Title: "OWNER", Cell: func(i *model.Instance) string { return i.Owner }},
-			{Title: "STATUS", Cell: statusText},
+			{Title: "STATUS", Cell: (*model.Instance).JobStatus},
 			{Title: "REASON", Cell: reasonText},
 		}, own, []output.Column[model.Instance]{
 			{Title: "ID", Wide: true, Cell: func(i *model.Instance) string { return i.ID }},
 			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(i *model.Instance) string { return n.InWorkspace(i.Workspace, i.Message) }},
 		}),
 		Detail: func(i *model.Instance) []output.Section { return instanceDetail(n, i) },
-		Notes:  func(i *model.Instance) []string { return append(warningNotes(n, i), waitNotes(i)...) },
+		Notes: func(i *model.Instance) []string {
+			return slices.Concat(warningNotes(n, i), waitNotes(i), l.metrics.problemNotes(i))
+		},
 	}
 }
 
@@ -133,7 +136,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Owner", Text: i.Owner},
 		{Label: "Pages open to", Text: string(cmp.Or(i.ChangeableOptions, &model.ChangeableOptions{}).Page)},
 		{Label: "Directory", IsVerbatim: true, Text: i.LocalFolder.Path},
-		{Label: "Status", Text: statusText(i)},
+		{Label: "Status", Text: i.JobStatus()},
 		{Label: "Reason", Text: i.Reason},
 		{Label: "Message", Text: n.InWorkspace(i.Workspace, i.Message)},
 		{Label: "Others wait", Text: n.InWorkspace(i.Workspace, i.InTheWay)},
@@ -323,31 +326,11 @@ func variableRows(values map[string]string) [][]string {
 	return output.Map(slices.Sorted(maps.Keys(values)), func(name string) []string { return []string{name, values[name]} })
 }
 
-// Statuses of ended jobs that only the command line shows. The API has the status STOPPED for both.
-const (
-	statusSucceeded = "SUCCEEDED"
-	statusCancelled = "CANCELLED"
-)
-
-// reasonExited is the reason of a run whose main process has ended by itself.
-const reasonExited = "exited"
-
-// statusText returns the status of an instance. A job that has ended without a failure is
-// SUCCEEDED or CANCELLED.
-func statusText(i *model.Instance) string {
-	switch {
-	case i.Kind != model.KindJob || i.Status != model.StatusStopped || i.Run == "" && i.JobArray == nil && i.Array == "":
-		return string(i.Status)
-	case i.Reason == reasonExited:
-		return statusSucceeded
-	}
-	return statusCancelled
-}
-
 // listFlags select instances, jobs, runs or volumes for a list.
 type listFlags struct {
 	client.ListOptions
-	status string // as statusText returns it
+	status  string // as JobStatus returns it
+	metrics memberMetrics
 }
 
 // addAllWorkspacesFlag adds the flag -A.
@@ -370,7 +353,7 @@ func (l *listFlags) addFlags(c *cobra.Command, statuses ...string) {
 
 // matches reports whether the instance has the requested status.
 func (l *listFlags) matches(i *model.Instance) bool {
-	return l.status == "" || l.status == statusText(i) || l.status == string(i.Status)
+	return l.status == "" || l.status == i.JobStatus() || l.status == string(i.Status)
 }
 
 func instanceListCommand(a *cli.App) *cobra.Command {
@@ -384,7 +367,7 @@ keeps running and prints each instance that changes.`,
   berth instance ls --status FAILED -o wide
   berth instance ls --watch --timeout 1m
   berth instance ls -o json | jq '.[].name'`,
-	}, cli.Instances.Where(&l.ListOptions).Only(l.matches), l.instanceView)
+	}, l.withMetrics(cli.Instances.Where(&l.ListOptions).Only(l.matches)), l.instanceView)
 	l.addFlags(c, "PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED")
 	return c
 }
@@ -396,11 +379,11 @@ func jobListCommand(a *cli.App) *cobra.Command {
 		Long: `Lists the jobs of a workspace, oldest first, including ended jobs that weren't
 deleted. COST is the cost of all attempts. -o wide also shows the attempts (the current
 one and the maximum in a row), when the job started and ended, and when it will end.
-An array is one row, and --array lists its members.`,
+An array is one row, and --array lists its members with their metrics.`,
 		Example: `  berth job ls
   berth job ls --mine --status FAILED
   berth job ls --status PENDING -o wide`,
-	}, cli.Instances.Where(&l.ListOptions).Only(l.matches), l.jobView)
+	}, l.withMetrics(cli.Instances.Where(&l.ListOptions).Only(l.matches)), l.jobView)
 	l.addFlags(c, "PENDING", "RUNNING", "SUCCEEDED", "CANCELLED", "FAILED", "STOPPED")
 	return c
 }

@@ -46,7 +46,7 @@ func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, ph
 
 // stateText returns an instance's status, reason and message in one line.
 func stateText(i *model.Instance) string {
-	text := i.Name + ": " + statusText(i)
+	text := i.Name + ": " + i.JobStatus()
 	if i.Reason != "" {
 		text += " (" + i.Reason + ")"
 	}
@@ -229,7 +229,7 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		} else if err != nil {
 			return err
 		}
-		state := "is " + strings.ToLower(statusText(inst))
+		state := "is " + strings.ToLower(inst.JobStatus())
 		if inst.JobArray != nil && act.targetPhase == "deleted" {
 			state += ", and the results of its members are deleted with it"
 		}

@@ -22,7 +22,7 @@ import (
 
 func JobCommand(a *cli.App) *cobra.Command {
 	return a.Group("job", "Manage batch jobs: submit, wait, inspect", []string{"jobs"}, jobNames,
-		jobSubmitCommand(a), jobListCommand(a), jobGetCommand(a), jobWaitCommand(a), jobLogsCommand(a), jobResultsCommand(a), jobCancelCommand(a), jobRemoveCommand(a))
+		jobSubmitCommand(a), jobListCommand(a), jobGetCommand(a), jobWaitCommand(a), jobLogsCommand(a), jobResultsCommand(a), jobMetricsCommand(a), jobAgainCommand(a), jobCancelCommand(a), jobRemoveCommand(a))
 }
 
 // jobView shows jobs in a list with the flags l.
@@ -194,7 +194,8 @@ Each attempt of a job has its own results. Without --run, the command gets those
 latest attempt that has started.
 
 For an array, the directory gets a folder for each member with results, named by the
-member's number, and the file members.csv with the status and the values of all members.
+member's number, and the file members.csv with the status, the values and the metrics
+of all members.
 The results of an array are deleted with the array.`,
 		Example: `  berth job results train
   berth job results train out/monday

@@ -312,7 +312,7 @@ func jobExitError(j *model.Instance) error {
 		return model.Errorf(model.CodeConflict, "job %s: %s", j.Name, j.Message)
 	case j.JobArray != nil:
 		return arrayExitError(j)
-	case j.Array != "" && statusText(j) == statusSucceeded:
+	case j.Array != "" && j.JobStatus() == model.JobSucceeded:
 		return nil
 	case j.Array != "" && (r == nil || j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped):
 		return model.Errorf(model.CodeConflict, "%s", stateText(j))

@@ -1,0 +1,65 @@
+package agent
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+
+	"berth/agent/containerspec"
+	"berth/agent/locks"
+	"berth/model"
+	"berth/runtime"
+	"berth/runtime/jobmetrics"
+)
+
+// RunMetrics implements model.NodeService.
+func (a *Agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]jobmetrics.Summary, error) {
+	if err := (hostRuns{a}).WaitUntilSynced(ctx); err != nil {
+		return nil, err
+	}
+	runOn := map[string]string{} // by volume
+	a.mu.Lock()
+	for _, run := range request.Runs {
+		if id := containerspec.VolumeID(a.view.assignments[run]); id != "" && a.workers[run] != nil && a.workers[run].hasRun {
+			runOn[id] = run
+		}
+	}
+	a.mu.Unlock()
+	dirs := map[string]string{}
+	if len(runOn) > 0 {
+		list, err := a.cfg.Volumes.List(ctx)
+		if err != nil {
+			return nil, model.Errorf(model.CodeUnavailable, "node %s can't list its disks: %v", a.cfg.Facts.Name, err)
+		}
+		for _, v := range list {
+			if run := runOn[v.ID]; run != "" && v.Mounted {
+				dirs[run] = resultsDir(v.Path, run)
+			}
+		}
+	}
+	return a.results.Get(ctx, request, dirs), nil
+}
+
+func resultsDir(volume, run string) string { return filepath.Join(volume, runtime.DiskResults, run) }
+
+// saveMetrics stores the summary of the results of a job whose processes have ended. A failure doesn't delay the end of
+// the run. After a restart of the host, a lost run has no assignment, and may be no job.
+func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
+	a, id := w.agent, w.progress.mountedDisk
+	if id == "" || containerspec.IsTemporary(id) || job != nil && job.Kind != model.KindJob || a.results.IsSaved(w.run) || a.locks.TryLock(w.run, locks.Volume(id)) != "" {
+		return
+	}
+	list, err := a.cfg.Volumes.List(ctx)
+	if at := slices.IndexFunc(list, func(v runtime.Volume) bool { return v.ID == id }); at >= 0 {
+		dir := list[at].Path
+		if !list[at].Mounted { // the host was restarted; unmountDisk follows
+			dir, err = a.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: list[at].SizeMiB})
+		}
+		if err == nil {
+			err = a.results.Save(w.run, resultsDir(dir, w.run))
+		}
+	}
+	if err != nil {
+		a.warn("the metrics of a run can't be saved", err, "run", w.run)
+	}
+}

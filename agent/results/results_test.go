@@ -1,0 +1,94 @@
+package results
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"berth/runtime/jobmetrics"
+)
+
+func newStore(t *testing.T) (s *Store, dir string, get func() jobmetrics.Summary) {
+	logs, dir := t.TempDir(), t.TempDir()
+	s = New(func(run string) string { return filepath.Join(logs, run+".log") })
+	return s, dir, func() jobmetrics.Summary {
+		return append(s.Get(t.Context(), jobmetrics.Request{Runs: []string{"r"}, Curve: jobmetrics.Everything}, map[string]string{"r": dir}), jobmetrics.Summary{})[0]
+	}
+}
+
+// TestHostileFiles checks that a job can't read files of the host through its metrics, or block the agent.
+func TestHostileFiles(t *testing.T) {
+	secret := filepath.Join(t.TempDir(), "secret.json")
+	if err := os.WriteFile(secret, []byte(`{"password": "okapi"}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, test := range []struct {
+		problem string
+		create  func(path string) error
+	}{
+		{"is a link", func(path string) error { return os.Symlink(secret, path) }},
+		{"is a link", func(path string) error { return os.Symlink(strings.Repeat("../", 20)+secret, path) }},
+		{"is a link", func(path string) error { return os.Symlink("metrics.json", path) }},
+		{"isn't a regular file", func(path string) error { return unix.Mkfifo(path, 0o600) }},
+		{"isn't a regular file", func(path string) error { return os.Mkdir(path, 0o700) }},
+		{"more than 16 MB", func(path string) error { return errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, 1<<36)) }},
+	} {
+		s, dir, get := newStore(t)
+		if err := test.create(filepath.Join(dir, "metrics.json")); err != nil {
+			t.Fatal(err)
+		}
+		live := get()
+		if err := s.Save("r", dir); err != nil {
+			t.Fatal(err)
+		}
+		for _, got := range []jobmetrics.Summary{live, get()} {
+			if len(got.Metrics) > 0 || !strings.Contains(got.Problem, test.problem) || strings.Contains(got.Problem, dir) {
+				t.Errorf("got %+v, want the problem %q", got, test.problem)
+			}
+		}
+	}
+}
+
+func TestLifeOfMetrics(t *testing.T) {
+	s, dir, get := newStore(t)
+	want := func(when, loss string, points int) {
+		t.Helper()
+		got := get()
+		if got.Format("loss", -1) != loss || got.Problem != "" || points > 0 && len(got.Metrics[0].Curve.Steps) != points {
+			t.Errorf("%s: %+v, want the loss %s and %d points", when, got, loss, points)
+		}
+	}
+	write := func(name, text string) {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want("without a file", "", 0)
+	write("metrics.json", `{"loss": 3}`)
+	want("after the first object", "3", 0)
+	write("metrics.json", `{"lo`)
+	want("while the file is replaced", "3", 0)
+	write("log", "{\"loss\": 3}\n{\"loss\": 2}\n")
+	if err := os.Symlink("log", filepath.Join(dir, "metrics.jsonl")); err != nil {
+		t.Fatal(err)
+	}
+	want("with lines", "2", 2)
+	write("metrics.json", `{"loss": 1.5}`)
+	want("with both files", "1.5", 2)
+	for i := range jobmetrics.MaxFiles {
+		write(fmt.Sprint("checkpoint-", i), "")
+	}
+	if err := errors.Join(s.Save("r", dir), os.RemoveAll(dir)); err != nil {
+		t.Fatal(err)
+	}
+	want("after the end", "1.5", 2)
+	if got := get(); len(got.Files) != jobmetrics.MaxFiles || got.FileCount != jobmetrics.MaxFiles+3 || len(s.live) > 0 {
+		t.Errorf("%d of %d files are listed, and %d runs are in memory", len(got.Files), got.FileCount, len(s.live))
+	}
+}

@@ -1,0 +1,68 @@
+package uploads
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"berth/model"
+)
+
+// A spare is an archive that no instance needs any more. The store keeps spares so that a job can be submitted again with
+// the same code. Spares have limits of their own, so they never prevent an upload.
+const (
+	sparePrefix       = ".spare-"
+	maxSpareAge       = 14 * 24 * time.Hour
+	maxSparesOfUser   = model.MaxUploadBytes
+	maxSparesTogether = 16 * maxSparesOfUser // of an UploadGroup
+)
+
+// move renames an archive, and sets its time to now.
+func (s *Store) move(from, to string) error {
+	now, path := time.Now(), filepath.Join(s.dir, from)
+	if err := os.Chtimes(path, now, now); err != nil {
+		return err
+	}
+	return os.Rename(path, filepath.Join(s.dir, to))
+}
+
+// restoreSpare turns the spare with an id into an archive for which a user has minAge to create an instance.
+func (s *Store) restoreSpare(id string) {
+	s.moving.Lock()
+	defer s.moving.Unlock()
+	_ = s.move(sparePrefix+id, id) // usually there is no such spare
+}
+
+// removeSpares deletes the oldest spares that exceed a limit, and all spares if the disk is nearly full.
+func (s *Store) removeSpares() error {
+	var disk unix.Statfs_t
+	entries, err := os.ReadDir(s.dir)
+	if err = errors.Join(err, unix.Statfs(s.dir, &disk)); err != nil {
+		return err
+	}
+	var spares []fs.FileInfo
+	for _, entry := range entries {
+		if info, err := entry.Info(); err == nil && strings.HasPrefix(entry.Name(), sparePrefix) {
+			spares = append(spares, info)
+		}
+	}
+	slices.SortFunc(spares, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
+	hasSpace := disk.Bavail >= disk.Blocks/minFreeDivisor
+	ofUser, ofGroup := map[string]int64{}, map[string]int64{}
+	for _, spare := range spares {
+		user, _, _ := strings.Cut(strings.TrimPrefix(spare.Name(), sparePrefix), "-")
+		group, size := model.UploadGroup(user), max(spare.Size(), minSize)
+		if time.Since(spare.ModTime()) < maxSpareAge && ofUser[user]+size <= maxSparesOfUser && ofGroup[group]+size <= maxSparesTogether && hasSpace {
+			ofUser[user], ofGroup[group] = ofUser[user]+size, ofGroup[group]+size
+			continue
+		}
+		err = errors.Join(err, os.Remove(filepath.Join(s.dir, spare.Name())))
+	}
+	return err
+}

@@ -1,0 +1,109 @@
+package workload
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/model"
+	"berth/runtime/jobmetrics"
+)
+
+const (
+	// shownDigits is the number of significant digits of a metric in a table.
+	shownDigits = 5
+	// narrowMetrics is the number of metrics that a table shows without -o wide.
+	narrowMetrics = 6
+)
+
+// readMetrics returns the metrics of a job, or of all members of an array.
+func readMetrics(ctx context.Context, cl *client.Client, job string) ([]jobmetrics.Report, error) {
+	return cli.ListAll(ctx, client.Metrics(cl, job), client.ListOptions{})
+}
+
+// columns returns a column for each metric.
+func (m *memberMetrics) columns() (columns []output.Column[model.Instance]) {
+	for at, name := range m.names {
+		columns = append(columns, output.Column[model.Instance]{Title: metricTitle(name), Wide: at >= narrowMetrics, Cell: func(i *model.Instance) string {
+			summary := m.summaries[i.ID]
+			return summary.Format(name, shownDigits)
+		}})
+	}
+	return columns
+}
+
+// memberMetrics has the metrics for a list of the members of an array.
+type memberMetrics struct {
+	names     []string // of the first answer, because --watch prints the titles only once
+	summaries map[string]jobmetrics.Summary
+}
+
+// withMetrics returns a Fetcher that also reads the metrics, if the list is about an array. A caller who may not read
+// the metrics gets the list without these columns.
+func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[model.Instance] {
+	return func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
+		members, err := fetch(ctx, cl)
+		if err != nil || l.Array == "" || l.Array == "*" {
+			return members, err
+		}
+		reports, err := readMetrics(ctx, cl, l.Array)
+		if model.CodeOf(err) == model.CodeDenied {
+			return members, nil
+		}
+		if l.metrics.summaries == nil {
+			l.metrics.names = jobmetrics.Names(reports)
+		}
+		l.metrics.summaries = jobmetrics.ByInstance(reports)
+		return members, err
+	}
+}
+
+// problemNotes returns why metrics of a job are missing or incomplete.
+func (m *memberMetrics) problemNotes(job *model.Instance) []string {
+	if problem := m.summaries[job.ID].Problem; problem != "" {
+		return []string{job.Name + ": " + output.Sanitize(problem)}
+	}
+	return nil
+}
+
+func jobMetricsCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "metrics NAME",
+		Short: "Show what a job or an array has written to $BERTH_RESULTS/metrics.json",
+		Long: `Shows the last value of each key in the file $BERTH_RESULTS/metrics.json or
+metrics.jsonl of a job, or of each member of an array. The job may be running or ended.
+The file has one JSON object, or one object on each line. The web page also draws the
+curves.`,
+		Example: `  berth job metrics train
+  berth job metrics grid -o json | jq '.[].metrics'`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			reports, err := readMetrics(c.Context(), cl, args[0])
+			if err != nil {
+				return err
+			}
+			names := jobmetrics.Names(reports)
+			view := output.View[jobmetrics.Report]{Columns: []output.Column[jobmetrics.Report]{{Title: "NAME", Cell: func(r *jobmetrics.Report) string { return r.Name }}}}
+			for _, name := range names {
+				view.Columns = append(view.Columns, output.Column[jobmetrics.Report]{Title: metricTitle(name), Cell: func(r *jobmetrics.Report) string { return r.Format(name, shownDigits) }})
+			}
+			err = output.PrintList(a.Printer, view, reports)
+			hasProblem := false
+			for i := range reports {
+				if r := &reports[i]; r.Problem != "" && a.IsForPeople() {
+					hasProblem = true
+					a.PrintNote("%s: %s", r.Name, output.Sanitize(r.Problem))
+				}
+			}
+			if len(names) == 0 && !hasProblem && a.IsForPeople() {
+				a.PrintNote(`%s has no metrics: a job gets them by writing lines such as {"step": 1, "loss": 0.3} to $BERTH_RESULTS/metrics.json`, args[0])
+			}
+			return err
+		}),
+	}
+}
+
+func metricTitle(name string) string { return output.Sanitize(strings.ToUpper(name)) }

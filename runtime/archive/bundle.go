@@ -1,0 +1,83 @@
+package archive
+
+import (
+	"archive/tar"
+	"errors"
+	"io"
+	"path"
+	"strings"
+	"time"
+)
+
+// Bundle writes a tar archive of one directory that is put together from other archives.
+type Bundle struct {
+	out *tar.Writer
+	dir string
+	err error
+}
+
+// NewBundle returns a Bundle whose entries are below dir.
+func NewBundle(w io.Writer, dir string) *Bundle { return &Bundle{out: tar.NewWriter(w), dir: dir} }
+
+// AddFile adds a regular file.
+func (b *Bundle) AddFile(name string, content []byte) error {
+	if err := b.out.WriteHeader(&tar.Header{Name: path.Join(b.dir, name), Mode: 0o644, Size: int64(len(content)), ModTime: time.Now()}); err != nil {
+		return err
+	}
+	_, err := b.out.Write(content)
+	return err
+}
+
+// AddArchive adds the archive of one directory that write produces, and gives the directory a new name. No entry gets a
+// name outside of this directory. After an error the bundle can be continued, unless Err returns an error.
+func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
+	reader, writer := io.Pipe()
+	written := make(chan error, 1)
+	go func() {
+		err := write(writer)
+		writer.CloseWithError(err)
+		written <- err
+	}()
+	err := b.copyEntries(path.Join(b.dir, name), tar.NewReader(reader))
+	if err == nil {
+		_, err = io.Copy(io.Discard, reader)
+	}
+	reader.CloseWithError(err)
+	if writeErr := <-written; writeErr != nil {
+		return writeErr
+	}
+	return err
+}
+
+func (b *Bundle) copyEntries(dir string, in *tar.Reader) error {
+	rename := func(name string) string {
+		_, below, _ := strings.Cut(path.Clean("/" + name)[1:], "/")
+		return path.Join(dir, below)
+	}
+	for b.err == nil {
+		h, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		entry := &tar.Header{Typeflag: h.Typeflag, Name: rename(h.Name), Linkname: h.Linkname, Size: h.Size, Mode: h.Mode & 0o777, ModTime: h.ModTime}
+		switch h.Typeflag {
+		case tar.TypeLink:
+			entry.Linkname = rename(h.Linkname)
+		case tar.TypeReg, tar.TypeDir, tar.TypeSymlink:
+		default:
+			continue
+		}
+		if b.err = b.out.WriteHeader(entry); b.err == nil {
+			_, b.err = io.Copy(b.out, in) // #nosec G110 -- the archive isn't compressed
+		}
+	}
+	return b.err
+}
+
+// Err returns the error that has left an entry incomplete.
+func (b *Bundle) Err() error { return b.err }
+
+// Close writes the end of the archive.
+func (b *Bundle) Close() error { return b.out.Close() }

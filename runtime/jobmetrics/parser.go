@@ -1,0 +1,206 @@
+package jobmetrics
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"strconv"
+)
+
+// maxDepth limits the nesting of objects and lists.
+const maxDepth = 32
+
+// parser reads a sequence of JSON objects into a table. encoding/json can't do this work: it refuses NaN and Infinity,
+// which Python writes, and needs memory for all keys of an object.
+//
+// Each object at the top level or in a list is a record. The values of a record enter the table when the record is complete.
+type parser struct {
+	table *table
+	text  []byte
+	at    int
+	name  []byte // keys that lead to the current value, joined with dots
+
+	badLines, firstBadLine int
+	isCut                  bool // the text ends inside of an object
+}
+
+// parseLines parses a text. After an error, parsing goes on at the next line that begins with a brace.
+func (p *parser) parseLines(text []byte) {
+	p.text, p.at = text, 0
+	for p.skipSpace() {
+		start := p.at
+		p.name = p.name[:0]
+		if c := text[start]; (c == '{' || c == '[') && p.parseRecords(0) {
+			continue
+		}
+		if p.at >= len(text) {
+			p.isCut = true
+			return
+		}
+		if p.badLines++; p.badLines == 1 {
+			p.firstBadLine = p.lineOfError(start)
+		}
+		from := max(start, p.at-1) // the brace of the next line may have caused the error
+		next := bytes.Index(text[from:], []byte("\n{"))
+		if next < 0 {
+			return
+		}
+		p.at = from + next + 1
+	}
+}
+
+// lineOfError returns the number of the line with the error in the value that begins at start.
+func (p *parser) lineOfError(start int) int {
+	at := p.at
+	if at > start && p.text[at-1] == '\n' && p.text[at] == '{' { // the line before is incomplete
+		at--
+	}
+	return 1 + bytes.Count(p.text[:at], []byte("\n"))
+}
+
+// skipSpace reports whether a byte follows the white space.
+func (p *parser) skipSpace() bool {
+	for ; p.at < len(p.text); p.at++ {
+		if c := p.text[p.at]; c != ' ' && c != '\n' && c != '\r' && c != '\t' {
+			return true
+		}
+	}
+	return false
+}
+
+// accept skips white space, and the byte c if c follows.
+func (p *parser) accept(c byte) bool {
+	if !p.skipSpace() || p.text[p.at] != c {
+		return false
+	}
+	p.at++
+	return true
+}
+
+// parseRecords parses an object as a record, or a list.
+func (p *parser) parseRecords(depth int) bool {
+	if p.text[p.at] == '[' {
+		return p.parseList(depth, true)
+	}
+	var r record
+	if !p.parseObject(depth, &r) {
+		return false
+	}
+	p.table.add(&r)
+	return true
+}
+
+// parseObject adds the values of an object to a record. With a nil record, the values are ignored.
+func (p *parser) parseObject(depth int, r *record) bool {
+	p.at++
+	if p.accept('}') {
+		return true
+	}
+	outer := len(p.name)
+	for {
+		key, ok := p.parseString()
+		if !ok || !p.accept(':') {
+			return false
+		}
+		if outer > 0 {
+			p.name = append(p.name, '.')
+		}
+		p.name = append(p.name, key[:min(len(key), maxName+1)]...)
+		if !p.parseValue(depth+1, r, key) {
+			return false
+		}
+		if p.name = p.name[:outer]; !p.accept(',') {
+			return p.accept('}')
+		}
+	}
+}
+
+func (p *parser) parseValue(depth int, r *record, key []byte) bool {
+	switch {
+	case !p.skipSpace() || depth > maxDepth:
+		return false
+	case p.text[p.at] == '{':
+		return p.parseObject(depth, r)
+	case p.text[p.at] == '[':
+		return p.parseList(depth, r != nil)
+	}
+	v, ok := p.parseScalar()
+	if ok && r != nil && !v.isNull() {
+		r.add(p.table.find(p.name), key, v)
+	}
+	return ok
+}
+
+// parseList parses a list. If isWanted is set, the objects of the list are records, and its numbers replace the curve of
+// its key, as in the history of Keras. Lists in lists are ignored.
+func (p *parser) parseList(depth int, isWanted bool) bool {
+	p.at++
+	if p.accept(']') {
+		return true
+	}
+	var numbers *series
+	for ok := true; ok && p.skipSpace() && depth <= maxDepth; {
+		switch c := p.text[p.at]; {
+		case c == '{' && isWanted:
+			ok = p.parseRecords(depth + 1)
+		case c == '{' || c == '[' || !isWanted:
+			ok = p.parseValue(depth+1, nil, nil)
+		default:
+			var v value
+			if v, ok = p.parseScalar(); ok && v.isNumber {
+				numbers = p.table.addToList(numbers, p.name, v)
+			}
+		}
+		if ok && !p.accept(',') {
+			return p.accept(']')
+		}
+	}
+	return false
+}
+
+// parseScalar parses a text, a number, true, false or null.
+func (p *parser) parseScalar() (v value, ok bool) {
+	if p.text[p.at] == '"' {
+		v.text, ok = p.parseString()
+		return v, ok
+	}
+	length := bytes.IndexAny(p.text[p.at:], ",]} \n\r\t")
+	if length < 0 { // the next bytes may belong to the number
+		p.at = len(p.text)
+		return v, false
+	}
+	word := p.text[p.at : p.at+length]
+	p.at += length
+	switch string(word) {
+	case "null":
+		return v, true
+	case "true", "false":
+		return value{text: word}, true
+	}
+	number, err := strconv.ParseFloat(string(word), 64) // accepts NaN and Infinity
+	return value{number: number, isNumber: true}, err == nil || errors.Is(err, strconv.ErrRange)
+}
+
+// parseString returns the content of a string in quotes.
+func (p *parser) parseString() (text []byte, ok bool) {
+	if !p.accept('"') {
+		return nil, false
+	}
+	start, hasEscapes := p.at, false
+	for ; p.at < len(p.text) && p.text[p.at] != '\n'; p.at++ {
+		switch c := p.text[p.at]; {
+		case c == '\\':
+			hasEscapes = true
+			p.at++
+		case c == '"' && hasEscapes:
+			p.at++
+			var decoded string
+			err := json.Unmarshal(p.text[start-1:p.at], &decoded)
+			return []byte(decoded), err == nil
+		case c == '"':
+			p.at++
+			return p.text[start : p.at-1], true
+		}
+	}
+	return nil, false
+}

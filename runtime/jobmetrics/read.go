@@ -1,0 +1,88 @@
+package jobmetrics
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+)
+
+// Of a file with more than MaxBytes, Read takes the end, and evenly spaced samples of the rest.
+const (
+	MaxBytes   = 16 << 20
+	endBytes   = MaxBytes / 2
+	samples    = 128
+	sampleSize = (MaxBytes - endBytes) / samples
+)
+
+// Parse returns the summary of a finished metrics.json.
+func Parse(text []byte) Summary {
+	return Read("metrics.json", bytes.NewReader(text), int64(len(text)), true)
+}
+
+// Read returns the summary of a file with JSON objects. name is for messages. Unless isFinished is set, the job may
+// still write the file, so an incomplete last object isn't a problem.
+func Read(name string, file io.ReaderAt, size int64, isFinished bool) Summary {
+	p := &parser{table: newTable()}
+	read := p.readAll
+	if size > MaxBytes {
+		read = p.readSamples
+	}
+	if err := read(file, size); err != nil {
+		return Summary{Problem: fmt.Sprintf("%s can't be read: %v", name, err)}
+	}
+	s := Summary{Metrics: p.table.metrics()}
+	switch {
+	case size > MaxBytes && len(s.Metrics) == 0:
+		s.addProblem(fmt.Sprintf("%s has more than %d MB and no lines with a JSON object: write one object on each line", name, MaxBytes>>20))
+	case size > MaxBytes:
+		s.addProblem(fmt.Sprintf("%s has more than %d MB, so the curves come from samples of the file", name, MaxBytes>>20))
+	case p.badLines > 0 && len(s.Metrics) == 0:
+		s.addProblem(fmt.Sprintf(`line %d of %s isn't valid JSON: write one object such as {"loss": 0.3}, or one object on each line`, p.firstBadLine, name))
+	case p.badLines > 0:
+		s.addProblem(fmt.Sprintf("line %d of %s isn't a JSON object, and all such lines are left out", p.firstBadLine, name))
+	case p.isCut && isFinished:
+		s.addProblem(name + " ends in the middle of a JSON object, which is left out")
+	}
+	if p.table.isIncomplete {
+		s.addProblem(fmt.Sprintf("only the first %d keys of %s with names of up to %d bytes are shown", MaxMetrics, name, maxName))
+	}
+	return s
+}
+
+func (p *parser) readAll(file io.ReaderAt, size int64) error {
+	text, err := readPart(file, 0, size)
+	p.parseLines(bytes.TrimPrefix(text, []byte("\xef\xbb\xbf"))) // byte order mark
+	return err
+}
+
+func (p *parser) readSamples(file io.ReaderAt, size int64) error {
+	distance := (size - endBytes) / samples
+	for i := range int64(samples + 1) {
+		offset, length := i*distance, int64(sampleSize)
+		if i == samples {
+			offset, length = size-endBytes, endBytes
+		}
+		text, err := readPart(file, offset, length)
+		if err != nil {
+			return err
+		}
+		if i > 0 {
+			p.table.skip(float64(i*distance) / float64((i-1)*distance+sampleSize))
+			_, text, _ = bytes.Cut(text, []byte("\n{")) // the part begins somewhere in a line
+			text = append([]byte("{"), text...)
+		}
+		p.parseLines(text)
+	}
+	return nil
+}
+
+// readPart returns fewer bytes if the file has become shorter.
+func readPart(file io.ReaderAt, offset, length int64) ([]byte, error) {
+	text := make([]byte, length)
+	n, err := file.ReadAt(text, offset)
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return text[:n], err
+}

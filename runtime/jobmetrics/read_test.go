@@ -1,0 +1,122 @@
+package jobmetrics
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// describe returns the metrics as a text such as "loss=1 step[10:2 20:1]".
+func describe(s Summary) string {
+	var parts []string
+	for _, m := range s.Metrics {
+		text := m.Name + "=" + s.Format(m.Name, -1)
+		if c := m.Curve; c != nil {
+			var points []string
+			for i, step := range c.Steps {
+				value, _ := json.Marshal(c.Values[i])
+				points = append(points, fmt.Sprintf("%g:%s", step, value))
+			}
+			text += fmt.Sprint(" ", c.Axis, points)
+		}
+		parts = append(parts, text)
+	}
+	return strings.Join(parts, ", ")
+}
+
+var files = []struct{ text, want, problem string }{
+	{"", "", ""},
+	{"\xef\xbb\xbf{\n \"loss\": 0.25,\n \"ok\": true,\n \"model\": \"r\\u00e9s\",\n \"none\": null\n}", "loss=0.25, ok=true, model=rés", ""},
+	{`{"a": NaN, "b": Infinity, "c": -Infinity, "d": 1e999}`, "a=NaN, b=Infinity, c=-Infinity, d=Infinity", ""},
+	{`{"val": {"loss": 1, "top": {"1": 2}}, "matrix": [[1, 2], [3, 4]]}`, "val.loss=1, val.top.1=2", ""},
+	{"{\"loss\": 2, \"epoch\": 0, \"step\": 10}\n{\"loss\": NaN, \"epoch\": 0, \"step\": 20}\n", "loss=NaN step[10:2 20:null], epoch=0, step=20", ""},
+	{"{\"step\": 5, \"loss\": 2}\n{\"step\": 0, \"loss\": 1}", "step=0, loss=1 [1:2 2:1]", ""},
+	{`{"loss": 3}{"loss": 2}`, "loss=2 [1:3 2:2]", ""},
+	{`{"loss": [3, 2, 1]}`, "loss=1 [1:3 2:2 3:1]", ""},
+	{`[{"epoch": 1, "loss": 3}, {"epoch": 2, "loss": 2}]`, "epoch=2, loss=2 epoch[1:3 2:2]", ""},
+	{`{"log": [{"step": 1, "loss": 3}, {"step": 2, "loss": 2}]}`, "log.step=2, log.loss=2 step[1:3 2:2]", ""},
+	{"{\"loss\": 2}\n{\"new\": 1, \"loss\": 1", "loss=2", "ends in the middle"},
+	{"{\"loss\": 2}\n{\"loss\": 1.\n{\"loss\": 0}\n", "loss=0 [1:2 2:0]", "line 2 of"},
+	{"{\"loss\": 2}\n{\"lo\n{\"loss\": 0}\nDone\n", "loss=0 [1:2 2:0]", "line 2 of"},
+	{"{\n'loss': 2}", "", "line 2 of metrics.json isn't valid JSON"},
+	{"0.5\n", "", "line 1 of metrics.json isn't valid JSON"},
+	{strings.Repeat(`{"a":`, 100_000), "", "isn't valid JSON"},
+	{strings.Repeat("[", 100_000), "", "isn't valid JSON"},
+	{`{"a": "\`, "", "ends in the middle"},
+	{`{"` + strings.Repeat("k", maxName+1) + `": 1, "` + strings.Repeat("k", maxName) + `": 2}`, strings.Repeat("k", maxName) + "=2", "only the first"},
+	{`{"a": "` + strings.Repeat("t", maxText+1) + `"}`, "a=" + strings.Repeat("t", maxText) + "…", ""},
+}
+
+func TestParse(t *testing.T) {
+	for _, file := range files {
+		s := Parse([]byte(file.text))
+		if got := describe(s); got != file.want || !strings.Contains(s.Problem, file.problem) || file.problem == "" && s.Problem != "" {
+			t.Errorf("%.100q gives %q with the problem %q, want %q and %q", file.text, got, s.Problem, file.want, file.problem)
+		}
+	}
+	const half = "{\"loss\": 2}\n{\"loss\": 1"
+	if s := Read("f", strings.NewReader(half), int64(len(half)), false); describe(s) != "loss=2" || s.Problem != "" {
+		t.Errorf("a line that is being written gives %+v", s)
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	for _, file := range files {
+		f.Add([]byte(file.text))
+	}
+	f.Fuzz(func(t *testing.T, text []byte) {
+		s, path := Parse(text), filepath.Join(t.TempDir(), "saved")
+		if err := Save(path, s); err != nil {
+			t.Fatal(err)
+		}
+		for _, curve := range []string{Everything, "loss", ""} {
+			if loaded, err := Load(path, curve); err != nil || !cmp.Equal(loaded, s.WithCurve(curve)) {
+				t.Errorf("with curve %q, saved %+v and loaded %+v: %v", curve, s, loaded, err)
+			}
+		}
+	})
+}
+
+// TestLargestAnswer checks that thousands of keys give MaxMetrics, and that the worst answer fits the limit of cluster/link.
+func TestLargestAnswer(t *testing.T) {
+	text := "{"
+	for i := range 2000 {
+		text += fmt.Sprintf(`"%04d%s": "%s",`, i, strings.Repeat("<", maxName-4), strings.Repeat("<", 200))
+	}
+	s := Parse([]byte(text + `"last": 1}`))
+	encoded, _ := json.Marshal(s)
+	if len(s.Metrics) != MaxMetrics || !strings.Contains(s.Problem, "first 100 keys") || MaxRuns*len(encoded) > 7<<19 {
+		t.Errorf("%d metrics in %d bytes, with the problem %q", len(s.Metrics), len(encoded), s.Problem)
+	}
+}
+
+// endlessLines is a file of any size whose lines have 64 bytes, with the number of the line as step.
+type endlessLines struct{ bytesRead int }
+
+func (f *endlessLines) ReadAt(p []byte, offset int64) (int, error) {
+	var text bytes.Buffer
+	for line := offset / 64; text.Len() < len(p)+64; line++ {
+		fmt.Fprintf(&text, "{\"step\": %20d, \"loss\": %23d}\n", line, -line)
+	}
+	f.bytesRead += len(p)
+	return copy(p, text.Bytes()[offset%64:]), nil
+}
+
+func TestLongFiles(t *testing.T) {
+	for _, lines := range []int64{MaxPoints + 1, 10_000, 1 << 34} {
+		file := &endlessLines{}
+		s := Read("f", file, 64*lines, true)
+		c := s.Metrics[1].Curve
+		if n := len(c.Steps); file.bytesRead > MaxBytes || n > MaxPoints || n < MaxPoints-2 || c.Steps[0] != 0 || c.Steps[n-1] != float64(lines-1) || *s.Metrics[1].Value != float64(1-lines) {
+			t.Errorf("%d lines: read %d bytes, and got the steps %v", lines, file.bytesRead, c.Steps)
+		}
+		if middle := c.Steps[len(c.Steps)/2] / float64(lines); middle < 0.45 || middle > 0.55 {
+			t.Errorf("%d lines: the steps aren't evenly spaced: %v", lines, c.Steps)
+		}
+	}
+}

@@ -1,0 +1,199 @@
+// Package jobmetrics turns the JSON that a job writes to $BERTH_RESULTS/metrics.json into a small summary: the last value
+// of each metric, and a curve with few points. The file is hostile input, so time, memory and the size of the summary have
+// limits that don't depend on the file.
+package jobmetrics
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"os"
+	"slices"
+	"strconv"
+)
+
+// Limits of a summary.
+const (
+	MaxMetrics = 100
+	MaxPoints  = 60
+	MaxFiles   = 50
+	maxName    = 80 // bytes of the name of a metric
+	maxText    = 80 // bytes of a value that is a text
+	// MaxRuns limits the runs of a Request, so that the largest answer of a node has less than 4 MiB.
+	MaxRuns = 32
+)
+
+// Everything is the value of Request.Curve that asks for all curves and for the list of files.
+const Everything = "*"
+
+// Request asks a node for the summaries of runs.
+type Request struct {
+	Runs  []string `json:"runs"`
+	Curve string   `json:"curve,omitempty"` // name of the metric whose curve is wanted, or Everything
+}
+
+// Summary describes the results of a run.
+type Summary struct {
+	Run     string       `json:"run"`
+	Metrics []Metric     `json:"metrics,omitempty" doc:"in the order of the file"`
+	Problem string       `json:"problem,omitempty" doc:"why metrics are missing or incomplete"`
+	Files   []ResultFile `json:"files,omitempty" doc:"some of the entries of $BERTH_RESULTS; only with curve=*"`
+	// FileCount stops at a limit, because a directory can have millions of entries.
+	FileCount int `json:"file_count,omitempty" doc:"number of entries in $BERTH_RESULTS, counted up to 1000"`
+}
+
+// ResultFile is an entry of the directory $BERTH_RESULTS.
+type ResultFile struct {
+	Name  string `json:"name"`
+	Size  int64  `json:"size_bytes"`
+	IsDir bool   `json:"directory,omitempty"`
+}
+
+// Metric has the last value of a key.
+type Metric struct {
+	Name  string   `json:"name" doc:"the keys of nested objects are joined with dots"`
+	Value *float64 `json:"value,omitempty" doc:"absent if the last value is no finite number"`
+	Text  string   `json:"text,omitempty" doc:"instead of value: NaN, Infinity, -Infinity, true, false, or a text"`
+	Curve *Curve   `json:"curve,omitempty" doc:"absent if the metric has only one value, or if the request doesn't ask for the curve"`
+}
+
+// Curve has at most MaxPoints values of a metric, including the first and the last value.
+type Curve struct {
+	Axis   string     `json:"axis,omitempty" doc:"the key that steps come from, such as step or epoch; absent: steps count the values"`
+	Steps  []float64  `json:"steps" doc:"ascending"`
+	Values []*float64 `json:"values" doc:"one for each step; null: NaN or infinite"`
+}
+
+// Report is the summary of the latest run of a job, or of a member of an array.
+type Report struct {
+	Instance string `json:"instance"`
+	Name     string `json:"name"`
+	Summary
+}
+
+// IsEmpty reports whether the run has left nothing.
+func (s *Summary) IsEmpty() bool { return len(s.Metrics) == 0 && s.Problem == "" && s.FileCount == 0 }
+
+// WithCurve returns a copy with only the parts that a Request with this Curve asks for.
+func (s Summary) WithCurve(name string) Summary {
+	if name == Everything {
+		return s
+	}
+	s.Metrics, s.Files = slices.Clone(s.Metrics), nil
+	for i := range s.Metrics {
+		if s.Metrics[i].Name != name {
+			s.Metrics[i].Curve = nil
+		}
+	}
+	return s
+}
+
+// Format returns the last value of a metric with the given number of significant digits (-1: all digits). The result
+// is empty if the run has no such metric.
+func (s *Summary) Format(name string, digits int) string {
+	at := s.indexOf(name)
+	switch {
+	case at < 0:
+		return ""
+	case s.Metrics[at].Value == nil:
+		return s.Metrics[at].Text
+	}
+	value := *s.Metrics[at].Value
+	if value == float64(int64(value)) {
+		return strconv.FormatInt(int64(value), 10)
+	}
+	return strconv.FormatFloat(value, 'g', digits, 64)
+}
+
+func (s *Summary) indexOf(name string) int {
+	return slices.IndexFunc(s.Metrics, func(m Metric) bool { return m.Name == name })
+}
+
+// Merge adds the summary of a second file. The values of the second file win, but a curve isn't replaced by a single value.
+func (s *Summary) Merge(second Summary) {
+	for _, m := range second.Metrics {
+		switch at := s.indexOf(m.Name); {
+		case at >= 0 && m.Curve == nil:
+			s.Metrics[at].Value, s.Metrics[at].Text = m.Value, m.Text
+		case at >= 0:
+			s.Metrics[at] = m
+		case len(s.Metrics) < MaxMetrics:
+			s.Metrics = append(s.Metrics, m)
+		}
+	}
+	s.addProblem(second.Problem)
+}
+
+func (s *Summary) addProblem(problem string) {
+	if s.Problem != "" && problem != "" {
+		s.Problem += "; "
+	}
+	s.Problem += problem
+}
+
+// Names returns the first MaxMetrics names of the metrics in all reports, in the order of their first appearance.
+func Names(reports []Report) (names []string) {
+	isKnown := map[string]bool{}
+	for i := range reports {
+		for _, m := range reports[i].Metrics {
+			if !isKnown[m.Name] && len(names) < MaxMetrics {
+				isKnown[m.Name], names = true, append(names, m.Name)
+			}
+		}
+	}
+	return names
+}
+
+// ByInstance returns the summaries by the ids of their instances.
+func ByInstance(reports []Report) map[string]Summary {
+	summaries := make(map[string]Summary, len(reports))
+	for i := range reports {
+		summaries[reports[i].Instance] = reports[i].Summary
+	}
+	return summaries
+}
+
+// Suffix is appended to the path of a run's log to get the path of the run's saved summary.
+const Suffix = ".metrics"
+
+// Save writes a summary to a file. The first line has the last values, the second line the files, and each further line
+// one curve, so that Load decodes only the lines that a request needs.
+func Save(path string, s Summary) error {
+	var text bytes.Buffer
+	lines := json.NewEncoder(&text)
+	err := errors.Join(lines.Encode(s.withoutCurves()), lines.Encode(s.Files))
+	for _, m := range s.Metrics {
+		err = errors.Join(err, lines.Encode(m.Curve))
+	}
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(path+".new", text.Bytes(), 0o600); err != nil {
+		return err
+	}
+	return os.Rename(path+".new", path)
+}
+
+// withoutCurves relies on the rule that no metric has an empty name.
+func (s Summary) withoutCurves() Summary { return s.WithCurve("") }
+
+// Load returns the summary that Save has written, as WithCurve(curve) would return it.
+func Load(path, curve string) (s Summary, err error) {
+	text, err := os.ReadFile(path) // #nosec G304 -- a file of the agent
+	if err != nil {
+		return s, err
+	}
+	lines := bytes.Split(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
+	if err := json.Unmarshal(lines[0], &s); err != nil || len(lines) != 2+len(s.Metrics) {
+		return Summary{}, errors.New("the saved summary is damaged")
+	}
+	if curve == Everything {
+		err = json.Unmarshal(lines[1], &s.Files)
+	}
+	for i := range s.Metrics {
+		if m := &s.Metrics[i]; curve == Everything || curve == m.Name {
+			err = errors.Join(err, json.Unmarshal(lines[2+i], &m.Curve))
+		}
+	}
+	return s, err
+}

@@ -1,0 +1,193 @@
+package jobmetrics
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// axisKeys are the keys that say how far a job has come, the best key first.
+var axisKeys = []string{"step", "global_step", "_step", "steps", "iteration", "iter", "epoch"}
+
+// value is a number, a text, or null.
+type value struct {
+	number   float64
+	isNumber bool
+	text     []byte
+}
+
+func (v *value) isNull() bool { return !v.isNumber && v.text == nil }
+
+func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
+
+// record has the values of one object.
+type record struct {
+	entries []entry
+	axis    string // one of axisKeys; empty: the object has none
+	step    float64
+}
+
+type entry struct {
+	series *series
+	value  value
+}
+
+// add notes a value. s is nil if the table has no room for the key.
+func (r *record) add(s *series, key []byte, v value) {
+	rank := slices.IndexFunc(axisKeys, func(k string) bool { return k == string(key) })
+	if rank >= 0 && v.isNumber && isFinite(v.number) && (r.axis == "" || rank < slices.Index(axisKeys, r.axis)) {
+		r.axis, r.step = axisKeys[rank], v.number
+	}
+	if s != nil && len(r.entries) < 2*MaxMetrics { // an object can repeat a key
+		s.isAxis = rank >= 0
+		r.entries = append(r.entries, entry{s, v})
+	}
+}
+
+// table has a series for each of the first MaxMetrics keys.
+type table struct {
+	byName       map[string]*series
+	all          []*series
+	isIncomplete bool // a key was left out
+}
+
+func newTable() *table { return &table{byName: map[string]*series{}} }
+
+// find returns the series with a name, which may be new. The result is nil if the key is left out.
+func (t *table) find(name []byte) *series {
+	if s := t.byName[string(name)]; s != nil || len(name) == 0 {
+		return s
+	}
+	if len(t.all) == MaxMetrics || len(name) > maxName {
+		t.isIncomplete = true
+		return nil
+	}
+	s := &series{name: string(name)}
+	t.byName[s.name], t.all = s, append(t.all, s)
+	return s
+}
+
+func (t *table) add(r *record) {
+	for _, e := range r.entries {
+		e.series.add(e.value, r.axis, r.step)
+	}
+}
+
+// addToList adds a number of a list, and returns the series of the list. s is nil for the first number.
+func (t *table) addToList(s *series, name []byte, v value) *series {
+	if s == nil {
+		if s = t.find(name); s == nil {
+			return nil
+		}
+		*s = series{name: s.name, points: s.points[:0]}
+	}
+	s.add(v, "", 0)
+	return s
+}
+
+// skip estimates the number of values in a part of the file that isn't read. factor is the offset at the end of the part,
+// divided by the offset at its beginning.
+func (t *table) skip(factor float64) {
+	for _, s := range t.all {
+		s.count = math.Round(s.count * factor)
+	}
+}
+
+func (t *table) metrics() (metrics []Metric) {
+	for _, s := range t.all {
+		m := Metric{Name: strings.ToValidUTF8(s.name, "?")}
+		switch v := s.last; {
+		case v.isNull():
+			continue // the key was only in an incomplete object
+		case !v.isNumber && len(v.text) > maxText:
+			m.Text = strings.ToValidUTF8(string(v.text[:maxText]), "") + "…"
+		case !v.isNumber:
+			m.Text = strings.ToValidUTF8(string(v.text), "?")
+		case isFinite(v.number):
+			m.Value = &v.number
+		default:
+			m.Text = strings.NewReplacer("+Inf", "Infinity", "-Inf", "-Infinity").Replace(strconv.FormatFloat(v.number, 'g', -1, 64))
+		}
+		m.Curve = s.curve()
+		metrics = append(metrics, m)
+	}
+	return metrics
+}
+
+// maxKeptPoints limits the memory of a series. At the limit, every second point is dropped.
+const maxKeptPoints = 2048
+
+// series has the values of one key.
+type series struct {
+	name   string
+	isAxis bool // the key is one of axisKeys, and gets no curve
+	last   value
+	count  float64 // of the numbers, including the estimate for unread parts of the file
+	newest point
+	points []point
+	// After a kept point, the next gap numbers are dropped. skipped counts these numbers.
+	gap, skipped int
+	axis         string // empty: the records have no common axis that only goes forward
+}
+
+type point struct{ count, step, value float64 }
+
+func (s *series) add(v value, axis string, step float64) {
+	if s.last = v; !v.isNumber {
+		return
+	}
+	if len(s.points) == 0 {
+		s.axis = axis
+	} else if axis != s.axis || step < s.newest.step {
+		s.axis = ""
+	}
+	s.count++
+	s.newest = point{s.count, step, v.number}
+	if s.skipped++; s.skipped <= s.gap {
+		return
+	}
+	s.points, s.skipped = append(s.points, s.newest), 0
+	if len(s.points) > maxKeptPoints {
+		for i := range maxKeptPoints/2 + 1 {
+			s.points[i] = s.points[2*i]
+		}
+		s.points, s.gap = s.points[:maxKeptPoints/2+1], 2*s.gap+1
+	}
+}
+
+// curve returns points that are evenly spaced along the axis; nil: the series has fewer than two numbers.
+func (s *series) curve() *Curve {
+	if s.isAxis || len(s.points) < 2 {
+		return nil
+	}
+	points := s.points
+	if s.skipped > 0 {
+		points = append(points, s.newest)
+	}
+	c, stepOf := &Curve{Axis: s.axis}, func(p point) float64 { return p.step }
+	if length := s.newest.step - points[0].step; s.axis == "" || length == 0 || !isFinite(length) {
+		c.Axis, stepOf = "", func(p point) float64 { return p.count }
+	}
+	first, last := stepOf(points[0]), stepOf(s.newest)
+	next := first
+	for i, p := range points {
+		isLast := i == len(points)-1
+		if !isLast && len(points) > MaxPoints && (stepOf(p) < next || len(c.Steps) == MaxPoints-1) {
+			continue
+		}
+		c.Steps, c.Values = append(c.Steps, stepOf(p)), append(c.Values, rounded(p.value))
+		distance := (last - first) / (MaxPoints - 1)
+		next = first + distance*(math.Floor((stepOf(p)-first)/distance)+1)
+	}
+	return c
+}
+
+// rounded returns a number with six significant digits, which keeps answers small; nil: the number isn't finite.
+func rounded(x float64) *float64 {
+	short, err := strconv.ParseFloat(strconv.FormatFloat(x, 'g', 6, 64), 64)
+	if err != nil || !isFinite(short) {
+		return nil
+	}
+	return &short
+}
