@@ -60,6 +60,7 @@ type CreateReservationRequest struct {
 	GPUCount        int       `json:"gpu_count" required:"true"`
 	GPUType         string    `json:"gpu_type,omitempty" doc:"accepted GPU types, separated by commas; default: any"`
 	Node            string    `json:"node,omitempty" doc:"id or host name of the node whose GPUs are reserved; default: the cluster chooses"`
+	PreferredGPUs   []string  `json:"preferred_gpus,omitempty" maxItems:"1024" doc:"UUIDs; the cluster chooses among these GPUs if enough of them can be reserved, and otherwise among all GPUs"`
 	From            time.Time `json:"from,omitzero" doc:"default: now"`
 	Until           time.Time `json:"until,omitzero" doc:"the end; or use duration_seconds"`
 	DurationSeconds int64     `json:"duration_seconds,omitempty" minimum:"0" maximum:"31622400" doc:"instead of until"`

@@ -40,6 +40,7 @@ type CreateReservation struct {
 	From      time.Time `cbor:"8,keyasint,omitzero"`  // zero: now
 	Until     time.Time `cbor:"9,keyasint,omitzero"`
 	Seconds   int64     `cbor:"10,keyasint,omitempty"` // length of the period, if Until is zero
+	Preferred []string  `cbor:"11,keyasint,omitempty"` // UUIDs of GPUs, for fit.PreferGPUs
 }
 
 func (c *CreateReservation) apply(t *entryTx) error {
@@ -54,7 +55,7 @@ func (c *CreateReservation) apply(t *entryTx) error {
 	if err := cmp.Or(r.Validate(t.at), checkNewID("reservation", r.ID, reservations.Get(t, "id", r.ID)), t.calendar.checkNew(r, w)); err != nil {
 		return err
 	}
-	uuids := fit.ChooseGPUs(r, t.calendar.findFreeHosts(r, c.Node, nil), r.GPUCount, t.at)
+	uuids := fit.ChooseGPUs(r, fit.PreferGPUs(t.calendar.findFreeHosts(r, c.Node, nil), c.Preferred, r.GPUCount), r.GPUCount, t.at)
 	if len(uuids) < r.GPUCount {
 		return t.calendar.explainShortage(r, len(uuids))
 	}

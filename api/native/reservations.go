@@ -141,7 +141,7 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 	if err := cmp.Or(fromErr, untilErr, err); err != nil {
 		return nil, err
 	}
-	cmd := &state.CreateReservation{Name: b.Name, Workspace: w.ID, User: b.User, GPUCount: b.GPUCount, GPUType: b.GPUType, From: from, Until: until, Seconds: b.DurationSeconds}
+	cmd := &state.CreateReservation{Name: b.Name, Workspace: w.ID, User: b.User, GPUCount: b.GPUCount, GPUType: b.GPUType, From: from, Until: until, Seconds: b.DurationSeconds, Preferred: b.PreferredGPUs}
 	if b.Workspace == "" {
 		cmd.User = cmp.Or(b.User, v.Caller.User)
 	}

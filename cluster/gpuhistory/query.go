@@ -180,7 +180,7 @@ func (b *query) addReservations() {
 			if b.CanSee(r.Workspace) {
 				shown.User, shown.Workspace = r.User, r.Workspace
 			}
-			if h := b.hosts[part.Node]; shown.GPUs != nil && b.overlaps(r.From, r.Until) {
+			if h := b.hosts[part.Node]; shown.GPUs != nil {
 				h.Reservations = append(h.Reservations, shown)
 			}
 		}

@@ -37,7 +37,7 @@ type HostLanes struct {
 	Lanes        []Lane            `json:"lanes" doc:"by index"`
 	Runs         []LaneRun         `json:"runs" doc:"by start"`
 	Outages      []Outage          `json:"outages" doc:"by start"`
-	Reservations []LaneReservation `json:"reservations" doc:"only reservations that haven't ended"`
+	Reservations []LaneReservation `json:"reservations" doc:"all reservations that haven't ended, also those after the period: they say until when a GPU is free"`
 }
 
 // Lane is a GPU. MIG slices are on the lane of their GPU.

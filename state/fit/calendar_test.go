@@ -74,3 +74,18 @@ func TestChoiceStopsFewRuns(t *testing.T) {
 		}
 	}
 }
+
+func TestPreferredGPUsCountOnlyIfEnoughAreFree(t *testing.T) {
+	hosts := []FreeHost{{GPUs: []FreeGPU{{UUID: "a"}, {UUID: "b"}}}, {GPUs: []FreeGPU{{UUID: "c"}, {UUID: "d"}, {UUID: "e"}}}}
+	for count, want := range map[int]string{2: "de", 3: "abcde"} {
+		got := ""
+		for _, h := range PreferGPUs(hosts, []string{"e", "d", "d", "taken"}, count) {
+			for _, g := range h.GPUs {
+				got += g.UUID
+			}
+		}
+		if got != want {
+			t.Errorf("%d GPUs are chosen among %q, want %q", count, got, want)
+		}
+	}
+}

@@ -38,6 +38,21 @@ func (c choiceCost) plus(o choiceCost) choiceCost {
 	return choiceCost{c.isAway, c.displaced + o.displaced, c.taken + o.taken, c.added + o.added, c.idle + o.idle}
 }
 
+// PreferGPUs returns the hosts with only the preferred GPUs, or the unchanged hosts if fewer than count of these GPUs are free.
+func PreferGPUs(hosts []FreeHost, preferred []string, count int) []FreeHost {
+	var narrowed []FreeHost
+	for _, h := range hosts {
+		h.GPUs = slices.DeleteFunc(slices.Clone(h.GPUs), func(g FreeGPU) bool { return !slices.Contains(preferred, g.UUID) })
+		if count -= len(h.GPUs); len(h.GPUs) > 0 {
+			narrowed = append(narrowed, h)
+		}
+	}
+	if count > 0 {
+		return hosts
+	}
+	return narrowed
+}
+
 // ChooseGPUs returns the UUIDs of count GPUs for a reservation, or of all GPUs if the hosts have fewer. ChooseGPUs
 // takes as few hosts as possible, and then the GPUs with the lowest cost (choiceCost).
 func ChooseGPUs(r *model.Reservation, hosts []FreeHost, count int, now time.Time) (uuids []string) {

@@ -65,11 +65,11 @@ func TestLists(t *testing.T) {
 	if _, err := mary.Instances.Create(t.Context(), daemon.NewInstance("large", "demo", 8)); err != nil { // waits for the GPU of "other"
 		t.Fatal(err)
 	}
-	q.do("whose turn is next", browser.Open(q.address("")), browser.SeeText("Next is mary with large: no other user waits."), browser.SeeText("Recent GPU time"))
+	q.do("whose turn is next", browser.Open(q.address("")), browser.ClickText("Whose turn is next"), browser.SeeText("Next is mary with large: no other user waits."), browser.SeeText("Recent GPU time"))
 	if err := q.b.Screenshot("../../build/web/turns.png"); err != nil {
 		t.Error(err)
 	}
-	q.do("the queue", browser.SeeText("Expected start: unknown, because other (root) has no end"), browser.ClickText("large"),
+	q.do("the queue", browser.Click(`dialog [aria-label="Close"]`), browser.SeeText("no known start other (root) has no end"), browser.ClickText("large"),
 		browser.SeeText("Position 1 in the queue"), browser.SeeText("With --gpus 7 it would start now"))
 	if err := q.b.Screenshot("../../build/web/queue.png"); err != nil {
 		t.Error(err)

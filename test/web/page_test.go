@@ -20,9 +20,9 @@ func TestFromCreateToStop(t *testing.T) {
 	opened := strings.Fields(d.Run("ui", "--no-open"))
 	u := p.address("")
 	u.Fragment = strings.TrimPrefix(opened[0], u.String()+"#")
-	p.do("the overview", browser.Open(u), browser.SeeText("0 of 8"))
+	p.do("the timeline", browser.Open(u), browser.SeeText("All 8 GPUs are free"))
 
-	p.do("the form", browser.ClickText("New instance"), browser.Click(`input[value="demo"]`),
+	p.do("the form", browser.ClickText("New run"), browser.Click(`input[value="demo"]`),
 		browser.Fill(`input[name="name"]`, "nb"), browser.Fill(`input[name="memory"]`, "0.125"), browser.Fill(`input[name="storage"]`, "0.0625"),
 		browser.SeeText("Would start now"), browser.ClickText("Create instance"))
 	p.do("its start", browser.SeeText("Running"))

@@ -48,7 +48,7 @@ func TestScreens(t *testing.T) {
 	}{{"admin", d.Client}, {"owner", owner}, {"member", member}} {
 		p := newPage(t, d)
 		p.signIn(user.c, "")
-		p.do("the timeline shows the reservations", browser.WaitFor(`document.querySelectorAll('.timeline .period').length === 2`))
+		p.do("the timeline shows the reservations", browser.WaitFor(`document.querySelectorAll('section.reserved li').length === 2`))
 		paths := screens
 		if user.role == "admin" {
 			paths = slices.Concat(screens, []string{"instances/" + nb.ID, "hosts/" + nb.LatestRun.Node, "people?tab=keys", "people?tab=audit"})

@@ -5,6 +5,14 @@ type Schemas = components["schemas"];
 
 export type Instance = Schemas["Instance"];
 export type Reservation = Schemas["Reservation"];
+export type CreateReservationRequest = Schemas["CreateReservationRequest"];
+export type Timeline = Schemas["Timeline"];
+export type HostLanes = Schemas["HostLanes"];
+export type Lane = Schemas["Lane"];
+export type LaneRun = Schemas["LaneRun"];
+export type LaneReservation = Schemas["LaneReservation"];
+export type IdleSpan = Schemas["IdleSpan"];
+export type Outage = Schemas["Outage"];
 export type Run = Schemas["Run"];
 export type Node = Schemas["Node"];
 export type Device = Schemas["Device"];

@@ -14,7 +14,6 @@ import { AddHost } from "./hosts/add";
 import { Capacity } from "./hosts/capacity";
 import { Gpus, holdersOf } from "./hosts/cells";
 import { HostScreen } from "./hosts/host";
-import { Reservations } from "./hosts/reservations";
 import { Servers } from "./hosts/servers";
 import { hostState } from "./hosts/state";
 import { FreeGpus, gpuSummary } from "./hosts/summary";
@@ -59,7 +58,6 @@ function HostList() {
           <Host key={node.id} node={node} devices={byNode.get(node.id) ?? []} readings={readings.value.value} />
         ))}
       </ul>
-      {all && <Reservations nodes={all} />}
       {all && <Servers />}
       {isAdding.value && <AddHost onClose={() => (isAdding.value = false)} />}
     </>

@@ -4,8 +4,8 @@ import { Create } from "./create";
 import { Hosts } from "./hosts";
 import { Instances, Jobs } from "./instances";
 import { Money } from "./money";
-import { Overview } from "./overview";
 import { People } from "./people";
+import { Home } from "./timeline";
 
 export interface Screen {
   /** The first part of the path below /ui/. The screen itself reads the rest of the path. */
@@ -23,7 +23,7 @@ export interface Screen {
 }
 
 export const screens: Screen[] = [
-  { path: "", title: "Timeline", view: Overview, key: "t", isWide: true, icon: "M3 5h8M7 10h10M3 15h6M13 15h4" },
+  { path: "", title: "Timeline", view: Home, key: "t", isWide: true, icon: "M3 5h8M7 10h10M3 15h6M13 15h4" },
   { path: "instances", title: "Instances", view: Instances, key: "i", icon: "M4 4h12v9H4zM7 17h6M10 13v4" },
   { path: "jobs", title: "Jobs", view: Jobs, key: "j", icon: "M4 4h5v5H4zM11 4h5v5h-5zM4 11h5v5H4zM11 11h5v5h-5z" },
   { path: "hosts", title: "Hosts", view: Hosts },

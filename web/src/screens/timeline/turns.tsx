@@ -1,7 +1,9 @@
 // Whose turn is next in the queue, and why.
+import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { withWorkspace } from "../../commands";
-import { Card, Empty, Failure } from "../../components/basics";
+import { Dialog } from "../../components/basics";
+import { Bone, Problem } from "../../components/parts";
 import { short } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";
@@ -13,6 +15,22 @@ const shown = 20;
 const hours = (ms = 0) => `${short(ms / 3_600_000)} h`;
 
 export function Turns() {
+  const isOpen = useSignal(false);
+  return (
+    <>
+      <button type="button" class="quiet" onClick={() => (isOpen.value = true)}>
+        Whose turn is next
+      </button>
+      {isOpen.value && (
+        <Dialog title="Whose turn is next" onClose={() => (isOpen.value = false)}>
+          <Report />
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+function Report() {
   const fair = useResource(() => bodyOf(api.GET("/berth/v1/usage/fair", { params: { query: { workspace: "*" } } })), [], {
     polls: true,
     changedBy: eventsOf("run."),
@@ -21,36 +39,34 @@ export function Turns() {
   const rows = report?.items ?? [];
   const hasWorkspaces = rows.some((row) => row.workspace !== rows[0].workspace);
   return (
-    <Card title="Whose turn is next">
-      <Failure error={fair.error.value} />
-      {rows.some((row) => row.position) ? <p>{report?.summary}</p> : <Empty>{report?.summary ?? "…"}</Empty>}
+    <div class="content turns">
+      <Problem of={fair} />
+      <p>{report?.summary ?? <Bone width={300} />}</p>
       {rows.length > 0 && (
-        <>
-          <table class="plain">
-            <thead>
-              <tr>
-                <th>Position</th>
-                <th>User</th>
-                <th class="right p2">Recent GPU time</th>
-                <th class="right p2">GPUs now</th>
-                <th class="right">Score</th>
-                <th class="right p2">Waiting</th>
-                <th>Next run, and why</th>
-              </tr>
-            </thead>
-            <tbody>
-              {rows.slice(0, shown).map((row) => (
-                <Turn key={`${row.workspace}/${row.user}`} row={row} hasWorkspace={hasWorkspaces} />
-              ))}
-            </tbody>
-          </table>
-          <p class="faint note">
-            {rows.length > shown && `${rows.length - shown} more users follow. `}
-            {report?.rule}
-          </p>
-        </>
+        <table>
+          <thead>
+            <tr>
+              <th>Position</th>
+              <th>User</th>
+              <th class="right hide">Recent GPU time</th>
+              <th class="right hide">GPUs now</th>
+              <th class="right">Score</th>
+              <th class="right hide">Waiting</th>
+              <th>Next run, and why</th>
+            </tr>
+          </thead>
+          <tbody>
+            {rows.slice(0, shown).map((row) => (
+              <Turn key={`${row.workspace}/${row.user}`} row={row} hasWorkspace={hasWorkspaces} />
+            ))}
+          </tbody>
+        </table>
       )}
-    </Card>
+      <p class="small soft">
+        {rows.length > shown && `${rows.length - shown} more users follow. `}
+        {report?.rule}
+      </p>
+    </div>
   );
 }
 
@@ -62,8 +78,8 @@ function Turn({ row, hasWorkspace }: { row: FairShareUser; hasWorkspace: boolean
         {row.user}
         {hasWorkspace && <small> in {openWorkspaces().find(({ id }) => id === row.workspace)?.slug ?? "an archived workspace"}</small>}
       </td>
-      <td class="right p2">{hours(row.recent_gpu_ms)}</td>
-      <td class="right p2">
+      <td class="right hide">{hours(row.recent_gpu_ms)}</td>
+      <td class="right hide">
         {short((row.held_gpu_milli ?? 0) / 1000)}
         {row.counts_as_gpu_milli && <small> (cores or memory count as {short(row.counts_as_gpu_milli / 1000)})</small>}
       </td>
@@ -71,7 +87,7 @@ function Turn({ row, hasWorkspace }: { row: FairShareUser; hasWorkspace: boolean
         {hours(row.score_ms)}
         {row.group_score_ms && <small> (group: {hours(row.group_score_ms)})</small>}
       </td>
-      <td class="right p2">{row.waiting}</td>
+      <td class="right hide">{row.waiting}</td>
       <td class="text">
         {row.next_instance && <a href={href(`instances/${row.next_instance}`)}>{row.next_name}</a>}
         {row.next_instance && ": "}

@@ -1,0 +1,115 @@
+// What the timeline reads. Other workspaces cause no events that the user may read, so everything is also polled.
+import { useEffect, useMemo, useRef } from "preact/hooks";
+import { api, bodyOf, listAll } from "../../api";
+import { readDevices } from "../../data";
+import { groupBy } from "../../group";
+import { eventsOf, useResource } from "../../live";
+import type { Node, Reservation, Timeline } from "../../model";
+import { session } from "../../session";
+import { buildHosts, type Host } from "./blocks";
+import { minute, type Range, type Span, spanOf, stepOf } from "./span";
+
+const live = { polls: true, changedBy: eventsOf("run.", "instance.", "node.", "device.", "reservation.") };
+
+/** The answer for the chosen span, and an answer with the present for the sentences. Mostly these are the same answer. */
+interface Answers {
+  shown: Timeline;
+  present: Timeline;
+}
+
+/** By how many ms the server's clock is ahead of the browser's clock. */
+let clockOffset = 0;
+export const serverTime = () => Date.now() + clockOffset;
+
+/** The number of GPUs of each host at the last visit. The empty lanes of the first moment then have the right heights. */
+const laneCounts = {
+  read: () => (localStorage.getItem("lanes") || "8").split(",").map((text) => Math.min(64, Number(text) || 1)),
+  write: ({ hosts }: Timeline) => localStorage.setItem("lanes", hosts.map(({ lanes }) => lanes.length).join()),
+};
+
+async function readSpan({ from, to }: Span, step: number): Promise<Timeline> {
+  const query = { from: new Date(from).toISOString(), to: new Date(to).toISOString(), step };
+  return bodyOf(api.GET("/berth/v1/timeline", { params: { query } }));
+}
+
+async function readAnswers(range: Range): Promise<Answers> {
+  const now = serverTime();
+  const span = spanOf(range, now);
+  // Folded hosts show no load, so a large cluster gets fewer values for each GPU.
+  const step = stepOf(span, laneCounts.read().reduce((sum, lanes) => sum + lanes) > 100 ? 200 : 1000);
+  const [shown, present] = await Promise.all([
+    readSpan({ from: Math.min(span.from, now - minute), to: span.to + minute }, step),
+    span.to <= now ? readSpan({ from: now - minute, to: now + 24 * 60 * minute }, 3600) : undefined,
+  ]);
+  const offset = Date.parse(shown.now) - Date.now();
+  clockOffset = Math.abs(offset) > minute ? offset : 0;
+  laneCounts.write(shown);
+  return { shown, present: present ?? shown };
+}
+
+/** The latest answers stay while the user looks at another screen, so that Back shows the picture at once. */
+let remembered: { user: string | undefined; answers: Answers } | undefined;
+
+function useAnswers(range: Range) {
+  const latest = useRef(range);
+  const isChanged = latest.current.length !== range.length || latest.current.from !== range.from;
+  latest.current = range;
+  // One resource serves all ranges: the old picture stays until the new answer arrives.
+  const resource = useResource(() => readAnswers(latest.current), [], live);
+  useEffect(() => void (isChanged && resource.refresh()), [range.length, range.from]);
+  const user = session.value?.user;
+  if (resource.value.value) remembered = { user, answers: resource.value.value };
+  return { resource, answers: remembered?.user === user ? remembered?.answers : undefined };
+}
+
+/** Reads the number of free MIG slices of each GPU, but only in a cluster that may have slices. */
+function useFreeSlices(present: Timeline | undefined) {
+  const isNeeded = !!present?.hosts.some(({ lanes, runs, outages }) =>
+    lanes.some(({ index, free }) => !free && ![...runs.filter((run) => !run.slice), ...outages].some(({ gpus, until }) => !until && gpus.includes(index))),
+  );
+  const read = async () => {
+    const slices = isNeeded ? (await readDevices()).filter(({ parent, state }) => parent && state === "free") : [];
+    return new Map([...groupBy(slices, ({ parent }) => parent!)].map(([gpu, free]) => [gpu, free.length]));
+  };
+  return useResource(read, [isNeeded], { changedBy: live.changedBy }).value.value;
+}
+
+const emptyHosts = (): Host[] =>
+  laneCounts.read().map((count, at) => {
+    const lanes = Array.from({ length: count }, (_, index) => ({ index, type: "", rate_micro_usd_per_hour: 0, load: "" }));
+    return { id: String(at), name: "", isRemoved: false, lanes, free: 0, blocks: [], sweeps: [] };
+  });
+
+/** The number of waiting runs that the timeline reads. */
+export const mostWaiting = 500;
+
+export function useTimeline(range: Range) {
+  const { resource, answers } = useAnswers(range);
+  const queue = useResource(async () => (await bodyOf(api.GET("/berth/v1/queue", { params: { query: { others: true, limit: mostWaiting } } }))).items, [], live);
+  const freeSlices = useFreeSlices(answers?.present);
+  const waiting = queue.value.value;
+  const { hosts, presentHosts } = useMemo(() => {
+    if (!answers) return { hosts: emptyHosts(), presentHosts: [] };
+    const build = (timeline: Timeline) => buildHosts(timeline, waiting ?? [], freeSlices).filter(({ lanes }) => lanes.length > 0);
+    const hosts = build(answers.shown);
+    return { hosts, presentHosts: (answers.present === answers.shown ? hosts : build(answers.present)).filter(({ isRemoved }) => !isRemoved) };
+  }, [answers, waiting, freeSlices]);
+  return {
+    resource,
+    queue,
+    timeline: answers?.shown,
+    hosts,
+    presentHosts,
+    freeSlices: [...(freeSlices?.values() ?? [])].reduce((sum, free) => sum + free, 0),
+    now: answers ? Date.parse(answers.shown.now) : serverTime(),
+  };
+}
+
+export const useReservations = () =>
+  useResource(() => listAll<Reservation>((page) => api.GET("/berth/v1/reservations", { params: { query: page } })), [], {
+    polls: true,
+    changedBy: eventsOf("reservation.", "run.ends_soon", "run.renewed"),
+  });
+
+/** Reads all hosts, also the hosts without GPUs, which have no lanes. */
+export const useAllHosts = () => useResource(() => listAll<Node>((page) => api.GET("/berth/v1/nodes", { params: { query: page } })), [], { changedBy: eventsOf("node.") });

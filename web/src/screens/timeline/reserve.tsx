@@ -1,0 +1,150 @@
+// Reserving GPUs: the panel after a drag, and the dialog with all fields. A dry run says what a reservation would do.
+import { useSignal } from "@preact/signals";
+import { useEffect, useRef } from "preact/hooks";
+import { api, bodyOf } from "../../api";
+import { Action, Dialog, Failure, Field } from "../../components/basics";
+import { CopyLine } from "../../components/parts";
+import { toast } from "../../components/undo";
+import { count, inLocalTime, listOf, money, when } from "../../format";
+import { useResource } from "../../live";
+import { me, openWorkspaces } from "../../me";
+import type { CreateReservationRequest } from "../../model";
+import { href } from "../../router";
+import type { Area, Host } from "./blocks";
+import { serverTime } from "./data";
+import { hour, minute } from "./span";
+import { hardwareOf, lanesIn } from "./words";
+
+/** What the user wants to reserve. */
+export interface Wish {
+  host: Host;
+  gpus: number;
+  /** The UUIDs of the GPUs that the user has pointed at. */
+  preferred: string[];
+  from: number;
+  to: number;
+}
+
+/** Only cluster admins may reserve. Other users get the command that they can send to an admin. */
+export const mayAskToReserve = () => !!me.value && !me.value.read_only && openWorkspaces().length > 0;
+
+/** Returns the wish for an area of a host, or for one GPU. longest limits the time, in ms. */
+export function wishFor(host: Host, area?: Area, longest = 4 * hour): Wish {
+  const from = Math.max(serverTime(), area?.from ?? 0);
+  const lanes = area ? lanesIn(host, area) : [];
+  const roundEnd = Math.ceil((from + longest) / (15 * minute)) * 15 * minute;
+  return { host, gpus: lanes.length || 1, preferred: lanes.flatMap(({ uuid }) => uuid ?? []), from, to: Math.min(area?.to ?? Infinity, roundEnd) };
+}
+
+const defaultWorkspace = () => (openWorkspaces().find((workspace) => workspace.default) ?? openWorkspaces()[0])?.slug ?? "";
+
+/** Who gets a reservation, and its name. Without a user, the whole workspace is the holder. */
+type Holder = Pick<CreateReservationRequest, "user" | "workspace" | "name">;
+
+const ownHolder = (): Holder => ({ user: me.value?.user, workspace: defaultWorkspace() });
+
+function requestOf({ host, gpus, preferred, from, to }: Wish, holder: Holder): CreateReservationRequest {
+  // A start that has passed while the dialog was open means "now". The server refuses a start that is long ago.
+  const isNow = from <= serverTime() && from > serverTime() - hour;
+  return { ...holder, node: host.id, gpu_count: gpus, preferred_gpus: preferred, from: isNow ? undefined : new Date(from).toISOString(), until: new Date(to).toISOString() };
+}
+
+const send = (body: CreateReservationRequest) => bodyOf(api.POST("/berth/v1/reservations", { body }));
+
+function priceOf({ host: { lanes }, gpus, preferred, from, to }: Wish): number {
+  const lane = lanes.find(({ uuid }) => uuid === preferred[0]) ?? lanes[0];
+  return (gpus * (lane.rate_micro_usd_per_hour ?? 0) * (to - from)) / hour;
+}
+
+function Summary({ wish }: { wish: Wish }) {
+  const price = priceOf(wish);
+  return (
+    <div>
+      <b>{count(wish.gpus, "GPU")} of {wish.host.name}</b>
+      <p class="soft">{when(wish.from)} to {when(wish.to)}{price > 0 && `, ${money(price)} if used all the time`}</p>
+    </div>
+  );
+}
+
+/** Says what the reservation would do to other runs, and has the button. A user who may not reserve gets the command instead. */
+function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onReserved: () => Promise<unknown> }) {
+  const request = requestOf(wish, holder);
+  const trial = useResource(() => send({ ...request, dry_run: true }), [JSON.stringify(request)]);
+  const [result, error] = [trial.value.value, trial.error.value];
+  const command = error && /berth reserve .*/.exec(error.message)?.[0];
+  if (command && !me.value?.cluster_admin) {
+    return (
+      <div class="stack">
+        <p>Only a cluster admin can reserve GPUs. Send this command to an admin:</p>
+        <CopyLine text={command} />
+        {!request.from && <p>To use free GPUs at once, you need no reservation: <a href={href("create")}>start a run</a>.</p>}
+      </div>
+    );
+  }
+  const reserve = async () => {
+    const { name } = await send(requestOf(wish, holder));
+    toast(`Reserved ${count(wish.gpus, "GPU")} of ${wish.host.name} as ${name}.`);
+    await onReserved();
+  };
+  const stopped = result?.in_the_way?.map((run) => `${run.instance_name} of ${run.user}`) ?? [];
+  return (
+    <div class="stack outcome">
+      <Failure error={error && new Error(inLocalTime(error.message))} />
+      {stopped.length > 0 && <p class="warn">The reservation stops {listOf(stopped)} when it begins.</p>}
+      {result?.note && <p class="warn">Note: {result.note}</p>}
+      {me.value?.cluster_admin && <Action kind="primary" disabled={!result} run={reserve}>Reserve</Action>}
+    </div>
+  );
+}
+
+export function QuickReserve({ wish, isFinished, onChange, onReserved }: { wish: Wish; isFinished: boolean; onChange: () => void; onReserved: () => Promise<unknown> }) {
+  return (
+    <div class="stack quick-reserve" role="group" aria-label="Reserve GPUs">
+      <Summary wish={wish} />
+      {isFinished && <Outcome wish={wish} holder={ownHolder()} onReserved={onReserved} />}
+      {isFinished && <button type="button" onClick={onChange}>{me.value?.cluster_admin ? "Change times or holder…" : "Change…"}</button>}
+    </div>
+  );
+}
+
+/** Returns a time as the value of an input of the type datetime-local. */
+const localText = (time: number) => new Date(time - new Date(time).getTimezoneOffset() * minute).toISOString().slice(0, 16);
+
+export function ReserveDialog({ wish: first, hosts, onReserved, onClose }: { wish: Wish; hosts: Host[]; onReserved: () => Promise<unknown>; onClose: () => void }) {
+  const form = useSignal({ host: first.host.id, gpus: String(first.gpus), from: localText(first.from), to: localText(first.to), user: me.value?.user ?? "", workspace: defaultWorkspace(), name: "" });
+  const firstInput = useRef<HTMLInputElement>(null);
+  useEffect(() => void requestAnimationFrame(() => firstInput.current?.focus()), []);
+  const values = form.value;
+  const bind = (name: keyof typeof values) => ({ name, value: values[name], onInput: ({ currentTarget }: Event) => (form.value = { ...form.value, [name]: (currentTarget as HTMLInputElement).value }) });
+  const host = hosts.find(({ id }) => id === values.host) ?? first.host;
+  const wish = { host, gpus: Number(values.gpus), preferred: first.preferred, from: Date.parse(values.from), to: Date.parse(values.to) };
+  const gpuProblem = Number.isInteger(wish.gpus) && wish.gpus >= 1 && wish.gpus <= host.lanes.length ? undefined : `${host.name} has ${count(host.lanes.length, "GPU")}: choose from 1 to ${host.lanes.length}.`;
+  const fromProblem = Number.isFinite(wish.from) ? undefined : "Choose a day and a time.";
+  const toProblem = wish.to > (wish.from || 0) ? undefined : "Choose an end after the start.";
+  return (
+    <Dialog title="Reserve GPUs" onClose={onClose}>
+      <div class="content">
+        <div class="reserve-fields">
+          <Field label="GPUs" problem={gpuProblem}><input ref={firstInput} type="number" min={1} max={host.lanes.length} {...bind("gpus")} /></Field>
+          <Field label="Host">
+            <select {...bind("host")}>{hosts.map((one) => <option key={one.id} value={one.id}>{one.name}, {hardwareOf(one)}</option>)}</select>
+          </Field>
+          <Field label="From" problem={fromProblem}><input type="datetime-local" {...bind("from")} /></Field>
+          <Field label="Until" problem={toProblem}><input type="datetime-local" {...bind("to")} /></Field>
+          <Field label="For"><input type="text" placeholder="everybody in the workspace" autocapitalize="none" {...bind("user")} /></Field>
+          <Field label="Workspace">
+            <select {...bind("workspace")}>{openWorkspaces().map(({ slug }) => <option key={slug}>{slug}</option>)}</select>
+          </Field>
+          <Field label="Name" hint="Everybody sees the name."><input type="text" placeholder="such as thesis" autocapitalize="none" {...bind("name")} /></Field>
+        </div>
+        {!(gpuProblem || fromProblem || toProblem) && (
+          <div class="stack">
+            <Summary wish={wish} />
+            <p class="small soft">Reserved GPUs cost nothing while no run uses them. From now on, other people's runs get these GPUs only if the runs end in time.</p>
+            <Outcome wish={wish} holder={{ user: values.user.trim(), workspace: values.workspace, name: values.name.trim() }} onReserved={() => onReserved().then(onClose)} />
+          </div>
+        )}
+      </div>
+    </Dialog>
+  );
+}

@@ -1,0 +1,29 @@
+// Three ways to begin, for a cluster in which nothing has run.
+import { CopyLine } from "../../components/parts";
+import { mayManageCluster, me } from "../../me";
+import { href } from "../../router";
+
+export function Starts({ hasGpus }: { hasGpus: boolean }) {
+  if (!me.value || me.value.read_only) return null;
+  return (
+    <ul class="starts">
+      <li>
+        <h2>Open a notebook</h2>
+        <p>Jupyter{hasGpus && " with a GPU"}, in your browser.</p>
+        <a class="button" href={href("create?template=jupyter-notebook")}>New notebook</a>
+      </li>
+      <li>
+        <h2>Run a command</h2>
+        <p>A job waits until there is room, and keeps its results.</p>
+        <CopyLine text={`berth job submit hello --image python:3 --gpus ${hasGpus ? 1 : 0} --logs -- python -V`} />
+      </li>
+      {mayManageCluster() && (
+        <li>
+          <h2>Add people and hosts</h2>
+          <p>Each needs one command.</p>
+          <a class="button" href={href("people")}>Invite somebody</a> <a class="button" href={href("hosts")}>Add a host</a>
+        </li>
+      )}
+    </ul>
+  );
+}
