@@ -311,7 +311,8 @@ func (m Money) Spending(workspaces []*model.Workspace, user string, queue []*mod
 	}
 	for _, e := range queue {
 		if run := m.Run(e.Run); run != nil && !e.StartsAt.IsZero() {
-			expenses = append(expenses, m.expenseOf(run, m.expectedRate(run, "", nil), e.StartsAt))
+			quote := quoteFor(m, &run.Resources, &Suggestion{Node: e.Node, Devices: e.Devices})
+			expenses = append(expenses, m.expenseOf(run, quote.Rate, e.StartsAt))
 		}
 	}
 	return m.Forecast(expenses).Spending(workspaces, user)
@@ -330,18 +331,6 @@ func (m Money) expenseOf(run *model.Run, rate int64, from time.Time) billing.Exp
 		e.Until, _ = inst.EarliestEnd(&n)
 	}
 	return e
-}
-
-// expectedRate returns what an hour of a run would cost on a node, on the GPUs with these indexes.
-func (m Money) expectedRate(run *model.Run, node string, gpus []int) int64 {
-	s := &Suggestion{Node: node}
-	for d := range m.NodeDevices(node) {
-		if at := slices.Index(gpus, d.Index); at >= 0 {
-			s.Devices = append(s.Devices, model.DeviceAllocation{UUID: d.UUID, Milli: run.Resources.MilliPerGPU()})
-			gpus = slices.Delete(slices.Clone(gpus), at, at+1) // the slices of a GPU have the same index
-		}
-	}
-	return quoteFor(m, &run.Resources, s).Rate
 }
 
 // LeaseGauges count the leases of active runs.

@@ -112,6 +112,31 @@ func TestForecast(t *testing.T) {
 	}
 }
 
+// fixedForecaster expects every waiting run to start on the GPU of the test at a time.
+type fixedForecaster struct {
+	api.Forecaster
+	start time.Time
+}
+
+func (f fixedForecaster) Queue(v state.View, _ time.Time, _ func(*model.Run) (string, string)) (all []*model.QueueEntry) {
+	for run := range v.PendingRuns() {
+		all = append(all, &model.QueueEntry{Run: run.ID, StartsAt: f.start, Node: nodeID, Devices: []model.DeviceAllocation{{UUID: gpuUUID, Milli: 1000}}})
+	}
+	return all
+}
+
+// TestForecastHasExpectedStarts checks that a waiting run counts from its expected start until its max duration.
+func TestForecastHasExpectedStarts(t *testing.T) {
+	r, _ := newPricedRig(t)
+	r.api = newAPI(t, r.Cluster, func(c *api.Config) {
+		c.Now, c.Forecaster = r.now, fixedForecaster{start: model.DayOf(r.At).Start().Add(23 * time.Hour)}
+	})
+	decode[model.Instance](t, r.request("POST", "instances", `{"name":"one","template":{"name":"demo"},"max_duration_seconds":10800}`), 201)
+	if s := decode[model.Spending](t, r.request("GET", "spending", ""), 200); s.Rate != 0 || s.Day.Forecast != 3_600_000 || s.Month.Forecast != 10_800_000 {
+		t.Errorf("three hours from 23:00 on: %+v", s)
+	}
+}
+
 // TestAskOwner checks that a member's question reaches the owner, stops nothing and can't be repeated.
 func TestAskOwner(t *testing.T) {
 	r, later := newPricedRig(t)

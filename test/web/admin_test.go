@@ -145,7 +145,7 @@ func TestKillSwitch(t *testing.T) {
 	d.WaitFor("nb", "running")
 	p := newPage(t, d)
 	p.signIn(d.As("olga", model.RoleOwner), "money")
-	p.do("a budget", browser.ClickText("Limits…"), field("Daily budget, in USD", "12.5"), browser.ClickText("Save"), browser.SeeText("$12.50 of $12.50 left"))
+	p.do("a budget", browser.ClickText("Change"), field("Daily budget, in USD", "12.5"), browser.ClickText("Save"), browser.SeeText("$0.00 of $12.50"))
 	p.do("the runs that are stopped", browser.ClickText("Kill switch…"), browser.See(`table[aria-label="Runs that are stopped"]`),
 		browser.WaitFor(`document.querySelector('dialog button.danger').disabled`))
 	p.do("the switch", field("Type default to confirm", "default"), browser.ClickText("Stop everything"), browser.SeeText("The kill switch of the workspace is on"))

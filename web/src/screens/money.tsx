@@ -1,87 +1,80 @@
-// Money: budgets, costs, prices, limits and the kill switch.
-import { useRef } from "preact/hooks";
-import { Action, Empty, Failure } from "../components/basics";
-import { useWorkspaceUsages } from "../data";
+// Money: what a day, a month or a year costs, who spends it, and the limits and prices.
+import { useSignal } from "@preact/signals";
+import { Action } from "../components/basics";
+import { Head, Problem, Segments } from "../components/parts";
 import { now } from "../live";
-import { mayManageCluster, me, openWorkspaces } from "../me";
-import type { WorkspaceUsage } from "../model";
+import { me, openWorkspaces } from "../me";
 import { query, setQuery } from "../router";
-import { WorkspaceBudgets } from "./money/budgets";
-import { WholeCluster } from "./money/cluster";
+import { Budgets } from "./money/budgets";
+import { Chart } from "./money/chart";
+import { chosenDimension, useCosts } from "./money/costs";
+import { useSpending } from "./money/data";
+import { headline } from "./money/headline";
 import { downloadLedger } from "./money/ledger";
-import { periodOf, periods } from "./money/period";
+import { dayOf, nameOf, type Period, periodAt, type Unit } from "./money/period";
 import { Prices } from "./money/prices";
-import { RunningNow } from "./money/running";
-import { SpendingByDay, Top } from "./money/spending";
+import { ActiveRuns } from "./money/running";
+import { CostTable } from "./money/table";
 import { chosenWorkspace, NoWorkspace, WorkspaceChoice } from "./workspaces";
-
-/** The largest number of workspaces whose budgets the page shows together. */
-const maxWorkspaces = 12;
 
 export function Money() {
   if (!me.value) return null;
   return openWorkspaces().length ? <Content /> : <NoWorkspace title="Money" />;
 }
 
+const units: Unit[] = ["day", "month", "year"];
+
 function Content() {
-  const workspace = chosenWorkspace();
-  const shown = workspace ? [workspace] : openWorkspaces().slice(0, maxWorkspaces);
-  const scope = workspace?.slug ?? "*";
-  const period = periodOf(query("period"), now.value);
-  const usages = useWorkspaceUsages(shown);
-  // A new workspace changes the request. The earlier answer stays, with all open windows, until the next
-  // answer arrives.
-  const latest = useRef<WorkspaceUsage[]>([]);
-  latest.current = usages.value.value ?? latest.current;
-  const list = latest.current.filter((usage) => shown.some(({ id }) => id === usage.workspace));
+  const scope = chosenWorkspace()?.slug ?? "*";
+  const spending = useSpending(scope);
+  const present = Date.parse(spending.value.value?.at ?? "") || now.value; // the server's clock decides which day it is
+  const unit = units.find((name) => name === query("period")) ?? "month";
+  const period = periodAt(unit, Math.min(Date.parse(query("at")) || present, present));
+  const isPresent = present < period.until;
+  const outlook = isPresent && unit !== "year" ? spending.value.value?.[unit] : undefined;
+  const by = chosenDimension(scope);
+  const costs = useCosts(scope, period, by, present);
+  const pointed = useSignal<string | undefined>(undefined);
+  const rate = isPresent ? (spending.value.value?.rate_micro_usd_per_hour ?? 0) : 0;
+  const failed = [...costs.sources, spending].find(({ error }) => error.value);
   return (
-    <>
-      <Title scope={scope} />
-      <Failure error={usages.error.value} />
-      <SpendingByDay workspace={scope} period={period} />
-      <div class="grid">
-        {list.map((usage) => (
-          <WorkspaceBudgets key={usage.workspace} usage={usage} refresh={usages.refresh} />
-        ))}
-      </div>
-      {!workspace && openWorkspaces().length > maxWorkspaces && (
-        <Empty>
-          These are the budgets of {maxWorkspaces} of {openWorkspaces().length} workspaces. Choose a workspace above to see the others.
-        </Empty>
-      )}
-      <div class="stacks">
-        <div>
-          <RunningNow usages={list} />
-          {!workspace && <Top workspace={scope} period={period} by="workspace" />}
-        </div>
-        <div>
-          <Top workspace={scope} period={period} by="user" />
-          <Top workspace={scope} period={period} by="gpu_type" />
-        </div>
-        <div>
+    <div class="money">
+      <Head {...headline({ period, present, outlook, groups: costs.groups, hasFailed: !!failed })}>
+        <WorkspaceChoice workspace={chosenWorkspace()} hasAll />
+        <PeriodChoice period={period} present={present} />
+        <Action run={() => downloadLedger(scope, period)}>
+          <span>
+            <span class="hide">Download </span>CSV
+          </span>
+        </Action>
+      </Head>
+      {failed && <Problem of={failed} />}
+      <Chart key={`${scope} ${unit} ${period.from}`} period={period} present={present} groups={costs.groups} outlook={outlook} rate={rate} pointed={pointed.value} />
+      <div class="two">
+        <CostTable scope={scope} period={period} present={present} by={by} groups={costs.groups} hasFailed={!!failed} onPoint={(id) => (pointed.value = id)} />
+        <div class="money-side">
+          <ActiveRuns scope={scope} />
+          <Budgets spending={spending} />
           <Prices />
-          {!workspace && mayManageCluster() && <WholeCluster />}
         </div>
       </div>
-    </>
+    </div>
   );
 }
 
-function Title({ scope }: { scope: string }) {
+/** Chooses the length of the period, and goes to earlier periods. */
+function PeriodChoice({ period, present }: { period: Period; present: number }) {
+  const goTo = (at: number) => setQuery({ at: periodAt(period.unit, at).until > present ? "" : dayOf(at) });
+  const options = units.map((unit) => [unit, unit === period.unit ? nameOf(period, present) : { day: "Today", month: nameOf(periodAt("month", present), present), year: "Year" }[unit]] as const);
   return (
-    <div class="title">
-      <h1>Money</h1>
-      <div class="rest">
-        <WorkspaceChoice workspace={chosenWorkspace()} hasAll />
-        <select aria-label="Period" value={query("period") || "30d"} onChange={(event) => setQuery({ period: event.currentTarget.value })}>
-          {Object.entries(periods).map(([name, title]) => (
-            <option key={name} value={name}>
-              {title}
-            </option>
-          ))}
-        </select>
-        <Action run={() => downloadLedger(scope, periodOf(query("period"), Date.now()))}>Download CSV</Action>
-      </div>
-    </div>
+    <span class="money-periods">
+      <button type="button" class="icon" aria-label={`Previous ${period.unit}`} title={`Previous ${period.unit}`} onClick={() => goTo(period.from - 1)}>
+        ‹
+      </button>
+      <Segments label="Period" options={options} value={period.unit} onChange={(unit) => setQuery({ period: unit === "month" ? "" : unit, at: "" })} />
+      <button type="button" class="icon" aria-label={`Next ${period.unit}`} title={`Next ${period.unit}`} disabled={present < period.until} onClick={() => goTo(period.until)}>
+        ›
+      </button>
+    </span>
   );
 }

@@ -1,118 +1,132 @@
-// The budgets of a workspace: spent, reserved, left.
+// The budgets with their forecasts, and the buttons for limits and kill switches.
 import { useSignal } from "@preact/signals";
-import { Card, Time } from "../../components/basics";
-import { rateOf } from "../../data";
-import { money } from "../../format";
-import { now } from "../../live";
-import { mayManage, me } from "../../me";
-import type { BudgetUsage, WorkspaceUsage } from "../../model";
-import { usedUpAt } from "./forecast";
+import type { ComponentChildren } from "preact";
+import { LiveAmount } from "../../components/amount";
+import { Bone, Section } from "../../components/parts";
+import { useStatus, useWorkspaceUsages } from "../../data";
+import { count, roughMoney, when } from "../../format";
+import type { Resource } from "../../live";
+import { mayManage, mayManageCluster, openWorkspaces } from "../../me";
+import type { BudgetForecast, Spending, WorkspaceUsage } from "../../model";
+import { youOr } from "../../people";
+import { chosenWorkspace, workspaceName } from "../workspaces";
+import { limitText } from "./amount";
+import { endOfDay } from "./data";
 import { KillSwitchButton } from "./killswitch";
-import { WorkspaceLimits } from "./limits";
+import { ClusterLimits, WorkspaceLimits } from "./limits";
+import { utcDate } from "./period";
+import { Track } from "./track";
 
-type Holder = NonNullable<WorkspaceUsage["concurrency"]["holders"]>[number];
+const mostBudgets = 10;
+const mostWorkspaces = 3;
 
-export function WorkspaceBudgets({ usage, refresh }: { usage: WorkspaceUsage; refresh: () => Promise<void> }) {
-  const isEditing = useSignal(false);
-  const holders = usage.concurrency.holders ?? [];
-  const budgets = (usage.budgets ?? []).filter((budget) => typeof budget.limit_micro_usd === "number" || budget.budget === "workspace_daily");
-  const ofOthers = budgets.filter((budget) => budget.budget === "user_daily" && budget.user !== me.value?.user);
-  const actions = mayManage(usage.workspace) && (
-    <span class="pair">
-      <button type="button" onClick={() => (isEditing.value = true)}>
-        Limits…
-      </button>
-      <KillSwitchButton workspace={usage.workspace} name={usage.slug} isOn={usage.kill_switch === "workspace"} refresh={refresh} />
-    </span>
-  );
+export function Budgets({ spending }: { spending: Resource<Spending> }) {
+  const chosen = chosenWorkspace();
+  const usages = useWorkspaceUsages(chosen ? [chosen] : openWorkspaces().slice(0, mostWorkspaces));
+  const refresh = async () => void (await Promise.all([usages.refresh(), spending.refresh()]));
+  const all = spending.value.value?.budgets;
+  const budgets = all && all.length > mostBudgets ? all.toSorted((a, b) => +!!b.used_up_at - +!!a.used_up_at || +!b.workspace - +!a.workspace).slice(0, mostBudgets) : all;
   return (
-    <Card title={usage.slug} aside={actions}>
-      {usage.kill_switch && <p class="bad">The kill switch of the {usage.kill_switch} is on: no run starts.</p>}
-      {usage.warnings?.map((warning) => (
-        <p key={warning} class="warn">
-          {warning}
-        </p>
-      ))}
-      <ul class="list">
-        {budgets
-          .filter((budget) => !ofOthers.includes(budget))
-          .map((budget) => (
-            <Budget key={budget.budget} budget={budget} rate={rateOf(holders.filter((holder) => !budget.user || holder.user === budget.user))} />
-          ))}
-        {ofOthers.length <= 3 && <UserBudgets budgets={ofOthers} holders={holders} />}
+    <Section title="Limits" class="money-limits">
+      {!budgets && !spending.error.value && <Bone width="100%" />}
+      {budgets?.length === 0 && <p class="empty">No budget limits the costs.</p>}
+      <ul>
+        {budgets?.map((budget) => <Budget key={`${budget.budget} ${budget.workspace} ${budget.user}`} budget={budget} at={spending.value.value!.at} />)}
+        {usages.value.value?.map((usage) => <WorkspaceRules key={usage.workspace} usage={usage} refresh={refresh} />)}
+        {mayManageCluster() && <ClusterRules refresh={refresh} />}
       </ul>
-      {ofOthers.length > 3 && (
-        <details>
-          <summary>Budgets of other users today{ofOthers.length > maxUsers && `: the ${maxUsers} highest of ${ofOthers.length}`}</summary>
-          <ul class="list">
-            <UserBudgets budgets={ofOthers} holders={holders} />
-          </ul>
-        </details>
-      )}
-      <p class="faint">
-        {usage.concurrency.active} of {usage.concurrency.limit || "any number of"} concurrent runs, {money(rateOf(holders))} an hour
-      </p>
-      {isEditing.value && <WorkspaceLimits id={usage.workspace} onClose={() => (isEditing.value = false)} onSaved={refresh} />}
-    </Card>
+      {!chosen && (openWorkspaces().length > mostWorkspaces || all !== budgets) && <p class="empty">Choose a workspace at the top to see all its limits.</p>}
+    </Section>
   );
 }
 
-const maxUsers = 20;
+/** Returns the name of a budget, such as "Today, you" or "December, everybody". */
+function titleOf({ budget, day, user, workspace }: BudgetForecast): string {
+  const period = budget?.endsWith("daily") ? "Today" : budget?.endsWith("monthly") ? utcDate(Date.parse(day ?? ""), { month: "long" }) : "In total";
+  if (!workspace) return `${period}, whole cluster`;
+  return `${period}, ${user ? youOr(user) : "everybody"}${chosenWorkspace() ? "" : ` in ${workspaceName(workspace)}`}`;
+}
 
-/** The budgets of the users who have spent the most today. */
-function UserBudgets({ budgets, holders }: { budgets: BudgetUsage[]; holders: Holder[] }) {
-  const sorted = budgets.toSorted((a, b) => (b.spent_micro_usd ?? 0) - (a.spent_micro_usd ?? 0));
+function Forecast({ budget }: { budget: BudgetForecast }) {
+  const { budget: kind, used_up_at: usedUpAt, resets_at: resetsAt } = budget;
+  const again = resetsAt ? `; starts again at ${when(resetsAt)}` : "";
+  if (budget.spent_micro_usd >= (budget.limit_micro_usd ?? 0)) return <small class="bad">used up{again}</small>;
+  if (usedUpAt) return <small class="warn">used up at about {when(usedUpAt)}{again}</small>;
+  const end = kind?.endsWith("daily") ? `by ${endOfDay(resetsAt)}` : "at the end of the month";
+  return <small>{budget.forecast_micro_usd > budget.spent_micro_usd ? `about ${roughMoney(budget.forecast_micro_usd)} ${end}` : `nothing more is expected ${end.replace(/^at/, "by")}`}</small>;
+}
+
+function Budget({ budget, at }: { budget: BudgetForecast; at: string }) {
   return (
+    <li class="limit fades">
+      <span class="name">{titleOf(budget)}</span>
+      <span>
+        <b>
+          <LiveAmount micro={budget.spent_micro_usd} perHour={budget.rate_micro_usd_per_hour} at={at} />
+        </b>{" "}
+        <span class="soft">of {limitText(budget.limit_micro_usd ?? 0)}</span>
+      </span>
+      <Track spent={budget.spent_micro_usd} forecast={budget.forecast_micro_usd} limit={budget.limit_micro_usd} />
+      <Forecast budget={budget} />
+    </li>
+  );
+}
+
+/** A workspace or the cluster, with its buttons and warnings. */
+const Rules = ({ name, note, buttons, children }: { name: string; note?: string; buttons: ComponentChildren; children?: ComponentChildren }) => (
+  <li class="rules">
+    <span class="two-lines">
+      <span title={name}>{name}</span>
+      {note && <small>{note}</small>}
+    </span>
+    <span class="buttons">{buttons}</span>
+    {children}
+  </li>
+);
+
+const ChangeButton = ({ of, onClick }: { of: string; onClick: () => void }) => (
+  <button type="button" class="small" aria-label={`Change the limits of ${of}`} onClick={onClick}>
+    Change
+  </button>
+);
+
+function WorkspaceRules({ usage, refresh }: { usage: WorkspaceUsage; refresh: () => Promise<void> }) {
+  const isEditing = useSignal(false);
+  const { active, limit } = usage.concurrency;
+  const buttons = mayManage(usage.workspace) && (
     <>
-      {sorted.slice(0, maxUsers).map((budget) => (
-        <Budget key={budget.user} budget={budget} rate={rateOf(holders.filter((holder) => holder.user === budget.user))} />
-      ))}
+      <ChangeButton of={`workspace ${usage.slug}`} onClick={() => (isEditing.value = true)} />
+      <KillSwitchButton workspace={usage.workspace} name={usage.slug} isOn={usage.kill_switch === "workspace"} refresh={refresh} />
     </>
   );
+  return (
+    <Rules name={`Workspace ${usage.slug}`} note={limit ? `${active} of at most ${count(limit, "run")} at a time` : `${count(active, "run")} now`} buttons={buttons}>
+      {usage.kill_switch && <p class="bad">The kill switch of the {usage.kill_switch} is on: no run starts.</p>}
+      {usage.warnings?.map((warning) => (
+        <p key={warning} class="warn reason">
+          {warning.replace(/^budget_never_binds: /, "")}
+        </p>
+      ))}
+      {isEditing.value && <WorkspaceLimits id={usage.workspace} onClose={() => (isEditing.value = false)} onSaved={refresh} />}
+    </Rules>
+  );
 }
 
-const oneDay = 86_400_000;
-
-const minuteOf = (ms: number) => new Date(ms).toLocaleString("en-US", { month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", hour12: false });
-
-const titles: Record<string, string> = {
-  workspace_daily: "Today",
-  cluster_daily: "Today, all workspaces",
-  spending_limit: "In total",
-};
-
-/** One bar: what is spent, what is reserved for current runs, and what is left. */
-function Budget({ budget, rate }: { budget: BudgetUsage; rate: number }) {
-  const { limit_micro_usd: limit, spent_micro_usd: spent = 0, reserved_micro_usd: reserved = 0 } = budget;
-  const share = (amount: number) => `${limit ? Math.min(100, (100 * amount) / limit) : 0}%`;
-  const end = budget.budget === "cluster_daily" ? undefined : usedUpAt(budget, rate, now.value); // the runs of other workspaces aren't known here
+function ClusterRules({ refresh }: { refresh: () => Promise<void> }) {
+  const status = useStatus();
+  const isEditing = useSignal(false);
+  const cluster = status.value.value?.cluster;
+  if (!cluster) return null;
+  const refreshAll = async () => void (await Promise.all([status.refresh(), refresh()]));
+  const buttons = (
+    <>
+      <ChangeButton of="the cluster" onClick={() => (isEditing.value = true)} />
+      <KillSwitchButton name={cluster.name ?? "berth"} isOn={!!cluster.kill_switch} refresh={refreshAll} />
+    </>
+  );
   return (
-    <li class="budget">
-      <div class="pair">
-        <strong>{titles[budget.budget ?? ""] ?? `Today, ${budget.user === me.value?.user ? "only you" : budget.user}`}</strong>
-        <span>{typeof limit === "number" ? `${money(budget.left_micro_usd)} of ${money(limit)} left` : "no limit"}</span>
-      </div>
-      {typeof limit === "number" && (
-        <div class="track" aria-hidden="true">
-          <span class="spent" style={{ width: share(spent) }} />
-          <span class="reserved" style={{ width: share(reserved) }} />
-        </div>
-      )}
-      <div class="pair faint">
-        <span>
-          {money(spent)} spent, {money(reserved)} reserved
-        </span>
-        {budget.resets_at && (
-          <span>
-            resets <Time at={budget.resets_at} />
-          </span>
-        )}
-      </div>
-      {end !== undefined && (
-        <p class={end - now.value < oneDay ? "warn" : "faint"}>
-          If the current runs go on, the budget lasts until {minuteOf(end)}.
-        </p>
-      )}
-    </li>
+    <Rules name="Whole cluster" note="all workspaces together" buttons={buttons}>
+      {isEditing.value && <ClusterLimits cluster={cluster} onClose={() => (isEditing.value = false)} onSaved={refreshAll} />}
+    </Rules>
   );
 }

@@ -2,7 +2,8 @@
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
-import { Action, Command, Dialog, Empty, Failure, Field } from "../../components/basics";
+import { Action, Dialog, Failure, Field } from "../../components/basics";
+import { CopyLine } from "../../components/parts";
 import { eventsOf, useResource } from "../../live";
 import type { KillSwitch } from "../../model";
 import { workspaceName } from "../workspaces";
@@ -26,10 +27,10 @@ function turn(id: string | undefined, active: boolean): Promise<KillSwitch> {
 
 export function KillSwitchButton(props: SwitchProps) {
   const isOpen = useSignal(false);
-  if (props.isOn) return <Action run={() => turn(props.workspace, false).then(props.refresh)}>Turn the kill switch off</Action>;
+  if (props.isOn) return <Action small run={() => turn(props.workspace, false).then(props.refresh)}>Turn the kill switch off</Action>;
   return (
     <>
-      <button type="button" class="danger" onClick={() => (isOpen.value = true)}>
+      <button type="button" class="small danger" aria-label={`Kill switch of ${props.workspace ? `workspace ${props.name}` : "the cluster"}`} onClick={() => (isOpen.value = true)}>
         Kill switch…
       </button>
       {isOpen.value && <KillSwitchDialog {...props} onClose={() => (isOpen.value = false)} />}
@@ -60,7 +61,7 @@ function KillSwitchDialog({ workspace, name, refresh, onClose }: SwitchProps & {
           <input value={typed} autocomplete="off" spellcheck={false} onInput={(event) => (typed.value = event.currentTarget.value)} />
         </Field>
         <footer>
-          <Command text={workspace ? `berth workspace kill-switch on ${quote(name)}` : "berth cluster kill-switch on"} />
+          <CopyLine text={workspace ? `berth workspace kill-switch on ${quote(name)}` : "berth cluster kill-switch on"} />
           <Action kind="danger" disabled={typed.value.trim() !== name} run={stop}>
             Stop everything
           </Action>
@@ -73,10 +74,10 @@ function KillSwitchDialog({ workspace, name, refresh, onClose }: SwitchProps & {
 function Stopped({ preview }: { preview: KillSwitch }) {
   const later = preview.unreachable ?? [];
   const runs = [...(preview.runs ?? []), ...later];
-  if (!runs.length) return <Empty>Nothing runs now.</Empty>;
+  if (!runs.length) return <p class="empty">Nothing runs now.</p>;
   return (
-    <div class="scroll tall">
-      <table class="plain" aria-label="Runs that are stopped">
+    <div class="money-stopped" tabIndex={0}>
+      <table aria-label="Runs that are stopped">
         <thead>
           <tr>
             <th>Instance</th>
@@ -88,7 +89,7 @@ function Stopped({ preview }: { preview: KillSwitch }) {
         <tbody>
           {runs.map((run) => (
             <tr key={run.run}>
-              <td>{run.name || run.run}</td>
+              <td>{run.name || "a run outside of berth"}</td>
               <td>{run.user}</td>
               <td>{workspaceName(run.workspace)}</td>
               <td>

@@ -1,10 +1,9 @@
 // Windows that change the limits of a workspace and of the cluster.
 import { useSignal } from "@preact/signals";
-import { Fragment } from "preact";
 import { ApiError, api, bodyOf } from "../../api";
 import { quote } from "../../commands";
-import { Action, Command, Dialog, Failure, Field } from "../../components/basics";
-import { money } from "../../format";
+import { Action, Dialog, Failure, Field } from "../../components/basics";
+import { CopyLine } from "../../components/parts";
 import { useResource } from "../../live";
 import { clusterLimits, workspaceLimits } from "../../forms.gen.json";
 import { me } from "../../me";
@@ -36,22 +35,6 @@ function parseLimit({ title, isMoney }: Limit, text: string): number | null {
   const value = isMoney ? parseAmount(text) : /^\d{1,9}$/.test(text.trim()) ? Number(text) : undefined;
   if (value === undefined) throw new ApiError(`${title}: "${text}" is no ${isMoney ? "amount such as 12.50" : "whole number"}.`, "invalid");
   return value;
-}
-
-/** The limits of all workspaces together, as a list. */
-export function ClusterFacts({ cluster }: { cluster: Cluster }) {
-  const values: Values = cluster.limits;
-  const fact = ({ name, isMoney }: Limit) => (typeof values[name] !== "number" ? "unlimited" : isMoney ? money(values[name]) : values[name]);
-  return (
-    <dl class="facts">
-      {clusterLimits.map((limit) => (
-        <Fragment key={limit.name}>
-          <dt>{limit.title}</dt>
-          <dd>{fact(limit)}</dd>
-        </Fragment>
-      ))}
-    </dl>
-  );
 }
 
 interface LimitsProps {
@@ -108,7 +91,7 @@ function Form({ limits, values, command, save, onClose }: FormProps) {
   };
   return (
     <div class="content">
-      <p>A lower limit stops no current run; new runs wait until the usage is below the limit.</p>
+      <p>When a budget is used up, the runs that it pays for are stopped. Their files stay. The other limits stop nothing: new runs wait.</p>
       {limits
         .filter((limit) => !limit.isForAdmins || me.value?.cluster_admin)
         .map((limit) => (
@@ -122,7 +105,7 @@ function Form({ limits, values, command, save, onClose }: FormProps) {
           </Field>
         ))}
       <footer>
-        {changed.length > 0 && <Command text={`${command} ${options.join(" ")}`} />}
+        {changed.length > 0 && <CopyLine text={`${command} ${options.join(" ")}`} />}
         <Action kind="primary" disabled={!changed.length} run={submit}>
           Save
         </Action>

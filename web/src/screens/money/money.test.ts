@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { amountText, parseAmount } from "./amount";
 import { csvCell, csvLines } from "./csv";
-import { usedUpAt } from "./forecast";
-import { daysOf, periodOf } from "./period";
-import { others, stackByDay } from "./stack";
+import type { Device, Instance, Reading } from "../../model";
+import { findIdleRuns } from "./idle";
+import { dayOf, nameOf, periodAt, stepsUntil } from "./period";
+import { gridLines, stackEdges, sumRows } from "./stack";
 
 const newYear = Date.parse("2027-01-01T00:30:00Z");
 
@@ -17,32 +18,27 @@ test("amounts are exact", () => {
   assert.equal(amountText(null), "");
 });
 
-test("periods are whole UTC days", () => {
-  assert.deepEqual(periodOf("7d", newYear), { since: "2026-12-26", until: "2027-01-01" });
-  assert.deepEqual(periodOf("month", newYear), { since: "2027-01-01", until: "2027-01-01" });
-  assert.deepEqual(periodOf("last-month", newYear), { since: "2026-12-01", until: "2026-12-31" });
-  assert.equal(daysOf(periodOf("unknown", newYear)).length, 30);
+test("periods are whole days of UTC", () => {
+  const december = periodAt("month", periodAt("month", newYear).from - 1);
+  assert.deepEqual([dayOf(december.from), dayOf(december.until)], ["2026-12-01", "2027-01-01"]);
+  assert.deepEqual([stepsUntil(december, newYear), stepsUntil(periodAt("day", newYear), newYear)], [31, 1]);
+  assert.deepEqual([december, periodAt("month", newYear), periodAt("day", newYear), periodAt("year", newYear)].map((period) => nameOf(period, newYear)), ["December 2026", "January", "Today", "2027"]);
 });
 
-test("a budget lasts until the current runs have used the rest", () => {
-  const budget = { limit_micro_usd: 10e6, spent_micro_usd: 4e6, reserved_micro_usd: 3e6 };
-  assert.equal(usedUpAt(budget, 2e6, newYear), newYear + 3 * 3_600_000); // reserved money belongs to the current runs
-  assert.equal(usedUpAt({ ...budget, resets_at: "2027-01-01T03:30:00Z" }, 2e6, newYear), undefined);
-  assert.equal(usedUpAt({ ...budget, limit_micro_usd: null }, 2e6, newYear), undefined);
-  assert.equal(usedUpAt(budget, 0, newYear), undefined);
-  assert.equal(usedUpAt({ ...budget, spent_micro_usd: 11e6 }, 2e6, newYear), newYear);
+test("the areas of the chart add up over time and over people", () => {
+  const rows = [1, 2].flatMap((cost) => ["2027-01-01", "2027-01-03"].map((day) => ({ user: `u${cost}`, day, spent_micro_usd: cost, charged_ms: 0, gpu_ms: 0, runs: 1 })));
+  const sums = sumRows(rows, (row) => row.user ?? "", periodAt("month", newYear), 3);
+  assert.deepEqual(sums.map(({ id, cost }) => [id, cost]), [["u2", 4], ["u1", 2]]);
+  assert.deepEqual(stackEdges(sums), [[0, 2, 2, 4], [0, 3, 3, 6]]);
+  assert.deepEqual(gridLines(32_000), [10_000, 20_000, 30_000]);
 });
 
-test("small groups are summed up", () => {
-  const rows = [1, 2, 3, 4].flatMap((cost) => ["2027-01-01", "2027-01-03"].map((day) => ({ user: `u${cost}`, day, spent_micro_usd: cost, charged_ms: 0, gpu_ms: 0, runs: 1 })));
-  const days = ["2027-01-01", "2027-01-02", "2027-01-03"];
-  const groups = stackByDay(rows, days, (row) => row.user ?? "", 3);
-  assert.deepEqual(groups, [
-    { name: "u4", total: 8, days: [4, 0, 4] },
-    { name: "u3", total: 6, days: [3, 0, 3] },
-    { name: others, total: 6, days: [3, 0, 3] },
-  ]);
-  assert.equal(stackByDay(rows, days, (row) => row.user ?? "", 4).length, 4);
+test("idle GPUs cost their part of the run, from ten minutes on", () => {
+  const instance = { cost_rate_micro_usd_per_hour: 12e6, latest_run: { id: "r", resources: { gpu_count: 4 } } } as Instance;
+  const minutes = [60, 10, 9];
+  const devices = minutes.map((uuid) => ({ uuid: String(uuid), holders: [{ run: "of another workspace" }, { run: "r" }] }) as Device);
+  const readings = new Map(minutes.map((ago) => [String(ago), { idle_since: new Date(newYear - ago * 60_000).toISOString() } as Reading]));
+  assert.deepEqual(findIdleRuns([instance], devices, readings, newYear), [{ instance, gpus: 2, since: newYear - 3_600_000, cost: 3.5e6, rate: 6e6 }]);
 });
 
 test("spreadsheets don't run names as formulas", () => {

@@ -2,9 +2,10 @@
 import { useSignal } from "@preact/signals";
 import { api, ApiError, bodyOf } from "../../api";
 import { quote } from "../../commands";
-import { Action, Card, Command, Dialog, Empty, Failure, Field } from "../../components/basics";
+import { Action, Dialog, Field } from "../../components/basics";
+import { CopyLine, Problem, Section } from "../../components/parts";
 import { useNodes } from "../../data";
-import { money } from "../../format";
+import { listOf } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { mayManageCluster } from "../../me";
 import type { Price } from "../../model";
@@ -16,26 +17,29 @@ export function Prices() {
   const mayEdit = mayManageCluster();
   const { items, unpriced_gpu_types: unpriced } = book.value.value ?? {};
   const add = mayEdit && (
-    <button type="button" onClick={() => (edited.value = { resource: "gpu" })}>
+    <button type="button" class="small" onClick={() => (edited.value = { resource: "gpu" })}>
       Add a price
     </button>
   );
   return (
-    <Card title="Prices per hour" aside={add}>
-      <Failure error={book.error.value} />
-      {items?.length === 0 && <Empty>Nothing has a price, so runs cost nothing and budgets have no effect.</Empty>}
-      {!!unpriced?.length && <p class="warn">No price: {unpriced.join(", ")}. Where a budget applies, runs can't use these GPUs.</p>}
+    <Section title="Prices" end={add} class="money-prices">
+      <Problem of={book} />
+      {items?.length === 0 && <p class="empty">Nothing has a price, so runs cost nothing and budgets have no effect.</p>}
+      {!!items?.length && !!unpriced?.length && <p class="warn">{listOf(unpriced)} {unpriced.length === 1 ? "has" : "have"} no price. Where a budget applies, runs can't use these GPUs.</p>}
       {!!items?.length && <PriceTable prices={items as Price[]} onEdit={mayEdit ? (price) => (edited.value = price) : undefined} />}
       {edited.value && <PriceDialog price={edited.value} onClose={() => (edited.value = undefined)} refresh={book.refresh} />}
-    </Card>
+    </Section>
   );
 }
 
 const titles: Record<Price["resource"], string> = { gpu: "GPU", cpu: "CPU core", memory: "GB of memory" };
 
+/** Formats a price with all its digits: the price of a GB is often a fraction of a cent. */
+const priceText = (micro: number) => (micro / 1e6).toLocaleString("en-US", { style: "currency", currency: "USD", maximumFractionDigits: 6 });
+
 function PriceTable({ prices, onEdit }: { prices: Price[]; onEdit?: (price: Price) => void }) {
   return (
-    <table class="plain">
+    <table aria-label="Prices">
       <tbody>
         {prices.map((price) => {
           const title = [titles[price.resource], price.gpu_type === "*" ? "of any other type" : price.gpu_type].filter(Boolean).join(" ");
@@ -45,10 +49,10 @@ function PriceTable({ prices, onEdit }: { prices: Price[]; onEdit?: (price: Pric
                 {title}
                 {price.node && <OnHost id={price.node} />}
               </td>
-              <td class="right">{money(price.amount_micro_usd_per_hour)}</td>
+              <td class="right">{priceText(price.amount_micro_usd_per_hour)} an hour</td>
               {onEdit && (
                 <td class="right">
-                  <button type="button" aria-label={`Change the price of ${title}`} onClick={() => onEdit(price)}>
+                  <button type="button" class="small" aria-label={`Change the price of ${title}`} onClick={() => onEdit(price)}>
                     Change
                   </button>
                 </td>
@@ -118,7 +122,7 @@ function PriceDialog({ price, onClose, refresh }: PriceDialogProps) {
           <input inputMode="decimal" value={amount} onInput={(event) => (amount.value = event.currentTarget.value)} />
         </Field>
         <footer>
-          <Command text={`berth price set ${what} ${quote(amount.value.trim() || "2.50")}${price.node ? ` --node ${quote(price.node)}` : ""}`} />
+          <CopyLine text={`berth price set ${what} ${quote(amount.value.trim() || "2.50")}${price.node ? ` --node ${quote(price.node)}` : ""}`} />
           {!isNew && (
             <Action kind="danger" run={remove}>
               Remove

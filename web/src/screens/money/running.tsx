@@ -1,44 +1,125 @@
-// What runs now, and what each run costs an hour.
-import { Card, Elapsed, Empty } from "../../components/basics";
-import { rateOf } from "../../data";
-import { money } from "../../format";
-import type { WorkspaceUsage } from "../../model";
-import { href } from "../../router";
+// What runs now, what each run costs, and which GPUs are held but idle.
+import { useSignal } from "@preact/signals";
+import type { ComponentChildren } from "preact";
+import { api, listAll } from "../../api";
+import { LiveAmount } from "../../components/amount";
+import { Action } from "../../components/basics";
+import { Bone, Problem, Section, Who } from "../../components/parts";
+import { stopWithUndo } from "../../components/undo";
+import { useDevices, useReadings } from "../../data";
+import { count, hourly, when } from "../../format";
+import { eventsOf, useResource } from "../../live";
+import { mayChange } from "../../me";
+import type { Instance } from "../../model";
+import { isMe } from "../../people";
+import { instanceHref } from "../../router";
+import { Asked, AskOwner } from "./ask";
+import { findIdleRuns, type IdleRun } from "./idle";
+import { sumOf } from "./stack";
 
-const shown = 12;
+const rateOf = (instance: Instance) => instance.cost_rate_micro_usd_per_hour ?? 0;
 
-export function RunningNow({ usages }: { usages: WorkspaceUsage[] }) {
-  const rows = usages
-    .flatMap((usage) => (usage.concurrency.holders ?? []).map((holder) => ({ ...holder, slug: usage.slug })))
-    .sort((a, b) => (b.rate_micro_usd_per_hour ?? 0) - (a.rate_micro_usd_per_hour ?? 0));
+const isAskedOfMe = ({ asked, owner }: Instance) => !!asked && isMe(owner);
+
+/** The idle runs and all runs of a workspace, or of all workspaces ("*"). */
+export function ActiveRuns({ scope }: { scope: string }) {
+  const instances = useResource(() => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { workspace: scope, status: "RUNNING", array: "*", ...page } } })), [scope], {
+    polls: true,
+    changedBy: eventsOf("run.", "instance."),
+  });
+  const devices = useDevices().value.value;
+  const readings = useReadings().value.value;
+  const all = instances.value.value;
+  const idle = all && devices && readings ? findIdleRuns(all, devices, readings, Date.now()) : [];
+  const isListedIdle = (instance: Instance) => idle.some((run) => run.instance === instance);
+  const running = all?.filter(({ array }) => !array).sort((a, b) => +isAskedOfMe(b) - +isAskedOfMe(a) || rateOf(b) - rateOf(a) || a.name.localeCompare(b.name));
   return (
-    <Card title="Running now" aside={<strong>{money(rateOf(rows))} an hour</strong>}>
-      {rows.length === 0 && <Empty>Nothing runs now.</Empty>}
-      {rows.length > 0 && (
-        <table class="plain">
-          <thead>
-            <tr>
-              <th>Instance</th>
-              <th>Owner</th>
-              <th class="p2">Running for</th>
-              <th class="right">Per hour</th>
-            </tr>
-          </thead>
-          <tbody>
-            {rows.slice(0, shown).map((row) => (
-              <tr key={row.run}>
-                <td class="text">{row.instance ? <a href={href(`instances/${row.instance}`)}>{row.name}</a> : row.name || "external run"}</td>
-                <td>{row.user}</td>
-                <td class="p2">
-                  <Elapsed since={row.since} />
-                </td>
-                <td class="right">{money(row.rate_micro_usd_per_hour ?? 0)}</td>
-              </tr>
-            ))}
-          </tbody>
-        </table>
+    <>
+      {idle.length > 0 && (
+        <Section title="Held, but idle now" end={<small>{hourly(sumOf(idle, ({ rate }) => rate))}</small>} class="money-idle">
+          <ShortList items={idle.toSorted((a, b) => +isMe(b.instance.owner) - +isMe(a.instance.owner))} row={(run) => <IdleRow key={run.instance.id} {...run} />} />
+        </Section>
       )}
-      {rows.length > shown && <small>and {rows.length - shown} cheaper runs</small>}
-    </Card>
+      <Section title="Running now" end={!!running?.length && <small>{hourly(sumOf(running, rateOf))}</small>} class="money-running">
+        <Problem of={instances} />
+        {!running && !instances.error.value && <Bone width="100%" />}
+        {running?.length === 0 && <p class="empty">Nothing runs now.</p>}
+        {!!running?.length && <ShortList items={running} row={(instance) => <RunningRow key={instance.id} instance={instance} showsAsk={!isListedIdle(instance)} />} />}
+      </Section>
+    </>
+  );
+}
+
+const firstRows = 6;
+
+/** The first rows of a list, and a button for the rest. */
+function ShortList<T>({ items, row }: { items: T[]; row: (item: T) => ComponentChildren }) {
+  const showsAll = useSignal(false);
+  return (
+    <>
+      <ul>{items.slice(0, showsAll.value ? undefined : firstRows).map(row)}</ul>
+      {items.length > firstRows && (
+        <button type="button" class="small money-more" onClick={() => (showsAll.value = !showsAll.value)}>
+          {showsAll.value ? `Show only ${firstRows}` : `Show all ${items.length}`}
+        </button>
+      )}
+    </>
+  );
+}
+
+const Name = ({ instance }: { instance: Instance }) => (
+  <a href={instanceHref(instance)} title={`${instance.name} of ${instance.owner}`}>
+    <b>{instance.name}</b>
+    <span class="hidden-text"> of {instance.owner}</span>
+  </a>
+);
+
+const Question = ({ instance }: { instance: Instance }) =>
+  isAskedOfMe(instance) ? (
+    <small class="question">
+      <Asked instance={instance} />
+    </small>
+  ) : null;
+
+function IdleRow({ instance, gpus, since, cost, rate }: IdleRun) {
+  const held = instance.latest_run?.resources.gpu_count ?? gpus;
+  return (
+    <li>
+      <Who user={instance.owner} />
+      <span class="name">
+        <Name instance={instance} />
+        <span class="soft">
+          {gpus < held && `${gpus} of ${held} GPUs `}since {when(since)}
+        </span>
+      </span>
+      <b class="right fades">
+        <LiveAmount micro={cost} perHour={rate} />
+      </b>
+      {isMe(instance.owner) && mayChange(instance) && (
+        <Action small run={() => stopWithUndo([instance])}>
+          Give it back
+        </Action>
+      )}
+      <AskOwner instances={[instance]} />
+      <Question instance={instance} />
+    </li>
+  );
+}
+
+function RunningRow({ instance, showsAsk }: { instance: Instance; showsAsk: boolean }) {
+  const gpus = instance.latest_run?.resources.gpu_count;
+  return (
+    <li>
+      <Who user={instance.owner} />
+      <span class="name">
+        <Name instance={instance} />
+      </span>
+      <span class="soft hide">{instance.job_array ? count(instance.job_array.counts.running, "run") : gpus ? count(gpus, "GPU") : "no GPU"}</span>
+      <span class="soft right">{rateOf(instance) ? hourly(rateOf(instance)) : "not charged"}</span>
+      <b class="right fades">
+        <LiveAmount micro={instance.cost_micro_usd} perHour={rateOf(instance)} />
+      </b>
+      {showsAsk && <Question instance={instance} />}
+    </li>
   );
 }

@@ -1,36 +1,57 @@
-// Costs by day, divided into the largest groups and all others.
+// Sums of the server, as one row for each person or project.
 import type { UsageRow } from "../../model";
+import type { Period } from "./period";
 
-export interface Group {
+/** The costs of a person, a project, a workspace or a GPU type in a period. Amounts are in micro-USD. */
+export interface Sums {
+  id: string;
+  cost: number;
+  idleCost: number;
+  gpuMs: number;
+  idleMs: number;
+  /** The cost of each step of the period that has begun. */
+  steps: number[];
+}
+
+export interface Group extends Sums {
   name: string;
-  total: number; // micro-USD
-  /** The costs of each day in micro-USD. */
-  days: number[];
+  colour: (use?: "load" | "held" | "edge") => string;
 }
 
-export const others = "others";
-
-/** Returns at most the given number of groups, the largest first. Smaller groups are summed up as "others". */
-export function stackByDay(rows: UsageRow[], days: string[], nameOf: (row: UsageRow) => string, limit: number): Group[] {
-  const groups = new Map<string, Group>();
+/** Sums rows by an id. The most expensive comes first. */
+export function sumRows(rows: UsageRow[], idOf: (row: UsageRow) => string, { from, step }: Period, steps: number): Sums[] {
+  const all = new Map<string, Sums>();
   for (const row of rows) {
-    const day = days.indexOf(row.day ?? "");
-    if (day >= 0) add(groups, nameOf(row), day, row.spent_micro_usd, days.length);
+    const id = idOf(row);
+    const sums = all.get(id) ?? { id, cost: 0, idleCost: 0, gpuMs: 0, idleMs: 0, steps: Array<number>(steps).fill(0) };
+    all.set(id, sums);
+    sums.cost += row.spent_micro_usd;
+    sums.idleCost += row.idle_micro_usd ?? 0;
+    sums.gpuMs += row.gpu_ms;
+    sums.idleMs += row.idle_gpu_ms ?? 0;
+    sums.steps[Math.min(steps - 1, Math.floor((Date.parse(row.hour ?? row.day ?? "") - from) / step))] += row.spent_micro_usd;
   }
-  const sorted = [...groups.values()].filter((group) => group.total > 0).sort((a, b) => b.total - a.total);
-  if (sorted.length <= limit) return sorted;
-  const rest = sorted.slice(limit - 1);
-  const sum = { name: others, total: 0, days: days.map((_, day) => rest.reduce((total, group) => total + group.days[day], 0)) };
-  sum.total = sum.days.reduce((total, cost) => total + cost, 0);
-  return [...sorted.slice(0, limit - 1), sum];
+  return [...all.values()].sort((a, b) => b.cost - a.cost || b.gpuMs - a.gpuMs || a.id.localeCompare(b.id));
 }
 
-function add(groups: Map<string, Group>, name: string, day: number, cost: number, length: number) {
-  let group = groups.get(name);
-  if (!group) {
-    group = { name, total: 0, days: new Array<number>(length).fill(0) };
-    groups.set(name, group);
+export const sumOf = <T>(list: T[], value: (item: T) => number) => list.reduce((sum, item) => sum + value(item), 0);
+
+/**
+ * Returns the upper edges of stacked areas. An edge has the sum of the groups up to its own, from the beginning of the
+ * period to the end of each step, after a first 0.
+ */
+export function stackEdges(groups: Pick<Sums, "steps">[]): number[][] {
+  const edges: number[][] = [];
+  for (const { steps } of groups) {
+    let sum = 0;
+    edges.push([0, ...steps.map((cost, at) => (sum += cost) + (edges.at(-1)?.[at + 1] ?? 0))]);
   }
-  group.days[day] += cost;
-  group.total += cost;
+  return edges;
+}
+
+/** Returns one to four round amounts below an amount, for the lines of a chart. */
+export function gridLines(highest: number): number[] {
+  const power = 10 ** Math.floor(Math.log10(highest / 4.5));
+  const distance = [1, 2, 5, 10].map((factor) => factor * power).find((candidate) => candidate * 4.5 >= highest)!;
+  return [1, 2, 3, 4].map((number) => number * distance).filter((amount) => amount < highest);
 }

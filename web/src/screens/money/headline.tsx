@@ -1,0 +1,67 @@
+// The sentences with which the screen about money begins.
+import { Bone } from "../../components/parts";
+import { money, roughMoney, when } from "../../format";
+import type { SpendingPeriod } from "../../model";
+import { limitText } from "./amount";
+import { endOfDay } from "./data";
+import { nameOf, type Period } from "./period";
+import { type Group, sumOf } from "./stack";
+
+interface Facts {
+  period: Period;
+  present: number;
+  /** The forecast; only the present day and the present month have one. */
+  outlook?: SpendingPeriod;
+  /** Undefined until the costs are read. */
+  groups?: Group[];
+  hasFailed: boolean;
+}
+
+export function headline({ period, present, outlook, groups, hasFailed }: Facts) {
+  const name = nameOf(period, present);
+  const isPresent = present < period.until;
+  if (!groups || (isPresent && period.unit !== "year" && !outlook && !hasFailed)) {
+    return hasFailed ? { title: "Money" } : { title: <span class="soft">{name}</span>, sentence: <Bone width={420} /> };
+  }
+  const cost = sumOf(groups, (group) => group.cost);
+  const idleCost = sumOf(groups, (group) => group.idleCost);
+  const idle = idleCost > 0 && (
+    <>
+      Idle GPUs {isPresent ? "have cost" : "cost"} <b>{money(idleCost)}</b>
+      {isPresent && " so far"}.
+    </>
+  );
+  if (outlook?.forecast_micro_usd) {
+    const sentence = (
+      <>
+        <Comparison outlook={outlook} isDay={period.unit === "day"} /> {idle}
+      </>
+    );
+    return { title: `${name} ends at about ${roughMoney(outlook.forecast_micro_usd)}`, sentence };
+  }
+  const amount = cost ? money(cost) : "nothing";
+  const rest = cost ? "No GPU was held idle." : groups.length ? "The runs had no price." : "No run was charged.";
+  return { title: isPresent ? `${name} has cost ${amount} so far` : `${name} cost ${amount}`, sentence: idle || rest };
+}
+
+/** Compares the forecast with the budget. */
+function Comparison({ outlook, isDay }: { outlook: SpendingPeriod; isDay: boolean }) {
+  const { limit_micro_usd: limit, used_up_at: usedUpAt, spent_micro_usd: spent, forecast_micro_usd: forecast } = outlook;
+  if (typeof limit !== "number") return <>There is no budget for the {isDay ? `day, which ends at ${endOfDay(outlook.until)}` : "month"}.</>;
+  const budget = `budget of ${limitText(limit)}`;
+  if (spent >= limit) return <b class="warn">The {budget} is used up: runs that cost money must wait.</b>;
+  const rest = limit - (forecast < 10e6 ? forecast : Number(forecast.toPrecision(3))); // fits the rounded amount of the title
+  if (!usedUpAt && rest <= 0) return <>That is the whole {budget}.</>;
+  if (!usedUpAt) {
+    return (
+      <>
+        That is <b>{limitText(rest)} less</b> than the {budget}.
+      </>
+    );
+  }
+  return (
+    <>
+      The {budget} lasts until about <b class="warn">{when(usedUpAt)}</b>. Then runs are stopped.
+    </>
+  );
+}
