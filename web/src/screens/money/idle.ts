@@ -12,10 +12,10 @@ export interface IdleRun {
   rate: number;
 }
 
-/** Shorter pauses are normal. */
-const shortestTime = 10 * 60_000;
+/** Shorter pauses are normal. The server counts idle time from the end of this time on. */
+const shortestTime = 60_000;
 
-/** Returns the instances with GPUs that are idle for ten minutes or more, the longest first. now is in ms. */
+/** Returns the instances with GPUs that are idle for a minute or more, the longest first. now is in ms. */
 export function findIdleRuns(instances: Instance[], devices: Device[], readings: Map<string, Reading>, now: number): IdleRun[] {
   const byRun = new Map(instances.map((instance) => [instance.latest_run?.id, instance]));
   const found = new Map<Instance, IdleRun>();
@@ -25,7 +25,7 @@ export function findIdleRuns(instances: Instance[], devices: Device[], readings:
     for (const instance of (holders ?? []).flatMap(({ run }) => byRun.get(run) ?? [])) {
       const rate = (instance.cost_rate_micro_usd_per_hour ?? 0) / (instance.latest_run?.resources.gpu_count || 1);
       const known = found.get(instance) ?? { gpus: 0, since, cost: 0, rate: 0 };
-      found.set(instance, { instance, gpus: known.gpus + 1, since: Math.min(since, known.since), cost: known.cost + (rate * (now - since)) / 3_600_000, rate: known.rate + rate });
+      found.set(instance, { instance, gpus: known.gpus + 1, since: Math.min(since, known.since), cost: known.cost + (rate * (now - since - shortestTime)) / 3_600_000, rate: known.rate + rate });
     }
   }
   return [...found.values()].sort((a, b) => a.since - b.since);

@@ -33,12 +33,12 @@ test("the areas of the chart add up over time and over people", () => {
   assert.deepEqual(gridLines(32_000), [10_000, 20_000, 30_000]);
 });
 
-test("idle GPUs cost their part of the run, from ten minutes on", () => {
+test("idle GPUs cost their part of the run, after the first minute", () => {
   const instance = { cost_rate_micro_usd_per_hour: 12e6, latest_run: { id: "r", resources: { gpu_count: 4 } } } as Instance;
-  const minutes = [60, 10, 9];
+  const minutes = [61, 11, 0.9];
   const devices = minutes.map((uuid) => ({ uuid: String(uuid), holders: [{ run: "of another workspace" }, { run: "r" }] }) as Device);
   const readings = new Map(minutes.map((ago) => [String(ago), { idle_since: new Date(newYear - ago * 60_000).toISOString() } as Reading]));
-  assert.deepEqual(findIdleRuns([instance], devices, readings, newYear), [{ instance, gpus: 2, since: newYear - 3_600_000, cost: 3.5e6, rate: 6e6 }]);
+  assert.deepEqual(findIdleRuns([instance], devices, readings, newYear), [{ instance, gpus: 2, since: newYear - 61 * 60_000, cost: 3.5e6, rate: 6e6 }]);
 });
 
 test("spreadsheets don't run names as formulas", () => {
