@@ -63,7 +63,7 @@ var plantedEdits = []struct{ file, old, new string }{
 	{"billing/lease.go", "r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy",
 		`if planted == "renew_past" && m.GrantedMS > 0 { affordable, deniedBy = end, nil }; r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy`},
 	{"billing/steps.go", "; left <= 0 || estimate > left {", `; (left <= 0 || estimate > left) && planted != "step_past" {`},
-	{"billing/claim.go", "	switch l.kind {\n	case UserDaily:", `if planted == "member_takes_all" { return false }; switch l.kind { case UserDaily:`},
+	{"billing/claim.go", "	switch l.level {\n	case UserLevel:", `if planted == "member_takes_all" { return false }; switch l.level { case UserLevel:`},
 	{"billing/unused.go", "lifetime = age - clamped.BrokenMS", `lifetime = age; if planted != "charge_broken" { lifetime -= clamped.BrokenMS }`},
 }
 

@@ -90,10 +90,11 @@ function Form({ limits, values, command, save, onClose }: FormProps) {
     onClose();
   };
   return (
-    <div class="content">
+    <div class="content money-form">
       <p>When a budget is used up, the runs that it pays for are stopped. Their files stay. The other limits stop nothing: new runs wait.</p>
       {limits
         .filter((limit) => !limit.isForAdmins || me.value?.cluster_admin)
+        .sort((a, b) => +b.isMoney - +a.isMoney || a.title.localeCompare(b.title))
         .map((limit) => (
           <Field key={limit.name} label={limit.isMoney ? `${limit.title}, in USD` : limit.title} hint={limit.hint}>
             <input
