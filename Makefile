@@ -89,8 +89,11 @@ torture: export FUZZED = 200000
 torture: export TEST_TIMEOUT = 3h
 torture: test-long vm-cluster-test ## run test-long with larger sizes, and vm-cluster-test
 
-demo: prepare-run build ## run a GPU instance in a real container, and kill and restart the daemon
+# The made-up lab runs until Ctrl-C, so it starts only for a person at a terminal.
+demo: prepare-run build ## run a GPU instance in a real container, kill and restart the daemon, then show a made-up lab
 	bash test/demo/demo.sh
+	@echo; if [[ -t 0 && -t 1 && -z $${CI:-} ]]; then bin/berthd run --demo; \
+	else echo "demo: to see the web page with a made-up lab, run: bin/berthd run --demo"; fi
 
 cluster-demo: prepare-run build ## run a cluster of four simulated hosts that loses its leader and a worker
 	go run ./test/demo/cluster
@@ -99,7 +102,7 @@ cluster-demo: prepare-run build ## run a cluster of four simulated hosts that lo
 gpu-test: prepare-run build ## check berth on this host with its NVIDIA GPUs; writes build/gpu-test
 	go test ./test/realgpu -count=1 -timeout $(TEST_TIMEOUT) -v -real -out $(CURDIR)/build/gpu-test
 
-pictures: prepare-test build ## take the pictures of the web page in docs/images
+pictures: prepare-test build ## take pictures of all screens of the demo, in docs/images
 	go run ./test/demo/pictures
 
 bench: prepare-run build ## measure the speed of berth; writes build/bench.json

@@ -42,6 +42,8 @@ type Config struct {
 	ProviderHost string
 	// RequestsPerSecond limits the average rate of each API key; 0: no limit.
 	RequestsPerSecond int
+	// IsDemo makes the page say that all people and hosts are made up.
+	IsDemo bool
 }
 
 // Cluster is the part of the cluster that this package needs. All methods are safe for concurrent use.

@@ -130,3 +130,10 @@ func setCookie(w http.ResponseWriter, r *http.Request, kind, value string, lifet
 		HttpOnly: true, Secure: r.TLS != nil, SameSite: sameSite,
 	})
 }
+
+// SignInAs answers a request by signing the browser in as a user and leading it to berth's page. The caller of SignInAs
+// has checked that the client may act as this user.
+func (g *Gate) SignInAs(w http.ResponseWriter, r *http.Request, user Principal) {
+	g.startSession(w, r, session{Principal: user})
+	redirect(w, r, uiPath)
+}

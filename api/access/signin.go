@@ -32,6 +32,7 @@ type sessionInfo struct {
 	ExpiresAt *time.Time `json:"expires_at"`
 	Provider  string     `json:"provider"`          // host of the identity provider; empty: none
 	Problem   string     `json:"problem,omitempty"` // why the browser's session isn't valid any more
+	IsDemo    bool       `json:"is_demo,omitempty"`
 }
 
 // Register registers berth's page, which needs no credential, and the sign-in of browsers. Workers only have the page. If
@@ -88,7 +89,7 @@ func (g *Gate) getSession(w http.ResponseWriter, r *http.Request) {
 }
 
 func (g *Gate) describeSession(caller Principal, s session) sessionInfo {
-	info := sessionInfo{User: caller.User, Role: caller.Role, Workspace: caller.Workspace, ReadOnly: caller.ReadOnly}
+	info := sessionInfo{User: caller.User, Role: caller.Role, Workspace: caller.Workspace, ReadOnly: caller.ReadOnly, IsDemo: g.config.IsDemo}
 	if g.config.LoginProvider != nil {
 		info.Provider = g.config.LoginProvider.Host()
 	}

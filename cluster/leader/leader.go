@@ -92,13 +92,17 @@ func (l *Leader) Run(ctx context.Context, cluster Cluster, number uint64) error 
 	}
 }
 
-func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) error {
+func (l *Leader) newTerm(cluster Cluster, number uint64) (*term, *scheduler.Loop) {
 	t := &term{cluster: cluster, now: monotonicClock(l.Now)}
 	t.leases = newLeaseManager(t, l.heartbeats, number, l.leaseLog)
+	return t, &scheduler.Loop{Cluster: t, Planner: scheduler.NewPlanner(), Log: l.log, Now: t.now}
+}
+
+func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) error {
+	t, loop := l.newTerm(cluster, number)
 	if err := l.prepareState(ctx, t); err != nil {
 		return err
 	}
-	loop := &scheduler.Loop{Cluster: t, Planner: scheduler.NewPlanner(), Log: l.log, Now: t.now}
 	loops, ctx := errgroup.WithContext(ctx)
 	loops.Go(func() error { return t.leases.Run(ctx) })
 	loops.Go(func() error { return loop.Run(ctx) })

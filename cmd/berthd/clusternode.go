@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 
@@ -110,14 +111,19 @@ func (p *components) workerOverview() model.Overview {
 	return o
 }
 
-func (p *components) newAPI() (err error) {
+// newAPIConfig returns the settings of the API that depend on neither the configuration nor the host.
+func newAPIConfig(log *slog.Logger) api.Config {
 	planner := scheduler.NewPlanner() // the leader has another planner, so that requests don't delay placements
-	config := api.Config{
-		Version: version, NodeID: p.node, Log: componentLog(p.log, "api"), Explain: explainRun,
+	return api.Config{
+		Version: version, Log: componentLog(log, "api"), Explain: explainRun, Dialects: dialects.All(), Config: access.Config{Page: web.Handler()},
 		DescribeWait: planner.DescribeWait, Forecaster: planner, CanMove: planner.CanMove, DryRun: newDryRun(planner),
-		Metrics: p.metrics.Handler(), Observe: p.metrics.Observe, Dialects: dialects.All(), Sender: p.sender, GPUHistory: p.gpuHistory,
-		Config: access.Config{RequestsPerSecond: int(p.config.Limits.RequestsPerSecond), LocalURL: p.config.localURL(), PublicURL: p.config.publicURL(), Page: web.Handler()},
 	}
+}
+
+func (p *components) newAPI() (err error) {
+	config := newAPIConfig(p.log)
+	config.NodeID, config.Metrics, config.Observe, config.Sender, config.GPUHistory = p.node, p.metrics.Handler(), p.metrics.Observe, p.sender, p.gpuHistory
+	config.RequestsPerSecond, config.LocalURL, config.PublicURL = int(p.config.Limits.RequestsPerSecond), p.config.localURL(), p.config.publicURL()
 	if p.cluster.worker != nil {
 		config.WorkerStatus, config.ServerTransport = p.workerOverview, p.cluster.worker.APITransport
 	} else {

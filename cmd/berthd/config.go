@@ -23,37 +23,38 @@ import (
 // environment variable (BERTH_NODE_CPU_MILLI). Flags override the environment, the environment
 // overrides the file, and the file overrides the defaults.
 type Config struct {
-	Name         string           `toml:"name" help:"name of this node; default: the host name"`
-	DataDir      string           `toml:"data_dir" help:"Raft log, state, keys and logs of containers"`
-	RunDir       string           `toml:"run_dir" help:"files that may be lost at a reboot: CDI specs, network namespaces, pipes"`
-	Socket       string           `toml:"socket" help:"control socket"`
-	HTTPListen   string           `toml:"http_listen" help:"loopback address for the API with API keys, /livez, /readyz, /version and /metrics; empty: none"`
-	TLSListen    string           `toml:"tls_listen" help:"address for other hosts of the cluster; opened by the first join token, by joining a cluster, or by tls.api; empty: never"`
-	TLSAdvertise string           `toml:"tls_advertise" help:"address of this host for other hosts, with or without a port; default: the address of its default route"`
-	SSHListen    string           `toml:"ssh_listen" help:"address of the SSH gateway for people without a berth client, such as :7122; servers only; empty: none"`
-	SimulateGPUs string           `toml:"simulate_gpus" help:"simulated GPUs as MODEL:COUNT, such as A100-SXM4-80GB:8; refused while an NVIDIA driver is loaded"`
-	Helper       string           `toml:"helper" help:"path of berth-helper; default: beside berthd, then in PATH"`
-	LogLevel     string           `toml:"log_level" help:"debug, info, warn or error"`
-	LogFormat    string           `toml:"log_format" help:"text or json"`
-	TLS          TLSConfig        `toml:"tls"`
-	Proxy        ProxyConfig      `toml:"proxy"`
-	Auth         AuthConfig       `toml:"auth"`
-	Limits       LimitsConfig     `toml:"limits"`
-	Cluster      ClusterConfig    `toml:"cluster"`
-	Node         Sizes            `toml:"node"`
-	Reserve      Sizes            `toml:"reserve"`
-	Containerd   ContainerdConfig `toml:"containerd"`
-	Isolation    IsolationConfig  `toml:"isolation"`
-	GPU          GPUConfig        `toml:"gpu"`
-	Network      NetworkConfig    `toml:"network"`
-	Images       ImagesConfig     `toml:"images"`
-	Logs         LogsConfig       `toml:"logs"`
-	History      HistoryConfig    `toml:"history"`
-	Snapshots    SnapshotsConfig  `toml:"snapshots"`
-	Metrics      MetricsConfig    `toml:"metrics"`
-	Notify       NotifyConfig     `toml:"notify"`
-	Registries   []RegistryConfig `toml:"registry"`
-	Shares       []ShareConfig    `toml:"share"`
+	Name           string           `toml:"name" help:"name of this node; default: the host name"`
+	DataDir        string           `toml:"data_dir" help:"Raft log, state, keys and logs of containers"`
+	RunDir         string           `toml:"run_dir" help:"files that may be lost at a reboot: CDI specs, network namespaces, pipes"`
+	Socket         string           `toml:"socket" help:"control socket"`
+	HTTPListen     string           `toml:"http_listen" help:"loopback address for the API with API keys, /livez, /readyz, /version and /metrics; empty: none"`
+	TLSListen      string           `toml:"tls_listen" help:"address for other hosts of the cluster; opened by the first join token, by joining a cluster, or by tls.api; empty: never"`
+	TLSAdvertise   string           `toml:"tls_advertise" help:"address of this host for other hosts, with or without a port; default: the address of its default route"`
+	SSHListen      string           `toml:"ssh_listen" help:"address of the SSH gateway for people without a berth client, such as :7122; servers only; empty: none"`
+	SimulateGPUs   string           `toml:"simulate_gpus" help:"simulated GPUs as MODEL:COUNT, such as A100-SXM4-80GB:8; refused while an NVIDIA driver is loaded"`
+	SimulateSteady bool             `toml:"simulate_steady" help:"simulated GPUs never idle and never fail; without this key they do from time to time"`
+	Helper         string           `toml:"helper" help:"path of berth-helper; default: beside berthd, then in PATH"`
+	LogLevel       string           `toml:"log_level" help:"debug, info, warn or error"`
+	LogFormat      string           `toml:"log_format" help:"text or json"`
+	TLS            TLSConfig        `toml:"tls"`
+	Proxy          ProxyConfig      `toml:"proxy"`
+	Auth           AuthConfig       `toml:"auth"`
+	Limits         LimitsConfig     `toml:"limits"`
+	Cluster        ClusterConfig    `toml:"cluster"`
+	Node           Sizes            `toml:"node"`
+	Reserve        Sizes            `toml:"reserve"`
+	Containerd     ContainerdConfig `toml:"containerd"`
+	Isolation      IsolationConfig  `toml:"isolation"`
+	GPU            GPUConfig        `toml:"gpu"`
+	Network        NetworkConfig    `toml:"network"`
+	Images         ImagesConfig     `toml:"images"`
+	Logs           LogsConfig       `toml:"logs"`
+	History        HistoryConfig    `toml:"history"`
+	Snapshots      SnapshotsConfig  `toml:"snapshots"`
+	Metrics        MetricsConfig    `toml:"metrics"`
+	Notify         NotifyConfig     `toml:"notify"`
+	Registries     []RegistryConfig `toml:"registry"`
+	Shares         []ShareConfig    `toml:"share"`
 }
 
 // localURL returns the address of the API for browsers on this host; nil: none.

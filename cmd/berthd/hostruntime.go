@@ -38,6 +38,9 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 	driver := simulated.New(p.node, sim)
 	driver.IsHeld = func(uuid string) bool { return p.agent.IsDeviceHeld(uuid) } // the agent is created later
 	driver.Select(c.GPU.Include, c.GPU.Exclude)
+	if !c.SimulateSteady {
+		driver.EnableMishaps()
+	}
 	return driver, nil
 }
 

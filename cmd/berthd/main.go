@@ -79,11 +79,12 @@ func runCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "run", Short: "Run the daemon in the foreground", Args: cobra.NoArgs,
 		Example: "  berthd run --config /etc/berth/berthd.toml\n" +
+			"  berthd run --demo\n" +
 			"  berthd run --data-dir ./data --socket ./berth.sock --simulate-gpus A100-SXM4-80GB:8",
 	}
-	return withConfig(cmd, func(cmd *cobra.Command, config Config) error {
+	return withDemo(withConfig(cmd, func(cmd *cobra.Command, config Config) error {
 		return serve(cmd.Context(), config, newLog(config, cmd.ErrOrStderr()))
-	})
+	}))
 }
 
 func configCommand() *cobra.Command {

@@ -11,7 +11,7 @@ import (
 )
 
 // Readings returns simulated readings: high load for devices that a run holds, no load for other devices.
-// The values depend only on UUID, time and IsHeld.
+// Without EnableMishaps, the values depend only on UUID, time and IsHeld.
 func (s *Driver) Readings(ctx context.Context) ([]gpu.Reading, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -19,7 +19,15 @@ func (s *Driver) Readings(ctx context.Context) ([]gpu.Reading, error) {
 	now := s.now()
 	readings := make([]gpu.Reading, len(s.inventory.Devices))
 	for i, d := range s.inventory.Devices {
-		readings[i] = gpu.Reading{UUID: d.UUID, At: now, Values: simulatedValues(s.model, d.UUID, now, s.IsHeld != nil && s.IsHeld(d.UUID))}
+		isHeld := s.IsHeld != nil && s.IsHeld(d.UUID)
+		work, memory := simulatedUse(d.UUID, now, isHeld)
+		if s.mishaps.isIdle(d.UUID, isHeld, now) {
+			work = 0
+		}
+		if s.mishaps.isBroken(i, len(readings), now) {
+			work, readings[i].Fault = 0, simulatedFault
+		}
+		readings[i].UUID, readings[i].At, readings[i].Values = d.UUID, now, s.model.Values(d.UUID, work, memory)
 	}
 	return readings, nil
 }
@@ -44,16 +52,21 @@ const (
 	memoryPerWork = 0.45 // memory utilization relative to the utilization of the compute units
 )
 
-func simulatedValues(model Model, uuid string, at time.Time, held bool) map[gpu.Quantity]float64 {
+// simulatedUse returns the used parts of the compute units and of the memory.
+func simulatedUse(uuid string, at time.Time, held bool) (work, memory float64) {
 	phase := phaseOf(uuid)
 	angle := 2 * math.Pi * math.Mod(float64(at.UnixMilli())/float64(wavePeriod.Milliseconds()), 1)
 	wave := math.Sin(angle + 2*math.Pi*phase)
-	work, memory := 0.0, 0.0
 	if held {
 		work = workUsage + waveHeight*wave
 		memory = workMemory + waveMemory*math.Sin(3*angle+2*math.Pi*phase)
 	}
-	total := float64(model.MemoryMiB) * mib
+	return work, memory
+}
+
+// Values returns the values of a reading of a device that uses parts of its compute units and its memory, from 0 to 1.
+func (m Model) Values(uuid string, work, memory float64) map[gpu.Quantity]float64 {
+	total := float64(m.MemoryMiB) * mib
 	used := math.Round(memory * (total - reservedMiB*mib))
 	return map[gpu.Quantity]float64{
 		gpu.Utilization:       work,
@@ -61,11 +74,11 @@ func simulatedValues(model Model, uuid string, at time.Time, held bool) map[gpu.
 		gpu.MemoryTotal:       total,
 		gpu.MemoryUsed:        used,
 		gpu.MemoryFree:        total - reservedMiB*mib - used,
-		gpu.Temperature:       math.Round(idleCelsius + 4*phase + (workCelsius-idleCelsius)*work),
-		gpu.Power:             model.PowerLimit * (idlePower + (1-idlePower)*work),
-		gpu.PowerLimit:        model.PowerLimit,
-		gpu.SMClock:           model.SMClock * megahertz * (idleClock + (1-idleClock)*math.Min(1, 2*work)),
-		gpu.MemoryClock:       model.MemClock * megahertz,
+		gpu.Temperature:       math.Round(idleCelsius + 4*phaseOf(uuid) + (workCelsius-idleCelsius)*work),
+		gpu.Power:             m.PowerLimit * (idlePower + (1-idlePower)*work),
+		gpu.PowerLimit:        m.PowerLimit,
+		gpu.SMClock:           m.SMClock * megahertz * (idleClock + (1-idleClock)*math.Min(1, 2*work)),
+		gpu.MemoryClock:       m.MemClock * megahertz,
 	}
 }
 

@@ -48,6 +48,7 @@ type Driver struct {
 	inventory gpu.Inventory
 	model     Model
 	now       func() time.Time
+	mishaps   *mishaps // nil: held devices always work
 }
 
 // New returns the simulated devices of a node. UUIDs and PCI addresses are
@@ -171,7 +172,7 @@ func (s *Driver) MakeSlice(context.Context, string, gpu.SliceOrder) error {
 // ResetAdvice advises a restart of berthd, which resets all simulated GPUs.
 func (s *Driver) ResetAdvice(int) string { return "restart berthd" }
 
-// RetryFailed does nothing, because simulated devices don't fail.
+// RetryFailed does nothing, because the driver always answers for simulated devices.
 func (s *Driver) RetryFailed() {}
 
 // Status reports success.

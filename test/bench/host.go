@@ -57,7 +57,7 @@ type variant struct {
 
 var simulated = variant{
 	name: "data", bridge: "berthbench0", subnet: "10.212.0.0/24",
-	gpus: []string{"--simulate-gpus", "A100-SXM4-80GB:8"},
+	gpus: []string{"--simulate-gpus", "A100-SXM4-80GB:8", "--simulate-steady=true"},
 }
 
 func newHost() (*host, error) {

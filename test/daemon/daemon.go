@@ -98,7 +98,7 @@ func (d *Daemon) warnings() string {
 func (d *Daemon) CommandLine() []string {
 	return append([]string{"run", "--config", "/dev/null", "--data-dir", d.Data(), "--socket", d.Socket(),
 		"--http-listen", d.HTTP, "--containerd-address", host.containerd, "--run-dir", filepath.Join(d.Dir, "run"), "--network-bridge", d.Bridge, "--network-subnet", d.Subnet, "--network-port-range", d.Ports,
-		"--containerd-cgroup-parent", d.Cgroups(), "--containerd-namespace", d.Name, "--simulate-gpus", "A100-SXM4-80GB:8", "--log-level", "debug"}, d.Args...)
+		"--containerd-cgroup-parent", d.Cgroups(), "--containerd-namespace", d.Name, "--simulate-gpus", "A100-SXM4-80GB:8", "--simulate-steady=true", "--log-level", "debug"}, d.Args...)
 }
 
 // Start starts the daemon and doesn't wait until the node is ready.

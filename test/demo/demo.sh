@@ -89,7 +89,7 @@ real="" which="simulated GPUs ($SIMULATED)" kind=(--gpu-type a100)
 if [[ -e /proc/driver/nvidia/version || -d /sys/module/nvidia ]]; then
   real=yes which="this host's own GPUs" kind=()
 else
-  settings+=(--simulate-gpus "$SIMULATED")
+  settings+=(--simulate-gpus "$SIMULATED" --simulate-steady=true)
 fi
 
 launch_daemon() {

@@ -93,7 +93,7 @@ func (h *Host) settings() []string {
 	settings := []string{"--config", "/dev/null", "--data-dir", h.Data(), "--run-dir", h.runDir(), "--socket", h.socket(),
 		"--name", h.Name, "--containerd-cgroup-parent", h.CgroupParent(), "--reserve-memory-mib", "0", "--reserve-storage-mib", "0"}
 	if !h.hasDriver() && !h.rack.config.RealGPUs {
-		settings = append(settings, "--simulate-gpus", cmp.Or(h.rack.config.GPUs, "A100-SXM4-80GB:2"))
+		settings = append(settings, "--simulate-steady=true", "--simulate-gpus", cmp.Or(h.rack.config.GPUs, "A100-SXM4-80GB:2"))
 	}
 	return slices.Concat(settings, h.rack.config.Options, h.Options)
 }

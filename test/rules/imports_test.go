@@ -126,6 +126,10 @@ var importMap = map[string][]string{
 	"cmd/berth-helper":      {"runtime/durablefile", "runtime/crilog", "runtime/diagnose", "agent/guard", "agent/retry", "runtime/archive", "runtime/listing"},
 	"cmd/berthd":            {everything},
 	"test":                  {everything},
+
+	"demo": {"api", "api/access", "api/native", "api/server", "cluster/gpuhistory", "cluster/leader", "cluster/notify", "cluster/notify/send", "demo/simhost", "gpu", "model", "packaging", "state",
+		"api/client", "model/timeline", "scheduler"}, // the last three only in tests
+	"demo/simhost": {"cluster/gpuhistory", "gpu", "gpu/simulated", "model", "runtime", "runtime/jobmetrics", "runtime/listing", "runtime/oci", "runtime/process", "state"},
 }
 
 // adapters lists libraries that only one package and its subpackages may import, so that all

@@ -80,7 +80,7 @@ func doctor(ctx context.Context, h *hostTest) error {
 // would.
 const simulateGPUs = `
 mkdir -p /etc/systemd/system/berthd.service.d
-printf '[Service]\nEnvironment=BERTH_SIMULATE_GPUS=A100-SXM4-80GB:8 BERTH_RESERVE_STORAGE_MIB=512 BERTH_RESERVE_MEMORY_MIB=256\n' > /etc/systemd/system/berthd.service.d/gpus.conf
+printf '[Service]\nEnvironment=BERTH_SIMULATE_GPUS=A100-SXM4-80GB:8 BERTH_SIMULATE_STEADY=true BERTH_RESERVE_STORAGE_MIB=512 BERTH_RESERVE_MEMORY_MIB=256\n' > /etc/systemd/system/berthd.service.d/gpus.conf
 systemctl daemon-reload
 systemctl restart berthd
 sync`

@@ -9,6 +9,7 @@ interface Session {
   expires_at?: string;
   provider: string; // host of the identity provider; empty: users sign in with an API key only
   problem?: string; // why an earlier session has ended, or why a one-time code has signed nobody in
+  is_demo?: boolean; // all people and hosts are made up
 }
 
 const path = "/ui/session";

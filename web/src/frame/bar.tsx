@@ -55,6 +55,12 @@ export function Bar({ current, onFind }: { current?: Screen; onFind: () => void 
         ))}
       </nav>
       <div class="end">
+        {session.value?.is_demo && (
+          <span class="demo" title="All people, runs and costs are made up, and the hosts are simulated. No program runs.">
+            <b>Demo</b>
+            <span> with made-up people and hosts</span>
+          </span>
+        )}
         <button type="button" class="find" aria-label="Find anything" aria-keyshortcuts="Control+K Meta+K" onClick={onFind}>
           <Icon path="M14 9A5 5 0 1 1 4 9a5 5 0 0 1 10 0zM13 13l4 4" size={16} />
           <span>Find anything</span>

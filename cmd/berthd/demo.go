@@ -1,0 +1,52 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"berth/demo"
+)
+
+// demoFlags are the flags that may be combined with --demo.
+var demoFlags = []string{"demo", "http-listen", "log-level", "log-format"}
+
+// withDemo adds the flag --demo to the command that runs the daemon.
+func withDemo(cmd *cobra.Command) *cobra.Command {
+	isDemo := cmd.Flags().Bool("demo", false, "show a made-up lab with three simulated hosts instead; needs no root, runs no containers and writes no files")
+	runDaemon := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if *isDemo {
+			return runDemo(cmd)
+		}
+		return runDaemon(cmd, args)
+	}
+	return cmd
+}
+
+// runDemo reads neither the configuration file nor the environment, because both belong to the real daemon of the host.
+func runDemo(cmd *cobra.Command) (err error) {
+	flags := map[string]string{}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if flags[f.Name] = f.Value.String(); !slices.Contains(demoFlags, f.Name) {
+			err = fmt.Errorf("--%s has no effect on the demo, which has its own hosts and keeps everything in memory: leave out --%[1]s or --demo", f.Name)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	config, err := loadConfig("", false, func(string) (string, bool) { return "", false }, flags)
+	if err != nil {
+		return err
+	}
+	listener, err := net.Listen("tcp", cmp.Or(flags["http-listen"], "127.0.0.1:0"))
+	if err != nil {
+		return fmt.Errorf("%w: without --http-listen, the demo chooses a free port", err)
+	}
+	defer listener.Close()
+	return demo.Run(cmd.Context(), listener, newAPIConfig(newLog(config, cmd.ErrOrStderr())), cmd.OutOrStdout())
+}

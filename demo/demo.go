@@ -1,0 +1,103 @@
+// Package demo shows berth without GPUs: a made-up lab works on three simulated hosts. State, leader, scheduler, API and
+// web page are the real ones, and everything is in memory. DESIGN.md says what is simulated.
+package demo
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"berth/api"
+	"berth/api/server"
+	"berth/cluster/notify"
+	"berth/cluster/notify/send"
+	"berth/model"
+)
+
+const welcome = `This is a demo of berth: 15 made-up people work on three simulated hosts. No container runs, and no file is written.
+
+Open this address, which signs you in as %[1]s, an administrator:
+
+    %[2]s
+
+Add ?as=grebe to the address to see the lab as a member. From another computer, first run there: ssh -N -L %[3]s:%[4]s HOST
+
+For the client, in another terminal:
+
+    export BERTH_ADDR=http://%[4]s BERTH_TOKEN=%[5]s
+    berth ps
+
+Ctrl-C ends the demo.
+`
+
+// Run simulates the past of the lab, tells the visitor the address, and serves the lab until ctx ends, which is no error.
+// Run completes config, which needs only the settings that don't depend on the host.
+func Run(ctx context.Context, listener net.Listener, config api.Config, out io.Writer) error {
+	host, port, err := net.SplitHostPort(listener.Addr().String())
+	if err != nil {
+		return err
+	}
+	// Browsers send cookies to all ports of a host name. With its own name, the demo doesn't replace the session of a real
+	// berthd at 127.0.0.1.
+	if host == "127.0.0.1" || host == "::1" {
+		host = "localhost"
+	}
+	config.LocalURL = &url.URL{Scheme: "http", Host: net.JoinHostPort(host, port)}
+	l, err := newLab(ctx, config, time.Now)
+	if err == nil {
+		err = l.catchUp(ctx)
+	}
+	if err == nil {
+		signInPath := "/demo/" + strings.ToLower(rand.Text())
+		fmt.Fprintf(out, welcome, visitor, config.LocalURL.JoinPath(signInPath), port, listener.Addr(), l.visitorKey)
+		err = l.serve(ctx, listener, withSignIn(l.api, signInPath))
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+func (l *lab) serve(ctx context.Context, listener net.Listener, handler http.Handler) error {
+	services, ctx := errgroup.WithContext(ctx)
+	web := l.api.Server(handler)
+	notifier := &notify.Notifier{Log: l.api.Log, Send: func(context.Context, model.Secret, model.Secret, send.Message) error {
+		return errors.New("the demo sends no messages")
+	}}
+	services.Go(func() error { return web.Serve(listener) })
+	services.Go(func() error { return l.live(ctx) })
+	services.Go(func() error { return l.api.Run(ctx) })
+	services.Go(func() error {
+		notifier.Run(ctx, l.cluster)
+		l.api.StartShutdown()
+		return web.Close()
+	})
+	return services.Wait()
+}
+
+// withSignIn adds a secret path to the API, which signs browsers in as one of the made-up people.
+func withSignIn(a *server.API, secretPath string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		user := cmp.Or(r.URL.Query().Get("as"), visitor)
+		switch {
+		case subtle.ConstantTimeCompare([]byte(r.URL.Path), []byte(secretPath)) != 1:
+			a.Handler().ServeHTTP(w, r)
+		case slices.ContainsFunc(people, func(p person) bool { return p.name == user }):
+			a.Gate.SignInAs(w, r, principalOf(user))
+		default:
+			http.Error(w, "The demo has no such person. The screen People lists all names.", http.StatusNotFound)
+		}
+	})
+}

@@ -1,0 +1,205 @@
+package demo
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	mathrand "math/rand/v2"
+	"slices"
+	"time"
+
+	"berth/api"
+	"berth/api/server"
+	"berth/cluster/gpuhistory"
+	"berth/cluster/leader"
+	"berth/demo/simhost"
+	"berth/model"
+	"berth/packaging"
+	"berth/state"
+)
+
+const (
+	day = 24 * time.Hour
+	// past is the length of the history at the start of the demo.
+	past = 14 * day
+	// longestStep is shorter than a lease, so that no lease ends between two steps.
+	longestStep = model.DefaultLeaseDuration / 2
+	// liveStep is the time between two steps in the present.
+	liveStep = time.Second
+	// measureInterval is the time between two readings for the history.
+	measureInterval = 5 * time.Second
+	// clockLead is how far the clock may go on after a step. After the computer has slept, the clock waits for the
+	// simulation of the missed time.
+	clockLead = 5 * time.Second
+)
+
+// lab is the cluster with its hosts and people. Only one goroutine moves the lab forward.
+type lab struct {
+	cluster    *memoryCluster
+	api        *server.API
+	leader     *leader.Stepper
+	opening    time.Time // when the demo was started; the times of the script count from here
+	now        time.Time // of the latest step
+	visitorKey string
+
+	history    *gpuhistory.Store
+	recordedAt time.Time // the history has the load until this whole minute
+	measuredAt time.Time // of the latest readings in the history
+
+	agenda   []appointment    // sorted by time
+	works    map[string]*work // by instance
+	random   *mathrand.Rand
+	numbers  map[string]int // latest number after each name of the routine
+	failures error          // of actions before the opening
+}
+
+// appointment is something that a person or a host will do.
+type appointment struct {
+	at  time.Time
+	act func(context.Context) error
+}
+
+// newLab returns the lab at the beginning of its history.
+func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *lab, err error) {
+	c := &memoryCluster{clock: clock{wall: wall}, store: state.New(), version: config.Version}
+	rand.Read(c.sessionKey[:]) // never fails, as documented
+	l = &lab{cluster: c, opening: wall().UTC().Truncate(time.Second), works: map[string]*work{}, numbers: map[string]int{},
+		random: mathrand.New(mathrand.NewPCG(1, 2))} // #nosec G404 -- made-up work
+	founding := l.opening.Add(-past)
+	l.setTime(founding)
+	l.history, l.recordedAt = gpuhistory.New(), founding.Truncate(time.Minute)
+	lead := leader.New(leader.Config{
+		Log: slog.New(slog.DiscardHandler), Templates: packaging.Templates(), History: leader.HistoryConfig{Retention: 40 * day},
+		NewCluster: state.InitCluster{Name: "demo", AutoAccept: model.AutoAcceptNever},
+		Now:        c.clock.now, Boottime: func() time.Duration { return c.clock.now().Sub(founding) },
+	})
+	c.prepare = lead.Prepare
+	if l.leader, err = lead.NewStepper(ctx, c, term); err != nil {
+		return nil, err
+	}
+	for i, h := range hosts {
+		host, err := simhost.Boot(ctx, simhost.Config{
+			ID: fmt.Sprintf("01900000-0000-7000-8000-%012d", i+1), Name: h.name, GPUs: h.gpus, Version: config.Version, Images: []string{jobImage, notebookImage},
+			Cluster: c, Now: c.clock.now, Heartbeat: lead.RecordHeartbeat, ProgramOf: l.programOf,
+		})
+		if err != nil {
+			return nil, err
+		}
+		c.hosts = append(c.hosts, host)
+	}
+	config.Cluster, config.NodeID, config.Now, config.GPUHistory, config.IsDemo = c, c.hosts[0].ID, c.clock.now, l.history, true
+	if l.api, err = server.New(config); err != nil {
+		return nil, err
+	}
+	l.planScript()
+	l.plan(founding, l.doRoutine)
+	return l, l.found(ctx)
+}
+
+func (l *lab) setTime(at time.Time) {
+	l.now = at
+	l.cluster.clock.limit.Store(at.UnixMicro())
+}
+
+// plan adds an appointment. Appointments with the same time keep their order.
+func (l *lab) plan(at time.Time, act func(context.Context) error) {
+	l.agenda = append(l.agenda, appointment{at, act})
+	slices.SortStableFunc(l.agenda, func(a, b appointment) int { return a.at.Compare(b.at) })
+}
+
+// live keeps the lab in the present until ctx ends. A request of the visitor is followed by a step at once.
+func (l *lab) live(ctx context.Context) error {
+	for ctx.Err() == nil {
+		if err := l.catchUp(ctx); err != nil {
+			return err
+		}
+		waiting, cancel := context.WithTimeout(ctx, liveStep)
+		_ = l.cluster.View().Wait(waiting, state.TopicRuns, state.TopicDevices) // the next step finds out what has changed
+		cancel()
+	}
+	return nil
+}
+
+// catchUp simulates all time until the present, in steps from one event to the next.
+func (l *lab) catchUp(ctx context.Context) error {
+	for isPresent := false; !isPresent; {
+		next, wall := l.nextEvent(), l.cluster.clock.wall().UTC()
+		if isPresent = !next.Before(wall); isPresent {
+			next = wall
+		}
+		l.setTime(slices.MaxFunc([]time.Time{next, l.cluster.clock.now()}, time.Time.Compare))
+		if err := errors.Join(l.step(ctx), l.failures, ctx.Err()); err != nil {
+			return fmt.Errorf("simulate the lab at %s: %w", l.now.Format(model.TimeLayout), err)
+		}
+		l.record(ctx, isPresent)
+	}
+	l.cluster.clock.limit.Store(l.now.Add(clockLead).UnixMicro())
+	return nil
+}
+
+// record writes the history of the GPUs: the past in pieces of a day, the present from readings.
+func (l *lab) record(ctx context.Context, isPresent bool) {
+	view, minute := l.cluster.View(), l.now.Truncate(time.Minute)
+	l.history.Observe(view, l.now)
+	if minute.Sub(l.recordedAt) >= day || isPresent && minute.After(l.recordedAt) {
+		for _, h := range l.cluster.hosts {
+			h.Record(l.history, l.recordedAt, minute)
+		}
+		l.recordedAt = minute
+	}
+	if isPresent && l.now.Sub(l.measuredAt) >= measureInterval {
+		for _, h := range l.cluster.hosts {
+			readings, _ := h.Readings(ctx) // a simulated host always answers
+			l.history.AddReadings(view, h.ID, readings, l.now)
+		}
+		l.measuredAt = l.now
+	}
+}
+
+func (l *lab) nextEvent() time.Time {
+	next := l.now.Add(longestStep)
+	candidates := []time.Time{l.cluster.View().NextSweepAt(), l.agenda[0].at} // the routine always has an appointment
+	for _, h := range l.cluster.hosts {
+		candidates = append(candidates, h.NextEvent())
+	}
+	for _, at := range candidates {
+		if at.After(l.now) && at.Before(next) {
+			next = at
+		}
+	}
+	return next
+}
+
+// step lets hosts, people and leader act, until nobody has more to do at the present time.
+func (l *lab) step(ctx context.Context) error {
+	const maxRounds = 10 // the next step does the rest
+	for range maxRounds {
+		index := l.cluster.View().Index()
+		for _, h := range l.cluster.hosts {
+			if err := h.Step(ctx); err != nil {
+				return err
+			}
+		}
+		l.keepAppointments(ctx)
+		if err := errors.Join(l.placeScriptedRuns(ctx), l.leader.Step(ctx)); err != nil || index == l.cluster.View().Index() {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepAppointments does what is due. After the opening, the cluster may refuse an action, because the visitor may have
+// changed anything.
+func (l *lab) keepAppointments(ctx context.Context) {
+	for !l.agenda[0].at.After(l.now) {
+		due := l.agenda[0]
+		l.agenda = l.agenda[1:]
+		if err := due.act(ctx); l.now.Before(l.opening) {
+			l.failures = errors.Join(l.failures, err)
+		} else if err != nil {
+			l.api.Log.Debug("the cluster has refused an action of a made-up person", "error", err)
+		}
+	}
+}

@@ -1,0 +1,199 @@
+package demo
+
+import (
+	"log/slog"
+	"net/http/httptest"
+	"slices"
+	"testing"
+	"time"
+
+	"berth/api"
+	"berth/api/client"
+	"berth/model"
+	"berth/model/timeline"
+	"berth/scheduler"
+	"berth/state"
+)
+
+// visit is a lab with a wall clock that the test sets.
+type visit struct {
+	*lab
+	t      *testing.T
+	wall   time.Time
+	client *client.Client
+}
+
+func openLab(t *testing.T, at time.Time) *visit {
+	t.Helper()
+	v := &visit{t: t, wall: at}
+	var err error
+	v.lab, err = newLab(t.Context(), api.Config{Version: "test", Log: slog.New(slog.DiscardHandler), Forecaster: scheduler.NewPlanner(),
+		Explain: func(state.View, *model.Run) model.Placement { return model.Placement{} },
+		DryRun:  func(state.View, *model.Run, int, []string) []model.Placement { return nil },
+	}, func() time.Time { return v.wall })
+	v.check(err)
+	server := httptest.NewServer(v.api.Handler())
+	t.Cleanup(server.Close)
+	v.client, err = client.New(client.Options{Addr: server.URL, Token: v.visitorKey})
+	v.check(err)
+	v.pass(0)
+	return v
+}
+
+func (v *visit) check(err error) {
+	v.t.Helper()
+	if err != nil {
+		v.t.Fatal(err)
+	}
+}
+
+func (v *visit) pass(d time.Duration) {
+	v.t.Helper()
+	v.wall = v.wall.Add(d)
+	v.check(v.catchUp(v.t.Context()))
+}
+
+func (v *visit) instance(name string) *model.Instance {
+	v.t.Helper()
+	inst, err := v.client.Instances.Get(v.t.Context(), name)
+	v.check(err)
+	return inst
+}
+
+func (v *visit) timeline(from time.Time, step time.Duration) *timeline.Timeline {
+	v.t.Helper()
+	answer, err := client.Timeline(v.t.Context(), v.client, timeline.Query{From: from, To: v.wall.Add(2 * day), StepSeconds: int64(step.Seconds())})
+	v.check(err)
+	return answer
+}
+
+// TestLab opens the lab shortly before a year ends, and at noon. Both visitors find the same situation.
+func TestLab(t *testing.T) {
+	t.Run("before midnight", func(t *testing.T) {
+		v := openLab(t, time.Date(2027, 12, 31, 23, 59, 30, 0, time.UTC))
+		v.checkSituation()
+		v.pass(2 * day) // as if the computer had slept
+		if sweep := v.instance("lr-sweep").JobArray.Counts; sweep.Succeeded != 29 || v.instance("pretrain-13b").Reason != model.ReasonExited {
+			t.Errorf("after two days the work of the script isn't done: sweep %s, pretrain-13b %s", sweep, v.instance("pretrain-13b").Message)
+		}
+		if got := v.instance("scratch").Reason; got != model.ReasonIdle {
+			t.Errorf("the idle notebook has the reason %s", got)
+		}
+		v.checkHistory()
+	})
+	t.Run("at noon", func(t *testing.T) {
+		v := openLab(t, time.Date(2028, 3, 30, 12, 7, 0, 0, time.UTC))
+		v.checkSituation()
+		v.checkHistory()
+		v.checkVisitorsChanges()
+	})
+}
+
+func (v *visit) checkSituation() {
+	v.t.Helper()
+	if got := v.instance("lr-sweep").JobArray.Counts; got.Running != 4 || got.Failed != 1 || got.Succeeded < 15 || got.Waiting < 3 {
+		v.t.Errorf("the sweep: %s", got)
+	}
+	queue, err := v.client.Queue.List(v.t.Context(), client.ListOptions{})
+	v.check(err)
+	if len(queue.Items) != 4 || slices.ContainsFunc(queue.Items, func(e model.QueueEntry) bool { return !e.StartsAt.After(v.wall) }) {
+		v.t.Errorf("want four runs with expected starts: %+v", queue.Items)
+	}
+	var found []string
+	for _, host := range v.timeline(v.wall.Add(-time.Minute), time.Minute).Hosts {
+		for _, run := range host.Runs {
+			if n := len(run.Idle); n > 0 && run.Idle[n-1].Until.IsZero() {
+				found = append(found, run.Owner+" idles for "+v.wall.Sub(run.Idle[n-1].From).String())
+			}
+		}
+		for _, outage := range host.Outages {
+			found = append(found, host.Name+" has "+outage.Cause)
+		}
+		for _, reservation := range host.Reservations {
+			found = append(found, reservation.Name)
+		}
+	}
+	if want := []string{"grebe idles for 3h42m0s", "gpu-course", "tern idles for 2h18m0s", "h100-b has memory errors"}; !slices.Equal(found, want) {
+		v.t.Errorf("the timeline has %q, want %q", found, want)
+	}
+}
+
+// checkHistory compares the ledger with the runs and idle times of the timeline, and these with the load.
+func (v *visit) checkHistory() {
+	v.t.Helper()
+	var spent, idle int64
+	owners := map[string]bool{}
+	for from := v.opening.Add(-past); from.Before(v.wall); from = from.Add(day) {
+		var held time.Duration
+		answer, err := client.Timeline(v.t.Context(), v.client, timeline.Query{From: from, To: from.Add(day), StepSeconds: 60})
+		v.check(err)
+		for _, host := range answer.Hosts {
+			for _, run := range host.Runs {
+				owners[run.Owner] = true
+				until := slices.MinFunc([]time.Time{orNow(run.Until, v.wall), from.Add(day)}, time.Time.Compare)
+				part := max(0, until.Sub(slices.MaxFunc([]time.Time{run.From, from}, time.Time.Compare)))
+				held, spent = held+part*time.Duration(len(run.GPUs)), spent+model.Cost(run.Rate, part.Milliseconds())
+				if !run.From.Before(from) && run.From.Before(from.Add(day)) {
+					idle += run.IdleCost
+				}
+				v.checkLoad(answer, &host, &run)
+			}
+		}
+		if held < 24*day/3 {
+			v.t.Errorf("on the day from %s the GPUs were held for only %s", from, held)
+		}
+	}
+	usage, err := v.client.Usage(v.t.Context(), client.UsageQuery{})
+	v.check(err)
+	if total := usage.Total; max(spent-total.Spent, total.Spent-spent) > dollar || max(idle-total.IdleSpent, total.IdleSpent-idle) > dollar || idle < 100*dollar {
+		v.t.Errorf("the timeline has %d micro-USD, %d of them idle; the ledger has %+v", spent, idle, total)
+	}
+	if len(owners) != 15 {
+		v.t.Errorf("the people with runs: %v", owners)
+	}
+}
+
+func orNow(at, now time.Time) time.Time {
+	if at.IsZero() {
+		return now
+	}
+	return at
+}
+
+// checkLoad checks that a run has load in its first minutes, and none in the middle of its idle times.
+func (v *visit) checkLoad(answer *timeline.Timeline, host *timeline.HostLanes, run *timeline.LaneRun) {
+	v.t.Helper()
+	check := func(at, until time.Time, isIdle bool) {
+		load, step := host.Lanes[run.GPUs[0]].Load, int(at.Sub(answer.From)/time.Minute)
+		if until.Sub(at) > 15*time.Minute && step >= 0 && step < len(load) && (load[step] == timeline.UnknownLoad || (load[step] == 0) != isIdle) {
+			v.t.Errorf("%s has the load %d at %s; idle: %t", run.Name, load[step], at, isIdle)
+		}
+	}
+	check(run.From.Add(15*time.Minute), orNow(run.Until, v.wall), false)
+	for _, span := range run.Idle {
+		check(span.From.Add(15*time.Minute), orNow(span.Until, v.wall), true)
+	}
+}
+
+// checkVisitorsChanges repairs the broken GPU, and then makes changes that the script doesn't expect.
+func (v *visit) checkVisitorsChanges() {
+	v.t.Helper()
+	ctx, broken := v.t.Context(), v.cluster.hosts[1].UUIDs()[7]
+	_, err := v.client.Devices.Do(ctx, broken, "clear")
+	v.check(err)
+	v.pass(time.Second)
+	if holders := v.cluster.View().Device(broken).Holders; len(holders) != 1 {
+		v.t.Errorf("no waiting run has got the repaired GPU: %v", holders)
+	}
+	_, err = v.client.DrainNode(ctx, "h100-a", 0)
+	v.check(err)
+	v.pass(time.Second)
+	v.check(v.client.RemoveNode(ctx, "h100-a", true))
+	v.check(v.client.Members("default").Delete(ctx, "gull"))
+	_, err = v.client.SetClusterKillSwitch(ctx, true)
+	v.check(err)
+	v.pass(3 * time.Hour)
+	if active := slices.Collect(v.cluster.View().ActiveRuns(v.workspace())); len(active) > 0 {
+		v.t.Errorf("%d runs have survived the kill switch", len(active))
+	}
+}

@@ -1,0 +1,169 @@
+package simhost
+
+import (
+	"archive/tar"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"berth/model"
+	"berth/runtime"
+	"berth/runtime/jobmetrics"
+	"berth/runtime/listing"
+	"berth/runtime/oci"
+)
+
+var errNoDisk = model.Errorf(model.CodeConflict, "the simulated hosts of the demo have no disks, so files and images can't be added or removed: start berthd without --demo")
+
+// files has the contents of a container's files, by path. Directories exist only as parts of these paths.
+type files map[string]string
+
+func (c *container) dataDir() string { return cmp.Or(c.run.Spec.VolumePath, "/workspace") }
+
+func (h *Host) filesOf(c *container) files {
+	all := files{
+		path.Join(c.dataDir(), "README.md"): "# " + c.name + "\n\nThis is a demo of berth. The files of all instances are made up.\n",
+		path.Join(c.dataDir(), "train.py"):  "import json, os\n\nwith open(os.environ[\"BERTH_RESULTS\"] + \"/metrics.json\", \"a\") as metrics:\n    print(json.dumps({\"step\": 0, \"val_loss\": 3.9}), file=metrics)\n",
+	}
+	if c.hasMetrics() {
+		all[runtime.ResultsPath+"/metrics.json"] = c.metricsAt(c.ageAt(h.Now()))
+	} else {
+		all[runtime.ResultsPath+"/README.md"] = "A job leaves its results in this directory.\n"
+	}
+	return all
+}
+
+// below returns the sorted paths of a file, or of all files in a directory and its subdirectories.
+func (f files) below(name string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f)), func(p string) bool {
+		return p != name && !strings.HasPrefix(p, strings.TrimSuffix(name, "/")+"/")
+	})
+}
+
+// entries returns the names in a directory.
+func (f files) entries(dir string) (names []string) {
+	for _, p := range f.below(dir) {
+		if name, _, _ := strings.Cut(strings.TrimPrefix(p[len(dir):], "/"), "/"); name != "" {
+			names = append(names, name)
+		}
+	}
+	return slices.Compact(names)
+}
+
+// findFiles returns the container of a run and its files, if a file or directory exists there.
+func (h *Host) findFiles(run, name string) (container, files, error) {
+	if c, ok := h.container(run); ok {
+		if all := h.filesOf(&c); len(all.below(name)) > 0 {
+			return c, all, nil
+		}
+	}
+	return container{}, nil, model.Errorf(model.CodeNotFound, "there is no %s in the container", name)
+}
+
+// OpenDisk implements [model.NodeService].
+func (h *Host) OpenDisk(_ context.Context, disk model.StoredDisk) (string, error) {
+	return disk.Run, nil
+}
+
+// ListFiles implements [model.NodeService].
+func (h *Host) ListFiles(_ context.Context, run, name string) (*listing.Listing, error) {
+	name = path.Clean(name)
+	c, all, err := h.findFiles(run, name)
+	if err != nil {
+		return nil, err
+	}
+	describe := func(name string) listing.File {
+		if text, isFile := all[name]; isFile {
+			return listing.File{Name: path.Base(name), Type: listing.TypeFile, Size: new(int64(len(text))), Mode: "0644", ModifiedAt: c.started}
+		}
+		return listing.File{Name: path.Base(name), Type: listing.TypeDirectory, Mode: "0755", ModifiedAt: c.started}
+	}
+	l := &listing.Listing{File: describe(name), Path: name}
+	for _, entry := range all.entries(name) {
+		l.Entries = append(l.Entries, describe(path.Join(name, entry)))
+	}
+	return l, nil
+}
+
+// CopyFrom implements [model.NodeService].
+func (h *Host) CopyFrom(_ context.Context, run, name string, w io.Writer) error {
+	name = path.Clean(cmp.Or(name, runtime.ResultsPath))
+	c, all, err := h.findFiles(run, name)
+	if err != nil {
+		return err
+	}
+	archive := tar.NewWriter(w)
+	if _, isFile := all[name]; !isFile && name != "/" {
+		err = archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: path.Base(name) + "/", Mode: 0o755, ModTime: c.started})
+	}
+	for _, p := range all.below(name) {
+		header := &tar.Header{Name: strings.TrimPrefix(p[len(path.Dir(name)):], "/"), Mode: 0o644, Size: int64(len(all[p])), ModTime: c.started}
+		if err = cmp.Or(err, archive.WriteHeader(header)); err == nil {
+			_, err = io.WriteString(archive, all[p])
+		}
+	}
+	return cmp.Or(err, archive.Close())
+}
+
+// RunMetrics implements [model.NodeService].
+func (h *Host) RunMetrics(_ context.Context, request jobmetrics.Request) (summaries []jobmetrics.Summary, err error) {
+	for _, run := range request.Runs {
+		if c, ok := h.container(run); ok && c.hasMetrics() {
+			s := jobmetrics.Parse([]byte(c.metricsAt(c.ageAt(h.Now()))))
+			s.Run = run
+			summaries = append(summaries, s.WithCurve(request.Curve))
+		}
+	}
+	return summaries, nil
+}
+
+// CopyTo implements [model.NodeService], and always fails.
+func (h *Host) CopyTo(context.Context, string, string, io.Reader) error { return errNoDisk }
+
+// StoreUpload implements [model.NodeService]. The files are thrown away.
+func (h *Host) StoreUpload(_ context.Context, uploader string, archive io.Reader) (model.Upload, error) {
+	hash := sha256.New()
+	size, err := io.Copy(hash, io.LimitReader(archive, model.MaxUploadBytes))
+	return model.Upload{ID: fmt.Sprintf("%s%x", uploader, hash.Sum(nil)), Size: size, Node: h.ID}, err
+}
+
+// ReadUpload implements [model.NodeService]. All uploads are empty.
+func (h *Host) ReadUpload(context.Context, string, int64) ([]byte, error) { return nil, nil }
+
+// imageOf makes up an image. No host of the demo asks a registry.
+func imageOf(reference string) model.NodeImage {
+	return model.NodeImage{Reference: reference, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(reference))),
+		Size: int64(1e9 + 6e9*noise(seedOf(reference), 0)), Pulled: true}
+}
+
+// ResolveImage implements [model.NodeService]. Every image exists.
+func (h *Host) ResolveImage(_ context.Context, source model.ImageSource) (string, error) {
+	return imageOf(source.Reference).Digest, nil
+}
+
+// PullImage implements [model.NodeService], and always fails.
+func (h *Host) PullImage(context.Context, model.ImageSource, func(oci.PullProgress)) (model.NodeImage, error) {
+	return model.NodeImage{}, errNoDisk
+}
+
+// Pulling implements [model.NodeService]. Runs start without a pull.
+func (h *Host) Pulling(string) (oci.PullProgress, bool) { return oci.PullProgress{}, false }
+
+// ImportImage implements [model.NodeService], and always fails.
+func (h *Host) ImportImage(context.Context, io.Reader, string) ([]model.NodeImage, error) {
+	return nil, errNoDisk
+}
+
+// RemoveImage implements [model.NodeService], and always fails.
+func (h *Host) RemoveImage(context.Context, string) error { return errNoDisk }
+
+// ReadBlob implements [model.NodeService], and always fails.
+func (h *Host) ReadBlob(context.Context, oci.Blob, int64) (oci.BlobPart, error) {
+	return oci.BlobPart{}, errNoDisk
+}

@@ -1,0 +1,103 @@
+package simhost
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"berth/model"
+)
+
+// logLine is a line of a run's output.
+type logLine struct {
+	age  time.Duration
+	text string
+}
+
+// logInterval returns the time between two lines of output.
+func (c *container) logInterval() time.Duration {
+	if c.hasMetrics() {
+		return min(max(c.Length/300, 2*time.Second), 20*time.Second).Round(time.Second)
+	}
+	return 2 * time.Minute
+}
+
+// logAt returns the output of a container until a time.
+func (c *container) logAt(now time.Time) []logLine {
+	lines := []logLine{{0, "This is a demo: no program runs, and all output is made up."}}
+	if c.Pattern != Interactive {
+		lines = append(lines, logLine{0, "$ " + strings.Join(c.run.Spec.Command, " ")})
+	}
+	age, interval := c.ageAt(now), c.logInterval()
+	for at := interval; at <= age && c.Pattern != Command; at += interval {
+		if _, isIdle := c.idleSpanAt(at); !isIdle {
+			lines = append(lines, logLine{at, c.logText(at, int(at/interval))})
+		}
+	}
+	if c.lastWords != "" {
+		lines = append(lines, logLine{age, c.lastWords})
+	}
+	return lines
+}
+
+func (c *container) logText(age time.Duration, number int) string {
+	chance := noise(c.seed+7, number)
+	if !c.hasMetrics() {
+		if chance < 0.3 {
+			return "INFO Saving file at /analysis.ipynb"
+		}
+		return fmt.Sprintf("INFO Cell %d has finished after %.1f s", number, 110*noise(c.seed, number))
+	}
+	progress := c.progressAt(age)
+	step := int(progress * trainingSteps)
+	switch {
+	case chance < 0.01:
+		return fmt.Sprintf("WARNING step %d: the data loader has kept the GPU waiting for %.1f s", step, 2+300*chance)
+	case number%50 == 0:
+		return fmt.Sprintf("INFO step %d: saved checkpoints/%d.pt", step, step)
+	}
+	return fmt.Sprintf("INFO step %d/%d  loss %.4f  %.0f samples/s", step, trainingSteps, c.lossAt(progress), 1900*c.loadAt(age, 0)*float64(max(1, len(c.run.Devices))))
+}
+
+// Logs implements [model.NodeService].
+func (h *Host) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
+	for written := -1; ; {
+		c, hasStarted := h.container(run)
+		if hasStarted {
+			lines := c.logAt(h.Now())
+			if written < 0 && spec.Tail >= 0 {
+				written = len(lines) - spec.Tail
+			}
+			if _, err := w.Write(c.formatLog(lines[min(max(0, written), len(lines)):], spec)); err != nil {
+				return err
+			}
+			written = len(lines)
+		}
+		if r := h.Cluster.View().Run(run); !spec.Follow || !c.ended.IsZero() || !hasStarted && (r == nil || r.Phase.IsTerminal()) {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+func (c *container) formatLog(lines []logLine, spec model.LogSpec) []byte {
+	var text bytes.Buffer
+	for _, line := range lines {
+		at := c.started.Add(line.age)
+		if at.Before(spec.Since) {
+			continue
+		}
+		if spec.Timestamps {
+			text.WriteString(at.UTC().Format("2006-01-02T15:04:05.000Z "))
+		}
+		text.WriteString(line.text + "\n")
+	}
+	return text.Bytes()
+}

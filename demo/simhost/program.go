@@ -1,0 +1,183 @@
+package simhost
+
+import (
+	"fmt"
+	"hash/fnv"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"berth/model"
+)
+
+// Pattern is the shape of the load that a program causes.
+type Pattern int
+
+// The patterns of programs.
+const (
+	Command     Pattern = iota // a short command
+	Training                   // full load, with a short drop at each checkpoint
+	Varying                    // medium load, as of an evaluation
+	Interactive                // short peaks, as of a notebook
+)
+
+// Forever is longer than any demo runs.
+const Forever = 100 * 365 * 24 * time.Hour
+
+// Span is a part of a run, in times since its start.
+type Span struct{ From, To time.Duration }
+
+// Program is what a run pretends to do.
+type Program struct {
+	Pattern  Pattern
+	Length   time.Duration // 0: the program runs until it is stopped
+	Idle     []Span        // in order
+	Diverges bool          // the training fails at its end, with a loss that is no number
+
+	handicap float64 // added to the loss of a training
+}
+
+var (
+	sleepCommand    = regexp.MustCompile(`\bsleep ([1-9]\d{0,5})\b`)
+	trainingCommand = regexp.MustCompile(`train|torchrun|\.py\b`)
+)
+
+// GuessProgram returns a program that suits the command of a run: a notebook is forgotten after some minutes, a training
+// takes some minutes, and other commands end at once.
+func GuessProgram(run *model.Run) Program {
+	command := strings.Join(run.Spec.Command, " ")
+	switch sleep := sleepCommand.FindStringSubmatch(command); {
+	case run.Kind != model.KindJob:
+		return Program{Pattern: Interactive, Idle: []Span{{3 * time.Minute, Forever}}}
+	case trainingCommand.MatchString(command):
+		return Program{Pattern: Training, Length: 4 * time.Minute}
+	case sleep != nil:
+		seconds, _ := strconv.Atoi(sleep[1]) // the pattern allows only short numbers
+		return Program{Length: time.Duration(seconds) * time.Second, Idle: []Span{{0, Forever}}}
+	}
+	return Program{Length: time.Second}
+}
+
+// WithParameters returns the training of a sweep's member. The loss is lowest near lr=3.6e-4 and weight_decay=0.09. A high
+// learning rate without weight decay diverges.
+func (p Program) WithParameters(values map[string]string) Program {
+	p.Length -= time.Duration(float64(p.Length) * 0.14 * noise(seedOf(values["index"]), 0)).Round(time.Second)
+	rate, _ := strconv.ParseFloat(values["lr"], 64) // 0: the sweep has other parameters
+	decay, _ := strconv.ParseFloat(values["weight_decay"], 64)
+	if !(rate > 0 && rate < 10 && decay >= 0 && decay < 10) {
+		return p
+	}
+	p.handicap = 0.01 + 0.52*math.Pow(math.Log10(rate/3.6e-4), 2) + 9*math.Pow(decay-0.09, 2)
+	if rate >= 2e-3 && decay == 0 {
+		p.Length, p.Diverges = p.Length/4, true
+	}
+	return p
+}
+
+func (p *Program) idleSpanAt(age time.Duration) (span Span, isIdle bool) {
+	for _, s := range p.Idle {
+		if s.From <= age && age < s.To {
+			return s, true
+		}
+	}
+	return Span{}, false
+}
+
+// unusedTime returns the idle time for the ledger. As on a real host, the first minute is a pause of the work.
+func (c *container) unusedTime(age time.Duration) (unused model.UnusedTime) {
+	for _, s := range c.Idle {
+		if len(c.run.Devices) > 0 {
+			unused.IdleMS += max(0, min(s.To, age)-s.From-time.Minute).Milliseconds()
+		}
+	}
+	return unused
+}
+
+func seedOf(text string) uint64 {
+	h := fnv.New64a()
+	h.Write([]byte(text))
+	return h.Sum64()
+}
+
+// noise returns a number from 0 to 1 that looks random, and depends only on the arguments.
+func noise(seed uint64, i int) float64 {
+	x := seed + uint64(i)*0x9e3779b97f4a7c15 // #nosec G115 -- only the bits matter
+	for range 3 {
+		x = (x ^ x>>29) * 0xbf58476d1ce4e5b9
+	}
+	return float64(x>>11) / (1 << 53)
+}
+
+// wave is like noise, but changes smoothly within a period.
+func wave(seed uint64, age, period time.Duration) float64 {
+	i, part := int(age/period), float64(age%period)/float64(period)
+	return noise(seed, i) + (noise(seed, i+1)-noise(seed, i))*part*part*(3-2*part)
+}
+
+// loadAt returns the utilization of the GPU with an index, from 0 to 1. Only an idle GPU has no load.
+func (c *container) loadAt(age time.Duration, index int) float64 {
+	if _, isIdle := c.idleSpanAt(age); isIdle {
+		return 0
+	}
+	jitter := wave(c.seed+uint64(index), age, 25*time.Second) // #nosec G115 -- not negative
+	switch c.Pattern {
+	case Training:
+		checkpoints := 2*time.Hour + time.Duration(noise(c.seed, -1)*float64(2*time.Hour))
+		if age%checkpoints < min(6*time.Minute, c.Length/30) {
+			return 0.2 + 0.2*jitter
+		}
+		return 0.9 + 0.05*wave(c.seed, age, 20*time.Minute) + 0.05*jitter
+	case Varying:
+		return 0.3 + 0.3*wave(c.seed, age, 80*time.Minute) + 0.18*wave(c.seed+1, age, 12*time.Minute) + 0.1*jitter
+	default:
+		return 0.08 + 0.8*wave(c.seed, age, 17*time.Minute)*(0.4+0.6*wave(c.seed+1, age, 4*time.Minute)) + 0.1*jitter
+	}
+}
+
+// memoryAt returns the used part of the memory. An idle program keeps its memory.
+func (c *container) memoryAt(age time.Duration) float64 {
+	return (0.55 + 0.35*noise(c.seed, -2)) * min(1, 0.3+age.Minutes())
+}
+
+// trainingSteps is the number of steps of a complete training.
+const trainingSteps = 40_000
+
+// progressAt returns the part of a complete training that is done. A diverging training ends after a quarter.
+func (c *container) progressAt(age time.Duration) float64 {
+	progress := min(1, float64(age)/float64(c.Length))
+	if c.Diverges {
+		return progress / 4
+	}
+	return progress
+}
+
+func (c *container) lossAt(progress float64) float64 {
+	final := 2.16 + c.handicap + 0.02*noise(c.seed, -3)
+	if c.handicap == 0 {
+		final += 0.4 * noise(c.seed, -4)
+	}
+	loss := final + (3.9-final)*math.Exp(-progress/(0.15+0.2*min(1, c.handicap))) + 0.03*(noise(c.seed, int(progress*trainingSteps))-0.5)
+	if c.Diverges {
+		loss += 220 * math.Pow(max(0, progress-0.16), 2)
+	}
+	return loss
+}
+
+// hasMetrics reports whether the program writes the file metrics.json.
+func (p *Program) hasMetrics() bool { return p.Pattern == Training || p.Pattern == Varying }
+
+// metricsAt returns the content of metrics.json.
+func (c *container) metricsAt(age time.Duration) string {
+	const lines = 80
+	var text strings.Builder
+	for i := 0; c.hasMetrics() && i <= int(c.progressAt(age)*lines); i++ {
+		loss := c.lossAt(float64(i) / lines)
+		if c.Diverges && i == lines/4 {
+			loss = math.NaN()
+		}
+		fmt.Fprintf(&text, `{"step": %d, "val_loss": %.4f, "accuracy": %.4f}`+"\n", i*trainingSteps/lines, loss, max(0, 0.912-(loss-2.17)*0.31))
+	}
+	return text.String()
+}

@@ -1,0 +1,57 @@
+package simulated
+
+import (
+	"sync"
+	"time"
+
+	"berth/gpu"
+)
+
+// period is a part of a cycle that repeats.
+type period struct{ from, to, cycle time.Duration }
+
+func (p period) contains(age time.Duration) bool { return p.from <= age%p.cycle && age%p.cycle < p.to }
+
+var (
+	idlePeriod  = period{3 * time.Minute, 10 * time.Minute, 30 * time.Minute} // since a run has got the device
+	faultPeriod = period{10 * time.Minute, 20 * time.Minute, 2 * time.Hour}   // since the start of the driver
+)
+
+var simulatedFault = gpu.Fault{Reason: "simulated_fault", Severity: gpu.Broken,
+	Message: "a simulated memory error: the fault ends by itself after 10 minutes; simulate_steady = true in the configuration of the host turns simulated faults off"}
+
+// mishaps makes devices idle and fail from time to time, so that people without GPUs see how berth treats both.
+type mishaps struct {
+	started time.Time
+
+	mu        sync.Mutex
+	heldSince map[string]time.Time // by UUID, as the readings have seen it
+}
+
+// EnableMishaps makes held devices idle for some minutes in each half hour, and lets the last of several devices fail for
+// some minutes every two hours. Call EnableMishaps before the first Readings.
+func (s *Driver) EnableMishaps() {
+	s.mishaps = &mishaps{started: s.now(), heldSince: map[string]time.Time{}}
+}
+
+// isIdle reports whether a held device is idle. m may be nil.
+func (m *mishaps) isIdle(uuid string, isHeld bool, now time.Time) bool {
+	if m == nil {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !isHeld {
+		delete(m.heldSince, uuid)
+		return false
+	}
+	if m.heldSince[uuid].IsZero() {
+		m.heldSince[uuid] = now
+	}
+	return idlePeriod.contains(now.Sub(m.heldSince[uuid]))
+}
+
+// isBroken reports whether the device with an index is broken. The only device of a host never fails. m may be nil.
+func (m *mishaps) isBroken(index, count int, now time.Time) bool {
+	return m != nil && index > 0 && index == count-1 && faultPeriod.contains(now.Sub(m.started))
+}
