@@ -110,6 +110,8 @@ type LogSpec struct {
 	Tail       int       `json:"tail"`                 // number of lines from the end; negative means all lines
 	Since      time.Time `json:"since,omitzero"`       // without the lines that were written earlier
 	Timestamps bool      `json:"timestamps,omitempty"` // each line begins with its time in UTC and a blank
+	// With LineNumbers, each line begins with its number in the stored log, from 1, and a blank. The time follows.
+	LineNumbers bool `json:"line_numbers,omitempty"`
 }
 
 // Quantities of a run, in base units. Readings of GPUs have the quantities of package gpu.

@@ -132,6 +132,9 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	if c.Budget.Set {
 		n.Budget = c.Budget.Value
 	}
+	if c.Visitors != nil {
+		n.Visitors = slices.Compact(slices.Sorted(slices.Values(*c.Visitors)))
+	}
 	if count := c.Resources.GPUCount; count != nil && *count != 1 && old.Resources.IsShared() {
 		n.Resources.GPUShare = 0 // only a single GPU can be shared
 	}
@@ -189,7 +192,7 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
 		return model.InvalidField("resources.storage_mib", "%d is less than the %d of volume %s: a volume can't shrink", n.Resources.StorageMiB, v.SizeMiB, v.ID)
 	}
-	problems := []error{t.arrays.checkBudgetChange(n)}
+	problems := []error{t.arrays.checkBudgetChange(n), t.checkVisitors(w, old, n)}
 	if n.Project != old.Project {
 		problems = append(problems, t.checkProject(w, n.Project))
 	}

@@ -230,6 +230,7 @@ type UpdateInstance struct {
 	After         *[]model.Dependency       `cbor:"200,keyasint,omitempty"`
 	Budget        model.Optional[int64]     `cbor:"180,keyasint,omitzero"`
 	Impossible    *model.Error              `cbor:"210,keyasint,omitempty"` // why no node could ever run the new resources; nil: one could
+	Visitors      *[]string                 `cbor:"310,keyasint,omitempty"`
 }
 
 func (c *UpdateInstance) apply(t *entryTx) error {

@@ -248,11 +248,37 @@ func (t workspaceRules) removeMember(w *model.Workspace, old *model.Member) {
 	t.putMember(&m)
 	secrets.DeleteAll(t, "id", w.ID, old.User)
 	authorizedKeys.DeleteAll(t, "id", w.ID, old.User)
+	t.instances.removeVisitor(w.ID, old.User)
 	t.arrays.stopAllOf(w.ID, old.User)
 	t.calendar.deleteOf(w.ID, old.User, "the user has left the workspace")
 	t.removeTargets(func(n *model.NotificationTarget) bool { return n.Workspace == w.ID && n.User == old.User })
 	t.addEvent(model.Event{Type: "member.removed", Object: old.User, Workspace: w.ID,
 		Message: old.User + " was removed from workspace " + w.Slug + "; their runs go on"})
+}
+
+// checkVisitors refuses new visitors of an instance who aren't members of the workspace.
+func (t instanceRules) checkVisitors(w *model.Workspace, old, n *model.Instance) error {
+	for _, user := range n.Visitors {
+		if m := members.Get(t, "id", w.ID, user); (m == nil || m.Role == "") && !slices.Contains(old.Visitors, user) {
+			return model.InvalidField("visitors", "%.40q is no member of workspace %s: berth member ls shows them", user, w.Slug)
+		}
+	}
+	return nil
+}
+
+// removeVisitor closes all pages of a workspace to a former member, so that a later member with the same name can't open them.
+func (t instanceRules) removeVisitor(workspace, user string) {
+	isShared := func(inst *model.Instance) bool { return slices.Contains(inst.Visitors, user) }
+	for _, old := range slices.Collect(memdb.Filter(instances.Scan(t, "workspace", workspace), isShared)) {
+		n := *old
+		n.Visitors = nil
+		for _, name := range old.Visitors {
+			if name != user {
+				n.Visitors = append(n.Visitors, name)
+			}
+		}
+		t.put(&n)
+	}
 }
 
 func notMemberError(w *model.Workspace, user string) error {

@@ -3,6 +3,7 @@ package runio
 import (
 	"bytes"
 	"io"
+	"strconv"
 	"time"
 
 	"berth/runtime/crilog"
@@ -13,10 +14,12 @@ const timeLayout = "2006-01-02T15:04:05.000Z "
 
 // lineWriter gets a log in pieces of any size, and writes the output in the log to w.
 type lineWriter struct {
-	w         io.Writer
-	showTimes bool      // write the time before each line
-	since     time.Time // leave out the lines that were written earlier
+	w           io.Writer
+	showNumbers bool      // write the number before each line
+	showTimes   bool      // write the time before each line
+	since       time.Time // leave out the lines that were written earlier
 
+	number    int    // of the current line, from 1
 	rest      []byte // a record that isn't complete
 	isMidLine bool   // the last record was partial
 	isSkipped bool   // the current line is older than since
@@ -31,6 +34,9 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 		if !l.isMidLine {
 			written := record.Time.Truncate(time.Millisecond) // as in the output
 			l.isSkipped = written.Before(l.since)
+			if l.number++; l.showNumbers && !l.isSkipped {
+				out.WriteString(strconv.Itoa(l.number) + " ")
+			}
 			if l.showTimes && !l.isSkipped {
 				out.WriteString(written.Format(timeLayout))
 			}

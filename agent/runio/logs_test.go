@@ -66,3 +66,26 @@ func TestCopyNew(t *testing.T) {
 		}
 	}
 }
+
+// A line has the same number in each part of the log, also after a rotation.
+func TestLineNumbers(t *testing.T) {
+	path, start := filepath.Join(t.TempDir(), "run.log"), time.Unix(1e9, 0)
+	at := func(second time.Duration, text string) []byte {
+		return crilog.Append(nil, start.Add(second*time.Second), crilog.Stdout, []byte(text))
+	}
+	for name, records := range map[string][][]byte{path + rotatedSuffix: {at(1, "a"), at(1, "a\n"), at(2, "b\n")}, path: {at(3, "c\n"), at(4, "d\n")}} {
+		if err := os.WriteFile(name, bytes.Join(records, nil), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := New(Config{Runs: endedRuns{}, LogPath: func(string) string { return path }})
+	for want, spec := range map[string]model.LogSpec{
+		"1 aa\n2 b\n3 c\n4 d\n": {Tail: -1}, "2 b\n3 c\n4 d\n": {Tail: 3}, "4 d\n": {Tail: 1}, "3 c\n4 d\n": {Tail: -1, Since: start.Add(3 * time.Second)},
+	} {
+		var got bytes.Buffer
+		spec.LineNumbers = true
+		if err := s.Logs(t.Context(), "run-1", spec, &got); err != nil || got.String() != want {
+			t.Errorf("%+v: %q, want %q (%v)", spec, got.String(), want, err)
+		}
+	}
+}

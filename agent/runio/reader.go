@@ -41,22 +41,27 @@ func (r *logReader) copyTail(lines int) (err error) {
 	if err != nil {
 		return err
 	}
-	if missing != 0 {
-		rotatedStart, _, err := tailStart(rotated, missing)
-		if err != nil {
-			return err
-		}
-		if err := r.copyFrom(rotated, rotatedStart); err != nil {
-			return err
-		}
+	rotatedStart, _, err := tailStart(rotated, missing)
+	if err != nil {
+		return err
+	}
+	if err := r.copyFrom(rotated, rotatedStart); err != nil {
+		return err
 	}
 	return r.copyFrom(r.file, start)
 }
 
-// copyFrom writes a file from an offset on. A nil file is empty.
+// copyFrom writes a file from an offset on. A nil file is empty. The lines before the offset count for the numbers of the lines.
 func (r *logReader) copyFrom(file *os.File, offset int64) error {
 	if file == nil {
 		return nil
+	}
+	if r.out.showNumbers {
+		skipped, _, err := findLine(file, 0, offset, -1)
+		if err != nil {
+			return err
+		}
+		r.out.number += skipped
 	}
 	_, err := file.Seek(offset, io.SeekStart)
 	if err == nil {

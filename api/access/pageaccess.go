@@ -3,6 +3,7 @@ package access
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"berth/cluster/connlimit"
@@ -65,7 +66,7 @@ func mayUsePage(v state.View, caller Principal, inst *model.Instance) bool {
 	switch {
 	case caller.ReadOnly || caller.MetricsOnly: // most pages can change something, or even open a terminal
 		return false
-	case inst.Spec.Page == model.PageMembers:
+	case inst.Spec.Page == model.PageMembers || slices.Contains(inst.Visitors, caller.User):
 		return v.RoleOf(caller.StateCaller(), inst.Workspace) != ""
 	}
 	return v.CheckOwner(caller.StateCaller(), inst) == nil

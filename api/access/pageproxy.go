@@ -68,7 +68,7 @@ func (g *Gate) servePage(w http.ResponseWriter, r *http.Request, n pageName) err
 		return current != nil && mayVisit(v, caller, current)
 	})
 	defer stop()
-	if inst.Spec.Page != model.PageOwner {
+	if inst.Spec.Page != model.PageOwner || len(inst.Visitors) > 0 {
 		go g.watchPageAccess(ctx, stop, inst)
 	}
 	// Without full duplex, Go reads a whole upload before the client sees an early error.

@@ -441,3 +441,50 @@ func TestOpenResponsesEndWhenThePageCloses(t *testing.T) {
 	stranger.send("GET", "/events", "") // returns only if berth ends the request
 	wantProblem(t, stranger.send("GET", "/", ""), 401, model.CodeUnauthorized)
 }
+
+// A visitor opens the page with its token, and gets nothing else. The owner, or the end of the membership, takes that back.
+func TestVisitors(t *testing.T) {
+	p := newPageRig(t, "")
+	join := func(user string) {
+		p.As(model.RoleClusterAdmin, admin, &state.SetMember{Workspace: p.nb.Workspace, User: user, Role: model.RoleMember, New: true})
+	}
+	join("carl")
+	bob, carl, path := p.signedIn("bob"), p.signedIn("carl"), api.BasePath+"/instances/"+p.nb.ID
+	share := func(by *browser, visitors string) testResponse {
+		return by.send("PATCH", path, `{"visitors":[`+visitors+`]}`, "Content-Type", "application/json")
+	}
+	wantProblem(t, share(p.ann, `"bob","stranger"`), 422, model.CodeInvalid, "visitors")
+	decode[model.Instance](t, share(p.ann, `"bob"`), 200)
+	page, login := p.visit(bob, "/")
+	if to := login.Header.Get("Location"); !strings.HasPrefix(to, "/lab?token=") || page.send("GET", "/", "").Status != 200 {
+		t.Fatalf("the visitor is led to %q: %s", to, login.Body)
+	}
+	if got := decode[model.InstanceEndpoints](t, bob.send("GET", path+"/access", ""), 200); len(got.Secrets) > 0 {
+		t.Errorf("the visitor gets %+v", got)
+	}
+	wantProblem(t, share(bob, `"bob","carl"`), 403, model.CodeDenied)
+	wantProblem(t, bob.send("GET", path+"/logs", ""), 403, model.CodeDenied)
+	wantProblem(t, carl.send("GET", path+"/access", ""), 403, model.CodeDenied)
+	wantProblem(t, carl.send("GET", "/ui/open?page=nb", ""), 404, model.CodeNotFound)
+
+	p.request = func(*http.Request) {
+		p.As(model.RoleMember, "ann", &state.UpdateInstance{ID: p.nb.ID, Visitors: &[]string{}})
+	}
+	page.send("GET", "/events", "") // returns only if berth ends the request
+	wantProblem(t, page.send("GET", "/", ""), 404, model.CodeNotFound)
+
+	decode[model.Instance](t, share(p.ann, `"carl","bob","carl"`), 200)
+	p.As(model.RoleClusterAdmin, admin, &state.RemoveMember{Workspace: p.nb.Workspace, User: "bob"})
+	join("bob")
+	if got := p.View().Instance(p.nb.ID).Visitors; len(got) != 1 || got[0] != "carl" {
+		t.Errorf("visitors after bob has left: %q", got)
+	}
+
+	names := make([]string, model.MaxVisitors+1)
+	for i := range names {
+		join(fmt.Sprint("user", i))
+		names[i] = fmt.Sprintf(`"user%d"`, i)
+	}
+	decode[model.Instance](t, share(p.ann, strings.Join(names[1:], ",")), 200)
+	wantProblem(t, share(p.ann, strings.Join(names, ",")), 422, model.CodeInvalid, "visitors")
+}

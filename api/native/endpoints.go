@@ -22,7 +22,7 @@ type accessResponse struct {
 }
 
 func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*accessResponse, error) {
-	if err := v.CheckOwner(inst); err != nil && inst.Spec.Page != model.PageOwner {
+	if err := v.CheckOwner(inst); err != nil && (inst.Spec.Page != model.PageOwner || slices.Contains(inst.Visitors, v.Caller.User)) {
 		return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: sharedPages(ctx, v, inst)}, nil
 	} else if err != nil {
 		return nil, err

@@ -39,7 +39,7 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 		return nil, err
 	}
 	cmd := &state.UpdateInstance{ID: inst.ID, Name: b.Name, ToBeDeletedAt: b.ToBeDeletedAt, Resources: b.Resources, Spec: spec, Policies: b.PolicyRequest, After: b.After}
-	cmd.Budget = b.Budget
+	cmd.Budget, cmd.Visitors = b.Budget, b.Visitors
 	if b.Description.Set {
 		cmd.Description = new(model.TextOf(b.Description.Value))
 	}

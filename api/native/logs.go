@@ -18,6 +18,7 @@ type logsInput struct {
 	Run      string `query:"run" doc:"id of a run of the instance; absent: the latest run"`
 	Previous bool   `query:"previous" doc:"the run before the latest one"`
 	LogRange
+	LineNumbers bool `query:"line_numbers" doc:"begin each line with its number in the stored output, before the time"`
 }
 
 // LogRange selects a part of a run's output.
@@ -68,6 +69,7 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 	if err != nil {
 		return nil, err
 	}
+	spec.LineNumbers = in.LineNumbers
 	return StreamLogs(ctx, v, &in.RawConnection, run, spec, "text/plain; charset=utf-8", nil)
 }
 

@@ -23,6 +23,7 @@ func instanceSetCommand(a *cli.App) *cobra.Command {
 	var change model.UpdateInstanceRequest
 	var description, project *string
 	var after []model.Dependency
+	var visitors []string
 	var env envFlags
 	c := &cobra.Command{
 		Use:   "set NAME [flags]",
@@ -42,12 +43,16 @@ replaces the instance and keeps the files. berth instance extend changes the tim
 deletion.`,
 		Example: `  berth instance set nb --gpus 2 --memory 32GiB --idle-timeout 2h
   berth instance set train --max-duration 12h
-  berth instance set nb --page members --name paper`,
+  berth instance set nb --page members --name paper
+  berth instance set nb --visitors bob,carl`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
 			change.Description = model.Optional[string]{Set: description != nil, Value: description}
 			change.Project = model.Optional[string]{Set: project != nil, Value: project}
 			if after != nil {
 				change.After = &after
+			}
+			if c.Flags().Changed("visitors") {
+				change.Visitors = new(append([]string{}, visitors...))
 			}
 			if change.Env, err = env.read(a); err != nil {
 				return err
@@ -70,6 +75,7 @@ deletion.`,
 	f.Var(quantity.TextFlag(&change.Name), "name", "new name; the addresses of the instance's pages change with the name")
 	f.Var(quantity.TextFlag(&description), "description", "description")
 	f.Var(quantity.TextFlag(&project), "project", "title or id of the project, or an empty text for none")
+	f.StringSliceVar(&visitors, "visitors", nil, "members who may open the pages of the instance, such as bob,carl; replaces the list; an empty text: nobody")
 	addAfterFlag(c, &after)
 	addBudgetFlag(c, &change.Budget)
 	env.addFlags(c)
