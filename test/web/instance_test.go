@@ -20,15 +20,21 @@ func TestOutput(t *testing.T) {
 	d.Up()
 	d.Prepare()
 	d.CreateTemplate(model.Template{
-		Name: "talk", Spec: model.Spec{Image: daemon.ImageName, StopGrace: new(int64(1)), Command: daemon.Shell(`printf '\033[31mloss\033[0m 0.5 <b>bold</b>\n'; sleep 1000`)}, Kind: model.KindInteractive,
+		Name: "talk", Spec: model.Spec{Image: daemon.ImageName, StopGrace: new(int64(1)), Command: daemon.Shell(`printf '\033[31mloss\033[0m 0.5 <b>bold</b>\nWARNING: slow disk\nValueError: bad batch\n'; sleep 1000`)}, Kind: model.KindInteractive,
 	})
 	inst := d.Create("nb", "talk")
 	d.WaitFor("nb", "running")
 	p := newPage(t, d)
 	p.signIn(d.Client, "instances/"+inst.ID)
 	p.do("the output", browser.SeeText("loss 0.5 <b>bold</b>"), browser.See(".log .c1"))
-	p.do("a search", browser.Fill(`.toolbar input[type="search"]`, "LOSS"), browser.SeeText("1 line"), browser.See(".log mark"))
-	p.do("a restart", browser.ClickText("Restart"), browser.SeeText("nb has started again"),
+	p.do("a search", browser.Fill(`.log-tools input[type="search"]`, "LOSS"), browser.SeeText("1 match"), browser.See(".log mark"))
+	p.do("number, time and level", browser.WaitFor(`/^2\d\d:\d\d:\d\dwarningWARNING: slow disk$/.test(document.querySelector(".log .is-warning").textContent)`),
+		browser.WaitFor(`[...document.querySelectorAll(".log .from-berth")].some((line) => line.textContent.includes("It was placed on"))`))
+	p.do("the filter", browser.ClickText("Errors 1"), browser.WaitFor(`[...document.querySelectorAll(".log-line > span")].map((line) => line.textContent).join() === "ValueError: bad batch"`),
+		browser.ClickText("All"))
+	p.do("the download", browser.Script(`fetch(document.querySelector(".log-tools a[download]").href).then((answer) => answer.text()).then((text) => { window.log = text })`),
+		browser.WaitFor(`window.log.endsWith("slow disk\nValueError: bad batch\n")`))
+	p.do("a restart", choose("Restart"), browser.ClickText("Restart nb"), browser.SeeText("nb has started again"),
 		browser.WaitFor(`document.querySelector('.log').innerText.match(/loss/g).length === 2`))
 }
 
@@ -75,14 +81,14 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 	d.WaitFor("nb", "running")
 	p := newPage(t, d)
 	p.signIn(d.As("mary", model.RoleMember), "instances/"+inst.ID)
-	p.do("the screen", browser.SeeText("Running"), browser.ClickText("Events"), browser.SeeText("Why"),
-		browser.WaitFor(`!document.body.innerText.match(/Stop|Restart|Delete|Connect|Terminal|Logs|Files/)`))
+	p.do("the screen", browser.SeeText("Running"), browser.ClickText("History"), browser.SeeText("Run 1"),
+		browser.WaitFor(`!document.body.innerText.match(/Stop|Share|•••|Connect|Terminal|Log|Its log/) && document.querySelectorAll(".tabs a").length === 2`))
 
 	d.CreateInstance("shared", "demo", func(r *model.CreateInstanceRequest) {
 		r.Page, r.Ports = model.PageMembers, []model.Port{{Name: "web", Number: "8080", Protocol: "HTTP"}}
 	})
-	p.do("a page for members", browser.Open(p.address("instances/"+d.WaitFor("shared", "running").ID)), browser.ClickText("Open"),
-		browser.SeeText("http://shared.localhost:"), browser.See(`a[href="/ui/open?page=shared"]`))
+	p.do("a page for members", browser.Open(p.address("instances/"+d.WaitFor("shared", "running").ID)), browser.SeeText("Open its page"),
+		browser.See(`a[href="/ui/open?page=shared"]`))
 
 	// A read-only key of an owner of the workspace sees as little as another member. The page creates the key
 	// within the limits of the signed-in key.
@@ -98,8 +104,8 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 	q.do("the key", browser.Script(`document.querySelector('dialog footer button').click()`), browser.SeeText("The key expires"))
 	q.do("the read-only session", browser.Script(`fetch('/ui/session', {method: 'POST', body: JSON.stringify({key: document.querySelector('dialog').innerText.match(/berth_\w+/)[0]})})
 		.then(() => { window.isSignedIn = true })`), browser.WaitFor(`window.isSignedIn`),
-		browser.Open(q.address("instances/"+inst.ID)), browser.SeeText("Running"), browser.ClickText("Events"), browser.SeeText("Why"),
-		browser.WaitFor(`!document.body.innerText.match(/Stop|Restart|Delete|Connect|Terminal|Logs|Files/)`))
+		browser.Open(q.address("instances/"+inst.ID)), browser.SeeText("Running"), browser.ClickText("History"), browser.SeeText("Run 1"),
+		browser.WaitFor(`!document.body.innerText.match(/Stop|Share|•••|Connect|Terminal|Log|Its log/) && document.querySelectorAll(".tabs a").length === 2`))
 }
 
 // A job without enough memory gets more with one click, and finds its files again. A change of the running job says what
@@ -124,10 +130,10 @@ func TestMoreMemory(t *testing.T) {
 		input := `input[name="` + name + `"]`
 		p.do("the new "+name, browser.See(input), browser.Script(`document.querySelector('`+input+`').select()`), browser.Fill(input, text))
 	}
-	p.do("the dialog", browser.SeeText("Running"), browser.ClickText("Edit"))
+	p.do("the dialog", browser.SeeText("Running"), choose("Edit"))
 	replace("memory", "0.5")
 	replace("max-duration", "8")
-	p.do("the change", browser.ClickText("Save"), browser.SeeText("At the next start: memory 256 MiB → 512 MiB."))
+	p.do("the change", browser.ClickText("Save"), browser.SeeText("At the next start: memory 256 MB → 512 MB."))
 
 	// The receiver of the job finds its files too.
 	bob := d.As("bob", model.RoleMember)

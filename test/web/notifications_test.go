@@ -3,6 +3,7 @@ package web
 import (
 	"testing"
 
+	"berth/api/client"
 	"berth/model"
 	"berth/test/browser"
 	"berth/test/daemon"
@@ -16,26 +17,42 @@ window.Notification = class {
   constructor(title, options) { shown.push(title + ": " + options.body); }
 }`
 
-// The page asks for the permission only after a click, and then shows the notifications of the user, also while hidden.
+// The page asks for the permission only after a click, and then shows the notifications of the user: also while hidden,
+// also for the time without a connection, and only one for a whole array.
 func TestNotifications(t *testing.T) {
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()
 	d.Prepare()
 	anna, bob := d.As("anna", model.RoleMember), d.As("bob", model.RoleMember)
-	if _, err := anna.Instances.Create(t.Context(), daemon.NewInstance("mine", "demo", 0)); err != nil {
-		t.Fatal(err)
+	submit := func(by *client.Client, name, line string, array *model.ArraySpec) {
+		job := daemon.NewInstance(name, "demo", 0)
+		job.Kind, job.Command, job.JobArray = model.KindJob, daemon.Shell(line), array
+		if _, err := by.Instances.Create(t.Context(), job); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if _, err := bob.Instances.Create(t.Context(), daemon.NewInstance("other", "demo", 0)); err != nil {
-		t.Fatal(err)
+	// The start of a job is a notification only if the host was slow.
+	hasShown := func(titles string) browser.Step {
+		return browser.WaitFor(`shown.filter((text) => !text.includes(" has started")).map((text) => text.split(":")[0]).join() === "` + titles + `"`)
 	}
+	submit(anna, "mine", "sleep 1000", nil)
+	submit(bob, "other", "sleep 1000", nil)
 	d.WaitFor("mine", "running")
 	p := newPage(t, d)
-	p.signIn(anna, "instances")
-	p.do("the offer", browser.Script(fakeNotifications), browser.ClickText("mine"), browser.SeeText("Notify me"), browser.WaitFor(`asked === 0`))
-	p.do("the permission", browser.ClickText("Notify me"), browser.WaitFor(`asked === 1 && !document.body.innerText.includes("Notify me")`),
-		browser.Script(`Object.defineProperty(document, "hidden", { value: true })`))
+	p.signIn(anna, "jobs")
+	p.do("the offer", browser.Script(fakeNotifications), browser.ClickText("mine"), browser.SeeText("Tell me when it ends"), browser.WaitFor(`asked === 0`))
+	p.do("the permission", browser.ClickText("Tell me when it ends"), browser.SeeText("This browser tells you"), browser.WaitFor(`asked === 1`))
+
+	p.do("no network", browser.Script(`window.realFetch = fetch; window.fetch = () => Promise.reject(new TypeError("no network")); undefined`))
+	d.Kill()
+	d.Wait()
+	d.Up()
 	d.Run("instance", "rm", "other", "--yes")
-	d.Run("stop", "mine")
-	p.do("the notification", browser.WaitFor(`shown.length === 1 && shown[0].startsWith("instance mine was stopped: stopped by root")`))
+	d.StopInstance("mine")
+	p.do("the missed end", browser.Script(`Object.defineProperty(document, "hidden", { value: true }); window.fetch = realFetch; undefined`),
+		hasShown("job mine was stopped"), browser.WaitFor(`shown.at(-1).includes("stopped by root") && document.title === "● job mine was stopped"`))
+
+	submit(anna, "sweep", "true", &model.ArraySpec{Indexes: "0-1"})
+	p.do("the end of an array", hasShown("job mine was stopped,array sweep has succeeded"))
 }

@@ -41,7 +41,7 @@ func TestFromCreateToStop(t *testing.T) {
 		input := `input[name="` + name + `"]`
 		p.do("the new "+name, browser.See(input), browser.Script(`document.querySelector('`+input+`').select()`), browser.Fill(input, text))
 	}
-	p.do("the dialog", browser.ClickText("Edit"))
+	p.do("the dialog", choose("Edit"))
 	replace("name", "larger")
 	replace("memory", "0.25")
 	p.do("the change", browser.SeeText("--name larger --memory 0.25GiB"), browser.ClickText("Save"), browser.WaitFor(`!document.querySelector("dialog[open]")`))

@@ -29,39 +29,45 @@ function listen(listener: Listener): () => void {
   return () => void listeners.delete(listener);
 }
 
-let stream: EventSource | undefined;
-
-/** Opens the stream of events. Returns a function that closes the stream. */
+/**
+ * Opens the stream of events. After a lost connection, the stream continues behind the last event, so that no
+ * notification is lost. Returns a function that closes the stream.
+ */
 export function connect() {
-  const source = new EventSource("/berth/v1/events/stream?after=now");
-  source.onopen = () => {
-    if (isStale.value) publish("reconnected");
-    staleSince.value = undefined;
-  };
-  source.onerror = () => {
+  let stream: EventSource | undefined;
+  let position: string | undefined;
+  let isClosed = false;
+  const retry = () => {
     staleSince.value ??= Date.now();
-    // After an answer that is no stream, such as a refusal during a restart, browsers give up.
-    if (source.readyState === EventSource.CLOSED) setTimeout(reconnect, 2000, source);
+    stream?.close();
+    setTimeout(open, 2000);
   };
-  source.onmessage = (message) => {
-    const event: Event = JSON.parse(message.data);
-    showNotification(event); // also while the page is hidden
-    publish(event);
+  async function open() {
+    if (isClosed) return;
+    // Browsers don't say why the server has refused a stream. If the session has ended, this request shows the sign-in.
+    const request = api.GET("/berth/v1/me");
+    const hasAnswer = await bodyOf(request).catch(() => undefined);
+    if (isClosed) return;
+    if (!hasAnswer) return retry();
+    position ??= `${(await request).response.headers.get("X-Berth-Index")}.${2 ** 32 - 1}`; // behind all events of this log index
+    stream = new EventSource(`/berth/v1/events/stream?after=${position}`);
+    stream.onopen = () => {
+      if (isStale.value) publish("reconnected");
+      staleSince.value = undefined;
+    };
+    stream.onerror = retry;
+    stream.onmessage = (message) => {
+      const event: Event = JSON.parse(message.data);
+      position = event.id;
+      showNotification(event); // also while the page is hidden
+      publish(event);
+    };
+  }
+  void open();
+  return () => {
+    isClosed = true;
+    stream?.close();
   };
-  stream = source;
-  return disconnect;
-}
-
-/** Replaces a stream that the browser has given up. */
-async function reconnect(old: EventSource) {
-  // Browsers don't say why the server has refused a stream. If the session has ended, this request shows the sign-in.
-  if (stream === old) await bodyOf(api.GET("/berth/v1/me")).catch(() => undefined);
-  if (stream === old) connect();
-}
-
-function disconnect() {
-  stream?.close();
-  stream = undefined;
 }
 
 const publish: Listener = (event) => {

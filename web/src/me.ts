@@ -46,4 +46,5 @@ export const mayRead = (instance: Instance) =>
 export const mayChange = (instance: Instance) => mayRead(instance) && !me.value?.read_only;
 
 /** Whether the owner of an instance has opened its pages to the user. */
-export const mayVisit = ({ page: access }: Instance) => access === "public" || (access === "members" && !me.value?.read_only);
+export const mayVisit = ({ page: access, visitors }: Instance) =>
+  access === "public" || ((access === "members" || !!visitors?.includes(me.value?.user ?? "")) && !me.value?.read_only);

@@ -1,21 +1,24 @@
 // Notifications of the browser. The server decides which events are notifications, and for whom.
 import { signal } from "@preact/signals";
 import type { Event } from "./model";
-import { href, navigate } from "./router";
+import { navigate } from "./router";
 import { session } from "./session";
 
 /** Browsers have no notifications on pages without HTTPS, except at localhost. */
-const permission = () => ("Notification" in window ? Notification.permission : "denied");
+const readPermission = () => ("Notification" in window && isSecureContext ? Notification.permission : "unavailable");
 
-const hasAsked = signal(false);
+const changes = signal(0);
 
-/** Whether the user has neither allowed nor refused notifications. */
-export const canAskForNotifications = () => !hasAsked.value && permission() === "default";
+/** Returns what the user has answered to the browser's question. A component that calls this function follows later answers. */
+export function permission(): NotificationPermission | "unavailable" {
+  void changes.value;
+  return readPermission();
+}
 
 /** Asks for the permission. Browsers ask only after a click. */
 export async function askForNotifications() {
   await Notification.requestPermission();
-  hasAsked.value = true;
+  changes.value++;
 }
 
 // After this number of notifications within the period, each further notification silently replaces the one before.
@@ -24,8 +27,10 @@ const periodMs = 60_000;
 let shownAt: number[] = [];
 
 /** Shows the notification of an event if the notification is for the signed-in user. */
-export function showNotification({ notification, id, instance }: Event) {
-  if (!notification?.user || notification.user !== session.value?.user || permission() !== "granted") return;
+export function showNotification({ notification, id, instance, array }: Event) {
+  if (!notification?.user || notification.user !== session.value?.user) return;
+  if (document.hidden) markTab(notification.title);
+  if (readPermission() !== "granted") return;
   shownAt = [...shownAt.filter((at) => at > Date.now() - periodMs), Date.now()];
   const more = shownAt.length - burst - 1;
   const title = more > 0 ? `${notification.title}, and ${more} more` : notification.title;
@@ -34,9 +39,26 @@ export function showNotification({ notification, id, instance }: Event) {
     const shown = new Notification(title, { body: notification.text, tag: more < 0 ? `berth ${id}` : "berth" });
     shown.onclick = () => {
       window.focus();
-      if (instance) navigate(href(`instances/${instance}`));
+      shown.close();
+      if (instance) navigate(`${/^(job|array|gang) /.test(title) ? "jobs" : "instances"}/${array ?? instance}`);
     };
   } catch {
     // Browsers on phones show only the notifications of service workers.
   }
 }
+
+/** The title of the browser's tab, while the tab shows a notification instead. */
+let usualTitle: string | undefined;
+
+/** Shows a notification in the title of a hidden tab, which needs no permission. */
+function markTab(text: string) {
+  usualTitle ??= document.title;
+  document.title = `● ${text}`;
+}
+
+document.addEventListener("visibilitychange", () => {
+  if (document.hidden) return;
+  changes.value++; // the user may have answered in another tab, or in the settings of the browser
+  if (usualTitle !== undefined && document.title.startsWith("●")) document.title = usualTitle;
+  usualTitle = undefined;
+});

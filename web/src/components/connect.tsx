@@ -64,7 +64,7 @@ function Connections({ instance }: { instance: Instance }) {
       ))}
       <Failure error={error.value} />
       <a href={`${instanceHref(instance)}?tab=terminal`}>Terminal</a>
-      <a href={`vscode://vscode-remote/ssh-remote+${host}${value.value?.directory ?? "/"}`} target="_self">
+      <a href={editorAddress(instance, value.value?.directory)} target="_self">
         VS Code
       </a>
       <hr />
@@ -83,18 +83,23 @@ async function readConnections(instance: Instance) {
   return { endpoints: await readEndpoints(instance), directory: await readStartDirectory(instance) };
 }
 
-async function readEndpoints(instance: Instance) {
+export async function readEndpoints(instance: Instance) {
   const { endpoints } = await bodyOf(api.GET("/berth/v1/instances/{id}/access", { params: { path: { id: instance.id } } }));
   return endpoints ?? [];
 }
 
-/** An endpoint as a link if this browser can open the endpoint, or else as a command. */
-function EndpointLink({ instance, endpoint }: { instance: Instance; endpoint: Endpoint }) {
-  const { name, page, url, command, host = "", port } = endpoint;
+/** Returns the address at which this browser opens an endpoint, or an empty text. */
+export function addressOf({ page, url }: Endpoint): string {
   // This address gives the browser a login for this page only, and then opens the page. The first label of
   // the host name is the name of the page.
-  const byName = page && `/ui/open?page=${new URL(page).hostname.split(".")[0]}`;
-  const address = byName || (url && /^https?:\/\//.test(url) && isReachable(new URL(url).hostname) ? url : "");
+  if (page) return `/ui/open?page=${new URL(page).hostname.split(".")[0]}`;
+  return url && /^https?:\/\//.test(url) && isReachable(new URL(url).hostname) ? url : "";
+}
+
+/** An endpoint as a link if this browser can open the endpoint, or else as a command. */
+export function EndpointLink({ instance, endpoint }: { instance: Instance; endpoint: Endpoint }) {
+  const { name, command, host = "", port } = endpoint;
+  const address = addressOf(endpoint);
   if (address) {
     return (
       <a href={address} target="_blank" rel="noreferrer">
@@ -116,13 +121,16 @@ function EndpointLink({ instance, endpoint }: { instance: Instance; endpoint: En
   );
 }
 
-const isLoopback = (host: string) => host === "localhost" || host.endsWith(".localhost") || host.startsWith("127.") || host === "::1" || host === "[::1]";
+export const isLoopback = (host: string) => host === "localhost" || host.endsWith(".localhost") || host.startsWith("127.") || host === "::1" || host === "[::1]";
 
 /** Whether this browser can reach a host: loopback addresses are those of the server. */
 const isReachable = (host: string) => !isLoopback(host) || isLoopback(location.hostname);
 
 /** Returns the name of an instance for ssh, as "berth ssh-config" defines it. */
-function sshHost({ name, workspace }: Instance): string {
+export function sshHost({ name, workspace }: Instance): string {
   const found = findWorkspace(workspace);
   return !found || (found.default && openWorkspaces().length === 1) ? `${name}.berth` : `${name}.${found.slug}.berth`;
 }
+
+/** Returns the address that opens a directory of an instance in VS Code. */
+export const editorAddress = (instance: Instance, directory = "/") => `vscode://vscode-remote/ssh-remote+${sshHost(instance)}${directory}`;

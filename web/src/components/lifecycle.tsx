@@ -1,13 +1,17 @@
 // Buttons that start, stop, restart and delete an instance, or change its settings and the time of its deletion.
 import { useSignal } from "@preact/signals";
+import type { ComponentChildren } from "preact";
 import { api, bodyOf } from "../api";
 import { berth, withWorkspace } from "../commands";
-import { absolute } from "../format";
+import { when } from "../format";
 import { mayChange, me } from "../me";
 import type { Instance } from "../model";
 import { Action, Command, Dialog } from "./basics";
 import { Confirm } from "./confirm";
+import { Menu } from "./menu";
 import { Settings, update } from "./settings";
+import { resourcesInUse } from "./status";
+import { stopWithUndo } from "./undo";
 
 const paramsOf = ({ id, workspace }: Instance) => ({ params: { path: { id }, query: { workspace } } });
 
@@ -15,7 +19,6 @@ export const start = (instance: Instance) => bodyOf(api.POST("/berth/v1/instance
 
 const verbs = {
   start,
-  stop: (instance: Instance) => bodyOf(api.POST("/berth/v1/instances/{id}/stop", paramsOf(instance))),
   restart: (instance: Instance) => bodyOf(api.POST("/berth/v1/instances/{id}/restart", paramsOf(instance))),
   remove: (instance: Instance) => bodyOf(api.DELETE("/berth/v1/instances/{id}", paramsOf(instance))),
 };
@@ -47,44 +50,80 @@ interface LifecycleProps {
   onChange?: () => void;
 }
 
+const isStarted = ({ desired, status }: Instance) => desired === "running" && (status === "RUNNING" || status === "PENDING");
+
 /** The buttons that apply to the status of an instance. Users who may not change the instance see none. */
-export function Lifecycle({ instance, onChange }: LifecycleProps) {
-  const dialog = useSignal<"" | "stop" | "restart" | "remove" | "lifetime" | "settings">("");
+export function Lifecycle({ instance, onChange, extra }: MoreActionsProps) {
   if (!mayChange(instance) || instance.deleted_at) return null;
-  const close = () => (dialog.value = "");
-  const change = (verb: Verb) => async () => {
-    await verbs[verb](instance);
-    onChange?.();
-    close();
-  };
-  const isStarted = instance.desired === "running" && (instance.status === "RUNNING" || instance.status === "PENDING");
-  const isOfOther = instance.owner !== me.value?.user;
-  // The work of another user ends only after a question, as on the command line.
-  const end = (verb: "stop" | "restart") => (isOfOther ? async () => (dialog.value = verb) : change(verb));
-  const counts = instance.job_array?.counts;
-  const notSucceeded = counts ? counts.failed + counts.cancelled : 0;
   return (
     <>
-      {isStarted && <Action run={end("stop")}>Stop</Action>}
-      {isStarted && instance.status === "RUNNING" && !counts && !instance.array && <Action run={end("restart")}>Restart</Action>}
-      {!isStarted && !counts && <Action run={change("start")}>Start</Action>}
-      {notSucceeded > 0 && <Action run={change("start")}>Run {notSucceeded} again</Action>}
-      {!instance.array && (
-        <>
-          <button type="button" onClick={() => (dialog.value = "lifetime")}>
-            {instance.to_be_deleted_at ? "Extend" : "Lifetime"}
-          </button>
-          <button type="button" onClick={() => (dialog.value = "settings")}>
-            Edit
-          </button>
-          <button type="button" class="danger" onClick={() => (dialog.value = "remove")}>
-            Delete
-          </button>
-        </>
+      <StartOrStop instance={instance} onChange={onChange} isPrimary={instance.kind !== "job" && !instance.remedy} />
+      <MoreActions instance={instance} onChange={onChange} extra={extra} />
+    </>
+  );
+}
+
+/** Stop happens at once, and can be undone. */
+function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPrimary?: boolean }) {
+  const counts = instance.job_array?.counts;
+  const notSucceeded = counts ? counts.failed + counts.cancelled : 0;
+  const holdsGpus = instance.kind !== "job" && instance.status === "RUNNING" && resourcesInUse(instance).gpu_count;
+  const startIt = () => start(instance).then(onChange);
+  return (
+    <>
+      {isStarted(instance) && <Action run={() => stopWithUndo([instance]).then(onChange)}>{holdsGpus ? `Give ${holdsGpus === 1 ? "GPU" : "GPUs"} back` : "Stop"}</Action>}
+      {!isStarted(instance) && !counts && (
+        <Action kind={isPrimary && instance.status !== "RUNNING" ? "primary" : "plain"} run={startIt}>
+          Start
+        </Action>
       )}
+      {notSucceeded > 0 && <Action run={startIt}>Run {notSucceeded} again</Action>}
+    </>
+  );
+}
+
+interface MoreActionsProps extends LifecycleProps {
+  /** Whether the menu also has Stop or Start. */
+  hasStop?: boolean;
+  /** Returns more items for the top of the menu. */
+  extra?: (close: () => void) => ComponentChildren;
+}
+
+/** The menu with the rarer changes. The dialogs are outside of the menu, because a closed menu has no content. */
+export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsProps) {
+  const dialog = useSignal<"" | "restart" | "remove" | "lifetime" | "settings">("");
+  if (!mayChange(instance) || instance.deleted_at || (instance.array && !hasStop)) return null;
+  const close = () => (dialog.value = "");
+  const change = (verb: Verb) => () => verbs[verb](instance).then(onChange).then(close);
+  const items = (closeMenu: () => void) => {
+    const item = (name: typeof dialog.value, text: string) => (
+      <button type="button" class={name === "remove" ? "danger" : undefined} onClick={() => (closeMenu(), (dialog.value = name))}>
+        {text}
+      </button>
+    );
+    return (
+      <>
+        {extra?.(closeMenu)}
+        {hasStop && <StartOrStop instance={instance} onChange={() => (closeMenu(), onChange?.())} />}
+        {!instance.array && (
+          <>
+            {isStarted(instance) && instance.status === "RUNNING" && !instance.job_array && item("restart", "Restart")}
+            {item("settings", "Edit")}
+            {item("lifetime", instance.to_be_deleted_at ? "Delete later" : "Delete automatically")}
+            {item("remove", "Delete")}
+          </>
+        )}
+      </>
+    );
+  };
+  return (
+    <>
+      <Menu text="•••" kind={hasStop ? "small icon" : "icon"} label={`More actions for ${instance.name}`}>
+        {items}
+      </Menu>
       {dialog.value === "lifetime" && <Lifetime instance={instance} onClose={close} onChange={onChange} />}
       {dialog.value === "settings" && <Settings instance={instance} onClose={close} onChange={onChange} />}
-      {dialog.value && dialog.value !== "lifetime" && dialog.value !== "settings" && <Question instance={instance} verb={dialog.value} run={change(dialog.value)} onClose={close} />}
+      {(dialog.value === "restart" || dialog.value === "remove") && <Question instance={instance} verb={dialog.value} run={change(dialog.value)} onClose={close} />}
     </>
   );
 }
@@ -92,11 +131,11 @@ export function Lifecycle({ instance, onChange }: LifecycleProps) {
 interface QuestionProps {
   instance: Instance;
   verb: Exclude<Verb, "start">;
-  run: () => Promise<void>;
+  run: () => Promise<unknown>;
   onClose: () => void;
 }
 
-const titles = { stop: "Stop", restart: "Restart", remove: "Delete" };
+const titles = { restart: "Restart", remove: "Delete" };
 
 /** Says what an action ends, and asks for a confirmation. */
 function Question({ instance, verb, run, onClose }: QuestionProps) {
@@ -106,7 +145,7 @@ function Question({ instance, verb, run, onClose }: QuestionProps) {
     <Dialog title={`${title}?`} onClose={onClose}>
       <div class="content">
         {owner !== me.value?.user && <p>{name} belongs to {owner}.</p>}
-        {status === "RUNNING" && <p>{name} is running: its processes are stopped.</p>}
+        {status === "RUNNING" && <p>{name} is running: its programs are stopped.{verb === "restart" && " All files stay."}</p>}
         {verb === "remove" && <p>{filesAfterDeletion(instance)}</p>}
         <Command text={berth(verb === "remove" ? "rm" : verb, instance)} />
         <footer>
@@ -149,7 +188,7 @@ function Lifetime({ instance, onClose, onChange }: LifecycleProps & { onClose: (
   return (
     <Dialog title={`Lifetime of ${instance.name}`} onClose={onClose}>
       <div class="content">
-        <p>{end ? `${instance.name} is deleted at ${absolute(end)}. Delete it later by:` : `${instance.name} is never deleted automatically. Delete it in:`}</p>
+        <p>{end ? `${instance.name} is deleted at ${when(end)}. Delete it later by:` : `${instance.name} is never deleted automatically. Delete it in:`}</p>
         <div class="choices">
           {extensions.map(([text, hours]) => (
             <Action key={text} run={set(hours)}>

@@ -1,11 +1,16 @@
 // Plots of measurements over time. uPlot is loaded with the first plot.
 import { useEffect, useRef } from "preact/hooks";
 import type uPlot from "uplot";
+import { clock } from "../format";
+import { colour, colourOf } from "../people";
+import { isDark, token } from "../theme";
 
 export interface Series {
   label: string;
   /** One value for each time. A missing value is a gap in the line. */
   values: (number | null)[];
+  /** The user whose colour the line has. By default, a single line is grey, and several lines have the colours of the palette. */
+  user?: string;
 }
 
 interface PlotProps {
@@ -22,7 +27,7 @@ interface PlotProps {
 }
 
 const height = 150;
-const hour = 3600; // seconds
+const shortest = 300; // the plot shows at least these seconds
 
 /** Shows one or several quantities with the same unit during the last hour. */
 export function Plot({ label, times, series, format, max, isBinary }: PlotProps) {
@@ -44,16 +49,13 @@ export function Plot({ label, times, series, format, max, isBinary }: PlotProps)
     void draw();
     const resizes = new ResizeObserver(() => plot.current?.setSize({ width: element.clientWidth, height }));
     resizes.observe(element);
-    const scheme = matchMedia("(prefers-color-scheme: dark)");
-    scheme.addEventListener("change", draw);
     return () => {
       isGone = true;
       resizes.disconnect();
-      scheme.removeEventListener("change", draw);
       plot.current?.destroy();
       plot.current = undefined;
     };
-  }, [series.map((one) => one.label).join(), max]);
+  }, [series.map((one) => one.label).join(), max, isDark.value]);
 
   useEffect(() => plot.current?.setData(data), [times]);
 
@@ -62,25 +64,24 @@ export function Plot({ label, times, series, format, max, isBinary }: PlotProps)
 }
 
 function optionsOf(element: HTMLElement, { series, format, max, isBinary }: Omit<PlotProps, "label" | "times">): uPlot.Options {
-  const faint = colorOf(element, "--faint");
-  const line = colorOf(element, "--line");
-  const axis = { stroke: faint, grid: { stroke: line, width: 1 }, ticks: { show: false }, font: "12px system-ui" };
+  const axis = { stroke: token("soft"), grid: { stroke: token("line"), width: 1 }, ticks: { show: false }, font: "11px system-ui" };
   return {
     width: element.clientWidth,
     height,
     scales: {
-      x: { range: (_, __, last) => [last - hour, last] },
+      x: { range: (_, first, last) => [Math.min(first, last - shortest), last] },
       y: { range: (_, __, highest) => [0, max ?? Math.max(highest * 1.1, 1e-9)] },
     },
     axes: [
-      { ...axis, values: (_, ticks) => ticks.map((tick) => clock(tick)), space: 70, size: 26 },
-      { ...axis, values: (_, ticks) => ticks.map(format), size: 66, space: 36, incrs: isBinary ? powersOfTwo : undefined },
+      { ...axis, grid: { show: false }, values: (_, ticks) => ticks.map((tick) => clock(tick * 1000)), incrs: [60, 120, 300, 600, 900, 1800], space: 70, size: 26 },
+      { ...axis, values: (_, ticks) => ticks.map(format), size: 58, space: 36, incrs: isBinary ? powersOfTwo : undefined },
     ],
     series: [
-      { label: "Time", value: (_, time) => (time ? clock(time) : "now") },
-      ...series.map(({ label }, at) => ({
+      { label: "Time", value: (_, time) => (time ? clock(time * 1000) : "now") },
+      ...series.map(({ label, user }, at) => ({
         label,
-        stroke: colorOf(element, `--series-${at + 1}`),
+        stroke: series.length > 1 ? colourOf(at, "edge") : colour(user, "edge"),
+        fill: series.length > 1 ? undefined : colour(user, "held"),
         width: 1.5,
         points: { show: false },
         value: (plot: uPlot, value: number | null, which: number, index: number | null) => format(index === null ? plot.data[which].at(-1) : value),
@@ -91,15 +92,3 @@ function optionsOf(element: HTMLElement, { series, format, max, isBinary }: Omit
 }
 
 const powersOfTwo = Array.from({ length: 52 }, (_, exponent) => 2 ** exponent);
-
-const clock = (seconds: number) => new Date(seconds * 1000).toLocaleTimeString("en-US", { hour: "2-digit", minute: "2-digit", hour12: false });
-
-/** Returns the colour of a CSS variable in the current colour scheme, for a canvas. */
-function colorOf(element: HTMLElement, variable: string): string {
-  const probe = document.createElement("span");
-  probe.style.color = `var(${variable})`;
-  element.append(probe);
-  const color = getComputedStyle(probe).color;
-  probe.remove();
-  return color;
-}

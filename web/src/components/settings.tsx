@@ -5,23 +5,30 @@ import { berth, quote } from "../commands";
 import type { Instance } from "../model";
 import type { components } from "../native.gen";
 import { Action, Command, Dialog, Field } from "./basics";
+import { toast } from "./undo";
 
-/** Changes an instance, unless the instance has changed since the page has read it. */
-export const update = ({ id, workspace, modify_index }: Instance, body: components["schemas"]["UpdateInstanceRequest"]) =>
-  bodyOf(api.PATCH("/berth/v1/instances/{id}", { params: { path: { id }, query: { workspace }, header: { "If-Match": `"${modify_index}"` } }, body }));
+/**
+ * Changes an instance, unless the instance has changed since the page has read it. Returns the server's notice about
+ * parts of the change that have no effect now, or an empty text.
+ */
+export async function update({ id, workspace, modify_index }: Instance, body: components["schemas"]["UpdateInstanceRequest"]) {
+  const request = api.PATCH("/berth/v1/instances/{id}", { params: { path: { id }, query: { workspace }, header: { "If-Match": `"${modify_index}"` } }, body });
+  await bodyOf(request);
+  return (await request).response.headers.get("X-Berth-Notice") ?? "";
+}
 
 /** The inputs for resources. A typed number times scale is the value of the field; unit follows the number on the command line. */
 const amounts = [
   { flag: "gpus", label: "GPUs", field: "gpu_count", scale: 1, unit: "" },
   { flag: "cpus", label: "CPU cores", field: "cpu_milli", scale: 1000, unit: "" },
-  { flag: "memory", label: "Memory in GiB", field: "memory_mib", scale: 1024, unit: "GiB" },
-  { flag: "storage", label: "Storage in GiB", field: "storage_mib", scale: 1024, unit: "GiB" },
+  { flag: "memory", label: "Memory in GB", field: "memory_mib", scale: 1024, unit: "GiB" },
+  { flag: "storage", label: "Disk in GB", field: "storage_mib", scale: 1024, unit: "GiB" },
 ] as const;
 
 /** The inputs for time limits, in hours. An active run gets these limits at once. */
 const limits = [
-  { flag: "max-duration", label: "Max duration in hours (0: none)", field: "max_duration_seconds" },
-  { flag: "idle-timeout", label: "Idle timeout in hours (0: none)", field: "idle_timeout_seconds" },
+  { flag: "max-duration", label: "Time limit in hours (0: none)", field: "max_duration_seconds" },
+  { flag: "idle-timeout", label: "Stop after hours with idle GPUs (0: never)", field: "idle_timeout_seconds" },
 ] as const;
 
 export function Settings({ instance, onClose, onChange }: { instance: Instance; onClose: () => void; onChange?: () => void }) {
@@ -43,7 +50,8 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
   const save = async () => {
     const resources = Object.fromEntries(resized.map(({ flag, field, scale }) => [field, Math.round(Number(typed.value[flag]) * scale)]));
     const seconds = Object.fromEntries(timed.map(({ flag, field }) => [field, Math.round(Number(typed.value[flag]) * 3600)]));
-    await update(instance, { name, description, resources, ...seconds });
+    const notice = await update(instance, { name, description, resources, ...seconds });
+    if (notice) toast(`Saved, but ${notice}`);
     onChange?.();
     onClose();
   };

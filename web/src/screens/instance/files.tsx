@@ -2,10 +2,11 @@
 import { useEffect } from "preact/hooks";
 import { api, bodyOf } from "../../api";
 import { quote, workspaceOption } from "../../commands";
-import { Empty, Failure } from "../../components/basics";
+import { Empty } from "../../components/basics";
+import { Problem } from "../../components/parts";
 import { type Column, Table } from "../../components/table";
 import { readStartDirectory } from "../../data";
-import { absolute, bytes } from "../../format";
+import { bytes, when } from "../../format";
 import { useResource } from "../../live";
 import { mayChange } from "../../me";
 import type { FileEntry, Listing, Instance } from "../../model";
@@ -35,6 +36,7 @@ export function Files({ instance, isShown }: TabProps) {
     readStartDirectory(instance).then(open, () => open("/"));
     return () => void (isLeft = true);
   }, [path, isShown]);
+  if (!instance.run && !instance.volume) return <Empty>{instance.name} was never started, so it has no files yet.</Empty>;
   return path ? <Folder instance={instance} path={path} isShown={isShown} /> : null;
 }
 
@@ -46,18 +48,18 @@ function Folder({ instance, path, isShown }: TabProps & { path: string }) {
   const list = files.value.value;
   return (
     <>
-      <div class="toolbar">
+      <div class="tools plain">
         <Path path={path} />
-        <div class="rest">
-          <button type="button" onClick={files.refresh}>
+        <div class="end">
+          <button type="button" class="small" onClick={files.refresh}>
             Refresh
           </button>
-          <a class="button" href={fileAddress(instance.id, "", path)} download={`${path.split("/").at(-1) || instance.name}.tar`}>
+          <a class="button small" href={fileAddress(instance.id, "", path)} download={`${path.split("/").at(-1) || instance.name}.tar`}>
             Download folder
           </a>
         </div>
       </div>
-      <Failure error={files.error.value} />
+      <Problem of={files} />
       {mayChange(instance) && !(list && !list.entries) && <Uploads address={fileAddress(instance.id, "", path)} folder={path} isShown={isShown} existing={list?.entries ?? []} onEnd={files.refresh} />}
       {list && !list.entries && <File instance={instance.id} file={list} />}
       {list?.entries?.length === 0 && <Empty>This folder is empty.</Empty>}
@@ -66,7 +68,7 @@ function Folder({ instance, path, isShown }: TabProps & { path: string }) {
           <Table label={`Files in ${path}`} rows={inOrder(list.entries)} columns={columnsOf(instance.id, path)} idOf={({ name }) => name} />
         </div>
       )}
-      {list?.truncated && <p class="faint">The folder has more files. They are in its download.</p>}
+      {list?.truncated && <p class="soft">The folder has more files. They are in its download.</p>}
     </>
   );
 }
@@ -78,12 +80,12 @@ const inOrder = (entries: FileEntry[]) => [...entries.filter(isFolder), ...entri
 const columnsOf = (instance: string, folder: string): Column<FileEntry>[] => [
   { title: "Name", sort: ({ name }) => name.toLowerCase(), cell: (entry) => <Name instance={instance} path={join(folder, entry.name)} entry={entry} /> },
   { title: "Size", sort: ({ size_bytes }) => size_bytes ?? -1, cell: ({ type, size_bytes }) => (type === "file" ? bytes(size_bytes) : ""), align: "right" },
-  { title: "Changed", sort: ({ modified_at }) => modified_at, cell: ({ modified_at }) => absolute(modified_at), priority: 2 },
-  { title: "Mode", cell: ({ mode }) => <code>{mode}</code>, priority: 3 },
+  { title: "Changed", sort: ({ modified_at }) => modified_at, cell: ({ modified_at }) => when(modified_at), align: "right", priority: 2 },
+  { title: "Mode", cell: ({ mode }) => <code>{mode}</code>, align: "right", priority: 3 },
 ];
 
 function Name({ instance, path, entry }: { instance: string; path: string; entry: FileEntry }) {
-  const target = entry.target && <span class="faint"> → {entry.target}</span>;
+  const target = entry.target && <span class="soft"> → {entry.target}</span>;
   if (isFolder(entry)) {
     return (
       <>
@@ -106,7 +108,7 @@ function Name({ instance, path, entry }: { instance: string; path: string; entry
 
 const File = ({ instance, file }: { instance: string; file: Listing }) => (
   <p>
-    {file.name}, {bytes(file.size_bytes)}, changed {absolute(file.modified_at)}{" "}
+    {file.name}, {bytes(file.size_bytes)}, changed {when(file.modified_at)}{" "}
     <a class="button" href={fileAddress(instance, "/content", file.path)} download={file.name}>
       Download
     </a>

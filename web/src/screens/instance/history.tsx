@@ -1,128 +1,69 @@
-// Why the instance has its status, what has happened, and all of its runs.
-import { withWorkspace } from "../../commands";
-import { api, bodyOf, listAll } from "../../api";
-import { Badge, Card, Empty, Failure, Time, type Tone } from "../../components/basics";
+// All runs of an instance, and what has happened.
+import { Empty } from "../../components/basics";
+import { Problem, Section, State, type StateKind } from "../../components/parts";
 import { readRuns } from "../../data";
-import { absolute, span, money, inLocalTime } from "../../format";
+import { absolute, money, span, when } from "../../format";
 import { now, useResource } from "../../live";
 import { mayRead } from "../../me";
-import type { Event, Run } from "../../model";
-import { plainText } from "./log-text";
+import type { Instance, Run } from "../../model";
+import { clause, describeEvent, useEvents } from "./events";
 import { tabAddress, type TabProps } from "./tab";
 
-type InstanceProps = Pick<TabProps, "instance">;
+const shown = 100; // the newest runs and events
 
 export function History({ instance }: TabProps) {
+  const runs = useResource(() => readRuns(instance.id), [instance.id], { changedBy: (event) => event.instance === instance.id, polls: true });
+  const events = useEvents(instance);
   return (
     <div class="history">
-      <div>
-        <Why instance={instance} />
-        <Runs instance={instance} />
-      </div>
-      <Events instance={instance} />
+      <Section title="Runs">
+        <Problem of={runs} />
+        {runs.value.value?.length === 0 && <Empty>{instance.run ? "The runs are older than berth remembers." : `${instance.name} was never started.`}</Empty>}
+        <ol>
+          {runs.value.value?.slice(-shown).toReversed().map((run) => (
+            <RunRow key={run.id} run={run} instance={instance} />
+          ))}
+        </ol>
+      </Section>
+      <Section title="What happened">
+        <Problem of={events} />
+        {events.value.value?.length === 0 && <Empty>Nothing has happened lately.</Empty>}
+        <ol>
+          {events.value.value?.slice(-shown).toReversed().map((event) => (
+            <li key={event.id}>
+              <time class="soft" dateTime={event.at} title={absolute(event.at)}>
+                {when(event.at)}
+              </time>
+              <span>{describeEvent(event, instance)}</span>
+            </li>
+          ))}
+        </ol>
+      </Section>
     </div>
   );
 }
 
-const pathOf = (id: string) => ({ path: { id } });
+const kinds: Record<string, StateKind> = { running: "running", succeeded: "done", failed: "failed", lost: "failed", stopped: "stopped" };
 
-/** Why the instance has its status. Hosts and other runs change the answer for a waiting instance. */
-function Why({ instance }: InstanceProps) {
-  const explanation = useResource(() => bodyOf(api.GET("/berth/v1/instances/{id}/explain", { params: pathOf(instance.id) })), [instance.id, instance.status], {
-    changedBy: ({ type }) => instance.status === "PENDING" && (type.startsWith("run.") || type.startsWith("node.")),
-  });
-  const answer = explanation.value.value;
-  const placement = answer?.placement;
-  const price = answer?.price;
+function RunRow({ run, instance }: { run: Run; instance: Instance }) {
   return (
-    <Card title="Why">
-      <Failure error={explanation.error.value} />
-      <p>{withWorkspace(instance.workspace, answer?.message) || answer?.reason}</p>
-      {placement?.fits && <p class="good">{placement.message || "The instance starts now."}</p>}
-      {placement?.impossible && <p class="bad">No host of the cluster can ever run this instance, so that waiting doesn't help. Choose fewer resources under Edit.</p>}
-      {price?.paid_until && (
-        <p>
-          Paid until about {absolute(price.paid_until)} by {price.budget}.
-        </p>
-      )}
-      {price?.note && <p>{price.note}</p>}
-      {instance.status === "FAILED" && instance.run && mayRead(instance) && <LastOutput instance={instance} run={instance.run} />}
-    </Card>
+    <li>
+      <State kind={kinds[run.phase] ?? "waiting"}>Run {run.attempt}</State>
+      <p>
+        {describeRun(run, instance)} {mayRead(instance) && run.node && <a href={tabAddress({ tab: "logs", run: run.id })}>Its log</a>}
+      </p>
+      <span>{run.cost_micro_usd ? money(run.cost_micro_usd) : ""}</span>
+    </li>
   );
 }
 
-function LastOutput({ instance, run }: InstanceProps & { run: string }) {
-  const output = useResource(() => bodyOf(api.GET("/berth/v1/instances/{id}/logs", { params: { ...pathOf(instance.id), query: { run, tail: 10 } }, parseAs: "text" })), [run]);
-  const text = output.value.value?.split("\n").map(plainText).join("\n").trim();
-  if (!text) return null;
-  return (
-    <>
-      <p class="faint">Last output:</p>
-      <pre class="last-output">{text}</pre>
-    </>
-  );
-}
-
-const shown = 100; // the newest runs and events
-
-const tones: Record<string, Tone> = { running: "good", succeeded: "good", failed: "bad", lost: "bad", stopped: "off", stopping: "off" };
-
-function Runs({ instance }: InstanceProps) {
-  const runs = useResource(() => readRuns(instance.id), [instance.id], { changedBy: (event) => event.instance === instance.id });
-  const list = runs.value.value?.slice(-shown).toReversed();
-  return (
-    <Card title="Runs">
-      <Failure error={runs.error.value} />
-      {list?.length === 0 && <Empty>The instance was never started.</Empty>}
-      <ul class="list">
-        {list?.map((run) => (
-          <li key={run.id} class="run">
-            <b>{run.attempt}</b>
-            <div>
-              <Badge tone={tones[run.phase] ?? "warn"}>{run.phase}</Badge> {withWorkspace(run.workspace, run.message)}
-              <small>
-                <Time at={run.times?.created} /> · ran {runTime(run)}{run.times?.ended && ` · ${money(run.cost_micro_usd)}`}
-                {run.exit_code !== undefined && ` · exit code ${run.exit_code}`}
-                {run.oom_killed && " · out of memory"}
-                {mayRead(instance) && (
-                  <>
-                    {" "}
-                    · <a href={tabAddress({ tab: "logs", run: run.id })}>logs</a>
-                  </>
-                )}
-              </small>
-            </div>
-          </li>
-        ))}
-      </ul>
-    </Card>
-  );
-}
-
-function runTime({ times }: Run): string {
-  if (!times?.running) return "–";
-  return span((times.ended ? Date.parse(times.ended) : now.value) - Date.parse(times.running));
-}
-
-function Events({ instance }: InstanceProps) {
-  const events = useResource(
-    () => listAll<Event>((page) => api.GET("/berth/v1/events", { params: { query: { object: instance.id, ...page } } })),
-    [instance.id],
-    { changedBy: (event) => event.instance === instance.id },
-  );
-  return (
-    <Card title="Events">
-      <Failure error={events.error.value} />
-      <ol class="list">
-        {events.value.value?.slice(-shown).toReversed().map((event) => (
-          <li key={event.id} class="event">
-            <small>
-              <Time at={event.at} />
-            </small>
-            <span>{withWorkspace(event.workspace, inLocalTime(event.message)) || event.type}</span>
-          </li>
-        ))}
-      </ol>
-    </Card>
-  );
+function describeRun({ times, phase, message, stop_message }: Run, instance: Instance): string {
+  const why = clause(stop_message || message, instance);
+  if (!times?.running) return times?.ended ? `It ended at ${when(times.ended)}, before its start: ${why}` : `It has been waiting since ${when(times?.created)}.`;
+  const length = span((times.ended ? Date.parse(times.ended) : now.value) - Date.parse(times.running));
+  if (!times.ended) return `It has been running for ${length}, since ${when(times.running)}.`;
+  const ran = `It ran for ${length} from ${when(times.running)}`;
+  if (phase === "succeeded") return `${ran}, and ended without an error.`;
+  if (phase === "stopped") return why.startsWith("stopped by") ? `${ran}, and was ${why}` : `${ran}, and was stopped: ${why}`;
+  return `${ran}, and ${phase === "lost" ? "was lost" : "failed"}: ${why}`;
 }

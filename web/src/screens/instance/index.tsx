@@ -1,53 +1,23 @@
-// The screen of one instance or job: its head, and a tab for each thing that people do with an instance.
-import type { ComponentType } from "preact";
-import { useEffect, useRef } from "preact/hooks";
+// The screen of one instance or job: a sentence, four figures, the life of its run, and the tabs.
+import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
-import { Command, Empty, Failure } from "../../components/basics";
-import { berth } from "../../commands";
+import { addressOf } from "../../components/connect";
+import { filesAfterDeletion, Lifecycle } from "../../components/lifecycle";
+import { Bone, Head, Problem } from "../../components/parts";
 import { type Resource, useResource } from "../../live";
-import { mayChange, mayRead, me } from "../../me";
+import { mayChange, me } from "../../me";
 import type { Instance } from "../../model";
-import { query, url } from "../../router";
-import { copyCommand, Files } from "./files";
-import { Head } from "./head";
-import { History } from "./history";
-import { Logs } from "./logs";
-import { Members } from "./members";
-import { Metrics } from "./metrics";
-import { type TabProps, tabAddress } from "./tab";
-import { Terminal } from "./terminal";
+import { path, query } from "../../router";
+import { AskOwner } from "../money/ask";
+import { Aside } from "./aside";
+import { isNotebook, useDetails } from "./details";
+import { Figures } from "./figures";
+import { Life } from "./life";
+import { Share } from "./share";
+import { Condition, Remarks, Story } from "./story";
+import { Tabs } from "./tabs";
 
-interface Tab {
-  name: string;
-  title: string;
-  view: ComponentType<TabProps>;
-  /** The command that does the same. */
-  command: (instance: Instance) => string | undefined;
-  isHidden?: (instance: Instance) => boolean;
-  /** Whether the tab continues to work while the user looks at another tab. */
-  staysOpen?: boolean;
-}
-
-const tabs: Tab[] = [
-  { name: "logs", title: "Logs", view: Logs, command: (instance) => berth("logs", instance, "-f"), isHidden: (instance) => !mayRead(instance), staysOpen: true },
-  { name: "terminal", title: "Terminal", view: Terminal, command: (instance) => berth("shell", instance), isHidden: (instance) => !mayChange(instance), staysOpen: true },
-  { name: "metrics", title: "Metrics", view: Metrics, command: ({ resources }) => (resources.gpu_count ? "berth top" : undefined) },
-  { name: "files", title: "Files", view: Files, command: copyCommand, isHidden: (instance) => !mayRead(instance), staysOpen: true },
-  { name: "history", title: "Events", view: History, command: (instance) => berth("explain", instance) },
-];
-
-/** An array has no container of its own. */
-const arrayTabs: Tab[] = [{ name: "members", title: "Members", view: Members, command: (array) => berth("job ls --array", array) }];
-
-/** Names the instance in the title of the browser's window. */
-function useTitle(name: string | undefined) {
-  useEffect(() => {
-    if (!name) return;
-    const before = document.title;
-    document.title = `${name} · berth`;
-    return () => void (document.title = before);
-  }, [name]);
-}
+const crumbOf = (isJob: boolean) => (isJob ? (["Jobs", "jobs"] as const) : (["Instances", "instances"] as const));
 
 /** Shows an instance, given by its id, or by its name with ?workspace= in the address. */
 export function InstanceScreen({ id }: { id: string }) {
@@ -55,38 +25,58 @@ export function InstanceScreen({ id }: { id: string }) {
   const resource: Resource<Instance> = useResource(
     async () => (await bodyOf(api.GET("/berth/v1/instances/{id}", { params: { path: { id }, query: { workspace } } }))) as Instance,
     [id, workspace],
-    { changedBy: (event) => [event.instance, event.array].includes(resource.value.value?.id ?? id), polls: true }, // the costs cause no events
+    { changedBy: (event) => event.type.startsWith("node.") || [event.instance, event.array].includes(resource.value.value?.id ?? id), polls: true }, // the costs cause no events
   );
-  const opened = useRef(new Set<Tab>());
-  const addresses = useRef(new Map<Tab, string>()); // a tab that the user opens again has the same search or folder
   const instance = resource.value.value;
-  useTitle(instance?.name);
-  if (!instance || !me.value) return resource.error.value ? <Failure error={resource.error.value} /> : <Empty>…</Empty>;
-  const shown = (instance.job_array ? arrayTabs : tabs).filter((tab) => !tab.isHidden?.(instance));
-  const current = shown.find((tab) => tab.name === query("tab")) ?? shown[0];
-  if (current.staysOpen) opened.current.add(current);
-  const command = current.command(instance);
-  addresses.current.set(current, tabAddress({ ...Object.fromEntries(url.value.searchParams), tab: current.name }));
+  const crumb = crumbOf(instance ? instance.kind === "job" : path.value[0] === "jobs");
+  if (resource.error.value?.code === "not_found") {
+    if (!instance) return <Head crumb={crumb} title="Nothing is here" sentence="This instance was deleted or handed over, or it is in a workspace of which you aren't a member." />;
+    return <Head crumb={crumb} title={instance.name} sentence={`${instance.name} is deleted or was handed over. ${filesAfterDeletion(instance)}`} />;
+  }
+  if (instance && me.value) return <Loaded instance={instance} resource={resource} />;
+  const hasFailed = !!resource.error.value;
   return (
     <>
-      <Head instance={instance} error={resource.error.value} onChange={resource.refresh} />
-      <div class="tabs">
-        <nav aria-label="Parts of the instance">
-          {shown.map((tab) => (
-            <a key={tab.name} href={addresses.current.get(tab) ?? tabAddress({ tab: tab.name })} aria-current={tab === current ? "page" : undefined}>
-              {tab.title}
-            </a>
-          ))}
-        </nav>
-        {command && <Command text={command} />}
+      <Head crumb={crumb} title={hasFailed ? "This instance can't be shown now" : <Bone width={160} />} sentence={!hasFailed && <Bone width={520} />} />
+      <div class="life">{hasFailed ? <Problem of={resource} /> : <Bone width="100%" height={196} />}</div>
+    </>
+  );
+}
+
+function Loaded({ instance, resource }: { instance: Instance; resource: Resource<Instance> }) {
+  const details = useDetails(instance);
+  const isSharing = useSignal(false);
+  const page = details.endpoints.find(addressOf);
+  const canShare = mayChange(instance) && !instance.array && !instance.job_array && !instance.deleted_at;
+  const share = (look: string, close?: () => void) =>
+    canShare && (
+      <button type="button" class={look} onClick={() => (close?.(), (isSharing.value = true))}>
+        Share
+      </button>
+    );
+  return (
+    <>
+      <Head crumb={crumbOf(instance.kind === "job")} title={instance.name} state={<Condition instance={instance} details={details} />} sentence={<Story instance={instance} details={details} onChange={resource.refresh} />}>
+        {page && (
+          <a class="button primary" href={addressOf(page)} target="_blank" rel="noreferrer">
+            Open {isNotebook(instance) ? "notebook" : "its page"}
+          </a>
+        )}
+        {details.idleSince && <AskOwner instances={[instance]} />}
+        {share("hide")}
+        <Lifecycle instance={instance} onChange={resource.refresh} extra={(close) => share("on-phones", close)} />
+      </Head>
+      <Problem of={resource} />
+      <Remarks instance={instance} queue={details.queue} onChange={resource.refresh} />
+      <section class="life" aria-label="Cost and time">
+        <Figures instance={instance} details={details} />
+        <Life instance={instance} details={details} />
+      </section>
+      <div class="split">
+        <Tabs instance={instance} />
+        <Aside instance={instance} details={details} />
       </div>
-      {shown
-        .filter((tab) => tab === current || opened.current.has(tab))
-        .map((tab) => (
-          <div key={`${instance.id} ${tab.name}`} class="tab" hidden={tab !== current}>
-            <tab.view instance={instance} isShown={tab === current} />
-          </div>
-        ))}
+      {isSharing.value && <Share instance={instance} details={details} onChange={resource.refresh} onClose={() => (isSharing.value = false)} />}
     </>
   );
 }

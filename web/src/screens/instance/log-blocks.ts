@@ -1,8 +1,8 @@
 // The lines of a log in blocks. Only the last block changes, so that the page draws only a few lines again.
-import { type Line, plainText } from "./log-text";
+import { type Level, type Line, plainText } from "./log-text";
 
 export interface Block {
-  /** The number of the first line. Numbers never change. */
+  /** The place of the first line among all lines that the page has received. Places never change. */
   first: number;
   lines: Line[];
 }
@@ -27,11 +27,17 @@ export function append(blocks: Block[], lines: Line[], isAtEnd: boolean): Block[
   return next.slice(isAtEnd ? -maxBlocks : -maxUnreadBlocks);
 }
 
-export const countLines = (blocks: Block[]) => blocks.reduce((sum, { lines }) => sum + lines.length, 0);
+/** Counts the lines of each level. */
+export function countLevels(blocks: Block[]): Record<Level, number> {
+  const counts = { info: 0, warning: 0, error: 0 };
+  for (const { lines } of blocks) for (const { level } of lines) counts[level]++;
+  return counts;
+}
 
-/** Returns the numbers of the lines that contain a text. Upper and lower case are the same. */
-export function findMatches(blocks: Block[], search: string): number[] {
+/** Returns the places of the lines that contain a text, and have the level unless the level is empty. Upper and lower case are the same. */
+export function findMatches(blocks: Block[], search: string, level = ""): number[] {
   if (!search) return [];
   const text = search.toLowerCase();
-  return blocks.flatMap(({ first, lines }) => lines.flatMap((line, at) => (plainText(line.text).toLowerCase().includes(text) ? [first + at] : [])));
+  const isMatch = (line: Line) => (!level || line.level === level) && plainText(line.text).toLowerCase().includes(text);
+  return blocks.flatMap(({ first, lines }) => lines.flatMap((line, at) => (isMatch(line) ? [first + at] : [])));
 }

@@ -4,54 +4,84 @@ import { absolute } from "../../format";
 import type { Block } from "./log-blocks";
 import { type Line, markMatches, parseColours } from "./log-text";
 
+/** A line that berth adds to the output of the program. */
+export interface Note {
+  id: string;
+  time: string;
+  text: string;
+}
+
 interface LinesProps {
   blocks: Block[];
+  /** The oldest first. */
+  notes: Note[];
   /** In lower case; empty: no search. */
   search: string;
-  hasTimes: boolean;
-  /** The number of the selected match. */
+  /** The only level to show; empty: all lines. */
+  level: string;
+  /** The place of the selected match. */
   current: number | undefined;
 }
 
-export function LogLines({ blocks, current, ...rest }: LinesProps) {
+/** Removes the notes up to the time of a line from a list, and returns these notes. */
+function takeNotes(notes: Note[], line: Line | undefined): Note[] {
+  const later = notes.findIndex(({ time }) => !(Date.parse(time) <= Date.parse(line?.time ?? "")));
+  return notes.splice(0, later < 0 ? notes.length : later);
+}
+
+export function LogLines({ blocks, notes, current, ...rest }: LinesProps) {
+  const left = [...notes];
+  const shown = blocks.map((block) => {
+    const isInside = current !== undefined && current >= block.first && current < block.first + block.lines.length;
+    return <LogBlock key={block.first} block={block} notes={takeNotes(left, block.lines.findLast(({ time }) => time))} current={isInside ? current : undefined} {...rest} />;
+  });
   return (
     <>
-      {blocks.map((block) => {
-        const isInside = current !== undefined && current >= block.first && current < block.first + block.lines.length;
-        return <LogBlock key={block.first} block={block} current={isInside ? current : undefined} {...rest} />;
-      })}
+      {shown}
+      {left.map(noteLine)}
     </>
   );
 }
 
-function LogBlock({ block, search, hasTimes, current }: Omit<LinesProps, "blocks"> & { block: Block }) {
-  return useMemo(
-    () => (
-      <div class="log-block">
-        {block.lines.map((line, at) => (
-          <LogLine key={at} number={block.first + at} line={line} search={search} hasTimes={hasTimes} isCurrent={current === block.first + at} />
-        ))}
+function LogBlock({ block, notes, search, level, current }: Omit<LinesProps, "blocks"> & { block: Block }) {
+  return useMemo(() => {
+    const left = [...notes];
+    return (
+      <div class={level ? undefined : "log-block"}>
+        {block.lines.flatMap((line, at) => [
+          ...(left.length ? takeNotes(left, line).map(noteLine) : []),
+          ...(level && line.level !== level ? [] : [<LogLine key={at} place={block.first + at} line={line} search={search} isCurrent={current === block.first + at} />]),
+        ])}
       </div>
-    ),
-    [block, search, hasTimes, current],
-  );
+    );
+  }, [block, notes.map(({ id }) => id).join(), search, level, current]);
 }
 
-interface LineProps {
-  number: number;
-  line: Line;
-  search: string;
-  hasTimes: boolean;
-  isCurrent: boolean;
+function timeOf(time: string) {
+  const text = time && absolute(time);
+  return <i title={text}>{text.slice(-8)}</i>;
 }
 
-function LogLine({ number, line, search, hasTimes, isCurrent }: LineProps) {
+const noteLine = ({ id, time, text }: Note) => (
+  <div key={id} class="log-line from-berth">
+    <i />
+    {timeOf(time)}
+    <i>berth</i>
+    <span>{text}</span>
+  </div>
+);
+
+function LogLine({ place, line, search, isCurrent }: { place: number; line: Line; search: string; isCurrent: boolean }) {
   return (
-    <div class="log-line" id={`line-${number}`}>
-      {hasTimes && line.time && <time dateTime={line.time}>{absolute(line.time)}</time>}
-      {markMatches(parseColours(line.text), search).map(({ text, style, isMatch }) =>
-        isMatch ? <mark class={isCurrent ? `current ${style}` : style}>{text}</mark> : style ? <span class={style}>{text}</span> : text,
-      )}
+    <div class={`log-line is-${line.level}`} id={`line-${place}`}>
+      <i>{line.number}</i>
+      {timeOf(line.time)}
+      <i>{line.time && line.level}</i>
+      <span>
+        {markMatches(parseColours(line.text), search).map(({ text, style, isMatch }) =>
+          isMatch ? <mark class={isCurrent ? `current ${style}` : style}>{text}</mark> : style ? <span class={style}>{text}</span> : text,
+        )}
+      </span>
     </div>
   );
 }

@@ -13,7 +13,7 @@ interface Options {
 }
 
 /** The number of lines that are read at the beginning. */
-export const firstLines = 5000;
+const firstLines = 5000;
 
 /**
  * Reads the output of a run until the run has ended. After a broken connection, the stream continues after
@@ -50,7 +50,7 @@ async function repeat(options: Options, signal: AbortSignal) {
 
 async function readOnce({ instance, run, onLines, onError }: Options, signal: AbortSignal, seen: { time: string; count: number }) {
   const part = seen.time ? { since: seen.time } : { tail: firstLines };
-  const query = { run, follow: true, timestamps: true, ...part };
+  const query = { run, follow: true, timestamps: true, line_numbers: true, ...part };
   const body = await bodyOf(api.GET("/berth/v1/instances/{id}/logs", { params: { path: { id: instance }, query }, parseAs: "stream", signal }));
   onError(undefined);
   let repeated = seen.count;
@@ -64,9 +64,11 @@ async function readOnce({ instance, run, onLines, onError }: Options, signal: Ab
     seen.time = time || seen.time;
     return true;
   };
+  let last: Line | undefined;
+  const parse = (text: string) => (last = parseLine(text, last?.level));
   const batch = batched(onLines);
   try {
-    for await (const lines of linesOf(body)) batch.add(lines.map(parseLine).filter(isNew));
+    for await (const lines of linesOf(body)) batch.add(lines.map(parse).filter(isNew));
   } finally {
     batch.flush();
   }

@@ -1,6 +1,11 @@
 // Lines of a log as pieces of text with colours. Programs mark colours by escape sequences (ECMA-48).
 
+export type Level = "info" | "warning" | "error";
+
 export interface Line {
+  /** The number in the stored output of the run, from 1. */
+  number?: number;
+  level: Level;
   /** A time in ISO 8601, or an empty text. */
   time: string;
   text: string;
@@ -9,13 +14,30 @@ export interface Line {
 /** The longest shown line, in characters. */
 const maxLength = 16_384;
 
-const timePrefix = /^(\d{4}-\d\d-\d\dT[\d:.]+Z) ?/;
+const prefix = /^(?:(\d+) )?(\d{4}-\d\d-\d\dT[\d:.]+Z) ?/;
 
-/** Splits the time, which the server writes before each line, from the text. */
-export function parseLine(line: string): Line {
-  const time = timePrefix.exec(line);
-  const text = time ? line.slice(time[0].length) : line;
-  return { time: time?.[1] ?? "", text: text.length > maxLength ? `${text.slice(0, maxLength)}… (cut; the download has all)` : text };
+/** Splits the number and the time, which the server writes before each line, from the text. */
+export function parseLine(line: string, levelBefore: Level = "info"): Line {
+  const [start = "", number, time = ""] = prefix.exec(line) ?? [];
+  const whole = line.slice(start.length);
+  const text = whole.length > maxLength ? `${whole.slice(0, maxLength)}… (cut; the download has all)` : whole;
+  return { number: number ? Number(number) : undefined, time, text, level: levelOf(plainText(text.slice(0, 400)), levelBefore) };
+}
+
+/** The marks of the usual log formats: Python, Go, glog, Jupyter, compilers, JSON. A word such as "error" in "test error 0.12" is no mark. */
+const marks = new RegExp(
+  [
+    String.raw`(?<error>\b(?:ERROR|FATAL|CRITICAL)\b|\b[A-Z]\w*(?:Error|Exception)(?::|$)|(?:^|: )(?:[Ee]rror|[Ff]atal|panic):|^Traceback |^\[?[EFC](?:\d{4})? \d|level\W{1,4}(?:error|fatal)\b|^Segmentation fault|^Killed$)`,
+    String.raw`(?<warning>\bWARN(?:ING)?\b|\b\w*Warning:|(?:^|: )warning:|^\[?W(?:\d{4})? \d|level\W{1,4}warn)`,
+    String.raw`\b(?:INFO|DEBUG)\b|^\[?[ID](?:\d{4})? \d|level\W{1,4}(?:info|debug)\b`,
+  ].join("|"),
+);
+
+/** Guesses the level from the first mark in a line. An indented line without a mark continues the line before, as in a stack trace. */
+function levelOf(text: string, before: Level): Level {
+  const mark = marks.exec(text)?.groups;
+  if (!mark) return /^\s+[^\s\d]/.test(text) ? before : "info";
+  return mark.error ? "error" : mark.warning ? "warning" : "info";
 }
 
 export interface Piece {

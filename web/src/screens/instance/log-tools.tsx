@@ -1,7 +1,7 @@
 // The search in a log, and the choice of the run.
 import { readRuns } from "../../data";
-import { relative } from "../../format";
-import { now, useResource } from "../../live";
+import { count, when } from "../../format";
+import { useResource } from "../../live";
 import type { Instance } from "../../model";
 import { setQuery } from "../../router";
 
@@ -20,14 +20,14 @@ export function LogSearch({ search, matches, position, onStep }: SearchProps) {
   };
   return (
     <>
-      <input type="search" aria-label="Search in the output" placeholder="Search" value={search} onInput={(event) => setQuery({ find: event.currentTarget.value })} onKeyDown={keyDown} />
+      <input type="search" aria-label="Search the log" placeholder="Search the log" value={search} onInput={(event) => setQuery({ find: event.currentTarget.value })} onKeyDown={keyDown} />
       {search && (
         <>
-          <span role="status">{matches ? `${position < 0 ? "" : `${position + 1} of `}${matches} ${matches === 1 ? "line" : "lines"}` : "not found"}</span>
-          <button type="button" class="icon" aria-label="Previous match" onClick={() => onStep(-1)} disabled={!matches}>
+          <small role="status">{matches ? `${position < 0 ? "" : `${position + 1} of `}${count(matches, "match", "matches")}` : "No match"}</small>
+          <button type="button" class="small icon" aria-label="Previous match" onClick={() => onStep(-1)} disabled={!matches}>
             ↑
           </button>
-          <button type="button" class="icon" aria-label="Next match" onClick={() => onStep(1)} disabled={!matches}>
+          <button type="button" class="small icon" aria-label="Next match" onClick={() => onStep(1)} disabled={!matches}>
             ↓
           </button>
         </>
@@ -43,9 +43,9 @@ export function RunChoice({ instance, run }: { instance: Instance; run: string }
   if (list.length < 2) return null;
   return (
     <select aria-label="Run" value={run} onChange={(event) => setQuery({ run: event.currentTarget.value === instance.run ? "" : event.currentTarget.value })}>
-      {list.map(({ id, attempt, phase, times }) => (
+      {list.map(({ id, attempt, times }) => (
         <option key={id} value={id}>
-          Run {attempt}: {phase}, {relative(times?.created, now.value)}
+          Run {attempt}, {when(times?.created)}
         </option>
       ))}
     </select>

@@ -1,24 +1,25 @@
-// The output of a run: live, with a search.
+// The output of a run: live, with berth's own lines, a search and a filter.
 import { useSignal } from "@preact/signals";
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import type { ApiError } from "../../api";
 import { Empty, Failure } from "../../components/basics";
+import { Segments } from "../../components/parts";
 import type { Instance } from "../../model";
 import { setQuery } from "../../router";
-import { type TabProps, useTabQuery } from "./tab";
+import { describeEvent, useEvents } from "./events";
 import { useFollowedScroll } from "./followed-scroll";
-import { type Block, append, countLines, findMatches } from "./log-blocks";
-import { firstLines, followLog } from "./log-stream";
-import { LogLines } from "./log-lines";
+import { type Block, append, countLevels, findMatches } from "./log-blocks";
+import { LogLines, type Note } from "./log-lines";
+import { followLog } from "./log-stream";
 import type { Line } from "./log-text";
 import { LogSearch, RunChoice } from "./log-tools";
+import { type TabProps, useTabQuery } from "./tab";
 
-interface RunLogProps {
-  instance: Instance;
+interface RunLogProps extends TabProps {
   run: string;
   search: string;
-  hasTimes: boolean;
-  isShown: boolean;
+  /** The only level to show; empty: all lines. */
+  level: string;
 }
 
 /** The tab stays open, so that a reader who looks at another tab finds the same lines again. */
@@ -27,20 +28,24 @@ export function Logs({ instance, isShown }: TabProps) {
   const chosen = read("run");
   const run = chosen || instance.run;
   if (!run) return <Empty>{instance.name} was never started. Its output appears here after the start.</Empty>;
-  return <RunLog key={chosen} instance={instance} run={run} search={read("find")} hasTimes={read("times") !== ""} isShown={isShown} />;
+  return <RunLog key={chosen} instance={instance} run={run} search={read("find")} level={read("level")} isShown={isShown} />;
 }
 
 /**
  * Shows the output of a run. The output of a new run of the instance follows below, so that nothing moves
  * that somebody reads.
  */
-function RunLog({ instance, run, search, hasTimes, isShown }: RunLogProps) {
+function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
   const blocks = useSignal<Block[]>([]);
   const view = useFollowedScroll(blocks.value, isShown);
   const { error, isActive } = useOutput(instance, run, (lines) => (blocks.value = append(blocks.value, lines, view.isAtEnd.peek())));
+  const first = blocks.value[0];
+  const isCut = !!first && (first.first > 0 || (first.lines[0].number ?? 1) > 1);
+  const notes = useNotes(instance, run, isCut ? first.lines[0].time : "");
+  const counts = useMemo(() => countLevels(blocks.value), [blocks.value]);
 
-  const matches = useMemo(() => findMatches(blocks.value, search), [blocks.value, search]);
-  const current = useSignal<number | undefined>(undefined); // the number of the line
+  const matches = useMemo(() => findMatches(blocks.value, search, level), [blocks.value, search, level]);
+  const current = useSignal<number | undefined>(undefined); // the place of the line
   useEffect(() => void (current.value = undefined), [search]);
   const position = current.value === undefined ? -1 : matches.indexOf(current.value);
   const show = (step: number) => {
@@ -49,36 +54,46 @@ function RunLog({ instance, run, search, hasTimes, isShown }: RunLogProps) {
     view.toLine(document.getElementById(`line-${current.value}`));
   };
 
+  const levels = [["", "All"], ["warning", `Warnings ${counts.warning}`], ["error", `Errors ${counts.error}`]] as const;
   return (
     <>
-      <div class="toolbar">
+      <div class="tools plain log-tools">
         <LogSearch search={search} matches={matches.length} position={position} onStep={show} />
-        <div class="rest">
+        <div class="end">
           <RunChoice instance={instance} run={run} />
-          <label>
-            <input type="checkbox" checked={hasTimes} onChange={(event) => setQuery({ times: event.currentTarget.checked ? "1" : "" })} /> Times
-          </label>
-          <a class="button" download={`${instance.name}.log`} href={`/berth/v1/instances/${instance.id}/logs?run=${run}`}>
+          <Segments<string> label="Level" options={levels} value={level} onChange={(value) => setQuery({ level: value })} />
+          <a class="button small" download={`${instance.name}.log`} href={`/berth/v1/instances/${instance.id}/logs?run=${run}`}>
             Download
           </a>
         </div>
       </div>
       <Failure error={error} />
       <div class="log-frame">
-        <div class="log" ref={view.box} tabIndex={0} role="region" aria-label={`Output of ${instance.name}`}>
+        <div class="log" ref={view.box} tabIndex={0} role="region" aria-label={`Log of ${instance.name}`}>
           <div>
-            {countLines(blocks.value) >= firstLines && <p class="faint">Earlier lines are in the download.</p>}
-            {!blocks.value.length && !error && <p class="faint">{isActive ? "Output appears here as soon as the program writes some." : "The run has written no output."}</p>}
-            <LogLines blocks={blocks.value} search={search.toLowerCase()} hasTimes={hasTimes} current={current.value} />
+            {isCut && <p>Earlier lines are in the download. The search and the filter see only the lines here.</p>}
+            <LogLines blocks={blocks.value} notes={level ? [] : notes} search={search.toLowerCase()} level={level} current={current.value} />
+            {!first && !error && <p>{isActive ? "Output appears here as soon as the program writes some." : "The run has written no output."}</p>}
+            {first && (level === "warning" || level === "error") && !counts[level] && <p>No line looks like {level === "error" ? "an error" : "a warning"}.</p>}
           </div>
         </div>
         {!view.isAtEnd.value && (
-          <button type="button" class="primary newest" onClick={view.toEnd}>
+          <button type="button" class="newest" onClick={view.toEnd}>
             ↓ Newest output
           </button>
         )}
       </div>
     </>
+  );
+}
+
+/** Returns berth's own lines: the events of the runs that the log has shown, from a time on. */
+function useNotes(instance: Instance, run: string, since: string): Note[] {
+  const events = useEvents(instance).value.value;
+  const runs = useRef(new Set<string | undefined>()).current.add(run);
+  return useMemo(
+    () => (events ?? []).filter((event) => runs.has(event.run) && event.type.startsWith("run.") && !(Date.parse(event.at) < Date.parse(since))).map((event) => ({ id: event.id, time: event.at, text: describeEvent(event, instance) })),
+    [events, run, since],
   );
 }
 
@@ -95,7 +110,7 @@ function useOutput(instance: Instance, run: string, add: (lines: Line[]) => void
   if (!isLatest || !phasesWithoutContainer.includes(instance.latest_run?.phase ?? "")) started.current = run;
   useEffect(() => {
     if (!started.current) return;
-    if (earlier.current) add([{ time: "", text: `\x1b[2m── ${instance.name} has started again ──` }]);
+    if (earlier.current) add([{ time: "", level: "info", text: `\x1b[2m── ${instance.name} has started again ──` }]);
     earlier.current = started.current;
     return followLog({
       instance: instance.id,

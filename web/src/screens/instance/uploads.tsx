@@ -2,7 +2,7 @@
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { type ApiError, upload } from "../../api";
-import { Failure, Meter } from "../../components/basics";
+import { Failure } from "../../components/basics";
 import { bytes, percent } from "../../format";
 import type { FileEntry } from "../../model";
 import { fromDrop, fromInput } from "./dropped";
@@ -52,7 +52,7 @@ export function Uploads({ address, folder, isShown, existing, onEnd }: UploadsPr
         <>
           <FileButton text="Upload files" onChoose={choose} />
           <FileButton text="Upload a folder" isFolder onChoose={choose} />
-          <span class="faint hint">or drop files and folders anywhere on the page</span>
+          <span class="soft hint">or drop files and folders anywhere on the page</span>
         </>
       )}
       <Failure error={error} />
@@ -68,8 +68,10 @@ interface ProgressProps {
 
 const Progress = ({ share, text, stop }: ProgressProps) => (
   <>
-    <Meter share={share}>{percent(share)}</Meter>
-    <span>Uploading {text}</span>
+    <progress value={share} aria-label="Upload" />
+    <span>
+      Uploading {text}: {percent(share)}
+    </span>
     <button type="button" onClick={stop}>
       Stop
     </button>

@@ -3,8 +3,7 @@ import { useMemo } from "preact/hooks";
 import { api, listAll, type PageQuery } from "../../api";
 import { Empty } from "../../components/basics";
 import { Connect } from "../../components/connect";
-import { Lifecycle } from "../../components/lifecycle";
-import { Menu } from "../../components/menu";
+import { MoreActions } from "../../components/lifecycle";
 import { Bone, CopyLine, Head, Person, Problem } from "../../components/parts";
 import { statusOf, statusWords } from "../../components/status";
 import { type Column, Table } from "../../components/table";
@@ -150,9 +149,7 @@ function Actions({ instance }: { instance: Instance }) {
   return (
     <span class="row-actions">
       <Connect instance={instance} />
-      <Menu text="⋯" kind="icon" label={`More actions for ${instance.name}`}>
-        {(close) => <Lifecycle instance={instance} onChange={close} />}
-      </Menu>
+      <MoreActions instance={instance} hasStop />
     </span>
   );
 }

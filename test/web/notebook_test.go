@@ -1,0 +1,128 @@
+package web
+
+import (
+	"fmt"
+	"net/url"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"berth/model"
+	"berth/test/browser"
+	"berth/test/daemon"
+)
+
+// choose clicks on an item in the menu of an instance's screen.
+func choose(item string) browser.Step {
+	return chromedp.Steps(browser.Click(`.head button[aria-label^="More actions"]`), browser.ClickText(item))
+}
+
+// enter gives a value to an input or a select.
+func enter(selector, expression string) browser.Step {
+	return browser.WaitFor(fmt.Sprintf(`(() => {
+		const input = document.querySelector(%q), value = %s;
+		input.value = value;
+		for (const type of ["input", "change"]) input.dispatchEvent(new Event(type, { bubbles: true }));
+		return input.value === value;
+	})()`, selector, expression))
+}
+
+// GPUs count as idle only after minutes, so this script adds idle time to the real answers about the timeline.
+const idleTimeline = `window.realFetch = fetch;
+window.fetch = async (request) => {
+  const answer = await realFetch(request);
+  if (!request.url.includes("/timeline")) return answer;
+  const timeline = await answer.json();
+  for (const run of timeline.hosts.flatMap((host) => host.runs)) run.idle = [{ gpus: run.gpus, from: run.from, cost_micro_usd: 6440000 }];
+  return Response.json(timeline);
+}; undefined`
+
+// A day with a notebook: its screen, a longer time, a visitor, a stop with Undo, and the hand-over.
+func TestNotebook(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	d.Run("price", "set", "gpu", daemon.RunJSON[[]struct{ Type string }](d, "gpu", "ls")[0].Type, "36")
+	d.Run("workspace", "set", "default", "--spending-limit", "90000")
+	d.CreateTemplate(model.Template{Name: "notebook", Kind: model.KindInteractive, Spec: model.Spec{
+		Image: daemon.ImageName, VolumePath: "/data", StopGrace: new(int64(1)), Ports: []model.Port{{Name: "web", Number: "8080", Protocol: "HTTP"}},
+		Command: daemon.Shell(`echo "results of anna" >/data/index.html; exec httpd -f -p 8080 -h /data`), Probe: &model.Probe{Port: "8080"},
+	}})
+	anna, bob := d.As("anna", model.RoleMember), d.As("bob", model.RoleMember)
+	request := daemon.NewInstance("nb", "notebook", 1)
+	request.IdleTimeout, request.MaxDuration = new(int64(3*3600)), new(int64(12*3600))
+	if _, err := anna.Instances.Create(t.Context(), request); err != nil {
+		t.Fatal(err)
+	}
+	nb := d.WaitFor("nb", "running")
+	p, q := newPage(t, d), newPage(t, d)
+	p.signIn(anna, "instances/"+nb.ID)
+	p.checkNotebookScreen()
+
+	p.do("keep it", browser.ClickText("Keep it until…"), enter(`input[name="until"]`, `new Date(Date.now() + 3 * 86400000).toISOString().slice(0, 16)`),
+		browser.SeeText("Its time limit becomes"), browser.ClickText("Keep it"), browser.WaitFor(`!document.querySelector("dialog")`))
+	run, err := anna.Runs.Get(t.Context(), nb.Run)
+	if err != nil || run.KeptUntil.Sub(nb.CreatedAt) < 48*time.Hour || run.LatestEnd().Before(run.KeptUntil) {
+		t.Fatalf("the kept run is %+v (%v)", run, err)
+	}
+
+	large, err := bob.Instances.Create(t.Context(), daemon.NewInstance("large", "demo", 8))
+	if err != nil {
+		t.Fatal(err)
+	}
+	q.signIn(bob, "instances/"+large.ID)
+	q.do("the wait", browser.SeeText("Your instance is next in the queue. It starts at about"), browser.SeeText("It waits for nb of anna"))
+	q.do("the deletion asks", choose("Delete"), browser.ClickText("Delete large"), browser.SeeText("large is deleted"))
+
+	p.checkVisit(q)
+	p.do("give back", browser.ClickText("Give GPU back"), browser.See(".toast"), browser.Script(`document.querySelector(".toast > i").remove()`), // the offer stays, however slow the host is
+		browser.SeeText("Your notebook was stopped by anna"), browser.ClickText("Undo"), browser.SeeText("in 2 runs"), browser.SeeText("Open notebook"))
+
+	p.do("hand over", browser.ClickText("Share"), enter(`select[aria-label="New owner"]`, `"bob"`), browser.ClickText("Stop and hand over to bob"), browser.SeeText("bob's notebook hasn't been started yet"))
+	q.do("the new owner", browser.Open(q.address("instances/nb")), browser.ClickText("Start"), browser.SeeText("Open notebook"))
+}
+
+// checkNotebookScreen looks at the screen of the running notebook.
+func (p *page) checkNotebookScreen() {
+	p.t.Helper()
+	const cost = `document.querySelector(".figures .amount").innerText`
+	p.do("the figures", browser.SeeText("Your notebook"), browser.SeeText("and keeps its files"), browser.SeeText("$36.00 an hour"), browser.SeeText("left of $90,000"),
+		browser.SeeText("ssh nb.berth"), browser.SeeText("GPU memory"), browser.See(`a.primary[href="/ui/open?page=nb"]`), browser.See(".life-band path"))
+	p.do("the cost grows", browser.Script(`window.cost = `+cost), browser.WaitFor(cost+` !== window.cost`))
+	p.do("idle", browser.Script(idleTimeline), browser.Script(`document.dispatchEvent(new Event("visibilitychange"))`),
+		browser.SeeText("holds a GPU that nobody has used since"), browser.SeeText("if still idle"), browser.See(`.life-band svg[aria-label*="idle"][aria-label*="$6.44"]`))
+	rules, err := os.ReadFile("../../web/node_modules/axe-core/axe.min.js")
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	for _, width := range []int64{390, 1440} {
+		p.do("no scrollbars", chromedp.EmulateViewport(width, 900), browser.Script(`window.problems = undefined`), browser.WaitFor(`document.documentElement.scrollWidth <= innerWidth &&
+			[...document.querySelectorAll(".tabs")].every((tabs) => tabs.scrollHeight <= tabs.clientHeight && tabs.scrollWidth <= tabs.clientWidth)`))
+		p.checkAccessibility(fmt.Sprint("the notebook at ", width), string(rules))
+	}
+	p.do("real answers", browser.Script(`window.fetch = realFetch; undefined`))
+}
+
+// checkVisit lets the user of another browser into the notebook, and takes that back.
+func (p *page) checkVisit(visitor *page) {
+	p.t.Helper()
+	p.do("the address", browser.ClickText("Share"), browser.See("dialog .copyline code"))
+	text, err := p.b.Text(`document.querySelector("dialog .copyline code").textContent`)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	address, err := url.Parse(text)
+	if err != nil || !strings.HasPrefix(address.Host, "nb.") {
+		p.t.Fatalf("the address is %q (%v)", text, err)
+	}
+	visitor.do("not invited", browser.Open(address), browser.SeeText("you may not open it"))
+	p.do("let in", enter(`select[aria-label^="Colleague"]`, `"bob"`), browser.ClickText("Let in"), browser.SeeText("Take back"))
+	visitor.do("the visit", browser.Open(address), browser.SeeText("results of anna"))
+	p.do("take back", browser.ClickText("Take back"), browser.WaitFor(`!document.querySelector("dialog").innerText.includes("Take back")`),
+		browser.Click(`dialog button[aria-label="Close"]`), browser.WaitFor(`!document.querySelector("dialog")`))
+	visitor.do("the end of the visit", browser.Script(`location.reload()`), browser.SeeText("you may not open it"))
+}

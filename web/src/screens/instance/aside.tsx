@@ -1,0 +1,158 @@
+// The column beside the tabs: how to connect, what the instance uses now, and what the instance is.
+import type { ComponentChildren } from "preact";
+import { Copy } from "../../components/basics";
+import { addressOf, editorAddress, EndpointLink, sshHost } from "../../components/connect";
+import { CopyLine, Curve, Person, Section } from "../../components/parts";
+import { resourcesInUse } from "../../components/status";
+import { cores, count, gpuName, listOf, partOf, percent, short, size, span, when } from "../../format";
+import { findWorkspace, mayChange, openWorkspaces } from "../../me";
+import type { Instance, ReadingHistory } from "../../model";
+import { href, instanceHref } from "../../router";
+import { type Details, isLive } from "./details";
+import { tabAddress } from "./tab";
+
+interface AsideProps {
+  instance: Instance;
+  details: Details;
+}
+
+export function Aside({ instance, details }: AsideProps) {
+  const runs = instance.status === "RUNNING" && !instance.job_array;
+  const measurements = details.measurements.value.value;
+  return (
+    <aside class="instance-aside" aria-label={`About ${instance.name}`}>
+      {runs && isLive(instance) && mayChange(instance) && <Connect instance={instance} details={details} />}
+      {runs && !!measurements?.times.length && <Now instance={instance} measurements={measurements} />}
+      <About instance={instance} details={details} />
+    </aside>
+  );
+}
+
+function Connect({ instance, details: { endpoints, run } }: AsideProps) {
+  const inHead = endpoints.find(addressOf);
+  return (
+    <Section title="Connect">
+      <div class="stack">
+        <CopyLine text={`ssh ${sshHost(instance)}`} />
+        <div class="halves">
+          <a class="button" href={editorAddress(instance, run?.spec?.work_dir || run?.spec?.volume_path)} target="_self">
+            Open in VS Code
+          </a>
+          <a class="button" href={tabAddress({ tab: "terminal" })}>
+            Open a terminal
+          </a>
+        </div>
+        {endpoints.map((endpoint) => endpoint !== inHead && <EndpointLink key={`${endpoint.name} ${endpoint.port}`} instance={instance} endpoint={endpoint} />)}
+        <small>
+          ssh and VS Code need <code>berth ssh-config</code> once.
+        </small>
+      </div>
+    </Section>
+  );
+}
+
+type Values = (number | null)[] | null | undefined;
+
+/** Adds series with the same times, and leaves out the times at which a series has no value. */
+const sumOf = (series: Values[]) => (series[0] ?? []).flatMap((_, at) => (series.every((one) => one?.[at] != null) ? series.reduce((sum, one) => sum + one![at]!, 0) : []));
+
+function Now({ instance, measurements: { times, values, gpus } }: { instance: Instance; measurements: ReadingHistory }) {
+  const ofGpus = (name: string) => sumOf((gpus ?? []).map((gpu) => gpu.values?.[name]));
+  const { cpu_milli = 0, memory_mib = 0 } = resourcesInUse(instance);
+  const length = (times.at(-1)! - times[0]) * 1000;
+  return (
+    <Section title="Now" note={length >= 60_000 && `and the last ${length > 58 * 60_000 ? "hour" : span(length)}`} class="fades">
+      <Gauge name="GPU load" values={ofGpus("utilization")} whole={gpus?.length} format={(part, whole) => percent(part / whole)} />
+      <Gauge name="GPU memory" values={ofGpus("memory_used")} whole={ofGpus("memory_total").at(-1)} format={partOf} />
+      <Gauge name="CPU" values={sumOf([values.cpu])} whole={cpu_milli / 1000} format={(part, whole) => `${short(part)} of ${short(whole)} ${whole === 1 ? "core" : "cores"}`} />
+      <Gauge name="Memory" values={sumOf([values.memory_used])} whole={memory_mib * 2 ** 20} format={partOf} />
+    </Section>
+  );
+}
+
+const mostPoints = 60;
+
+function Gauge({ name, values, whole, format }: { name: string; values: number[]; whole: number | undefined; format: (part: number, whole: number) => string }) {
+  if (!values.length || !whole) return null;
+  const size = Math.ceil(values.length / mostPoints);
+  const points = values.flatMap((_, at) => (at % size ? [] : Math.max(...values.slice(at, at + size)) / whole));
+  return (
+    <div class="gauge">
+      <span class="soft">{name}</span>
+      <Curve values={points} width={100} height={20} colour="var(--soft)" fill="var(--sunken)" weight={1.2} />
+      <b>{format(values.at(-1)!, whole)}</b>
+    </div>
+  );
+}
+
+const Fact = ({ title, children }: { title: string; children: ComponentChildren }) =>
+  children ? (
+    <>
+      <dt>{title}</dt>
+      <dd>{children}</dd>
+    </>
+  ) : null;
+
+function About({ instance, details }: AsideProps) {
+  const { latest_run: run, array, visitors, page } = instance;
+  const { cpu_milli, memory_mib, storage_mib, gpu_count } = resourcesInUse(instance);
+  const spec = details.run?.spec;
+  return (
+    <Section title="About">
+      <dl class="facts">
+        <Fact title="Owner">
+          <Person user={instance.owner} />
+        </Fact>
+        <Fact title="Note">{instance.description}</Fact>
+        <Fact title="Shared with">{page === "public" ? "everybody, without a login" : page === "members" ? "the whole workspace" : listOf(visitors ?? [])}</Fact>
+        <Fact title="Workspace">{openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug}</Fact>
+        <Fact title="Part of">{array && <a href={href(`jobs/${array}`)}>{instance.name.replace(/_\d+$/, "")}</a>}</Fact>
+        <Fact title={gpu_count ? (gpu_count > 1 ? "GPUs" : "GPU") : "Host"}>{!!(gpu_count || run?.node) && <Place instance={instance} details={details} />}</Fact>
+        <Fact title="Size">{`${cores(cpu_milli)} ${cpu_milli === 1000 ? "core" : "cores"}, ${size(memory_mib)}, ${size(storage_mib)} disk`}</Fact>
+        <Fact title="Started">{run?.started_at && when(run.started_at)}</Fact>
+        <Fact title="After">{!!instance.after?.length && <Dependencies instance={instance} />}</Fact>
+        <Fact title="Image">{spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}</Fact>
+        <Fact title="Files">{instance.volume && [spec?.volume_path, describeStorage(instance)].filter(Boolean).join(", ")}</Fact>
+        <Fact title="Id">
+          <Copy text={instance.id} label={`…${instance.id.slice(-6)}`} />
+        </Fact>
+      </dl>
+    </Section>
+  );
+}
+
+function describeStorage({ storage_policy = "retain:14" }: Instance): string {
+  const [policy, days] = storage_policy.split(":");
+  return policy === "delete" ? "deleted with the instance" : days ? `kept for ${count(Number(days), "day")} after a deletion` : "kept also after a deletion";
+}
+
+/** The GPUs and the host of the latest run, or the GPUs that the instance needs. */
+function Place({ instance, details: { lanes } }: AsideProps) {
+  const { gpu_count = 0, gpu_share, gpu_type, gpu_memory_mib } = resourcesInUse(instance);
+  const { node, node_name } = instance.latest_run ?? {};
+  const type = lanes?.type ? gpuName(lanes.type) : gpu_type || "GPU";
+  const amount = gpu_share && gpu_share < 1000 ? `${percent(gpu_share / 1000)} of ${type}` : type === "GPU" ? count(gpu_count, type) : gpu_count > 1 ? `${gpu_count} × ${type}` : type;
+  return (
+    <>
+      {gpu_count > 0 && `${amount}${!node && gpu_memory_mib ? ` with ${size(gpu_memory_mib)} or more` : ""}${node ? ", " : ""}`}
+      {node && <a href={href(`hosts/${node}`)}>{lanes ? `GPU ${lanes.gpus.join(", ")} of ${node_name}` : (node_name ?? "a removed host")}</a>}
+    </>
+  );
+}
+
+/** The jobs that the instance waits for. */
+function Dependencies({ instance }: { instance: Instance }) {
+  return (
+    <>
+      {instance.after?.map(({ id = "", job = "", condition, state, deleted }) => (
+        <div key={id}>
+          {deleted ? job : <a href={instanceHref({ id, kind: "job" })}>{job}</a>}{" "}
+          <span class={state === "failed" ? "warn" : "soft"}>
+            ({condition === "any" ? "must end" : "must succeed"}; {state}
+            {deleted && ", deleted"})
+          </span>
+        </div>
+      ))}
+    </>
+  );
+}

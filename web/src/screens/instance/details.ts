@@ -1,0 +1,45 @@
+// What the screen reads besides the instance.
+import { api, bodyOf } from "../../api";
+import { readEndpoints } from "../../components/connect";
+import { eventsOf, now, type Resource, useResource } from "../../live";
+import { mayChange, mayVisit } from "../../me";
+import type { Endpoint, Instance, QueueEntry, ReadingHistory, Run } from "../../model";
+import { type End, findEnd } from "./end";
+import { findLanes, type Lanes } from "./life-spans";
+import { useMeasurements } from "./metrics";
+
+/** Parts that aren't read yet, or don't apply, are undefined. */
+export interface Details {
+  run: Run | undefined;
+  lanes: Lanes | undefined;
+  queue: QueueEntry | undefined;
+  measurements: Resource<ReadingHistory>;
+  endpoints: Endpoint[];
+  /** The time in ms since which all GPUs of the run are idle. */
+  idleSince: number | undefined;
+  end: End | undefined;
+}
+
+export const isNotebook = ({ template }: Instance) => /notebook|jupyter/.test(template.name);
+
+export const isLive = ({ status, desired }: Instance) => desired === "running" && (status === "RUNNING" || status === "PENDING");
+
+export function useDetails(instance: Instance): Details {
+  const { id, status, latest_run: summary } = instance;
+  const follows = { changedBy: (event: { instance?: string }) => event.instance === id, polls: !!summary && !summary.ended_at };
+  const run = useResource(async () => (summary ? ((await bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id: summary.id } } }))) as Run) : undefined), [summary?.id], follows).value.value;
+
+  const from = run?.resources.gpu_count ? run.times?.assigned : undefined;
+  const readLanes = async () => findLanes(await bodyOf(api.GET("/berth/v1/timeline", { params: { query: { instance: id, from, to: summary?.ended_at } } })), run!.id);
+  const lanes = useResource(async () => (from ? readLanes() : undefined), [from, summary?.ended_at], follows).value.value;
+
+  const isWaiting = summary?.phase === "pending";
+  const readQueue = async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/explain", { params: { path: { id } } }))).queue;
+  const queue = useResource(async () => (isWaiting ? readQueue() : undefined), [id, isWaiting], { changedBy: eventsOf("run.", "node.", "instance.", "reservation."), polls: true }).value.value;
+
+  const mayOpen = status === "RUNNING" && isLive(instance) && !instance.job_array && (mayChange(instance) || mayVisit(instance));
+  const endpoints = useResource(async () => (mayOpen ? readEndpoints(instance) : []), [summary?.id, instance.name, mayOpen]).value.value ?? [];
+
+  const idleSince = status === "RUNNING" ? lanes?.idleSince : undefined;
+  return { run, lanes, queue, endpoints, idleSince, measurements: useMeasurements(instance), end: findEnd(instance, run, idleSince, now.value) };
+}

@@ -1,0 +1,31 @@
+// The events of an instance, and the messages of the server as sentences.
+import { api, listAll } from "../../api";
+import { withWorkspace } from "../../commands";
+import { inLocalTime } from "../../format";
+import { useResource } from "../../live";
+import type { Event, Instance } from "../../model";
+
+/** Keeps the stored events of an instance up to date, the oldest first. */
+export const useEvents = ({ id }: Instance) =>
+  useResource(() => listAll<Event>((page) => api.GET("/berth/v1/events", { params: { query: { object: id, ...page } } })), [id], { changedBy: (event) => event.instance === id });
+
+/** Returns a message of the server as the end of a sentence. A message with a command gets no full stop, because people copy the command. */
+export function clause(message: string | undefined, { workspace }: Instance): string {
+  const text = withWorkspace(workspace, inLocalTime(message));
+  return !text || /\bberth [a-z-]|[.!?]$/.test(text) ? text : `${text}.`;
+}
+
+/** Returns a message of the server as a sentence. Names of users and objects keep their small first letter. */
+export const sentence = (message: string | undefined, instance: Instance) =>
+  clause(message, instance).replace(/^(its?|the|a|an|no|all|instance|job|run|member|node|host|image|waiting|waits|looking|stopped|restarted|deleted|handed|exit|out|after|at)\b(?![-_])/, (word) => word[0].toUpperCase() + word.slice(1));
+
+export function describeEvent({ type, message = "" }: Event, instance: Instance): string {
+  if (type === "instance.created") return sentence(message.replace(/^instance \S+ created/, "it was created"), instance);
+  if (type === "run.pending") return sentence(message.replace(/ of instance \S+ was created/, " was requested"), instance);
+  if (type === "run.assigned" && message.startsWith("placed ")) return `It was ${clause(message, instance)}`;
+  if (type === "run.stop_requested") return `It is asked to stop: ${clause(message, instance)}`;
+  if (type === "run.stopped") return "It has stopped.";
+  if (type === "run.succeeded") return "It has ended without an error.";
+  if (type === "run.failed") return `It has failed: ${clause(message, instance)}`;
+  return sentence(message || type.replace(/[._]/g, " "), instance);
+}

@@ -1,0 +1,167 @@
+// The dialog that lets colleagues open the pages of an instance, or hands the instance over.
+import { useSignal } from "@preact/signals";
+import { api, bodyOf, listAll } from "../../api";
+import { Action, Command, Dialog } from "../../components/basics";
+import { isLoopback } from "../../components/connect";
+import { CopyLine, Person, Problem, Section } from "../../components/parts";
+import { update } from "../../components/settings";
+import { toast } from "../../components/undo";
+import { readInstance } from "../../data";
+import { useResource } from "../../live";
+import { findWorkspace } from "../../me";
+import type { Instance, Member } from "../../model";
+import { isMe } from "../../people";
+import { instanceHref, navigate } from "../../router";
+import { type Details, isNotebook } from "./details";
+
+interface ShareProps {
+  instance: Instance;
+  details: Details;
+  onChange: () => Promise<void>;
+  onClose: () => void;
+}
+
+export function Share({ instance, details, onChange, onClose }: ShareProps) {
+  const members = useResource(() => listAll<Member>((page) => api.GET("/berth/v1/workspaces/{id}/members", { params: { path: { id: instance.workspace }, query: page } })), [instance.workspace]);
+  const others = members.value.value?.filter(({ user, role }) => role && user !== instance.owner) ?? [];
+  const hasPages = !details.run || !!details.run.spec?.ports?.some(({ protocol }) => protocol?.startsWith("HTTP"));
+  return (
+    <Dialog title={`Share ${instance.name}`} onClose={onClose}>
+      <div class="content share">
+        <Problem of={members} />
+        {members.value.value && !others.length && <p>Nobody else is in this workspace yet. An admin adds colleagues under People.</p>}
+        {hasPages ? (
+          <Visitors instance={instance} details={details} others={others} onChange={onChange} />
+        ) : (
+          <Section title="Show it to a colleague">
+            <div class="stack">
+              <p class="soft">{instance.name} serves no web page. At this address, members of the workspace see its state, cost and load, but not its log or files.</p>
+              <CopyLine text={location.origin + instanceHref(instance)} />
+            </div>
+          </Section>
+        )}
+        {others.length > 0 && !instance.group && <HandOver instance={instance} users={others.map(({ user }) => user)} />}
+      </div>
+    </Dialog>
+  );
+}
+
+function UserChoice({ label, users, chosen }: { label: string; users: string[]; chosen: { value: string } }) {
+  return (
+    <select aria-label={label} value={chosen.value} onChange={(event) => (chosen.value = event.currentTarget.value)}>
+      <option value="">Choose a colleague</option>
+      {users.map((user) => (
+        <option key={user}>{user}</option>
+      ))}
+    </select>
+  );
+}
+
+function Visitors({ instance, details, others, onChange }: Omit<ShareProps, "onClose"> & { others: Member[] }) {
+  const chosen = useSignal("");
+  const visitors = instance.visitors ?? [];
+  const thing = isNotebook(instance) ? "the notebook" : "its page";
+  // The list is read again, so that a change in another window isn't undone.
+  const change = (edit: (visitors: string[]) => Parameters<typeof update>[1]) => async () => {
+    const present = (await readInstance(instance.id)) ?? instance;
+    await update(present, edit(present.visitors ?? []));
+    chosen.value = "";
+    await onChange();
+  };
+  const candidates = others.map(({ user }) => user).filter((user) => !visitors.includes(user));
+  const isOpen = instance.page === "members" || instance.page === "public";
+  const everybody = `Everybody in ${findWorkspace(instance.workspace)?.slug ?? "the workspace"}`;
+  return (
+    <Section title={`Who may open ${thing}`}>
+      <ul>
+        <li>
+          <Person user={instance.owner} /> <span class="soft">and the admins of the workspace</span>
+        </li>
+        {visitors.map((user) => (
+          <li key={user}>
+            <Person user={user} />
+            <Action small run={change((present) => ({ visitors: present.filter((other) => other !== user) }))}>
+              Take back
+            </Action>
+          </li>
+        ))}
+        {isOpen && (
+          <li>
+            <span>{instance.page === "public" ? "Everybody who has the address, without a login" : everybody}</span>
+            <Action small run={change(() => ({ page: "owner" }))}>
+              Take back
+            </Action>
+          </li>
+        )}
+      </ul>
+      <div class="stack">
+        {!isOpen && others.length > 0 && (
+          <div class="buttons">
+            <UserChoice label="Colleague who may open it" users={candidates} chosen={chosen} />
+            <Action kind="primary" disabled={!chosen.value} run={change((present) => ({ visitors: [...present, chosen.value] }))}>
+              Let in
+            </Action>
+            <Action run={change(() => ({ page: "members" }))}>Let the whole workspace in</Action>
+          </div>
+        )}
+        <p class="soft">Whoever opens a notebook can run programs in it, and read its files and secrets. Taking back closes the page at once, but undoes nothing.</p>
+        <Addresses instance={instance} details={details} />
+      </div>
+    </Section>
+  );
+}
+
+function Addresses({ instance, details }: Pick<ShareProps, "instance" | "details">) {
+  const pages = details.endpoints.flatMap(({ page }) => page || []);
+  if (instance.status !== "RUNNING") return <p>The address to send appears here while {instance.name} runs.</p>;
+  if (!pages.length) return <p>Pages have no addresses for other computers yet. An operator can give berth a domain for them.</p>;
+  const { hostname, port } = new URL(pages[0]);
+  return (
+    <>
+      <p>Send this address. Your colleague signs in with their own key.</p>
+      {pages.map((page) => (
+        <CopyLine key={page} text={page} />
+      ))}
+      {isLoopback(hostname) && (
+        <small>
+          On another computer, the address works while this command runs there, with the host of berthd as HOST: <Command text={`ssh -N -L ${port}:127.0.0.1:${port} HOST`} />
+        </small>
+      )}
+    </>
+  );
+}
+
+/** Only a stopped instance can be handed over. If the run doesn't end in time, the server refuses and says why. */
+async function stopAndGive(instance: Instance, to: string) {
+  const params = { path: { id: instance.id } };
+  const hasEnded = (present: Instance | undefined) => !present?.latest_run || !!present.latest_run.ended_at;
+  if (!hasEnded(instance)) await bodyOf(api.POST("/berth/v1/instances/{id}/stop", { params }));
+  const deadline = Date.now() + ((instance.stop_grace_seconds ?? 0) + 180) * 1000;
+  while (!hasEnded(await readInstance(instance.id)) && Date.now() < deadline) await new Promise((resolve) => setTimeout(resolve, 500));
+  const given = await bodyOf(api.POST("/berth/v1/instances/{id}/give", { params, body: { to } }));
+  toast(`${instance.name} belongs to ${to} now.`);
+  if (location.pathname.match(`/(${instance.id}|${instance.name})$`)) navigate(`${instance.kind === "job" ? "jobs" : "instances"}/${given.id}`, { replace: true });
+}
+
+function HandOver({ instance, users }: { instance: Instance; users: string[] }) {
+  const to = useSignal("");
+  const runs = !!instance.latest_run && !instance.latest_run.ended_at;
+  return (
+    <Section title="Or hand it over" class="rule">
+      <div class="stack">
+        <div class="buttons">
+          <UserChoice label="New owner" users={users} chosen={to} />
+          {to.value && (
+            <Action kind="danger" run={() => stopAndGive(instance, to.value)}>
+              {runs ? "Stop and hand over" : "Hand over"} to {to.value}
+            </Action>
+          )}
+        </div>
+        <p class="soft">
+          {to.value || "The new owner"} gets {instance.name} stopped, with all files, also logins that are saved in them, and pays from the next start. Secrets, logs and the cost so far stay with {isMe(instance.owner) ? "you" : instance.owner}.
+          Only the new owner or an admin can hand it back.
+        </p>
+      </div>
+    </Section>
+  );
+}
