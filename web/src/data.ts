@@ -3,13 +3,6 @@ import { api, ApiError, bodyOf, listAll } from "./api";
 import { eventsOf, useResource } from "./live";
 import type { Device, Instance, Node, Overview, OwnWorkspace, Reading, Run, WorkspaceUsage } from "./model";
 
-/** The hosts with their GPUs, and what the GPUs measure, by UUID. Parts that aren't read yet are undefined. */
-export interface HostData {
-  nodes: Node[] | undefined;
-  devices: Device[] | undefined;
-  readings: Map<string, Reading> | undefined;
-}
-
 export const useNodes = () =>
   useResource(() => listAll<Node>((page) => api.GET("/berth/v1/nodes", { params: { query: page } })), [], {
     changedBy: eventsOf("node.", "run."),

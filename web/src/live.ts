@@ -52,7 +52,7 @@ export function connect() {
     position ??= `${(await request).response.headers.get("X-Berth-Index")}.${2 ** 32 - 1}`; // behind all events of this log index
     stream = new EventSource(`/berth/v1/events/stream?after=${position}`);
     stream.onopen = () => {
-      if (isStale.value) publish("reconnected");
+      publish("reconnected"); // also the first time: a screen may have read its data before the position of the stream
       staleSince.value = undefined;
     };
     stream.onerror = retry;

@@ -17,9 +17,6 @@ const palette = [
 /** The number that the server has given to each member of the user's workspaces. */
 export const colourNumbers = computed(() => new Map(Object.entries(me.value?.colours ?? {})));
 
-/** Whether there are more people than colours. Pictures of many people then have a colour for each project. */
-export const isCrowd = computed(() => colourNumbers.value.size > palette.length);
-
 function shade(hue: number, step: number, strength: number, use: Use): string {
   const [lightness, chroma] = isDark.value
     ? { load: [0.48 + step * 0.6, 0.112], held: [0.29 + step * 0.2, 0.04], edge: [0.72 + step * 0.5, 0.12] }[use]

@@ -164,23 +164,8 @@ export function Field({ label, hint, problem, children }: { label: string; hint?
   );
 }
 
-/** A part of a screen with a title. */
-export function Card({ title, aside, children }: { title: ComponentChildren; aside?: ComponentChildren; children: ComponentChildren }) {
-  return (
-    <section class="card">
-      <header>
-        <h2>{title}</h2>
-        {aside}
-      </header>
-      {children}
-    </section>
-  );
-}
-
 /** What a screen shows instead of an empty list: why the list is empty, and what to do. */
 export const Empty = ({ children }: { children: ComponentChildren }) => <p class="empty">{children}</p>;
 
 /** A message for screen readers about a change that happened elsewhere on the screen. */
 export const announcement = signal("");
-
-export { Badge, type Tone } from "./parts";
