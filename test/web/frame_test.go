@@ -30,8 +30,8 @@ func TestFrame(t *testing.T) {
 	p.changeUser()
 }
 
-// isAt waits until a screen is drawn.
-func isAt(path, text string) browser.Step {
+// showsScreen waits until a screen is drawn.
+func showsScreen(path, text string) browser.Step {
 	return chromedp.Steps(browser.WaitFor(fmt.Sprintf(`location.pathname === %q`, "/ui/"+path)), browser.SeeText(text))
 }
 
@@ -41,15 +41,15 @@ func hasFocus(selector string) browser.Step {
 
 func (p *page) useKeys(nb *model.Instance) {
 	p.t.Helper()
-	p.do("j", browser.Type("j"), isAt("jobs", "No jobs yet"))
+	p.do("j", browser.Type("j"), showsScreen("jobs", "No jobs yet"))
 	p.do("/ without a search field", browser.Type("/"), hasFocus(".finder input"), browser.Type("anna jobs"), browser.SeeText("anna All jobs"), browser.Type("\r"),
 		browser.WaitFor(`location.search === "?owner=anna" && !document.querySelector("dialog")`))
-	p.do("i", browser.Type("i"), isAt("instances", "1 instance runs"))
-	p.do("keys in the search field are text", browser.Type("/"), hasFocus(`input[type="search"]`), browser.Type("tim"), isAt("instances", "Nothing matches the filters"))
+	p.do("i", browser.Type("i"), showsScreen("instances", "1 instance runs"))
+	p.do("keys in the search field are text", browser.Type("/"), hasFocus(`input[type="search"]`), browser.Type("tim"), showsScreen("instances", "Nothing matches the filters"))
 	p.do("Ctrl K", chromedp.KeyEvent("k", chromedp.KeyModifiers(chromedp.ModifierCtrl)), hasFocus(".finder input"), browser.Type("nb"),
 		browser.WaitFor(`document.querySelector('.finder [aria-selected="true"] b')?.innerText === "nb"`), browser.Type("\r"),
 		browser.WaitFor(fmt.Sprintf(`location.pathname === "/ui/instances/%s" && !document.querySelector("dialog")`, nb.ID)))
-	p.do("n", browser.Script(`document.activeElement.blur()`), browser.Type("n"), isAt("create", "What will happen"), hasFocus(`input[name="name"]`))
+	p.do("n", browser.Script(`document.activeElement.blur()`), browser.Type("n"), showsScreen("create", "What will happen"), hasFocus(`input[name="name"]`))
 }
 
 // undoStop stops nb in the list. Undo starts a new run, which has the files of the stopped run.
