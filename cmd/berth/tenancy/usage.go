@@ -43,15 +43,7 @@ func absoluteDay(now time.Time, text string) string {
 	return now.UTC().AddDate(0, 0, -int(n)).Format(time.DateOnly)
 }
 
-func UsageCommand(a *cli.App) *cobra.Command {
-	var days daysFlags
-	var by []string
-	var isFair bool
-	dimensions := output.Map(model.UsageDimensions, func(d string) string { return strings.ReplaceAll(d, "_", "-") })
-	c := &cobra.Command{
-		Use:   "usage",
-		Short: "Show costs by workspace, user, project, day, hour, GPU type or model, or whose turn is next",
-		Long: `Shows the costs of runs in the workspace given by --workspace. Without the flag, cluster
+const usageHelp = `Shows the costs of runs in the workspace given by --workspace. Without the flag, cluster
 admins see the costs of all workspaces, other users those of their default workspace.
 --by groups the costs. --since and --until are inclusive UTC days. TIME is the running
 time of the runs; GPU TIME is this time multiplied by the number of GPUs. Sums by hour
@@ -69,7 +61,17 @@ With -o csv, amounts are in USD and in millionths of a USD, and times in millise
 
 --fair shows whose turn is next in the queue, and why. POSITION is the place of the user's
 next run in the queue of the whole cluster. Users whom no cluster admin has added count
-together against other workspaces, with their GROUP SCORE.`,
+together against other workspaces, with their GROUP SCORE.`
+
+func UsageCommand(a *cli.App) *cobra.Command {
+	var days daysFlags
+	var by []string
+	var isFair bool
+	dimensions := output.Map(model.UsageDimensions, func(d string) string { return strings.ReplaceAll(d, "_", "-") })
+	c := &cobra.Command{
+		Use:   "usage",
+		Short: "Show costs by workspace, user, project, day, hour, GPU type or model, or whose turn is next",
+		Long:  usageHelp,
 		Example: `  berth usage --by workspace,user --since 30d
   berth usage --by day,gpu-type --since 2026-01-01 --until 2026-01-31 -o csv
   berth usage --fair`,
