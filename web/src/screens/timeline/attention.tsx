@@ -9,7 +9,7 @@ import { stopWithUndo } from "../../components/undo";
 import { readInstance } from "../../data";
 import { count, hourly, inLocalTime, when } from "../../format";
 import { useResource } from "../../live";
-import { me } from "../../me";
+import { mayManage, me } from "../../me";
 import type { IdleSpan, LaneRun, Outage, Overview } from "../../model";
 import { isMe } from "../../people";
 import { href } from "../../router";
@@ -43,7 +43,7 @@ export function Attention({ hosts, status, now }: { hosts: Host[]; status: Overv
     <ul class="slips" aria-label="Needs attention">
       {own.length > 0 && <OwnIdle idle={own} now={now} />}
       <Faults faults={faults} status={status} now={now} />
-      <EndingSoon status={status} now={now} />
+      <EndingSoon status={status} runs={activeRuns(hosts)} now={now} />
       {own.length === 0 && others.length > 0 && <OthersIdle idle={others} now={now} />}
     </ul>
   );
@@ -147,7 +147,7 @@ function Details({ text, title, children }: { text: string; title: string; child
 }
 
 function faultSentence({ host, outage: { kind, gpus, from, cause } }: Fault, now: number) {
-  const [time, end] = [when(from, now), cause ? `: ${cause}.` : "."];
+  const [time, end] = [when(from, now), cause && kind !== "maintenance" ? `: ${cause}.` : "."];
   if (kind === "broken") return <><b>{gpuList(gpus)} of {host.name}</b> broke {time.includes(" ") ? "on" : "at"} {time}{end}</>;
   return <><b>{host.name}</b> has been {kind === "down" ? "down" : "closed for new runs"} since {time}{end}</>;
 }
@@ -172,7 +172,8 @@ function Faults({ faults, status, now }: { faults: Fault[]; status: Overview | u
     <Details text="What to do" title="What to do">
       <ul class="advice">
         {faults.map((fault, at) => {
-          const warnings = all.filter(({ id }) => isAbout(fault, id));
+          // The warning about a broken GPU only repeats the advice, but a host can have other warnings too.
+          const warnings = fault.outage.kind === "broken" && fault.outage.advice ? [] : all.filter(({ id }) => isAbout(fault, id));
           return (
             <li key={at}>
               <p>{faultSentence(fault, now)} <a href={faultHref(fault.host, fault.outage)}>Open the {fault.outage.kind === "broken" ? "GPU" : "host"}</a></p>
@@ -207,17 +208,23 @@ export function faultHref({ id, lanes }: Host, { kind, gpus }: Outage): string {
 }
 
 function Advice({ message, command }: { message: string; command?: string }) {
-  const text = sentence(inLocalTime(message));
+  // The end of a message is its command only if no words about the command follow.
+  const [, text = message, ending] = /^(.*:) (berth (?:(?![,;(]| (?:shows|lists|and|or|to) ).)*)$/.exec(message) ?? [];
+  const line = ending ?? command;
   return (
     <>
-      <p>{command && text.endsWith(`: ${command}`) ? text.slice(0, -command.length) : text}</p>
-      {command && <CopyLine text={command} />}
+      <p>{sentence(inLocalTime(text))}</p>
+      {line && <CopyLine text={line} />}
     </>
   );
 }
 
-function EndingSoon({ status, now }: { status: Overview | undefined; now: number }) {
-  const ending = status?.ending_soon ?? [];
+/** The runs that berth will end soon, if the user can prevent that. Idle runs have their own sentence. */
+function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs: LaneRun[]; now: number }) {
+  const ending = (status?.ending_soon ?? []).filter(({ instance, workspace, reason }) => {
+    const run = runs.find((one) => instance && one.instance === instance);
+    return !run || (reason !== "idle_timeout" && (isMe(run.owner) || mayManage(workspace)));
+  });
   if (ending.length === 0) return null;
   const ends = ({ instance, name, ends_at }: (typeof ending)[number]) => <><Name to={instance && href(`instances/${instance}`)}>{name || "A run"}</Name> ends at {when(ends_at, now)}.</>;
   const details = (

@@ -52,11 +52,13 @@ let remembered: { user: string | undefined; answers: Answers } | undefined;
 
 function useAnswers(range: Range) {
   const latest = useRef(range);
-  const isChanged = latest.current.length !== range.length || latest.current.from !== range.from;
-  latest.current = range;
   // One resource serves all ranges: the old picture stays until the new answer arrives.
   const resource = useResource(() => readAnswers(latest.current), [], live);
-  useEffect(() => void (isChanged && resource.refresh()), [range.length, range.from]);
+  useEffect(() => {
+    if (latest.current === range) return; // the resource reads the first range by itself
+    latest.current = range;
+    void resource.refresh();
+  }, [range.length, range.from]);
   const user = session.value?.user;
   if (resource.value.value) remembered = { user, answers: resource.value.value };
   return { resource, answers: remembered?.user === user ? remembered?.answers : undefined };

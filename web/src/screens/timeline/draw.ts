@@ -3,7 +3,7 @@ import { clock, count, money, span as duration, when } from "../../format";
 import type { Lane, Timeline } from "../../model";
 import { initials, isMe, youOr } from "../../people";
 import { isDark, token } from "../../theme";
-import { type Area, type Block, type ExpectedBlock, type FreeBlock, type OutageBlock, ownerOf, type ReservedBlock, type RunBlock, type Sweep } from "./blocks";
+import { type Area, type Block, type ExpectedBlock, type FreeBlock, type OutageBlock, ownerOf, type ReservedBlock, type RunBlock, sharesLane, type Sweep } from "./blocks";
 import { type Colouring, isChosen } from "./colouring";
 import { type Box, boxOf, type Layout, type Row, timeAt, visibleBlocks, xOf } from "./layout";
 import type { Pen, TextStyle } from "./pen";
@@ -101,7 +101,8 @@ class Painter {
 
   drawRow(row: Row) {
     const blocks = visibleBlocks(this.layout, row);
-    if (row.isFolded) return blocks.forEach((block) => this.faded(block, () => this.drawThin(block, row)));
+    const outagesLast = (a: Block, b: Block) => Number(a.kind === "outage") - Number(b.kind === "outage");
+    if (row.isFolded) return blocks.sort(outagesLast).forEach((block) => this.faded(block, () => this.drawThin(block, row)));
     const sweeps = row.host.sweeps.filter((sweep) => overlaps(sweep, this.layout.span));
     const members = new Set(sweeps.flatMap(({ members }) => members));
     for (const sweep of sweeps) this.faded(sweep.members[0], () => this.pen.fill(this.box(row, sweep), this.palette(sweep.members[0]).held, radius));
@@ -116,6 +117,7 @@ class Painter {
       });
     }
     for (const sweep of sweeps) this.faded(sweep.members[0], () => this.labelSweep(sweep, row));
+    for (const block of blocks) if (block.kind === "outage") this.faded(block, () => this.markOutage(block, row, blocks));
     // The runs of its holder cover a reservation, whose outline must stay visible.
     for (const block of blocks) if (block.kind === "reserved") this.faded(block, () => this.pen.frame(this.box(row, block), isMe(ownerOf(block)) ? this.inks.accent : this.inks.ink, 1, [4, 3]));
   }
@@ -282,21 +284,31 @@ class Painter {
   private drawOutage({ outage }: OutageBlock, box: Box) {
     const { pen, inks } = this;
     const isPlanned = outage.kind === "maintenance";
-    const ink = isPlanned ? inks.soft : inks.bad;
     pen.fill(box, isPlanned ? inks.lane : inks["bad-soft"], radius);
-    pen.withOpacity(0.18, () => pen.hatch(box, ink, "falling", 7, 1.2));
-    pen.fill({ ...box, right: Math.min(box.right, box.left + 2.5) }, ink);
-    const style = { ink, isBold: true };
-    const [left, y] = [Math.max(0, box.left) + 10, middleOf(box)];
-    const room = Math.min(box.right, this.layout.width) - left - 4;
-    if (isPlanned) return void pen.write(pen.shorten(outageName(outage), room, style), left, y, style);
+    if (isPlanned) pen.withOpacity(0.18, () => pen.hatch(box, inks.soft, "falling", 7, 1.2));
+  }
+
+  /** Draws the parts of an outage that lie above the runs which still hold its GPUs. */
+  private markOutage(block: OutageBlock, row: Row, blocks: Block[]) {
+    const { pen, inks } = this;
+    const box = this.box(row, block);
+    const isPlanned = block.outage.kind === "maintenance";
+    const style = { ink: isPlanned ? inks.soft : inks.bad, isBold: true };
+    if (!isPlanned) pen.withOpacity(0.18, () => pen.hatch(box, inks.bad, "falling", 7, 1.2));
+    pen.fill({ ...box, right: Math.min(box.right, box.left + 2.5) }, style.ink);
+    const visible = { ...box, left: Math.max(0, box.left), right: Math.min(box.right, this.layout.width) };
+    const others = blocks.filter((other) => other.kind !== "outage" && sharesLane(other, block) && overlaps(other, block)).map((other) => this.box(row, other));
+    const gap = widestGap(visible, others);
+    const isCovered = widthOf(gap) < Math.min(120, widthOf(visible) - 4);
+    const sign = isPlanned ? 0 : 14;
+    const room = widthOf(isCovered ? visible : gap) - 14;
     if (room < 8) return;
-    // Many fonts lack a character for the cross.
-    const cross = { left, right: left + 7, top: y - 3.5, bottom: y + 3.5 };
-    pen.context.strokeStyle = ink;
-    pen.context.lineWidth = 1.5;
-    pen.context.stroke(new Path2D(`M${cross.left} ${cross.top}L${cross.right} ${cross.bottom}M${cross.right} ${cross.top}L${cross.left} ${cross.bottom}`));
-    pen.write(pen.shorten(outageName(outage), room - 14, style), left + 14, y, style);
+    const text = pen.shorten(outageName(block.outage), room - sign, style);
+    const width = sign + pen.measure(text, style);
+    const [left, y] = [isCovered ? visible.left + (widthOf(visible) - width) / 2 : gap.left + 10, middleOf(box)];
+    if (isCovered) pen.fill({ left: left - 5, right: left + width + 5, top: y - 8, bottom: y + 8 }, inks.surface, 4);
+    if (sign) pen.cross(left, y, inks.bad);
+    pen.write(text, left + sign, y, style);
   }
 
   private drawFree({ first, last, to, slices }: FreeBlock, box: Box) {

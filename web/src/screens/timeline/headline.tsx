@@ -55,15 +55,16 @@ function ownSentence(hosts: Host[], queue: QueueEntry[], now: number) {
   const [run] = running;
   const next = waiting.filter((entry) => entry.starts_at).sort((a, b) => Date.parse(a.starts_at!) - Date.parse(b.starts_at!))[0] ?? waiting[0];
   const gpus = count(running.reduce((sum, { gpus }) => sum + gpus.length, 0), running.every(({ share_milli }) => share_milli) ? "shared GPU" : "GPU");
-  const end = running.length === 1 && !next && run.ends_by;
-  const holds = running.length === 1 ? <>Your {!next && "run "}<Name to={runHref(run)}>{run.name}</Name> {next ? "runs" : `has ${gpus}`}{end && <> until <b>{when(end, now)}</b></>}</> : <>Your <b>{running.length} runs</b> have {gpus}</>;
-  if (!next) return <>{holds}.</>;
+  const name = running.length === 1 && <Name to={runHref(run)}>{run.name}</Name>;
+  if (!next && !name) return <>Your <b>{running.length} runs</b> have {gpus}.</>;
+  if (!next) return <>Your run {name} has {gpus}{run.ends_by && <> until <b>{when(run.ends_by, now)}</b></>}.</>;
   const start = !next.starts_at ? "waits, with no known start" : Date.parse(next.starts_at) <= now ? "is about to start" : <>starts at about <b>{when(next.starts_at, now)}</b></>;
   const more = waiting.length - 1;
   return (
     <>
-      {run ? <>{holds}, and </> : "Your run "}
-      <Name to={entryHref(next)}>{next.name}</Name> {start}.{more > 0 && ` ${more} more of yours ${more === 1 ? "waits" : "wait"}.`}
+      Your run <Name to={entryHref(next)}>{next.name}</Name> {start}
+      {more > 0 && `, and ${more} more ${more === 1 ? "waits" : "wait"}`}
+      {run && (name ? <>; {name} is running</> : `; ${running.length} of your runs have ${gpus}`)}.
     </>
   );
 }

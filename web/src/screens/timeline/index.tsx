@@ -73,7 +73,7 @@ export function Home() {
     <div class="home">
       <div class="brief">
         <Headline hosts={timeline && presentHosts} hasFailed={!!resource.error.value} queue={waiting} freeSlices={freeSlices} isNew={isNew} now={now} />
-        <Attention hosts={presentHosts} status={status} now={now} />
+        {(timeline || resource.error.value) && <Attention hosts={presentHosts} status={status} now={now} />}
         <Tally />
       </div>
       {hosts.length > 0 && (

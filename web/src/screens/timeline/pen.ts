@@ -79,6 +79,13 @@ export class Pen {
     });
   }
 
+  /** Draws a small cross with its middle at the height y. Many fonts lack a character for the cross. */
+  cross(left: number, y: number, ink: string) {
+    this.context.strokeStyle = ink;
+    this.context.lineWidth = 1.5;
+    this.context.stroke(new Path2D(`M${left} ${y - 3.5}l7 7m0-7l-7 7`));
+  }
+
   measure(text: string, { size = 11, isBold }: TextStyle): number {
     const font = `${isBold ? 600 : 400} ${size}px ${this.family}`;
     if (font !== this.font) this.context.font = this.font = font;

@@ -1,5 +1,5 @@
 // The time that the timeline shows, its form in the address, and the marks of its axis. Times are in ms.
-import { clock } from "../../format";
+import { clock, day as dayName } from "../../format";
 
 export const minute = 60_000;
 export const hour = 60 * minute;
@@ -90,7 +90,7 @@ export function ticksOf(span: Span, width: number): Tick[] {
   for (const midnight of midnightsOf({ from: span.from - day - hour, to: span.to })) {
     const date = new Date(midnight);
     if (Math.round((midnight - date.getTimezoneOffset() * minute) / day) % days) continue;
-    ticks.push({ at: midnight, text: `${date.toLocaleString("en-US", { weekday: "short" })} ${date.getDate()}`, isDay: true });
+    ticks.push({ at: midnight, text: days > 1 ? dayName(date) : `${date.toDateString().slice(0, 3)} ${date.getDate()}`, isDay: true });
     for (let count = minutes; count < 1440; count += minutes) {
       const at = new Date(date.getFullYear(), date.getMonth(), date.getDate(), 0, count).getTime();
       // The hour that is skipped for summer time would repeat the marks of the next hour.

@@ -59,9 +59,9 @@ export function WaitingList({ queue, now, isComplete }: { queue: QueueEntry[]; n
             <Who user={line.user ?? ""} />
             <p>
               {nameOf(line)} <span class="soft">{[line.user && youOr(line.user), needsOf(line)].filter(Boolean).join(", ")}</span>
-              <small>{whyOf(line)}</small>
             </p>
             <b>{startOf(line, now)}</b>
+            <small>{whyOf(line)}</small>
           </li>
         ))}
       </ol>

@@ -25,11 +25,11 @@ export function hardwareOf({ lanes }: Host): string {
 /** Returns what a waiting run needs, such as "2 × H100". */
 export function needsOf({ resources: { gpu_count: gpus, gpu_type: type } }: QueueEntry): string {
   if (!gpus) return "no GPU";
-  return type ? `${gpus} × ${type}` : count(gpus, "GPU");
+  return type ? `${gpus}\u00a0×\u00a0${gpuName(type)}` : count(gpus, "GPU");
 }
 
-const outageNames: Record<string, string> = { broken: "Broken", down: "Host down", maintenance: "Maintenance" };
-export const outageName = ({ kind, cause }: Outage) => (cause && cause.toLowerCase() !== kind ? `${outageNames[kind]}: ${cause}` : outageNames[kind]);
+const outageNames: Record<string, string> = { broken: "Broken", down: "Down", maintenance: "Maintenance" };
+export const outageName = ({ kind, cause }: Outage) => (cause ? `${outageNames[kind]}: ${cause}` : outageNames[kind]);
 
 export const runName = (run: LaneRun) => (run.hidden ? anotherWorkspace : run.count && run.count > 1 ? run.array || run.name || count(run.count, "short run") : (run.name ?? ""));
 
@@ -64,7 +64,7 @@ export function describe(block: Block, now: number): Description {
       const { entry } = block;
       const name = entry.hidden ? anotherWorkspace : block.count > 1 ? `${entry.array}, ${block.count} runs` : entry.name;
       const time = `expected at about ${at(from)}${to < Infinity ? `, until about ${at(to)}` : ""}`;
-      return { ...plain, name, user: entry.user && youOr(entry.user), place: placeOf(entry.gpus ?? []), time, notes: entry.why ? [`Starts ${inLocalTime(entry.why)}`] : [] };
+      return { ...plain, name, user: entry.user && youOr(entry.user), place: placeOf(entry.gpus ?? []), time, notes: entry.why?.startsWith("when ") ? [`Starts ${inLocalTime(entry.why)}`] : [] };
     }
     case "reserved": {
       const { name, user, gpus } = block.reservation;
