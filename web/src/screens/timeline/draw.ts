@@ -245,10 +245,11 @@ class Painter {
     const { pen, inks } = this;
     const { entry } = block;
     const owner = ownerOf(block);
-    const { held, edge } = this.palette(block);
+    const { load, edge } = this.palette(block);
     const framed = { ...box, left: Math.min(box.right - 1, box.left + 1) };
-    pen.fill(framed, inks.page, radius);
-    pen.withOpacity(0.5, () => pen.fill(framed, held, radius));
+    // With a pale filling, the expected run of a person with a green colour would look like free time.
+    pen.fill(framed, inks.surface, radius);
+    pen.inside(framed, radius, () => pen.fill({ ...framed, right: framed.left + 4 }, load));
     pen.frame(framed, isMe(owner) ? inks.accent : edge, isMe(owner) ? 1.5 : 1);
     const start = `about ${when(block.from, this.scene.now)}`;
     const name = entry.hidden ? anotherWorkspace : block.count > 1 ? entry.array! : entry.name;
@@ -267,14 +268,14 @@ class Painter {
   /** Writes a name, and the first of the details that has room: below the name in a high box, else beside the name. */
   private writeLines(box: Box, name: string, details: string[]): boolean {
     const { pen, inks } = this;
-    const [left, y, height] = [Math.max(0, box.left) + 8, middleOf(box), box.bottom - box.top];
+    const [left, y, height] = [Math.max(0, box.left) + 9, middleOf(box), box.bottom - box.top];
     const room = Math.min(box.right, this.layout.width) - left - 4;
-    const size = height > 100 && room > 120 ? 14 : height > 50 ? 12 : 11;
+    const size = height > 100 && room > 120 ? 14 : height >= 40 ? 12 : 11;
     const bold = { ink: inks.ink, size, isBold: true };
     const shown = room > 28 && pen.shorten(name, room, bold);
     if (!shown) return false;
     const below = { ink: inks.ink, size: size - 1 };
-    const detail = height > 50 && pen.choose(details, room, below);
+    const detail = height >= 40 && pen.choose(details, room, below);
     const width = pen.write(shown, left, detail ? y - size * 0.62 : y, bold);
     if (detail) pen.write(detail, left, y + size * 0.68, below);
     else pen.write(pen.choose(details, room - width - 6, { ink: inks.soft }), left + width + 6, y, { ink: inks.soft });
@@ -294,8 +295,10 @@ class Painter {
     const box = this.box(row, block);
     const isPlanned = block.outage.kind === "maintenance";
     const style = { ink: isPlanned ? inks.soft : inks.bad, isBold: true };
-    if (!isPlanned) pen.withOpacity(0.18, () => pen.hatch(box, inks.bad, "falling", 7, 1.2));
-    pen.fill({ ...box, right: Math.min(box.right, box.left + 2.5) }, style.ink);
+    if (!isPlanned) {
+      pen.withOpacity(0.18, () => pen.hatch(box, inks.bad, "falling", 7, 1.2));
+      pen.fill({ ...box, right: Math.min(box.right, box.left + 2.5) }, inks.bad);
+    }
     const visible = { ...box, left: Math.max(0, box.left), right: Math.min(box.right, this.layout.width) };
     const others = blocks.filter((other) => other.kind !== "outage" && sharesLane(other, block) && overlaps(other, block)).map((other) => this.box(row, other));
     const gap = widestGap(visible, others);

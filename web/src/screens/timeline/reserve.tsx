@@ -61,7 +61,8 @@ function Summary({ wish }: { wish: Wish }) {
   return (
     <div>
       <b>{count(wish.gpus, "GPU")} of {wish.host.name}</b>
-      <p class="soft">{when(wish.from)} to {when(wish.to)}{price > 0 && `, ${money(price)} if used all the time`}</p>
+      <p class="soft">{when(wish.from)} to {when(wish.to)}</p>
+      {price > 0 && <p class="soft">{money(price)} if used all the time</p>}
     </div>
   );
 }

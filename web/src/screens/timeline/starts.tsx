@@ -14,7 +14,7 @@ export function Starts({ hasGpus }: { hasGpus: boolean }) {
       </li>
       <li>
         <h2>Run a command</h2>
-        <p>A job waits until there is room, and keeps its results.</p>
+        <p>A job waits for room, and keeps its results.</p>
         <CopyLine text={`berth job submit hello --image python:3 --gpus ${hasGpus ? 1 : 0} --logs -- python -V`} />
       </li>
       {mayManageCluster() && (
