@@ -31,21 +31,21 @@ func onLanes(script string) browser.Step {
 	})()`)
 }
 
-// drag drags from one lane and share of the width to another.
-func drag(firstGPU int, from float64, lastGPU int, to float64) browser.Step {
+// dragLanes drags from one lane and share of the width to another.
+func dragLanes(firstGPU int, from float64, lastGPU int, to float64) browser.Step {
 	return onLanes(fmt.Sprintf(`const end = at(%d, %f); send('pointerdown', at(%d, %f)); send('pointermove', end); send('pointerup', end); return true`, lastGPU, to, firstGPU, from))
 }
 
-func click(gpu int, share float64) browser.Step {
+func clickLane(gpu int, share float64) browser.Step {
 	return onLanes(fmt.Sprintf(`for (const type of ['pointerdown', 'pointerup', 'click']) send(type, at(%d, %f)); return true`, gpu, share))
 }
 
-// hover moves the mouse to a point until the tooltip has a text.
-func hover(gpu int, share float64, text string) browser.Step {
+// hoverLane moves the mouse to a point until the tooltip has a text.
+func hoverLane(gpu int, share float64, text string) browser.Step {
 	return onLanes(fmt.Sprintf(`send('pointermove', at(%d, %f)); return document.querySelector('.lanes .tip')?.innerText.includes(%q) === true`, gpu, share, text))
 }
 
-func isAt(inst *model.Instance) browser.Step {
+func showsInstance(inst *model.Instance) browser.Step {
 	return browser.WaitFor(`location.pathname.endsWith('/` + inst.ID + `')`)
 }
 
@@ -77,27 +77,27 @@ func TestTimeline(t *testing.T) {
 	d.Prepare()
 	p := newPage(t, d)
 	p.signIn(d.Client, "")
-	p.do("an empty cluster", browser.SeeText("All 8 GPUs are free"), browser.SeeText("Nothing has run here yet."), browser.SeeText("Open a notebook"), hover(3, 0.7, "8 GPUs free"))
+	p.do("an empty cluster", browser.SeeText("All 8 GPUs are free"), browser.SeeText("Nothing has run here yet."), browser.SeeText("Open a notebook"), hoverLane(3, 0.7, "8 GPUs free"))
 
 	d.Create("nb", "demo")
 	nb := d.WaitFor("nb", "running")
 	p.do("a run appears", browser.SeeText("7 GPUs are free"), browser.SeeText("Your run nb has 1 GPU."))
 	lane := p.laneOf("nb")
 	other := (lane + 4) % 8
-	p.do("the run is drawn", hover(lane, 0.7, "no end is set"), onLanes(fmt.Sprintf(`return ink(at(%d, 0.8)) !== ink(at(%d, 0.8))`, lane, other)))
-	p.do("a click opens the run", click(lane, 0.7), isAt(nb), browser.Script(`history.back()`), hasQuery(""))
+	p.do("the run is drawn", hoverLane(lane, 0.7, "no end is set"), onLanes(fmt.Sprintf(`return ink(at(%d, 0.8)) !== ink(at(%d, 0.8))`, lane, other)))
+	p.do("a click opens the run", clickLane(lane, 0.7), showsInstance(nb), browser.Script(`history.back()`), hasQuery(""))
 
 	p.do("ranges", browser.ClickText("Week"), hasQuery("?range=7d"), browser.See(`.segments :nth-child(3)[aria-pressed="true"]`), browser.Type("+"), hasQuery("?range=4d"),
 		browser.Open(p.address("?range=1h&from=2026-01-05T10:00Z")), browser.SeeText("7 GPUs are free"), browser.ClickText("Back to now"), hasQuery("?range=1h"),
 		browser.ClickText("2 days"), browser.See(`.segments :nth-child(2)[aria-pressed="true"]`),
-		drag(0, 0.125, 0, 0.25), browser.WaitFor(`location.search.startsWith('?range=6h&from=')`), browser.Open(p.address("")))
+		dragLanes(0, 0.125, 0, 0.25), browser.WaitFor(`location.search.startsWith('?range=6h&from=')`), browser.Open(p.address("")))
 
 	first := 6 - lane/4*4 // two lanes in the other half of the host
-	p.do("a drag reserves these GPUs", browser.SeeText("Reserve…"), hover(first, 0.6, "free"), drag(first, 0.625, first+1, 0.75), browser.SeeText("2 GPUs of"), browser.ClickText("Reserve"),
-		browser.See("section.reserved li"), hover(first+1, 0.7, fmt.Sprintf("GPUs %d and %d of", first, first+1)), hover(first, 0.7, "reserved from"), hover(first, 0.55, "until"))
-	p.do("a reservation beyond the picture", browser.Open(p.address("?range=1h")), hover(first, 0.7, "until"), browser.Open(p.address("")))
-	p.do("deleting asks", click(first, 0.7), browser.ClickText("Delete…"), browser.ClickText("Delete the reservation"),
-		browser.WaitFor(`!document.querySelector('section.reserved, dialog')`), hover(first, 0.7, "nothing is planned"))
+	p.do("a drag reserves these GPUs", browser.SeeText("Reserve…"), hoverLane(first, 0.6, "free"), dragLanes(first, 0.625, first+1, 0.75), browser.SeeText("2 GPUs of"), browser.ClickText("Reserve"),
+		browser.See("section.reserved li"), hoverLane(first+1, 0.7, fmt.Sprintf("GPUs %d and %d of", first, first+1)), hoverLane(first, 0.7, "reserved from"), hoverLane(first, 0.55, "until"))
+	p.do("a reservation beyond the picture", browser.Open(p.address("?range=1h")), hoverLane(first, 0.7, "until"), browser.Open(p.address("")))
+	p.do("deleting asks", clickLane(first, 0.7), browser.ClickText("Delete…"), browser.ClickText("Delete the reservation"),
+		browser.WaitFor(`!document.querySelector('section.reserved, dialog')`), hoverLane(first, 0.7, "nothing is planned"))
 
 	mary := d.As("mary", model.RoleMember)
 	large, err := mary.Instances.Create(t.Context(), daemon.NewInstance("large", "demo", 8))
@@ -105,14 +105,14 @@ func TestTimeline(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.Run("set", "nb", "--max-duration", "6h")
-	p.do("the expected run", browser.WaitFor(`/mary\s+large[^]*about/.test(document.querySelector('.waiting-lines')?.innerText)`), hover(other, 0.9, "expected at about"))
+	p.do("the expected run", browser.WaitFor(`/mary\s+large[^]*about/.test(document.querySelector('.waiting-lines')?.innerText)`), hoverLane(other, 0.9, "expected at about"))
 	p.do("one person", onLanes(fmt.Sprintf(`window.before = ink(at(%d, 0.95)); return true`, other)), browser.Click(`.crew [aria-label="root"]`), hasQuery("?only=root"),
 		onLanes(fmt.Sprintf(`return ink(at(%d, 0.95)) !== before`, other)))
 	p.do("the table", browser.ClickText("Show as table"), hasQuery("?only=root&view=table"),
 		browser.WaitFor(`[...document.querySelectorAll('.block-table td:first-child')].map((cell) => cell.innerText).join() === 'nb'`), browser.Open(p.address("")))
-	p.do("the keyboard", hover(other, 0.9, "large"), browser.Fill(".surface", kb.ArrowLeft), browser.See(".lanes .ring"),
+	p.do("the keyboard", hoverLane(other, 0.9, "large"), browser.Fill(".surface", kb.ArrowLeft), browser.See(".lanes .ring"),
 		browser.Type(kb.Escape), browser.WaitFor(`!document.querySelector('.lanes .ring, .lanes .tip')`),
-		hover(lane, 0.55, "nb"), browser.Type(kb.ArrowRight), browser.SeeText("expected at about"), browser.Type(kb.Enter), isAt(large))
+		hoverLane(lane, 0.55, "nb"), browser.Type(kb.ArrowRight), browser.SeeText("expected at about"), browser.Type(kb.Enter), showsInstance(large))
 	if err := mary.Instances.Delete(t.Context(), large.ID); err != nil {
 		t.Fatal(err)
 	}
@@ -146,8 +146,8 @@ func checkTimelineOfMember(t *testing.T, d *daemon.Daemon, usedGPU, freeGPU int)
 	p := newPage(t, d)
 	p.do("a phone", chromedp.EmulateViewport(390, 844))
 	p.signIn(d.WithKey(key.Secret), "")
-	p.do("the run of another workspace", hover(usedGPU, 0.6, "another workspace"), browser.WaitFor(`!/\bnb\b/.test(document.querySelector('main').innerText)`))
-	p.do("a tap on free time", browser.SeeText("Reserve…"), hover(freeGPU, 0.7, "nothing is planned"), click(freeGPU, 0.7),
+	p.do("the run of another workspace", hoverLane(usedGPU, 0.6, "another workspace"), browser.WaitFor(`!/\bnb\b/.test(document.querySelector('main').innerText)`))
+	p.do("a tap on free time", browser.SeeText("Reserve…"), hoverLane(freeGPU, 0.7, "nothing is planned"), clickLane(freeGPU, 0.7),
 		browser.SeeText("Send this command to an admin"), browser.SeeText("--for-user vera --for-workspace vision"))
 }
 
