@@ -43,7 +43,7 @@ func TestLists(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.do("an array is one row", browser.Open(p.address("jobs")), browser.SeeText("0 of 20 succeeded, 20 waiting"), browser.WaitFor(`document.querySelectorAll('a[title^="sweep"]').length === 1`))
-	p.do("the members", browser.ClickText("sweep"), browser.SeeText("index=9 lr=0.01"))
+	p.do("the members", browser.ClickText("sweep"), browser.SeeText("20 runs wait"), browser.See(`.cell[title^="run 19: lr 0.01, index 9"]`))
 	if err := p.b.Screenshot("../../build/web/array.png"); err != nil {
 		t.Error(err)
 	}

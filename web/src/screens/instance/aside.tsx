@@ -8,6 +8,7 @@ import { cores, count, gpuName, listOf, partOf, percent, short, size, span, when
 import { findWorkspace, mayChange, openWorkspaces } from "../../me";
 import type { Instance, ReadingHistory } from "../../model";
 import { href, instanceHref } from "../../router";
+import { WhatRuns } from "../job/source";
 import { type Details, isLive } from "./details";
 import { tabAddress } from "./tab";
 
@@ -17,12 +18,13 @@ interface AsideProps {
 }
 
 export function Aside({ instance, details }: AsideProps) {
-  const runs = instance.status === "RUNNING" && !instance.job_array;
+  const runs = instance.status === "RUNNING";
   const measurements = details.measurements.value.value;
   return (
     <aside class="instance-aside" aria-label={`About ${instance.name}`}>
       {runs && isLive(instance) && mayChange(instance) && <Connect instance={instance} details={details} />}
       {runs && !!measurements?.times.length && <Now instance={instance} measurements={measurements} />}
+      {instance.kind === "job" && <WhatRuns job={instance} />}
       <About instance={instance} details={details} />
     </aside>
   );
@@ -111,7 +113,7 @@ function About({ instance, details }: AsideProps) {
         <Fact title="Size">{`${cores(cpu_milli)} ${cpu_milli === 1000 ? "core" : "cores"}, ${size(memory_mib)}, ${size(storage_mib)} disk`}</Fact>
         <Fact title="Started">{run?.started_at && when(run.started_at)}</Fact>
         <Fact title="After">{!!instance.after?.length && <Dependencies instance={instance} />}</Fact>
-        <Fact title="Image">{spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}</Fact>
+        <Fact title="Image">{instance.kind !== "job" && spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}</Fact>
         <Fact title="Files">{instance.volume && [spec?.volume_path, describeStorage(instance)].filter(Boolean).join(", ")}</Fact>
         <Fact title="Id">
           <Copy text={instance.id} label={`…${instance.id.slice(-6)}`} />

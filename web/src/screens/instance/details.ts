@@ -37,7 +37,7 @@ export function useDetails(instance: Instance): Details {
   const readQueue = async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/explain", { params: { path: { id } } }))).queue;
   const queue = useResource(async () => (isWaiting ? readQueue() : undefined), [id, isWaiting], { changedBy: eventsOf("run.", "node.", "instance.", "reservation."), polls: true }).value.value;
 
-  const mayOpen = status === "RUNNING" && isLive(instance) && !instance.job_array && (mayChange(instance) || mayVisit(instance));
+  const mayOpen = status === "RUNNING" && isLive(instance) && (mayChange(instance) || mayVisit(instance));
   const endpoints = useResource(async () => (mayOpen ? readEndpoints(instance) : []), [summary?.id, instance.name, mayOpen]).value.value ?? [];
 
   const idleSince = status === "RUNNING" ? lanes?.idleSince : undefined;

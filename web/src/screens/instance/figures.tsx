@@ -73,7 +73,7 @@ function NextMoment({ instance, details: { queue, end } }: { instance: Instance;
       </Figure>
     );
   }
-  if (!isLive(instance) || instance.job_array) return null;
+  if (!isLive(instance)) return null;
   return (
     <Figure title={end?.isForecast ? "Ends at about" : "Ends"} unit={end ? `${distance(end.at)}, ${conditions[end.cause]}` : instance.kind === "job" ? "when its command ends" : "it runs until it is stopped"}>
       {end ? when(end.at) : "Not set"}

@@ -5,10 +5,13 @@ import { addressOf } from "../../components/connect";
 import { filesAfterDeletion, Lifecycle } from "../../components/lifecycle";
 import { Bone, Head, Problem } from "../../components/parts";
 import { type Resource, useResource } from "../../live";
-import { mayChange, me } from "../../me";
+import { mayChange, mayRead, me } from "../../me";
 import type { Instance } from "../../model";
 import { path, query } from "../../router";
 import { AskOwner } from "../money/ask";
+import { AgainButton } from "../job/again";
+import { JobResults } from "../job/results";
+import { Sweep } from "../sweep";
 import { Aside } from "./aside";
 import { isNotebook, useDetails } from "./details";
 import { Figures } from "./figures";
@@ -33,6 +36,7 @@ export function InstanceScreen({ id }: { id: string }) {
     if (!instance) return <Head crumb={crumb} title="Nothing is here" sentence="This instance was deleted or handed over, or it is in a workspace of which you aren't a member." />;
     return <Head crumb={crumb} title={instance.name} sentence={`${instance.name} is deleted or was handed over. ${filesAfterDeletion(instance)}`} />;
   }
+  if (instance?.job_array && me.value) return <Sweep key={instance.id} array={instance} resource={resource} />;
   if (instance && me.value) return <Loaded instance={instance} resource={resource} />;
   const hasFailed = !!resource.error.value;
   return (
@@ -47,7 +51,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
   const details = useDetails(instance);
   const isSharing = useSignal(false);
   const page = details.endpoints.find(addressOf);
-  const canShare = mayChange(instance) && !instance.array && !instance.job_array && !instance.deleted_at;
+  const canShare = mayChange(instance) && !instance.array && !instance.deleted_at;
   const share = (look: string, close?: () => void) =>
     canShare && (
       <button type="button" class={look} onClick={() => (close?.(), (isSharing.value = true))}>
@@ -63,6 +67,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
           </a>
         )}
         {details.idleSince && <AskOwner instances={[instance]} />}
+        <AgainButton job={instance} kind={page || instance.remedy ? undefined : "primary"} />
         {share("hide")}
         <Lifecycle instance={instance} onChange={resource.refresh} extra={(close) => share("on-phones", close)} />
       </Head>
@@ -73,7 +78,10 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
         <Life instance={instance} details={details} />
       </section>
       <div class="split">
-        <Tabs instance={instance} />
+        <div>
+          {instance.kind === "job" && mayRead(instance) && <JobResults key={instance.id} job={instance} />}
+          <Tabs instance={instance} />
+        </div>
         <Aside instance={instance} details={details} />
       </div>
       {isSharing.value && <Share instance={instance} details={details} onChange={resource.refresh} onClose={() => (isSharing.value = false)} />}

@@ -9,7 +9,6 @@ import { query, url } from "../../router";
 import { copyCommand, Files } from "./files";
 import { History } from "./history";
 import { Logs } from "./logs";
-import { Members } from "./members";
 import { Metrics } from "./metrics";
 import { type TabProps, tabAddress } from "./tab";
 import { Terminal } from "./terminal";
@@ -33,13 +32,10 @@ const tabs: Tab[] = [
   { name: "history", title: "History", view: History, command: (instance) => berth("explain", instance) },
 ];
 
-/** An array has no container of its own. */
-const arrayTabs: Tab[] = [{ name: "members", title: "Members", view: Members, command: (array) => berth("job ls --array", array) }];
-
 export function Tabs({ instance }: { instance: Instance }) {
   const opened = useRef(new Set<Tab>());
   const addresses = useRef(new Map<Tab, string>()); // a tab that the user opens again has the same search or folder
-  const shown = (instance.job_array ? arrayTabs : tabs).filter((tab) => !tab.isHidden?.(instance));
+  const shown = tabs.filter((tab) => !tab.isHidden?.(instance));
   const current = shown.find((tab) => tab.name === query("tab")) ?? shown[0];
   if (current.staysOpen) opened.current.add(current);
   const command = current.command(instance);

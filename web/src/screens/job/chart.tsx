@@ -1,0 +1,130 @@
+// Curves of a metric, with axes. The pointer selects the nearest curve.
+import { useSignal } from "@preact/signals";
+import type { RefObject } from "preact";
+import { useLayoutEffect, useRef } from "preact/hooks";
+import { formatTick, type MetricCurve, type Scale, ticksBetween } from "./metrics";
+
+export interface Line {
+  id: string;
+  curve: MetricCurve;
+  colour: string;
+  weight: number;
+  /** A text at the end of the line. */
+  label?: string;
+  /** The index of a point that gets a dot. */
+  dotAt?: number;
+}
+
+interface ChartProps {
+  /** What screen readers say. */
+  label: string;
+  /** Later lines cover earlier lines. */
+  lines: Line[];
+  scale: Scale;
+  height: number;
+  /** Room at the right for the labels of lines, in pixels. */
+  margin?: number;
+  /** Texts for the steps 0, 1, 2, …, instead of numbers. */
+  stepNames?: string[];
+  /** Gets the line and the index of the point that is nearest to the pointer. */
+  onPoint?: (id: string | undefined, at: number) => void;
+  onOpen?: (id: string) => void;
+}
+
+/** Returns the width of an element in pixels; 0 before the first layout. */
+export function useWidth(element: RefObject<HTMLElement | null>): number {
+  const width = useSignal(0);
+  useLayoutEffect(() => {
+    const observer = new ResizeObserver(([{ contentRect }]) => requestAnimationFrame(() => (width.value = Math.floor(contentRect.width))));
+    width.value = element.current!.clientWidth;
+    observer.observe(element.current!);
+    return () => observer.disconnect();
+  }, []);
+  return width.value;
+}
+
+const top = 16;
+const bottom = 24;
+
+export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPoint, onOpen }: ChartProps) {
+  const box = useRef<HTMLDivElement>(null);
+  const width = useWidth(box);
+  const right = Math.max(1, width - margin);
+  let [first, last] = stepNames ? [-0.5, stepNames.length - 0.5] : [Math.min(...lines.map(({ curve }) => curve.steps[0])), Math.max(...lines.map(({ curve }) => curve.steps.at(-1)!))];
+  if (first > 0 && first < last / 10) first = 0;
+  const x = (step: number) => ((step - first) / (last - first || 1)) * right;
+  const y = (value: number) => top + (1 - Math.max(-0.04, Math.min(1.06, scale.place(value) || 0))) * (height - top - bottom - 8);
+  const pointsOf = ({ steps, values }: MetricCurve) => values.map((value, at) => (value === null ? undefined : [x(steps[at]), y(value)]));
+
+  const nearest = ({ clientX, clientY }: MouseEvent) => {
+    const { left, top } = box.current!.getBoundingClientRect();
+    let found = { id: undefined as string | undefined, at: 0, distance: lines.length === 1 ? Infinity : 40 };
+    for (const { id, curve } of lines) {
+      pointsOf(curve).forEach((point, at) => {
+        const distance = point ? Math.hypot(point[0] + left - clientX, lines.length === 1 ? 0 : point[1] + top - clientY) : Infinity;
+        if (distance <= found.distance) found = { id, at, distance };
+      });
+    }
+    return found;
+  };
+  const point = (event: MouseEvent) => {
+    const { id, at } = nearest(event);
+    onPoint?.(id, at);
+  };
+  const open = (event: MouseEvent) => {
+    const { id } = nearest(event);
+    if (id && matchMedia("(hover: hover)").matches) onOpen?.(id); // a finger first has to see which line it has hit
+  };
+
+  const rows = Math.round(height / 60);
+  const levels = scale.isLogarithmic ? ticksBetween(Math.log10(scale.low), Math.log10(scale.high), rows, 1).map((power) => 10 ** power) : ticksBetween(scale.low, scale.high, rows);
+  const marks = ticksBetween(Math.max(first, stepNames ? 0 : first), last, Math.max(2, right / (stepNames ? 70 : 120)), stepNames || last - first >= 1 ? 1 : 0);
+  const taken: number[][] = []; // places of labels; the label of a later line wins
+  const labelled = lines.toReversed().filter(({ label, curve }) => {
+    const end = label && pointsOf(curve).findLast(Boolean);
+    return end && !taken.some(([x, y]) => Math.abs(x - end[0]) < 90 && Math.abs(y - end[1]) < 13) && taken.push(end);
+  });
+  return (
+    <div ref={box} class="metric-chart fades" style={{ height: `${height}px` }}>
+      {width > 0 && (
+        <svg width={width} height={height} role="img" aria-label={label} onPointerMove={point} onPointerDown={point} onPointerLeave={({ pointerType }) => pointerType === "mouse" && onPoint?.(undefined, 0)} onClick={open}>
+          {levels.map((level) => (
+            <line key={level} x2={right} y1={y(level)} y2={y(level)} stroke="var(--line)" />
+          ))}
+          {marks.map((step) => (
+            <text key={step} x={x(step)} y={height - 4} text-anchor={x(step) < 16 ? "start" : x(step) > width - 20 ? "end" : "middle"}>
+              {stepNames ? stepNames[step]?.slice(0, 12) : formatTick(step)}
+            </text>
+          ))}
+          {lines.map(({ id, curve, colour, weight }) => (
+            <path key={id} d={pathOf(pointsOf(curve))} fill="none" stroke={colour} stroke-width={curve.steps.length === 1 ? 5 + 2 * weight : weight} stroke-linejoin="round" stroke-linecap="round" />
+          ))}
+          {levels.map((level) => (
+            <text key={level} x={right} y={y(level) - 4} text-anchor="end" class="level">
+              {formatTick(level)}
+            </text>
+          ))}
+          {lines.map(({ id, curve, colour, dotAt }) => {
+            const dot = dotAt !== undefined && pointsOf(curve)[dotAt];
+            return dot && <circle key={id} cx={dot[0]} cy={dot[1]} r="3" fill={colour} />;
+          })}
+          {labelled.map(({ id, curve, colour, label }) => {
+            const [endX, endY] = pointsOf(curve).findLast(Boolean)!;
+            const isLeft = endX + 9 + 6.6 * label!.length > width;
+            return (
+              <g key={id}>
+                <circle cx={endX} cy={endY} r="3.5" fill={colour} />
+                <text x={endX + (isLeft ? -9 : 9)} y={Math.max(11, endY + (isLeft ? -6 : 4))} text-anchor={isLeft ? "end" : "start"} class="end" style={{ fill: colour }}>
+                  {label}
+                </text>
+              </g>
+            );
+          })}
+        </svg>
+      )}
+    </div>
+  );
+}
+
+/** Returns a path through points. A missing point is a gap, and a point between gaps is a dot. */
+export const pathOf = (points: (number[] | undefined)[]) => points.map((point, at) => (point ? `${points[at - 1] ? "L" : "M"}${point[0].toFixed(1)} ${point[1].toFixed(1)}${points[at - 1] ? "" : "h0"}` : "")).join("");

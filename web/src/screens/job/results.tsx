@@ -1,0 +1,103 @@
+// The results of a single job: its metrics with their curves, and its files.
+import { useSignal } from "@preact/signals";
+import { Bone, Problem, Section } from "../../components/parts";
+import { bytes, count } from "../../format";
+import type { Instance } from "../../model";
+import { colour } from "../../people";
+import { Chart } from "./chart";
+import { isLive, readMetrics, useMetrics } from "./data";
+import { formatMetric, formatNumber, hasDiverged, importanceOf, type Metric, type Report, scaleOf, titleOf } from "./metrics";
+
+/** How many curves, values and files the screen shows before "Show all". */
+const atFirst = { curves: 3, values: 8, files: 6 };
+
+export function JobResults({ job }: { job: Instance }) {
+  const resource = useMetrics(job, () => readMetrics(job.id, "*"));
+  const showsAll = useSignal(false);
+  const reports = resource.value.value;
+  const report: Report | undefined = reports?.[0];
+  if (!report && (reports || !job.latest_run?.started_at)) return null; // the job hasn't started
+  const metrics = (report?.metrics ?? []).toSorted((a, b) => importanceOf(b.name) - importanceOf(a.name));
+  const withCurves = metrics.filter(({ curve }) => curve).slice(0, showsAll.value ? undefined : atFirst.curves);
+  const values = metrics.filter((metric) => !withCurves.includes(metric)).slice(0, showsAll.value ? undefined : atFirst.values);
+  const files = (report?.files ?? []).slice(0, showsAll.value ? undefined : atFirst.files);
+  const hasMore = withCurves.length + values.length < metrics.length || files.length < (report?.files?.length ?? 0);
+  const unlisted = (report?.file_count ?? 0) - files.length;
+  const end = (
+    <>
+      {(hasMore || showsAll.value) && (
+        <button type="button" class="small" onClick={() => (showsAll.value = !showsAll.value)}>
+          {showsAll.value ? "Show less" : "Show all"}
+        </button>
+      )}
+      {!!report?.file_count && (
+        <a class="button small" href={`/berth/v1/runs/${report.run}/results`} download={`${job.name}-results.tar`}>
+          Download results
+        </a>
+      )}
+    </>
+  );
+  return (
+    <Section title="Results" class="job-results" end={end}>
+      <Problem of={resource} />
+      {!report && !resource.error.value && <Bone width="60%" />}
+      {report?.problem && <p class="warn">{asSentence(report.problem)}</p>}
+      {report && !metrics.length && !report.problem && (
+        <p class="soft">
+          {isLive(job) ? "No metrics yet" : "No metrics"}. Lines such as <code>{`{"step": 100, "loss": 0.31}`}</code> in <code>$BERTH_RESULTS/metrics.json</code> become curves here.
+        </p>
+      )}
+      {withCurves.length > 0 && (
+        <div class="metric-curves">
+          {withCurves.map((metric) => (
+            <MetricWithCurve key={metric.name} metric={metric} ink={isLive(job) ? colour(job.owner, "edge") : "var(--ink)"} />
+          ))}
+        </div>
+      )}
+      {values.length > 0 && (
+        <dl class="metric-values">
+          {values.map((metric) => (
+            <div key={metric.name}>
+              <dt title={metric.name}>{titleOf(metric.name)}</dt>
+              <dd class={hasDiverged(metric) ? "bad" : undefined} title={String(metric.value ?? metric.text)}>
+                {formatMetric(metric)}
+              </dd>
+            </div>
+          ))}
+        </dl>
+      )}
+      {files.length > 0 && (
+        <ul class="result-files" aria-label="Files of the results">
+          {files.map(({ name, size_bytes, directory }) => (
+            <li key={name}>
+              <code>{directory ? `${name}/` : name}</code> {!directory && <small>{bytes(size_bytes)}</small>}
+            </li>
+          ))}
+          {unlisted > 0 && <li class="soft">and {report?.file_count === 1000 ? "many more" : count(unlisted, "more", "more")}</li>}
+        </ul>
+      )}
+    </Section>
+  );
+}
+
+/** Returns a message of the server as a sentence. The name of a file keeps its small letter. */
+const asSentence = (message: string) => `${message.startsWith("metrics.") ? message : message[0].toUpperCase() + message.slice(1)}.`;
+
+function MetricWithCurve({ metric, ink }: { metric: Metric; ink: string }) {
+  const curve = metric.curve!;
+  const pointed = useSignal<number | undefined>(undefined);
+  const at = pointed.value ?? curve.steps.length - 1;
+  const value = curve.values[at];
+  return (
+    <figure>
+      <figcaption>
+        <small title={metric.name}>{titleOf(metric.name)}</small>
+        <strong class={hasDiverged(metric) && pointed.value === undefined ? "bad" : undefined}>{pointed.value === undefined ? formatMetric(metric) : formatNumber(value ?? NaN)}</strong>{" "}
+        <small>
+          at {titleOf(curve.axis ?? "entry").trim()} {formatNumber(curve.steps[at] ?? 0)}
+        </small>
+      </figcaption>
+      <Chart label={`Curve of ${metric.name}`} lines={[{ id: metric.name, curve, colour: ink, weight: 1.6, dotAt: at }]} scale={scaleOf([curve.values])} height={130} onPoint={(id, at) => (pointed.value = id ? at : undefined)} />
+    </figure>
+  );
+}

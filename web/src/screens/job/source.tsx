@@ -1,0 +1,36 @@
+// What a job runs: the command, the image and the code.
+import type { ComponentChildren } from "preact";
+import { Bone, Problem, Section } from "../../components/parts";
+import { bytes } from "../../format";
+import type { Instance } from "../../model";
+import { linesOf } from "./command";
+import { useSource } from "./data";
+
+/** before and after are further rows of the list of facts. */
+export function WhatRuns({ job, before, after }: { job: Instance; before?: ComponentChildren; after?: ComponentChildren }) {
+  const resource = useSource(job);
+  const source = resource.value.value;
+  const command = [...(source?.entrypoint ?? []), ...(source?.command ?? [])];
+  return (
+    <Section title="What runs" class="what-runs">
+      <Problem of={resource} />
+      {command.length > 0 && (
+        <pre class="code" tabIndex={0}>
+          {linesOf(command)}
+        </pre>
+      )}
+      <dl class="facts">
+        {before}
+        <dt>Image</dt>
+        <dd class="mono">{source?.image.replace(/^docker\.io\/(library\/)?/, "") ?? <Bone width={140} />}</dd>
+        {source?.code && (
+          <>
+            <dt>Code</dt>
+            <dd>{source.code.id ? `${bytes(source.code.size_bytes)}, uploaded` : "uploaded by the previous owner"}</dd>
+          </>
+        )}
+        {after}
+      </dl>
+    </Section>
+  );
+}
