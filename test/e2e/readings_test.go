@@ -3,9 +3,13 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"slices"
+	"syscall"
 	"testing"
 
+	"berth/api/client"
 	"berth/model"
+	"berth/model/timeline"
 	testdaemon "berth/test/daemon"
 )
 
@@ -36,4 +40,33 @@ func TestReadings(t *testing.T) {
 		}
 		return nil
 	})
+	checkTimelineSurvivesRestart(t, d)
+}
+
+// checkTimelineSurvivesRestart needs the running instance "busy". After its deletion, only the history knows its name
+// and its load.
+func checkTimelineSurvivesRestart(t *testing.T, d *testdaemon.Daemon) {
+	await := func(what string, holds func(timeline.LaneRun, timeline.Lane) bool) {
+		d.Eventually(what, func(ctx context.Context) error {
+			answer, err := client.Timeline(ctx, d.Client, timeline.Query{StepSeconds: 60})
+			if err != nil {
+				return err
+			}
+			if h := answer.Hosts[0]; len(h.Runs) != 1 || h.Runs[0].Name != "busy" || !holds(h.Runs[0], h.Lanes[h.Runs[0].GPUs[0]]) {
+				return fmt.Errorf("%+v", h)
+			}
+			return nil
+		})
+	}
+	hasEnded := func(run timeline.LaneRun, lane timeline.Lane) bool {
+		return !run.Until.IsZero() && run.Instance == "" && slices.ContainsFunc(lane.Load, func(load byte) bool { return load >= 5 && load <= 100 })
+	}
+	await("the timeline has the load", func(_ timeline.LaneRun, lane timeline.Lane) bool { return lane.LoadNow != nil && *lane.LoadNow >= 50 })
+	if err := d.Client.Instances.Delete(t.Context(), "busy"); err != nil {
+		t.Fatal(err)
+	}
+	await("the timeline has the end", hasEnded)
+	d.Signal(syscall.SIGTERM)
+	d.Up()
+	await("the timeline survives a restart", hasEnded)
 }

@@ -1,0 +1,65 @@
+package faults
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"berth/api/client"
+	"berth/cluster/gpuhistory"
+	"berth/model/timeline"
+	"berth/test/hosts"
+)
+
+// The leader dies and loses its history. The other servers show the host as down, with its past. When the host is back,
+// it gets the history from them: only there is the name of a deleted instance.
+func TestTimelineSurvivesLeaderFailure(t *testing.T) {
+	skipUnlessPossible(t)
+	tr := newFaultTest(t)
+	tr.prepare()
+	leader := tr.leader()
+	other := slices.DeleteFunc(tr.servers(), func(h *hosts.Host) bool { return h == leader })[0]
+	await := func(h *hosts.Host, what string, holds func(timeline.HostLanes) bool) {
+		t.Helper()
+		if err := hosts.Eventually(t.Context(), func(ctx context.Context) error {
+			answer, err := client.Timeline(ctx, h.Client(), timeline.Query{})
+			if err == nil && !slices.ContainsFunc(answer.Hosts, holds) {
+				err = fmt.Errorf("%+v", answer.Hosts)
+			}
+			return err
+		}); err != nil {
+			t.Fatalf("%s: %v", what, err)
+		}
+	}
+	must := func(args ...string) {
+		t.Helper()
+		if out, err := other.Berth(t.Context(), args...); err != nil {
+			t.Fatalf("%v: %v\n%s", args, err, out)
+		}
+	}
+	hasEndedRun := func(h timeline.HostLanes) bool {
+		return len(h.Runs) == 1 && h.Runs[0].Name == "gone" && h.Runs[0].Instance == "" && !h.Runs[0].Until.IsZero()
+	}
+	must("instance", "create", "gone", "-t", "demo", "--gpus", "1")
+	await(other, "the run", func(h timeline.HostLanes) bool { return len(h.Runs) == 1 && h.Runs[0].Name == "gone" })
+	if err := other.Client().Instances.Delete(t.Context(), "gone"); err != nil {
+		t.Fatal(err)
+	}
+	await(other, "the end of the run", hasEndedRun)
+
+	leader.Kill()
+	await(other, "the outage", func(h timeline.HostLanes) bool {
+		return slices.ContainsFunc(h.Outages, func(o timeline.Outage) bool { return o.Kind == timeline.Down && o.Until.IsZero() })
+	})
+	await(other, "the run after the loss", hasEndedRun)
+	if err := os.RemoveAll(filepath.Join(leader.Data(), gpuhistory.FileName)); err != nil {
+		t.Fatal(err)
+	}
+	if err := leader.Start(); err != nil {
+		t.Fatal(err)
+	}
+	await(leader, "the copy of the run", hasEndedRun)
+}
