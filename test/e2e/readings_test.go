@@ -45,7 +45,7 @@ func TestReadings(t *testing.T) {
 
 // checkTimelineSurvivesRestart needs the running instance "busy". After its deletion, only the history knows its name
 // and its load.
-func checkTimelineSurvivesRestart(t *testing.T, d *testdaemon.Daemon) {
+func checkTimelineSurvivesRestart(t *testing.T, d *daemon) {
 	await := func(what string, holds func(timeline.LaneRun, timeline.Lane) bool) {
 		d.Eventually(what, func(ctx context.Context) error {
 			answer, err := client.Timeline(ctx, d.Client, timeline.Query{StepSeconds: 60})

@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,8 +15,8 @@ import (
 	"berth/test/hosts"
 )
 
-// The leader dies and loses its history. The other servers show the host as down, with its past. When the host is back,
-// it gets the history from them: only there is the name of a deleted instance.
+// The leader and the worker die. The other servers show the worker as down, with its past. The old leader comes back
+// without its history, and gets the history from the other servers: the state lacks the name of a deleted instance.
 func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 	skipUnlessPossible(t)
 	tr := newFaultTest(t)
@@ -51,14 +52,15 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 	await(other, "the end of the run", hasEndedRun)
 
 	leader.Kill()
+	tr.worker.Kill()
 	await(other, "the outage", func(h timeline.HostLanes) bool {
-		return slices.ContainsFunc(h.Outages, func(o timeline.Outage) bool { return o.Kind == timeline.Down && o.Until.IsZero() })
+		return h.Name == tr.worker.Name && slices.ContainsFunc(h.Outages, func(o timeline.Outage) bool { return o.Kind == timeline.Down && o.Until.IsZero() })
 	})
 	await(other, "the run after the loss", hasEndedRun)
 	if err := os.RemoveAll(filepath.Join(leader.Data(), gpuhistory.FileName)); err != nil {
 		t.Fatal(err)
 	}
-	if err := leader.Start(); err != nil {
+	if err := errors.Join(leader.Start(), tr.worker.Start()); err != nil {
 		t.Fatal(err)
 	}
 	await(leader, "the copy of the run", hasEndedRun)

@@ -73,8 +73,11 @@ func (n *NameResolver) Shortage(run string) string {
 // QueueEntry returns the first entry of an instance or an array in the queue; nil: there is none.
 func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
 	if n.queue == nil {
-		entries, _ := Queue.All()(n.ctx, n.cl)
-		n.queue = append([]model.QueueEntry{}, entries...)
+		n.queue = []model.QueueEntry{}
+		// One page has all runs with an expected start, and each further page would cost the daemon a simulation.
+		if page, err := n.cl.Queue.List(n.ctx, client.ListOptions{Limit: 500}); err == nil {
+			n.queue = append(n.queue, page.Items...)
+		}
 	}
 	for i := range n.queue {
 		e := &n.queue[i]

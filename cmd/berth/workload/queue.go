@@ -63,8 +63,9 @@ func startText(e *model.QueueEntry) string {
 	return quantity.FormatTimeAndRemaining(e.StartsAt) + ", " + e.Why
 }
 
-// maxWaitNotes is the number of waiting instances whose expected start a list of instances shows.
-const maxWaitNotes = 5
+// maxWaitNotes is the number of waiting instances whose expected start a list of instances shows. A list shows only
+// a few notes, and the warnings of other instances need room.
+const maxWaitNotes = 2
 
 // newWaitNotes returns a function with the note for each instance of one list: the position and the expected start.
 func newWaitNotes(n *cli.NameResolver) func(*model.Instance) []string {
