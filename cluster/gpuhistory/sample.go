@@ -76,12 +76,14 @@ func (s *Store) addSample(node string, next *sample) {
 	}
 	s.samples[node] = next
 	for index, percent := range next.percent {
+		cells := s.cellsOf(laneKey{node, index}, day, false)
+		cell := &cells[int(minute.Sub(day.Start())/time.Minute)*len(cells)/minutesPerDay]
 		if next.minute[index] == nil {
 			next.minute[index] = &mean{}
+			next.minute[index].add(*cell, 1+int64(next.at.Sub(minute)/sampleInterval)) // the part of the minute before a restart
 		}
 		next.minute[index].add(percent, 1)
-		cells := s.cellsOf(laneKey{node, index}, day, false)
-		cells[int(minute.Sub(day.Start())/time.Minute)*len(cells)/minutesPerDay] = next.minute[index].percent()
+		*cell = next.minute[index].percent()
 	}
 }
 

@@ -110,6 +110,14 @@ func TestLoad(t *testing.T) {
 	same(t, nil, lane(60).LoadNow)
 }
 
+func TestRestartWithinAMinuteKeepsItsLoad(t *testing.T) {
+	l := newLab(t, "a")
+	l.measure("a", 30*time.Second, map[string]float64{uuid("a", 0): 1})
+	l.restart()
+	l.measure("a", 30*time.Second, map[string]float64{uuid("a", 0): 0})
+	same(t, []byte{57}, l.ask(timeline.Query{From: start, StepSeconds: 60}).Hosts[0].Lanes[0].Load)
+}
+
 func TestIdleAgreesWithTheLedger(t *testing.T) {
 	l := newLab(t, "a")
 	l.run("nb", "a", 0, 1)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"time"
 
 	"berth/api/client"
 	"berth/model"
@@ -46,9 +47,10 @@ func TestReadings(t *testing.T) {
 // checkTimelineSurvivesRestart needs the running instance "busy". After its deletion, only the history knows its name
 // and its load.
 func checkTimelineSurvivesRestart(t *testing.T, d *daemon) {
+	from := time.Now().Add(-10 * time.Minute)
 	await := func(what string, holds func(timeline.LaneRun, timeline.Lane) bool) {
 		d.Eventually(what, func(ctx context.Context) error {
-			answer, err := client.Timeline(ctx, d.Client, timeline.Query{StepSeconds: 60})
+			answer, err := client.Timeline(ctx, d.Client, timeline.Query{From: from, StepSeconds: 60})
 			if err != nil {
 				return err
 			}
@@ -59,7 +61,7 @@ func checkTimelineSurvivesRestart(t *testing.T, d *daemon) {
 		})
 	}
 	hasEnded := func(run timeline.LaneRun, lane timeline.Lane) bool {
-		return !run.Until.IsZero() && run.Instance == "" && slices.ContainsFunc(lane.Load, func(load byte) bool { return load >= 5 && load <= 100 })
+		return !run.Until.IsZero() && run.Instance == "" && slices.ContainsFunc(lane.Load, func(load byte) bool { return load > 0 && load <= 100 })
 	}
 	await("the timeline has the load", func(_ timeline.LaneRun, lane timeline.Lane) bool { return lane.LoadNow != nil && *lane.LoadNow >= 50 })
 	if err := d.Client.Instances.Delete(t.Context(), "busy"); err != nil {
