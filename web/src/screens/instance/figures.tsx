@@ -22,11 +22,10 @@ const Figure = ({ title, unit, children }: { title: string; unit?: string | fals
 export function Figures({ instance, details }: { instance: Instance; details: Details }) {
   const run = instance.latest_run;
   const rate = run?.node ? (run.rate_micro_usd_per_hour ?? 0) : undefined;
-  const isCharged = instance.status === "RUNNING" && instance.reason !== "gpu_faulty";
   return (
     <div class="figures fades">
       <Figure title="Cost so far" unit={instance.attempts > 1 && `in ${count(instance.attempts, "run")}`}>
-        <LiveAmount key={instance.id} micro={instance.cost_micro_usd} perHour={isCharged ? rate : 0} />
+        <LiveAmount key={instance.id} micro={instance.cost_micro_usd} perHour={instance.cost_rate_micro_usd_per_hour} />
       </Figure>
       {rate !== undefined && (
         <Figure title={run?.ended_at ? "Last price" : "Price"} unit={rate > 0 && "an hour"}>

@@ -114,10 +114,7 @@ export function CpuCell({ instance, activity }: ActivityProps) {
 }
 
 /** Returns what an instance, or the running members of a sweep, cost now, in micro-USD an hour. */
-export function rateOf({ status, latest_run, job_array }: Instance): number {
-  if (job_array) return job_array.counts.running * (job_array.price?.member_rate_micro_usd_per_hour ?? 0);
-  return status === "RUNNING" ? (latest_run?.rate_micro_usd_per_hour ?? 0) : 0;
-}
+export const rateOf = (instance: Instance) => instance.cost_rate_micro_usd_per_hour ?? 0;
 
 /** The cost until now, and the price of an hour. */
 export function CostCell({ instance }: CellProps) {

@@ -13,11 +13,10 @@ import { mayChange } from "../../me";
 import type { Instance } from "../../model";
 import { isMe } from "../../people";
 import { instanceHref } from "../../router";
+import { rateOf } from "../instances/cells";
 import { Asked, AskOwner } from "./ask";
 import { findIdleRuns, type IdleRun } from "./idle";
 import { sumOf } from "./stack";
-
-const rateOf = (instance: Instance) => instance.cost_rate_micro_usd_per_hour ?? 0;
 
 const isAskedOfMe = ({ asked, owner }: Instance) => !!asked && isMe(owner);
 
