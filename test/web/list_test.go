@@ -70,7 +70,7 @@ func TestLists(t *testing.T) {
 		t.Error(err)
 	}
 	q.do("the queue", browser.Click(`dialog [aria-label="Close"]`), browser.SeeText("no known start other (root) has no end"), browser.ClickText("large"),
-		browser.SeeText("Position 1 in the queue"), browser.SeeText("With --gpus 7 it would start now"))
+		browser.SeeText("is next in the queue"), browser.SeeText("With this change it would start now"), browser.SeeText("berth set large --gpus 7"))
 	if err := q.b.Screenshot("../../build/web/queue.png"); err != nil {
 		t.Error(err)
 	}
