@@ -18,7 +18,7 @@ interface AsideProps {
 }
 
 export function Aside({ instance, details }: AsideProps) {
-  const runs = instance.status === "RUNNING";
+  const runs = instance.status === "RUNNING" && instance.reason !== "node_unreachable";
   const measurements = details.measurements.value.value;
   return (
     <aside class="instance-aside" aria-label={`About ${instance.name}`}>

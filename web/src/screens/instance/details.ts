@@ -37,9 +37,9 @@ export function useDetails(instance: Instance): Details {
   const readQueue = async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/explain", { params: { path: { id } } }))).queue;
   const queue = useResource(async () => (isWaiting ? readQueue() : undefined), [id, isWaiting], { changedBy: eventsOf("run.", "node.", "instance.", "reservation."), polls: true }).value.value;
 
-  const mayOpen = status === "RUNNING" && isLive(instance) && (mayChange(instance) || mayVisit(instance));
+  const mayOpen = status === "RUNNING" && isLive(instance) && instance.reason !== "node_unreachable" && (mayChange(instance) || mayVisit(instance));
   const endpoints = useResource(async () => (mayOpen ? readEndpoints(instance) : []), [summary?.id, instance.name, mayOpen]).value.value ?? [];
 
-  const idleSince = status === "RUNNING" ? lanes?.idleSince : undefined;
+  const idleSince = status === "RUNNING" && instance.reason !== "node_unreachable" ? lanes?.idleSince : undefined;
   return { run, lanes, queue, endpoints, idleSince, measurements: useMeasurements(instance), end: findEnd(instance, run, idleSince, now.value) };
 }

@@ -1,4 +1,5 @@
 // The sentences at the top of the lists: what runs, and what the user should know about the user's own work.
+import { NotifyMe } from "../../components/notify";
 import { statusOf } from "../../components/status";
 import { count, hourly, when } from "../../format";
 import { now } from "../../live";
@@ -45,7 +46,8 @@ export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string
       {running.length > 1 && <><b>{running.length}</b> of your {noun}s run{price}. </>}
       {idle && <><Name of={idle} /> has been idle since <b>{when(idleSince(idle))}</b>. </>}
       {next && (startOf(next) ? <>Your {noun} <Name of={next} /> starts at about <b>{when(startOf(next))}</b>. </> : <>Your {noun} <Name of={next} /> waits. </>)}
-      {failed && <><Name of={failed} /> failed at {when(failed.since)}.</>}
+      {failed && <><Name of={failed} /> failed at {when(failed.since)}. </>}
+      {(next || (noun === "job" && running.length > 0)) && <NotifyMe text={noun === "job" ? "Tell me when my jobs end" : "Tell me when it starts"} />}
     </>
   );
 }
