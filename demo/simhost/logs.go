@@ -71,7 +71,7 @@ func (h *Host) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Wr
 			if written < 0 && spec.Tail >= 0 {
 				written = len(lines) - spec.Tail
 			}
-			if _, err := w.Write(c.formatLog(lines[min(max(0, written), len(lines)):], spec)); err != nil {
+			if _, err := w.Write(c.formatLog(lines, written, spec)); err != nil {
 				return err
 			}
 			written = len(lines)
@@ -87,12 +87,16 @@ func (h *Host) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Wr
 	}
 }
 
-func (c *container) formatLog(lines []logLine, spec model.LogSpec) []byte {
+// formatLog returns the lines from the index first on.
+func (c *container) formatLog(lines []logLine, first int, spec model.LogSpec) []byte {
 	var text bytes.Buffer
-	for _, line := range lines {
+	for i, line := range lines {
 		at := c.started.Add(line.age)
-		if at.Before(spec.Since) {
+		if i < first || at.Before(spec.Since) {
 			continue
+		}
+		if spec.LineNumbers {
+			fmt.Fprint(&text, i+1, " ")
 		}
 		if spec.Timestamps {
 			text.WriteString(at.UTC().Format("2006-01-02T15:04:05.000Z "))
