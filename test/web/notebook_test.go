@@ -63,13 +63,6 @@ func TestNotebook(t *testing.T) {
 	p.signIn(anna, "instances/"+nb.ID)
 	p.checkNotebookScreen()
 
-	p.do("keep it", browser.ClickText("Keep it until…"), enter(`input[name="until"]`, `new Date(Date.now() + 3 * 86400000).toISOString().slice(0, 16)`),
-		browser.SeeText("Its time limit becomes"), browser.ClickText("Keep it"), browser.WaitFor(`!document.querySelector("dialog")`))
-	run, err := anna.Runs.Get(t.Context(), nb.Run)
-	if err != nil || run.KeptUntil.Sub(nb.CreatedAt) < 48*time.Hour || run.LatestEnd().Before(run.KeptUntil) {
-		t.Fatalf("the kept run is %+v (%v)", run, err)
-	}
-
 	large, err := bob.Instances.Create(t.Context(), daemon.NewInstance("large", "demo", 8))
 	if err != nil {
 		t.Fatal(err)
@@ -77,6 +70,13 @@ func TestNotebook(t *testing.T) {
 	q.signIn(bob, "instances/"+large.ID)
 	q.do("the wait", browser.SeeText("Your instance is next in the queue. It starts at about"), browser.SeeText("It waits for nb of anna"))
 	q.do("the deletion asks", choose("Delete"), browser.ClickText("Delete large"), browser.SeeText("large is deleted"))
+
+	p.do("keep it", browser.ClickText("Keep it until…"), enter(`input[name="until"]`, `new Date(Date.now() + 3 * 86400000).toISOString().slice(0, 16)`),
+		browser.SeeText("Its time limit becomes"), browser.ClickText("Keep it"), browser.WaitFor(`!document.querySelector("dialog")`))
+	run, err := anna.Runs.Get(t.Context(), nb.Run)
+	if err != nil || run.KeptUntil.Sub(nb.CreatedAt) < 48*time.Hour || run.LatestEnd().Before(run.KeptUntil) {
+		t.Fatalf("the kept run is %+v (%v)", run, err)
+	}
 
 	p.checkVisit(q)
 	p.do("give back", browser.ClickText("Give GPU back"), browser.See(".toast"), browser.Script(`document.querySelector(".toast > i").remove()`), // the offer stays, however slow the host is
