@@ -10,6 +10,8 @@ import { useMeasurements } from "./metrics";
 
 /** Parts that aren't read yet, or don't apply, are undefined. */
 export interface Details {
+  /** The run or its timeline, if one of them can't be read. */
+  failed: Resource<unknown> | undefined;
   run: Run | undefined;
   lanes: Lanes | undefined;
   queue: QueueEntry | undefined;
@@ -27,11 +29,13 @@ export const isLive = ({ status, desired }: Instance) => desired === "running" &
 export function useDetails(instance: Instance): Details {
   const { id, status, latest_run: summary } = instance;
   const follows = { changedBy: (event: { instance?: string }) => event.instance === id, polls: !!summary && !summary.ended_at };
-  const run = useResource(async () => (summary ? ((await bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id: summary.id } } }))) as Run) : undefined), [summary?.id], follows).value.value;
+  const latest = useResource(async () => (summary ? ((await bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id: summary.id } } }))) as Run) : undefined), [summary?.id], follows);
+  const run = latest.value.value;
 
   const from = run?.resources.gpu_count ? run.times?.assigned : undefined;
   const readLanes = async () => findLanes(await bodyOf(api.GET("/berth/v1/timeline", { params: { query: { instance: id, from, to: summary?.ended_at } } })), run!.id);
-  const lanes = useResource(async () => (from ? readLanes() : undefined), [from, summary?.ended_at], follows).value.value;
+  const timeline = useResource(async () => (from ? readLanes() : undefined), [from, summary?.ended_at], follows);
+  const lanes = timeline.value.value;
 
   const isWaiting = summary?.phase === "pending";
   const readQueue = async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/explain", { params: { path: { id } } }))).queue;
@@ -41,5 +45,6 @@ export function useDetails(instance: Instance): Details {
   const endpoints = useResource(async () => (mayOpen ? readEndpoints(instance) : []), [summary?.id, instance.name, mayOpen]).value.value ?? [];
 
   const idleSince = status === "RUNNING" && instance.reason !== "node_unreachable" ? lanes?.idleSince : undefined;
-  return { run, lanes, queue, endpoints, idleSince, measurements: useMeasurements(instance), end: findEnd(instance, run, idleSince, now.value) };
+  const failed = [latest, timeline].find(({ error }) => error.value);
+  return { failed, run, lanes, queue, endpoints, idleSince, measurements: useMeasurements(instance), end: findEnd(instance, run, idleSince, now.value) };
 }

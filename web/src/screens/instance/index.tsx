@@ -76,6 +76,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
       <section class="life" aria-label="Cost and time">
         <Figures instance={instance} details={details} />
         <Life instance={instance} details={details} />
+        {details.failed && <Problem of={details.failed} />}
       </section>
       <div class="split">
         <div>

@@ -27,7 +27,7 @@ export function Life({ instance, details }: LifeProps) {
   }, []);
   return (
     <div class="life-band fades" ref={box} hidden={!instance.run}>
-      {details.run && width.value > 0 && <Band instance={instance} details={details} run={details.run} width={width.value} />}
+      {details.run && width.value > 0 ? <Band instance={instance} details={details} run={details.run} width={width.value} /> : <div class="empty-lane" />}
     </div>
   );
 }
