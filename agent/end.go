@@ -11,6 +11,7 @@ import (
 	"berth/agent/shortage"
 	"berth/model"
 	"berth/runtime"
+	"berth/words"
 )
 
 // Reasons that the agent reports with the phase of a run. Reasons that other packages act on are in model.
@@ -101,28 +102,28 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 		end = in.expiryReport()
 	case exit.OOM && exit.Known && exit.Code != sigkillExitCode && exit.Code != 0:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonChildOOM, fmt.Sprintf(
-			"it exceeded its memory limit of %d MiB: one of its processes was killed, and its main process ended "+
-				"with exit code %d after %s; give it more memory", a.Resources.MemoryMiB, exit.Code, formatSeconds(lifetime)))
+			"it exceeded its memory limit of %s: one of its processes was killed, and its main process ended "+
+				"with exit code %d after %s; give it more memory", words.Size(a.Resources.MemoryMiB), exit.Code, words.Duration(lifetime)))
 	case exit.OOM && (exit.Code != 0 || !exit.Known):
 		end = newEndReport(a, model.PhaseFailed, model.ReasonOOM, fmt.Sprintf(
-			"it exceeded its memory limit of %d MiB after %s; give it more memory", a.Resources.MemoryMiB, formatSeconds(lifetime)))
+			"it exceeded its memory limit of %s after %s; give it more memory", words.Size(a.Resources.MemoryMiB), words.Duration(lifetime)))
 	case !exit.Known:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
 			"its process has ended with an unknown exit status; the host or the container runtime may have been restarted")
 	case exit.PidsExceeded && exit.Code != 0:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonPidsLimit, fmt.Sprintf(
 			"it reached its limit of %d processes and threads, and ended with exit code %d after %s; allow more with --pids-limit, or start fewer",
-			a.Spec.MaxPids(a.Resources.CPUMilli), exit.Code, formatSeconds(lifetime)))
+			a.Spec.MaxPids(a.Resources.CPUMilli), exit.Code, words.Duration(lifetime)))
 	case exit.Disk != runtime.DiskHasSpace && exit.Code != 0:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonStorageFull, fmt.Sprintf(
-			"exit code %d after %s: %s", exit.Code, formatSeconds(lifetime), shortage.DescribeDisk(a, exit.Disk)))
+			"exit code %d after %s: %s", exit.Code, words.Duration(lifetime), shortage.DescribeDisk(a, exit.Disk)))
 	case exit.Code == 0:
-		end = newEndReport(a, model.PhaseSucceeded, model.ReasonExited, fmt.Sprintf("exit code 0 after %s", formatSeconds(lifetime)))
+		end = newEndReport(a, model.PhaseSucceeded, model.ReasonExited, fmt.Sprintf("exit code 0 after %s", words.Duration(lifetime)))
 		if exit.PidsExceeded {
 			end.Message += fmt.Sprintf("; it reached its limit of %d processes and threads", a.Spec.MaxPids(a.Resources.CPUMilli))
 		}
 		if exit.OOM {
-			end.Message += fmt.Sprintf("; one of its processes was killed because the run exceeded its memory limit of %d MiB", a.Resources.MemoryMiB)
+			end.Message += fmt.Sprintf("; one of its processes was killed because the run exceeded its memory limit of %s", words.Size(a.Resources.MemoryMiB))
 		}
 	default:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonExited, exitMessage(a, exit.Code, lifetime))
@@ -145,8 +146,6 @@ func endReportWithContainer(p *progress) *model.RunReport {
 
 func stopReason(a *model.Assignment) string { return cmp.Or(a.StopReason, reasonStopped) }
 
-func formatSeconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
-
 // exitMeanings explains the exit codes that have the same meaning for nearly all programs: the codes of
 // shells, and 128 plus the number of the signal that ended the process.
 var exitMeanings = map[int]string{
@@ -166,12 +165,12 @@ func exitMessage(a *model.Assignment, code int, lifetime time.Duration) string {
 	if signal := unix.SignalName(unix.Signal(code - 128)); meaning == "" && signal != "" {
 		meaning = "ended by " + signal
 	}
-	text := fmt.Sprintf("exit code %d after %s", code, formatSeconds(lifetime))
+	text := fmt.Sprintf("exit code %d after %s", code, words.Duration(lifetime))
 	if meaning != "" {
 		text += ": " + meaning
 	}
 	if code == 128+int(unix.SIGBUS) {
-		text += fmt.Sprintf("; /dev/shm had %d MiB: set a larger size with --shm-size", a.Spec.ShmSize(a.Resources.MemoryMiB))
+		text += fmt.Sprintf("; /dev/shm had %s: set a larger size with --shm-size", words.Size(a.Spec.ShmSize(a.Resources.MemoryMiB)))
 	}
 	return text
 }

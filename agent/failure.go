@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"time"
 
 	"berth/agent/hostcheck"
 	"berth/agent/redact"
 	"berth/model"
 	"berth/runtime"
+	"berth/words"
 )
 
 // failure is the reason why a part of a start failed.
@@ -33,9 +33,9 @@ func (w *worker) failOrRetry(in input, action string, f *failure) {
 	case now-w.failingSince >= startTimeout:
 		w.logFailure(action, f.err)
 		w.progress.end = newEndReport(in.assignment, model.PhaseFailed, f.reason,
-			fmt.Sprintf("%s (tried for %s)", message, (now-w.failingSince).Round(time.Second)))
+			fmt.Sprintf("%s (tried for %s)", message, words.Duration(now-w.failingSince)))
 	default:
-		w.reportDelay(in, f.reason, fmt.Sprintf("%s (tried again for up to %s)", message, startTimeout))
+		w.reportDelay(in, f.reason, fmt.Sprintf("%s (tried again for up to %s)", message, words.Duration(startTimeout)))
 		w.retryLater(action, f.err)
 		if errors.Is(f.err, runtime.ErrNoSpace) {
 			w.agent.collector.RemoveImages()

@@ -401,7 +401,7 @@ func TestARunLastsAsLongAsItMay(t *testing.T) {
 				advance(time.Hour)
 				c.checkPhase(t, "run-1", model.PhaseFailed, "max_duration")
 				c.checkLifetime(t, "run-1", test.lives)
-				if r := c.runState("run-1"); !strings.Contains(r.message, "max_duration of 10m0s") {
+				if r := c.runState("run-1"); !strings.Contains(r.message, "max duration of 10 min") {
 					t.Errorf("message: %s", r.message)
 				}
 				d.stop(t)

@@ -8,6 +8,7 @@ import (
 	"berth/agent/checkpoint"
 	"berth/model"
 	"berth/runtime"
+	"berth/words"
 )
 
 // startSlack is added to max_duration until the start time is known: twice the
@@ -133,11 +134,11 @@ func (in *input) expiryReport() *model.RunReport {
 	a := in.assignment
 	if _, reason := in.progress.lifecycle.Deadline(); reason == model.ReasonMaxDuration {
 		return newEndReport(a, model.PhaseFailed, model.ReasonMaxDuration, fmt.Sprintf(
-			"it reached its max_duration of %s", time.Duration(a.Spec.MaxDuration)*time.Second))
+			"it reached its max duration of %s", words.Seconds(a.Spec.MaxDuration)))
 	}
 	message := "its lease has ended and wasn't renewed"
 	if a.Lease != nil && !a.Lease.PaidUntil.IsZero() {
-		message += "; its time was paid until " + a.Lease.PaidUntil.UTC().Format(time.RFC3339)
+		message += "; its time was paid until " + a.Lease.PaidUntil.UTC().Format("2006-01-02 15:04:05 UTC")
 	}
 	return newEndReport(a, model.PhaseStopped, model.ReasonLeaseExpired, message)
 }

@@ -12,6 +12,7 @@ import (
 	"berth/agent/retry"
 	"berth/model"
 	"berth/runtime"
+	"berth/words"
 )
 
 // prepareResources starts a job that mounts the volume and attaches the network in parallel. An error means that the
@@ -44,7 +45,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	w.progress.networkAttached, w.progress.mountedDisk = true, containerspec.DiskID(w.run, containerspec.VolumeID(assignment))
 	image := w.progress.image
 	if upload := assignment.Spec.Upload; upload != nil {
-		w.reportDelay(in, reasonUpload, fmt.Sprintf("copying the uploaded files to its disk (%d KiB, compressed)", (upload.Size+1023)/1024))
+		w.reportDelay(in, reasonUpload, fmt.Sprintf("copying the uploaded files to its disk (%s, compressed)", words.Bytes(upload.Size)))
 	}
 	w.startJob(ctx, &w.prepareJob, prepareTimeout, func(ctx context.Context) func(input) {
 		var resources containerspec.Resources

@@ -19,6 +19,7 @@ import (
 	"berth/agent/retry"
 	"berth/model"
 	"berth/runtime"
+	"berth/words"
 )
 
 // Limits of the readiness probe.
@@ -48,7 +49,7 @@ func (w *worker) startProbe(ctx context.Context, in input) {
 	a, assignment, p := w.agent, in.assignment, *in.assignment.Spec.Probe
 	timeout := time.Duration(cmp.Or(p.Timeout, model.DefaultProbeTimeout)) * time.Second
 	w.reportReason(in, model.PhaseStarting, reasonAwaitingProbe, fmt.Sprintf(
-		"its container is running; it is ready when %s, within %s", describeProbe(p), timeout))
+		"its container is running; it is ready when %s, within %s", describeProbe(p), words.Duration(timeout)))
 	elapsed := max(0, a.cfg.Boottime()-milliseconds(in.progress.lifecycle.StartedMS)) // the timeout counts from the start of the process
 	left := max(timeout-elapsed, 0)
 	probe := prober{networks: a.cfg.Networks, boottime: a.cfg.Boottime, assignment: assignment, secrets: w.secrets}
@@ -57,12 +58,12 @@ func (w *worker) startProbe(ctx context.Context, in input) {
 		if last == nil {
 			a.cfg.Crash(crashAfterProbe)
 			return func(in input) {
-				w.reportPhase(in, model.PhaseRunning, reasonRunning, "its container is ready"+w.progress.movedPorts)
+				w.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageReady+w.progress.movedPorts)
 			}
 		}
 		return func(in input) {
 			w.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonNotReady, redact.Text(fmt.Sprintf(
-				"not ready after %s: the probe waits until %s; the last error: %v", timeout, describeProbe(p), last), w.secrets))
+				"not ready after %s: the probe waits until %s; the last error: %v", words.Duration(timeout), describeProbe(p), last), w.secrets))
 		}
 	})
 }

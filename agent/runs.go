@@ -88,13 +88,13 @@ func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 	case assignment == nil && known == "":
 		return model.Errorf(model.CodeNotFound, "node %s has no run %s", a.cfg.Facts.Name, run)
 	case known == runtime.StateRunning && a.disk.IsFull():
-		return model.Errorf(model.CodeUnavailable, "the container of run %s is frozen, because the disk of node %s is full; it continues when the disk has space again", run, a.cfg.Facts.Name)
+		return model.Errorf(model.CodeUnavailable, "the container is frozen, because the disk of node %s is full; it continues when the disk has space again", a.cfg.Facts.Name)
 	case known == runtime.StateRunning:
 		return nil
 	case known == runtime.StateExited || assignment == nil || assignment.Phase.IsTerminal():
-		return model.Errorf(model.CodeConflict, "run %s has ended; start its instance again", run)
+		return model.Errorf(model.CodeConflict, "the run has ended; start its instance again")
 	}
-	return model.Errorf(model.CodeConflict, "run %s is %s; wait until its container is running", run, assignment.Phase)
+	return model.Errorf(model.CodeConflict, "the run is %s; wait until its container is running", assignment.Phase)
 }
 
 // Redact removes the secrets of a run from an error.

@@ -13,6 +13,7 @@ import (
 	"berth/model"
 	"berth/runtime"
 	"berth/runtime/tenantfiles"
+	"berth/words"
 )
 
 // errDevicesUnknown reports that the runtime hasn't got the devices of this host
@@ -124,7 +125,7 @@ func (w *worker) askGoAhead(ctx context.Context, in input) {
 	if in.assignment == nil && answer.Ended || answer.Start {
 		w.failures = 0
 	} else {
-		w.retryLater("ask for the go-ahead", fmt.Errorf("not now: %s", answer.Reason))
+		w.retryLater("ask for the go-ahead", fmt.Errorf("not now: %s", words.Reason(answer.Reason)))
 	}
 	if in.assignment != nil {
 		a.cfg.Crash(crashAfterGoAhead)
@@ -224,7 +225,7 @@ func (w *worker) reportRunning(in input) {
 		w.agent.reportNewVolume(in.assignment)
 	}
 	if !in.needsProbe() {
-		w.reportPhase(in, model.PhaseRunning, reasonRunning, "its container is running"+w.progress.movedPorts)
+		w.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageRunning+w.progress.movedPorts)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"berth/agent/images"
 	"berth/model"
 	"berth/runtime"
+	"berth/words"
 )
 
 // terminate sends the container's stop signal: SIGTERM, or the STOPSIGNAL of an image whose own init runs as PID 1. The
@@ -41,7 +42,7 @@ func (w *worker) terminate(ctx context.Context, in input) error {
 	w.isContainerStale = w.isContainerStale || err != nil
 	if err != nil && !errors.Is(err, runtime.ErrNotRunning) {
 		w.reportReason(in, model.PhaseStopping, reasonTermFailed,
-			fmt.Sprintf("SIGTERM can't be sent: %s; SIGKILL follows in %s", w.redact(err), grace))
+			fmt.Sprintf("SIGTERM can't be sent: %s; SIGKILL follows in %s", w.redact(err), words.Duration(grace)))
 		w.retryLater("send TERM", err)
 		p.retryAt = min(p.retryAt, w.killAt())
 		return nil
@@ -69,7 +70,7 @@ func (w *worker) explainStop(in input) (reason, message string) {
 	if p.end != nil {
 		reason, cause = p.end.Reason, p.end.Message
 	}
-	message = fmt.Sprintf("sent SIGTERM; SIGKILL follows in %s", left)
+	message = fmt.Sprintf("sent SIGTERM; SIGKILL follows in %s", words.Duration(left))
 	if cause != "" {
 		message = cause + "; " + message
 	}
@@ -165,7 +166,7 @@ func (w *worker) reportEnd(end *model.RunReport) {
 // end of the run unless that was already done. The agent keeps trying to kill the run.
 func (w *worker) reportStuck(in input) {
 	message := fmt.Sprintf("its processes still exist %s after SIGKILL, probably because a device or disk has failed; "+
-		"the devices stay held until the processes are gone or the host is rebooted", killTimeout)
+		"the devices stay held until the processes are gone or the host is rebooted", words.Duration(killTimeout))
 	p := &w.progress
 	p.stuckReported = true
 	if a := in.assignment; a != nil && !a.Phase.IsTerminal() && !p.endSent {

@@ -9,6 +9,7 @@ import (
 	"berth/agent/containerspec"
 	"berth/model"
 	"berth/runtime"
+	"berth/words"
 )
 
 // StoreUpload implements model.NodeService.
@@ -51,7 +52,7 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 			message: "the uploaded files can't be read from their server"}
 	case errors.Is(err, runtime.ErrNoSpace):
 		return &failure{err: err, reason: reasonUploadFailed, permanent: true,
-			message: fmt.Sprintf("the uploaded files don't fit on the disk of %d MiB: ask for more with --storage", p.diskSpec().SizeMiB)}
+			message: fmt.Sprintf("the uploaded files don't fit on the disk of %s: ask for more with --storage", words.Size(p.diskSpec().SizeMiB))}
 	case err != nil:
 		return &failure{err: err, reason: reasonUploadFailed, permanent: errors.Is(err, runtime.ErrInvalid), message: "the uploaded files can't be unpacked"}
 	}

@@ -13,6 +13,7 @@ import (
 	"berth/agent/hostcheck"
 	"berth/model"
 	"berth/runtime"
+	"berth/words"
 )
 
 // errNoImageUser reports that the owner of a new volume is unknown.
@@ -26,7 +27,7 @@ var errVolumeLost = errors.New("its file is missing")
 // disk, so that no run writes to the disk of the host.
 func (p *preparer) mountDisk(ctx context.Context, image string, resources *containerspec.Resources) *failure {
 	id, disk := containerspec.VolumeID(p.assignment), p.diskSpec()
-	name := "volume " + id
+	name := "its volume"
 	if id == "" {
 		name = "a temporary disk"
 	}
@@ -44,10 +45,10 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 	case errors.Is(err, errVolumeLost):
 		p.agent.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Deleted: true}}})
 		f.permanent, f.reason = true, model.ReasonVolumeLost
-		f.message = fmt.Sprintf("volume %s of node %s is lost; the run doesn't start with an empty one", id, node)
+		f.message = fmt.Sprintf("its volume on node %s is lost; the run doesn't start with an empty one", node)
 	case errors.Is(err, runtime.ErrNoSpace):
 		f.reason = reasonNoSpace
-		f.message = fmt.Sprintf("the disk of node %s has no space for %s of %d MiB", node, name, disk.SizeMiB)
+		f.message = fmt.Sprintf("the disk of node %s has no space for %s of %s", node, name, words.Size(disk.SizeMiB))
 	case errors.Is(err, runtime.ErrCorrupt):
 		f.permanent, f.reason = true, reasonVolumeCorrupt
 		f.message = fmt.Sprintf("volume %s on node %s is corrupt; it was left unchanged for an operator to repair", id, node)

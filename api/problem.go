@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 	"github.com/danielgtaylor/huma/v2/validation"
 
 	"berth/model"
+	"berth/words"
 )
 
 // Problem is the body of every error response (RFC 9457). Clients should decide by the code.
@@ -109,6 +111,7 @@ func errorBodyOf(ctx context.Context, err error) errorBody {
 		p.Instance = WorkspacePrefix + url.PathEscape(ref) + req.Path
 	}
 	if req.Dialect == nil {
+		p.nameFieldsForPeople()
 		return p
 	}
 	r := req.Dialect.ErrorResponse(req.Dialect.withFieldNames(*p))
@@ -116,6 +119,24 @@ func errorBodyOf(ctx context.Context, err error) errorBody {
 		r.Header = p.GetHeaders()
 	}
 	return r
+}
+
+// nameFieldsForPeople replaces the path of an invalid field at the beginning of the detail, such as resources.cpu_milli,
+// by words. Programs find the path in Fields. Of the violations of the schema, people cause only
+// numbers out of range, so the other violations keep their paths.
+func (p *Problem) nameFieldsForPeople() {
+	for field := range p.Fields {
+		rule, ok := strings.CutPrefix(p.Detail, field+": ")
+		var sign rune
+		var bound, value int64
+		switch n, _ := fmt.Sscanf(rule, "expected number %c= %d, not %d", &sign, &bound, &value); {
+		case ok && p.Details == nil:
+			p.Detail = words.Field(field) + ": " + rule
+		case ok && n == 3 && len(p.Fields) == 1:
+			problem := map[rune]string{'<': "large; the most", '>': "small; the least"}[sign]
+			p.Detail = fmt.Sprintf("%s: %s is too %s is %s", words.Field(field), words.Amount(field, value), problem, words.Amount(field, bound))
+		}
+	}
 }
 
 // transformError turns huma's own errors, such as failed validation, into the format of the request's API.

@@ -12,6 +12,7 @@ import (
 
 	"berth/runtime/jobmetrics"
 	"berth/runtime/process"
+	"berth/words"
 )
 
 // An array is a job that stands for many similar jobs, its members. The array is an Instance with the field JobArray,
@@ -402,7 +403,7 @@ func (i *Instance) validateArray() error {
 	case i.Group != "":
 		return InvalidField("job_array", "the members of an array can't be gangs: leave out the array or the gang's members")
 	case i.Budget != nil && (*i.Budget < 1 || *i.Budget > MaxMoney):
-		return InvalidField("budget_micro_usd", "%s; a budget is more than 0 and at most %s", FormatUSD(*i.Budget), FormatUSD(MaxMoney))
+		return InvalidField("budget_micro_usd", "%s; a budget is more than 0 and at most %s", words.ExactMoney(*i.Budget), words.ExactMoney(MaxMoney))
 	}
 	l, err := i.JobArray.ArraySpec.Layout()
 	if err != nil {

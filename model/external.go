@@ -3,6 +3,8 @@ package model
 import (
 	"cmp"
 	"time"
+
+	"berth/words"
 )
 
 // MaxExternalLease is the longest time that an external run (a run outside of berth) stays active without a renewal.
@@ -22,7 +24,7 @@ type StartExternalRunRequest struct {
 // MaxExternalLease is an error with CodeInvalid.
 func (n *StartExternalRunRequest) Lease() (time.Duration, error) {
 	if n.LeaseSeconds < 0 || n.LeaseSeconds > int64(MaxExternalLease/time.Second) {
-		return 0, InvalidField("lease_seconds", "%d is outside 0 (a day) to %d (30 days)", n.LeaseSeconds, MaxExternalLease/time.Second)
+		return 0, InvalidField("lease_seconds", "%s (0 means a day)", words.OutOfRange("lease_seconds", n.LeaseSeconds, 0, int64(MaxExternalLease/time.Second)))
 	}
 	return time.Duration(n.LeaseSeconds) * time.Second, nil
 }

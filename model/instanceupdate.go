@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"berth/runtime/process"
+	"berth/words"
 )
 
 // UpdateInstanceRequest changes the fields of an instance that are present. Of the options in Spec and PolicyRequest,
@@ -97,7 +98,7 @@ func (s *RunSpec) CheckIdleTimeout(requested *Spec, gpuCount int) error {
 	case hasOwnWarning && s.IdleTimeout == 0:
 		return InvalidField("idle_warn_seconds", "the instance has no idle timeout, so there is no stop to warn of")
 	case hasOwnWarning && *requested.IdleWarn >= s.IdleTimeout:
-		return InvalidField("idle_warn_seconds", "%d isn't less than the idle timeout of %d", *requested.IdleWarn, s.IdleTimeout)
+		return InvalidField("idle_warn_seconds", "%s isn't less than the idle timeout of %s", words.Seconds(*requested.IdleWarn), words.Seconds(s.IdleTimeout))
 	}
 	return nil
 }
@@ -175,7 +176,7 @@ func (r *Resources) IsWithin(other *Resources) bool {
 type Remedy struct {
 	Field   string `json:"field" doc:"in the request that changes the instance, such as resources.memory_mib"`
 	Value   int64  `json:"value"`
-	Amount  string `json:"amount" doc:"the value for people, such as: 4GiB of memory"`
+	Amount  string `json:"amount" doc:"the value for people, such as: 4 GB of memory"`
 	Command string `json:"command" doc:"changes the instance and starts it again"`
 }
 
@@ -186,7 +187,7 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts) *Remedy {
 	var flag string
 	double := func(field, name, noun string, had, has, most int64, format func(int64) string) {
 		if value := max(has, min(2*had, most)); value > had {
-			r, flag = &Remedy{Field: field, Value: value, Amount: format(value) + " " + noun}, "--"+name+" "+format(value)
+			r, flag = &Remedy{Field: field, Value: value, Amount: words.Amount(field, value) + " " + noun}, "--"+name+" "+format(value)
 		}
 	}
 	had, has := &run.Resources, &i.Resources

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"berth/words"
 )
 
 // Amounts of money are int64 micro-USD. Only HTTP APIs and command line convert to and from
@@ -83,7 +85,7 @@ func ParseUSD(field, text string) (micro int64, err error) {
 	}
 	micro, err = strconv.ParseInt(whole+frac+strings.Repeat("0", 6-len(frac)), 10, 64)
 	if err != nil || micro > MaxMoney {
-		return 0, InvalidField(field, "%.40q is above %s", text, FormatUSD(MaxMoney))
+		return 0, InvalidField(field, "%.40q is above %s", text, words.Money(MaxMoney))
 	}
 	return micro, nil
 }

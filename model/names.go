@@ -183,7 +183,7 @@ func validateEnvName(field, name string) error {
 	case !envName.MatchString(name):
 		return InvalidField(field, "%q can't be the name of an environment variable: use letters, digits and _ . -, beginning with a letter or _", name)
 	case gpu.IsRuntimeVariable(name):
-		return InvalidField(field, "%s is reserved: berth itself gives a container its GPUs and their driver; resources.gpu_count says how many", name)
+		return InvalidField(field, "%s is reserved: berth itself gives a container its GPUs and their driver; choose their number with --gpus", name)
 	}
 	return nil
 }

@@ -3,8 +3,9 @@ package model
 import (
 	"cmp"
 	"fmt"
-	"strconv"
 	"time"
+
+	"berth/words"
 )
 
 // AutoAccept says which hardware of workers gets runs without the acceptance of a cluster admin.
@@ -53,21 +54,21 @@ type Offer struct {
 func (o Offer) String() string {
 	switch o.Kind {
 	case OfferGPU:
-		return fmt.Sprintf("%s %s with %d MiB (%s)", o.Vendor, o.Name, o.Amount, o.GPU)
+		return fmt.Sprintf("%s %s with %s (%s)", o.Vendor, o.Name, words.Size(o.Amount), o.GPU)
 	case OfferSlices:
-		return fmt.Sprintf("%d × %s %s with %d MiB (on %s)", o.Count, o.Vendor, o.Name, o.Amount, o.GPU)
+		return fmt.Sprintf("%d × %s %s with %s (on %s)", o.Count, o.Vendor, o.Name, words.Size(o.Amount), o.GPU)
 	case OfferCPU:
-		return strconv.FormatFloat(float64(o.Amount)/1000, 'f', -1, 64) + " cores"
+		return words.Cores(o.Amount)
 	case OfferSharing:
 		return "GPU sharing (" + o.Name + ")"
 	case OfferFaultyGPUs:
-		return "runs on faulty GPUs (on_fault observe)"
+		return "runs on faulty GPUs"
 	case OfferMemberImages:
 		return "images of members"
 	case OfferShare:
 		return "share " + o.Name + " for " + cmp.Or(o.Workspace, "all workspaces")
 	}
-	return fmt.Sprintf("%d MiB %s", o.Amount, o.Kind)
+	return fmt.Sprintf("%s of %s", words.Size(o.Amount), o.Kind)
 }
 
 // ReportParts is a set of the parts of a Report that contain offers.

@@ -81,7 +81,7 @@ func (s *RunSpec) validateShares() error {
 	type mountPoint struct{ path, owner string }
 	var used []mountPoint
 	if dir := s.DataDir(); dir != "" {
-		used = append(used, mountPoint{path.Clean(dir), "the data directory (volume_path)"})
+		used = append(used, mountPoint{path.Clean(dir), "the data directory"})
 	}
 	for _, m := range s.Shares {
 		if err := m.Validate(); err != nil {

@@ -33,7 +33,7 @@ func TestSharesOfATemplate(t *testing.T) {
 		says   string
 	}{
 		{[]ShareMount{{"a", "/shares/a"}, {"b", "/dataset"}}, ""}, {many[:MaxShares], ""}, {many, "at most 32"},
-		{[]ShareMount{{"a", "/data"}}, "the data directory (volume_path) is at /data"}, {[]ShareMount{{"a", "/data/x"}}, "the data directory"},
+		{[]ShareMount{{"a", "/data"}}, "the data directory is at /data"}, {[]ShareMount{{"a", "/data/x"}}, "the data directory"},
 		{[]ShareMount{{"a", "/shares"}, {"b", "/shares/b"}}, "share a is at /shares"},
 		{[]ShareMount{{"a", "/x/y"}, {"b", "/x"}}, "share a is at /x/y: choose another target, as in b:/TARGET"},
 	} {

@@ -196,9 +196,9 @@ func TestClosestHost(t *testing.T) {
 
 // A message names neither runs nor owners that the reader may not see.
 func TestHiddenHolders(t *testing.T) {
-	all := holders{{run: "a", milli: 1000}, {run: "b", milli: 500}}
-	for n, want := range []string{"", "1 run of another workspace (1)", "2 runs of other workspaces (1.5)"} {
-		if got := describeHolders(statetest.New().View(), all[:n], nil); got != want {
+	all := holders{{run: "a", amount: 1000}, {run: "b", amount: 500}}
+	for n, want := range []string{"", "1 run of another workspace (1 GPU)", "2 runs of other workspaces (1.5 GPUs)"} {
+		if got := describeHolders(statetest.New().View(), all[:n], gpuFilter, nil); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state"
+	"berth/words"
 )
 
 // Code names the reason why a run isn't placed. Codes are part of the API.
@@ -111,8 +112,8 @@ func explainCapacity(hosts []host, d *demand, f *filter, candidates []candidate)
 	if d.count > 0 {
 		among = fmt.Sprintf(" with %d %s", d.count, kindText(d, d.count))
 	}
-	return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("no node%s offers %s; the most is %s",
-		among, f.format(f.requested(d)), f.format(largest))}
+	needs, most := formatPair(f, f.requested(d), largest)
+	return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("no node%s offers %s; the most is %s", among, needs, most)}
 }
 
 // missingSliceText says that the requested MIG profile is missing, though the cluster may have
@@ -156,7 +157,7 @@ func inventory(hosts []host) string {
 	}
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(devices)) {
-		parts = append(parts, fmt.Sprintf("%d × %s on %s", devices[name], name, countOf(nodes[name], "node")))
+		parts = append(parts, fmt.Sprintf("%d × %s on %s", devices[name], name, words.Count(nodes[name], "node")))
 	}
 	for _, name := range slices.Sorted(maps.Keys(unusable)) {
 		parts = append(parts, fmt.Sprintf("%d × %s", unusable[name], name))
@@ -178,9 +179,16 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	c := d.candidateOn(&hosts[i])
 	for _, f := range filters {
 		if !f.canEverPass(c) {
+			why := "is too small"
+			if f.describe != nil {
+				why = f.describe(c)
+			} else if f != gpuFilter {
+				has, needs := formatPair(f, f.capacity(c), f.requested(d))
+				why = "has " + has + ", and the run needs " + needs
+			}
 			return &Reason{Code: CodeWaitingForVolume, Message: fmt.Sprintf(
-				"its volume is on node %s, which can never run it (%s, even when idle); ask for less, move the volume, or start with a fresh one",
-				c.host.node.Name, f.describe(c))}
+				"its volume is on node %s, which can never run it, because the node %s; ask for less, move the volume, or start with a fresh one",
+				c.host.node.Name, why)}
 		}
 	}
 	if closed := statusText(c.host.node.Status); closed != "" {
@@ -191,35 +199,41 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	return nil
 }
 
-// explainBusy counts the hosts by the first filter that they fail. The code of the result comes from the host that is
+// explainBusy groups the hosts by the first filter that they fail. The code of the result comes from the host that is
 // closest to fitting: the host that gets furthest in the list of filters.
 func explainBusy(hosts []host, d *demand) *Reason {
 	closest, reached := schedulableFilter, -1
 	filters := append(slices.Clone(filters), reservedFilter)
-	counts := make([]map[string]int, len(filters))
+	failing := make([]map[string][]string, len(filters)) // for each filter: description → names of the hosts
 	largest := make([]int64, len(filters))
 	for i := range hosts {
 		c := d.candidateOn(&hosts[i])
 		f := cmp.Or(firstFailedFilter(c), reservedFilter)
-		at := slices.Index(filters, f)
-		if counts[at] == nil {
-			counts[at] = map[string]int{}
+		at, label := slices.Index(filters, f), ""
+		if failing[at] == nil {
+			failing[at] = map[string][]string{}
 		}
-		counts[at][f.describe(c)]++
-		if f.available != nil {
+		if f.describe != nil {
+			label = f.describe(c)
+		} else {
 			largest[at] = max(largest[at], f.available(c))
 		}
+		failing[at][label] = append(failing[at][label], c.host.node.Name)
 		if at > reached && canEverFit(c) {
 			closest, reached = f, at
 		}
 	}
 	var parts []string
 	for at, f := range filters {
-		for _, label := range slices.Sorted(maps.Keys(counts[at])) {
-			parts = append(parts, fmt.Sprintf("%d %s%s", counts[at][label], label, maxAvailableText(f, largest[at])))
+		for _, label := range slices.Sorted(maps.Keys(failing[at])) {
+			names := failing[at][label]
+			if label == "" {
+				label = describeLack(f, d, largest[at], len(names) > 1)
+			}
+			parts = append(parts, sentenceAbout(names, label))
 		}
 	}
-	message := countOf(len(hosts), "node") + ": " + strings.Join(parts, ", ")
+	message := strings.Join(parts, "; ")
 	if closest == storageFilter {
 		message += detachedText(hosts)
 	}
@@ -231,7 +245,7 @@ func summaryOf(f *filter, d *demand) string {
 	switch f.code {
 	case CodeWaitingForGPU:
 		if !d.wantsWholeDevices() {
-			return fmt.Sprintf("it waits for %d/1000 of %d %s", d.milli, d.count, kindText(d, d.count))
+			return fmt.Sprintf("it waits for %s of %d %s", words.Percent(int64(d.milli)), d.count, kindText(d, d.count))
 		}
 		return fmt.Sprintf("it waits for %d free %s on one node", d.count, kindText(d, d.count))
 	case CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage:
@@ -264,25 +278,6 @@ func detachedText(hosts []host) string {
 	return fmt.Sprintf("; detached volumes have %s, removing them makes room", storage(sum))
 }
 
-// maxAvailableText says how much the best of the refused nodes has free.
-func maxAvailableText(f *filter, largest int64) string {
-	switch {
-	case f == gpuFilter:
-		return fmt.Sprintf(" (at most %d)", largest)
-	case f.format != nil:
-		return " (at most " + f.format(largest) + ")"
-	}
-	return ""
-}
-
-// countOf writes a number with a noun, such as "1 node" or "2 nodes".
-func countOf(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
 // CheckPossible returns why the registered nodes could never run a number of equal runs at the same time; nil: they
 // could, or a node hasn't reported its resources.
 func (p *Planner) CheckPossible(view state.View, request Request, runs int) *model.Error {
@@ -312,4 +307,50 @@ func explainImpossibleRuns(hosts []host, d *demand, runs int) *Reason {
 		return reason
 	}
 	return gangTooLarge(hosts, d, runs, possible)
+}
+
+// sentenceAbout joins the name of one host, or the number of several hosts, with a description that begins with "has" or
+// "is".
+func sentenceAbout(names []string, description string) string {
+	if len(names) == 1 {
+		return names[0] + " " + description
+	}
+	verb, rest, _ := strings.Cut(description, " ")
+	return fmt.Sprintf("%d nodes %s %s", len(names), map[string]string{"has": "have", "is": "are"}[verb], rest)
+}
+
+// describeLack says that hosts have too little of the resource of a filter without describe. free is the largest amount
+// that one of the hosts has.
+func describeLack(f *filter, d *demand, free int64, areSeveral bool) string {
+	only := "only"
+	if areSeveral {
+		only = "at most"
+	}
+	if f != gpuFilter {
+		has, needs := formatPair(f, free, f.requested(d))
+		if free <= 0 {
+			has, only = has[strings.LastIndex(has, " ")+1:], "no" // the noun, such as "memory"
+		}
+		return fmt.Sprintf("has %s %s free, and the run needs %s", only, has, needs)
+	}
+	kind := "free " + kindText(d, max(1, int(free)))
+	if !d.wantsWholeDevices() {
+		kind = kindText(d, max(1, int(free))) + " with " + words.Percent(int64(d.milli)) + " free"
+	}
+	switch {
+	case free > 0:
+		return fmt.Sprintf("has %s %d %s, and the run needs %d", only, free, kind, d.count)
+	case d.count > 1:
+		return fmt.Sprintf("has no %s, and the run needs %d", kind, d.count)
+	}
+	return "has no " + kind
+}
+
+// formatPair returns two amounts of cores, memory or storage that a message compares, such as "1 GB of memory" and "2 GB".
+func formatPair(f *filter, a, b int64) (string, string) {
+	if f == cpuFilter {
+		return words.Cores(a), words.Cores(b)
+	}
+	first, second := words.Sizes(a, b)
+	return strings.Replace(f.format(a), words.Size(a), first, 1), second
 }

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 
 	"berth/gpu"
@@ -14,6 +13,7 @@ import (
 	"berth/scheduler/score"
 	"berth/state"
 	"berth/state/fit"
+	"berth/words"
 )
 
 // filter is one condition that a host must meet for a run. The filters of resources compare amounts, so that a
@@ -21,7 +21,7 @@ import (
 type filter struct {
 	code     Code                     // of runs that wait because of this filter
 	problems fit.Problems             // a host with one of these fails; 0: the amounts or isPossible decide
-	describe func(c candidate) string // why a host fails, such as "without GPU sharing" in "3 without GPU sharing"
+	describe func(c candidate) string // why a host fails, such as "has no GPU sharing"; begins with "has" or "is"; nil: see describeLack
 	// isPossible reports whether the host can ever meet a condition that isn't an amount; nil: each host can.
 	isPossible func(c candidate) bool
 
@@ -67,7 +67,7 @@ var filters = []*filter{volumeFilter, schedulableFilter, sharedDirFilter, kindFi
 var volumeFilter = &filter{
 	code:       CodeWaitingForVolume,
 	isPossible: func(c candidate) bool { return c.demand.acceptsNode(c.host) },
-	describe:   func(candidate) string { return "without the volume" },
+	describe:   func(candidate) string { return "is not the node of the volume" },
 }
 
 var schedulableFilter = &filter{
@@ -76,9 +76,9 @@ var schedulableFilter = &filter{
 	describe: func(c candidate) string {
 		text := statusText(c.host.node.Status)
 		if c.host.node.Reason != "" && text == statusText(fit.NodeNotReady) {
-			text += " (" + c.host.node.Reason + ")"
+			text += " (" + words.Reason(c.host.node.Reason) + ")"
 		}
-		return text
+		return "is " + text
 	},
 }
 
@@ -92,15 +92,15 @@ var kindFilter = &filter{
 	describe: func(c candidate) string {
 		switch {
 		case !c.host.node.HasReportedDevices:
-			return "without a GPU report yet"
+			return "has reported no GPUs yet"
 		case c.matching == 0 && c.missing > 0:
-			return fmt.Sprintf("whose driver doesn't list its %s at the moment", kindText(c.demand, c.missing))
+			return fmt.Sprintf("has %s that the driver doesn't list at the moment", kindText(c.demand, 0))
 		case c.matching == 0 && c.unusableReason != "":
-			return fmt.Sprintf("whose %s can't be used (%s)", kindText(c.demand, 0), c.unusableReason)
+			return fmt.Sprintf("has %s that can't be used (%s)", kindText(c.demand, 0), c.unusableReason)
 		case c.matching == 0:
-			return "without " + kindText(c.demand, 0)
+			return "has no " + kindText(c.demand, 0)
 		default:
-			return fmt.Sprintf("with only %d %s", c.matching, kindText(c.demand, c.matching))
+			return fmt.Sprintf("has only %d %s", c.matching, kindText(c.demand, c.matching))
 		}
 	},
 }
@@ -110,7 +110,7 @@ var gpuSharingFilter = &filter{
 	code:       CodeSharingOff,
 	problems:   fit.SharingOff,
 	isPossible: func(c candidate) bool { return c.problems&fit.SharingOff == 0 || !c.host.node.HasReportedDevices },
-	describe:   func(candidate) string { return "without GPU sharing" },
+	describe:   func(candidate) string { return "has no GPU sharing" },
 }
 
 var gpuFilter = &filter{
@@ -118,12 +118,6 @@ var gpuFilter = &filter{
 	requested: kindFilter.requested,
 	available: func(c candidate) int64 { return int64(len(c.freeDevices)) },
 	capacity:  kindFilter.capacity,
-	describe: func(c candidate) string {
-		if c.demand.wantsWholeDevices() {
-			return fmt.Sprintf("without %d free %s", c.demand.count, kindText(c.demand, c.demand.count))
-		}
-		return fmt.Sprintf("without %d/1000 of %d %s free", c.demand.milli, c.demand.count, kindText(c.demand, c.demand.count))
-	},
 }
 
 var cpuFilter = &filter{
@@ -132,8 +126,7 @@ var cpuFilter = &filter{
 	requested: func(d *demand) int64 { return d.request.Resources.CPUMilli },
 	available: func(c candidate) int64 { return c.host.free.CPUMilli },
 	capacity:  func(c candidate) int64 { return c.host.node.Total.CPUMilli },
-	format:    cores,
-	describe:  func(c candidate) string { return "without " + cores(c.demand.request.Resources.CPUMilli) + " free" },
+	format:    words.Cores,
 }
 
 var memoryFilter = &filter{
@@ -143,7 +136,6 @@ var memoryFilter = &filter{
 	available: func(c candidate) int64 { return c.host.free.MemoryMiB },
 	capacity:  func(c candidate) int64 { return c.host.node.Total.MemoryMiB },
 	format:    memory,
-	describe:  func(c candidate) string { return "without " + memory(c.demand.request.Resources.MemoryMiB) + " free" },
 }
 
 var storageFilter = &filter{
@@ -153,20 +145,19 @@ var storageFilter = &filter{
 	available: func(c candidate) int64 { return max(0, c.host.free.StorageMiB) + c.demand.existingStorage(c.host) },
 	capacity:  func(c candidate) int64 { return max(c.host.node.Total.StorageMiB, c.demand.existingStorage(c.host)) },
 	format:    storage,
-	describe:  func(c candidate) string { return "without " + storage(c.demand.request.Resources.StorageMiB) + " free" },
 }
 
 var fullFilter = &filter{
 	code:     CodeWaitingForNode,
 	problems: fit.NodeFull,
-	describe: func(candidate) string { return fmt.Sprintf("with the maximum of %d runs", fit.MaxRuns) },
+	describe: func(candidate) string { return fmt.Sprintf("has the maximum of %d runs", fit.MaxRuns) },
 }
 
 // reservedFilter describes hosts on which the run would fit if no resources were reserved for other runs. It isn't in
 // filters: only explainBusy sees the hosts without their reserved places.
 var reservedFilter = &filter{
 	code:     CodeWaitingForTurn,
-	describe: func(candidate) string { return "whose free place is reserved for another run" },
+	describe: func(candidate) string { return "has a free place that is reserved for another run" },
 }
 
 // firstFailedFilter returns the first filter that fails; nil: the run fits on the host.
@@ -179,7 +170,7 @@ func firstFailedFilter(c candidate) *filter {
 	return nil
 }
 
-// kindText names the requested kind of GPU, such as "H100 or A100 of ≥ 40960 MiB" or "GPUs". n
+// kindText names the requested kind of GPU, such as "H100 or A100 with at least 40 GB" or "GPUs". n
 // is the number in front of it, for the plural; 0: no number.
 func kindText(d *demand, n int) string {
 	r := &d.request.Resources
@@ -191,21 +182,14 @@ func kindText(d *demand, n int) string {
 		}
 	}
 	if r.GPUMemoryMiB > 0 {
-		text += fmt.Sprintf(" of ≥ %d MiB", r.GPUMemoryMiB)
+		text += fmt.Sprintf(" with at least %s", words.Size(r.GPUMemoryMiB))
 	}
 	return text
 }
 
-func cores(milli int64) string {
-	if milli == 1000 {
-		return "1 core"
-	}
-	return formatMilli(milli) + " cores"
-}
+func memory(mib int64) string { return words.Size(mib) + " of memory" }
 
-func memory(mib int64) string { return strconv.FormatInt(mib, 10) + " MiB memory" }
-
-func storage(mib int64) string { return strconv.FormatInt(mib, 10) + " MiB storage" }
+func storage(mib int64) string { return words.Size(mib) + " of storage" }
 
 // sharedDirFilter fails for hosts on which a shared directory of the run (a model.Share) is missing or unavailable.
 var sharedDirFilter = &filter{
@@ -215,9 +199,9 @@ var sharedDirFilter = &filter{
 	describe: func(c candidate) string {
 		problem, dir := c.demand.request.Shares.Check(c.host.node.Shares)
 		if problem == fit.ShareMissing {
-			return "without the share " + dir.Name
+			return "has no share " + dir.Name
 		}
-		return fmt.Sprintf("whose share %s is unavailable (%s)", dir.Name, dir.Problem)
+		return fmt.Sprintf("has the share %s, which is unavailable (%s)", dir.Name, dir.Problem)
 	},
 }
 
@@ -336,5 +320,5 @@ func (s scoredHosts) preferImage(best int, scores *score.Scorer) int {
 var imageFilter = &filter{
 	code:     CodeWaitingForImage,
 	problems: fit.ImageMissing,
-	describe: func(c candidate) string { return "without the imported image " + c.demand.request.Image.name },
+	describe: func(c candidate) string { return "has no copy of the imported image " + c.demand.request.Image.name },
 }

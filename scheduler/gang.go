@@ -11,6 +11,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state"
+	"berth/words"
 )
 
 // savedHost is the state of a host and its reserved place before a gang member was placed there, for a rollback. A gang
@@ -222,7 +223,7 @@ func gangTooLarge(hosts []host, d *demand, size, possible int) *Reason {
 			size, d.count, kindText(d, d.count), possible, inventory(hosts))}
 	}
 	return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("the cluster is too small for a gang of %d with %s and %s each: %d members would fit on idle nodes",
-		size, cores(d.request.Resources.CPUMilli), memory(d.request.Resources.MemoryMiB), possible)}
+		size, words.Cores(d.request.Resources.CPUMilli), memory(d.request.Resources.MemoryMiB), possible)}
 }
 
 // maxRunsOn returns how many runs with this demand would fit on a host if the host were idle

@@ -11,6 +11,7 @@ import (
 	"berth/scheduler/score"
 	"berth/state"
 	"berth/state/fit"
+	"berth/words"
 )
 
 // sliceRetryInterval is how long the scheduler orders no MIG slice on a GPU after the node has failed to create a slice
@@ -252,7 +253,7 @@ func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decisio
 	r.impose(res)
 	return Decision{Run: d.request.Run, HasReservation: r.markOwnPlace(d.request.User, res), Reason: &Reason{Code: CodeWaitingForGPU,
 		Message: fmt.Sprintf("room for a %s slice is reserved for the run on %s, where %s must become free first",
-			profile.Name, h.deviceName(best.gpu), countOf(best.inUse, "slice"))}}, true
+			profile.Name, h.deviceName(best.gpu), words.Count(best.inUse, "slice"))}}, true
 }
 
 // explainReservedRoom returns the reason of a run if only the reserved room of another run keeps a slice off a GPU; nil:

@@ -11,6 +11,7 @@ import (
 	"berth/model"
 	"berth/scheduler/queue"
 	"berth/state"
+	"berth/words"
 )
 
 // RunNamer returns the name and the owner of a run's instance; both are empty if the reader may not see the run.
@@ -137,7 +138,7 @@ func (o *outlook) describeEndless(blockers []*allocation) string {
 	}
 	switch {
 	case len(blockers) > 1:
-		return fmt.Sprintf("%s and %s have no end", who, countOf(len(blockers)-1, "other run"))
+		return fmt.Sprintf("%s and %s have no end", who, words.Count(len(blockers)-1, "other run"))
 	case isEnding(first):
 		return who + " takes too long to stop"
 	case first.IsEndPostponed:
@@ -174,11 +175,11 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 func describeNeeds(r *model.Resources) string {
 	switch {
 	case r.IsShared():
-		return fmt.Sprintf("%d/1000 of a GPU", r.GPUShare)
+		return words.GPUs(int64(r.GPUShare))
 	case r.GPUCount > 0:
-		return countOf(r.GPUCount, "GPU")
+		return words.Count(r.GPUCount, "GPU")
 	}
-	return cores(r.CPUMilli) + " and " + memory(r.MemoryMiB)
+	return words.Cores(r.CPUMilli) + " and " + memory(r.MemoryMiB)
 }
 
 // change is a setting that the owner of a waiting run could choose.
@@ -245,9 +246,11 @@ const (
 // possibleChanges returns a list for each kind of change, the smallest change first. No list is empty.
 func possibleChanges(run *model.Run, hosts []host) (kinds [][]change) {
 	var durations, counts, fewerCores, lessMemory []change
+	// The message of a run that waits for a reservation has its own max duration already (describeObstacle).
+	hasHint := strings.Contains(run.Message, "with --max-duration ")
 	for _, text := range strings.Fields("24h 12h 8h 6h 4h 3h 2h 1h 30m 15m") {
 		d, _ := time.ParseDuration(text) // the texts are valid
-		if seconds := int64((d + adviceLifetime).Seconds()); run.Spec.MaxDuration == 0 || seconds < run.Spec.MaxDuration {
+		if seconds := int64((d + adviceLifetime).Seconds()); !hasHint && (run.Spec.MaxDuration == 0 || seconds < run.Spec.MaxDuration) {
 			durations = append(durations, change{"--max-duration " + text, func(r *model.Run) { r.Spec.MaxDuration = seconds }})
 		}
 	}

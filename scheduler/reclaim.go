@@ -9,6 +9,7 @@ import (
 
 	"berth/model"
 	"berth/state"
+	"berth/words"
 )
 
 // A run within the guarantee of its workspace that fits nowhere reclaims lent GPUs: the runs in its way, the victims,
@@ -153,11 +154,11 @@ type reclaimPlan struct {
 }
 
 func (p *reclaimPlan) reason(node string) *Reason {
-	text := "it is within the guaranteed GPUs of its workspace, and starts on %s when the runs in its way have ended: runs on lent GPUs get a warning of %d s, then their grace time"
+	text := "it is within the guaranteed GPUs of its workspace, and starts on %s when the runs in its way have ended: runs on lent GPUs get a warning of %s, then their grace time"
 	if p.demand.request.Run == "" { // a dry run
-		text = "it is within the guaranteed GPUs of its workspace, and would start on %s when the runs in its way have ended: runs on lent GPUs would get a warning of %d s, then their grace time"
+		text = "it is within the guaranteed GPUs of its workspace, and would start on %s when the runs in its way have ended: runs on lent GPUs would get a warning of %s, then their grace time"
 	}
-	return &Reason{Code: CodeWaitingForLentGPUs, Message: fmt.Sprintf(text, node, model.ReclaimWarningTime/time.Second)}
+	return &Reason{Code: CodeWaitingForLentGPUs, Message: fmt.Sprintf(text, node, words.Duration(model.ReclaimWarningTime))}
 }
 
 // planReclaim returns a plan for each member; nil: a member has none. The victims of a later member may leave room for

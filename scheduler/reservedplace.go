@@ -8,6 +8,7 @@ import (
 
 	"berth/model"
 	"berth/state/fit"
+	"berth/words"
 )
 
 // reservedPlace differs from the model.Reservation of an admin (calendar.go). A reserved place keeps
@@ -320,7 +321,7 @@ func (d *demand) missing(free *freeResources) (code Code, needed, now string) {
 	case free.devices < int64(d.count):
 		return CodeWaitingForGPU, fmt.Sprintf("%d %s %s free there", d.count, kindText(d, d.count), isOrAre(d.count == 1)), fmt.Sprintf(" (now %d)", free.devices)
 	case free.cpu < wanted.CPUMilli:
-		return CodeWaitingForCPU, cores(wanted.CPUMilli) + " " + isOrAre(wanted.CPUMilli == 1000) + " free there", " (now " + cores(free.cpu) + ")"
+		return CodeWaitingForCPU, words.Cores(wanted.CPUMilli) + " " + isOrAre(wanted.CPUMilli == 1000) + " free there", " (now " + words.Cores(free.cpu) + ")"
 	case free.memory < wanted.MemoryMiB:
 		return CodeWaitingForMemory, memory(wanted.MemoryMiB) + " is free there", " (now " + memory(free.memory) + ")"
 	}

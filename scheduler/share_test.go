@@ -37,8 +37,8 @@ func TestPlacementByShares(t *testing.T) {
 		{"apart", []NodeInfo{withShares("a", imagenet), withShares("b", faces)}, "vision", []string{"imagenet", "faces"}, "", CodeShareAbsent,
 			"no node has all shares of the run; faces is on b; imagenet is on a"},
 		{"unavailable", []NodeInfo{withShares("a"), withShares("b", broken)}, "", []string{"imagenet"}, "", CodeWaitingForShare,
-			"2 nodes: 1 whose share imagenet is unavailable (nothing is mounted), 1 without the share imagenet"},
-		{"unknown while a node is silent", []NodeInfo{silent}, "", []string{"imagenet"}, "", CodeWaitingForShare, "1 node: 1 without the share imagenet"},
+			"a has no share imagenet; b has the share imagenet, which is unavailable (nothing is mounted)"},
+		{"unknown while a node is silent", []NodeInfo{silent}, "", []string{"imagenet"}, "", CodeWaitingForShare, "s has no share imagenet"},
 	} {
 		var mounts []model.ShareMount
 		for _, name := range test.needs {

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 
 	"berth/model"
 	"berth/scheduler/queue"
 	"berth/state"
 	"berth/state/fit"
+	"berth/words"
 )
 
 // waitCache has results that DescribeWait needs for many runs. They are valid for one version of the state.
@@ -49,7 +49,7 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 	c := d.candidateOn(h)
 	for _, f := range c.shortages() {
 		text := c.describeShortage(f)
-		if names := describeHolders(view, c.findHolders(view, f), nameOf); names != "" {
+		if names := describeHolders(view, c.findHolders(view, f), f, nameOf); names != "" {
 			text += ": " + names
 		}
 		parts = append(parts, text)
@@ -142,17 +142,14 @@ func (c candidate) shortages() (short []*filter) {
 
 // describeShortage says how much of a filter's resource is free on the host, and how much the run needs.
 func (c candidate) describeShortage(f *filter) string {
-	node, want := c.host.node, &c.demand.request.Resources
-	switch f {
-	case gpuFilter:
+	if f == gpuFilter {
 		return c.describeGPUs()
-	case cpuFilter:
-		return fmt.Sprintf("%s has %s of %s free, and the run needs %s", node.Name, formatMilli(c.host.free.CPUMilli), cores(node.Total.CPUMilli), formatMilli(want.CPUMilli))
-	case memoryFilter:
-		return fmt.Sprintf("%s has %d of %s free, and the run needs %d", node.Name, c.host.free.MemoryMiB, memory(node.Total.MemoryMiB), want.MemoryMiB)
 	}
-	return fmt.Sprintf("%s has %d of %s free, and the run needs %d%s", node.Name, f.available(c), storage(node.Total.StorageMiB), want.StorageMiB,
-		detachedText([]host{*c.host}))
+	text := c.host.node.Name + " " + describeLack(f, c.demand, max(0, f.available(c)), false)
+	if f == storageFilter {
+		text += detachedText([]host{*c.host})
+	}
+	return text
 }
 
 // findHolders returns the runs that use a filter's resource on the host. For storage there are none, because most
@@ -174,7 +171,7 @@ func (c candidate) findHolders(view state.View, f *filter) (all holders) {
 		case f == cpuFilter:
 			all.add(r.ID, r.Resources.CPUMilli)
 		case f == memoryFilter:
-			all.add(r.ID, 1000*r.Resources.MemoryMiB)
+			all.add(r.ID, r.Resources.MemoryMiB)
 		}
 	}
 	return all
@@ -214,7 +211,7 @@ func (c candidate) describeGPUs() string {
 	}
 	gpuShare := ""
 	if !d.wantsWholeDevices() {
-		gpuShare = fmt.Sprintf(" with %d/1000", d.milli)
+		gpuShare = " with " + words.Percent(int64(d.milli))
 	}
 	text := fmt.Sprintf("%s has %d of %d %s%s free, and the run needs %d", h.node.Name, free, c.matching, kind, gpuShare, d.count)
 	if reserved > 0 {
@@ -226,59 +223,61 @@ func (c candidate) describeGPUs() string {
 	return text
 }
 
-// formatMilli writes an amount in thousandths as a decimal number.
-func formatMilli(milli int64) string {
-	return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64)
-}
-
 // holders is the list of the runs that use a resource.
 type holders []holder
 
-// holder is a run that uses an amount of a resource, in thousandths.
+// holder is a run that uses an amount of a resource: thousandths of GPUs or cores, or MiB of memory.
 type holder struct {
 	run, name, owner string // name is empty if the reader of the message isn't allowed to see the run
-	milli            int64
+	amount           int64
 }
 
 // maxNamedHolders limits the length of a message.
 const maxNamedHolders = 5
 
 // add adds an amount that a run uses.
-func (all *holders) add(run string, milli int64) {
+func (all *holders) add(run string, amount int64) {
 	if i := slices.IndexFunc(*all, func(h holder) bool { return h.run == run }); i >= 0 {
-		(*all)[i].milli += milli
+		(*all)[i].amount += amount
 		return
 	}
-	*all = append(*all, holder{run: run, milli: milli})
+	*all = append(*all, holder{run: run, amount: amount})
 }
 
-// describeHolders names the holders with the largest amounts, as in "g8 (root, 7), notebook (anna, 1)".
-func describeHolders(view state.View, all holders, nameOf RunNamer) string {
+// describeHolders names the holders with the largest amounts, as in "g8 (root, 7 GPUs), notebook (anna, 1 GPU)".
+func describeHolders(view state.View, all holders, f *filter, nameOf RunNamer) string {
+	format := words.GPUs
+	switch f {
+	case cpuFilter:
+		format = words.Cores
+	case memoryFilter:
+		format = words.Size
+	}
 	for i := range all {
 		if r := view.Run(all[i].run); r != nil {
 			all[i].name, all[i].owner = nameOf(r)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b holder) int { return cmp.Or(cmp.Compare(b.milli, a.milli), cmp.Compare(a.name, b.name)) })
+	slices.SortStableFunc(all, func(a, b holder) int { return cmp.Or(cmp.Compare(b.amount, a.amount), cmp.Compare(a.name, b.name)) })
 	var parts []string
-	more, hidden, hiddenMilli := 0, 0, int64(0)
+	more, hidden, hiddenAmount := 0, 0, int64(0)
 	for _, h := range all {
 		switch {
 		case h.name == "":
-			hidden, hiddenMilli = hidden+1, hiddenMilli+h.milli
+			hidden, hiddenAmount = hidden+1, hiddenAmount+h.amount
 		case len(parts) == maxNamedHolders:
 			more++
 		default:
-			parts = append(parts, fmt.Sprintf("%s (%s, %s)", h.name, h.owner, formatMilli(h.milli)))
+			parts = append(parts, fmt.Sprintf("%s (%s, %s)", h.name, h.owner, format(h.amount)))
 		}
 	}
 	if more > 0 {
 		parts = append(parts, fmt.Sprintf("%d more", more))
 	}
 	if hidden == 1 {
-		parts = append(parts, fmt.Sprintf("1 run of another workspace (%s)", formatMilli(hiddenMilli)))
+		parts = append(parts, fmt.Sprintf("1 run of another workspace (%s)", format(hiddenAmount)))
 	} else if hidden > 1 {
-		parts = append(parts, fmt.Sprintf("%d runs of other workspaces (%s)", hidden, formatMilli(hiddenMilli)))
+		parts = append(parts, fmt.Sprintf("%d runs of other workspaces (%s)", hidden, format(hiddenAmount)))
 	}
 	return strings.Join(parts, ", ")
 }

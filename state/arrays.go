@@ -13,6 +13,7 @@ import (
 	"berth/state/billing"
 	"berth/state/fit"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // An array (model.Array) is created, started, stopped, changed and deleted by the commands for instances. These commands
@@ -183,7 +184,7 @@ func (u *arrayUpdate) checkBudget() {
 func (u *arrayUpdate) stopForBudget() {
 	u.StopReason = string(model.CodeArrayBudget)
 	u.StopMessage = fmt.Sprintf("its budget pays for no more, %s are spent: to run the other members, raise the budget: berth job submit %s --again --budget AMOUNT",
-		model.FormatUSD(u.books().ArrayAccount(u.inst.ID).Spent), u.inst.Name)
+		words.Money(u.books().ArrayAccount(u.inst.ID).Spent), u.inst.Name)
 }
 
 // addMembers fills the window. Limits, budgets and kill switches are checked at the placement, as for all jobs.
@@ -356,7 +357,7 @@ func (t arrayRules) checkBudgetChange(n *model.Instance) error {
 	}
 	if a := t.books().ArrayAccount(n.ID); *n.Budget < a.Spent+a.Reserved {
 		return model.InvalidField("budget_micro_usd", "%s is less than the %s that are spent and the %s that running members have reserved: berth job cancel %s stops all members",
-			model.FormatUSD(*n.Budget), model.FormatUSD(a.Spent), model.FormatUSD(a.Reserved), n.Name)
+			words.ExactMoney(*n.Budget), words.ExactMoney(a.Spent), words.ExactMoney(a.Reserved), n.Name)
 	}
 	return nil
 }

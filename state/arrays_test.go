@@ -160,7 +160,7 @@ func TestArrayBudget(t *testing.T) {
 		t.Fatal("the budget was lowered below the reserved money")
 	}
 	w.want("clock 2h")
-	if out := w.end(2, "stopped reason=lease_expired lived=61m"); !strings.Contains(out, "its budget pays for no more, 1.20 USD are spent") {
+	if out := w.end(2, "stopped reason=lease_expired lived=61m"); !strings.Contains(out, "its budget pays for no more, $1.20 are spent") {
 		t.Fatal(out)
 	}
 	w.wantStates("ssfc", model.StatusFailed, string(model.CodeArrayBudget))
@@ -187,7 +187,7 @@ func TestArrayBudgetIsShared(t *testing.T) {
 func TestArrayMemberWaitsForWholeShare(t *testing.T) {
 	w := newArrayWorld(t, "\nprice gpu:A100=3.60", "array=0-1 budget=0.72")
 	w.start(0, 0)
-	w.want("place <1>@n1/GPU-1", "the run needs at least 0.60 USD")
+	w.want("place <1>@n1/GPU-1", "the run needs at least $0.60")
 	w.want("clock 10m")
 	w.end(0, "succeeded exit=0 lived=9m")
 	w.start(1, 1)

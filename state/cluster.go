@@ -12,6 +12,7 @@ import (
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // clusters has one row: the settings that the members of the cluster share.
@@ -98,7 +99,7 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	t.addEventOf("cluster.updated", &n, "", "cluster "+n.Name+" updated")
 	for node := range nodes.Scan(t, "id") {
 		if n.AutoAccept == model.AutoAcceptAlways && node.HasWaitingHardware() {
-			t.nodes.acceptOffers(node, "by "+t.env.Principal+" (auto_accept)")
+			t.nodes.acceptOffers(node, "by "+t.env.Principal+", who has switched on the automatic acceptance")
 		}
 	}
 	killSwitchEvent(t, n.ID, "", "the cluster", old.KillSwitch, n.KillSwitch)
@@ -145,7 +146,7 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 
 func checkClusterLimit(l *model.Limit, n *int64) error {
 	if !l.IsForCluster {
-		return cmp.Or[error](checkDefaultLimit(l, n), model.InvalidField(l.Name, "applies to one workspace: set it there, or in new_workspace_defaults"))
+		return cmp.Or[error](checkDefaultLimit(l, n), model.InvalidField(l.Name, "applies to one workspace: set it there, or in the defaults of new workspaces"))
 	}
 	return nil
 }
@@ -189,7 +190,7 @@ func (c *ResetClock) apply(t *entryTx) error {
 	clusters.Put(t, &n)
 	t.result.Object = n.ID
 	t.addEventOf("cluster.clock_reset", &n, "",
-		fmt.Sprintf("%s set the cluster's time back by %s, to that of the leader's clock", t.env.Principal, ahead.Round(time.Second)))
+		fmt.Sprintf("%s set the cluster's time back by %s, to that of the leader's clock", t.env.Principal, words.Duration(ahead)))
 	return nil
 }
 

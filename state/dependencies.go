@@ -10,6 +10,7 @@ import (
 
 	"berth/model"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // An instance with dependencies (Instance.After) is a dependent. Its pending run stays out of the queue until all
@@ -186,11 +187,11 @@ func describeEnd(run *model.Run) string {
 	case run.Phase == model.PhaseStopped && run.Reason == model.ReasonStopRequested:
 		return "was cancelled"
 	case run.Phase == model.PhaseStopped:
-		return "was stopped (" + run.Reason + ")"
+		return "was stopped (" + words.Reason(run.Reason) + ")"
 	case run.Reason == model.ReasonExited && run.ExitCode != nil:
 		return fmt.Sprintf("has failed with exit code %d", *run.ExitCode)
 	}
-	return "has failed (" + run.Reason + ")"
+	return "has failed (" + words.Reason(run.Reason) + ")"
 }
 
 // remedy returns what the owner of a dependent can do about the problem of a job.

@@ -9,6 +9,7 @@ import (
 	"berth/model"
 	"berth/state/fit"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 var devices = &memdb.Table[gpu.Device]{Name: "devices", Indexes: []memdb.Index[gpu.Device]{
@@ -84,9 +85,9 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 	case problems&fit.DeviceRemoved != 0:
 		return "waiting_for_gpu", fmt.Sprintf("%s is being removed to make room for another slice", t.name(d))
 	case problems&fit.DeviceMismatch != 0:
-		return "device_mismatch", fmt.Sprintf("%s with %d MiB doesn't match the request", t.name(d), d.MemoryMiB)
+		return "device_mismatch", fmt.Sprintf("%s with %s doesn't match the request", t.name(d), words.Size(d.MemoryMiB))
 	case problems&fit.DeviceFull != 0:
-		return "waiting_for_gpu", fmt.Sprintf("%s has %d of 1000 milli held, %d are needed", t.name(d), device.HeldMilli, milli)
+		return "waiting_for_gpu", fmt.Sprintf("other runs hold %s of %s, and the run needs %s", words.Percent(int64(device.HeldMilli)), t.name(d), words.Percent(int64(milli)))
 	case problems&fit.DeviceRelated != 0:
 		return "waiting_for_gpu", fmt.Sprintf("%s is held through its parent or its slices", t.name(d))
 	}
@@ -139,7 +140,7 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 		n.Holders = slices.Delete(n.Holders, i, i+1)
 	}
 	t.put(&n)
-	e := model.Event{Type: "device.released", Object: d.UUID, Run: rel.Run, Node: node, Message: "run " + rel.Run + " has released it"}
+	e := model.Event{Type: "device.released", Object: d.UUID, Run: rel.Run, Node: node, Message: "its run has released " + t.devices.name(d)}
 	if rel.Stuck {
 		e.Type, e.Reason, e.Message = "device.stuck", "release_unconfirmed", t.name(&n)+": "+rel.Message
 	}

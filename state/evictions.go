@@ -11,6 +11,7 @@ import (
 	"berth/model"
 	"berth/state/fit"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // EvictRuns stops runs because their GPUs are broken. The runs start again on other GPUs. The leader proposes runs that
@@ -256,9 +257,9 @@ func describeFault(in memdb.Reader, d *gpu.Device) string {
 	case d.IsLost():
 		return fmt.Sprintf("its %s is lost since %s", name, since)
 	case problem.Severity.IsBroken():
-		return fmt.Sprintf("its %s is broken since %s (%s)", name, since, problem.Reason)
+		return fmt.Sprintf("its %s is broken since %s (%s)", name, since, words.Reason(problem.Reason))
 	}
-	return fmt.Sprintf("its %s needs a repair since %s (%s)", name, since, problem.Reason)
+	return fmt.Sprintf("its %s needs a repair since %s (%s)", name, since, words.Reason(problem.Reason))
 }
 
 // describeSharedGPU returns which GPU of a run a process outside of berth uses too; empty: none.
@@ -315,7 +316,7 @@ func (t deviceRules) explainBroken(d *gpu.Device) {
 	}
 	reason := t.name(d) + " was lost"
 	if !d.IsLost() {
-		reason = fmt.Sprintf("%s was broken (%s)", t.name(d), d.Reason)
+		reason = fmt.Sprintf("%s was broken (%s)", t.name(d), words.Reason(d.Reason))
 	}
 	for _, h := range holdersOf(t, d) {
 		t.books().SetBrokenReason(h.Run, reason)

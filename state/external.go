@@ -7,6 +7,7 @@ import (
 
 	"berth/model"
 	"berth/state/billing"
+	"berth/words"
 )
 
 // An external run is a process that another program runs elsewhere: without a node, devices or an agent. The run counts
@@ -112,7 +113,7 @@ func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
 		return nil, err
 	}
 	if run.Phase.IsTerminal() {
-		return nil, model.Errorf(model.CodeConflict, "external run %s has ended: it is %s (%s)", id, run.Phase, run.Reason)
+		return nil, model.Errorf(model.CodeConflict, "external run %s has ended: it is %s (%s)", id, run.Phase, words.Reason(run.Reason))
 	}
 	return run, nil
 }
@@ -147,7 +148,7 @@ func (c *StartStep) apply(t *entryTx) error {
 		return err
 	}
 	if len(m.Steps) >= model.MaxOpenSteps {
-		return model.Errorf(model.CodeConflict, "run %s has %d open steps, which is the limit: report the cost of finished steps first", run.ID, len(m.Steps))
+		return model.Errorf(model.CodeConflict, "external run %s has %d open steps, which is the limit: report the cost of finished steps first", run.ID, len(m.Steps))
 	}
 	// Check the storage quota (checkSpace) now: EndStep may add a ledger entry, and the quota must not refuse it.
 	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})
@@ -187,7 +188,7 @@ func (c *EndStep) apply(t *entryTx) error {
 	}
 	s := billing.Meters.Get(t, run.ID).FindStep(c.ID)
 	if s == nil {
-		return model.Errorf(model.CodeNotFound, "run %s has no open step %.40q: the cost of a step can be reported once", run.ID, c.ID)
+		return model.Errorf(model.CodeNotFound, "external run %s has no open step %.40q: the cost of a step can be reported once", run.ID, c.ID)
 	}
 	used := model.StepUsage{PromptTokens: c.PromptTokens, CompletionTokens: c.CompletionTokens}
 	if c.Cost != nil {
@@ -217,10 +218,10 @@ func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64)
 	t.deniedWorkspace = run.Workspace
 	t.refusalEvent = &model.Event{Type: "run.cost_refused", Object: run.ID, Workspace: run.Workspace, Run: run.ID, Reason: string(model.CodeCostTooHigh),
 		Message: fmt.Sprintf("user %s has reported that a step of external run %s has cost %s, with an estimate of %s: the report was refused",
-			t.env.Principal, run.ID, model.FormatUSD(cost), model.FormatUSD(s.Estimate()))}
+			t.env.Principal, run.ID, words.ExactMoney(cost), words.ExactMoney(s.Estimate()))}
 	return model.Errorf(model.CodeCostTooHigh, "a cost of %s is too high for step %s, whose estimated cost was %s: %s may report up to %s for this step. "+
 		"Check the unit of the amount. If the amount is right, ask an owner or admin of the workspace, or a cluster admin, to report the cost",
-		model.FormatUSD(cost), s.ID, model.FormatUSD(s.Estimate()), t.env.Principal, model.FormatUSD(most))
+		words.ExactMoney(cost), s.ID, words.ExactMoney(s.Estimate()), t.env.Principal, words.ExactMoney(most))
 }
 
 func (c *EndStep) validate() error {

@@ -15,6 +15,7 @@ import (
 	"berth/state/billing"
 	"berth/state/fit"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // This file has the rules of UpdateInstance, and the hand-over of instances and volumes.
@@ -190,7 +191,7 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 		return t.nameTakenError(w, other)
 	}
 	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
-		return model.InvalidField("resources.storage_mib", "%d is less than the %d of volume %s: a volume can't shrink", n.Resources.StorageMiB, v.SizeMiB, v.ID)
+		return shrinkError(v, n.Resources.StorageMiB)
 	}
 	problems := []error{t.arrays.checkBudgetChange(n), t.checkVisitors(w, old, n)}
 	if n.Project != old.Project {
@@ -233,7 +234,7 @@ func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.I
 		case field.Name == "name":
 			names = append(names, "name (was "+old.Name+")")
 		case field.Name != "to_be_deleted_at":
-			names = append(names, field.Name)
+			names = append(names, words.Field(field.Name))
 		case n.ToBeDeletedAt.IsZero():
 			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" isn't deleted by time any more, changed by "+t.env.Principal)
 		default:
@@ -348,7 +349,7 @@ func MaxDurationBlocker(v View, run *model.Run, seconds int64, by Caller, now ti
 		return run.User + " has started the run and pays for it"
 	}
 	if denial := cmp.Or(checkBlocked(v, v.Workspace(run.Workspace), run.User), checkLimitsWithout(v, run, run)); denial != nil {
-		return "the run couldn't start now (" + string(denial.Code) + ")"
+		return "the run couldn't start now (" + words.Reason(string(denial.Code)) + ")"
 	}
 	if r := findCrossedReservation(v, &n, now); r != nil {
 		return fmt.Sprintf("the run would overlap reservation %s, %s; a max duration that ends before is possible", r.Name, r.Period())

@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"berth/model"
@@ -445,7 +446,7 @@ func (t instanceRules) nameTakenError(w *model.Workspace, old *model.Instance) e
 		remedy += ": berth instance rm " + old.Name
 	}
 	return model.Errorf(model.CodeExists, "instance %q exists in workspace %s: %s has it since %s, and it is %s; %s",
-		old.Name, w.Slug, old.Owner, old.CreatedAt.Format(model.TimeLayout), old.Status, remedy)
+		old.Name, w.Slug, old.Owner, old.CreatedAt.Format(model.TimeLayout), strings.ToLower(string(old.Status)), remedy)
 }
 
 // forgetUpload removes the upload of an instance whose volume has the files: later runs must not replace

@@ -10,6 +10,7 @@ import (
 
 	"berth/model"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 var keys = memdb.NewTable("keys", func(k *model.Key) []byte { return memdb.Key(k.ID) })
@@ -76,7 +77,7 @@ func (c *CreateKey) validate() error {
 	case len(c.Name) > model.MaxText:
 		return model.InvalidField("name", "is longer than %d bytes", model.MaxText)
 	case c.TTLSeconds < 0 || c.TTLSeconds > longest:
-		return model.InvalidField("ttl_seconds", "%d is outside 0 to %d (ten years)", c.TTLSeconds, longest)
+		return model.InvalidField("ttl_seconds", "%s (ten years)", words.OutOfRange("ttl_seconds", c.TTLSeconds, 0, longest))
 	case c.Kind != model.KeyWorkspace && c.Workspace != "":
 		return model.InvalidField("workspace", "a key of kind %s has no workspace", c.Kind)
 	case c.Service && (c.Kind != model.KeyWorkspace || c.User != ""):
@@ -137,7 +138,7 @@ func (t keyRules) checkBounds(what string, b *model.Bounds) error {
 	case b.Outlasts(own):
 		return t.deniedError(what + " is valid longer than " + t.callerCredential() + ", which ends on " + own.ExpiresAt.Format(model.TimeLayout))
 	case !own.Covers(b.AllowedIPs):
-		return t.deniedError(what + " can't be valid for more clients than your API key, which is for " + describeNetworks(own.AllowedIPs) + " (allowed_ips)")
+		return t.deniedError(what + " can't be valid for more clients than your API key, which is for " + describeNetworks(own.AllowedIPs))
 	}
 	return nil
 }
@@ -302,18 +303,18 @@ func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTok
 	var sentences []string
 	if apiKeys+sshKeys+joinTokens > 0 {
 		sentences = append(sentences, fmt.Sprintf("what was issued with API key %s has ended too: %s, %s, %s", first.ID,
-			counted(apiKeys, "API key"), counted(sshKeys, "SSH key"), counted(joinTokens, "join token")))
+			words.Count(apiKeys, "API key"), words.Count(sshKeys, "SSH key"), words.Count(joinTokens, "join token")))
 	}
 	if sshKeys > 0 {
 		sentences = append(sentences, "To use an SSH key again, its user stores the key again with berth ssh-key add FILE.pub")
 	}
 	if endedTargets > 0 {
-		sentences = append(sentences, "The revocation has removed "+counted(endedTargets, "notification target")+": to get notifications again, run berth notify add")
+		sentences = append(sentences, "The revocation has removed "+words.Count(endedTargets, "notification target")+": to get notifications again, run berth notify add")
 	}
 	others := first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool { return k.ID != t.env.Key }))[1:]
 	if n := memdb.Count(slices.Values(others), func(k *model.Key) bool { return k.Status(t.at) == "valid" }); n > 0 {
 		sentences = append(sentences, fmt.Sprintf("API key %s has issued %s that you may not revoke. If the key was stolen, ask a cluster admin to run berth key revoke %[1]s",
-			first.ID, counted(n, "valid key")))
+			first.ID, words.Count(n, "valid key")))
 	}
 	return strings.Join(sentences, ". ")
 }

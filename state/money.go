@@ -12,6 +12,7 @@ import (
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // Money answers questions about prices, budgets, costs and leases, for one View and one point in time.
@@ -424,7 +425,7 @@ func (c *SetPrice) apply(t *entryTx) error {
 	}
 	billing.Prices.Put(t, p)
 	t.addEvent(model.Event{Type: "price.set", Object: p.Label(), Node: p.Node,
-		Message: "an hour of " + p.Label() + " costs " + model.FormatUSD(p.Amount) + " from now on"})
+		Message: "an hour of " + p.Label() + " costs " + words.ExactMoney(p.Amount) + " from now on"})
 	return nil
 }
 
@@ -474,7 +475,7 @@ func (c *SetModelPrice) apply(t *entryTx) error {
 	}
 	billing.ModelPrices.Put(t, p)
 	t.addEvent(model.Event{Type: "price.set", Object: p.Model, Message: "a million tokens of model " + p.Model + " cost " +
-		model.FormatUSD(p.Input) + " (prompt) and " + model.FormatUSD(p.Output) + " (completion) from now on"})
+		words.ExactMoney(p.Input) + " (prompt) and " + words.ExactMoney(p.Output) + " (completion) from now on"})
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"berth/model"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // removedNode is the permanent record of a node that was removed from the cluster. Reports of
@@ -125,7 +126,7 @@ func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToke
 		return nil, model.Errorf(model.CodeDenied, "join token %s expired on %s, it is %s: %s", token.ID,
 			token.ExpiresAt.Format("2006-01-02 15:04:05 UTC"), at.Format("15:04:05"), createAnother)
 	case !(&model.Bounds{AllowedIPs: token.AllowedIPs}).Covers([]string{c.From}):
-		return nil, model.Errorf(model.CodeDenied, "join token %s isn't valid for a host at %s, because an API key with allowed_ips has created the token: on a server, %s",
+		return nil, model.Errorf(model.CodeDenied, "join token %s isn't valid for a host at %s, because an API key for certain addresses has created the token: on a server, %s",
 			token.ID, c.From, createAnother)
 	case token.Role != c.Role:
 		return nil, model.Errorf(model.CodeDenied, "join token %s is for a %s, this host wants to be a %.40q: join as a %s, or %s",
@@ -310,7 +311,7 @@ func (c *CreateToken) apply(t *entryTx) error {
 	case uses < 1 || uses > model.MaxJoinTokenUses:
 		return model.InvalidField("uses", "%d; a token admits 1 to %d hosts", c.Uses, model.MaxJoinTokenUses)
 	case ttl < 1 || ttl > most:
-		return model.InvalidField("ttl_seconds", "%d; a token is valid for 1 to %d s (30 days)", c.TTLSeconds, most)
+		return model.InvalidField("ttl_seconds", "%s", words.OutOfRange("ttl_seconds", c.TTLSeconds, 1, most))
 	case c.Hash == "":
 		return model.InvalidField("hash", "is required: a token without a secret would let anyone in")
 	}
@@ -328,12 +329,9 @@ func (c *CreateToken) apply(t *entryTx) error {
 	tokens.Put(t, n)
 	t.result.Object = n.ID
 	t.addEventOf("token.created", n, "", fmt.Sprintf("join token %s created by %s: for %s until %s",
-		n.ID, n.CreatedBy, counted(n.UsesLeft, n.Role), n.ExpiresAt.Format(model.TimeLayout)))
+		n.ID, n.CreatedBy, words.Count(n.UsesLeft, n.Role), n.ExpiresAt.Format(model.TimeLayout)))
 	return nil
 }
-
-// counted returns a number with a noun: "1 run", "2 runs".
-func counted(n int, noun string) string { return countedForm(n, noun, noun+"s") }
 
 // countedForm returns a number with the singular or the plural of some words: "1 run ends", "2 runs end".
 func countedForm(n int, one, many string) string {

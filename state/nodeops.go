@@ -11,6 +11,7 @@ import (
 	"berth/model"
 	"berth/state/fit"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // Commands of operators for nodes that stay in the cluster.
@@ -82,7 +83,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 		return nil
 	}
 	if most := int64(model.MaxDrainTimeout.Seconds()); c.Seconds < 0 || c.Seconds > most {
-		return model.InvalidField("deadline_seconds", "%d; runs may go on for 0 to %d s (30 days)", c.Seconds, most)
+		return model.InvalidField("deadline_seconds", "%s", words.OutOfRange("deadline_seconds", c.Seconds, 0, most))
 	}
 	n.Draining, n.DrainDeadline, n.DrainDeadlinePassed = true, t.at.Add(time.Duration(c.Seconds)*time.Second), false
 	t.nodes.put(&n)
@@ -229,16 +230,16 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 	}
 	switch {
 	case live > 0:
-		return model.Errorf(model.CodeConflict, "node %s has %s%s", n.Name, counted(live, "live run"), empty)
+		return model.Errorf(model.CodeConflict, "node %s has %s%s", n.Name, words.Count(live, "live run"), empty)
 	case releasing > 0:
 		return model.Errorf(model.CodeConflict, "node %s hasn't released the GPUs of %s: wait for that (berth device ls), or switch the host off and fence the node",
-			n.Name, counted(releasing, "ended run"))
+			n.Name, words.Count(releasing, "ended run"))
 	}
 	if lost := t.volumes.describeOn(n.ID); len(lost) > 0 && !loseVolumes {
 		return model.Errorf(model.CodeConflict,
 			"node %s has %s with data, which would be lost: %s. If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host repairs it, and the volumes stay. "+
 				"Only if the host is gone for good, or you have copied the data (berth cp INSTANCE:PATH DIRECTORY), run berth node remove %s --lose-volumes",
-			n.Name, counted(len(lost), "volume"), shortList(lost), n.Name)
+			n.Name, words.Count(len(lost), "volume"), shortList(lost), n.Name)
 	}
 	return nil
 }
@@ -248,11 +249,7 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 func (t volumeRules) describeOn(node string) (all []string) {
 	for v := range volumes.Scan(t, "node", node) {
 		if v.OnDisk {
-			size := fmt.Sprintf("%d MiB", v.SizeMiB)
-			if v.SizeMiB >= 1024 {
-				size = fmt.Sprintf("%.4g GiB", float64(v.SizeMiB)/1024)
-			}
-			all = append(all, v.Name+" ("+size+")")
+			all = append(all, v.Name+" ("+words.Size(v.SizeMiB)+")")
 		}
 	}
 	return all
@@ -346,7 +343,7 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	added := slices.DeleteFunc(slices.Clone(n.Offers.Waiting), fit.NewAccepted(old.Waiting).Covers)
 	switch {
 	case n.HasWaitingHardware() && policy == model.AutoAcceptAlways:
-		t.acceptOffers(n, "automatically (auto_accept)")
+		t.acceptOffers(n, "automatically")
 	case len(added) > 0:
 		t.addEventOf("node.hardware_waiting", n, gpu.ReasonUnaccepted, fmt.Sprintf("node %s reports new or changed hardware, which gets no runs yet: %s. If the host has this hardware: berth node accept %s",
 			n.Name, shortList(model.DescribeOffers(added)), n.Name))
@@ -474,7 +471,7 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	}
 	run := t.latestRun(inst)
 	if run != nil && run.Phase.IsActive() {
-		return refuse(model.CodeConflict, "instance %s has run %s, which is %s: stop that first", inst.Name, run.ID, run.Phase)
+		return refuse(model.CodeConflict, "instance %s has a run that is %s: stop that run first", inst.Name, run.Phase)
 	}
 	if run != nil && run.Phase == model.PhasePending {
 		t.runs.end(run, model.PhaseStopped, "adopted", "container "+o.Container+" was adopted as the run of its instance")
@@ -491,8 +488,8 @@ func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) str
 		for _, a := range held {
 			milli += a.Milli
 		}
-		return fmt.Sprintf("it has %d GPUs (%d milli in total), but its instance asks for %d (%d milli)",
-			len(held), milli, r.GPUCount, r.GPUCount*r.MilliPerGPU())
+		return fmt.Sprintf("it holds %s on %s, but its instance asks for %s on %s",
+			words.GPUs(int64(milli)), words.Count(len(held), "device"), words.GPUs(int64(r.GPUCount*r.MilliPerGPU())), words.Count(r.GPUCount, "device"))
 	}
 	switch {
 	case needsVolume(run) != (run.Volume != ""):

@@ -12,6 +12,7 @@ import (
 	"berth/runtime/oci"
 	"berth/state/billing"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 var nodes = &memdb.Table[model.Node]{Name: "nodes", Indexes: []memdb.Index[model.Node]{
@@ -86,7 +87,7 @@ func (t runRules) markResultsDeleted(node, id string) {
 	n.Results = model.ResultsDeleted
 	t.put(&n)
 	t.addEventOf("run.results_deleted", &n, "",
-		"the output and results of run "+n.ID+" are deleted: data_retention is over")
+		"the output and results of the run are deleted, because the retention time is over")
 }
 
 // applyHostReport applies the parts of a report about the node and its devices.
@@ -327,7 +328,7 @@ func drainOutlook(v View, n *model.Node) string {
 	case live > 0:
 		return countedForm(live, "run is", "runs are") + " being stopped"
 	case releasing > 0:
-		return fmt.Sprintf("the GPUs of %s aren't released yet", counted(releasing, "run"))
+		return fmt.Sprintf("the GPUs of %s aren't released yet", words.Count(releasing, "run"))
 	}
 	return "nothing runs there any more"
 }

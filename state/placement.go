@@ -11,6 +11,7 @@ import (
 	"berth/state/billing"
 	"berth/state/fit"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // Suggestion is the scheduler's decision for a run: a node with devices, or why there is none.
@@ -162,7 +163,7 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	}
 	message := "placed on " + node.Name
 	if len(n.Devices) > 0 {
-		message += " with " + counted(len(n.Devices), "GPU")
+		message += " with " + words.Count(len(n.Devices), "GPU")
 	}
 	t.runs.setPhase(&n, model.PhaseAssigned, "assigned", message)
 }
@@ -198,12 +199,13 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 	case problems&fit.NodeFull != 0:
 		return "waiting_for_node", fmt.Sprintf("node %s has %d runs, and takes no more", node.Name, fit.MaxRuns)
 	case problems&fit.CPU != 0:
-		return "waiting_for_cpu", fmt.Sprintf("%s has %d milli-cores, %d would be used", node.Name, f.CPUMilli, used.CPUMilli+adds.CPUMilli)
+		return "waiting_for_cpu", fmt.Sprintf("%s has %s, and its runs would use %s", node.Name, words.Cores(f.CPUMilli), words.Cores(used.CPUMilli+adds.CPUMilli))
 	case problems&fit.Memory != 0:
-		return "waiting_for_memory", fmt.Sprintf("%s has %d MiB of memory, %d would be used", node.Name, f.MemoryMiB, used.MemoryMiB+adds.MemoryMiB)
+		has, sum := words.Sizes(f.MemoryMiB, used.MemoryMiB+adds.MemoryMiB)
+		return "waiting_for_memory", fmt.Sprintf("%s has %s of memory, and its runs would use %s", node.Name, has, sum)
 	case problems&fit.Storage != 0:
-		return "waiting_for_storage", fmt.Sprintf("%s has %d MiB of storage, %d of them promised to volumes and runs; %d more are needed",
-			node.Name, f.StorageMiB, used.StorageMiB, adds.StorageMiB)
+		has, sum := words.Sizes(f.StorageMiB, used.StorageMiB+adds.StorageMiB)
+		return "waiting_for_storage", fmt.Sprintf("%s has %s of storage, and its volumes and runs would use %s", node.Name, has, sum)
 	}
 	return "", ""
 }
@@ -354,14 +356,14 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 	if canSee(waiting.Workspace) {
 		who = fmt.Sprintf("%s (%s)", instanceName(in, waiting), waiting.User)
 	}
-	what := counted(needs.GPUCount, "GPU")
+	what := words.Count(needs.GPUCount, "GPU")
 	switch {
 	case waiting.Reason == "waiting_for_cpu":
-		what = counted(int((needs.CPUMilli+999)/1000), "core")
+		what = words.Count(int((needs.CPUMilli+999)/1000), "core")
 	case waiting.Reason == "waiting_for_memory":
-		what = fmt.Sprintf("%d MiB memory", needs.MemoryMiB)
+		what = words.Size(needs.MemoryMiB) + " of memory"
 	case waiting.Reason == "waiting_for_storage":
-		what = fmt.Sprintf("%d MiB storage", needs.StorageMiB)
+		what = words.Size(needs.StorageMiB) + " of storage"
 	case needs.IsShared():
 		what = "a share of a GPU"
 	}

@@ -8,6 +8,7 @@ import (
 
 	"berth/model"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 var projects = &memdb.Table[model.Project]{Name: "projects", Indexes: []memdb.Index[model.Project]{
@@ -89,7 +90,7 @@ func (c *DeleteProject) apply(t *entryTx) error {
 	}
 	isInside := func(i *model.Instance) bool { return i.Project == old.ID && i.Desired != model.DesiredDeleted }
 	if n := memdb.Count(instances.Scan(t, "workspace", old.Workspace), isInside); n > 0 {
-		return model.Errorf(model.CodeConflict, "project %s has %s: delete what is in it first", old.Title, counted(n, "instance"))
+		return model.Errorf(model.CodeConflict, "project %s has %s: delete what is in it first", old.Title, words.Count(n, "instance"))
 	}
 	projects.Delete(t, old)
 	t.result.Object = old.ID

@@ -13,6 +13,7 @@ import (
 	"berth/model"
 	"berth/state/fit"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 var reservations = &memdb.Table[model.Reservation]{Name: "reservations", Indexes: []memdb.Index[model.Reservation]{
@@ -202,7 +203,7 @@ func (t calendarRules) describeGPUs(r *model.Reservation) string {
 
 func countedGPUs(n int, gpuType string) string {
 	if gpuType == "" {
-		return counted(n, "GPU")
+		return words.Count(n, "GPU")
 	}
 	return fmt.Sprintf("%d %s", n, gpuType)
 }
@@ -427,7 +428,7 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 		}
 	}
 	if usable < r.GPUCount {
-		r.Problem = fmt.Sprintf("%s of %d can't be used, and no equal replacement is free: berth device ls and berth node ls show the faults", counted(r.GPUCount-usable, "GPU"), r.GPUCount)
+		r.Problem = fmt.Sprintf("%s of %d can't be used, and no equal replacement is free: berth device ls and berth node ls show the faults", words.Count(r.GPUCount-usable, "GPU"), r.GPUCount)
 	}
 	return usable
 }

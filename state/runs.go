@@ -9,6 +9,7 @@ import (
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Run]{
@@ -303,7 +304,7 @@ func (t runRules) stopIdle(run *model.Run) {
 		return
 	}
 	t.instances.stop(inst, model.ReasonIdle, fmt.Sprintf("its GPUs were idle for %s: berth start %s starts it again",
-		time.Duration(run.Spec.IdleTimeout)*time.Second, inst.Name))
+		words.Seconds(run.Spec.IdleTimeout), inst.Name))
 }
 
 // KeepInstance keeps the current run of an instance running until a time, even if the run is idle.

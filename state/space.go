@@ -6,6 +6,7 @@ import (
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // usedSpace is how many bytes of the replicated state an owner uses, for storage quotas. An owner is one of:
@@ -250,8 +251,8 @@ func checkSpaceOf(in memdb.Reader, s spaceUse) error {
 }
 
 func spaceError(name string, sum usedSpace, limit spaceLimit) error {
-	return model.Errorf(model.CodeConflict, "%s would have %d %s, which need more than the %d MiB that the cluster stores of them: %s",
-		name, sum.Rows, limit.what, limit.bytes>>20, limit.advice)
+	return model.Errorf(model.CodeConflict, "%s would have %d %s, which need more than the %s that the cluster stores of them: %s",
+		name, sum.Rows, limit.what, words.Bytes(limit.bytes), limit.advice)
 }
 
 // checkRequestSpace refuses a new request with an Idempotency-Key if the user has sent too many.

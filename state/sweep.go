@@ -6,6 +6,7 @@ import (
 
 	"berth/model"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // Sweep does what is due by now, such as deletions and warnings. The leader proposes it at the time of
@@ -112,7 +113,7 @@ func (t runRules) sweep() bool {
 	}
 	switch {
 	case r.Phase == model.PhasePending:
-		t.end(r, model.PhaseFailed, model.ReasonStartTimeout, fmt.Sprintf("it has waited for %s: %s", model.StartTimeout, r.Message))
+		t.end(r, model.PhaseFailed, model.ReasonStartTimeout, fmt.Sprintf("it has waited for %s: %s", words.Duration(model.StartTimeout), r.Message))
 	case !idleStopAt(r).IsZero():
 		t.stopIdle(r)
 	case !r.Phase.IsTerminal() && r.ExpiresAt.After(t.at):
@@ -156,7 +157,7 @@ func (t runRules) sweepWarning() bool {
 		return false
 	}
 	n := *r
-	n.Warning = &model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(), Message: fmt.Sprintf("its max_duration of %s ends then", maxDuration(r))}
+	n.Warning = &model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(), Message: fmt.Sprintf("its max duration of %s ends then", words.Seconds(r.Spec.MaxDuration))}
 	announced := *n.Warning
 	announced.Fix = ExtensionCommand(t.view(), r, callerOf(r), t.at)
 	t.putWarned(&n, &announced, "")
@@ -184,7 +185,7 @@ func (t instanceRules) sweep(warns bool) bool {
 	}
 	late := !i.ToBeDeletedAt.After(t.at)
 	if late && (i.Warning != nil || !warns) {
-		t.delete(i, "deleted: its lifetime is over (to_be_deleted_at "+i.ToBeDeletedAt.Format(model.TimeLayout)+")")
+		t.delete(i, "deleted: its lifetime is over since "+i.ToBeDeletedAt.Format(model.TimeLayout))
 		return true
 	}
 	n := *i

@@ -8,6 +8,7 @@ import (
 
 	"berth/model"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // volumes has the directories of instances on the disks of nodes. A row is deleted only after
@@ -54,15 +55,15 @@ func VolumeBlocker(in memdb.Reader, run *model.Run) (reason, message string) {
 	node := nodeName(in, v.Node)
 	if v.IsLost() && removedNodes.Get(in, "id", v.Node) != nil {
 		return model.ReasonVolumeLost, fmt.Sprintf(
-			"its volume %s was lost with node %s, which was removed from the cluster: start the instance with an empty one (berth instance start %s --fresh-volume)", v.ID, node, instanceName(in, run))
+			"its volume was lost with node %s, which was removed from the cluster: start the instance with an empty one (berth instance start %s --fresh-volume)", node, instanceName(in, run))
 	}
 	if v.IsLost() {
 		return model.ReasonVolumeLost, fmt.Sprintf(
-			"its volume %s isn't on node %s any more: attach the disk again, or start the instance with an empty one (berth instance start %s --fresh-volume)", v.ID, node, instanceName(in, run))
+			"its volume isn't on node %s any more: attach the disk again, or start the instance with an empty one (berth instance start %s --fresh-volume)", node, instanceName(in, run))
 	}
 	if user := volumeUser(in, v); user != nil {
-		return reasonVolume, fmt.Sprintf("its volume is in use by run %s, which is %s: it waits until node %s has confirmed the end of that run",
-			user.ID, user.Phase, node)
+		return reasonVolume, fmt.Sprintf("its volume is in use by an earlier run, which is %s: it waits until node %s has confirmed the end of that run",
+			user.Phase, node)
 	}
 	return "", ""
 }
@@ -138,10 +139,9 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	case v.IsLost():
 		return model.Errorf(model.CodeConflict, "volume %s isn't on node %s any more: %s", v.ID, nodeName(t, v.Node), v.Message)
 	case inst.Spec.VolumePath == "":
-		return model.InvalidField("volume", "template %s has no volume_path to mount a volume at", inst.Template.Name)
+		return model.InvalidField("volume", "template %s has no data directory, so it can't have a volume", inst.Template.Name)
 	case inst.Resources.StorageMiB < v.SizeMiB:
-		return model.InvalidField("resources.storage_mib", "%d is less than the %d of volume %s: a volume can't shrink",
-			inst.Resources.StorageMiB, v.SizeMiB, v.ID)
+		return shrinkError(v, inst.Resources.StorageMiB)
 	}
 	n := *v
 	n.Instance, n.Name, n.Owner, n.Policy = inst.ID, inst.Name, inst.Owner, storagePolicy(inst)
@@ -212,7 +212,7 @@ func (t volumeRules) detach(inst *model.Instance) (fate string) {
 	if n.IsLost() {
 		fate = "which is missing on its node, " + fate
 	}
-	t.addEventOf("volume.detached", &n, "", fmt.Sprintf("the volume of instance %s on node %s, %d MiB, %s", n.Name, nodeName(t, n.Node), n.SizeMiB, fate))
+	t.addEventOf("volume.detached", &n, "", fmt.Sprintf("the volume of instance %s on node %s, %s, %s", n.Name, nodeName(t, n.Node), words.Size(n.SizeMiB), fate))
 	return fate
 }
 
@@ -400,4 +400,10 @@ func volumeDueAt(v *model.Volume) time.Time {
 		return v.PurgeAt.Add(-model.PurgeWarning)
 	}
 	return v.PurgeAt
+}
+
+// shrinkError refuses a size below that of an existing volume.
+func shrinkError(v *model.Volume, mib int64) error {
+	asked, has := words.Sizes(mib, v.SizeMiB)
+	return model.InvalidField("resources.storage_mib", "%s is less than the %s of the volume: a volume can't shrink", asked, has)
 }

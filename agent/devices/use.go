@@ -12,6 +12,7 @@ import (
 	"berth/agent/verifier"
 	"berth/gpu"
 	"berth/model"
+	"berth/words"
 )
 
 // useTimeout limits CheckUnused.
@@ -107,8 +108,8 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 // idleMiB.
 func (m *Manager) newMemoryFault(index int, uuid string, usedMiB, idleMiB int64) gpu.Fault {
 	return gpu.Fault{Reason: "memory_in_use", Message: fmt.Sprintf(
-		"%d MiB of the memory of %s are in use, although no program uses the GPU; %d MiB are normal: %s; if the memory is in use for a good reason: berth device clear %s",
-		usedMiB, nameWithUUID(index, uuid), idleMiB, m.cfg.GPU.ResetAdvice(index), uuid)}
+		"%s of the memory of %s are in use, although no program uses the GPU; %s are normal: %s; if the memory is in use for a good reason: berth device clear %s",
+		words.Size(usedMiB), nameWithUUID(index, uuid), words.Size(idleMiB), m.cfg.GPU.ResetAdvice(index), uuid)}
 }
 
 // nameWithUUID returns the name of a device of this host for messages. index is the index of the device's GPU.

@@ -10,6 +10,7 @@ import (
 
 	"berth/agent/retry"
 	"berth/model"
+	"berth/words"
 )
 
 // DiskSpace is the space, in bytes, of the disk that stores the volumes.
@@ -145,10 +146,10 @@ func (d *Disk) Readiness() model.Readiness {
 	switch d.level {
 	case diskLow:
 		return model.Readiness{Reason: model.ReasonDiskFull, Message: fmt.Sprintf(
-			"the disk of the volumes has less than %d MiB free; below %d MiB the containers are frozen: free disk space", 3*mib, mib)}
+			"the disk of the volumes has less than %s free; below %s the containers are frozen: free disk space", words.Size(3*mib), words.Size(mib))}
 	case diskFull, diskExhausted:
 		return model.Readiness{Reason: model.ReasonDiskFull, Message: fmt.Sprintf(
-			"the disk of the volumes is full, so the containers are frozen; they continue when %d MiB are free: free disk space", 2*mib)}
+			"the disk of the volumes is full, so the containers are frozen; they continue when %s are free: free disk space", words.Size(2*mib))}
 	}
 	return model.Readiness{Ready: true}
 }
@@ -164,5 +165,5 @@ func (w *SpaceWatch) Problem(dir string, s DiskSpace) string {
 	if w.isLow = s.Free < limit || w.isLow && s.Free < 2*limit; !w.isLow {
 		return ""
 	}
-	return fmt.Sprintf("the free space on the disk of %s has fallen below %d MiB: delete files there, or unused images and volumes", dir, limit>>20)
+	return fmt.Sprintf("the free space on the disk of %s has fallen below %s: delete files there, or unused images and volumes", dir, words.Bytes(limit))
 }

@@ -22,7 +22,7 @@ const (
 func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
 	if s.isUnknownRun(run) {
 		return model.Errorf(model.CodeNotFound,
-			"node %s has no output of run %s: it has never run there, or its output was deleted because its retention was over or the space for output was used up", s.cfg.Node, run)
+			"node %s has no output of this run: it has never run there, or its output was deleted because its retention was over or the space for output was used up", s.cfg.Node)
 	}
 	if spec.Follow {
 		if err := s.cfg.Runs.WaitUntilSynced(ctx); err != nil {
@@ -62,7 +62,7 @@ func (s *Server) logError(ctx context.Context, run string, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return model.Errorf(model.CodeInternal, "the output of run %s can't be read on node %s: %v", run, s.cfg.Node, err)
+	return model.Errorf(model.CodeInternal, "the output of the run can't be read on node %s: %v", s.cfg.Node, err)
 }
 
 // isUnknownRun reports whether this host has neither the run nor its output.

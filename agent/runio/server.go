@@ -57,7 +57,7 @@ func (s *Server) Dial(ctx context.Context, run string, port int) (model.Stream, 
 	if err != nil {
 		end()
 		return nil, model.Errorf(model.CodeUnavailable,
-			"port %d in the container of run %s doesn't accept connections: %v; check that its program listens there", port, run, s.cfg.Runs.Redact(run, err))
+			"port %d in the container doesn't accept connections: %v; check that its program listens there", port, s.cfg.Runs.Redact(run, err))
 	}
 	return countedStream{conn, end}, nil
 }

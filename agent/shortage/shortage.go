@@ -14,6 +14,7 @@ import (
 	"berth/agent/retry"
 	"berth/model"
 	"berth/runtime"
+	"berth/words"
 )
 
 const (
@@ -94,7 +95,7 @@ func (s *runState) update(a *model.Assignment, measured runtime.Shortages, now t
 	s.message, s.pause = message, min(max(2*s.pause, Interval), MaxPause)
 	s.nextReport = now + s.pause
 	return &model.RunReport{
-		Run: a.Run, Epoch: a.Epoch, Phase: model.PhaseRunning, Reason: cmp.Or(reason, "running"), Message: cmp.Or(message, "its container is running"),
+		Run: a.Run, Epoch: a.Epoch, Phase: model.PhaseRunning, Reason: cmp.Or(reason, "running"), Message: cmp.Or(message, model.MessageRunning),
 	}
 }
 
@@ -111,12 +112,12 @@ func (s *runState) describe(a *model.Assignment, measured runtime.Shortages, now
 		add(model.ReasonStorageFull, DescribeDisk(a, measured.Disk))
 	}
 	if measured.IsShmFull {
-		add(model.ReasonShmFull, fmt.Sprintf("its /dev/shm of %d MiB is full, so programs end with a bus error: delete files there, or ask for more with --shm-size",
-			a.Spec.ShmSize(a.Resources.MemoryMiB)))
+		add(model.ReasonShmFull, fmt.Sprintf("its /dev/shm of %s is full, so programs end with a bus error: delete files there, or ask for more with --shm-size",
+			words.Size(a.Spec.ShmSize(a.Resources.MemoryMiB))))
 	}
 	if s.oomKills.set(measured.OOMKills, when, now) {
-		add(model.ReasonChildOOM, fmt.Sprintf("%s it exceeded its memory limit of %d MiB, and one of its processes was killed (%d since its start): use less, or ask for more with --memory",
-			s.oomKills.when, a.Resources.MemoryMiB, s.oomKills.value))
+		add(model.ReasonChildOOM, fmt.Sprintf("%s it exceeded its memory limit of %s, and one of its processes was killed (%d since its start): use less, or ask for more with --memory",
+			s.oomKills.when, words.Size(a.Resources.MemoryMiB), s.oomKills.value))
 	}
 	if s.refusals.set(measured.RefusedProcesses, when, now) {
 		add(model.ReasonPidsLimit, fmt.Sprintf("%s it reached its limit of %d processes and threads: start fewer, or allow more with --pids-limit",
@@ -131,5 +132,5 @@ func DescribeDisk(a *model.Assignment, disk runtime.DiskShortage) string {
 	if disk == runtime.DiskOutOfInodes {
 		problem = "has too many files (no free inodes)"
 	}
-	return fmt.Sprintf("its disk of %d MiB %s: delete files, or ask for more with --storage", containerspec.DiskMiB(a), problem)
+	return fmt.Sprintf("its disk of %s %s: delete files, or ask for more with --storage", words.Size(containerspec.DiskMiB(a)), problem)
 }

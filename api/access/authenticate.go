@@ -102,7 +102,7 @@ func (g *Gate) validKey(r *http.Request, text string) (*model.Key, error) {
 		return nil, model.Errorf(model.CodeUnauthorized, "this API key is %s: %s", status, model.LoginAdvice(k.User))
 	}
 	if client := model.ClientIP(r.RemoteAddr); !k.Covers([]string{client}) {
-		return nil, model.Errorf(model.CodeDenied, "this API key isn't valid for clients at %s (allowed_ips): use another key", client)
+		return nil, model.Errorf(model.CodeDenied, "this API key isn't valid for clients at %s: use another key", client)
 	}
 	g.keyUsage.record(k, now)
 	return k, nil

@@ -242,7 +242,7 @@ func TestLimitedKeysInABrowser(t *testing.T) {
 		t.Errorf("signed in: %+v", info)
 	}
 	wantProblem(t, b.send("POST", api.BasePath+"/instances", `{"name":"nb"}`), 403, model.CodeDenied, "can only read")
-	wantProblem(t, b.signIn(`{"key":"`+r.key(`{"kind":"admin","allowed_ips":["10.0.0.1"]}`).Secret+`"}`), 403, model.CodeDenied, "allowed_ips")
+	wantProblem(t, b.signIn(`{"key":"`+r.key(`{"kind":"admin","allowed_ips":["10.0.0.1"]}`).Secret+`"}`), 403, model.CodeDenied, "isn't valid for clients at")
 	metrics := r.key(`{"kind":"metrics"}`).Secret
 	wantProblem(t, b.signIn(`{"key":"`+metrics+`"}`), 403, model.CodeDenied, "/metrics")
 	wantProblem(t, apitest.Request(t.Context(), r.api.Handler(), "POST", api.BasePath+"/login-codes", "", "Authorization", "Bearer "+metrics), 403, model.CodeDenied, "/metrics")

@@ -106,8 +106,8 @@ func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Durat
 		}
 		last, ref = inst, inst.ID
 		if time.Until(deadline) <= 0 {
-			return inst, model.Errorf(model.CodeUnavailable, "instance %s is not %s after %s: its status is %s (%s: %s)",
-				inst.Name, phase, timeout, inst.Status, inst.Reason, inst.Message)
+			return inst, model.Errorf(model.CodeUnavailable, "instance %s is not %s after %s: it %s",
+				inst.Name, phase, timeout, inst.DescribeStatus(inst.LatestRun))
 		}
 	}
 }

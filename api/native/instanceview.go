@@ -10,6 +10,7 @@ import (
 	"berth/model"
 	"berth/runtime/oci"
 	"berth/state"
+	"berth/words"
 )
 
 // PresentInstance returns an instance as the caller may see it, with information that isn't stored:
@@ -254,13 +255,12 @@ func pullPercent(p oci.PullProgress) int {
 }
 
 func progressText(p oci.PullProgress) string {
-	const mib = 1 << 20
 	switch {
 	case p.Unpacking:
 		return fmt.Sprintf("%d %% of %s, unpacking", pullPercent(p), p.Reference)
 	case p.TotalBytes <= 0:
 		return fmt.Sprintf("%d %% of %s, its size isn't known yet", pullPercent(p), p.Reference)
 	}
-	return fmt.Sprintf("%d %% of %s, %d of %d MiB, %d of %d layers",
-		pullPercent(p), p.Reference, min(p.DoneBytes, p.TotalBytes)/mib, (p.TotalBytes+mib-1)/mib, p.LayersDone, p.Layers)
+	return fmt.Sprintf("%d %% of %s, %s of %s, %d of %d layers",
+		pullPercent(p), p.Reference, words.Bytes(min(p.DoneBytes, p.TotalBytes)), words.Bytes(p.TotalBytes), p.LayersDone, p.Layers)
 }

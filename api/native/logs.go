@@ -100,10 +100,10 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	case run == nil:
 		return nil, model.Errorf(model.CodeConflict, "instance %s was never started: it has written nothing", inst.Name)
 	case run.Node == "" && run.Replaces != "":
-		return nil, model.Errorf(model.CodeConflict, "run %s of instance %s has no container, it is %s (%s: %s): berth logs %s --previous shows the output of the run before",
-			run.ID, inst.Name, run.Phase, run.Reason, run.Message, inst.Name)
+		return nil, model.Errorf(model.CodeConflict, "run %d of instance %s has no container, it is %s: %s; berth logs %s --previous shows the output of the run before",
+			run.Attempt, inst.Name, run.Phase, run.Message, inst.Name)
 	case run.Node == "":
-		return nil, model.Errorf(model.CodeConflict, "run %s of instance %s has no container, it is %s (%s: %s)", run.ID, inst.Name, run.Phase, run.Reason, run.Message)
+		return nil, model.Errorf(model.CodeConflict, "run %d of instance %s has no container, it is %s: %s", run.Attempt, inst.Name, run.Phase, run.Message)
 	}
 	return run, checkOutputRetained(run)
 }

@@ -10,6 +10,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state"
+	"berth/words"
 )
 
 // clockWarning is the difference between the cluster's time and this server's clock from which
@@ -33,7 +34,7 @@ func getStatus(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Overv
 	if ahead := v.At().Sub(v.Now()); ahead > clockWarning {
 		about := model.StatusWarning{Severity: model.SeverityError, Kind: "cluster", Command: "berth cluster clock reset"}
 		warn(s, about, "the cluster's time is %s, %s ahead of this server's clock, and stands still until the clock has caught up. If the clock is right: %s",
-			v.At().Format("2006-01-02 15:04:05 UTC"), ahead.Round(time.Second), about.Command)
+			v.At().Format("2006-01-02 15:04:05 UTC"), words.Duration(ahead), about.Command)
 	}
 	for n := range v.Nodes() {
 		shown := v.DescribeNode(n)

@@ -11,6 +11,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state"
+	"berth/words"
 )
 
 // warn appends a copy of about, with the formatted message, to the warnings of s.
@@ -29,7 +30,7 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 	case !n.Reachable:
 		warn(s, failure, "node %s is unreachable: %s. Is the host on, does its network work, and does berthd run there (systemctl status berthd)?", n.Name, n.RunsMessage)
 	case !n.Ready:
-		warn(s, failure, "node %s is not ready (%s): %s", n.Name, n.Reason, n.Message)
+		warn(s, failure, "node %s is not ready (%s): %s", n.Name, words.Reason(n.Reason), n.Message)
 	}
 	if n.CordonReason != "" {
 		warn(s, failure, "node %s takes no new runs: %s", n.Name, n.CordonReason)

@@ -2,7 +2,6 @@ package native
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	"berth/model"
 	"berth/runtime/jobmetrics"
 	"berth/state"
+	"berth/words"
 )
 
 // instanceFiles says where the files of an instance are: in its running container, or on its disk. The disk, also
@@ -93,8 +93,8 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 	volume := v.Volume(inst.Volume)
 	if volume == nil || !volume.MayHaveData() {
 		return nil, model.Errorf(model.CodeConflict,
-			"instance %s has no files, it is %s: only the disk of a template with volume_path is kept when a run ends. berth instance start %s starts it",
-			inst.Name, inst.Status, inst.Name)
+			"instance %s has no files, it is %s: only the disk of a template with a data directory is kept when a run ends. berth instance start %s starts it",
+			inst.Name, strings.ToLower(string(inst.Status)), inst.Name)
 	}
 	last := lastRunOn(v, volume)
 	if last == nil {
@@ -161,10 +161,10 @@ func findResults(v *api.View, id string) (*instanceFiles, error) {
 	}
 	volume := v.Volume(run.Volume)
 	if run.Array != "" && (volume == nil || volume.Purging) {
-		return nil, model.Errorf(model.CodeNotFound, "run %s has no results: it has written no file to $BERTH_RESULTS, or the results were deleted", run.ID)
+		return nil, model.Errorf(model.CodeNotFound, "the run has no results: it has written no file to $BERTH_RESULTS, or the results were deleted")
 	}
 	if volume == nil {
-		return nil, model.Errorf(model.CodeNotFound, "run %s has no results: it has no disk, or its disk was deleted", run.ID)
+		return nil, model.Errorf(model.CodeNotFound, "the run has no results: it has no disk, or its disk was deleted")
 	}
 	if err := v.CheckOwner(volume); err != nil {
 		return nil, err
@@ -177,9 +177,9 @@ func findResults(v *api.View, id string) (*instanceFiles, error) {
 	case !last.Phase.IsActive():
 		return findStoredFiles(v, volume, last, run.ID)
 	case last.ID != run.ID:
-		return nil, model.Errorf(model.CodeConflict, "run %s uses the disk with the results of run %s: get them when it has ended", last.ID, run.ID)
+		return nil, model.Errorf(model.CodeConflict, "run %d uses the disk with the results of run %d: get them when it has ended", last.Attempt, run.Attempt)
 	case run.Phase.CanBecome(model.PhaseRunning):
-		return nil, model.Errorf(model.CodeConflict, "run %s has no results yet, it is %s", run.ID, run.Phase)
+		return nil, model.Errorf(model.CodeConflict, "the run has no results yet, it is %s", run.Phase)
 	}
 	agent, err := v.Service.Cluster.Node(run.Node)
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: run.ID}, err
@@ -190,20 +190,8 @@ func checkOutputRetained(run *model.Run) error {
 	if run.Results != model.ResultsDeleting && run.Results != model.ResultsDeleted {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "the output of run %s was deleted on %s (data_retention %s): what is kept elsewhere, such as on its volume, stays",
-		run.ID, run.ResultsExpireAt.UTC().Format("2006-01-02 15:04 UTC"), retentionText(run.Spec.RetentionHours))
-}
-
-func retentionText(hours int) string {
-	switch {
-	case hours == 24:
-		return "1 day"
-	case hours > 0 && hours%24 == 0:
-		return fmt.Sprintf("%d days", hours/24)
-	case hours == 1:
-		return "1 hour"
-	}
-	return fmt.Sprintf("%d hours", hours)
+	return model.Errorf(model.CodeConflict, "the output of the run was deleted on %s, after the retention time of %s: what is kept elsewhere, such as on its volume, stays",
+		run.ResultsExpireAt.UTC().Format("2006-01-02 15:04 UTC"), words.Seconds(int64(run.Spec.RetentionHours)*3600))
 }
 
 type metricsInput struct {
@@ -262,7 +250,7 @@ func fillReports(ctx context.Context, v *api.View, reports []*jobmetrics.Report,
 	for _, report := range reports {
 		run := v.Run(report.Run)
 		if checkOutputRetained(run) != nil {
-			report.Problem = "the results were deleted after " + retentionText(run.Spec.RetentionHours) + ", as the workspace demands"
+			report.Problem = "the results were deleted after " + words.Seconds(int64(run.Spec.RetentionHours)*3600) + ", as the workspace demands"
 			continue
 		}
 		if byNode[run.Node] == nil {

@@ -85,11 +85,11 @@ func checkPhase(inst *model.Instance, phase string) (bool, error) {
 	case model.StatusFailed:
 		return false, unreachablePhase(inst, "berth instance explain "+inst.Name+" says more")
 	case model.StatusDeleted:
-		return false, unreachablePhase(inst, "it is being deleted")
+		return false, unreachablePhase(inst, "it can't start again")
 	}
 	return false, nil
 }
 
 func unreachablePhase(inst *model.Instance, hint string) error {
-	return model.Errorf(model.CodeConflict, "instance %s is %s (%s: %s): %s", inst.Name, inst.Status, inst.Reason, inst.Message, hint)
+	return model.Errorf(model.CodeConflict, "instance %s %s; %s", inst.Name, inst.DescribeStatus(nil), hint)
 }

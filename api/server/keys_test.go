@@ -147,7 +147,7 @@ func TestKeyOfClients(t *testing.T) {
 		"the control socket": ask(r.api.Handler(), k.Secret, "@"),
 		"over a worker":      ask(forwarded, k.Secret, "192.0.2.1:1234", "X-Forwarded-For", "198.51.100.1"),
 	} {
-		if a.Status != http.StatusForbidden || !strings.Contains(string(a.Body), "allowed_ips") {
+		if a.Status != http.StatusForbidden || !strings.Contains(string(a.Body), "isn't valid for clients at") {
 			t.Errorf("%s: %d %s", name, a.Status, a.Body)
 		}
 	}

@@ -38,11 +38,11 @@ func TestBadLifetimes(t *testing.T) {
 	inst := r.instance("one")
 	of := func(fields string) string { return `{"name":"x","template":{"name":"demo"},` + fields + `}` }
 	for name, c := range map[string]struct{ method, path, body, field, says string }{
-		"negative":   {"POST", "instances", of(`"max_duration_seconds":-1`), "max_duration_seconds", ">= 0"},
-		"31 days":    {"POST", "instances", of(`"max_duration_seconds":2678400`), "max_duration_seconds", "(30 days)"},
+		"negative":   {"POST", "instances", of(`"max_duration_seconds":-1`), "max_duration_seconds", "too small; the least is 0"},
+		"31 days":    {"POST", "instances", of(`"max_duration_seconds":2678400`), "max_duration_seconds", "to 30 days"},
 		"fraction":   {"POST", "instances", of(`"max_duration_seconds":1.5`), "max_duration_seconds", "integer"},
-		"template":   {"POST", "templates", `{"name":"t","image":"demo","max_duration_seconds":-5}`, "max_duration_seconds", ">= 0"},
-		"retries":    {"POST", "instances", of(`"restart_policy":{"max_restarts":-1}`), "restart_policy.max_restarts", ">= 0"},
+		"template":   {"POST", "templates", `{"name":"t","image":"demo","max_duration_seconds":-5}`, "max_duration_seconds", "too small; the least is 0"},
+		"retries":    {"POST", "instances", of(`"restart_policy":{"max_restarts":-1}`), "restart_policy.max_restarts", "too small; the least is 0"},
 		"no time":    {"POST", "instances", of(`"to_be_deleted_at":"tomorrow"`), "to_be_deleted_at", "date-time"},
 		"no zone":    {"PATCH", "instances/" + inst.ID, `{"to_be_deleted_at":"2030-01-02T15:04:05"}`, "to_be_deleted_at", "date-time"},
 		"year 10000": {"PATCH", "instances/" + inst.ID, `{"to_be_deleted_at":"9999-12-31T23:00:00-01:00"}`, "to_be_deleted_at", "years 1 to 9999"},
@@ -162,7 +162,7 @@ func TestOutputAfterRetention(t *testing.T) {
 		if got := decode[model.Run](t, r.request("GET", "runs/"+inst.Run, ""), 200).Results; got != want {
 			t.Errorf("results %s, want %s", got, want)
 		}
-		wantProblem(t, r.request("GET", "instances/one/logs", ""), 409, model.CodeConflict, "was deleted on 2026-01-09 03:04 UTC (data_retention 7 days)")
+		wantProblem(t, r.request("GET", "instances/one/logs", ""), 409, model.CodeConflict, "was deleted on 2026-01-09 03:04 UTC, after the retention time of 7 days")
 		r.Report(model.Report{Expired: []string{inst.Run}})
 	}
 }

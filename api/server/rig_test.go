@@ -3,7 +3,9 @@ package server
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -96,9 +98,10 @@ func wantProblem(t testing.TB, a testResponse, status int, code model.Code, part
 	if p.RequestID == "" || p.RequestID != a.Header.Get("X-Request-Id") {
 		t.Errorf("request id %q in the body, %q in the header", p.RequestID, a.Header.Get("X-Request-Id"))
 	}
+	paths := slices.Collect(maps.Keys(p.Fields)) // the detail names a field in words
 	for _, part := range parts {
-		if !strings.Contains(p.Detail, part) {
-			t.Errorf("detail %q lacks %q", p.Detail, part)
+		if !strings.Contains(p.Detail, part) && !slices.ContainsFunc(paths, func(path string) bool { return strings.HasSuffix(path, part) }) {
+			t.Errorf("detail %q and fields %q lack %q", p.Detail, paths, part)
 		}
 	}
 	return p

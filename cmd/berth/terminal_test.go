@@ -95,7 +95,7 @@ func TestOnATerminal(t *testing.T) {
 	if err := server.ReportPhase(context.Background(), "demo", model.PhaseRunning, "ready", strings.Repeat("it is ready ", 9)); err != nil {
 		t.Fatal(err)
 	}
-	if got := runOnTerminal(t, "instance", "wait", "demo"); !strings.HasPrefix(got, "demo: RUNNING (ready): it is ready it") || strings.Count(got, "RUNNING") != 1 {
+	if got := runOnTerminal(t, "instance", "wait", "demo"); !strings.HasPrefix(got, "demo is running: it is ready it") || strings.Count(got, "is running") != 1 {
 		t.Errorf("a wait shows\n%q", got)
 	}
 	if got := runOnTerminal(t, "instance", "ls"); !strings.Contains(got, "demo  root   \x1b[32mRUNNING\x1b[0m  ") {
@@ -146,7 +146,7 @@ func TestPullsOnATerminal(t *testing.T) {
 	if got := <-code; got != 0 {
 		t.Errorf("exit code %d", got)
 	}
-	if got := end(); !strings.HasPrefix(got, "\r\x1b[Knb: [########------------] 43 % of dem…\r\x1b[Knb: RUNNING") {
+	if got := end(); !strings.HasPrefix(got, "\r\x1b[Knb: [########------------] 43 % of dem…\r\x1b[Knb is running") {
 		t.Errorf("a wait shows\n%q", got)
 	}
 }

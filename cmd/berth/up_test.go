@@ -51,7 +51,7 @@ func TestUpDeletedMeanwhile(t *testing.T) {
 	}
 	var volume string
 	upTest{
-		flags: []string{"--recreate"}, question: "Replace the container of train?", note: "train: PENDING", instance: "train",
+		flags: []string{"--recreate"}, question: "Replace the container of train?", note: "train is starting", instance: "train",
 		before: func(s *fakecluster.Server, file string) {
 			upWithoutWaiting(t, file)
 			if err := s.ReportPhase(t.Context(), "train", model.PhaseRunning, "ready", ""); err != nil {

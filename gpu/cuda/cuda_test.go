@@ -49,7 +49,7 @@ func TestGPUs(t *testing.T) {
 		{"no fabric manager", "cuInit=802", []string{a}, map[string][]string{a: {"nvidia-fabricmanager"}}},
 		{"no compiler", "cuModuleLoadData=221", []string{a}, map[string][]string{a: {"libnvidia-ptxjitcompiler"}}},
 		{"foreign GPU visible", "cuDeviceGetCount=wrong", []string{a}, map[string][]string{a: {"shows 2 GPUs"}}},
-		{"memory in use", "cuMemGetInfo_v2=wrong", []string{a}, map[string][]string{a: {"only 1 MiB", "nvidia-smi"}}},
+		{"memory in use", "cuMemGetInfo_v2=wrong", []string{a}, map[string][]string{a: {"only 1 MB", "nvidia-smi"}}},
 		{"damaged copies between GPUs", "cuMemcpyPeer=wrong", []string{a, b}, map[string][]string{a: {"between GPUs has changed"}, b: {"between GPUs has changed"}}},
 	} {
 		t.Run(test.name, func(t *testing.T) {

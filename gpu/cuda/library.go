@@ -46,6 +46,8 @@ import (
 	"errors"
 	"fmt"
 	"unsafe"
+
+	"berth/words"
 )
 
 // check returns the error for the result of a function of the library, with advice if there is any.
@@ -129,7 +131,7 @@ func (d *device) allocate(size int) error {
 	}
 	d.size = min(size, int(free/2)&^(blockSize-1)) // #nosec G115 -- less than 2^63 bytes
 	if d.size < blockSize {
-		return fmt.Errorf("only %d MiB of its memory are free: find the process that uses the GPU (nvidia-smi), and stop it", free>>20)
+		return fmt.Errorf("only %s of its memory are free: find the process that uses the GPU (nvidia-smi), and stop it", words.Size(int64(free>>20)))
 	}
 	return check(C.cuMemAlloc_v2(&d.memory, C.size_t(d.size)), "reserve memory on the GPU")
 }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/gpu"
+	"berth/words"
 )
 
 // Config configures a test of all GPUs of this container.
@@ -96,7 +97,7 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.Verificati
 func checkSharedMemory() error {
 	var shm unix.Statfs_t
 	if err := unix.Statfs("/dev/shm", &shm); err != nil || int64(shm.Blocks)*shm.Bsize < minShmMiB<<20 { // #nosec G115 -- less than 2^63 bytes
-		return fmt.Errorf("/dev/shm is missing or smaller than %d MiB: restart berthd on the host", minShmMiB)
+		return fmt.Errorf("/dev/shm is missing or smaller than %s: restart berthd on the host", words.Size(minShmMiB))
 	}
 	return nil
 }

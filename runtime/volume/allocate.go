@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
+	"berth/words"
 )
 
 // reserveSpace reserves space on the host's disk for the whole image file of a volume, so that writes to a mounted
@@ -34,15 +35,15 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 		return err
 	}
 	if free/mebibyte-missing < v.reserveMiB {
-		return fmt.Errorf("the volume needs %d MiB more, but the disk of %s has only %d MiB free, and %d MiB must stay free: %w",
-			missing, v.dir, free/mebibyte, v.reserveMiB, runtime.ErrNoSpace)
+		return fmt.Errorf("the volume needs %s more, but the disk of %s has only %s free, and %s must stay free: %w",
+			words.Size(missing), v.dir, words.Bytes(free), words.Size(v.reserveMiB), runtime.ErrNoSpace)
 	}
 	err = unix.Fallocate(int(image.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size)
 	switch {
 	case errors.Is(err, unix.EOPNOTSUPP):
 		v.log.Warn("the host's file system can't reserve space for the volume: containers are frozen when the host's disk is full", "volume", id)
 	case errors.Is(err, unix.ENOSPC):
-		err = fmt.Errorf("reserve %d MiB: %w: %w", missing, err, runtime.ErrNoSpace)
+		err = fmt.Errorf("reserve %s: %w: %w", words.Size(missing), err, runtime.ErrNoSpace)
 		return errors.Join(err, image.Truncate(stat.Size)) // frees the space after the end of the image
 	case err != nil:
 		return fmt.Errorf("reserve space for %s: %w", image.Name(), err)

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
+	"berth/words"
 )
 
 // copyOnWriteTypes are the file systems that need more space when a file is overwritten, although the space
@@ -56,9 +57,9 @@ func (v *Volumes) checkFreeSpace(sizeMiB int64) error {
 	case err != nil:
 		return err
 	case sizeMiB > total/mebibyte:
-		return fmt.Errorf("the volume needs %d MiB, but the disk of %s has only %d MiB: %w", sizeMiB, v.dir, total/mebibyte, runtime.ErrNoSpace)
+		return fmt.Errorf("the volume needs %s, but the disk of %s has only %s: %w", words.Size(sizeMiB), v.dir, words.Bytes(total), runtime.ErrNoSpace)
 	case free/mebibyte < v.reserveMiB:
-		return fmt.Errorf("the disk of %s has only %d MiB free, and %d MiB must stay free: %w", v.dir, free/mebibyte, v.reserveMiB, runtime.ErrNoSpace)
+		return fmt.Errorf("the disk of %s has only %s free, and %s must stay free: %w", v.dir, words.Bytes(free), words.Size(v.reserveMiB), runtime.ErrNoSpace)
 	}
 	return nil
 }

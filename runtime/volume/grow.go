@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"berth/runtime"
+	"berth/words"
 )
 
 // maxUnusedTail is the largest part of an image, in bytes, that a fully grown file system may leave
@@ -28,7 +29,7 @@ func (v *Volumes) grow(ctx context.Context, spec runtime.VolumeSpec, image *os.F
 	size, want := info.Size(), info.Size()
 	if spec.SizeMiB > size/mebibyte {
 		if want, err = v.enlargeImage(spec.ID, image, spec.SizeMiB); err != nil {
-			return fmt.Errorf("grow to %d MiB: %w", spec.SizeMiB, err)
+			return fmt.Errorf("grow to %s: %w", words.Size(spec.SizeMiB), err)
 		}
 	}
 	super, err := readSuperblock(device)
@@ -42,7 +43,7 @@ func (v *Volumes) grow(ctx context.Context, spec runtime.VolumeSpec, image *os.F
 		return err
 	}
 	if err := resizeFileSystem(ctx, device.Name()); err != nil {
-		return fmt.Errorf("grow to %d MiB: %w", want/mebibyte, err)
+		return fmt.Errorf("grow to %s: %w", words.Bytes(want), err)
 	}
 	v.log.Info("grew a volume", "volume", spec.ID, "size_mib", want/mebibyte)
 	return nil

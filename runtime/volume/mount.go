@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
+	"berth/words"
 )
 
 // Mount implements runtime.Volumes.
@@ -25,7 +26,7 @@ func (v *Volumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (string, e
 
 func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 	if spec.SizeMiB < minSizeMiB {
-		return fmt.Errorf("the size is %d MiB, but must be at least %d MiB: %w", spec.SizeMiB, minSizeMiB, runtime.ErrInvalid)
+		return fmt.Errorf("the size is %s, but must be at least %s: %w", words.Size(spec.SizeMiB), words.Size(minSizeMiB), runtime.ErrInvalid)
 	}
 	image, isNew, err := v.openImage(ctx, spec)
 	if err != nil {

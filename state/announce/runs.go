@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/words"
 )
 
 // minWait is the time in the queue from which the start of a run is a notification. A run with a free place waits some
@@ -20,7 +21,7 @@ func runStarted(in entry, e *model.Event, _ *model.Instance) *model.Notification
 		return nil
 	}
 	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyStarted}, Title: "has started",
-		Text: fmt.Sprintf("It has waited for %s.", waited.Round(time.Second))}
+		Text: fmt.Sprintf("It has waited for %s.", words.Duration(waited))}
 }
 
 // causeKinds returns the kinds that belong to the reason of a warning or of an end.
@@ -132,7 +133,7 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	}
 	n.Text += "."
 	if !run.Times.Running.IsZero() {
-		n.Text += fmt.Sprintf(" It ran for %s.", run.Times.Ended.Sub(run.Times.Running).Round(time.Second))
+		n.Text += fmt.Sprintf(" It ran for %s.", words.Duration(run.Times.Ended.Sub(run.Times.Running)))
 	}
 	if startsAgain {
 		n.Text += " It starts again."
@@ -155,11 +156,11 @@ func isEndWanted(inst *model.Instance, run *model.Run) bool {
 func describeFailure(run *model.Run) string {
 	switch {
 	case run.OOM:
-		return fmt.Sprintf("out of memory: its limit is %d MiB", run.Resources.MemoryMiB)
+		return "out of memory: its limit is " + words.Size(run.Resources.MemoryMiB)
 	case run.Reason == model.ReasonExited && run.ExitCode != nil:
 		return fmt.Sprintf("exit code %d", *run.ExitCode)
 	}
-	return "reason: " + run.Reason
+	return "reason: " + words.Reason(run.Reason)
 }
 
 func arrayEnded(_ entry, e *model.Event, inst *model.Instance) *model.Notification {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"berth/model"
+	"berth/words"
 )
 
 // budget is a limit on money that applies to a run.
@@ -228,7 +229,7 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 func (l *budget) denial(b *Books, w *model.Workspace, rate, minGrantMS int64) *model.Error {
 	needs := ""
 	if rate > 0 {
-		needs = fmt.Sprintf(", and the run needs at least %s (%s an hour)", model.FormatUSD(model.Cost(rate, minGrantMS)), model.FormatUSD(rate))
+		needs = fmt.Sprintf(", and the run needs at least %s (%s an hour)", words.Money(model.Cost(rate, minGrantMS)), words.Money(rate))
 	}
 	return l.denialOf(b, w, "run", needs)
 }
@@ -237,7 +238,7 @@ func (l *budget) denial(b *Books, w *model.Workspace, rate, minGrantMS int64) *m
 func (l *budget) stepDenial(b *Books, w *model.Workspace, estimate int64) *model.Error {
 	needs := ""
 	if estimate > 0 {
-		needs = ", and the step needs about " + model.FormatUSD(estimate)
+		needs = ", and the step needs about " + words.Money(estimate)
 	}
 	return l.denialOf(b, w, "step", needs)
 }
@@ -246,7 +247,7 @@ func (l *budget) denialOf(b *Books, w *model.Workspace, what, needs string) *mod
 	day := model.DayOf(b.at)
 	spent, reserved := l.used(b, day)
 	return model.Errorf(l.code, "%s can't pay for this %s: of %s, %s are spent and %s are reserved for active runs%s%s; %s", l.title(w), what,
-		model.FormatUSD(l.limit), model.FormatUSD(spent), model.FormatUSD(reserved), needs, l.explainHalf(b, day), l.remedy(w, day))
+		words.ExactMoney(l.limit), words.Money(spent), words.Money(reserved), needs, l.explainHalf(b, day), l.remedy(w, day))
 }
 
 func (l *budget) title(w *model.Workspace) string {

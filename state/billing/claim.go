@@ -1,6 +1,9 @@
 package billing
 
-import "berth/model"
+import (
+	"berth/model"
+	"berth/words"
+)
 
 // Claim describes who asks for money for an external run, a program outside of the cluster. The program reports its own
 // costs, and berth can't verify them. Therefore a claim leaves at least half of what is left of a shared budget to
@@ -80,5 +83,5 @@ func (l *budget) explainHalf(b *Books, day model.Day) string {
 	if l.level == WorkspaceLevel && l.period != forever {
 		whose = "external runs of " + b.claim.User
 	}
-	return "; " + whose + " get at most half of what the others leave, so " + model.FormatUSD(max(0, l.left(b, day))) + " more"
+	return "; " + whose + " get at most half of what the others leave, so " + words.Money(max(0, l.left(b, day))) + " more"
 }

@@ -165,7 +165,7 @@ func TestFullWorkspace(t *testing.T) {
 		if err == nil && i < 1000 {
 			continue
 		}
-		if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "64 MiB") {
+		if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "64 MB") {
 			t.Errorf("after %d instances: %v", i, err)
 		}
 		break

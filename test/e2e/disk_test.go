@@ -201,7 +201,7 @@ func fullOfImages(t *testing.T) {
 	if model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("import: %v", err)
 	}
-	wantText(t, fmt.Sprint(err), "no space", own, "MiB free", "berth image rm")
+	wantText(t, fmt.Sprint(err), "no space", own, "B free", "berth image rm")
 
 	large, _ := l.push("team/large", "1", demo(t, "amd64", fileLayer(t, "opt/noise", noise)))
 	_, err = d.Client.PullImage(t.Context(), model.PullImageRequest{Reference: large}, nil)

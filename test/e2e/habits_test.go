@@ -41,7 +41,7 @@ func TestHabits(t *testing.T) {
 	d.checkShortages()
 
 	d.importResearchImage("typo:1", "nobody-has-this-name")
-	wantText(t, d.submitJob("typo", "true", "--image", "typo:1").Stderr, "failed (image_invalid", "nobody-has-this-name")
+	wantText(t, d.submitJob("typo", "true", "--image", "typo:1").Stderr, "typo has failed: ", "nobody-has-this-name")
 	equal(t, "the volume of a job that has never started", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "typo").Volume, "")
 }
 
@@ -97,14 +97,14 @@ func (d *daemon) checkShortages() {
 	d.T.Helper()
 	d.Inside("nb", "dd if=/dev/zero of=/dev/null bs=300M count=1")
 	d.WaitStatus("nb", model.StatusRunning, "child_oom_killed")
-	wantText(d.T, d.Run("ps"), "child_oom_killed")
-	wantText(d.T, d.Run("top", "--instances"), "child_oom_killed")
-	wantText(d.T, d.Run("top"), "[child_oom_killed]")
-	wantText(d.T, d.Run("explain", "nb"), "memory limit of 128 MiB")
+	wantText(d.T, d.Run("ps"), "child out of memory")
+	wantText(d.T, d.Run("top", "--instances"), "child out of memory")
+	wantText(d.T, d.Run("top"), "[child out of memory]")
+	wantText(d.T, d.Run("explain", "nb"), "memory limit of 128 MB")
 	d.Inside("nb", "cat /dev/zero >/dev/shm/fill")
 	d.WaitStatus("nb", model.StatusRunning, "shm_full")
 	d.Inside("nb", "i=0; while true >file$i; do i=$((i+1)); done")
 	wantText(d.T, d.WaitStatus("nb", model.StatusRunning, "storage_full").Message, "no free inodes")
 	r := d.submitJob("full", "yes >model", "--image", "me:1", "--storage", "16MiB")
-	wantText(d.T, r.Stderr, "full: FAILED (storage_full)", "its disk of 16 MiB is full")
+	wantText(d.T, r.Stderr, "full has failed", "its disk of 16 MB is full")
 }

@@ -29,12 +29,12 @@ func TestJob(t *testing.T) {
 	r := d.submitJob("good", "echo kept >$BERTH_RESULTS/out && cat $BERTH_RESULTS/out", "--gpus", "1")
 	equal(t, "exit code of a job that succeeds", r.Code, 0)
 	equal(t, "its output", r.Stdout, "kept\n")
-	wantText(t, r.Stderr, "good: SUCCEEDED (exited): exit code 0")
+	wantText(t, r.Stderr, "good has succeeded: exit code 0")
 
 	r = d.submitJob("bad", "echo attempt; exit 7", "--retries", "1")
 	equal(t, "exit code of a job that fails", r.Code, 7)
 	equal(t, "output of its attempts", r.Stdout, "attempt\nattempt\n")
-	wantText(t, r.Stderr, "restart 1 of 1", "bad: FAILED (exited): exit code 7")
+	wantText(t, r.Stderr, "restart 1 of 1", "bad has failed: exit code 7")
 	equal(t, "its attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "bad").Attempts, 2)
 
 	d.checkLogs()
@@ -54,7 +54,7 @@ func TestJob(t *testing.T) {
 	r = d.submitJob("other", "cat /opt/note", "--image", "saved:1")
 	equal(t, "output of a job with another image", r.Stdout, "from docker save")
 
-	if left := d.RunWithInput("", "job", "wait", "good"); left.Code != 0 || strings.Contains(left.Stderr, "RUNNING") {
+	if left := d.RunWithInput("", "job", "wait", "good"); left.Code != 0 || strings.Contains(left.Stderr, "is running") {
 		t.Errorf("a second wait: %+v", left)
 	}
 	d.Run("job", "rm", "good", "bad", "shared", "forks", "other", "silent", "--yes", "--wait")
@@ -74,7 +74,7 @@ func TestJobOfAMaxDuration(t *testing.T) {
 		t.Error("the job that exceeded its maximum duration has succeeded")
 	}
 	equal(t, "its output", r.Stdout, "begun\n")
-	wantText(t, r.Stderr, "long: FAILED (max_duration)", "3s")
+	wantText(t, r.Stderr, "long has failed", "max duration of 3 s")
 	equal(t, "its attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "long").Attempts, 1)
 }
 

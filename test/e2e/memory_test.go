@@ -31,19 +31,19 @@ func TestOutOfMemory(t *testing.T) {
 	d.StopInstance("called-off")
 	d.CreateInstance("main", "main", twice)
 	waiting := d.WaitStatus("main", model.StatusPending, model.ReasonRestartBackoff)
-	wantText(t, waiting.Message, "restart 1 of 1", "128 MiB")
+	wantText(t, waiting.Message, "restart 1 of 1", "128 MB")
 	d.CreateInstance("child", "child", nil)
 	d.CreateInstance("survivor", "survivor", nil)
 
-	wantText(t, d.WaitStatus("child", model.StatusFailed, "child_oom_killed").Message, "memory limit of 128 MiB", "exit code 3", "more memory")
+	wantText(t, d.WaitStatus("child", model.StatusFailed, "child_oom_killed").Message, "memory limit of 128 MB", "exit code 3", "more memory")
 	run := d.waitForEnd("survivor")
 	if run.Phase != model.PhaseSucceeded || !run.OOM {
 		t.Errorf("the run continues after the OOM kill of a child process: phase %s, OOM %t: %s", run.Phase, run.OOM, run.Message)
 	}
-	wantText(t, run.Message, "128 MiB")
+	wantText(t, run.Message, "128 MB")
 
 	given := d.WaitStatus("main", model.StatusFailed, "oom_killed")
-	wantText(t, given.Message, "memory limit of 128 MiB", "more memory", "max_restarts")
+	wantText(t, given.Message, "memory limit of 128 MB", "more memory", "which is its limit")
 	if given.Attempts != 2 {
 		t.Errorf("the instance had %d runs, want 2", given.Attempts)
 	}
@@ -95,8 +95,8 @@ func TestProbeAndJob(t *testing.T) {
 	for _, name := range []string{"silent", "broken", "batch", "bad-batch"} {
 		d.CreateInstance(name, name, nil)
 	}
-	wantText(t, d.WaitStatus("silent", model.StatusFailed, "not_ready").Message, "2s", "GET /", "8080", "last error", "refused")
-	wantText(t, d.WaitStatus("broken", model.StatusFailed, "not_ready").Message, "3s", "GET /cgi-bin/x", "last error", "503")
+	wantText(t, d.WaitStatus("silent", model.StatusFailed, "not_ready").Message, "2 s", "GET /", "8080", "last error", "refused")
+	wantText(t, d.WaitStatus("broken", model.StatusFailed, "not_ready").Message, "3 s", "GET /cgi-bin/x", "last error", "503")
 	if run := d.waitForEnd("batch"); run.Phase != model.PhaseSucceeded || run.ExitCode == nil || *run.ExitCode != 0 {
 		t.Errorf("the successful job: %s: %s", run.Phase, run.Message)
 	}

@@ -107,7 +107,7 @@ func TestPastedCommands(t *testing.T) {
 		t.Errorf("berth top doesn't say who has the GPU:\n%s", top)
 	}
 
-	_, running, _ := strings.Cut(out, "train: RUNNING")
+	_, running, _ := strings.Cut(out, "train is running")
 	anna.pasteAll(running, 4) // ui, exec, ssh, down
 	anna.pasteAll(anna.typeLine("berth exec -w vision train true", true), 1)
 	anna.write("train/code", "second")

@@ -108,7 +108,7 @@ func (d *daemon) hasOutput(run string) bool {
 // the messages for users.
 func (d *daemon) resultsGone(name, run string) {
 	d.T.Helper()
-	d.Eventually("the results of run "+run+" are deleted", func(ctx context.Context) error {
+	d.Eventually("the results of the run are deleted", run, func(ctx context.Context) error {
 		r, err := d.Client.Runs.Get(ctx, run)
 		if err == nil && r.Results != model.ResultsDeleted {
 			err = fmt.Errorf("the results are %s, until %s", r.Results, r.ResultsExpireAt)
@@ -121,8 +121,8 @@ func (d *daemon) resultsGone(name, run string) {
 	wantText(d.T, d.Run("runs", "get", run), "deleted: the workspace's data retention ended at")
 	r := d.RunWithInput("", "logs", name, "--run", run)
 	equal(d.T, "exit code of berth logs", r.Code, 5)
-	wantText(d.T, r.Stderr, "was deleted on", "1 hour")
-	wantText(d.T, d.Run("events", "--last", "0"), "the output and results of run "+run+" are deleted")
+	wantText(d.T, r.Stderr, "was deleted on", "retention time of 1 h")
+	wantText(d.T, d.Run("events", "--last", "0", "-o", "json"), "the output and results of the run are deleted", run)
 }
 
 // TestJobResults checks that a user gets what a job has left in $BERTH_RESULTS: while the job runs, after

@@ -92,7 +92,7 @@ func TestSSHGateway(t *testing.T) {
 	d.Up()
 	equal(t, "the editor's server after a restart of berthd", u.run("", "ssh", "box.berth", "wget -qO- http://127.0.0.1:4000/hello"), "hello\n")
 	d.StopInstance("box")
-	u.refused("instance box is STOPPED", "box.berth")
+	u.refused("instance box is stopped", "box.berth")
 }
 
 // forwardBack checks that programs of the instance reach a port and the SSH agent of the user's host.

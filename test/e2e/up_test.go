@@ -97,7 +97,7 @@ func TestProjectsArePersonal(t *testing.T) {
 	}{{anna, "a/train", "train"}, {anna, "b/train", "train-2"}, {ben, "a/train", "train-3"}} {
 		project.write(project.dir+"/berth.yaml", cloned)
 		project.write(project.dir+"/code", project.instance)
-		if r := project.berth(project.dir, "up", "--trust"); !strings.HasPrefix(r.Stdout, project.instance+": RUNNING") {
+		if r := project.berth(project.dir, "up", "--trust"); !strings.HasPrefix(r.Stdout, project.instance+" is running") {
 			t.Fatalf("berth up for %s: %+v", project.instance, r)
 		}
 		equal(t, "the uploaded file", project.berth(project.dir, "exec", project.instance, "--", "cat", "code").Stdout, project.instance)

@@ -114,7 +114,7 @@ func testMemoryLeft(c *testCluster, healthy []string) {
 		return string(d.State)
 	}
 	c.eventually(string(gpu.Stuck), state)
-	if text := c.berth("device", "get", d.UUID); !strings.Contains(text, "40960 MiB of the memory of GPU") {
+	if text := c.berth("device", "get", d.UUID); !strings.Contains(text, "40 GB of the memory of GPU") {
 		c.Errorf("device get:\n%s", text)
 	}
 	c.must(c.first().Driver().Control(healthy...))

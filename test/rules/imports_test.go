@@ -30,6 +30,7 @@ var importMap = map[string][]string{
 	"model/timeline":      {"model"},
 	"runtime/oci":         {},
 	"runtime/diagnose":    {},
+	"words":               {},
 	"runtime/process":     {},
 	"runtime/crilog":      {},
 	"gpu":                 {},
@@ -115,7 +116,7 @@ var importMap = map[string][]string{
 	"runtime/listing":       {},
 	"cmd/berth/doctor":      {"model", "runtime/advisory"},
 	"cmd/berth":             {"runtime/archive", "runtime/listing", "model", "runtime/process", "runtime/oci", "gpu", "agent/guard", "api/client", "cmd/berth/doctor", "runtime", "cluster/stream", "state", "state/backup", "cmd/berth/admin", "cmd/berth/cli", "cmd/berth/folder", "cmd/berth/input", "cmd/berth/output", "cmd/berth/quantity", "cmd/berth/tenancy", "cmd/berth/workload"},
-	"cmd/berth/admin":       {"runtime/durablefile", "model", "runtime/oci", "gpu", "agent/guard", "api/client", "cmd/berth/doctor", "runtime", "state/backup", "cmd/berth/cli", "cmd/berth/output", "cmd/berth/quantity"},
+	"cmd/berth/admin":       {"model/timeline", "runtime/durablefile", "model", "runtime/oci", "gpu", "agent/guard", "api/client", "cmd/berth/doctor", "runtime", "state/backup", "cmd/berth/cli", "cmd/berth/output", "cmd/berth/quantity"},
 	"cmd/berth/input":       {"model", "runtime/process", "cmd/berth/output"},
 	"cmd/berth/folder":      {"cmd/berth/output", "runtime/archive"},
 	"cmd/berth/cli":         {"model", "gpu", "api/client", "cmd/berth/input", "cmd/berth/output", "cmd/berth/quantity"},
@@ -191,6 +192,9 @@ func mayImport(dir string, allowed []string, target string, fromTest bool) bool 
 	fromTest = fromTest || strings.HasPrefix(dir, "test/") || strings.HasSuffix(dir, "test")
 	if target == dir {
 		return fromTest // an external test package may import its own package; the compiler refuses other self-imports
+	}
+	if target == "words" { // imports no other package
+		return true
 	}
 	if strings.HasPrefix(target, "test/") {
 		return fromTest

@@ -106,14 +106,15 @@ func TestTree(t *testing.T) {
 		t.Fatal(err)
 	}
 	rules := map[string]func(*tree) []string{
-		"imports":         checkImports,
-		"import map":      func(*tree) []string { return checkImportMap(importMap) },
-		"adapters":        checkAdapters,
-		"import names":    checkImportNames,
-		"package comment": checkPackageComments,
-		"budget":          func(s *tree) []string { return checkBudget(s, longFunctions) },
-		"package sizes":   checkPackageSizes,
-		"folder names":    checkFolderNames,
+		"imports":          checkImports,
+		"words for people": checkWords,
+		"import map":       func(*tree) []string { return checkImportMap(importMap) },
+		"adapters":         checkAdapters,
+		"import names":     checkImportNames,
+		"package comment":  checkPackageComments,
+		"budget":           func(s *tree) []string { return checkBudget(s, longFunctions) },
+		"package sizes":    checkPackageSizes,
+		"folder names":     checkFolderNames,
 	}
 	for name, check := range rules {
 		t.Run(name, func(t *testing.T) {

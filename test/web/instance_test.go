@@ -123,7 +123,7 @@ func TestMoreMemory(t *testing.T) {
 	p := newPage(t, d)
 	p.signIn(d.Client, "instances/"+inst.ID)
 	p.do("the advice", browser.SeeText("berth job submit train --again --memory 256MiB"))
-	p.do("the button", browser.ClickText("Start again with 256MiB of memory"), browser.SeeText("done after 2 starts"))
+	p.do("the button", browser.ClickText("Start again with 256 MB of memory"), browser.SeeText("done after 2 starts"))
 	p.do("the end by the budget", browser.SeeText("the spending limit of workspace default is used up"), browser.SeeText("workspace set default --spending-limit"))
 
 	replace := func(name, text string) {

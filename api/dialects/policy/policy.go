@@ -23,7 +23,9 @@ func Dialect() *api.Dialect {
 		Paths:    []string{"/v1/workspace/{$}", "/v1/workspace{$}", "/v1/workspace/kill-switch", "/v1/usage", "/v1/runs", "/v1/model-pricing", "/v1/api-keys"},
 		Register: register, ErrorResponse: errorResponse, PlainSchemas: []string{"KillSwitchChange"},
 		FieldNames: strings.NewReplacer("_budget_micro_usd", "_budget_usd", "user_daily_budget:", "user_daily_budget_usd:", "_cost_micro_usd", "_cost_usd", "cost_micro_usd", "cost_usd",
-			"input_micro_usd_per_million_tokens", "input_cost_per_token", "output_micro_usd_per_million_tokens", "output_cost_per_token"),
+			"input_micro_usd_per_million_tokens", "input_cost_per_token", "output_micro_usd_per_million_tokens", "output_cost_per_token",
+			// Refusals by the plan or by a ceiling name the limit in words.
+			"kill switch: plan", "kill_switch: plan", "user daily budget: ", "user_daily_budget_usd: ", "daily budget: ", "daily_budget_usd: ", "max concurrent runs", "max_concurrent_runs"),
 	}
 }
 

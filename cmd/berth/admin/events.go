@@ -22,6 +22,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
+	"berth/words"
 )
 
 func eventView(n *cli.NameResolver) output.View[model.Event] {
@@ -31,7 +32,7 @@ func eventView(n *cli.NameResolver) output.View[model.Event] {
 			{Title: "TIME", Cell: func(e *model.Event) string { return e.At.UTC().Format(quantity.TimeFormatMillis) }},
 			{Title: "TYPE", Cell: func(e *model.Event) string { return e.Type }},
 			{Title: "INSTANCE", Cell: func(e *model.Event) string { return n.Instance(e.Instance) }},
-			{Title: "REASON", Cell: func(e *model.Event) string { return e.Reason }},
+			{Title: "REASON", Cell: func(e *model.Event) string { return words.Reason(e.Reason) }},
 			{Title: "MESSAGE", HasAdvice: true, Cell: func(e *model.Event) string { return n.InWorkspace(e.Workspace, quantity.InLocalTime(e.Message)) }},
 			{Title: "NODE", Wide: true, Cell: func(e *model.Event) string { return n.Node(e.Node) }},
 			{Title: "BY", Wide: true, Cell: func(e *model.Event) string { return e.Principal }},

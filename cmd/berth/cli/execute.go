@@ -150,8 +150,8 @@ func printError(w io.Writer, err error, request *input.Document) {
 	}
 	for _, field := range slices.Sorted(maps.Keys(e.Fields)) {
 		value := output.Sanitize(e.Fields[field])
-		if line := output.Sanitize(field) + ": " + value; value != text && !strings.Contains(text, line) {
-			fmt.Fprintf(w, "  %s\n", line)
+		if !strings.Contains(text, value) {
+			fmt.Fprintf(w, "  %s: %s\n", output.Sanitize(field), value)
 		}
 		if place := request.Place(field); place != "" {
 			fmt.Fprintf(w, "  %s is in %s\n", output.Sanitize(field), output.Sanitize(place))

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"berth/words"
 )
 
 // daemonPid returns the process id of berthd from the lock file in the data directory, or 0 if
@@ -196,7 +198,7 @@ func (e *checker) daemon(ctx context.Context) {
 	case d.Node == "":
 		e.warn("berthd", "berth events", "berthd %s answers, but its node isn't in the cluster yet", d.Version)
 	case !d.Ready:
-		e.fail("berthd", "berth node get "+d.Node, "berthd %s answers, but node %s isn't ready: %s: %s", d.Version, d.Node, d.Reason, d.Message)
+		e.fail("berthd", "berth node get "+d.Node, "berthd %s answers, but node %s isn't ready: %s: %s", d.Version, d.Node, words.Reason(d.Reason), d.Message)
 	default:
 		e.ok("berthd", "berthd %s answers, and node %s is ready", d.Version, d.Node)
 	}

@@ -17,6 +17,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
+	"berth/words"
 )
 
 func workspaceUsageCommand(a *cli.App) *cobra.Command {
@@ -127,7 +128,7 @@ func withHeader(rows [][]string, titles ...string) [][]string {
 
 func deniedRows(denied map[model.Code]int64) [][]string {
 	return output.Map(slices.Sorted(maps.Keys(denied)), func(code model.Code) []string {
-		return []string{string(code), quantity.FormatCount(denied[code])}
+		return []string{words.Reason(string(code)), quantity.FormatCount(denied[code])}
 	})
 }
 

@@ -34,7 +34,7 @@ Other members of the workspace see the addresses of the pages, if the instance h
 				return err
 			}
 			if len(access.Endpoints) == 0 && !a.IsMachineReadable() {
-				a.PrintNote("%s is %s and has no endpoints; while it runs, its owner needs none for berth exec %s and berth port-forward %s PORT", access.Name, access.Status, access.Name, access.Name)
+				a.PrintNote("%s is %s and has no endpoints; while it runs, its owner needs none for berth exec %s and berth port-forward %s PORT", access.Name, strings.ToLower(string(access.Status)), access.Name, access.Name)
 			}
 			if err := output.PrintObject(a.Printer, access, access.Name, accessDetail); err != nil || !a.IsForPeople() {
 				return err

@@ -20,6 +20,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
+	"berth/words"
 )
 
 // arrayFlags are the flags that make a job an array.
@@ -127,7 +128,7 @@ func arrayReasonText(i *model.Instance) string {
 	if slices.Contains([]string{"running", model.ReasonWaitingForPlacement, model.ReasonExited, model.ReasonStopRequested, model.ReasonMembersFailed}, i.Reason) {
 		return i.JobArray.Counts.String()
 	}
-	return strings.TrimSpace(i.Reason+" "+awaitedJobsText(i)) + ": " + i.JobArray.Counts.String()
+	return strings.TrimSpace(words.Reason(i.Reason)+" "+awaitedJobsText(i)) + ": " + i.JobArray.Counts.String()
 }
 
 // valuesText returns the values of a member, such as "index=3 lr=0.1".

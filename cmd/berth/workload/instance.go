@@ -18,6 +18,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
+	"berth/words"
 )
 
 func InstanceCommand(a *cli.App) *cobra.Command {
@@ -73,15 +74,15 @@ func reasonText(i *model.Instance) string {
 		return arrayReasonText(i)
 	}
 	if run := i.LatestRun; run != nil && run.PullPercent != nil {
-		return fmt.Sprintf("%s %d %%", i.Reason, *run.PullPercent)
+		return fmt.Sprintf("%s %d %%", words.Reason(i.Reason), *run.PullPercent)
 	}
 	if jobs := awaitedJobsText(i); jobs != "" {
-		return i.Reason + " " + jobs
+		return words.Reason(i.Reason) + " " + jobs
 	}
 	if i.InTheWay != "" && i.Reason == string(model.PhaseRunning) {
-		return "in_the_way"
+		return "in the way"
 	}
-	return i.Reason
+	return words.Reason(i.Reason)
 }
 
 // accessText returns the first address of an instance, and the number of its other addresses.
@@ -138,7 +139,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Visitors", Text: strings.Join(i.Visitors, ", ")},
 		{Label: "Directory", IsVerbatim: true, Text: i.LocalFolder.Path},
 		{Label: "Status", Text: i.JobStatus()},
-		{Label: "Reason", Text: i.Reason},
+		{Label: "Reason", Text: words.Reason(i.Reason)},
 		{Label: "Message", Text: n.InWorkspace(i.Workspace, i.Message)},
 		{Label: "Others wait", Text: n.InWorkspace(i.Workspace, i.InTheWay)},
 		{Label: "Asked for by", Text: askText(i.Asked)},
@@ -179,7 +180,7 @@ func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		cost += fmt.Sprintf("; all %d attempts: %s", i.Attempts, totalCostText(i))
 	}
 	sections := []output.Section{
-		{Label: "Run", Text: fmt.Sprintf("%s (attempt %d, %s)", run.ID, run.Attempt, run.Phase)},
+		{Label: "Run", Text: run.ID + fmt.Sprintf(" (attempt %d, %s)", run.Attempt, run.Phase)},
 		{Label: "Image", Text: run.Spec.Image},
 		{Label: "Command", IsVerbatim: true, Text: commandText(&run.Spec)},
 		{Label: "Node", Text: n.Node(run.Node)},
@@ -276,7 +277,7 @@ func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Secti
 	sections := []output.Section{
 		{Label: "Name", Text: e.Name},
 		{Label: "Status", Text: string(e.Status)},
-		{Label: "Reason", Text: e.Reason},
+		{Label: "Reason", Text: words.Reason(e.Reason)},
 		{Label: "Message", Text: e.Message},
 		{Label: "Since", Text: quantity.FormatTimeAndAge(e.Since)},
 		{Label: "After", Rows: dependencyRows(e.After)},
@@ -318,9 +319,9 @@ func placeText(n *cli.NameResolver, p *model.Placement) string {
 	case p.Fits:
 		return "fits on " + n.Node(p.Node)
 	case p.Impossible:
-		return fmt.Sprintf("can never be placed (%s): %s", p.Reason, p.Message)
+		return "can never be placed: " + p.Message
 	}
-	return fmt.Sprintf("can't be placed now (%s): %s", p.Reason, p.Message)
+	return "can't be placed now: " + p.Message
 }
 
 func variableRows(values map[string]string) [][]string {

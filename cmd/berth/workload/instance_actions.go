@@ -13,6 +13,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
+	"berth/words"
 )
 
 // waitFlags are the flags of commands that can wait for an instance.
@@ -44,17 +45,8 @@ func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, ph
 	return inst, err
 }
 
-// stateText returns an instance's status, reason and message in one line.
-func stateText(i *model.Instance) string {
-	text := i.Name + ": " + i.JobStatus()
-	if i.Reason != "" {
-		text += " (" + i.Reason + ")"
-	}
-	if i.Message != "" {
-		text += ": " + i.Message
-	}
-	return text
-}
+// stateText returns the status and the message of an instance as a sentence, such as "nb is running".
+func stateText(i *model.Instance) string { return i.Name + " " + i.DescribeStatus(i.LatestRun) }
 
 // showProgress shows stateText, or a progress bar on a terminal while the image is pulled. The wait for the scheduler
 // isn't shown, because each new run has this short wait.
@@ -284,7 +276,7 @@ func endText(i *model.Instance) string {
 	case i.EndsReason == model.ReasonLifetime && len(i.Warnings) == 0:
 		return quantity.FormatTimeUntil(i.EndsAt)
 	}
-	return quantity.FormatTimeUntil(i.EndsAt) + ": " + i.EndsReason
+	return quantity.FormatTimeUntil(i.EndsAt) + ": " + words.Reason(i.EndsReason)
 }
 
 // runEndText returns when a run ends by itself, and why.
@@ -299,7 +291,7 @@ func runEndText(r *model.Run) string {
 	case r.Phase.IsTerminal():
 		return ""
 	case !end.IsZero():
-		return quantity.FormatTimeUntil(end) + ": " + reason
+		return quantity.FormatTimeUntil(end) + ": " + words.Reason(reason)
 	case !r.ExpiresAt.IsZero():
 		return quantity.FormatTimeUntil(r.ExpiresAt)
 	}

@@ -167,7 +167,7 @@ func submitAgain(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags
 		return err
 	}
 	if job.JobArray == nil && (job.Status == model.StatusPending || job.Status == model.StatusRunning) {
-		return model.Errorf(model.CodeConflict, "job %s hasn't ended, it is %s: berth set %s changes its settings, and berth restart %s starts it again", job.Name, job.Status, job.Name, job.Name)
+		return model.Errorf(model.CodeConflict, "job %s hasn't ended, it %s; berth set %s changes its settings, and berth restart %s starts it again", job.Name, job.DescribeStatus(job.LatestRun), job.Name, job.Name)
 	}
 	if !reflect.ValueOf(*change).IsZero() { // a member of an array can start again, but can't change
 		if _, err := cl.Instances.Update(c.Context(), job.ID, change, 0); err != nil {

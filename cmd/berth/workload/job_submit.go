@@ -319,7 +319,7 @@ func jobExitError(j *model.Instance) error {
 	case r == nil:
 		return model.Errorf(model.CodeConflict, "job %s was never started: start it with berth instance start %s", j.Name, j.Name)
 	}
-	text := fmt.Sprintf("job %s has ended: %s (%s: %s)", j.Name, r.Phase, j.Reason, j.Message)
+	text := "job " + stateText(j)
 	switch {
 	case r.Phase == model.PhaseSucceeded:
 		return nil

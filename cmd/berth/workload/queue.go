@@ -13,6 +13,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
+	"berth/words"
 )
 
 func queueCommand(a *cli.App) *cobra.Command {
@@ -42,7 +43,7 @@ func queueView(n *cli.NameResolver) output.View[model.QueueEntry] {
 			{Title: "USER", Cell: func(e *model.QueueEntry) string { return e.User }},
 			{Title: "GPUS", Cell: func(e *model.QueueEntry) string { return gpusText(&e.Resources) }},
 			{Title: "WAITED", Cell: func(e *model.QueueEntry) string { return quantity.Age(e.Since) }},
-			{Title: "REASON", Wide: true, Cell: func(e *model.QueueEntry) string { return e.Reason }},
+			{Title: "REASON", Wide: true, Cell: func(e *model.QueueEntry) string { return words.Reason(e.Reason) }},
 			{Title: "START", HasAdvice: true, Cell: func(e *model.QueueEntry) string { return n.InWorkspace(e.Workspace, startText(e)) }},
 		},
 	}

@@ -15,6 +15,7 @@ import (
 	"berth/cmd/berth/quantity"
 	"berth/gpu"
 	"berth/model"
+	"berth/words"
 )
 
 func RunsCommand(a *cli.App) *cobra.Command {
@@ -28,7 +29,7 @@ func runView(n *cli.NameResolver) output.View[model.Run] {
 			{Title: "INSTANCE", Cell: func(r *model.Run) string { return n.Instance(r.Instance) }},
 			{Title: "ATTEMPT", Cell: func(r *model.Run) string { return strconv.Itoa(r.Attempt) }},
 			{Title: "PHASE", Cell: func(r *model.Run) string { return string(r.Phase) }},
-			{Title: "REASON", Cell: func(r *model.Run) string { return r.Reason }},
+			{Title: "REASON", Cell: func(r *model.Run) string { return words.Reason(r.Reason) }},
 			{Title: "NODE", Cell: func(r *model.Run) string { return n.Node(r.Node) }},
 			{Title: "GPUS", Cell: func(r *model.Run) string { return strconv.Itoa(len(r.Devices)) }},
 			{Title: "EXIT", Cell: func(r *model.Run) string { return exitText(r.Summary()) }},
@@ -59,11 +60,11 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		{Label: "User", Text: r.User},
 		{Label: "Kind", Text: string(r.Kind)},
 		{Label: "Phase", Text: string(r.Phase)},
-		{Label: "Reason", Text: r.Reason},
+		{Label: "Reason", Text: words.Reason(r.Reason)},
 		{Label: "Message", Text: n.InWorkspace(r.Workspace, r.Message)},
 		{Label: "Since", Text: quantity.FormatTimeAndAge(r.Since)},
 		{Label: "Desired state", Text: string(r.Desired)},
-		{Label: "Stop reason", Text: r.StopReason},
+		{Label: "Stop reason", Text: words.Reason(r.StopReason)},
 		{Label: "Image", Text: imageText(&r.Spec)},
 		{Label: "Environment", IsVerbatim: true, Rows: specEnvRows(&r.Spec)},
 		{Label: "Resources", Text: resources},

@@ -14,6 +14,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
+	"berth/words"
 )
 
 func VolumeCommand(a *cli.App) *cobra.Command {
@@ -49,7 +50,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 				{Label: "Size", Text: quantity.FormatSize(v.SizeMiB)},
 				{Label: "On disk", Text: spaceOnDisk(v)},
 				{Label: "State", Text: volumeState(v)},
-				{Label: "Reason", Text: v.Reason},
+				{Label: "Reason", Text: words.Reason(v.Reason)},
 				{Label: "Message", Text: n.InWorkspace(v.Workspace, v.Message)},
 				{Label: "Storage policy", Text: v.Policy},
 				{Label: "To be deleted", Text: quantity.FormatTimeAndAge(v.PurgeAt)},

@@ -13,6 +13,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
+	"berth/words"
 )
 
 const (
@@ -177,8 +178,8 @@ func (m *diskSpace) check(more int64) error {
 		}
 		now := freeBytes(&stat)
 		if now-more < disk.keepFree {
-			return fmt.Errorf("%w: %s has %d MiB free, and %d MiB must stay free; remove images (berth image rm IMAGE), or other files",
-				runtime.ErrNoSpace, disk.path, now/mib, disk.keepFree/mib)
+			return fmt.Errorf("%w: %s has %s free, and %s must stay free; remove images (berth image rm IMAGE), or other files",
+				runtime.ErrNoSpace, disk.path, words.Bytes(now), words.Bytes(disk.keepFree))
 		}
 		if stat.Ffree < disk.keepInodes {
 			return fmt.Errorf("%w: %s has %d of %d inodes free, and %d must stay free; remove images with many files, or other files",

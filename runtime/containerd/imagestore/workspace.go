@@ -17,6 +17,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/oci"
+	"berth/words"
 )
 
 // labelSpace is the label of images that belong to a workspace (a tenant; see oci.Scope). Its value is the number of
@@ -179,8 +180,8 @@ func (s *Store) importSpaceLeft(ctx context.Context, scope string, found []image
 			ownLeft, count = ownLeft-need, count+1
 		}
 	}
-	full = fmt.Errorf("%w: each member may have %d images with %d MiB there (images.member_gib); remove some (berth image rm IMAGE), or ask an admin of the workspace to import the image",
-		runtime.ErrNoSpace, maxMemberImages, s.cfg.MaxMemberBytes/mib)
+	full = fmt.Errorf("%w: each member may have %d images with %s there (images.member_gib); remove some (berth image rm IMAGE), or ask an admin of the workspace to import the image",
+		runtime.ErrNoSpace, maxMemberImages, words.Bytes(s.cfg.MaxMemberBytes))
 	switch {
 	case count > maxMemberImages || ownLeft <= 0:
 		return 0, nil, full
@@ -232,8 +233,8 @@ func isReplaced(image images.Image, found []images.Image) bool {
 }
 
 func (s *Store) newWorkspaceSpaceError() error {
-	return fmt.Errorf("%w: the images of the workspace may need %d MiB there (images.workspace_gib); remove some (berth image rm IMAGE)",
-		runtime.ErrNoSpace, s.cfg.MaxWorkspaceBytes/mib)
+	return fmt.Errorf("%w: the images of the workspace may need %s there (images.workspace_gib); remove some (berth image rm IMAGE)",
+		runtime.ErrNoSpace, words.Bytes(s.cfg.MaxWorkspaceBytes))
 }
 
 // makeWorkspaceSpace checks that new images, which need this number of bytes, fit in the limits for images of
