@@ -138,6 +138,7 @@ type ListOptions struct {
 	Kind      string // instances, runs: interactive, job or external
 	Mine      bool   // only the caller's instances and jobs
 	Latest    bool   // runs: only the latest run of each existing instance
+	Others    bool   // queue: also the runs of workspaces that the caller may not see
 	Node      string // runs, devices, readings, images, shares: id or name
 	State     string // devices
 	Object    string // events, audit: id of the changed object
@@ -153,7 +154,7 @@ func (o ListOptions) query() params {
 		"limit": o.Limit, "cursor": o.Cursor, "workspace": o.Workspace, "status": o.Status, "name": o.Name,
 		"instance": o.Instance, "phase": o.Phase, "kind": o.Kind, "mine": o.Mine, "latest": o.Latest,
 		"node": o.Node, "state": o.State, "object": o.Object, "actor": o.Actor, "action": o.Action,
-		"array": o.Array, "after": o.After, "consistency": o.Consistency,
+		"array": o.Array, "after": o.After, "consistency": o.Consistency, "others": o.Others,
 	}
 }
 

@@ -17,25 +17,40 @@ import (
 	"berth/cmd/berth/quantity"
 	"berth/gpu"
 	"berth/model"
+	"berth/words"
 )
 
 // topInterval is the time between two requests. The nodes measure every 10 s.
 const topInterval = 5 * time.Second
 
 func TopCommand(a *cli.App) *cobra.Command {
-	var once, instances bool
+	var once, instances, isTimeline bool
+	var span *time.Duration
+	var node string
 	c := &cobra.Command{
 		Use:   "top",
 		Short: "Show how busy each GPU is, and who uses it",
 		Long: `Shows the load, memory, power and temperature of each GPU, the instances that hold the
 GPU with their owners, and for how long they have left it idle. You don't see the names
 in workspaces of which you aren't a member. On a terminal the values change in place
-until Ctrl-C. A dash means that a value can't be measured or that the node doesn't answer.`,
+until Ctrl-C. A dash means that a value can't be measured or that the node doesn't answer.
+
+--timeline draws who had which GPU when, with load, idle time and faults, and what comes
+next: ends of runs, expected starts, reservations and the queue. Two thirds of the span
+are the past. A " means the same run as in the line above.`,
 		Example: `  berth top
   berth top --instances     # CPU, memory and GPUs of each running instance
+  berth top --timeline --span 7d
   berth top --once -o json`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			if instances {
+			switch {
+			case isTimeline && instances:
+				return cli.Usagef("--timeline and --instances can't be combined")
+			case isTimeline:
+				return showTimeline(c.Context(), a, cl, timelineFlags{*cmp.Or(span, new(24*time.Hour)), node}, once)
+			case span != nil || node != "":
+				return cli.Usagef("--span and --node need --timeline")
+			case instances:
 				return cli.ShowLive(c.Context(), a, cl, once, topInterval, fetchInstanceLoad, instanceLoadView)
 			}
 			return cli.ShowLive(c.Context(), a, cl, once, topInterval, fetchGPULoad, gpuLoadView)
@@ -43,6 +58,9 @@ until Ctrl-C. A dash means that a value can't be measured or that the node doesn
 	}
 	c.Flags().BoolVar(&once, "once", false, "print the values once, also on a terminal")
 	c.Flags().BoolVar(&instances, "instances", false, "show the running instances of the workspace instead of the GPUs")
+	c.Flags().BoolVar(&isTimeline, "timeline", false, "draw the past and the expected use of each GPU")
+	c.Flags().Var(quantity.DurationFlag(&span), "span", "length of the timeline, from 1h to 35d (default 24h)")
+	c.Flags().StringVar(&node, "node", "", "name or id of the only node in the timeline")
 	return c
 }
 
@@ -100,10 +118,10 @@ func gpuLoadView(n *cli.NameResolver) output.View[gpuLoad] {
 	}
 }
 
-// shortagesText returns the resources that the holders of a GPU lack, such as " [storage_full]".
+// shortagesText returns the resources that the holders of a GPU lack, such as " [storage full]".
 func shortagesText(n *cli.NameResolver, holders []gpu.Holder) (text string) {
 	for _, h := range holders {
-		if shortage := n.Shortage(h.Run); shortage != "" {
+		if shortage := words.Reason(n.Shortage(h.Run)); shortage != "" {
 			text += " [" + shortage + "]"
 		}
 	}
@@ -147,7 +165,7 @@ func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
 			{Title: "GPU MEMORY", Cell: func(l *instanceLoad) string {
 				return l.Values.gpuMemory(model.RunGPUMemoryUsed, l.Values[model.RunGPUMemoryTotal])
 			}},
-			{Title: "SHORTAGE", Cell: func(l *instanceLoad) string { return l.Shortage() }},
+			{Title: "SHORTAGE", Cell: func(l *instanceLoad) string { return words.Reason(l.Shortage()) }},
 			{Title: "ID", Wide: true, Cell: func(l *instanceLoad) string { return l.ID }},
 		},
 	}

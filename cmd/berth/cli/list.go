@@ -208,22 +208,33 @@ func ListAll[T any](ctx context.Context, list client.Collection[T], o client.Lis
 // set, or if the output isn't a table on a terminal, ShowLive prints the list once.
 func ShowLive[T any](ctx context.Context, a *App, cl *client.Client, once bool, interval time.Duration,
 	fetch Fetcher[T], newView ViewFunc[T]) error {
-	screen := output.NewScreen(a.Printer)
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
+	return Repeat(ctx, a, once, interval, func(screen *output.Screen) error {
 		items, err := fetch(ctx, cl)
 		if err != nil {
-			if screen != nil && ctx.Err() != nil {
-				return nil
-			}
 			return err
 		}
 		view := newView(NewNameResolver(ctx, cl))
-		if once || screen == nil {
+		if screen == nil {
 			return output.PrintList(a.Printer, view, items)
 		}
 		output.ShowList(screen, view, items)
+		return nil
+	})
+}
+
+// Repeat calls show after each interval until ctx ends. If once is set or the output isn't for a terminal, Repeat calls
+// show once, without a screen.
+func Repeat(ctx context.Context, a *App, once bool, interval time.Duration, show func(*output.Screen) error) error {
+	screen := output.NewScreen(a.Printer)
+	if once || screen == nil {
+		return show(nil)
+	}
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		if err := show(screen); err != nil && ctx.Err() == nil {
+			return err
+		}
 		select {
 		case <-ctx.Done():
 			return nil

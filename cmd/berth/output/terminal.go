@@ -32,10 +32,12 @@ func TerminalSize(stream any) (width, height int) {
 // supportsANSI reports whether the stream is a terminal that can show colours and move the cursor.
 func supportsANSI(stream any) bool { return IsTerminal(stream) && os.Getenv("TERM") != "dumb" }
 
-// stateColorizer returns a function that colours states such as RUNNING, or nil if the stream isn't
-// a terminal or colours are switched off (https://no-color.org).
+// HasColours reports whether the stream is a terminal on which colours aren't switched off (https://no-color.org).
+func HasColours(stream any) bool { return os.Getenv("NO_COLOR") == "" && supportsANSI(stream) }
+
+// stateColorizer returns a function that colours states such as RUNNING, or nil if the stream has no colours.
 func stateColorizer(stream io.Writer) func(string) string {
-	if os.Getenv("NO_COLOR") != "" || !supportsANSI(stream) {
+	if !HasColours(stream) {
 		return nil
 	}
 	return func(cell string) string {
@@ -160,13 +162,18 @@ func NewScreen(p *Printer) *Screen {
 	return &Screen{p: p}
 }
 
-// ShowList replaces the previous list. Rows that don't fit on the terminal are counted in the last line.
+// ShowList is Show for a list.
 func ShowList[T any](s *Screen, view View[T], items []T) {
 	var text strings.Builder
 	t := s.p.NewTable()
 	t.w = &text
 	printRows(s.p, t, view, items)
-	lines := strings.SplitAfter(strings.TrimSuffix(text.String(), "\n"), "\n")
+	s.Show(text.String())
+}
+
+// Show replaces the previous text. Lines that don't fit on the terminal are counted in the last line.
+func (s *Screen) Show(text string) {
+	lines := strings.SplitAfter(strings.TrimSuffix(text, "\n"), "\n")
 	_, height := TerminalSize(s.p.Stdout)
 	if most := max(height, 3) - 1; len(lines) > most {
 		hidden := len(lines) - most + 1
