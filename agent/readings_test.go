@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"io"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -175,6 +176,22 @@ func TestIdleRunsAreReported(t *testing.T) {
 		disconnect()
 		<-ended
 		after(51*time.Minute, true, "51 minutes after the end of the connection")
+		h.OnExec(process.HelperPath, func(_ context.Context, call runtimetest.ExecCall) int {
+			_, _ = io.Copy(io.Discard, call.Stdin)
+			return 0
+		})
+		input, keyboard := io.Pipe()
+		ended = make(chan struct{})
+		go func() {
+			defer close(ended)
+			_, _ = d.Exec(t.Context(), "run-1", process.ExecSpec{Command: []string{"sh"}}.InKeptTerminal("one"), process.ExecStreams{Stdin: input})
+		}()
+		after(2*time.Minute, true, "a forgotten terminal of the page")
+		_, _ = io.WriteString(keyboard, "ls")
+		after(2*readings.Interval, false, "somebody types in the terminal")
+		after(52*time.Minute, true, "52 minutes after the last key")
+		keyboard.Close()
+		<-ended
 		h.gpus.SetReadings(gpu.Reading{UUID: uuid(0), At: time.Now()})
 		after(2*readings.Interval, false, "an unknown utilization")
 		d.stop(t)

@@ -33,7 +33,11 @@ func (s *Server) Exec(ctx context.Context, run string, spec process.ExecSpec, st
 	if err := s.cfg.Runs.CheckRunning(ctx, run); err != nil {
 		return 0, err
 	}
-	end, err := s.limits.open(run, execRequests)
+	kind := execRequests
+	if spec.IsKeptTerminal() && streams.Stdin != nil {
+		kind, streams.Stdin = keptTerminals, notedInput{streams.Stdin, func() { s.limits.noteInput(run) }}
+	}
+	end, err := s.limits.open(run, kind)
 	if err != nil {
 		return 0, err
 	}
@@ -50,13 +54,13 @@ func (s *Server) Exec(ctx context.Context, run string, spec process.ExecSpec, st
 	case ctx.Err() != nil:
 		return 0, context.Cause(ctx)
 	case errors.Is(err, runtime.ErrNotFound), errors.Is(err, runtime.ErrNotRunning):
-		return 0, model.Errorf(model.CodeConflict, "the container of run %s isn't running any more; start its instance again", run)
+		return 0, model.Errorf(model.CodeConflict, "the container isn't running any more; start its instance again")
 	case errors.Is(err, runtime.ErrInvalid):
-		return 0, model.Errorf(model.CodeInvalid, "the command can't be started in the container of run %s: %v", run, redacted)
+		return 0, model.Errorf(model.CodeInvalid, "the command can't be started in the container: %v", redacted)
 	case runtime.IsUnavailable(err):
 		return 0, s.cfg.Unavailable(redacted)
 	}
-	return 0, model.Errorf(model.CodeInternal, "run %s: %v", run, redacted)
+	return 0, model.Errorf(model.CodeInternal, "the command has failed: %v", redacted)
 }
 
 // CopyFrom writes a file or directory of a run's container to w as a tar archive.
@@ -81,7 +85,7 @@ func (s *Server) ListFiles(ctx context.Context, run, path string) (*listing.List
 	}
 	l := new(listing.Listing)
 	if err := json.Unmarshal([]byte(out.String()), l); err != nil || len(l.Entries) > listing.MaxEntries {
-		return nil, model.Errorf(model.CodeInternal, "berth-helper in the container of run %s has sent no valid list of files", run)
+		return nil, model.Errorf(model.CodeInternal, "berth-helper in the container has sent no valid list of files")
 	}
 	return l, nil
 }
@@ -97,7 +101,7 @@ func (s *Server) runHelper(ctx context.Context, run string, args []string, strea
 	}
 	text := stderr.String()
 	if text == "" {
-		return model.Errorf(model.CodeInternal, "berth-helper %s %s in run %s failed with exit code %d and no error message", args[0], args[1], run, code)
+		return model.Errorf(model.CodeInternal, "berth-helper %s %s failed in the container with exit code %d and no error message", args[0], args[1], code)
 	}
 	return model.Errorf(model.CodeInvalid, "in the container: %v", s.cfg.Runs.Redact(run, errors.New(text)))
 }

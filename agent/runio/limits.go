@@ -3,6 +3,7 @@ package runio
 import (
 	"cmp"
 	"context"
+	"io"
 	"maps"
 	"net"
 	"sync"
@@ -28,9 +29,10 @@ type requestKind struct {
 }
 
 var (
-	execRequests = requestKind{"commands, terminals and file copies", 32}
-	dialRequests = requestKind{"connections to ports", 256}
-	logRequests  = requestKind{"readers of its output", 64}
+	execRequests  = requestKind{"commands, terminals and file copies", 32}
+	keptTerminals = requestKind{"terminals of the web page", 32}
+	dialRequests  = requestKind{"connections to ports", 256}
+	logRequests   = requestKind{"readers of its output", 64}
 )
 
 // limiter limits the requests of users to each run. The zero value is ready.
@@ -40,8 +42,9 @@ type limiter struct {
 }
 
 type runRequests struct {
-	open   map[requestKind]int
-	starts *rate.Limiter
+	open    map[requestKind]int
+	starts  *rate.Limiter
+	typedAt time.Time // last input in a kept terminal
 }
 
 // open counts a request until end is called. The error is an API error if the run has too many requests of
@@ -51,7 +54,7 @@ func (l *limiter) open(run string, kind requestKind) (end func(), err error) {
 	defer l.mu.Unlock()
 	r := l.find(run)
 	if r.open[kind] >= kind.max {
-		return nil, model.Errorf(model.CodeTooManyRequests, "run %s has %d open %s, which is the maximum; end some of them first", run, kind.max, kind.name)
+		return nil, model.Errorf(model.CodeTooManyRequests, "the run has %d open %s, which is the maximum; end some of them first", kind.max, kind.name)
 	}
 	r.open[kind]++
 	return sync.OnceFunc(func() {
@@ -63,12 +66,38 @@ func (l *limiter) open(run string, kind requestKind) (end func(), err error) {
 	}), nil
 }
 
-// isConnected reports whether a user runs a command in the container or is connected to one of its ports.
+// isConnected reports whether a user runs a command in the container or is connected to one of its ports. A kept
+// terminal counts only while somebody types, because a forgotten window of a browser connects again and again.
 func (l *limiter) isConnected(run string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.runs[run]
-	return r != nil && r.open[execRequests]+r.open[dialRequests] > 0
+	return r != nil && (r.open[execRequests]+r.open[dialRequests] > 0 || time.Since(r.typedAt) < typingTime)
+}
+
+// typingTime is the time for which an input in a kept terminal counts as a use. It is longer than the time between two
+// checks for idle runs.
+const typingTime = time.Minute
+
+// noteInput records an input in a kept terminal.
+func (l *limiter) noteInput(run string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.find(run).typedAt = time.Now()
+}
+
+// notedInput calls note after each input.
+type notedInput struct {
+	io.Reader
+	note func()
+}
+
+func (i notedInput) Read(p []byte) (int, error) {
+	n, err := i.Reader.Read(p)
+	if n > 0 {
+		i.note()
+	}
+	return n, err
 }
 
 // waitForStart waits until the run may start another command.

@@ -2,6 +2,8 @@ package native
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -21,6 +23,11 @@ type ContainerTarget struct {
 	api.RawConnection
 }
 
+type execInput struct {
+	ContainerTarget
+	Terminal int `query:"terminal" minimum:"0" maximum:"4" doc:"number of one of your kept terminals in this container; 0: the process ends with the connection"`
+}
+
 type forwardInput struct {
 	ContainerTarget
 	Port int `query:"port" required:"true" minimum:"1" maximum:"65535" doc:"port on the container's loopback interface"`
@@ -35,7 +42,9 @@ const (
 	frames = "Each binary message is a frame: one byte with the channel, then the content. " +
 		"A sender may send 512 KiB per channel before the receiver acknowledges them by a frame on channel 6: the channel, then the number of bytes as a big-endian uint32. "
 	execFrames = frames + "The first message is text: an ExecSpec as JSON. Channels: 0 stdin, 1 stdout, 2 stderr, 3 a new terminal size as JSON, " +
-		"4 the end of stdin, 5 the result as JSON: {code}, or {error} with code and message. When the client disconnects, the process and its children end, except programs that ignore SIGHUP."
+		"4 the end of stdin, 5 the result as JSON: {code}, or {error} with code and message. When the client disconnects, the process and its children end, except programs that ignore SIGHUP. " +
+		"With ?terminal, the process runs in a kept terminal and goes on without a client. The command starts only if you have no terminal with this number; an ExecSpec without a command ends the terminal. " +
+		"The output begins with up to 1 MiB of earlier output, and has marks of the form ESC ] 7180 ; TEXT BEL: replayed after the earlier output, moved when another client takes the terminal, ended;CODE when the process has ended."
 	forwardFrames = frames + "Channels: 0 data in both directions, 4 the end of the sender's data, 5 the end of both directions."
 )
 
@@ -51,17 +60,21 @@ func returnWebSocket(r *api.Router, description string) func(*huma.Operation) {
 	}
 }
 
-func exec(ctx context.Context, v *api.View, in *ContainerTarget) (*huma.StreamResponse, error) {
-	return serveStream(ctx, v, in, 0)
+func exec(ctx context.Context, v *api.View, in *execInput) (*huma.StreamResponse, error) {
+	var to stream.Target
+	if in.Terminal != 0 { // the server chooses the name, so that no request names the terminal of another user
+		to.Terminal = fmt.Sprintf("%x-%d", sha256.Sum256([]byte(v.Caller.User)), in.Terminal)
+	}
+	return serveStream(ctx, v, &in.ContainerTarget, to)
 }
 
 func forward(ctx context.Context, v *api.View, in *forwardInput) (*huma.StreamResponse, error) {
-	return serveStream(ctx, v, &in.ContainerTarget, in.Port)
+	return serveStream(ctx, v, &in.ContainerTarget, stream.Target{Port: in.Port})
 }
 
-// serveStream connects the client to a port of an instance's container; port 0: to a new process. Errors before the
+// serveStream connects the client to a port or a process in an instance's container. Errors before the
 // upgrade, such as a closed port, are problem documents. The node of the container reads and writes all frames.
-func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, port int) (*huma.StreamResponse, error) {
+func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to stream.Target) (*huma.StreamResponse, error) {
 	w, r := in.HTTP()
 	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
 		return nil, api.NewProblem(http.StatusUpgradeRequired, model.CodeMalformed,
@@ -82,7 +95,8 @@ func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, port int
 	defer stop()
 	v.Streams.Add(1)
 	defer v.Streams.Done()
-	if err := stream.Serve(w, r.WithContext(ctx), agent, stream.Target{Run: run.ID, Port: port}); err != nil {
+	to.Run = run.ID
+	if err := stream.Serve(w, r.WithContext(ctx), agent, to); err != nil {
 		return nil, v.ShutdownError(err)
 	}
 	return api.Answered(), nil

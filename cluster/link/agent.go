@@ -283,7 +283,7 @@ func (a *agent) Dial(ctx context.Context, run string, port int) (model.Stream, e
 }
 
 func streamURL(to stream.Target) string {
-	return peerURL + pathStream + "?" + url.Values{"run": {to.Run}, "port": {strconv.Itoa(to.Port)}}.Encode()
+	return peerURL + pathStream + "?" + url.Values{"run": {to.Run}, "port": {strconv.Itoa(to.Port)}, "terminal": {to.Terminal}}.Encode()
 }
 
 func (a *agent) openStream(ctx context.Context, to stream.Target) (*websocket.Conn, error) {

@@ -120,7 +120,7 @@ func serveStream(w http.ResponseWriter, r *http.Request, agent model.NodeService
 	if err != nil {
 		err = model.Errorf(model.CodeMalformed, "%q is no port", q.Get("port"))
 	} else {
-		err = stream.Serve(w, r, agent, stream.Target{Run: q.Get("run"), Port: port})
+		err = stream.Serve(w, r, agent, stream.Target{Run: q.Get("run"), Port: port, Terminal: q.Get("terminal")})
 	}
 	if err != nil {
 		writeError(w, err)

@@ -26,6 +26,8 @@ type Node interface {
 type Target struct {
 	Run  string
 	Port int // 0: a process, which the client describes in its first message
+	// Terminal is the name of a kept terminal for the process (process.ExecSpec.InKeptTerminal); empty: none.
+	Terminal string
 }
 
 // RemoteNode is a Node on another host. ServeStream passes the request of a client on to the node, and then all bytes
@@ -43,7 +45,7 @@ func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 	}
 	if to.Port == 0 {
 		if ws, err := websocket.Accept(w, r, nil); err == nil { // otherwise Accept has sent the error
-			serveExec(r.Context(), ws, node, to.Run)
+			serveExec(r.Context(), ws, node, to)
 		}
 		return nil
 	}
@@ -59,8 +61,11 @@ func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 }
 
 // serveExec runs the process that a client describes. The process ends with ctx, or when the client is gone.
-func serveExec(ctx context.Context, ws *websocket.Conn, node Node, run string) {
+func serveExec(ctx context.Context, ws *websocket.Conn, node Node, to Target) {
 	spec, err := readSpec(ctx, ws)
+	if to.Terminal != "" {
+		spec = spec.InKeptTerminal(to.Terminal)
+	}
 	resize := make(chan process.TerminalSize, 1)
 	s := New(ws, Config{
 		Receive: []Channel{Stdin}, Send: []Channel{Stdout, Stderr},
@@ -70,7 +75,7 @@ func serveExec(ctx context.Context, ws *websocket.Conn, node Node, run string) {
 	end := End{}
 	if err == nil {
 		running, cancel := s.withSession(ctx)
-		end.Code, err = node.Exec(running, run, spec, process.ExecStreams{
+		end.Code, err = node.Exec(running, to.Run, spec, process.ExecStreams{
 			Stdin: s.Reader(Stdin), Stdout: s.Writer(Stdout), Stderr: s.Writer(Stderr), Resize: resize,
 		})
 		cancel()

@@ -5,6 +5,7 @@
 //   - log: writes the container's output; containerd's shim starts it
 //   - guard: ends runs at their deadline (package guard)
 //   - pause, list, tar-out, tar-in, sshd, ssh: tools for images that lack them
+//   - terminal, terminal-holder: a terminal of the web page that outlives its connection
 //   - sh, user, diagnose: tasks that need the files of a running container, which berthd doesn't read
 //
 // No role needs berthd or containerd to be running.
@@ -35,6 +36,8 @@ const usage = `usage:
   berth-helper sshd --port N --dir DIR         serve SSH for the keys in $BERTH_SSH_KEY and in the
                                                file $BERTH_AUTHORIZED_KEYS
   berth-helper ssh                             serve SSH to one client on stdin and stdout
+  berth-helper terminal NAME [COMMAND...]      show a kept terminal, which starts with the command;
+                                               without a command: end the terminal
   berth-helper guard --dir D --socket S [--daemon]
                                                end the processes of runs when their time is over
   berth-helper version`
@@ -72,6 +75,12 @@ func run(args []string) int {
 		return runSSHD(args[2], args[4])
 	case len(args) == 1 && args[0] == "ssh":
 		return exitCodeOf(runSSH(&stdioConn{Reader: os.Stdin, Writer: os.Stdout}))
+	case len(args) == 2 && args[0] == "terminal":
+		return exitCodeOf(endTerminal(args[1]))
+	case len(args) > 2 && args[0] == "terminal":
+		return exitCodeOf(runTerminal(args[1], args[2:]))
+	case len(args) > 3 && args[0] == "terminal-holder":
+		return exitCodeOf(runHolder(args[1], args[2], args[3:]))
 	case len(args) > 1 && args[0] == "guard":
 		return exitCodeOf(runGuard(args[1:]))
 	case len(args) == 1 && args[0] == "version":

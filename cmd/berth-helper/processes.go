@@ -19,9 +19,9 @@ import (
 // process is a process of the container, as proc(5) describes it.
 type process struct {
 	guard.ProcessStat
-	pid         int
-	isShell     bool
-	isSSHServer bool
+	pid             int
+	isShell         bool
+	isSessionServer bool // an SSH server, or a process of a kept terminal
 	// handled is the signal for which the program has a handler: the container's stop signal, or else SIGTERM; 0:
 	// neither.
 	handled      unix.Signal
@@ -105,5 +105,5 @@ func (p *process) readCommand(command string) {
 	name, rest, _ := strings.Cut(command, "\x00")
 	name = path.Base(strings.TrimPrefix(name, "-")) // a login shell begins with a minus sign
 	p.isShell = diagnose.IsShell(name)
-	p.isSSHServer = strings.HasPrefix(name, "sshd") || name == "helper" && strings.HasPrefix(rest, "sshd\x00")
+	p.isSessionServer = strings.HasPrefix(name, "sshd") || name == "helper" && (strings.HasPrefix(rest, "sshd\x00") || strings.HasPrefix(rest, "terminal"))
 }

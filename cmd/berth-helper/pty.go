@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 
 	"golang.org/x/sys/unix"
 )
@@ -30,6 +31,27 @@ func openPTY() (master, terminal *os.File, err error) {
 		return nil, nil, fmt.Errorf("open a pseudoterminal: %w", err)
 	}
 	return master, terminal, nil
+}
+
+// startInTerminal starts the leader of a new session in a new pseudoterminal. If nameVariable isn't empty, the process
+// gets the path of the terminal in this environment variable.
+func startInTerminal(cmd *exec.Cmd, size windowSize, nameVariable string) (master *os.File, err error) {
+	master, terminal, err := openPTY()
+	if err != nil {
+		return nil, err
+	}
+	defer terminal.Close()
+	_ = size.apply(master)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = terminal, terminal, terminal
+	if nameVariable != "" {
+		cmd.Env = append(cmd.Env, nameVariable+"="+terminal.Name())
+	}
+	cmd.SysProcAttr.Setctty = true
+	if err := cmd.Start(); err != nil {
+		master.Close()
+		return nil, err
+	}
+	return master, nil
 }
 
 // windowSize is a terminal size as in RFC 4254, sections 6.2 and 6.7.

@@ -46,30 +46,15 @@ func (x *session) startProcess(command string) (*sessionProcess, error) {
 	p := &sessionProcess{cmd: cmd}
 	start := p.startPiped
 	if x.terminal != "" {
-		start = func() error { return p.startInTerminal(x.size) }
+		start = func() (err error) {
+			p.master, err = startInTerminal(cmd, x.size, "SSH_TTY")
+			return err
+		}
 	}
 	if err := start(); err != nil {
 		return nil, fmt.Errorf("run %s: %w", shell, err)
 	}
 	return p, nil
-}
-
-func (p *sessionProcess) startInTerminal(size windowSize) error {
-	master, terminal, err := openPTY()
-	if err != nil {
-		return err
-	}
-	defer terminal.Close()
-	_ = size.apply(master)
-	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = terminal, terminal, terminal
-	p.cmd.Env = append(p.cmd.Env, "SSH_TTY="+terminal.Name())
-	p.cmd.SysProcAttr.Setctty = true
-	if err := p.cmd.Start(); err != nil {
-		master.Close()
-		return err
-	}
-	p.master = master
-	return nil
 }
 
 // startPiped starts the process without a terminal. startPiped creates the pipes itself, because exec.Cmd closes its

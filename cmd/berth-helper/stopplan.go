@@ -138,8 +138,8 @@ func (r *stopRound) signalFirst(p *process) (isRunning bool) {
 }
 
 // hostsSessions reports whether the end of the process would end programs that users have started
-// there: the process is an interactive shell or an SSH server.
-func (p *process) hostsSessions() bool { return p.isShell && p.HasTerminal || p.isSSHServer }
+// there: the process is an interactive shell, an SSH server or part of a kept terminal.
+func (p *process) hostsSessions() bool { return p.isShell && p.HasTerminal || p.isSessionServer }
 
 // signalTerminals sends the signal to the programs in the terminals below p, such as the terminals of
 // tmux or Jupyter, because these programs would end with p. The result is true while such a program is

@@ -10,6 +10,18 @@ const HelperPath = "/.berth/helper"
 // bash, otherwise sh.
 func ShellCommand(args ...string) []string { return append([]string{HelperPath, "sh"}, args...) }
 
+// InKeptTerminal returns the spec of a process that shows a terminal which outlives the connection. The command of s
+// runs only if the container has no terminal with the name. If s has no command, the process ends the terminal.
+func (s ExecSpec) InKeptTerminal(name string) ExecSpec {
+	s.Command, s.Terminal = append([]string{HelperPath, "terminal", name}, s.Command...), true
+	return s
+}
+
+// IsKeptTerminal reports whether s is a result of InKeptTerminal.
+func (s ExecSpec) IsKeptTerminal() bool {
+	return len(s.Command) > 2 && s.Command[0] == HelperPath && s.Command[1] == "terminal"
+}
+
 // ExecSpec describes a process to run in a container.
 type ExecSpec struct {
 	Command  []string     `json:"command,omitempty"`

@@ -30,7 +30,7 @@ func TestFromCreateToStop(t *testing.T) {
 		t.Errorf("created with %+v", inst.Resources)
 	}
 
-	p.do("a command in the terminal", browser.ClickText("Terminal"), browser.See(".xterm-helper-textarea"),
+	p.do("a command in the terminal", browser.ClickText("Terminal"), browser.See(`.terminal-frame[data-state="open"]`),
 		browser.Script(`document.querySelector('.xterm-helper-textarea').focus()`), browser.SeeText("#"),
 		browser.Type("echo $((6*7)) berths\r"), browser.SeeText("42 berths"))
 

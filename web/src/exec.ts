@@ -17,13 +17,16 @@ export interface Handlers {
   /** Gets output. The server sends at most 512 KiB before the page has called done. */
   onOutput: (bytes: Uint8Array, done: () => void) => void;
   /** Called once: with the exit code, or with a message that says why there is none. */
-  onEnd: (end: { code: number } | { problem: string }) => void;
+  onEnd: (end: End) => void;
 }
+
+/** isTemporary means that another attempt may succeed: the connection broke, or a server restarts. */
+export type End = { code: number } | { problem: string; isTemporary?: boolean };
 
 export interface Process {
   write: (bytes: Uint8Array) => void;
   resize: (size: Size) => void;
-  /** Ends the process. */
+  /** Closes the connection. The process ends, unless it runs in a kept terminal. */
   close: () => void;
 }
 
@@ -31,9 +34,12 @@ const channel = { stdin: 0, stdout: 1, stderr: 2, resize: 3, ended: 5, acknowled
 const windowSize = 512 * 1024; // bytes of a channel that are sent and not yet acknowledged
 const frameSize = 32 * 1024;
 
-/** Starts a process in the container of an instance. */
-export function startProcess(instance: string, spec: Spec, handlers: Handlers): Process {
-  const address = new URL(`/berth/v1/instances/${encodeURIComponent(instance)}/exec`, location.href);
+/**
+ * Shows one of the user's kept terminals in the container of an instance. The command starts only if there is no
+ * terminal with this number. Without a command, the terminal is ended.
+ */
+export function openTerminal(instance: string, terminal: number, spec: Spec, handlers: Handlers): Process {
+  const address = new URL(`/berth/v1/instances/${encodeURIComponent(instance)}/exec?terminal=${terminal}`, location.href);
   address.protocol = address.protocol.replace("http", "ws");
   return runOver(new WebSocket(address), spec, handlers);
 }
@@ -78,7 +84,7 @@ export function runOver(socket: WebSocket, spec: Spec, { onOutput, onEnd }: Hand
     } else if (frame[0] === channel.acknowledgement) input.grant(new DataView(data).getUint32(2));
     else if (frame[0] === channel.ended) end(resultOf(content));
   };
-  socket.onclose = () => end({ problem: "The connection to the instance broke." });
+  socket.onclose = () => end({ problem: "The connection to the instance broke.", isTemporary: true });
   return {
     write: input.add,
     resize: (size) => send(channel.resize, encode(size)),
@@ -91,9 +97,10 @@ export function runOver(socket: WebSocket, spec: Spec, { onOutput, onEnd }: Hand
 
 const encode = (value: unknown) => new TextEncoder().encode(JSON.stringify(value));
 
-function resultOf(content: Uint8Array): { code: number } | { problem: string } {
+function resultOf(content: Uint8Array): End {
   const { code, error } = JSON.parse(new TextDecoder().decode(content));
-  return error ? { problem: error.message } : { code };
+  if (!error) return { code };
+  return { problem: error.message, ...(error.code === "unavailable" && { isTemporary: true }) };
 }
 
 /** Holds input until the server has room. */

@@ -2,10 +2,9 @@
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { Empty } from "../../components/basics";
+import { Segments } from "../../components/parts";
 import type { TabProps } from "./tab";
-import type { Shell } from "./shell";
-
-type State = "connecting" | "open" | { ended: string };
+import type { Shell, ShellState } from "./shell";
 
 const keys = [
   ["Esc", "\x1b"],
@@ -16,68 +15,84 @@ const keys = [
   ["→", "\x1b[C"],
 ] as const;
 
-/** The terminal stays open while the user looks at other tabs. */
+/** The server keeps four terminals for each user and instance. */
+const numbers = [1, 2, 3, 4].map((number): [number, string] => [number, number === 1 ? "Shell 1" : String(number)]);
+
+/** The shell runs in the container, and goes on while the page is closed. */
 export function Terminal({ instance }: TabProps) {
   const isRunning = instance.status === "RUNNING";
   const wasRunning = useRef(false);
   wasRunning.current ||= isRunning;
+  const storageKey = `terminal ${instance.id}`; // each window remembers its own shell
+  const number = useSignal(Number(sessionStorage.getItem(storageKey)) || 1);
+  const choose = (chosen: number) => {
+    number.value = chosen;
+    sessionStorage.setItem(storageKey, String(chosen));
+  };
   if (!wasRunning.current) return <Empty>{instance.name} isn't running. The terminal opens after the start.</Empty>;
-  return <Emulator instance={instance} isRunning={isRunning} />;
+  return <Emulator instance={instance} isRunning={isRunning} number={number.value} onNumber={choose} />;
 }
 
-function Emulator({ instance, isRunning }: Pick<TabProps, "instance"> & { isRunning: boolean }) {
+interface EmulatorProps extends Pick<TabProps, "instance"> {
+  isRunning: boolean;
+  number: number;
+  onNumber: (number: number) => void;
+}
+
+function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
   const box = useRef<HTMLDivElement>(null);
   const shell = useRef<Shell | undefined>(undefined);
-  const state = useSignal<State>("connecting");
+  const state = useSignal<ShellState>("connecting");
   const hasControl = useSignal(false);
   useEffect(() => {
     let isGone = false;
-    void import("./shell").then(({ openShell }) => {
-      if (isGone) return;
-      shell.current = openShell(box.current!, instance.id, {
-        onOpen: () => (state.value = "open"),
-        onEnd: (ended) => (state.value = { ended }),
-        onInput: () => (hasControl.value = false),
-      });
-    });
+    state.value = "connecting";
+    import("./shell").then(
+      ({ openShell }) => {
+        if (isGone) return;
+        shell.current = openShell(box.current!, instance.id, number, { onState: (next) => (state.value = next), onInput: () => (hasControl.value = false) });
+      },
+      () => (state.value = { ended: "The terminal can't be loaded. Check the network, and load the page again." }),
+    );
     return () => {
       isGone = true;
       shell.current?.close();
+      shell.current = undefined;
     };
-  }, [instance.id]);
-  const reconnect = () => {
-    state.value = "connecting";
-    shell.current?.connect();
-  };
+  }, [instance.id, number]);
   const toggleControl = () => {
     hasControl.value = !hasControl.value;
     shell.current?.setControl(hasControl.value);
   };
+  const kind = typeof state.value === "string" ? state.value : "ended";
+  const isOver = kind === "moved" || kind === "ended";
   return (
-    <div class="shell-frame">
-      <div class="toolbar state" role="status">
-        {typeof state.value === "string" ? (
-          <small class="hint">{state.value === "connecting" ? "Connecting…" : hint}</small>
-        ) : (
-          <>
-            <span>{state.value.ended}</span>
-            <button type="button" class="primary" disabled={!isRunning} onClick={reconnect}>
-              Open a new shell
-            </button>
-            {!isRunning && <span>{instance.name} isn't running.</span>}
-          </>
-        )}
+    <div class="terminal-frame" data-state={kind}>
+      <div class="terminal-bar">
+        <Segments label="Your shells in this instance" options={numbers} value={number} onChange={onNumber} />
+        <span role="status">{!isRunning && kind !== "open" ? `${instance.name} isn't running.` : textOf(state.value)}</span>
+        <button type="button" disabled={isOver ? !isRunning : kind !== "open"} onClick={() => (isOver ? shell.current?.connect() : shell.current?.end())}>
+          {kind === "moved" ? "Show it here" : kind === "ended" ? "Open a new shell" : "End the shell"}
+        </button>
       </div>
-      <div class="shell">
+      <div class="terminal-screen">
         <div ref={box} />
       </div>
+      <small class="terminal-hint">{keysForCopies}</small>
       <Keys onKey={(sequence) => shell.current?.type(sequence)} hasControl={hasControl.value} onControl={toggleControl} />
     </div>
   );
 }
 
+const texts = {
+  connecting: "Connecting…",
+  open: "The shell goes on when you close this page.",
+  lost: "The connection is lost. The shell goes on, and comes back by itself.",
+  moved: "Another window shows this shell now.",
+};
+const textOf = (state: ShellState) => (typeof state === "string" ? texts[state] : state.ended);
+
 const keysForCopies = /Mac/.test(navigator.platform) ? "Copy: ⌘C. Paste: ⌘V." : "Copy: select text, then Ctrl+C. Paste: Ctrl+Shift+V.";
-const hint = `${keysForCopies} The shell ends when you leave this instance.`;
 
 interface KeysProps {
   onKey: (sequence: string) => void;
@@ -87,7 +102,7 @@ interface KeysProps {
 
 /** Keys that the keyboard of a phone lacks. */
 const Keys = ({ onKey, hasControl, onControl }: KeysProps) => (
-  <div class="toolbar keys">
+  <div class="terminal-keys">
     {keys.map(([name, sequence]) => (
       <button key={name} type="button" aria-label={`Key ${name}`} onClick={() => onKey(sequence)}>
         {name}
