@@ -61,7 +61,7 @@ func (p *page) undoStop() {
 	p.d.WaitStatus("nb", model.StatusStopped, "stop_requested")
 	p.do("Undo", browser.ClickText("Undo"), browser.SeeText("nb starts again."))
 	p.d.WaitFor("nb", "running")
-	if notes := p.d.Execute("nb", "cat /data/notes"); notes != "kept\n" {
+	if notes := p.d.Execute("nb", "cat /data/notes"); notes != "kept" {
 		p.t.Errorf("after Undo, the file has %q", notes)
 	}
 	p.do("the message ends", browser.Script(`document.querySelectorAll(".toast > i").forEach((bar) => bar.getAnimations()[0].finish())`), browser.WaitFor(`!document.querySelector(".toast")`))

@@ -64,7 +64,7 @@ export function Bar({ current, onFind }: { current?: Screen; onFind: () => void 
         <button type="button" class="find" title="Find anything" aria-keyshortcuts="Control+K Meta+K" onClick={onFind}>
           <Icon path="M14 9A5 5 0 1 1 4 9a5 5 0 0 1 10 0zM13 13l4 4" size={16} />
           <span>Find anything</span>
-          <kbd aria-hidden="true">{/Mac/.test(navigator.userAgent) ? "⌘ K" : "Ctrl K"}</kbd>
+          <kbd data-keys={/Mac/.test(navigator.userAgent) ? "⌘ K" : "Ctrl K"} />
         </button>
         {!session.value?.read_only && (
           <a class={current?.path === "" ? "button primary" : "button"} href={href("create")} aria-keyshortcuts="n">

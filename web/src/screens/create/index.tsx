@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import { useLayoutEffect } from "preact/hooks";
 import { api, ApiError, bodyOf, listAll } from "../../api";
 import { Command, Failure } from "../../components/basics";
-import { Head, Problem, Segments } from "../../components/parts";
+import { Bone, Head, Problem, Segments } from "../../components/parts";
 import { span } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";
@@ -11,7 +11,7 @@ import type { Template } from "../../model";
 import { navigate, query, setQuery } from "../../router";
 import { session } from "../../session";
 import { commandLine } from "./command-line";
-import { type Draft, hasCommandVariable, requestOf, variablesOf } from "./draft";
+import { type Draft, hasCommandVariable, isComplete, requestOf, variablesOf } from "./draft";
 import { Extras, Variable } from "./extras";
 import { Image } from "./image";
 import { Choice, type FormProps, Lines, Text } from "./input";
@@ -64,6 +64,7 @@ function Form({ kind }: { kind: Draft["kind"] }) {
     }
   };
   const placement = usePlacement(entered, template);
+  const unanswered = isComplete(entered, template) ? <Bone width={200} height={24} /> : <p class="soft">The start and the price show here when the form is complete.</p>;
   const isReadOnly = session.value?.read_only;
   return (
     <>
@@ -80,7 +81,7 @@ function Form({ kind }: { kind: Draft["kind"] }) {
         </div>
         <aside aria-label="What will happen">
           <h2>What will happen</h2>
-          <div aria-live="polite">{placement.answer ? <Answer answer={placement.answer} /> : !placement.error && <p class="soft">The start and the price show here when the form is complete.</p>}</div>
+          <div aria-live="polite">{placement.answer ? <Answer answer={placement.answer} /> : !placement.error && unanswered}</div>
           {!isReadOnly && <Failure error={error.value ?? placement.error} />}
           <button class="primary" disabled={isBusy.value || !template || isReadOnly} aria-busy={isBusy.value}>
             {kind === "job" ? "Submit job" : "Create instance"}

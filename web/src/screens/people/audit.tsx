@@ -7,13 +7,13 @@ import { Badge, Person } from "../../components/parts";
 import { useNodes } from "../../data";
 import { useResource } from "../../live";
 import { findWorkspace } from "../../me";
-import type { AuditRecord, Instance } from "../../model";
+import type { AuditRecord, Instance, Key } from "../../model";
 import { href, instanceHref, query, setQuery } from "../../router";
 import { workspaceName } from "../workspaces";
 
 const filters = [
   { name: "actor", label: "Person" },
-  { name: "action", label: "Action, such as delete instance" },
+  { name: "action", label: "Action, such as create key" },
   { name: "object", label: "Id of an object" },
 ];
 
@@ -76,7 +76,7 @@ const Records = ({ records, known }: { records: AuditRecord[]; known: Known }) =
       <tbody>
         {records.map((record) => (
           <tr key={record.number}>
-            <td>
+            <td class="text">
               <Time at={record.at} />
             </td>
             <td class="text">
@@ -97,13 +97,15 @@ const Records = ({ records, known }: { records: AuditRecord[]; known: Known }) =
   </div>
 );
 
-/** The names and screens of the instances and hosts that exist, by id. */
+/** The names and screens of the keys, instances and hosts that exist, by id. */
 type Known = Map<string, { name: string; to: string }>;
 
 function useKnown(): Known {
   const instances = useResource(() => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { workspace: "*", ...page } } })), []).value.value ?? [];
   const nodes = useNodes().value.value ?? [];
-  return new Map([
+  const keys = useResource(() => listAll<Key>((page) => api.GET("/berth/v1/keys", { params: { query: page } })), []).value.value ?? [];
+  return new Map<string, { name: string; to: string }>([
+    ...keys.map(({ id, name, user }) => [id, { name: `key ${name ?? ""} of ${user}`, to: href("people?tab=keys") }] as const),
     ...instances.map((instance) => [instance.id, { name: instance.name, to: instanceHref(instance) }] as const),
     ...nodes.map(({ id, name }) => [id, { name, to: href(`hosts/${id}`) }] as const),
   ]);
