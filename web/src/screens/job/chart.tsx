@@ -76,7 +76,7 @@ export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPo
     if (id && matchMedia("(hover: hover)").matches) onOpen?.(id); // a finger first has to see which line it has hit
   };
 
-  const rows = Math.round(height / 60);
+  const rows = Math.max(3, Math.round(height / 60));
   const levels = scale.isLogarithmic ? ticksBetween(Math.log10(scale.low), Math.log10(scale.high), rows, 1).map((power) => 10 ** power) : ticksBetween(scale.low, scale.high, rows);
   const marks = ticksBetween(Math.max(first, stepNames ? 0 : first), last, Math.max(2, right / (stepNames ? 70 : 120)), stepNames || last - first >= 1 ? 1 : 0);
   const taken: number[][] = []; // places of labels; the label of a later line wins

@@ -21,7 +21,7 @@ export function JobResults({ job }: { job: Instance }) {
   const withCurves = metrics.filter(({ curve }) => curve).slice(0, showsAll.value ? undefined : atFirst.curves);
   const values = metrics.filter((metric) => !withCurves.includes(metric)).slice(0, showsAll.value ? undefined : atFirst.values);
   const files = (report?.files ?? []).slice(0, showsAll.value ? undefined : atFirst.files);
-  const hasMore = withCurves.length + values.length < metrics.length || files.length < (report?.files?.length ?? 0);
+  const hasMore = values.some(({ curve }) => curve) || withCurves.length + values.length < metrics.length || files.length < (report?.files?.length ?? 0);
   const unlisted = (report?.file_count ?? 0) - files.length;
   const end = (
     <>

@@ -11,6 +11,7 @@ export function WhatRuns({ job, before, after }: { job: Instance; before?: Compo
   const resource = useSource(job);
   const source = resource.value.value;
   const command = [...(source?.entrypoint ?? []), ...(source?.command ?? [])];
+  const values = Object.entries(job.values ?? {}); // of a member of an array
   return (
     <Section title="What runs" class="what-runs">
       <Problem of={resource} />
@@ -21,6 +22,8 @@ export function WhatRuns({ job, before, after }: { job: Instance; before?: Compo
       )}
       <dl class="facts">
         {before}
+        {values.length > 0 && <dt>Values</dt>}
+        {values.length > 0 && <dd>{values.map(([name, value]) => `${name} ${value}`).join(", ")}</dd>}
         <dt>Image</dt>
         <dd class="mono">{source?.image.replace(/^docker\.io\/(library\/)?/, "") ?? <Bone width={140} />}</dd>
         {source?.code && (
