@@ -112,7 +112,7 @@ func getArrayResults(ctx context.Context, v *api.View, array *model.Instance, in
 		return nil, err
 	}
 	if array.JobArray == nil {
-		return nil, model.Errorf(model.CodeConflict, "%s is no array: berth job results %[1]s gets its results", array.Name)
+		return getResultsOfJob(ctx, v, array, in)
 	}
 	var members []model.Instance
 	var reports []*jobmetrics.Report
@@ -142,6 +142,15 @@ func getArrayResults(ctx context.Context, v *api.View, array *model.Instance, in
 	return v.Stream(ctx, &in.RawConnection, api.TarType, array.ID, false, func(ctx context.Context, w *stream.Response) error {
 		return writeArrayResults(ctx, archive.NewBundle(w, array.Name+"-results"), table.Bytes(), members, copies)
 	})
+}
+
+// getResultsOfJob answers with the results of the latest run of a job that is no array.
+func getResultsOfJob(ctx context.Context, v *api.View, job *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
+	report := newReport(v, job)
+	if report == nil {
+		return nil, model.Errorf(model.CodeConflict, "%s has no results, because it hasn't started yet", job.Name)
+	}
+	return getResults(ctx, v, &runResultsInput{ID: report.Run, RawConnection: in.RawConnection})
 }
 
 // memberCopy says where the results of a member are, or why they can't be copied.
