@@ -79,8 +79,8 @@ func TestNotebook(t *testing.T) {
 	}
 
 	p.checkVisit(q)
-	p.do("give back", browser.ClickText("Give GPU back"), browser.See(".toast"), browser.Script(`document.querySelector(".toast > i").remove()`), // the offer stays, however slow the host is
-		browser.SeeText("Your notebook was stopped by anna"), browser.ClickText("Undo"), browser.SeeText("in 2 runs"), browser.SeeText("Open notebook"))
+	p.do("give back", browser.Script(`document.styleSheets[0].insertRule(".toast > i { animation: none !important }")`), // Undo stays, however slow the host is
+		browser.ClickText("Give GPU back"), browser.SeeText("Your notebook was stopped by anna"), browser.ClickText("Undo"), browser.SeeText("in 2 runs"), browser.SeeText("Open notebook"))
 
 	p.do("hand over", browser.ClickText("Share"), enter(`select[aria-label="New owner"]`, `"bob"`), browser.ClickText("Stop and hand over to bob"), browser.SeeText("bob's notebook hasn't been started yet"))
 	q.do("the new owner", browser.Open(q.address("instances/nb")), browser.ClickText("Start"), browser.SeeText("Open notebook"))
