@@ -23,7 +23,6 @@ func instanceSetCommand(a *cli.App) *cobra.Command {
 	var change model.UpdateInstanceRequest
 	var description, project *string
 	var after []model.Dependency
-	var visitors []string
 	var env envFlags
 	c := &cobra.Command{
 		Use:   "set NAME [flags]",
@@ -51,9 +50,6 @@ deletion.`,
 			if after != nil {
 				change.After = &after
 			}
-			if c.Flags().Changed("visitors") {
-				change.Visitors = new(append([]string{}, visitors...))
-			}
 			if change.Env, err = env.read(a); err != nil {
 				return err
 			}
@@ -75,12 +71,21 @@ deletion.`,
 	f.Var(quantity.TextFlag(&change.Name), "name", "new name; the addresses of the instance's pages change with the name")
 	f.Var(quantity.TextFlag(&description), "description", "description")
 	f.Var(quantity.TextFlag(&project), "project", "title or id of the project, or an empty text for none")
-	f.StringSliceVar(&visitors, "visitors", nil, "members who may open the pages of the instance, such as bob,carl; replaces the list; an empty text: nobody")
+	addVisitorsFlag(c, &change.Visitors)
 	addAfterFlag(c, &after)
 	addBudgetFlag(c, &change.Budget)
 	env.addFlags(c)
 	addChangeableFlags(c, &change)
 	return c
+}
+
+// addVisitorsFlag adds --visitors. Without the flag, the list stays nil.
+func addVisitorsFlag(c *cobra.Command, visitors **[]string) {
+	c.Flags().Func("visitors", "`members` who may open the pages of the instance, such as bob,carl; replaces the list; an empty text: nobody", func(text string) error {
+		earlier := cmp.Or(*visitors, &[]string{}) // not nil, which would be null in JSON
+		*visitors = new(append(*earlier, strings.FieldsFunc(text, func(c rune) bool { return c == ',' })...))
+		return nil
+	})
 }
 
 // addChangeableFlags adds a flag for each option that can change in an existing instance.
