@@ -108,7 +108,7 @@ func (d *daemon) hasOutput(run string) bool {
 // the messages for users.
 func (d *daemon) resultsGone(name, run string) {
 	d.T.Helper()
-	d.Eventually("the results of the run are deleted", run, func(ctx context.Context) error {
+	d.Eventually("the results of run "+run+" are deleted", func(ctx context.Context) error {
 		r, err := d.Client.Runs.Get(ctx, run)
 		if err == nil && r.Results != model.ResultsDeleted {
 			err = fmt.Errorf("the results are %s, until %s", r.Results, r.ResultsExpireAt)
