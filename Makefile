@@ -103,7 +103,7 @@ gpu-test: prepare-run build ## check berth on this host with its NVIDIA GPUs; wr
 	go test ./test/realgpu -count=1 -timeout $(TEST_TIMEOUT) -v -real -out $(CURDIR)/build/gpu-test
 
 pictures: prepare-test build ## take pictures of all screens of the demo, in docs/images
-	go run ./test/demo/pictures
+	FONTCONFIG_FILE=$(CURDIR)/test/demo/pictures/fonts.conf go run ./test/demo/pictures
 
 bench: prepare-run build ## measure the speed of berth; writes build/bench.json
 	mkdir -p build

@@ -172,22 +172,17 @@ func (l *lab) nextEvent() time.Time {
 	return next
 }
 
-// step lets hosts, people and leader act, until nobody has more to do at the present time.
+// step lets people, hosts and leader act. The hosts act twice, so that placed runs start at once.
 func (l *lab) step(ctx context.Context) error {
-	const maxRounds = 10 // the next step does the rest
-	for range maxRounds {
-		index := l.cluster.View().Index()
-		for _, h := range l.cluster.hosts {
-			if err := h.Step(ctx); err != nil {
-				return err
-			}
-		}
-		l.keepAppointments(ctx)
-		if err := errors.Join(l.placeScriptedRuns(ctx), l.leader.Step(ctx)); err != nil || index == l.cluster.View().Index() {
-			return err
-		}
+	l.keepAppointments(ctx)
+	return errors.Join(l.stepHosts(ctx), l.placeScriptedRuns(ctx), l.leader.Step(ctx), l.stepHosts(ctx))
+}
+
+func (l *lab) stepHosts(ctx context.Context) (err error) {
+	for _, h := range l.cluster.hosts {
+		err = errors.Join(err, h.Step(ctx))
 	}
-	return nil
+	return err
 }
 
 // keepAppointments does what is due. After the opening, the cluster may refuse an action, because the visitor may have

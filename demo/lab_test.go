@@ -76,9 +76,6 @@ func TestLab(t *testing.T) {
 		if sweep := v.instance("lr-sweep").JobArray.Counts; sweep.Succeeded != 29 || v.instance("pretrain-13b").Reason != model.ReasonExited {
 			t.Errorf("after two days the work of the script isn't done: sweep %s, pretrain-13b %s", sweep, v.instance("pretrain-13b").Message)
 		}
-		if got := v.instance("scratch").Reason; got != model.ReasonIdle {
-			t.Errorf("the idle notebook has the reason %s", got)
-		}
 		v.checkHistory()
 	})
 	t.Run("at noon", func(t *testing.T) {
@@ -175,7 +172,7 @@ func (v *visit) checkLoad(answer *timeline.Timeline, host *timeline.HostLanes, r
 	}
 }
 
-// checkVisitorsChanges repairs the broken GPU, and then makes changes that the script doesn't expect.
+// checkVisitorsChanges repairs the broken GPU, forgets a notebook, and then makes changes that the script doesn't expect.
 func (v *visit) checkVisitorsChanges() {
 	v.t.Helper()
 	ctx, broken := v.t.Context(), v.cluster.hosts[1].UUIDs()[7]
@@ -184,6 +181,14 @@ func (v *visit) checkVisitorsChanges() {
 	v.pass(time.Second)
 	if holders := v.cluster.View().Device(broken).Holders; len(holders) != 1 {
 		v.t.Errorf("no waiting run has got the repaired GPU: %v", holders)
+	}
+	_, err = v.client.Instances.Create(ctx, model.CreateInstanceRequest{Name: "nb", Template: model.TemplateChoice{Name: "shell"},
+		Spec: model.Spec{IdleTimeout: new(int64(600))}, Resources: model.ResourceRequest{GPUCount: new(1)}})
+	v.check(err)
+	v.pass(time.Second)
+	v.pass(15 * time.Minute)
+	if nb := v.instance("nb"); nb.Reason != model.ReasonIdle {
+		v.t.Errorf("the visitor's forgotten notebook is %s: %s", nb.Status, nb.Message)
 	}
 	_, err = v.client.DrainNode(ctx, "h100-a", 0)
 	v.check(err)

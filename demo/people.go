@@ -28,7 +28,7 @@ type person struct {
 }
 
 var people = []person{
-	{"curlew", "language", "llm"}, {"heron", "language", "moe"}, {"petrel", "vision", "diffusion"}, {"plover", "language", "tune"},
+	{"heron", "language", "moe"}, {"plover", "language", "tune"}, {"petrel", "vision", "diffusion"}, {"curlew", "language", "llm"},
 	{"skua", "speech", "asr"}, {"knot", "robotics", "grasp"}, {"eider", "vision", "unet"}, {"auk", "language", "bert"},
 	{"osprey", "speech", "tts"}, {"puffin", "vision", "nerf"}, {visitor, "vision", "vit"}, {"grebe", "protein", "fold"},
 	{"gull", "robotics", "walker"}, {"dunlin", "teaching", "mnist"}, {"wigeon", "protein", "dock"},
@@ -75,7 +75,7 @@ func (l *lab) found(ctx context.Context) (err error) {
 		&state.SetPrice{Resource: "gpu", GPUType: h100, Amount: 2.80 * dollar},
 		&state.SetPrice{Resource: "gpu", GPUType: a100, Amount: 1.60 * dollar},
 		&state.UpdateWorkspace{ID: w, Name: new("Demo lab"), Description: new("All people of this lab are made up."), Limits: model.LimitChanges{
-			DailyBudget: model.Some[int64](1500 * dollar), MonthlyBudget: model.Some[int64](40_000 * dollar),
+			DailyBudget: model.Some[int64](1500 * dollar), MonthlyBudget: model.Some(l.monthlyBudget()),
 			UserDailyBudget: model.Some[int64](1400 * dollar), MaxConcurrentRuns: model.Some[int64](100),
 		}},
 	}
@@ -97,6 +97,13 @@ func (l *lab) found(ctx context.Context) (err error) {
 	return errors.Join(err, keyErr)
 }
 
+// monthlyBudget returns a little more than all GPUs cost on those days of the opening's month on which the lab exists.
+func (l *lab) monthlyBudget() int64 {
+	daysLeft := time.Date(l.opening.Year(), l.opening.Month()+1, 1, 0, 0, 0, 0, time.UTC).Sub(l.opening) / day
+	days := int64(daysLeft) + 1 + min(int64(l.opening.Day()-1), int64(past/day))
+	return (days*1400/1000 + 1) * 1000 * dollar
+}
+
 // work is an instance of a made-up person, and what its runs do.
 type work struct {
 	owner, name string
@@ -104,7 +111,6 @@ type work struct {
 	gpuType     string
 	program     simhost.Program // of a notebook, Length is the time after which the owner stops the notebook
 	limit       time.Duration   // max duration
-	idleTimeout time.Duration
 	sweep       *model.ArraySpec
 	place       *place // nil: the scheduler decides
 }
@@ -119,9 +125,6 @@ func (w *work) request() *model.CreateInstanceRequest {
 		Resources: model.ResourceRequest{GPUCount: &w.gpus, GPUType: &w.gpuType, CPUMilli: new(8000 * gpus), MemoryMiB: new(64 << 10 * gpus), StorageMiB: new(int64(50 << 10))},
 	}
 	r.StoragePolicy, r.MaxDuration = "delete", new(int64(w.limit.Seconds()))
-	if w.idleTimeout > 0 {
-		r.IdleTimeout, r.IdleWarn = new(int64(w.idleTimeout.Seconds())), new(int64(time.Hour.Seconds()))
-	}
 	if w.isNotebook() {
 		return r
 	}

@@ -87,9 +87,6 @@ func (s *scene) work() *work {
 	if w.isNotebook() {
 		w.limit = notebookLimit
 	}
-	if w.isNotebook() && s.owner == visitor {
-		w.idleTimeout = 3 * time.Hour
-	}
 	return w
 }
 
@@ -119,15 +116,15 @@ func (l *lab) planScript() {
 	submit(-5.7, sweep)
 	submit(-3.4, newJob("heron", "pretrain-13b", 8, h100, hours(17.8)))
 	submit(-1.9, newJob("osprey", "distil-2", 1, h100, hours(5.8)))
-	submit(-0.9, newJob(visitor, "vit-large", 2, h100, hours(7.4)))
+	submit(-0.9, newJob(visitor, "vit-large", 1, h100, hours(7.4)))
 	submit(-0.5, newJob("skua", "asr-large", 2, h100, hours(8.2)))
 	submit(0.05, newJob("eider", "unet-eval", 1, a100, hours(0.6))) // so that the visitor sees a start
 
 	h100b, a100a := l.cluster.hosts[1], l.cluster.hosts[2]
-	at(-220, func(ctx context.Context) error { return a100a.BreakGPU(ctx, 3) })
-	at(-203, func(ctx context.Context) error { return a100a.RepairGPU(ctx, 3) })
+	at(-220, func(ctx context.Context) error { return a100a.BreakGPU(ctx, 6) })
+	at(-203, func(ctx context.Context) error { return a100a.RepairGPU(ctx, 6) })
 	at(-7.5, func(ctx context.Context) error { return h100b.BreakGPU(ctx, 7) })
-	at(-1, l.reserveCourse)
+	at(-past.Hours(), func(ctx context.Context) error { return l.reserveCourse(ctx, l.opening) })
 	at(routineEnd.Hours(), l.cancelWaitingWork)
 }
 
@@ -183,14 +180,15 @@ func (l *lab) placeScriptedRuns(ctx context.Context) error {
 	return nil
 }
 
-// reserveCourse reserves four GPUs for the next course, at a usual time of day. After the course, the next one is reserved.
-func (l *lab) reserveCourse(ctx context.Context) error {
+// reserveCourse reserves four GPUs for a course, some hours after a time and at a usual time of day. After the course,
+// the next course is reserved.
+func (l *lab) reserveCourse(ctx context.Context, after time.Time) error {
 	const length = 4 * time.Hour
-	from := l.now.Add(8 * time.Hour).Truncate(15 * time.Minute)
+	from := after.Add(8 * time.Hour).Truncate(15 * time.Minute)
 	for !slices.Contains([]string{"09:00", "14:00", "18:00"}, from.Local().Format("15:04")) {
 		from = from.Add(15 * time.Minute)
 	}
-	l.plan(from.Add(length+time.Hour), l.reserveCourse)
+	l.plan(from.Add(length+time.Hour), func(ctx context.Context) error { return l.reserveCourse(ctx, l.now) })
 	return l.propose(ctx, visitor, &state.CreateReservation{Name: "gpu-course", Workspace: l.workspace(), User: "dunlin",
 		GPUCount: 4, Node: l.cluster.hosts[2].ID, From: from, Until: from.Add(length)})
 }

@@ -6,7 +6,7 @@
 #   prepare.sh build   Go, a C compiler with libseccomp, because berthd calls the GPU driver's
 #                      library and runc is built too, and Node.js for the web page
 #   prepare.sh run     + root, git, iptables, nftables, iproute2, e2fsprogs, a static busybox
-#   prepare.sh test    + ssh, rsync, promtool, nginx, aiosmtpd, mmdebstrap, a Chromium
+#   prepare.sh test    + ssh, rsync, promtool, nginx, aiosmtpd, mmdebstrap, a Chromium, a font for pictures
 #   prepare.sh vm      the same as run, and mmdebstrap and qemu
 #   prepare.sh image   the same as run, and mmdebstrap
 #
@@ -68,6 +68,7 @@ missing_packages() {
 	command -v ssh >/dev/null || echo openssh-client
 	command -v rsync >/dev/null || echo rsync
 	/usr/bin/python3 -c 'import aiosmtpd' 2>/dev/null || echo python3-aiosmtpd # a mail server without a system service
+	[[ -d /usr/share/fonts/opentype/inter ]] || echo fonts-inter # test/demo/pictures/fonts.conf
 	missing_browser
 }
 

@@ -16,6 +16,7 @@ import (
 	"berth/gpu/simulated"
 	"berth/model"
 	"berth/state"
+	"berth/words"
 )
 
 // Cluster is the state to which a host reports.
@@ -143,7 +144,7 @@ func (h *Host) Step(ctx context.Context) error {
 			lifetime.EndMS = lease.End.BoottimeMS
 		}
 		beat.Runs = append(beat.Runs, lifetime)
-		if isIdle := !c.idleWarningAt(run, age).After(h.Now()); isIdle != (run.IdleWarning != nil) {
+		if isIdle := c.needsIdleWarning(run, age); isIdle != (run.IdleWarning != nil) {
 			idle = append(idle, model.RunIdle{Run: run.ID, Epoch: run.Epoch, IsIdle: isIdle})
 			r.Idle = &idle
 		}
@@ -204,7 +205,7 @@ func (h *Host) start(view state.View, run *model.Run, r *model.Report) container
 	}
 	c.seed = seedOf(c.name)
 	r.Runs = append(r.Runs, model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseStarting, Reason: "starting", Message: "its container starts"},
-		model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning, Reason: "running", Message: "its container is running"})
+		model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning, Reason: "running", Message: model.MessageRunning})
 	if run.Volume != "" {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: run.Volume, OnDisk: true})
 	}
@@ -219,7 +220,7 @@ func (h *Host) start(view state.View, run *model.Run, r *model.Report) container
 func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.RunReport {
 	age := c.ageAt(h.Now())
 	exit := func(phase model.Phase, code int) *model.RunReport {
-		return &model.RunReport{Phase: phase, Reason: model.ReasonExited, ExitCode: &code, Message: fmt.Sprintf("exit code %d after %s", code, age.Round(time.Second))}
+		return &model.RunReport{Phase: phase, Reason: model.ReasonExited, ExitCode: &code, Message: fmt.Sprintf("exit code %d after %s", code, words.Duration(age))}
 	}
 	if run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped {
 		return &model.RunReport{Phase: model.PhaseStopped, Reason: cmp.Or(run.StopReason, "stopped"), Message: cmp.Or(run.StopMessage, "stopped")}
@@ -234,7 +235,7 @@ func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.Run
 	case c.Length > 0 && age >= c.Length:
 		return exit(model.PhaseSucceeded, 0)
 	case run.Spec.MaxDuration > 0 && age >= maxDuration(run):
-		return &model.RunReport{Phase: model.PhaseFailed, Reason: model.ReasonMaxDuration, Message: "it reached its time limit of " + maxDuration(run).String()}
+		return &model.RunReport{Phase: model.PhaseFailed, Reason: model.ReasonMaxDuration, Message: "it reached its max duration of " + words.Seconds(run.Spec.MaxDuration)}
 	case lease.IsDeadline && lease.End.BootID == bootID && lease.End.BoottimeMS <= h.stamp().BoottimeMS:
 		return &model.RunReport{Phase: model.PhaseStopped, Reason: model.ReasonLeaseExpired, Message: "its paid time has ended"}
 	}
@@ -261,12 +262,10 @@ func (h *Host) end(run *model.Run, c container, end *model.RunReport, r *model.R
 	}
 }
 
-// idleWarningAt returns when the owner of an idle run with an idle timeout is warned. For other runs the time is far away.
-func (c *container) idleWarningAt(run *model.Run, age time.Duration) time.Time {
-	if span, isIdle := c.idleSpanAt(age); isIdle && run.Spec.IdleTimeout > 0 {
-		return c.started.Add(span.From + run.Spec.IdleWarningAfter())
-	}
-	return c.started.Add(Forever)
+// needsIdleWarning reports whether a run with an idle timeout has been idle for so long that its owner is warned.
+func (c *container) needsIdleWarning(run *model.Run, age time.Duration) bool {
+	span, isIdle := c.idleSpanAt(age)
+	return isIdle && run.Spec.IdleTimeout > 0 && age >= span.From+run.Spec.IdleWarningAfter()
 }
 
 // NextEvent returns the next time at which the host has something to report; zero: no such time is known.
@@ -274,8 +273,12 @@ func (h *Host) NextEvent() (next time.Time) {
 	now := h.Now()
 	for run := range h.Cluster.View().NodeRuns(h.ID) {
 		c, _ := h.container(run.ID)
-		for _, at := range []time.Time{c.started.Add(c.Length), c.started.Add(maxDuration(run)), c.idleWarningAt(run, c.ageAt(now))} {
-			if at.After(now) && (next.IsZero() || at.Before(next)) {
+		ages := []time.Duration{c.Length, maxDuration(run)}
+		for _, span := range c.Idle {
+			ages = append(ages, span.From+max(0, run.Spec.IdleWarningAfter()))
+		}
+		for _, age := range ages {
+			if at := c.started.Add(age); at.After(now) && (next.IsZero() || at.Before(next)) {
 				next = at
 			}
 		}

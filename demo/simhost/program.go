@@ -63,7 +63,7 @@ func GuessProgram(run *model.Run) Program {
 // WithParameters returns the training of a sweep's member. The loss is lowest near lr=3.6e-4 and weight_decay=0.09. A high
 // learning rate without weight decay diverges.
 func (p Program) WithParameters(values map[string]string) Program {
-	p.Length -= time.Duration(float64(p.Length) * 0.14 * noise(seedOf(values["index"]), 0)).Round(time.Second)
+	p.Length -= time.Duration(float64(p.Length) * 0.14 * noise(seedOf(values["index"]), 6)).Round(time.Second)
 	rate, _ := strconv.ParseFloat(values["lr"], 64) // 0: the sweep has other parameters
 	decay, _ := strconv.ParseFloat(values["weight_decay"], 64)
 	if !(rate > 0 && rate < 10 && decay >= 0 && decay < 10) {

@@ -36,19 +36,32 @@ func (h *Host) Exec(ctx context.Context, run string, spec process.ExecSpec, stre
 	if streams.Stdout == nil {
 		streams.Stdout = io.Discard
 	}
-	words := spec.Command
-	isShell := len(words) == 0 || slices.Contains([]string{path.Base(process.HelperPath), "sh", "bash"}, path.Base(words[0]))
-	if i := slices.Index(words, "-c"); isShell && i >= 0 && i+1 < len(words) {
-		words, isShell = strings.Fields(words[i+1]), false
+	if spec.IsKeptTerminal() {
+		return h.runKeptTerminal(ctx, &c, spec, streams)
+	}
+	args := spec.Command
+	isShell := len(args) == 0 || slices.Contains([]string{path.Base(process.HelperPath), "sh", "bash"}, path.Base(args[0]))
+	if i := slices.Index(args, "-c"); isShell && i >= 0 && i+1 < len(args) {
+		args, isShell = strings.Fields(args[i+1]), false
 	}
 	if isShell {
 		return h.runShell(ctx, &c, spec.Size, streams)
 	}
-	output, code := h.runCommand(&c, words)
+	output, code := h.runCommand(&c, args)
 	if spec.Terminal {
 		output = strings.ReplaceAll(output, "\n", "\r\n")
 	}
 	_, err = io.WriteString(streams.Stdout, output)
+	return code, err
+}
+
+// runKeptTerminal sends the marks of a terminal that outlives its connection. Each connection gets a new shell, though.
+func (h *Host) runKeptTerminal(ctx context.Context, c *container, spec process.ExecSpec, streams process.ExecStreams) (code int, err error) {
+	if hasCommand := len(spec.Command) > 3; hasCommand {
+		fmt.Fprint(streams.Stdout, "\x1b]7180;replayed\a")
+		code, err = h.runShell(ctx, c, spec.Size, streams)
+	}
+	fmt.Fprintf(streams.Stdout, "\x1b]7180;ended;%d\a", code)
 	return code, err
 }
 
@@ -90,20 +103,20 @@ func (h *Host) runShell(ctx context.Context, c *container, size process.Terminal
 	}
 }
 
-func (h *Host) runCommand(c *container, words []string) (output string, code int) {
-	if len(words) == 0 {
+func (h *Host) runCommand(c *container, args []string) (output string, code int) {
+	if len(args) == 0 {
 		return "", 0
 	}
 	all, name := h.filesOf(c), c.dataDir()
-	if last := words[len(words)-1]; path.IsAbs(last) {
+	if last := args[len(args)-1]; path.IsAbs(last) {
 		name = path.Clean(last)
-	} else if len(words) > 1 && !strings.HasPrefix(last, "-") {
+	} else if len(args) > 1 && !strings.HasPrefix(last, "-") {
 		name = path.Join(name, last)
 	}
 	text, isFile := all[name]
-	switch program := words[0]; {
+	switch program := args[0]; {
 	case program == "echo":
-		return strings.Join(words[1:], " ") + "\n", 0
+		return strings.Join(args[1:], " ") + "\n", 0
 	case program == "hostname":
 		return c.name + "\n", 0
 	case program == "pwd":

@@ -62,8 +62,6 @@ func (f *failures) explain(err error) error {
 // Options change the tab. The zero value has a window of 1280 × 860 pixels.
 type Options struct {
 	Width, Height int
-	// HidesScrollbars is for pictures in documents. Tests see the scrollbars that people see.
-	HidesScrollbars bool
 }
 
 // New starts Chromium with an empty tab. Close ends Chromium.
@@ -82,7 +80,7 @@ func New(o Options) (*Browser, error) {
 	flags := append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(program), chromedp.DisableGPU, chromedp.WindowSize(o.Width, o.Height),
 		chromedp.ModifyCmdFunc(own.enter), chromedp.ProxyServer("socks5://"+own.proxy.Addr().String()), chromedp.Flag("proxy-bypass-list", "<-loopback>"),
-		chromedp.Flag("hide-scrollbars", o.HidesScrollbars),
+		chromedp.Flag("hide-scrollbars", false), // tests and pictures show what people see
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-sync", true))
 	if os.Geteuid() == 0 { // Chromium's sandbox doesn't work for root
 		flags = append(flags, chromedp.NoSandbox)

@@ -53,7 +53,7 @@ func run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	b, err := browser.New(browser.Options{HidesScrollbars: true})
+	b, err := browser.New(browser.Options{})
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,157 @@
+package web
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"berth/test/browser"
+	"berth/test/daemon"
+	"berth/test/demo/lab"
+)
+
+// nobody is a user without rights.
+const nobody = 65534
+
+// TestDemo starts "berthd run --demo" without root on a host with an installation, and does what a visitor does.
+func TestDemo(t *testing.T) {
+	daemon.SkipIfMissing(t)
+	t.Parallel()
+	home := newHomeOfNobody(t)
+	berthd := exec.Command("/proc/self/fd/3", "run", "--demo") // the directory of the program is only for root
+	program, err := os.Open(daemon.Binary("berthd"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer program.Close()
+	berthd.ExtraFiles, berthd.Dir = []*os.File{program}, home
+	berthd.Env = []string{"HOME=" + home, "TMPDIR=" + home, "BERTH_DATA_DIR=" + home + "/data", "BERTH_SOCKET=" + home + "/berth.sock", "BERTH_HTTP_LISTEN=0.0.0.0:7180"}
+	berthd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}, Pdeathsig: syscall.SIGKILL}
+	demo, err := lab.Start(berthd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := demo.Stop(); err != nil {
+			t.Error(err)
+		}
+		if left, err := os.ReadDir(home); err != nil || len(left) > 0 {
+			t.Errorf("the demo has left %v (%v)", left, err)
+		}
+	}()
+	checkDemoAccess(t, demo, berthd.Process.Pid)
+	useDemoClient(t, demo)
+	p := newPage(t, nil)
+	p.do("the printed address signs in", browser.Open(demo.SignIn), browser.See(`button[aria-label="Menu of tern"]`), browser.SeeText("made-up people"))
+	checkDemoScreens(p, demo)
+	pressDemoButtons(p, demo)
+	member := *demo.SignIn
+	member.RawQuery = "as=grebe"
+	p.do("the lab as a member", browser.Open(&member), browser.See(`button[aria-label="Menu of grebe"]`), browser.SeeText("figures has been idle since"))
+}
+
+func newHomeOfNobody(t *testing.T) string {
+	t.Helper()
+	home, err := os.MkdirTemp("/tmp", "berth-visitor-")
+	if err == nil {
+		t.Cleanup(func() { _ = os.RemoveAll(home) })
+		err = os.Chown(home, nobody, nobody)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return home
+}
+
+// checkDemoAccess checks that the demo listens on one loopback address, and refuses people who haven't seen its output.
+func checkDemoAccess(t *testing.T, demo *lab.Lab, pid int) {
+	sockets, err := exec.Command("ss", "--listening", "--numeric", "--processes", "--tcp", "--udp", "--unix").CombinedOutput()
+	if err != nil {
+		t.Fatalf("ss: %v: %s", err, sockets)
+	}
+	own := slices.DeleteFunc(strings.Split(string(sockets), "\n"), func(line string) bool { return !strings.Contains(line, fmt.Sprintf(",pid=%d,", pid)) })
+	if len(own) != 1 || !strings.Contains(own[0], " 127.0.0.1:"+demo.SignIn.Port()+" ") {
+		t.Errorf("the demo listens on %q", own)
+	}
+	for _, path := range []string{"/berth/v1/instances", "/demo/", "/demo/guessed"} {
+		answer, err := http.Get(demo.Client.Address() + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		answer.Body.Close()
+		if answer.StatusCode < 400 || len(answer.Cookies()) > 0 {
+			t.Errorf("%s without a key: %s", path, answer.Status)
+		}
+	}
+}
+
+func useDemoClient(t *testing.T, demo *lab.Lab) {
+	dir := t.TempDir()
+	for _, c := range []struct{ args, want string }{
+		{"ps", "lr-sweep"},
+		{"queue", "pretrain-13b"},
+		{"status", "GPU 7 of h100-b"},
+		{"reservation ls", "gpu-course"},
+		{"logs pretrain-7b --tail 20", "loss"},
+		{"exec scratch nvidia-smi", "H100"},
+		{"job results pretrain-7b " + dir, ""},
+		{"job metrics lr-sweep", "2.1"},
+		{"run python:3.12 touch " + dir + "/touched", "no program runs"},
+	} {
+		berth := exec.Command(daemon.Binary("berth"), strings.Fields(c.args)...)
+		berth.Env = append([]string{"HOME=" + t.TempDir()}, demo.Env...)
+		if out, err := berth.CombinedOutput(); err != nil || !strings.Contains(string(out), c.want) {
+			t.Errorf("berth %s: %v, want %q in:\n%s", c.args, err, c.want, out)
+		}
+	}
+	if files, _ := filepath.Glob(dir + "/*"); len(files) != 1 || filepath.Base(files[0]) != "metrics.json" {
+		t.Errorf("want only the results of the job, got %q", files)
+	}
+}
+
+// checkDemoScreens runs axe-core on all screens, which have more data here than in other tests.
+func checkDemoScreens(p *page, demo *lab.Lab) {
+	screens, err := demo.Screens(p.t.Context())
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	rules, err := os.ReadFile("../../web/node_modules/axe-core/axe.min.js")
+	if err != nil {
+		p.t.Fatalf("%v: make build installs the packages of the page", err)
+	}
+	for _, screen := range screens {
+		p.do(screen.Name, chromedp.EmulateViewport(1440, 900), screen.Open)
+		p.checkAccessibility(screen.Name, string(rules))
+	}
+}
+
+func pressDemoButtons(p *page, demo *lab.Lab) {
+	open := func(screen string) browser.Step {
+		u, _ := url.Parse("/ui/" + screen) // constant
+		return browser.Open(demo.SignIn.ResolveReference(u))
+	}
+	wait := func(name, phase string) {
+		if inst, err := demo.Client.Wait(p.t.Context(), name, phase, 5*time.Minute, nil); err != nil {
+			p.t.Fatalf("%s isn't %s: %v: %+v", name, phase, err, inst)
+		}
+	}
+	p.do("give the idle notebook back", open(""), browser.SeeText("scratch has been idle since"), browser.SeeText("GPU 7 of h100-b"),
+		browser.ClickText("Give it back"))
+	wait("scratch", "stopped")
+	p.do("reserve a GPU", open(""), browser.ClickText("Reserve…"), browser.ClickText("Reserve"), browser.WaitFor(`document.querySelectorAll('section.reserved li').length === 2`))
+	p.do("a new run", open("create?template=jupyter-notebook"), browser.Fill(`input[name="name"]`, "visit"), browser.ClickText("Create instance"),
+		browser.WaitFor(`location.pathname.startsWith("/ui/instances/")`))
+	wait("visit", "running")
+	p.do("a terminal", browser.ClickText("Terminal"), browser.See(`.terminal-frame[data-state="open"]`), browser.SeeText("visit:/home/jovyan$"),
+		browser.Fill(".xterm-helper-textarea", "ls\r"), browser.SeeText("train.py"))
+}
