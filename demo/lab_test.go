@@ -15,6 +15,11 @@ import (
 	"berth/state"
 )
 
+func TestMain(m *testing.M) {
+	time.Local = time.UTC // the routine depends on the local time of day
+	m.Run()
+}
+
 // visit is a lab with a wall clock that the test sets.
 type visit struct {
 	*lab
@@ -140,9 +145,10 @@ func (v *visit) checkHistory() {
 			v.t.Errorf("on the day from %s the GPUs were held for only %s", from, held)
 		}
 	}
+	const idleLag = 3 * dollar // the ledger learns of idle time with the next renewal of a lease
 	usage, err := v.client.Usage(v.t.Context(), client.UsageQuery{})
 	v.check(err)
-	if total := usage.Total; max(spent-total.Spent, total.Spent-spent) > dollar || max(idle-total.IdleSpent, total.IdleSpent-idle) > dollar || idle < 100*dollar {
+	if total := usage.Total; max(spent-total.Spent, total.Spent-spent) > dollar || max(idle-total.IdleSpent, total.IdleSpent-idle) > idleLag || idle < 100*dollar {
 		v.t.Errorf("the timeline has %d micro-USD, %d of them idle; the ledger has %+v", spent, idle, total)
 	}
 	if len(owners) != 15 {
