@@ -81,7 +81,7 @@ func TestInvalidImageUser(t *testing.T) {
 // A run that ends before it has mounted its existing volume gives the unused part of the volume back.
 func TestVolumeOfARunWithoutImage(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
-		_, err := h.volumes.Mount(t.Context(), runtime.VolumeSpec{ID: "volume-1", SizeMB: 64})
+		_, err := h.volumes.Mount(t.Context(), runtime.VolumeSpec{ID: "volume-1", SizeMiB: 64})
 		if err = errors.Join(err, h.volumes.Unmount(t.Context(), "volume-1")); err != nil {
 			t.Fatal(err)
 		}
@@ -99,7 +99,7 @@ func TestVolumeOfARunWithoutImage(t *testing.T) {
 func TestLostReportOfANewVolume(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		h.startPrepared(t, nil).stop(t)
-		h.cluster.edit("run-1", func(r *clusterRun) { r.Volume = &model.AssignedVolume{ID: r.Volume.ID, SizeMB: r.Volume.SizeMiB} })
+		h.cluster.edit("run-1", func(r *clusterRun) { r.Volume = &model.AssignedVolume{ID: r.Volume.ID, SizeMiB: r.Volume.SizeMiB} })
 		d := h.startDaemon("")
 		advance(time.Second)
 		if r := h.cluster.runState("run-1"); r.Phase != model.PhaseRunning || !r.Volume.OnDisk {

@@ -23,7 +23,7 @@ func wanted(phase model.Phase) *model.Assignment {
 	return &model.Assignment{
 		Run: "run-1", Name: "env", Desired: model.RunDesiredRunning, Phase: phase, Epoch: epochAt(20),
 		Devices: []model.DeviceAllocation{{UUID: "GPU-1", Milli: 1000}},
-		Spec:    model.RunSpec{Image: "demo", StopGrace: 30}, Resources: model.Resources{MemoryMB: 512},
+		Spec:    model.RunSpec{Image: "demo", StopGrace: 30}, Resources: model.Resources{MemoryMiB: 512},
 	}
 }
 

@@ -3,6 +3,7 @@ package api
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"berth/model"
 	"berth/state/statetest"
@@ -21,9 +22,16 @@ func TestPageCacheIsBounded(t *testing.T) {
 	}
 }
 
+// viewWithCache returns a view of an empty state, with a clock that stands still.
+func viewWithCache() *View {
+	s := &Service{pageCache: pageCache{pages: map[pageKey]any{}}}
+	s.Now = func() time.Time { return time.Unix(1, 0) }
+	return &View{View: statetest.New().View(), Service: s}
+}
+
 // TestCachedPagesAreNotMadeAgain checks that a list is read once as long as the state is the same.
 func TestCachedPagesAreNotMadeAgain(t *testing.T) {
-	v := &View{View: statetest.New().View(), Service: &Service{pageCache: pageCache{pages: map[pageKey]any{}}}}
+	v := viewWithCache()
 	made := 0
 	for range 2 {
 		page, err := PaginateCached(v, "users", &Paging{Limit: 1}, slices.Values([]*model.User{{Name: "anna"}}), func(u *model.User) string { made++; return u.Name })
@@ -38,7 +46,7 @@ func TestCachedPagesAreNotMadeAgain(t *testing.T) {
 
 // Everybody can compute the checksum of a cursor.
 func TestInventedCursorsAreNotCached(t *testing.T) {
-	v := &View{View: statetest.New().View(), Service: &Service{pageCache: pageCache{pages: map[pageKey]any{}}}}
+	v := viewWithCache()
 	in := &Paging{Limit: 1, Cursor: encodeCursor("users", "invented")}
 	page, err := PaginateCached(v, "users", in, slices.Values([]*model.User{{Name: "anna"}, {Name: "vera"}}), func(u *model.User) string { return u.Name })
 	if err != nil || len(v.pageCache.pages) != 0 || len(page.Body.Items) != 1 {

@@ -38,17 +38,29 @@ func TestGuardRestarted(t *testing.T) {
 	}
 }
 
+// pauseBeforeDeadline returns a paused guard with the deadline of run "r". On a busy host, the deadline can pass before
+// the pause; then the next guard gets a later deadline.
+func pauseBeforeDeadline(t *testing.T) (*guardProcess, *workload, Deadline) {
+	t.Helper()
+	for until := 100 * time.Millisecond; ; until *= 2 {
+		g := newGuardProcess(t)
+		w := start(t, idle, "pids", "v2")
+		go func() { _ = w.cmd.Wait() }()
+		d := w.deadline(t, "r", until)
+		if err := g.Set(t.Context(), d); err != nil {
+			t.Fatal(err)
+		}
+		if g.pause(); bootClock() < d.Kill {
+			return g, w, d
+		}
+		g.end(unix.SIGKILL)
+	}
+}
+
 // A paused guard doesn't answer. After the pause, overdue actions are executed.
 func TestGuardPaused(t *testing.T) {
 	hierarchies(t)
-	g := newGuardProcess(t)
-	w := start(t, idle, "pids", "v2")
-	go func() { _ = w.cmd.Wait() }()
-	d := w.deadline(t, "r", 100*time.Millisecond)
-	if err := g.Set(t.Context(), d); err != nil {
-		t.Fatal(err)
-	}
-	g.pause()
+	g, w, d := pauseBeforeDeadline(t)
 	if _, err := g.Status(t.Context()); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("a paused guard: %v", err)
 	}

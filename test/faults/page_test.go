@@ -36,7 +36,7 @@ func TestPageSurvivesLeaderFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := &url.URL{Scheme: "http", Host: address, Path: "/ui/money", Fragment: "code=" + code.Code}
-	if err := b.Do(browser.Open(page), browser.SeeText("default"), browser.ClickText("Limits…"), browser.Fill(`dialog input`, "12.5")); err != nil {
+	if err := b.Do(browser.Open(page), browser.Click(`button[aria-label="Change the limits of workspace default"]`), browser.Fill(`dialog input`, "12.5")); err != nil {
 		t.Fatal(err)
 	}
 

@@ -25,7 +25,7 @@ export function Headline({ hosts, hasFailed, queue, freeSlices, isNew, now }: Pr
     return (
       <div class="headline">
         <h1>{hasFailed ? "Timeline" : <Bone width={220} />}</h1>
-        <p>{hasFailed ? "berth couldn't say what the GPUs do." : <Bone width={300} />}</p>
+        <p>{hasFailed ? "The use of the GPUs can't be read." : <Bone width={300} />}</p>
       </div>
     );
   }
