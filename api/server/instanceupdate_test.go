@@ -64,7 +64,7 @@ func TestUpdateInstance(t *testing.T) {
 		t.Errorf("the next run: %+v", run)
 	}
 	events := decode[api.Page[model.Event]](t, r.requestAs(anna, "GET", "events?object="+inst.ID, ""), 200).Items
-	if e := events[len(events)-2]; e.Message != "instance two: name (was one), description, project, resources, idle_timeout_seconds changed by anna" {
+	if e := events[len(events)-2]; e.Message != "instance two: name (was one), description, project, resources, idle timeout changed by anna" {
 		t.Errorf("event %+v", e)
 	}
 
@@ -144,13 +144,13 @@ func TestChangeOfAnActiveRun(t *testing.T) {
 	keeps(`{"max_duration_seconds":18000}`, 7200, "overlap reservation course")
 	r.As(model.RoleClusterAdmin, admin, &state.DeleteReservation{ID: reservation.Object})
 	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":0}}`)
-	keeps(`{"max_duration_seconds":0}`, 7200, string(model.CodeConcurrency))
+	keeps(`{"max_duration_seconds":0}`, 7200, "max concurrent runs exceeded")
 	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":1}}`)
 	keeps(`{"description":"another setting"}`, 7200, "")
 	wantProblem(t, patch(`{"resources":{"gpu_count":2}}`), 409, model.CodeConcurrency, "it can never start under this limit")
 	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":null}}`)
 	r.As(model.RoleClusterAdmin, admin, &state.BlockUser{Workspace: run.Workspace, User: "anna", Blocked: true})
-	keeps(`{"max_duration_seconds":7201}`, 7200, string(model.CodeUserBlocked))
+	keeps(`{"max_duration_seconds":7201}`, 7200, "user blocked")
 	wantProblem(t, r.request("PATCH", "instances/nb", `{"secrets":[{"name":"OF_ANNA"}]}`), 403, model.CodeDenied, "only anna may choose the secrets")
 }
 

@@ -237,7 +237,7 @@ func TestStatus(t *testing.T) {
 	}
 	r.Report(model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Message: "containerd is gone"}})
 	s = decode[model.Overview](t, r.request("GET", "status", ""), 200)
-	if s.Nodes.Ready != 0 || !strings.Contains(fmt.Sprint(s.Warnings), "host1 is not ready (runtime_unavailable): containerd is gone") {
+	if s.Nodes.Ready != 0 || !strings.Contains(fmt.Sprint(s.Warnings), "host1 is not ready (runtime unavailable): containerd is gone") {
 		t.Errorf("status %+v", s)
 	}
 }
