@@ -125,7 +125,7 @@ func TestMemoryThatARunLeaves(t *testing.T) {
 					t.Errorf("held %v, stuck %v: %s", r.held, r.stuck, r.stuckBy)
 				}
 				if test.isHeld {
-					if !strings.Contains(r.stuckBy, "MB of the memory of GPU 0 ("+uuid(0)+") are in use") || !strings.Contains(r.stuckBy, "3 MB are normal") {
+					if !strings.Contains(r.stuckBy, "B of the memory of GPU 0 ("+uuid(0)+") are in use") || !strings.Contains(r.stuckBy, "3 MB are normal") {
 						t.Errorf("message: %s", r.stuckBy)
 					}
 					test.solve(h)

@@ -157,7 +157,7 @@ func TestALeaseThatIsOverEndsItsRun(t *testing.T) {
 			c.checkPhase(t, "run-1", model.PhaseStopped, "lease_expired")
 			c.checkLifetime(t, "run-1", lives)
 			r := c.runState("run-1")
-			if paid := "paid until 2000-01-01T00:01:00Z"; !strings.Contains(r.message, paid) && behaviour == "count" {
+			if paid := "paid until 2000-01-01 00:01:00 UTC"; !strings.Contains(r.message, paid) && behaviour == "count" {
 				t.Errorf("message: %s", r.message)
 			}
 			if r.end.ExitCode == nil || h.terminated() != 1 || r.listed() {

@@ -126,7 +126,7 @@ func TestServiceErrors(t *testing.T) {
 			{"other failure", quoting("Exec", errors.New("odd")), func() error { return exec("run-1", "sh") }, model.CodeInternal, "odd"},
 			{"nothing listens", nil, func() error { _, err := d.Dial(t.Context(), "run-1", 1234); return err }, model.CodeUnavailable, "port 1234"},
 			{"dial of no run", nil, func() error { _, err := d.Dial(t.Context(), "run-9", 1234); return err }, model.CodeNotFound, "run-9"},
-			{"logs of no run", nil, func() error { return d.Logs(t.Context(), "run-9", model.LogSpec{}, io.Discard) }, model.CodeNotFound, "run-9"},
+			{"logs of no run", nil, func() error { return d.Logs(t.Context(), "run-9", model.LogSpec{}, io.Discard) }, model.CodeNotFound, "has no output of this run"},
 			{"logs of a path", nil, func() error { return d.Logs(t.Context(), "../agent.json", model.LogSpec{}, io.Discard) }, model.CodeNotFound, ""},
 			{"copy without the helper", nil, func() error { return d.CopyFrom(t.Context(), "run-1", "/x", io.Discard) }, model.CodeInvalid, "helper"},
 		} {

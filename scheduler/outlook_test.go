@@ -3,6 +3,7 @@ package scheduler_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -217,7 +218,12 @@ func TestAdviceIsTrue(t *testing.T) {
 			l := newLab(t, 1)
 			c.build(l)
 			var got []string
-			for _, advice := range l.entry("carl/mine").Advice {
+			all := l.entry("carl/mine").Advice
+			// The message of a run that waits for a reservation has the only advice for a max duration.
+			if hint := regexp.MustCompile(`with (--max-duration \w+) it would start now`).FindStringSubmatch(l.runOf("carl/mine").Message); hint != nil {
+				all = append(all, model.Advice{Flags: hint[1]})
+			}
+			for _, advice := range all {
 				when := "now"
 				following := newLab(t, 1)
 				c.build(following)
