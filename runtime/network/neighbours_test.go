@@ -154,6 +154,20 @@ func connectionCount(t *testing.T) int {
 	return count
 }
 
+// keepConnections keeps the entries that a test adds to the connection tracking table. On a busy host, a flood takes
+// longer than the timeouts of its first entries.
+func keepConnections(t *testing.T) {
+	t.Helper()
+	for _, name := range []string{"udp_timeout", "tcp_timeout_syn_sent", "tcp_timeout_unacknowledged", "tcp_timeout_max_retrans"} {
+		file := "/proc/sys/net/netfilter/nf_conntrack_" + name // of the namespace of the tests
+		usual, err := os.ReadFile(file)
+		if err = errors.Join(err, os.WriteFile(file, []byte("3600"), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = os.WriteFile(file, usual, 0o644) })
+	}
+}
+
 // openConnections starts connections from a namespace and doesn't wait for answers.
 func openConnections(t *testing.T, ns, address string, port, count int) (closeAll func()) {
 	t.Helper()
@@ -227,6 +241,7 @@ func TestConnectionTable(t *testing.T) {
 	n := newNetworks(t, nil)
 	a, b := attach(t, n, "a"), attach(t, n, "b")
 	t.Run("open connections", func(t *testing.T) {
+		keepConnections(t)
 		before := connectionCount(t)
 		const limit = 4096
 		defer openConnections(t, a.NetNS, "198.51.100.77", 80, limit+500)()
@@ -237,6 +252,7 @@ func TestConnectionTable(t *testing.T) {
 		reaches(t, b.NetNS, at(internet, 80), internet)
 	})
 	t.Run("connections to a published port", func(t *testing.T) {
+		keepConnections(t)
 		c := attach(t, n, "c", runtime.PublishedPort{HostIP: uplinkAddress, HostPort: 31001, Container: 81})
 		var silent int
 		err := inNetNS(c.NetNS, func() (err error) {
@@ -257,6 +273,7 @@ func TestConnectionTable(t *testing.T) {
 		}
 	})
 	t.Run("UDP", func(t *testing.T) {
+		keepConnections(t)
 		const limit = 8192
 		before := connectionCount(t)
 		err := inNetNS(a.NetNS, func() error {

@@ -156,6 +156,9 @@ func TestNetworkOfTheHost(t *testing.T) {
 		}
 	}
 
+	inside(t, "/run/netns/"+f.host, func() error { // on a busy host, the flood takes longer than the usual 30 s of an entry
+		return os.WriteFile("/proc/sys/net/netfilter/nf_conntrack_udp_timeout", []byte("3600"), 0o644)
+	})
 	inside(t, filepath.Join(d.Dir, "run", "net", "netns", run), func() error {
 		conn, err := net.ListenPacket("udp4", "0.0.0.0:0")
 		if err != nil {
