@@ -3,6 +3,7 @@ package browser
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/url"
@@ -17,6 +18,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 )
@@ -164,7 +166,17 @@ func SeeText(text string) Step {
 
 // Click waits for an element and clicks on the element.
 func Click(selector string) Step {
-	return chromedp.Steps(See(selector), Script(fmt.Sprintf(`document.querySelector(%q).click()`, selector)))
+	return onElement(selector, `element.click(); return true`)
+}
+
+// onElement waits for a visible element that isn't disabled, and runs statements until they return true. Search and
+// statements are one script, so that the page can't replace the element in between.
+func onElement(selector, statements string) Step {
+	return WaitFor(fmt.Sprintf(`(() => {
+		const element = document.querySelector(%q);
+		if (!element?.checkVisibility({visibilityProperty: true}) || element.disabled) return false;
+		%s;
+	})()`, selector, statements))
 }
 
 // ClickText waits for a visible link or button with exactly this text, and clicks on the first.
@@ -189,7 +201,7 @@ func asKeyboard(k *input.DispatchKeyEventParams) {
 
 // Fill clicks on an input and types a text.
 func Fill(selector, text string) Step {
-	return chromedp.Steps(See(selector), Script(fmt.Sprintf(`document.querySelector(%q).focus()`, selector)), Type(text))
+	return chromedp.Steps(onElement(selector, `element.focus(); return true`), Type(text))
 }
 
 // PreferTheme sets the theme of the system: "light" or "dark".
@@ -204,14 +216,25 @@ func PreferTheme(theme string) Step {
 // Script runs JavaScript.
 func Script(text string) Step { return chromedp.Evaluate[chromedp.Void](text) }
 
-// WaitFor waits until a JavaScript expression is true, also across page loads.
+// OnEachPage runs JavaScript at the beginning of each later document of the tab.
+func OnEachPage(text string) Step {
+	return chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
+		_, err := cdp.Call(ctx, tab, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: text})
+		return err
+	})
+}
+
+// WaitFor waits until a JavaScript expression is true, also across page loads. An expression that was true doesn't run
+// again, so the expression may click on something.
 func WaitFor(expression string) Step {
 	return func(ctx context.Context, target *chromedp.Target) (chromedp.Void, error) {
+		// A busy page runs a script also after the timeout of the request, so the page remembers the success.
+		once := fmt.Sprintf("window.lastWait === %[1]q || ((%[2]s\n) === true && !!(window.lastWait = %[1]q))", rand.Text(), expression)
 		tick := time.NewTicker(50 * time.Millisecond)
 		defer tick.Stop()
 		for {
 			asking, cancel := context.WithTimeout(ctx, 5*time.Second)
-			holds, err := chromedp.Evaluate[bool](expression)(asking, target)
+			holds, err := chromedp.Evaluate[bool](once)(asking, target)
 			cancel()
 			if holds {
 				return chromedp.Void{}, nil

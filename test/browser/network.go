@@ -26,18 +26,14 @@ type browserNetwork struct {
 
 // ownNetwork returns the network of all browsers of this process.
 var ownNetwork = sync.OnceValues(func() (n browserNetwork, err error) {
-	var ready sync.WaitGroup
-	ready.Go(func() {
-		goruntime.LockOSThread() // never unlocked: the thread is in the new namespace, and ends with the goroutine
-		if n.namespace, err = netns.New(); err != nil {
-			return
-		}
-		if err = netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}); err != nil {
-			return
-		}
-		n.proxy, err = net.Listen("tcp4", "127.0.0.1:0")
-	})
-	ready.Wait()
+	ready := make(chan struct{})
+	go func() {
+		goruntime.LockOSThread() // never unlocked: the thread is in the new namespace
+		n, err = enterNewNetwork()
+		close(ready)
+		select {} // the end of the thread would kill the processes that the thread has started earlier with Pdeathsig
+	}()
+	<-ready
 	if err != nil {
 		return n, fmt.Errorf("make a network for browsers: %w", err)
 	}
@@ -48,6 +44,18 @@ var ownNetwork = sync.OnceValues(func() (n browserNetwork, err error) {
 	go func() { _ = server.Serve(n.proxy) }()
 	return n, nil
 })
+
+// enterNewNetwork moves the current thread into a new network.
+func enterNewNetwork() (n browserNetwork, err error) {
+	if n.namespace, err = netns.New(); err != nil {
+		return n, err
+	}
+	if err = netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}); err != nil {
+		return n, err
+	}
+	n.proxy, err = net.Listen("tcp4", "127.0.0.1:0")
+	return n, err
+}
 
 // enter changes a command so that the program runs in the network.
 func (n browserNetwork) enter(program *exec.Cmd) {

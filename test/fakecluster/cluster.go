@@ -108,11 +108,11 @@ func (c *cluster) apply(cmd state.Command, by state.Caller) (state.Result, error
 
 func (c *cluster) now() time.Time { return time.Now().Add(time.Duration(c.clockOffset.Load())) }
 
-// SkipToNextDay sets the clock of the cluster to the next 00:00 UTC. A run that starts then has a single ledger entry,
-// at every real time of day.
+// SkipToNextDay sets the clock of the cluster to the first 00:00 UTC that is at least an hour away. At every real time of
+// day, a run that starts then has a single ledger entry, and the real clock stays behind the clock of the cluster.
 func (c *cluster) SkipToNextDay() {
 	const day = 24 * time.Hour
-	c.clockOffset.Store(int64(time.Until(c.now().Truncate(day).Add(day))))
+	c.clockOffset.Store(int64(time.Until(c.now().Add(time.Hour).Truncate(day).Add(day))))
 }
 
 // LoseLeader makes all further writes fail for want of a leader.

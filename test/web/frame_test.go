@@ -56,8 +56,8 @@ func (p *page) useKeys(nb *model.Instance) {
 func (p *page) undoStop() {
 	p.t.Helper()
 	p.d.Execute("nb", "echo kept > /data/notes")
-	p.do("the stop", browser.Open(p.address("instances")), browser.SeeText("Running"), browser.Script(`document.documentElement.style.setProperty("--toast", "9999s")`),
-		browser.Click(`button[aria-label="More actions for nb"]`), browser.ClickText("Give GPU back"), browser.SeeText("Stopped nb. All files stay."), browser.SeeText("What was only in memory is lost."))
+	p.do("the stop", browser.Open(p.address("instances")), browser.SeeText("Running"),
+		chooseIn(`button[aria-label="More actions for nb"]`, "Give GPU back"), browser.SeeText("Stopped nb. All files stay."), browser.SeeText("What was only in memory is lost."))
 	p.d.WaitStatus("nb", model.StatusStopped, "stop_requested")
 	p.do("Undo", browser.ClickText("Undo"), browser.SeeText("nb starts again."))
 	p.d.WaitFor("nb", "running")

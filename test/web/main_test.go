@@ -31,8 +31,17 @@ func newPage(t *testing.T, d *daemon.Daemon) *page {
 		t.Fatal(err)
 	}
 	t.Cleanup(b.Close)
-	return &page{t, d, b}
+	p := &page{t, d, b}
+	p.do("lasting messages", lastingToasts)
+	return p
 }
+
+// lastingToasts keeps short messages and their button Undo on the screen, however slow the host is.
+var lastingToasts = browser.OnEachPage(`{
+	const sheet = new CSSStyleSheet();
+	sheet.replaceSync(":root { --toast: 9999s }");
+	document.adoptedStyleSheets = [sheet];
+}`)
 
 // address returns the URL of a screen, such as "hosts".
 func (p *page) address(screen string) *url.URL {

@@ -17,7 +17,19 @@ import (
 
 // choose clicks on an item in the menu of an instance's screen.
 func choose(item string) browser.Step {
-	return chromedp.Steps(browser.Click(`.head button[aria-label^="More actions"]`), browser.ClickText(item))
+	return chooseIn(`.head button[aria-label^="More actions"]`, item)
+}
+
+// chooseIn clicks on an item in the menu of a button. A menu closes when new content scrolls the page, and is then
+// opened again.
+func chooseIn(button, item string) browser.Step {
+	return browser.WaitFor(fmt.Sprintf(`(() => {
+		const button = document.querySelector(%q), menu = button.popoverTargetElement;
+		if (!menu.matches(":popover-open")) button.click();
+		const found = [...menu.querySelectorAll("button")].find((e) => e.innerText.trim() === %q && e.checkVisibility() && !e.disabled);
+		found?.click();
+		return found !== undefined;
+	})()`, button, item))
 }
 
 // enter gives a value to an input or a select.
@@ -34,7 +46,7 @@ func enter(selector, expression string) browser.Step {
 const idleTimeline = `window.realFetch = fetch;
 window.fetch = async (request) => {
   const answer = await realFetch(request);
-  if (!request.url.includes("/timeline")) return answer;
+  if (!request.url?.includes("/timeline")) return answer;
   const timeline = await answer.json();
   for (const run of timeline.hosts.flatMap((host) => host.runs)) run.idle = [{ gpus: run.gpus, from: run.from, cost_micro_usd: 6440000 }];
   return Response.json(timeline);
@@ -79,8 +91,7 @@ func TestNotebook(t *testing.T) {
 	}
 
 	p.checkVisit(q)
-	p.do("give back", browser.Script(`document.styleSheets[0].insertRule(".toast > i { animation: none !important }")`), // Undo stays, however slow the host is
-		browser.ClickText("Give GPU back"), browser.SeeText("Your notebook was stopped by anna"), browser.ClickText("Undo"), browser.SeeText("in 2 runs"), browser.SeeText("Open notebook"))
+	p.do("give back", browser.ClickText("Give GPU back"), browser.SeeText("Your notebook was stopped by anna"), browser.ClickText("Undo"), browser.SeeText("in 2 runs"), browser.SeeText("Open notebook"))
 
 	p.do("hand over", browser.ClickText("Share"), enter(`select[aria-label="New owner"]`, `"bob"`), browser.ClickText("Stop and hand over to bob"), browser.SeeText("bob's notebook hasn't been started yet"))
 	q.do("the new owner", browser.Open(q.address("instances/nb")), browser.ClickText("Start"), browser.SeeText("Open notebook"))
@@ -100,7 +111,7 @@ func (p *page) checkNotebookScreen() {
 		p.t.Fatal(err)
 	}
 	for _, width := range []int64{390, 1440} {
-		p.do("no scrollbars", chromedp.EmulateViewport(width, 900), browser.Script(`window.problems = undefined`), browser.WaitFor(`document.documentElement.scrollWidth <= innerWidth &&
+		p.do("no scrollbars", chromedp.EmulateViewport(width, 900), browser.WaitFor(`document.documentElement.scrollWidth <= innerWidth &&
 			[...document.querySelectorAll(".tabs")].every((tabs) => tabs.scrollHeight <= tabs.clientHeight && tabs.scrollWidth <= tabs.clientWidth)`))
 		p.checkAccessibility(fmt.Sprint("the notebook at ", width), string(rules))
 	}

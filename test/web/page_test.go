@@ -34,7 +34,7 @@ func TestFromCreateToStop(t *testing.T) {
 		browser.Script(`document.querySelector('.xterm-helper-textarea').focus()`), browser.SeeText("#"),
 		browser.Type("echo $((6*7)) berths\r"), browser.SeeText("42 berths"))
 
-	p.do("the stop", browser.ClickText("Stop"), browser.SeeText("Stopped"))
+	p.do("the stop", browser.ClickText("Stop"), browser.SeeText("Your instance was stopped by")) // "Stopped" appears before the end of the run
 	d.WaitStatus("nb", model.StatusStopped, "stop_requested")
 
 	replace := func(name, text string) {

@@ -113,7 +113,7 @@ var isQuiet = browser.WaitFor(`document.readyState === 'complete' &&
 // checkAccessibility runs the rules of axe-core on the current screen.
 func (p *page) checkAccessibility(screen, rules string) {
 	p.t.Helper()
-	p.do(screen, browser.Script(rules), browser.Script(`axe.run().then((result) => {
+	p.do(screen, browser.Script(rules), browser.Script(`window.problems = undefined; axe.run().then((result) => {
 		window.problems = JSON.stringify(result.violations.map((problem) => ({ rule: problem.id, help: problem.help, elements: problem.nodes.map((node) => node.html) })));
 	})`), browser.WaitFor(`window.problems !== undefined`))
 	text, err := p.b.Text(`window.problems`)
