@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"berth/api/access"
@@ -25,6 +26,7 @@ type Service struct {
 	Streams       sync.WaitGroup // websockets, for which http.Server.Shutdown doesn't wait
 
 	pageCache      pageCache
+	latestForecast atomic.Pointer[forecastInput]
 	slots          sync.Map        // name → chan struct{}; see Acquire
 	streamedBodies map[string]bool // patterns of routes whose handlers read the body themselves
 	// streamedResponses has the patterns of routes whose handlers write the response themselves.

@@ -39,12 +39,23 @@ func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *o
 
 func (o *outlook) simulatedQueue() []*model.Run { return o.queue[:min(len(o.queue), maxSimulatedRuns)] }
 
+// wholeOutlook simulates the whole queue, unless the previous call had the same view and the same time.
+func (p *Planner) wholeOutlook(view state.View, now time.Time) *outlook {
+	o := p.latestOutlook.Load()
+	if o == nil || o.present.view != view || !o.present.now.Equal(now) {
+		o = p.newOutlook(view, now, nil)
+		o.isComplete = o.future.run(func(time.Time) bool { return false })
+		p.latestOutlook.Store(o)
+	}
+	return o
+}
+
 // Queue returns the waiting runs with their expected starts: first the queue in its order, then the pending runs that
 // aren't eligible, for example because of a limit. A run that the reader may not see has a hidden entry if the run is
 // in the queue, and else no entry.
 func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) (entries []*model.QueueEntry) {
-	o := p.newOutlook(view, now, nameOf)
-	o.isComplete = o.future.run(func(time.Time) bool { return false })
+	o := *p.wholeOutlook(view, now)
+	o.nameOf, o.causes = nameOf, map[Request]string{} // the causes contain names
 	isListed := map[string]bool{}
 	add := func(run *model.Run, position int) {
 		if name, _ := nameOf(run); name != "" && !isListed[run.ID] {

@@ -12,6 +12,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/scheduler"
 	"berth/state"
 )
 
@@ -95,6 +96,33 @@ func TestQueueHidesOtherWorkspaces(t *testing.T) {
 	l.expectQueue("1 big: a run of another workspace has no end")
 	if got := l.entry("bob/big").InTheWay; !slices.Equal(got, []model.Blocker{{Node: "n1", Holds: "1 GPU"}}) {
 		t.Errorf("in the way: %+v", got)
+	}
+}
+
+// Two readers share one simulation, but not the names that they may see.
+func TestReadersShareASimulation(t *testing.T) {
+	l := newLab(t, 1)
+	l.start("anna/secret", 1, 1, notebook)
+	l.start("anna/job", 1, 7, maxDuration(time.Hour))
+	l.start("bob/small", 1, 1, maxDuration(time.Hour))
+	l.start("bob/big", 1, 8)
+	p, view := scheduler.NewPlanner(), l.View()
+	read := func(now time.Time, hiddenUser string) (places *model.DeviceAllocation, why string) {
+		entries := p.Queue(view, now, func(run *model.Run) (name, owner string) {
+			if run.User == hiddenUser {
+				return "", ""
+			}
+			return "secret", run.User
+		})
+		return &entries[0].Devices[0], entries[1].Why // equal addresses mean the same simulation
+	}
+	first, forAll := read(l.now, "nobody")
+	second, forBob := read(l.now, "anna")
+	if first != second || forAll != "secret (anna) has no end" || forBob != "a run of another workspace has no end" {
+		t.Errorf("shared: %t, %q, %q", first == second, forAll, forBob)
+	}
+	if later, _ := read(l.now.Add(time.Second), "anna"); later == first {
+		t.Error("a later time has the old simulation")
 	}
 }
 

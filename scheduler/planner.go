@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"berth/gpu"
@@ -22,6 +23,8 @@ type Planner struct {
 	scores   score.Scorer
 	mixIndex uint64 // log index at which scores.Mix (the statistics of requests) was computed
 	waits    waitCache
+
+	latestOutlook atomic.Pointer[outlook] // of Queue; never changed, and without a reader
 }
 
 func NewPlanner() *Planner { return &Planner{} }

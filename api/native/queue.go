@@ -41,11 +41,7 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 		return nil, err
 	}
 	defer release()
-	var entries []*model.QueueEntry
-	if v.Forecaster != nil {
-		entries = v.Forecaster.Queue(v.View, v.Now(), runNamer(v))
-	}
-	entries = slices.DeleteFunc(entries, func(e *model.QueueEntry) bool { return e.IsHidden && !in.Others })
+	entries := slices.DeleteFunc(v.ForecastQueue(runNamer(v)), func(e *model.QueueEntry) bool { return e.IsHidden && !in.Others })
 	slices.SortFunc(entries, func(a, b *model.QueueEntry) int { return strings.Compare(queueKey(a), queueKey(b)) })
 	return api.Paginate(v, "queue", &in.Paging, slices.Values(entries), queueKey)
 }

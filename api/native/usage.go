@@ -88,13 +88,13 @@ func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spend
 		return nil, err
 	}
 	var waiting []*model.QueueEntry
-	if v.Forecaster != nil && len(v.Prices()) > 0 {
+	if len(v.Prices()) > 0 {
 		release, err := acquirePlanner(ctx, v)
 		if err != nil {
 			return nil, err
 		}
 		// The runs of other workspaces count for the budgets of the cluster. The answer names no run.
-		waiting = v.Forecaster.Queue(v.View, v.Now(), func(run *model.Run) (name, owner string) { return run.ID, run.User })
+		waiting = v.ForecastQueue(func(run *model.Run) (name, owner string) { return run.ID, run.User })
 		release()
 	}
 	workspaces := slices.DeleteFunc(slices.Collect(v.Workspaces("")), func(w *model.Workspace) bool { return !q.HasWorkspace(w.ID) })
