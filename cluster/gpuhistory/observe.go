@@ -23,10 +23,8 @@ func (s *Store) Observe(view state.View, now time.Time) {
 	if !s.observed.Less(epoch) || view.Cluster() == nil {
 		return
 	}
-	isRestored := epoch.Incarnation != s.observed.Incarnation || s.observed.Index == 0
-	if isRestored {
+	if epoch.Incarnation != s.observed.Incarnation { // a backup was restored
 		s.observed.Index = 0
-		s.endForgottenRuns(view, now)
 	}
 	lanes := laneCache{view, map[string]lanes{}}
 	for run := range view.AllRuns() {
@@ -35,14 +33,19 @@ func (s *Store) Observe(view state.View, now time.Time) {
 			s.add(record{Run: describeRun(view, run, lanes.of(run.Node))})
 		}
 	}
+	s.endForgottenRuns(view, now)
 	s.observeOutages(view, lanes, now)
 	s.observed = epoch
 }
 
-// endForgottenRuns ends the runs that the state doesn't have any more, for example after a restore of an older backup.
+// endForgottenRuns ends the runs that the state doesn't have any more: after a restore of an older backup, or after this
+// server was off or cut off for longer than the state keeps an ended run. The end is a guess.
 func (s *Store) endForgottenRuns(view state.View, now time.Time) {
 	for id, r := range s.runs {
-		if run := view.Run(id); r.Until.IsZero() && (run == nil || !run.Phase.IsActive()) {
+		if !r.Until.IsZero() {
+			continue
+		}
+		if run := view.Run(id); run == nil || !run.Phase.IsActive() {
 			ended := *r
 			ended.Until, ended.Phase = later(r.From, now).UTC(), model.PhaseLost
 			s.add(record{Run: &ended})

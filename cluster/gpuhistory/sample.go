@@ -99,25 +99,25 @@ func (s *Store) closeMinute(node string, x *sample) {
 // idleSpansOf returns a span, without the lane, for each run that pays for an idle device. As in the ledger, a reading
 // counts until the next reading, and a run with a broken GPU isn't idle.
 func idleSpansOf(view state.View, d *gpu.Device, r *gpu.Reading, now time.Time) (spans []Idle) {
-	var clockError time.Duration
-	if now.Sub(r.At).Abs() > maxClockError {
-		clockError = now.Sub(r.At)
-	}
 	if !r.IsIdle(r.At) {
 		return nil
+	}
+	at := r.At
+	if now.Sub(at).Abs() > maxClockError {
+		at = now
 	}
 	for _, holder := range d.Holders {
 		run := view.Run(holder.Run)
 		if run == nil || run.Times.Running.IsZero() || run.Phase.IsTerminal() || state.UnchargedGPU(view, run) != nil {
 			continue
 		}
-		from := later(r.IdleSince.Add(clockError), run.Times.Assigned)
+		from := later(at.Add(-r.At.Sub(r.IdleSince)), run.Times.Assigned)
 		for _, held := range run.Devices {
 			if other := view.Device(held.UUID); other != nil {
 				from = later(from, other.Since) // the end of a fault
 			}
 		}
-		spans = append(spans, Idle{Run: run.ID, From: from.Truncate(time.Second).UTC(), Until: r.At.Add(clockError + sampleInterval).Truncate(time.Second).UTC()})
+		spans = append(spans, Idle{Run: run.ID, From: from.Truncate(time.Second).UTC(), Until: at.Add(sampleInterval).Truncate(time.Second).UTC()})
 	}
 	return spans
 }

@@ -140,6 +140,9 @@ func (s *Store) merge(r record) bool {
 func (s *Store) mergeRun(r *Run) bool {
 	old := s.runs[r.Run]
 	if old != nil {
+		if r.Phase == model.PhaseLost && !old.Until.IsZero() && r.Until.After(old.Until) { // another server has guessed the end
+			return false
+		}
 		r.GPUs, r.ShareMilli, r.Slice, r.GPUType = old.GPUs, old.ShareMilli, old.Slice, old.GPUType
 		r.NodeName = cmp.Or(r.NodeName, old.NodeName)
 		if old.Name != "" && (r.Name == "" || !old.Until.IsZero()) { // a later hand-over doesn't change the past

@@ -154,6 +154,36 @@ func TestIdleOnAHostWithAWrongClock(t *testing.T) {
 	l.expect("a [0] 0s- nb", "  idle [0] 49m0s- 600000")
 }
 
+// A time.Duration ends at 292 years. With times beyond, a worker could make any number of long idle spans.
+func TestIdleTimesOfALyingWorker(t *testing.T) {
+	l := newLab(t, "a")
+	l.run("nb", "a", 0)
+	l.pass(time.Hour)
+	var readings []gpu.Reading
+	for i := range 100 {
+		at := l.now.AddDate(1000+i, 0, 0)
+		readings = append(readings, gpu.Reading{UUID: uuid("a", 0), At: at, IdleSince: at.AddDate(0, -6, 0), Values: map[gpu.Quantity]float64{gpu.Utilization: 0}})
+	}
+	l.history.AddReadings(l.View(), "a", readings, l.now)
+	same(t, []Idle{{Run: "run-nb", From: start, Until: l.now.Add(sampleInterval)}}, l.history.idle["run-nb"])
+}
+
+// A server that was cut off for days gets a state without a run whose end the server has missed.
+func TestRunThatTheStateHasForgotten(t *testing.T) {
+	l := newLab(t, "a")
+	active := Run{Node: "a", LaneRun: timeline.LaneRun{Run: "old", Name: "old", Workspace: "lab", GPUs: []int{0}, From: start}}
+	l.history.AddRun(active)
+	l.pass(72 * time.Hour)
+	l.run("new", "a", 0)
+	l.expect("a [0] 0s-72h0m0s old", "a [0] 72h0m0s- new")
+
+	guess, known := *l.history.runs["old"], active
+	known.Until, known.Phase = start.Add(time.Hour), model.PhaseSucceeded
+	l.history.AddRun(known) // the servers copy from each other, in any order
+	l.history.AddRun(guess)
+	l.expect("a [0] 0s-1h0m0s old", "a [0] 72h0m0s- new")
+}
+
 func TestOutages(t *testing.T) {
 	l := newLab(t, "a", "b")
 	l.pass(time.Minute)

@@ -74,7 +74,7 @@ type LaneRun struct {
 	ArrayID       string        `json:"array_id,omitempty" doc:"absent: no member, or the array is deleted"`
 	Phase         model.Phase   `json:"phase,omitempty"`
 	Rate          int64         `json:"rate_micro_usd_per_hour,omitempty"`
-	Cost          int64         `json:"cost_micro_usd,omitempty" doc:"of the whole run, as far as it is charged"`
+	Cost          int64         `json:"cost_micro_usd,omitempty" doc:"of the whole run, until now"`
 	IdleCost      int64         `json:"idle_micro_usd,omitempty" doc:"of the whole run; for a run that hasn't ended, also the idle time that isn't charged yet"`
 	Idle          []IdleSpan    `json:"idle,omitempty" doc:"the idle spans in the period, by start"`
 }
