@@ -43,9 +43,11 @@ Ctrl-C ends the demo.
 `
 
 // Run simulates the past of the lab, tells the visitor the address, and serves the lab until ctx ends, which is no error.
-// Run completes config, which needs only the settings that don't depend on the host.
-func Run(ctx context.Context, listener net.Listener, config api.Config, out io.Writer) error {
-	host, port, err := net.SplitHostPort(listener.Addr().String())
+// Run completes config, which needs only the settings that don't depend on the host. The visitor gets the address of the
+// first listener.
+func Run(ctx context.Context, listeners []net.Listener, config api.Config, out io.Writer) error {
+	address := listeners[0].Addr().String()
+	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return err
 	}
@@ -61,8 +63,8 @@ func Run(ctx context.Context, listener net.Listener, config api.Config, out io.W
 	}
 	if err == nil {
 		signInPath := "/demo/" + strings.ToLower(rand.Text())
-		fmt.Fprintf(out, welcome, visitor, config.LocalURL.JoinPath(signInPath), port, listener.Addr(), l.visitorKey)
-		err = l.serve(ctx, listener, withSignIn(l.api, signInPath))
+		fmt.Fprintf(out, welcome, visitor, config.LocalURL.JoinPath(signInPath), port, address, l.visitorKey)
+		err = l.serve(ctx, listeners, withSignIn(l.api, signInPath))
 	}
 	if ctx.Err() != nil {
 		return nil
@@ -70,13 +72,15 @@ func Run(ctx context.Context, listener net.Listener, config api.Config, out io.W
 	return err
 }
 
-func (l *lab) serve(ctx context.Context, listener net.Listener, handler http.Handler) error {
+func (l *lab) serve(ctx context.Context, listeners []net.Listener, handler http.Handler) error {
 	services, ctx := errgroup.WithContext(ctx)
 	web := l.api.Server(handler)
 	notifier := &notify.Notifier{Log: l.api.Log, Send: func(context.Context, model.Secret, model.Secret, send.Message) error {
 		return errors.New("the demo sends no messages")
 	}}
-	services.Go(func() error { return web.Serve(listener) })
+	for _, listener := range listeners {
+		services.Go(func() error { return web.Serve(listener) })
+	}
 	services.Go(func() error { return l.live(ctx) })
 	services.Go(func() error { return l.api.Run(ctx) })
 	services.Go(func() error {

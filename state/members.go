@@ -256,8 +256,11 @@ func (t workspaceRules) removeMember(w *model.Workspace, old *model.Member) {
 		Message: old.User + " was removed from workspace " + w.Slug + "; their runs go on"})
 }
 
-// checkVisitors refuses new visitors of an instance who aren't members of the workspace.
+// checkVisitors refuses new visitors of an instance who aren't members of the workspace, and all visitors of an array.
 func (t instanceRules) checkVisitors(w *model.Workspace, old, n *model.Instance) error {
+	if n.JobArray != nil && len(n.Visitors) > 0 {
+		return model.InvalidField("visitors", "%s is an array, and the pages of its members can't be shared with single users", n.Name)
+	}
 	for _, user := range n.Visitors {
 		if m := members.Get(t, "id", w.ID, user); (m == nil || m.Role == "") && !slices.Contains(old.Visitors, user) {
 			return model.InvalidField("visitors", "%.40q is no member of workspace %s: berth member ls shows them", user, w.Slug)

@@ -130,7 +130,8 @@ func getArrayResults(ctx context.Context, v *api.View, array *model.Instance, in
 	copies := map[string]memberCopy{}
 	var filled []jobmetrics.Report
 	for _, report := range reports {
-		if filled = append(filled, *report); !report.IsEmpty() {
+		// An ended member may have files but no summary, because a node deletes the summary with the log.
+		if filled = append(filled, *report); !report.IsEmpty() || v.Run(report.Run).Phase.IsTerminal() {
 			files, err := findResults(v, report.Run)
 			copies[report.Instance] = memberCopy{files, err}
 		}

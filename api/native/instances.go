@@ -13,6 +13,7 @@ import (
 	"berth/api"
 	"berth/api/images"
 	"berth/model"
+	"berth/runtime/process"
 	"berth/state"
 )
 
@@ -250,6 +251,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 		return nil, err
 	}
 	cmd := againCommand(job, &in.Body)
+	leaveBehind(v, job, cmd)
 	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
 	if in.Body.DryRun {
 		return planInstance(v, v.Workspace(job.Workspace), cmd, job.Size)
@@ -263,15 +265,16 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	return proposeInstance(ctx, v, cmd, job.Size)
 }
 
-// checkRepeatable refuses a job whose code is gone, and a colleague's job with secrets or keys of the colleague.
+// checkRepeatable refuses a job whose code is gone, and a colleague's job with secrets or SSH keys. The new job would get
+// the colleague's secret variables, or would give the caller's stored secrets to the colleague's code.
 func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) error {
 	keys, _ := job.Spec.SplitSSHKeys()
 	code := job.Spec.Upload
 	switch {
 	case job.Kind != model.KindJob:
 		return model.Errorf(model.CodeConflict, "%s is no job: berth restart %[1]s starts it again", job.Name)
-	case job.Owner != v.Caller.User && len(job.Secrets)+len(keys) > 0:
-		return model.Errorf(model.CodeDenied, "%s has secret variables or SSH keys of %s, so only %[2]s can submit it again", job.Name, job.Owner)
+	case job.Owner != v.Caller.User && len(job.Secrets)+len(job.Spec.Secrets)+len(keys) > 0:
+		return model.Errorf(model.CodeDenied, "%s has secrets or SSH keys of %s, so only %[2]s can submit it again", job.Name, job.Owner)
 	case code == nil:
 		return nil
 	case code.ID == "":
@@ -313,6 +316,19 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 		delete(cmd.Template.Variables, "command") // has the old command
 	}
 	return cmd
+}
+
+// leaveBehind removes the settings that belong only to the old job from the command for a new job.
+func leaveBehind(v *api.View, old *model.Instance, cmd *state.CreateInstance) {
+	if old.SSHKeyBounds.HasExpired(v.Now()) { // in the new job, a revoked key would be valid again
+		_, cmd.Spec.Env = cmd.Spec.SplitSSHKeys()
+	}
+	if old.Group != "" { // each member of the new gang gets its own rank
+		cmd.Spec.Env = slices.DeleteFunc(slices.Clone(cmd.Spec.Env), func(e process.EnvVar) bool { return slices.Contains(old.Gang.Env(), e) })
+	}
+	if v.RoleOf(v.Caller.StateCaller(), old.Workspace) != model.RoleClusterAdmin { // a priority is granted for one job
+		cmd.Policies.Priority = min(cmd.Policies.Priority, 0)
+	}
 }
 
 // nextJobName returns the first free name of NAME-2, NAME-3, …. The job NAME-2 leads to NAME-3 while NAME exists.

@@ -3,13 +3,16 @@ package server
 import (
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
 
 	"berth/api"
 	"berth/model"
+	"berth/runtime/archive"
 	"berth/runtime/jobmetrics"
+	"berth/runtime/process"
 	"berth/state"
 )
 
@@ -123,4 +126,79 @@ func TestJobAgain(t *testing.T) {
 
 	given := r.As(model.RoleMember, "anna", &state.GiveInstance{ID: job.ID, To: "eve"}).Object
 	wantProblem(t, r.request("POST", "instances/"+given+"/again", "{}"), 409, model.CodeConflict, "uploaded by its previous owner")
+}
+
+// TestWhatAgainLeavesBehind checks the settings that belong to the old job, or to the rights with which it was submitted.
+func TestWhatAgainLeavesBehind(t *testing.T) {
+	r := newRig(t)
+	anna, _ := r.twoMembers()
+	r.putTemplate(model.Template{Name: "batch", Kind: model.KindJob, Variables: []model.Variable{{Name: "key", Type: model.VarString}},
+		Spec: model.Spec{Image: "demo", Env: []process.EnvVar{{Name: "BERTH_SSH_KEY", Value: "${key}"}}}})
+	submit := func(name, fields string) {
+		t.Helper()
+		decode[model.Instance](t, r.requestAs(anna, "POST", "instances", `{"name":"`+name+`","template":{"name":"batch"},`+fields+`}`), 201)
+	}
+	again := func(of, body string) *model.Instance {
+		t.Helper()
+		id := decode[model.Instance](t, r.requestAs(anna, "POST", "instances/"+of+"/again", body), 201).ID
+		return r.View().Instance(id)
+	}
+
+	// The job of an admin would give the admin's secret of this name to anna's code.
+	r.request("PUT", "workspaces/default/secrets/HF_TOKEN", `{"value":"of the admin"}`)
+	r.requestAs(anna, "PUT", "workspaces/default/secrets/HF_TOKEN", `{"value":"of anna"}`)
+	submit("bait", `"secrets":[{"name":"HF_TOKEN"}]`)
+	if answer := r.request("POST", "instances/bait/again", "{}"); answer.Status != 403 {
+		t.Errorf("an admin submits a member's job with secrets again: %d", answer.Status)
+	}
+	decode[model.Instance](t, r.request("PATCH", "instances/bait", `{"priority":5}`), 200)
+	if got := again("bait", "{}"); got.Priority != 0 || len(got.Spec.Secrets) != 1 {
+		t.Errorf("the copy of a job with a granted priority is %+v", got)
+	}
+
+	submit("gang", `"members":2,"env":[{"name":"WORLD_SIZE","value":"16"}]`)
+	first := again("gang-1", "{}")
+	for rank := range 2 {
+		member, env := r.View().InstanceByName(first.Workspace, fmt.Sprint("gang-again-", rank)), map[string]string{}
+		for _, v := range member.Spec.Env {
+			env[v.Name] = v.Value
+		}
+		if want := fmt.Sprint(rank); env["RANK"] != want || env["BERTH_RANK"] != want || env["BERTH_GROUP"] != first.ID || env["WORLD_SIZE"] != "16" {
+			t.Errorf("member %d of the new gang has %v", rank, env)
+		}
+	}
+
+	submit("grid", `"job_array":{"indexes":"0-1"}`)
+	again("grid_1", `{"job_array":{"indexes":"5-6"}}`)
+	wantProblem(t, r.requestAs(anna, "PATCH", "instances/grid", `{"visitors":["eve"]}`), 422, model.CodeInvalid, "is an array")
+
+	stolen := r.key(`{"name":"stolen","user":"anna"}`)
+	decode[model.Instance](t, r.requestWithoutPrincipal("POST", api.BasePath+"/instances", `{"name":"door","template":{"name":"batch","variables":{"key":"ssh-ed25519 thief"}}}`,
+		"Authorization", "Bearer "+stolen.Secret), 201)
+	if keys, _ := again("door", "{}").Spec.SplitSSHKeys(); len(keys) != 1 {
+		t.Errorf("the copy of a job with a valid SSH key has the keys %q", keys)
+	}
+	r.As(model.RoleClusterAdmin, admin, &state.RevokeKey{ID: stolen.ID})
+	if keys, _ := again("door", "{}").Spec.SplitSSHKeys(); len(keys) != 0 {
+		t.Errorf("the copy of a job makes the revoked keys %q valid again", keys)
+	}
+}
+
+// TestResultsWithoutASummary gets the results of an array whose node has deleted the logs, and with them the summaries.
+func TestResultsWithoutASummary(t *testing.T) {
+	r := newRig(t)
+	r.withAgent().copyFrom = func(_ string, w io.Writer) error {
+		files := archive.NewBundle(w, "results")
+		return errors.Join(files.AddFile("model.pt", nil), files.Close())
+	}
+	r.putTemplate(model.Template{Name: "batch", Kind: model.KindJob, Spec: model.Spec{Image: "demo", VolumePath: "/data"}})
+	decode[model.Instance](t, r.request("POST", "instances", `{"name":"s","template":{"name":"batch"},"job_array":{"indexes":"0-1"}}`), 201)
+	run := decode[model.Instance](t, r.request("GET", "instances/s_0", ""), 200).Run
+	r.Place(run)
+	r.SetPhase(run, model.PhaseStarting, "starting")
+	r.Report(model.Report{Volumes: []model.VolumeReport{{ID: r.View().Run(run).Volume, OnDisk: true}}})
+	r.SetPhase(run, model.PhaseSucceeded, model.ReasonExited)
+	if got := string(r.request("GET", "instances/s/results", "").Body); !strings.Contains(got, "s-results/0/model.pt") || strings.Contains(got, "problems.txt") {
+		t.Errorf("the archive is %s", strings.ReplaceAll(got, "\x00", ""))
+	}
 }

@@ -48,5 +48,12 @@ func runDemo(cmd *cobra.Command) (err error) {
 		return fmt.Errorf("%w: without --http-listen, the demo chooses a free port", err)
 	}
 	defer listener.Close()
-	return demo.Run(cmd.Context(), listener, newAPIConfig(newLog(config, cmd.ErrOrStderr())), cmd.OutOrStdout())
+	log, listeners := newLog(config, cmd.ErrOrStderr()), []net.Listener{listener}
+	if address := otherLoopback(listener.Addr().String()); address != "" {
+		if other, err := listenOrWait("http_listen", address, log); err == nil { // fails on a host without IPv6
+			defer other.Close()
+			listeners = append(listeners, other)
+		}
+	}
+	return demo.Run(cmd.Context(), listeners, newAPIConfig(log), cmd.OutOrStdout())
 }

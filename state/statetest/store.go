@@ -82,6 +82,12 @@ func (s *Store) AssignIDs(cmd state.Command) {
 		cmd.ID = id('f')
 	case *state.CreateInstance:
 		cmd.ID, cmd.Run = id('c'), id('d')
+	case *state.CreateGang:
+		for rank := range cmd.Members {
+			if m := &cmd.Members[rank]; m.ID == "" {
+				m.ID, m.Run = fmt.Sprint(id('c'), "-", rank), fmt.Sprint(id('d'), "-", rank)
+			}
+		}
 	case *state.GiveInstance:
 		cmd.NewID = id('c')
 	case *state.StartInstance:

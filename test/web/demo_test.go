@@ -2,6 +2,7 @@ package web
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -73,15 +74,21 @@ func newHomeOfNobody(t *testing.T) string {
 	return home
 }
 
-// checkDemoAccess checks that the demo listens on one loopback address, and refuses people who haven't seen its output.
+// checkDemoAccess checks that the demo listens only on the addresses of localhost, and refuses people who haven't seen its output.
 func checkDemoAccess(t *testing.T, demo *lab.Lab, pid int) {
 	sockets, err := exec.Command("ss", "--listening", "--numeric", "--processes", "--tcp", "--udp", "--unix").CombinedOutput()
 	if err != nil {
 		t.Fatalf("ss: %v: %s", err, sockets)
 	}
 	own := slices.DeleteFunc(strings.Split(string(sockets), "\n"), func(line string) bool { return !strings.Contains(line, fmt.Sprintf(",pid=%d,", pid)) })
+	ipv6 := "[::1]:" + demo.SignIn.Port()
+	own = slices.DeleteFunc(own, func(line string) bool { return strings.Contains(line, " "+ipv6+" ") })
 	if len(own) != 1 || !strings.Contains(own[0], " 127.0.0.1:"+demo.SignIn.Port()+" ") {
 		t.Errorf("the demo listens on %q", own)
+	}
+	if thief, err := net.Listen("tcp", ipv6); err == nil {
+		thief.Close()
+		t.Errorf("another user can listen on %s, and get the secret address from the browser", ipv6)
 	}
 	for _, path := range []string{"/berth/v1/instances", "/demo/", "/demo/guessed"} {
 		answer, err := http.Get(demo.Client.Address() + path)
