@@ -17,7 +17,7 @@ readonly longest=(berth/test/{e2e,faults,gpufaults} berth/runtime/containerd ber
 
 # The long tests are left out of "make test": they compute for a minute, build an image with Jupyter,
 # install the clients of other products from npm, or compile a generator of clients.
-readonly long='^Test(NothingLeaks|RollingUpgrade|Notebook|LentGPUs|BoltzClients|GeneratedClients|ExalsiusClientsAsPublished|ProductClientsSurviveLeaderFailure)$'
+readonly long='^Test(NothingLeaks|RollingUpgrade|Notebook|LentGPUs|BoltzClients|GeneratedClients|ExalsiusClientsAsPublished|ProductClientsSurviveLeaderFailure|Demo|TimelineSurvivesLeaderFailure)$'
 # The race detector makes models several times slower. $models never run with it, and $sized do less
 # with the flag -short.
 readonly models='^Test(Mutants|BillerCatches|ModelFindsNaiveRules)$' sized='^Test(Model|Corruption)$'

@@ -22,7 +22,7 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/registry"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
-	"golang.org/x/sys/unix"
+	"github.com/vishvananda/netns"
 )
 
 // Registry is a registry that the hosts of a Rack reach over one slow line.
@@ -59,24 +59,26 @@ func (r *Rack) ServeRegistry(ctx context.Context, archive io.Reader, rate int64)
 	return g, os.WriteFile(file, fmt.Appendf(nil, "[[registry]]\nhost = %q\nplain_http = true\n", g.address), 0o600)
 }
 
-// Listen listens at the address of the switch. The thread enters the network namespace of the switch and ends with
-// the goroutine, because the goroutine never unlocks the thread.
-func (r *Rack) Listen() (listener net.Listener, err error) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		goruntime.LockOSThread()
-		var namespace *os.File
-		if namespace, err = os.Open("/run/netns/" + r.name("switch")); err != nil {
-			return
-		}
-		defer namespace.Close()
-		if err = unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET); err == nil { // #nosec G115 -- a file descriptor
-			listener, err = net.Listen("tcp", gateway+":0")
-		}
-	}()
-	<-done
-	return listener, err
+// Listen listens at the address of the switch. The thread enters the network namespace of the switch and returns. The
+// thread must not end instead, because its end would kill a browser that the thread has started with Pdeathsig.
+func (r *Rack) Listen() (net.Listener, error) {
+	goruntime.LockOSThread()
+	defer goruntime.UnlockOSThread()
+	home, err := netns.Get()
+	if err != nil {
+		return nil, err
+	}
+	defer home.Close()
+	inside, err := netns.GetFromName(r.name("switch"))
+	if err != nil {
+		return nil, err
+	}
+	defer inside.Close()
+	if err := netns.Set(inside); err != nil {
+		return nil, err
+	}
+	listener, err := net.Listen("tcp", gateway+":0")
+	return listener, errors.Join(err, netns.Set(home))
 }
 
 // push stores the image of an OCI archive.

@@ -53,7 +53,7 @@ window.fetch = async (request) => {
 }; undefined`
 
 // A day with a notebook: its screen, a longer time, a visitor, a stop with Undo, and the hand-over.
-func TestNotebook(t *testing.T) {
+func TestInstanceScreen(t *testing.T) {
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()

@@ -113,7 +113,9 @@ var isQuiet = browser.WaitFor(`document.readyState === 'complete' &&
 // checkAccessibility runs the rules of axe-core on the current screen.
 func (p *page) checkAccessibility(screen, rules string) {
 	p.t.Helper()
-	p.do(screen, browser.Script(rules), browser.Script(`window.problems = undefined; axe.run().then((result) => {
+	// The blocks of a log have the same elements, and thousands of lines take minutes. The last block stands for all.
+	p.do(screen, browser.Script(rules), browser.Script(`window.problems = undefined;
+	axe.run({ exclude: ['.log-block:has(~ .log-block)'] }, { resultTypes: ['violations'] }).then((result) => {
 		window.problems = JSON.stringify(result.violations.map((problem) => ({ rule: problem.id, help: problem.help, elements: problem.nodes.map((node) => node.html) })));
 	})`), browser.WaitFor(`window.problems !== undefined`))
 	text, err := p.b.Text(`window.problems`)

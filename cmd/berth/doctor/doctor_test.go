@@ -234,7 +234,7 @@ func TestJudgements(t *testing.T) {
 			m.files["/var/lib/berth/cluster.json"] = `{"successor":{"reason":"it stopped for good: run berthd rejoin"}}`
 			daemon(Daemon{}, refused)(m)
 		}, map[string]want{"berthd": {fail, "can't start: it stopped for good: run berthd rejoin"}}},
-		"node isn't ready":         {daemon(Daemon{Version: "1.0", Node: "host1", Reason: "runtime_unavailable", Message: "containerd is down"}, nil), map[string]want{"berthd": {fail, "runtime_unavailable: containerd is down"}}},
+		"node isn't ready":         {daemon(Daemon{Version: "1.0", Node: "host1", Reason: "runtime_unavailable", Message: "containerd is down"}, nil), map[string]want{"berthd": {fail, "runtime unavailable: containerd is down"}}},
 		"no DNS":                   {daemon(Daemon{Version: "1.0", Node: "host1", Ready: true, DNSProblem: "names aren't resolved; set dns"}, nil), map[string]want{"dns": {warn, "names aren't resolved"}}},
 		"a worker":                 {daemon(Daemon{Version: "1.0", IsWorker: true}, nil), map[string]want{"berthd": {ok, "this worker is connected"}}},
 		"a worker without servers": {daemon(Daemon{Version: "1.0", IsWorker: true, Message: "no server can be reached"}, nil), map[string]want{"berthd": {fail, "no server can be reached"}}},

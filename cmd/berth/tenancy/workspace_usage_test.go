@@ -41,7 +41,7 @@ func TestUsageForPeople(t *testing.T) {
 		"  daily budget    -     5.00   4.00   0.50      0.00  in 12h, at 2026-01-02T00:00:00Z",
 		"  spending limit  -     none   4.00   0.00      none  never",
 		"  nb    alice  interactive  running  -     ", "  1.00      2026-01-01T13:00:00Z",
-		"  MAX_CONCURRENT_RUNS_EXCEEDED  3",
+		"  max concurrent runs exceeded  3",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, out.String())
