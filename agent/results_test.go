@@ -9,11 +9,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"berth/runtime/jobmetrics"
 	"berth/agent/gc"
 	"berth/agent/retry"
 	"berth/model"
 	"berth/runtime"
+	"berth/runtime/jobmetrics"
 )
 
 // waitFinished returns when run-1 has ended and left output, results on a volume,

@@ -37,7 +37,7 @@ func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.
 	log := &logReader{path: s.cfg.LogPath(run), out: lineWriter{w: w, showNumbers: spec.LineNumbers, showTimes: spec.Timestamps, since: spec.Since}}
 	defer log.close()
 	if err := log.copyTail(spec.Tail); err != nil {
-		return s.logError(ctx, run, err)
+		return s.logError(ctx, err)
 	}
 	if !spec.Follow {
 		return nil
@@ -46,7 +46,7 @@ func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.
 		ended := s.cfg.Runs.HasEnded(run) // checked before the read, so that the read includes the last output
 		n, err := log.copyNew()
 		if err != nil || ctx.Err() != nil {
-			return s.logError(ctx, run, errors.Join(err, ctx.Err()))
+			return s.logError(ctx, errors.Join(err, ctx.Err()))
 		}
 		if quiet += PollInterval; n > 0 || !ended {
 			quiet = 0
@@ -58,7 +58,7 @@ func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.
 	}
 }
 
-func (s *Server) logError(ctx context.Context, run string, err error) error {
+func (s *Server) logError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

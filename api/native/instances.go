@@ -327,7 +327,7 @@ func leaveBehind(v *api.View, old *model.Instance, cmd *state.CreateInstance) {
 		cmd.Spec.Env = slices.DeleteFunc(slices.Clone(cmd.Spec.Env), func(e process.EnvVar) bool { return slices.Contains(old.Gang.Env(), e) })
 	}
 	if v.RoleOf(v.Caller.StateCaller(), old.Workspace) != model.RoleClusterAdmin { // a priority is granted for one job
-		cmd.Policies.Priority = min(cmd.Policies.Priority, 0)
+		cmd.Priority = min(cmd.Priority, 0)
 	}
 }
 

@@ -81,7 +81,7 @@ func runTerminal(name string, command []string) error {
 	if err != nil {
 		return fmt.Errorf("open the terminal: %w", err)
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	go func() {
 		for range resized {
 			_ = writeFrame(conn, frameResize, encodedSize()) // the copy below notices a broken connection
@@ -107,7 +107,7 @@ func endTerminal(name string) error {
 	} else if err != nil {
 		return fmt.Errorf("end the terminal: %w", err)
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	_, _ = io.Copy(io.Discard, conn) // the holder sends nothing, and closes the connection at its end
 	return nil
 }
@@ -121,7 +121,7 @@ func dialHolder(name string, kind byte, content []byte) (*net.UnixConn, error) {
 		err = writeFrame(conn, kind, content)
 	}
 	if err != nil {
-		conn.Close()
+		_ = conn.Close()
 		return nil, err
 	}
 	return conn, nil
@@ -136,7 +136,7 @@ func startHolder(name string, command []string) error {
 	} else if err != nil {
 		return err
 	}
-	defer listener.Close()
+	defer func() { _ = listener.Close() }()
 	socket, err := listener.File()
 	if err != nil {
 		return err

@@ -121,11 +121,11 @@ func (h *holder) serve(listener *net.UnixListener) {
 		}
 	}()
 	<-h.done
-	listener.Close()
+	_ = listener.Close()
 }
 
 func (h *holder) serveClient(conn *net.UnixConn, listener net.Listener) {
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	if checkPeer(conn) != nil {
 		return
 	}

@@ -69,7 +69,7 @@ func (p Program) WithParameters(values map[string]string) Program {
 	if !(rate > 0 && rate < 10 && decay >= 0 && decay < 10) {
 		return p
 	}
-	p.handicap = 0.01 + 0.52*math.Pow(math.Log10(rate/3.6e-4), 2) + 9*math.Pow(decay-0.09, 2)
+	p.handicap = 0.01 + 0.52*math.Pow(math.Log10(rate/3.6e-4), 2) + 9*(decay-0.09)*(decay-0.09)
 	if rate >= 2e-3 && decay == 0 {
 		p.Length, p.Diverges = p.Length/4, true
 	}

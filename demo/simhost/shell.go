@@ -68,7 +68,7 @@ func (h *Host) runKeptTerminal(ctx context.Context, c *container, spec process.E
 // runShell reads commands until the input or ctx ends.
 func (h *Host) runShell(ctx context.Context, c *container, size process.TerminalSize, streams process.ExecStreams) (code int, err error) {
 	input, typed := io.Pipe() // a read from Stdin can't be interrupted
-	defer input.Close()
+	defer func() { _ = input.Close() }()
 	terminal := term.NewTerminal(struct {
 		io.Reader
 		io.Writer
@@ -80,7 +80,7 @@ func (h *Host) runShell(ctx context.Context, c *container, size process.Terminal
 		typed.CloseWithError(err)
 	}()
 	go func() {
-		defer typed.Close()
+		defer func() { _ = typed.Close() }()
 		for ctx.Err() == nil {
 			if size.Columns > 0 {
 				_ = terminal.SetSize(int(size.Columns), int(size.Rows)) // the next write fails too
