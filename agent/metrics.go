@@ -43,7 +43,7 @@ func (a *Agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]j
 func resultsDir(volume, run string) string { return filepath.Join(volume, runtime.DiskResults, run) }
 
 // saveMetrics stores the summary of the results of a job whose processes have ended. A failure doesn't delay the end of
-// the run. After a restart of the host, a lost run has no assignment, and may be no job.
+// the run. After a restart of the host, job is nil for a lost run, so the kind of the run is unknown.
 func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
 	a, id := w.agent, w.progress.mountedDisk
 	if id == "" || containerspec.IsTemporary(id) || job != nil && job.Kind != model.KindJob || a.results.IsSaved(w.run) || a.locks.TryLock(w.run, locks.Volume(id)) != "" {

@@ -7,7 +7,7 @@ import (
 	"berth/state"
 )
 
-// maxForecastAge is for how long a forecast of the queue answers further requests, if the state doesn't change.
+// maxForecastAge is the time for which a forecast of the queue is reused, if the state doesn't change.
 const maxForecastAge = 5 * time.Second
 
 // forecastInput is the state and the time from which a forecast of the queue begins.

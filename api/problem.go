@@ -122,8 +122,8 @@ func errorBodyOf(ctx context.Context, err error) errorBody {
 }
 
 // nameFieldsForPeople replaces the path of an invalid field at the beginning of the detail, such as resources.cpu_milli,
-// by words. Programs find the path in Fields. Of the violations of the schema, people cause only
-// numbers out of range, so the other violations keep their paths.
+// by words. Programs find the path in Fields. A violation of the schema keeps its path, except for a number out of
+// range, because only programs cause the other violations.
 func (p *Problem) nameFieldsForPeople() {
 	for field := range p.Fields {
 		rule, ok := strings.CutPrefix(p.Detail, field+": ")

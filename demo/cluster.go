@@ -19,7 +19,7 @@ import (
 // term is the only Raft term of the demo.
 const term = 1
 
-// clock shows the wall clock's time, but no time after a limit, which the simulation moves forward.
+// clock returns the earlier of the wall clock's time and a limit. The simulation moves the limit forward.
 type clock struct {
 	wall  func() time.Time
 	limit atomic.Int64 // µs since 1970

@@ -1,5 +1,5 @@
 // Package demo shows berth without GPUs: a made-up lab works on three simulated hosts. State, leader, scheduler, API and
-// web page are the real ones, and everything is in memory. DESIGN.md says what is simulated.
+// web page are the real code, and all data is in memory. DESIGN.md says what is simulated.
 package demo
 
 import (
@@ -42,7 +42,7 @@ For the client, in another terminal:
 Ctrl-C ends the demo.
 `
 
-// Run simulates the past of the lab, tells the visitor the address, and serves the lab until ctx ends, which is no error.
+// Run simulates the past of the lab, tells the visitor the address, and serves the lab until ctx ends. Then Run returns nil.
 // Run completes config, which needs only the settings that don't depend on the host. The visitor gets the address of the
 // first listener.
 func Run(ctx context.Context, listeners []net.Listener, config api.Config, out io.Writer) error {
@@ -91,7 +91,7 @@ func (l *lab) serve(ctx context.Context, listeners []net.Listener, handler http.
 	return services.Wait()
 }
 
-// withSignIn adds a secret path to the API, which signs browsers in as one of the made-up people.
+// withSignIn adds a secret path to the API. The path signs browsers in as one of the made-up people.
 func withSignIn(a *server.API, secretPath string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user := cmp.Or(r.URL.Query().Get("as"), visitor)

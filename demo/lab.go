@@ -55,7 +55,7 @@ type lab struct {
 	failures error          // of actions before the opening
 }
 
-// appointment is something that a person or a host will do.
+// appointment is a planned action of a person or a host.
 type appointment struct {
 	at  time.Time
 	act func(context.Context) error
@@ -185,7 +185,7 @@ func (l *lab) stepHosts(ctx context.Context) (err error) {
 	return err
 }
 
-// keepAppointments does what is due. After the opening, the cluster may refuse an action, because the visitor may have
+// keepAppointments runs the actions that are due. After the opening, the cluster may refuse an action, because the visitor may have
 // changed anything.
 func (l *lab) keepAppointments(ctx context.Context) {
 	for !l.agenda[0].at.After(l.now) {

@@ -18,7 +18,7 @@ import (
 	"berth/state"
 )
 
-// visitor is the person as whom the visitor of the demo acts.
+// visitor is the user name under which the visitor of the demo acts.
 const visitor = "tern"
 
 // person is a made-up member of the lab. All people have the names of birds.
@@ -97,19 +97,19 @@ func (l *lab) found(ctx context.Context) (err error) {
 	return errors.Join(err, keyErr)
 }
 
-// monthlyBudget returns a little more than all GPUs cost on those days of the opening's month on which the lab exists.
+// monthlyBudget returns a little more than the cost of all GPUs for the month of the opening, from the lab's first day on.
 func (l *lab) monthlyBudget() int64 {
 	daysLeft := time.Date(l.opening.Year(), l.opening.Month()+1, 1, 0, 0, 0, 0, time.UTC).Sub(l.opening) / day
 	days := int64(daysLeft) + 1 + min(int64(l.opening.Day()-1), int64(past/day))
 	return (days*1400/1000 + 1) * 1000 * dollar
 }
 
-// work is an instance of a made-up person, and what its runs do.
+// work is an instance of a made-up person, with the program of its runs.
 type work struct {
 	owner, name string
 	gpus        int
 	gpuType     string
-	program     simhost.Program // of a notebook, Length is the time after which the owner stops the notebook
+	program     simhost.Program // for a notebook, Length is the time after which the owner stops the notebook
 	limit       time.Duration   // max duration
 	sweep       *model.ArraySpec
 	place       *place // nil: the scheduler decides
@@ -157,7 +157,7 @@ func (l *lab) submit(ctx context.Context, w *work) error {
 	return nil
 }
 
-// programOf returns what a starting run does, and plans the stop of a notebook by its owner.
+// programOf returns the program of a starting run, and plans the stop of a notebook by its owner.
 func (l *lab) programOf(run *model.Run) simhost.Program {
 	w := l.works[cmp.Or(run.Array, run.Instance)]
 	if w == nil {

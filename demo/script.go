@@ -152,7 +152,7 @@ func (l *lab) firstScriptedUse(run *model.Run) time.Time {
 }
 
 // placeScriptedRuns gives waiting runs of the script their places, before the scheduler sees the runs. The state checks
-// these places like all others.
+// these places like the places of the scheduler.
 func (l *lab) placeScriptedRuns(ctx context.Context) error {
 	if !l.now.Before(l.opening) {
 		return nil

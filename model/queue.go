@@ -18,7 +18,7 @@ type Notice struct {
 	IsRequest bool      `cbor:"4,keyasint,omitempty"` // the message has asked the owner to make room
 }
 
-// Ask is the latest question of a colleague whether the owner of a run still needs the run.
+// Ask is a colleague's latest question to the owner of a run: is the run still needed?
 type Ask struct {
 	By string    `json:"by" cbor:"1,keyasint"`
 	At time.Time `json:"at" cbor:"2,keyasint"`

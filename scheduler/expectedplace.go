@@ -14,7 +14,7 @@ type expectedPlace struct {
 	model.Place
 	endsBy time.Time // zero: unknown
 	isLent bool      // the run waits for GPUs that its workspace has lent
-	after  *endedRun // nil: no run has ended at the start
+	after  *endedRun // the run whose end has allowed the start; nil: no run ended at that time
 }
 
 // endedRun is a run that has ended in a simulation.

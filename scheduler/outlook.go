@@ -257,7 +257,7 @@ const (
 // possibleChanges returns a list for each kind of change, the smallest change first. No list is empty.
 func possibleChanges(run *model.Run, hosts []host) (kinds [][]change) {
 	var durations, counts, fewerCores, lessMemory []change
-	// The message of a run that waits for a reservation has its own max duration already (describeObstacle).
+	// The message of a run that waits for a reservation already suggests a max duration (describeObstacle).
 	hasHint := strings.Contains(run.Message, "with --max-duration ")
 	for _, text := range strings.Fields("24h 12h 8h 6h 4h 3h 2h 1h 30m 15m") {
 		d, _ := time.ParseDuration(text) // the texts are valid

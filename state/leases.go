@@ -176,7 +176,7 @@ func (v View) LeaseIndex(run string) uint64 {
 	return 0
 }
 
-// WithMeter returns a run as the API shows it: an active run with its cost until now, and with its
+// WithMeter returns a run for the API. An active run gets its cost until now, and gets its
 // lease if the lease is a deadline.
 func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
 	m := billing.Meters.Get(v, run.ID)

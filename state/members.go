@@ -269,7 +269,7 @@ func (t instanceRules) checkVisitors(w *model.Workspace, old, n *model.Instance)
 	return nil
 }
 
-// removeVisitor closes all pages of a workspace to a former member, so that a later member with the same name can't open them.
+// removeVisitor closes all pages of a workspace to a former member, so that a later member with the same name can't open the pages.
 func (t instanceRules) removeVisitor(workspace, user string) {
 	isShared := func(inst *model.Instance) bool { return slices.Contains(inst.Visitors, user) }
 	for _, old := range slices.Collect(memdb.Filter(instances.Scan(t, "workspace", workspace), isShared)) {

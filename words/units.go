@@ -1,5 +1,5 @@
 // Package words writes numbers, codes and names of fields as people say them. Each unit has one function here, and all
-// messages use these functions. The package imports no other package of berth, so every package may import it. Values
+// messages use these functions. The package imports no other package of berth, so every package may import words. Values
 // of flags, which a command must read again, are written by cmd/berth/quantity.
 package words
 
@@ -113,8 +113,8 @@ func Money(micro int64) string {
 	return ExactMoney(micro)
 }
 
-// ExactMoney returns micro-USD with two to six decimals, such as "$0.125". It is for prices and limits that somebody has
-// set, and for amounts that a message compares with such a value.
+// ExactMoney returns micro-USD with two to six decimals, such as "$0.125". ExactMoney is for prices and limits that
+// somebody has set, and for amounts that a message compares with such a value.
 func ExactMoney(micro int64) string {
 	digits, isNegative := strings.CutPrefix(fmt.Sprintf("%+08d", micro), "-")
 	digits = strings.TrimPrefix(digits, "+")

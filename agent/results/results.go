@@ -27,8 +27,8 @@ const (
 	maxCountedFiles = 1000
 	// bytesPerSecond limits the work for a run whose files change all the time: a large file is read less often.
 	bytesPerSecond = 512 << 10
-	// maxReaders limits the files that requests read at the same time, and maxWait the time for which a request waits for
-	// its turn. Then the request gets the previous summary.
+	// maxReaders limits the files that requests read at the same time, and maxWait limits the wait for a free reader.
+	// After maxWait, a request gets the previous summary.
 	maxReaders = 2
 	maxWait    = 2 * time.Second
 )

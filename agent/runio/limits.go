@@ -75,7 +75,7 @@ func (l *limiter) isConnected(run string) bool {
 	return r != nil && (r.open[execRequests]+r.open[dialRequests] > 0 || time.Since(r.typedAt) < typingTime)
 }
 
-// typingTime is the time for which an input in a kept terminal counts as a use. It is longer than the time between two
+// typingTime is the time for which an input in a kept terminal counts as a use. The time is longer than the interval of the
 // checks for idle runs.
 const typingTime = time.Minute
 

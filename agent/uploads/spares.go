@@ -32,7 +32,7 @@ func (s *Store) move(from, to string) error {
 	return os.Rename(path, filepath.Join(s.dir, to))
 }
 
-// restoreSpare turns the spare with an id into an archive for which a user has minAge to create an instance.
+// restoreSpare turns a spare into an archive again. The user then has minAge to create an instance with the archive.
 func (s *Store) restoreSpare(id string) {
 	s.moving.Lock()
 	defer s.moving.Unlock()

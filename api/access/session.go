@@ -131,7 +131,7 @@ func setCookie(w http.ResponseWriter, r *http.Request, kind, value string, lifet
 	})
 }
 
-// SignInAs answers a request by signing the browser in as a user and leading it to berth's page. The caller of SignInAs
+// SignInAs signs the browser of a request in as a user, and redirects to berth's page. The caller of SignInAs
 // has checked that the client may act as this user.
 func (g *Gate) SignInAs(w http.ResponseWriter, r *http.Request, user Principal) {
 	g.startSession(w, r, session{Principal: user})

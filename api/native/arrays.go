@@ -145,7 +145,7 @@ func getArrayResults(ctx context.Context, v *api.View, array *model.Instance, in
 	})
 }
 
-// getResultsOfJob answers with the results of the latest run of a job that is no array.
+// getResultsOfJob answers with the results of the latest run of a job that isn't an array.
 func getResultsOfJob(ctx context.Context, v *api.View, job *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
 	report := newReport(v, job)
 	if report == nil {
@@ -154,7 +154,7 @@ func getResultsOfJob(ctx context.Context, v *api.View, job *model.Instance, in *
 	return getResults(ctx, v, &runResultsInput{ID: report.Run, RawConnection: in.RawConnection})
 }
 
-// memberCopy says where the results of a member are, or why they can't be copied.
+// memberCopy says where the results of a member are, or why the results can't be copied.
 type memberCopy struct {
 	files *instanceFiles
 	err   error

@@ -331,7 +331,8 @@ func leaveBehind(v *api.View, old *model.Instance, cmd *state.CreateInstance) {
 	}
 }
 
-// nextJobName returns the first free name of NAME-2, NAME-3, …. The job NAME-2 leads to NAME-3 while NAME exists.
+// nextJobName returns the first free name of NAME-2, NAME-3, …. For the job NAME-2, the result is NAME-3
+// instead of NAME-2-2 if NAME exists.
 func nextJobName(v *api.View, job *model.Instance) string {
 	isTaken := func(name string) bool {
 		return v.InstanceByName(job.Workspace, name) != nil || job.Size > 0 && v.InstanceByName(job.Workspace, name+"-0") != nil

@@ -242,7 +242,7 @@ func newReport(v *api.View, job *model.Instance) *jobmetrics.Report {
 // metricsTimeout limits the wait for all answers of a node.
 const metricsTimeout = 15 * time.Second
 
-// fillReports asks all nodes concurrently for the summaries of their runs. If a summary can't be had, the report says why.
+// fillReports asks all nodes concurrently for the summaries of their runs. If a summary is unavailable, the report says why.
 func fillReports(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()

@@ -22,7 +22,7 @@ import (
 const FileName = "gpu-history"
 
 const (
-	// minGrowth is how many bytes may be appended to a small file before the file is written again.
+	// minGrowth is how many bytes may be appended to a small file before Save rewrites the file.
 	minGrowth = 1 << 20
 	// maxLine is more than the length of any record. A longer line is the result of damage.
 	maxLine = 1 << 20
@@ -36,7 +36,7 @@ type file struct {
 	room int // bytes that may be appended; below 0, the next Save writes the whole file again
 }
 
-// Open reads the history in a data directory. Open never fails: it logs what can't be read, and continues with the rest.
+// Open reads the history in a data directory. Open never fails: unreadable parts are logged and skipped.
 func Open(dir string, log *slog.Logger) *Store {
 	s := New()
 	s.file = &file{path: filepath.Join(dir, FileName), room: -1}
@@ -90,7 +90,7 @@ func writeRecords(to io.Writer, records []record) (size int, err error) {
 	return size, w.Flush()
 }
 
-// Save appends the changes to the file. Save writes the whole file again when the file has doubled, after a start, and
+// Save appends the changes to the file. Save rewrites the whole file when the file has doubled, after a start, and
 // after an error. So the size of the file is bounded, and no line is appended to a torn line.
 func (s *Store) Save() (err error) {
 	f := s.file

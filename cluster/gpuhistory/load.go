@@ -59,7 +59,7 @@ func (s *Store) mergeLoad(l *Load) (isChanged bool) {
 	return isChanged
 }
 
-// cellsOf returns the cells of a day. isThin is the resolution for a day without cells so far.
+// cellsOf returns the cells of a day. If the day has no cells yet, isThin selects the resolution.
 func (s *Store) cellsOf(lane laneKey, day model.Day, isThin bool) []byte {
 	if s.loads[lane] == nil {
 		s.loads[lane] = map[model.Day][]byte{}

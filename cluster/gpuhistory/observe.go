@@ -15,7 +15,7 @@ import (
 	"berth/state/billing"
 )
 
-// Observe records the runs and the outages in a view of the state. It ignores a view that is older than an earlier view.
+// Observe records the runs and the outages in a view of the state. Only a view newer than all earlier views has an effect.
 func (s *Store) Observe(view state.View, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -153,7 +153,7 @@ func (r *Run) addNames(view state.View, run *model.Run) {
 	}
 }
 
-// observeOutages begins the outages that the view shows, and ends all others.
+// observeOutages begins the outages that the view shows, and ends all other outages.
 func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) {
 	over := maps.Clone(s.current)
 	for n := range view.Nodes() {
@@ -246,7 +246,7 @@ var parentheses = regexp.MustCompile(` \([^()]*\)`)
 const maxCause = 100
 
 // causeIn returns the beginning of a message of the form "what has happened (details): what to do", without the details.
-// If the beginning is empty or long, the result is fallback.
+// The result is fallback if the beginning is empty, or if the beginning exceeds maxCause and fallback isn't empty.
 func causeIn(message, fallback string) string {
 	cause, _, _ := strings.Cut(parentheses.ReplaceAllString(message, ""), ": ")
 	if cause, _, _ = strings.Cut(cause, "; "); cause == "" || len(cause) > maxCause && fallback != "" {

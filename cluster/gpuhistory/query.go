@@ -36,7 +36,7 @@ type window struct {
 	stepSeconds   int64
 }
 
-// newWindow applies the defaults and the bounds. It counts in seconds, because a time.Duration ends at 292 years.
+// newWindow applies the defaults and the bounds. The arithmetic uses seconds, because a time.Duration ends at 292 years.
 func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
 	to, toErr := model.StoredTime("to", cmp.Or(q.To, now))
 	from, fromErr := model.StoredTime("from", cmp.Or(q.From, to.Add(-defaultPeriod)))
@@ -101,7 +101,7 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 	return answer, nil
 }
 
-// addLanes adds a host and lanes, unless the answer has them. name and gpuType count if the state has lost the hardware.
+// addLanes adds a host and its missing lanes to the answer. name and gpuType are for hardware that has left the state.
 func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.HostLanes {
 	h := b.hosts[node]
 	if h == nil {

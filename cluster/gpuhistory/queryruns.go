@@ -50,7 +50,7 @@ func (b *query) addRuns() (omitted int) {
 }
 
 // joinShortRuns returns copies of the runs with their idle spans. Consecutive runs of one owner on the same GPUs become
-// one run if each of them is shorter than a step.
+// one run if each run and each gap is shorter than a step.
 func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 	isShort := func(from, until time.Time) bool { return !until.IsZero() && until.Unix()-from.Unix() < b.stepSeconds }
 	open := map[laneKey]*Run{} // the latest short run, by its first lane
@@ -140,7 +140,7 @@ func settle(spans []timeline.IdleSpan, difference, tolerance int64) {
 	if max(difference, -difference) > tolerance {
 		return
 	}
-	for range 2 { // the second pass takes the rest that cheap spans can't give
+	for range 2 { // the second pass spreads the rest, because no span may cost less than 0
 		for i := range spans {
 			part := max(-spans[i].Cost, difference/int64(len(spans)-i))
 			spans[i].Cost, difference = spans[i].Cost+part, difference-part

@@ -14,7 +14,7 @@ import (
 
 // Intervals of the recorder.
 const (
-	observePause = time.Second // between two looks at a state that keeps changing
+	observePause = time.Second // between two reads of a state that keeps changing
 	thinInterval = 10 * time.Minute
 	copyInterval = 15 * time.Minute
 	copyTimeout  = 5 * time.Minute
@@ -125,7 +125,7 @@ func (r *Recorder) saveRegularly(ctx context.Context) {
 	})
 }
 
-// copyFromServers fills the gaps from the times in which this server was off, cut off, or no member yet. After a start,
+// copyFromServers fills the gaps from the times in which this server was off, cut off, or not yet a member. After a start,
 // all days are copied from each other server; later only the days since the previous copy.
 func (r *Recorder) copyFromServers(ctx context.Context) {
 	copied := map[string]time.Time{} // by server

@@ -15,11 +15,11 @@ import (
 	"berth/model/timeline"
 )
 
-// Retention is the age at which everything is deleted.
+// Retention is the age at which items of the history are deleted.
 const Retention = 35 * 24 * time.Hour
 
 // limits are the largest numbers of items in a Store. Beyond a limit, the shortest items are deleted: a timeline
-// shows the least of them, and a flood of short runs can't push out the real work of others.
+// hardly shows short items, and a flood of short runs can't push out the long runs of other users.
 type limits struct{ runs, idle, outages int }
 
 var defaultLimits = limits{runs: 100_000, idle: 100_000, outages: 10_000}
@@ -102,7 +102,7 @@ func (s *Store) AddIdle(i Idle) { s.addAll(record{Idle: &i}) }
 // AddOutage adds an outage that has ended.
 func (s *Store) AddOutage(o Outage) { s.addAll(record{Outage: &o}) }
 
-// AddLoad adds the load of the times whose load is unknown so far.
+// AddLoad fills in unknown load. Known values don't change.
 func (s *Store) AddLoad(l Load) { s.addAll(record{Load: &l}) }
 
 func (s *Store) addAll(records ...record) {
@@ -135,8 +135,8 @@ func (s *Store) merge(r record) bool {
 	return false
 }
 
-// mergeRun stores a run. The state forgets the name of a deleted instance and the GPU of a destroyed MIG slice, so an
-// earlier version of the run provides them.
+// mergeRun stores a run. The state forgets the name of a deleted instance and the GPU of a destroyed MIG slice, so these
+// fields come from the earlier version of the run.
 func (s *Store) mergeRun(r *Run) bool {
 	old := s.runs[r.Run]
 	if old != nil {
@@ -206,7 +206,7 @@ func (s *Store) mergeOutage(o Outage) bool {
 	return true
 }
 
-// thinOut deletes what is older than Retention or exceeds the limits, and lowers the resolution of old load.
+// thinOut deletes the items that are older than Retention or exceed the limits, and lowers the resolution of old load.
 func (s *Store) thinOut(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,7 +14,7 @@ type Stepper struct {
 	loop   *scheduler.Loop
 }
 
-// NewStepper begins the term with a number, and creates the cluster if there is none.
+// NewStepper begins the Raft term with the given number, and creates the cluster if no cluster exists.
 func (l *Leader) NewStepper(ctx context.Context, cluster Cluster, number uint64) (*Stepper, error) {
 	t, loop := l.newTerm(cluster, number)
 	return &Stepper{l, t, loop}, l.prepareState(ctx, t)

@@ -22,7 +22,7 @@ import (
 
 // The kinds of frames. A frame is the kind, the length of the content as a big-endian uint16, and the content.
 const (
-	frameAttach = 'a' // first frame of a client that shows the terminal; the content is that of frameResize
+	frameAttach = 'a' // first frame of a client that shows the terminal; content as in frameResize
 	frameEnd    = 'e' // only frame of a client that ends the shell
 	frameResize = 'r' // columns and rows, each a big-endian uint16
 	frameInput  = 'i'
@@ -127,8 +127,8 @@ func dialHolder(name string, kind byte, content []byte) (*net.UnixConn, error) {
 	return conn, nil
 }
 
-// startHolder starts a holder unless a holder has the name already. The client creates the socket and passes the socket
-// on, so that of two simultaneous clients only one starts a holder, and both can connect at once.
+// startHolder starts a holder unless a holder has the name already. The client creates the socket for the holder, so
+// that only one of two simultaneous clients starts a holder, and both clients can connect at once.
 func startHolder(name string, command []string) error {
 	listener, err := net.ListenUnix("unix", terminalAddress(name))
 	if errors.Is(err, unix.EADDRINUSE) {

@@ -41,7 +41,7 @@ type holder struct {
 
 	mu      sync.Mutex
 	output  scrollback
-	client  net.Conn // nil: nobody looks
+	client  net.Conn // nil: no client is attached
 	endMark []byte   // nil: the shell runs
 }
 
@@ -109,7 +109,7 @@ func (h *holder) showRest() {
 }
 
 // serve accepts clients until a client has seen the end of the shell, or has ended the shell. So the last output of a
-// shell that ends while nobody looks isn't lost.
+// shell that ends without a client isn't lost.
 func (h *holder) serve(listener *net.UnixListener) {
 	go func() {
 		for {
@@ -206,7 +206,7 @@ func (h *holder) recordEnd(code int) {
 	close(h.shellEnded)
 }
 
-// sendEnd tells the client that the shell has ended, if the shell has ended. The caller holds mu.
+// sendEnd sends endMark, if the shell has ended. The holder finishes when a client has got the mark. The caller holds mu.
 func (h *holder) sendEnd() {
 	if h.endMark == nil {
 		return

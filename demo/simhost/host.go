@@ -50,7 +50,7 @@ type Host struct {
 	containers map[string]container // by run, also of ended runs
 }
 
-// container is what a host knows about a run that has started.
+// container is the host's record of a run that has started.
 type container struct {
 	Program
 	run            *model.Run // at the start

@@ -29,12 +29,12 @@ const Forever = 100 * 365 * 24 * time.Hour
 // Span is a part of a run, in times since its start.
 type Span struct{ From, To time.Duration }
 
-// Program is what a run pretends to do.
+// Program describes the simulated work of a run.
 type Program struct {
 	Pattern  Pattern
 	Length   time.Duration // 0: the program runs until it is stopped
 	Idle     []Span        // in order
-	Diverges bool          // the training fails at its end, with a loss that is no number
+	Diverges bool          // the training fails at its end, with a loss of NaN
 
 	handicap float64 // added to the loss of a training
 }
@@ -44,8 +44,8 @@ var (
 	trainingCommand = regexp.MustCompile(`train|torchrun|\.py\b`)
 )
 
-// GuessProgram returns a program that suits the command of a run: a notebook is forgotten after some minutes, a training
-// takes some minutes, and other commands end at once.
+// GuessProgram returns a program that suits the command of a run: a notebook becomes idle after some minutes, a training
+// takes some minutes, sleep stays idle for its time, and other commands end at once.
 func GuessProgram(run *model.Run) Program {
 	command := strings.Join(run.Spec.Command, " ")
 	switch sleep := sleepCommand.FindStringSubmatch(command); {

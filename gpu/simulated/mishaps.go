@@ -25,7 +25,7 @@ type mishaps struct {
 	started time.Time
 
 	mu        sync.Mutex
-	heldSince map[string]time.Time // by UUID, as the readings have seen it
+	heldSince map[string]time.Time // time of the first reading of a held device, by UUID
 }
 
 // EnableMishaps makes held devices idle for some minutes in each half hour, and lets the last of several devices fail for

@@ -1,4 +1,4 @@
-// Package timeline defines the answer to the question who had which GPU when. A lane is one GPU of a host, and is named
+// Package timeline defines the types of GET /timeline: who had which GPU when. A lane is one GPU of a host, and is named
 // by the index of the GPU.
 package timeline
 

@@ -28,7 +28,7 @@ func (b *Bundle) AddFile(name string, content []byte) error {
 	return err
 }
 
-// AddArchive adds the archive of one directory that write produces, and gives the directory a new name. No entry gets a
+// AddArchive adds a directory under a new name. write produces the tar archive of the directory. No entry gets a
 // name outside of this directory. After an error the bundle can be continued, unless Err returns an error.
 func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 	reader, writer := io.Pipe()

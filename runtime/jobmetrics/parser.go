@@ -10,7 +10,7 @@ import (
 // maxDepth limits the nesting of objects and lists.
 const maxDepth = 32
 
-// parser reads a sequence of JSON objects into a table. encoding/json can't do this work: it refuses NaN and Infinity,
+// parser reads a sequence of JSON objects into a table. encoding/json can't do this work: the package refuses NaN and Infinity,
 // which Python writes, and needs memory for all keys of an object.
 //
 // Each object at the top level or in a list is a record. The values of a record enter the table when the record is complete.

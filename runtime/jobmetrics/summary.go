@@ -177,7 +177,7 @@ func Save(path string, s Summary) error {
 // withoutCurves relies on the rule that no metric has an empty name.
 func (s Summary) withoutCurves() Summary { return s.WithCurve("") }
 
-// Load returns the summary that Save has written, as WithCurve(curve) would return it.
+// Load returns the summary that Save has written, reduced as by WithCurve(curve).
 func Load(path, curve string) (s Summary, err error) {
 	text, err := os.ReadFile(path) // #nosec G304 -- a file of the agent
 	if err != nil {

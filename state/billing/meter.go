@@ -102,8 +102,8 @@ func (m *Meter) Reserved() int64 {
 // Cost returns the price of a part of the lifetime, in micro-USD.
 func (m *Meter) Cost(from, to int64) int64 { return model.Cost(m.Rate, to) - model.Cost(m.Rate, from) }
 
-// EstimateLifetime returns the lifetime of a run whose process has worked during a time: the charged time, and the part
-// of the time after the latest report. The result doesn't exceed the granted time.
+// EstimateLifetime returns the lifetime in ms of a run whose process has worked between from and until: the charged time,
+// plus the time after the latest report. The result doesn't exceed the granted time.
 func (m *Meter) EstimateLifetime(from, until time.Time) int64 {
 	return min(m.GrantedMS, m.ChargedMS+max(0, until.UnixMilli()-max(from.UnixMilli(), m.ReportedAtMS)))
 }

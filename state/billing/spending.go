@@ -32,13 +32,14 @@ func (e *Expense) costBetween(from, until time.Time) int64 {
 // usualDays is the number of past days whose mean is the usual cost of a day.
 const usualDays = 14
 
-// Forecast has the expected money of all days until the end of the month. The rest of today costs what the expenses
-// cost. A later day costs a workspace what its expenses cost, but at least as much as a usual day. No budget is exceeded.
+// Forecast has the expected money of all days until the end of the month. For the rest of today, only the
+// expenses count. A later day costs a workspace the sum of its expenses, but at least as much as a usual day. No budget
+// is exceeded.
 type Forecast struct {
 	now      *Books
-	then     *Books // in which the expected money is spent
+	then     *Books // a private copy, to which the forecast adds the expected costs
 	spenders []*spender
-	rates    map[totalsKey]int64 // by which the spent money grows now; the keys have no day
+	rates    map[totalsKey]int64 // present cost in micro-USD an hour; the keys have no day
 	usedUpAt map[budget]time.Time
 }
 
@@ -163,7 +164,8 @@ func (f *Forecast) spend(from, until time.Time) {
 	}
 }
 
-// limitCosts lowers the costs of the spenders under a budget to what is left of the budget, and notes when the budget is used up.
+// limitCosts lowers the costs of the spenders under a budget to the rest of the budget, and notes when the budget
+// is used up.
 func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Time) {
 	spent, _ := l.used(f.then, model.DayOf(from))
 	left, wanted := max(0, l.limit-spent), int64(0)

@@ -59,7 +59,7 @@ func newChart(lanes *timeline.Timeline, queue []model.QueueEntry, width int, zon
 	return c
 }
 
-// colourOf returns the colour of a user. The name decides, unless another user has that colour already.
+// colourOf returns the colour of a user. A hash of the name selects the colour, unless the colour is in use.
 func (c *chart) colourOf(user string) style {
 	if c.colours[user] == plain {
 		at := int(crc32.ChecksumIEEE([]byte(user)) % uint32(len(peopleColours)))
@@ -180,7 +180,7 @@ func (c *chart) drawRun(r row, lane *timeline.Lane, run *timeline.LaneRun) {
 	}
 }
 
-// labelsOn returns the labels of a block on a lane, the longest first. If the block has the lane above too, the label
+// labelsOn returns the labels of a block on a lane, the longest first. If the block covers the lane above too, the label
 // is a ditto mark.
 func labelsOn(lane *timeline.Lane, indexes []int, name, owner string) []string {
 	if slices.Contains(indexes, lane.Index-1) {

@@ -167,8 +167,8 @@ func arrayExitError(j *model.Instance) error {
 	return &model.Error{Code: model.CodeConflict, Message: text}
 }
 
-// fetchArrayResults copies the results of each member into a folder with the member's number, and writes the table of the members. A
-// member whose results can't be copied doesn't stop the copies of the other members.
+// fetchArrayResults copies the results of each member into a folder with the member's number, and writes the table
+// of the members. A member whose results can't be copied doesn't stop the copies of the other members.
 func fetchArrayResults(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
 	if to == "-" {
 		return cli.Usagef("the results of an array are many archives: name a directory, or one member (berth job ls --array %s shows the members)", array.Name)
