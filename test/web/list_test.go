@@ -47,7 +47,7 @@ func TestLists(t *testing.T) {
 	if err := p.b.Screenshot("../../build/web/array.png"); err != nil {
 		t.Error(err)
 	}
-	p.do("one cancel", browser.ClickText("Stop"), browser.SeeText("Run 20 again"), browser.WaitFor(`!document.body.innerText.includes("Waiting")`))
+	p.do("one cancel", browser.ClickText("Stop"), browser.SeeText("Repeat 20 unfinished"), browser.WaitFor(`!document.body.innerText.includes("Waiting")`))
 
 	q := newPage(t, d)
 	q.signIn(mary, "instances")

@@ -77,7 +77,7 @@ function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPri
           Start
         </Action>
       )}
-      {notSucceeded > 0 && <Action run={startIt}>Run {notSucceeded} again</Action>}
+      {notSucceeded > 0 && <Action run={startIt}>Repeat {notSucceeded} unfinished</Action>}
     </>
   );
 }
