@@ -93,7 +93,9 @@ func (c *chart) draw() string {
 func (c *chart) headline() string {
 	free, all := 0, 0
 	for _, host := range c.Hosts {
-		free, all = free+countFree(&host), all+len(host.Lanes)
+		if !host.IsRemoved {
+			free, all = free+countFree(&host), all+len(host.Lanes)
+		}
 	}
 	switch free {
 	case 0:
