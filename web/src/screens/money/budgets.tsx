@@ -24,6 +24,7 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
   const chosen = chosenWorkspace();
   const usages = useWorkspaceUsages(chosen ? [chosen] : openWorkspaces().slice(0, mostWorkspaces));
   const refresh = async () => void (await Promise.all([usages.refresh(), spending.refresh()]));
+  const edited = useSignal<string | undefined>(undefined); // not in the row, which goes when a colleague adds a workspace
   const all = spending.value.value?.budgets;
   const budgets = all && all.length > mostBudgets ? all.toSorted((a, b) => +!!b.used_up_at - +!!a.used_up_at || +!b.workspace - +!a.workspace).slice(0, mostBudgets) : all;
   return (
@@ -32,10 +33,11 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
       {budgets?.length === 0 && <p class="empty">No budget limits the costs.</p>}
       <ul>
         {budgets?.map((budget) => <Budget key={`${budget.budget} ${budget.workspace} ${budget.user}`} budget={budget} at={spending.value.value!.at} />)}
-        {usages.value.value?.map((usage) => <WorkspaceRules key={usage.workspace} usage={usage} refresh={refresh} />)}
+        {usages.value.value?.map((usage) => <WorkspaceRules key={usage.workspace} usage={usage} refresh={refresh} onEdit={() => (edited.value = usage.workspace)} />)}
         {mayManageCluster() && <ClusterRules refresh={refresh} />}
       </ul>
       {!chosen && (openWorkspaces().length > mostWorkspaces || all !== budgets) && <p class="empty">Choose a workspace at the top to see all its limits.</p>}
+      {edited.value && <WorkspaceLimits key="limits" id={edited.value} onClose={() => (edited.value = undefined)} onSaved={refresh} />}
     </Section>
   );
 }
@@ -90,12 +92,11 @@ const ChangeButton = ({ of, onClick }: { of: string; onClick: () => void }) => (
   </button>
 );
 
-function WorkspaceRules({ usage, refresh }: { usage: WorkspaceUsage; refresh: () => Promise<void> }) {
-  const isEditing = useSignal(false);
+function WorkspaceRules({ usage, refresh, onEdit }: { usage: WorkspaceUsage; refresh: () => Promise<void>; onEdit: () => void }) {
   const { active, limit } = usage.concurrency;
   const buttons = mayManage(usage.workspace) && (
     <>
-      <ChangeButton of={`workspace ${usage.slug}`} onClick={() => (isEditing.value = true)} />
+      <ChangeButton of={`workspace ${usage.slug}`} onClick={onEdit} />
       <KillSwitchButton workspace={usage.workspace} name={usage.slug} isOn={usage.kill_switch === "workspace"} refresh={refresh} />
     </>
   );
@@ -107,7 +108,6 @@ function WorkspaceRules({ usage, refresh }: { usage: WorkspaceUsage; refresh: ()
           {warning.replace(/^budget_never_binds: /, "")}
         </p>
       ))}
-      {isEditing.value && <WorkspaceLimits id={usage.workspace} onClose={() => (isEditing.value = false)} onSaved={refresh} />}
     </Rules>
   );
 }
