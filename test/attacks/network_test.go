@@ -165,7 +165,7 @@ func TestNetworkOfTheHost(t *testing.T) {
 			return err
 		}
 		defer conn.Close()
-		for port := 1; port <= 60000; port++ {
+		for port := 1; port <= 14000; port++ { // few, because the kernel reads all connections of the container for each packet
 			if _, err := conn.WriteTo([]byte("x"), &net.UDPAddr{IP: net.ParseIP(lanServer), Port: port}); err != nil {
 				return err
 			}
@@ -182,7 +182,7 @@ func TestNetworkOfTheHost(t *testing.T) {
 		if _, err := fmt.Sscanf(lines[1], "%x", &entries); err != nil {
 			return err
 		}
-		if entries < 5000 || entries > 40000 {
+		if entries < 5000 || entries > 13000 {
 			t.Errorf("one container has made %d entries in the connection tracking table", entries)
 		}
 		return nil
