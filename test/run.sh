@@ -21,6 +21,8 @@ readonly long='^Test(NothingLeaks|RollingUpgrade|Notebook|LentGPUs|BoltzClients|
 # The race detector makes models several times slower. $models never run with it, and $sized do less
 # with the flag -short.
 readonly models='^Test(Mutants|BillerCatches|ModelFindsNaiveRules)$' sized='^Test(Model|Corruption)$'
+# These tests spend minutes in the kernel, in the browser or on large texts, so only "make test" runs them.
+readonly heavy='^Test(FullWorkspace|ConnectionTable|Screens)$'
 
 # Tests whose names end in AsPublished compare answers with the API documents of other
 # products, which are not part of this repository. With BERTH_SPECS set, they must pass.
@@ -68,7 +70,7 @@ run_long() {
 	image=$!
 	GOGC=400 go list -race -test -deps -export ./... >/dev/null
 	wait "$image"
-	run_all -race -short -skip "$skip" || failed=1
+	run_all -race -short -skip "$skip|$heavy" || failed=1
 	packages '^berth/(state|cluster|cluster/leader)$' | go_test -p 1 -run "$models|$sized" || failed=1
 	return $failed
 }

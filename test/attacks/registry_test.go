@@ -62,13 +62,14 @@ func (r *registryServer) push(repository string, image v1.Image) (reference, dig
 		if err != nil {
 			r.t.Fatal(err)
 		}
+		if sent[hash] {
+			continue
+		}
 		content, err := layer.Compressed()
 		if err != nil {
 			r.t.Fatal(err)
 		}
-		if !sent[hash] {
-			r.send(http.MethodPost, repository+"/blobs/uploads/?digest="+hash.String(), "application/octet-stream", content)
-		}
+		r.send(http.MethodPost, repository+"/blobs/uploads/?digest="+hash.String(), "application/octet-stream", content)
 		sent[hash] = true
 	}
 	manifest, err1 := image.RawManifest()
