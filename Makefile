@@ -29,8 +29,9 @@ GOLANGCI := build/tools/golangci-lint-$(GOLANGCI_VERSION)
 NFPM_VERSION := v2.45.0
 NFPM := build/tools/nfpm-$(NFPM_VERSION)
 
-# TEST_TIMEOUT is the timeout for the tests of one package.
-export TEST_TIMEOUT ?= 40m
+# TEST_TIMEOUT is the timeout for the tests of one package. With the race detector on 2 cores, a package with low
+# priority waits for half an hour.
+export TEST_TIMEOUT ?= 55m
 
 # BERTH_BUSYBOX is the static busybox for the images of the tests and demos. If /bin/busybox
 # isn't static, packaging/prepare.sh unpacks a static busybox to build/tools.
