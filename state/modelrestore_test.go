@@ -27,21 +27,33 @@ func (m *modelRun) recovery(t *rapid.T) {
 	case 2:
 		m.do(t, &RestoreSnapshot{Restore: "x", Parts: 1, SHA256: []byte{1}}, m.caller(t, model.RoleClusterAdmin))
 	case 3:
-		if coin.Draw(t, "ahead") { // with a clock that is ahead, the leader has charged a future day
+		isAhead := coin.Draw(t, "ahead")
+		if isAhead { // with a clock that is ahead, the leader has charged a future day
 			was := m.skew
 			m.skew = 26 * 3600e6
-			for _, node := range m.nodes {
-				m.beatOf(t, node)
-			}
+			m.renewAll(t)
 			m.skew = was
 		}
 		m.do(t, &ResetClock{}, m.caller(t, model.RoleClusterAdmin))
+		if isAhead { // the next renewal must not go back to the present day
+			m.renewAll(t)
+		}
 	case 4: // the restored state doesn't know the runs that start after the snapshot
 		m.save(t)
 		for range 20 {
 			one(t, []func(*rapid.T){m.change, m.change, m.place, m.runs, m.beat}, "lost")(t)
 		}
 		m.restoreSaved(t)
+	}
+}
+
+// renewAll lets a quarter of an hour pass with heartbeats of all nodes, so that leases become due and are renewed.
+func (m *modelRun) renewAll(t *rapid.T) {
+	for range 3 {
+		m.now += 5 * 60e6
+		for _, node := range m.nodes {
+			m.beatOf(t, node)
+		}
 	}
 }
 

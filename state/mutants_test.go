@@ -85,9 +85,9 @@ func TestMutants(t *testing.T) {
 	}
 }
 
-// mutantRuns is how many random runs with a planted bug TestMutants makes. A single run misses about one bug in a
-// hundred.
-const mutantRuns = 3
+// mutantRuns is how many random runs with a planted bug TestMutants makes at most. The first run finds most bugs, but
+// often misses day_twice.
+const mutantRuns = 10
 
 // runMutant runs TestModel with a planted bug. The run is short and doesn't shrink a failure.
 func runMutant(binary, bug string) ([]byte, error) {

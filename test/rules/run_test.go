@@ -31,8 +31,8 @@ func TestNamesInRunScript(t *testing.T) {
 		}
 	}
 	lists := regexp.MustCompile(`'\^Test\(([\w|]+)\)\$'`).FindAllSubmatch(script, -1)
-	if len(lists) != 3 {
-		t.Errorf("%d lists of tests, want 3", len(lists))
+	if len(lists) != 4 {
+		t.Errorf("%d lists of tests, want 4", len(lists))
 	}
 	for _, list := range lists {
 		for name := range strings.SplitSeq(string(list[1]), "|") {
