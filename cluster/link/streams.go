@@ -35,6 +35,7 @@ type closingStream struct {
 	*yamux.Stream
 	closed   atomic.Bool
 	reading  sync.Mutex // a yamux.Stream wakes only one of several readers
+	writing  sync.Mutex // see Write
 	deadline sync.Mutex // held while the read deadline changes
 	onEnd    func()     // called when both sides have closed the stream; may be nil
 }
@@ -51,6 +52,15 @@ func (s *closingStream) Read(p []byte) (n int, err error) {
 		return 0, net.ErrClosed
 	}
 	return n, err
+}
+
+// Write waits for other calls of Write. A yamux.Stream reduces its send window only after it has sent the bytes. So the
+// first bytes of a WebSocket could overtake the end of the write of its HTTP request and exceed the window, and the peer
+// would end the whole session.
+func (s *closingStream) Write(p []byte) (int, error) {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	return s.Stream.Write(p)
 }
 
 // Close ends the stream in both directions. The peer still gets all bytes that were written. If the peer doesn't close
