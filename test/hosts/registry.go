@@ -68,12 +68,12 @@ func (r *Rack) Listen() (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer home.Close()
+	defer func() { _ = home.Close() }()
 	inside, err := netns.GetFromName(r.name("switch"))
 	if err != nil {
 		return nil, err
 	}
-	defer inside.Close()
+	defer func() { _ = inside.Close() }()
 	if err := netns.Set(inside); err != nil {
 		return nil, err
 	}
