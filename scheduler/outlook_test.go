@@ -99,7 +99,7 @@ func TestQueueHidesOtherWorkspaces(t *testing.T) {
 	}
 }
 
-// Two readers share one simulation, but not the names that they may see.
+// Two readers share a simulation. Each reader sees only the permitted names.
 func TestReadersShareASimulation(t *testing.T) {
 	l := newLab(t, 1)
 	l.start("anna/secret", 1, 1, notebook)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Bundle writes a tar archive of one directory that is put together from other archives.
+// Bundle combines several archives into a tar archive of a single directory.
 type Bundle struct {
 	out *tar.Writer
 	dir string
