@@ -28,7 +28,7 @@ type Step = chromedp.Action[chromedp.Void]
 
 // patience is the time for a group of steps. The time is long, because other tests run on the same
 // processors.
-const patience = 2 * time.Minute
+const patience = 6 * time.Minute
 
 // Browser is a Chromium with one tab. Methods must not be called at the same time.
 type Browser struct {

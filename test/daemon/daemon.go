@@ -22,9 +22,9 @@ import (
 // daemons counts the daemons that the tests of this process created.
 var daemons atomic.Int32
 
-// Patience is how long tests wait for a state that must come. On a busy host, a start of a container can take half a
-// minute.
-const Patience = 2 * time.Minute
+// Patience is how long tests wait for a state that must come. The time only ends a test that hangs: beside the other
+// tests with the race detector on 2 cores, the import of a large image has taken more than 2 minutes.
+const Patience = 6 * time.Minute
 
 // Daemon is a berthd process with its own data directory and the shared containerd. All host
 // resources have the name of the daemon, so that tests can run in parallel.

@@ -126,7 +126,7 @@ func (r *Rack) WaitNodes(ctx context.Context, nodes int) error {
 }
 
 const (
-	eventuallyTimeout = 3 * time.Minute
+	eventuallyTimeout = 6 * time.Minute
 	retryInterval     = 100 * time.Millisecond
 	attemptTimeout    = 20 * time.Second
 )
