@@ -134,6 +134,8 @@ type NodeFacts struct {
 	RefusesMemberImages bool `json:"refuses_member_images,omitempty" cbor:"33,keyasint,omitempty" doc:"whether the node can't store images that members have imported"`
 	// MaxStorageMiB is the value of StorageMiB while no other files fill the disk.
 	MaxStorageMiB int64 `json:"max_storage_mib,omitempty" cbor:"50,keyasint,omitempty" max:"capacity" doc:"storage for runs while no other files fill the disk"`
+	// GangAddress is [network] gang_address, or the address from which the node reaches the servers.
+	GangAddress string `json:"gang_address,omitempty" cbor:"320,keyasint,omitempty" doc:"IP address at which the node exchanges the packets of gangs with other nodes"`
 }
 
 // NodeImage is a container image that is stored on a node.

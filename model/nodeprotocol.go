@@ -46,6 +46,22 @@ type Assignment struct {
 	// ImageScope says for whom the image of the run was imported. The zero value stands for the whole cluster, and
 	// for an image that nobody has imported.
 	ImageScope oci.Scope `json:"image_scope,omitzero"`
+	// Gang is set if the run is a member of a gang.
+	Gang *AssignedGang `json:"gang,omitempty"`
+}
+
+// AssignedGang describes the gang of an assigned run. The value is fixed by the placement of the gang.
+type AssignedGang struct {
+	Rank    int              `json:"rank"`    // of the assigned run
+	Members []AssignedMember `json:"members"` // by rank, including the assigned run
+}
+
+// AssignedMember says where a member of a gang runs.
+type AssignedMember struct {
+	Name    string `json:"name"`    // name of the instance
+	Node    string `json:"node"`    // name of the node
+	Address string `json:"address"` // NodeFacts.GangAddress of the node
+	VNI     uint32 `json:"vni"`     // VXLAN network identifier of the member's run
 }
 
 // HasDevice reports whether the run may use a device.

@@ -3,6 +3,7 @@ package runtime
 import (
 	"context"
 	"net"
+	"net/netip"
 )
 
 // Networks gives each container its own network: a named network namespace with an address, published ports, and
@@ -36,6 +37,20 @@ type NetworkSpec struct {
 	ID       string // container id
 	Hostname string // for the hosts file of the container
 	Ports    []PublishedPort
+	Gang     *GangSpec // nil: the container reaches no other container
+}
+
+// GangSpec describes the private network of a group of containers, the members of a gang.
+type GangSpec struct {
+	Rank    int          // index of this container in Members
+	Members []GangMember // including this container
+}
+
+// GangMember is a container in the network of a gang.
+type GangMember struct {
+	Name string     // for the hosts files of all members
+	Host netip.Addr // address of the member's host; members with the same address are on one host
+	VNI  uint32     // VXLAN network identifier, which no other container of the cluster has
 }
 
 // PublishedPort forwards a TCP port of the host to a port of the container.
