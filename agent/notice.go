@@ -77,6 +77,16 @@ func (w *worker) writeFiles(a *model.Assignment) {
 	}
 }
 
+// writeGangFiles writes the host files for a member of a gang.
+func (w *worker) writeGangFiles(a *model.Assignment) error {
+	for name, text := range containerspec.GangFiles(a) {
+		if err := replaceNoticeFile(filepath.Join(filepath.Dir(w.agent.noticePath(w.run)), name), text); err != nil {
+			return fmt.Errorf("write the host file of its gang: %w", err)
+		}
+	}
+	return nil
+}
+
 // writeNotice writes the notice of the run. A failure is only logged.
 func (w *worker) writeNotice(text string) {
 	w.progress.noticeText = text

@@ -136,6 +136,10 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 	a := w.agent
 	a.cfg.Crash(crashBeforeCreate)
 	w.writeFiles(in.assignment)
+	if err := w.writeGangFiles(in.assignment); err != nil {
+		w.handleCreateError(in, err)
+		return
+	}
 	w.progress.resources.NoticeDir = filepath.Dir(a.noticePath(w.run))
 	spec := containerspec.New(in.clusterID, w.progress.image, a.LogPath(w.run), in.assignment, w.progress.resources)
 	spec.OwnCores, spec.NUMANodes = true, a.devices.NUMANodes(spec.Devices)

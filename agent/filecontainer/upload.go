@@ -35,7 +35,7 @@ func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image, disk st
 		return err
 	}
 	unpacker := *a
-	unpacker.Run, unpacker.Devices, unpacker.Secrets, unpacker.Kind = id, nil, nil, model.KindInteractive
+	unpacker.Run, unpacker.Devices, unpacker.Secrets, unpacker.Gang, unpacker.Kind = id, nil, nil, nil, model.KindInteractive
 	unpacker.Spec = model.RunSpec{ImageDigest: a.Spec.ImageDigest, VolumePath: a.Spec.DataDir(), Entrypoint: []string{runtime.HelperPath, "pause"}}
 	spec := containerspec.New(s.cfg.ClusterID(), image, "", &unpacker, &containerspec.Resources{Disk: disk})
 	err := s.runUnpacker(ctx, spec, unpacker.Spec.VolumePath, archive)

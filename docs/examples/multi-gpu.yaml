@@ -1,4 +1,4 @@
-# A training on several GPUs of one host: torchrun starts one process for each GPU.
+# A training on several GPUs: torchrun starts one process for each GPU. With --members, on several hosts.
 #   berth template create -f multi-gpu.yaml
 #   berth job submit train -t multi-gpu --gpus 4 --upload . -- train.py --epochs 10
 name: multi-gpu
@@ -9,7 +9,7 @@ entrypoint: [""]
 command:
   - /bin/sh
   - -c
-  - exec torchrun --standalone --nproc-per-node="$BERTH_GPU_COUNT" ${command}
+  - exec torchrun --nproc-per-node="$BERTH_GPU_COUNT" ${command}
 variables:
   - {name: command, type: string, description: Python file and its arguments, default: train.py}
 volume_path: /workspace # kept between attempts: save checkpoints here

@@ -1,0 +1,82 @@
+package containerspec
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"strconv"
+	"strings"
+
+	"berth/model"
+)
+
+// Files in NoticeDir that list the members of a gang.
+const (
+	hostFileName      = "hostfile"       // for Open MPI, DeepSpeed and Horovod
+	hydraHostFileName = "hostfile.hydra" // for MPICH and Intel MPI
+)
+
+// masterPort is the default port of torchrun, accelerate and DeepSpeed. All gangs can have the same port, because each
+// gang has its own network.
+const masterPort = "29500"
+
+// slotsOf returns the number of processes for each member of a gang. mpirun refuses a host without slots.
+func slotsOf(a *model.Assignment) int { return max(1, len(a.Devices)) }
+
+// GangFiles returns the contents of the files in NoticeDir that list the members of the run's gang, by name. A run
+// without a gang has no such files.
+func GangFiles(a *model.Assignment) map[string]string {
+	if a.Gang == nil {
+		return nil
+	}
+	files := map[string]string{}
+	for _, m := range a.Gang.Members {
+		files[hostFileName] += fmt.Sprintf("%s slots=%d\n", m.Name, slotsOf(a))
+		files[hydraHostFileName] += fmt.Sprintf("%s:%d\n", m.Name, slotsOf(a))
+	}
+	return files
+}
+
+// frameworkEnv returns the variables with which training frameworks find the other members of a gang. Variables of the
+// user override these variables.
+//
+// NCCL_HOSTID must not be among the variables: DeepSpeed, Horovod and MPICH would copy the value of the launcher to
+// all members. NCCL tells members on one host apart by their host names.
+func frameworkEnv(a *model.Assignment) map[string]string {
+	rank, master := strconv.Itoa(a.Gang.Rank), a.Gang.Members[0].Name
+	hostFile, hydraHostFile := path.Join(NoticeDir, hostFileName), path.Join(NoticeDir, hydraHostFileName)
+	env := map[string]string{
+		// The defaults of the flags of torchrun. accelerate launch uses the parser of torchrun.
+		"PET_NNODES":         strconv.Itoa(len(a.Gang.Members)),
+		"PET_NODE_RANK":      rank,
+		"PET_NPROC_PER_NODE": strconv.Itoa(slotsOf(a)),
+		"PET_MASTER_ADDR":    master,
+		"PET_MASTER_PORT":    masterPort,
+		// torch.distributed and Lightning.
+		"MASTER_ADDR": master,
+		"MASTER_PORT": masterPort,
+		"NODE_RANK":   rank,
+		// Open MPI 4 and 5, MPICH, Intel MPI and pdsh.
+		"OMPI_MCA_orte_default_hostfile": hostFile,
+		"PRTE_MCA_prte_default_hostfile": hostFile,
+		"OMPI_ALLOW_RUN_AS_ROOT":         "1",
+		"OMPI_ALLOW_RUN_AS_ROOT_CONFIRM": "1",
+		"HYDRA_HOST_FILE":                hydraHostFile,
+		"I_MPI_HYDRA_HOST_FILE":          hydraHostFile,
+		"PDSH_RCMD_TYPE":                 "ssh",
+	}
+	// LOCAL_RANK tells Lightning, accelerate and DeepSpeed that all processes are started and numbered already.
+	if slotsOf(a) == 1 {
+		maps.Copy(env, map[string]string{"LOCAL_RANK": "0", "LOCAL_WORLD_SIZE": "1"})
+	}
+	return env
+}
+
+// gangEnv returns the variables of berth for a member of a gang.
+func gangEnv(a *model.Assignment) map[string]string {
+	var names []string
+	for _, m := range a.Gang.Members {
+		names = append(names, m.Name)
+	}
+	return map[string]string{"BERTH_HOSTS": strings.Join(names, " "), "BERTH_HOSTFILE": path.Join(NoticeDir, hostFileName)}
+}
