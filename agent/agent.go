@@ -109,6 +109,8 @@ type Agent struct {
 	hardwareChanged atomic.Bool     // monitorHost must read the devices at once
 	heartbeatNow    chan struct{}   // wakes sendHeartbeats
 
+	reportedFacts atomic.Pointer[model.NodeFacts] // nil before the first report
+
 	mu               sync.Mutex               // guards all fields below, and the fields of the workers that say so
 	view             clusterView              // what the cluster wants
 	containersListed bool                     // since the agent's start or the cluster's last restore

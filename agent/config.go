@@ -47,6 +47,8 @@ type Config struct {
 	DNSProblem func() string
 	// DiskProblem returns a warning if the disk of the data directory is nearly full, or "". It may be nil.
 	DiskProblem func() string
+	// Interfaces returns the interface with the gang address, and a faster interface (see model.NodeFacts). It may be nil.
+	Interfaces func(gangAddress string) (used, faster model.NetworkInterface, err error)
 
 	Images      gc.ImagePolicy     // the zero value keeps all images
 	MaxLogBytes int64              // size of the output of all ended runs together; 0: 4 GiB

@@ -327,11 +327,20 @@ func TestTheNodeReportsItself(t *testing.T) {
 		h.conf = func(conf *Config) {
 			conf.DNSProblem = func() string { return "no DNS server" }
 			conf.DiskProblem = func() string { return "nearly full" }
+			hasAnswered := false
+			conf.Interfaces = func(string) (used, faster model.NetworkInterface, err error) {
+				if hasAnswered { // a failure must cause no report
+					return used, faster, errors.New("interrupted")
+				}
+				hasAnswered = true
+				return model.NetworkInterface{Name: "eth0"}, model.NetworkInterface{Name: "ib0"}, nil
+			}
 		}
 		d := h.startDaemon("")
 		waitIdle()
 		want := &model.NodeFacts{Name: "alpha", BootID: "boot-1", Runtime: "fake 1", GPUSource: "nvml", DriverVersion: "550.54.15", CUDAVersion: "12.4",
-			PublishAddress: "127.0.0.1", DNSProblem: "no DNS server", DiskProblem: "nearly full"}
+			PublishAddress: "127.0.0.1", DNSProblem: "no DNS server", DiskProblem: "nearly full",
+			GangInterface: model.NetworkInterface{Name: "eth0"}, FasterInterface: model.NetworkInterface{Name: "ib0"}}
 		if diff := cmp.Diff(want, c.nodeReports().facts); diff != "" {
 			t.Error(diff)
 		}

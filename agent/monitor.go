@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -154,11 +155,30 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 	if a.cfg.DiskProblem != nil {
 		facts.DiskProblem = a.cfg.DiskProblem()
 	}
+	a.addInterfaces(&facts)
 	facts.GPUSource, facts.GPUMessage = inventory.Source, inventory.Message
 	facts.DriverVersion, facts.CUDAVersion = inventory.DriverVersion, inventory.CUDAVersion
 	if last.facts == nil || *last.facts != facts {
 		last.facts = &facts
+		a.reportedFacts.Store(&facts)
 		a.reports.Add(model.Report{Facts: &facts})
 	}
 	return nil
 }
+
+// addInterfaces adds the interfaces to facts that have the gang address. After an error the earlier interfaces stay, so
+// that the cluster doesn't repeat its warning about a faster interface.
+func (a *Agent) addInterfaces(facts *model.NodeFacts) {
+	if a.cfg.Interfaces == nil {
+		return
+	}
+	used, faster, err := a.cfg.Interfaces(facts.GangAddress)
+	if err != nil {
+		a.warn("the network interfaces can't be read", err)
+		used, faster = a.Facts().GangInterface, a.Facts().FasterInterface
+	}
+	facts.GangInterface, facts.FasterInterface = used, faster
+}
+
+// Facts returns the properties of this host as they were last reported.
+func (a *Agent) Facts() *model.NodeFacts { return cmp.Or(a.reportedFacts.Load(), &a.cfg.Facts) }

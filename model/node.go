@@ -1,9 +1,11 @@
 package model
 
 import (
+	"fmt"
 	"time"
 
 	"berth/gpu"
+	"berth/words"
 )
 
 // Node is a host of the cluster.
@@ -136,6 +138,38 @@ type NodeFacts struct {
 	MaxStorageMiB int64 `json:"max_storage_mib,omitempty" cbor:"50,keyasint,omitempty" max:"capacity" doc:"storage for runs while no other files fill the disk"`
 	// GangAddress is [network] gang_address, or the address from which the node reaches the servers.
 	GangAddress string `json:"gang_address,omitempty" cbor:"320,keyasint,omitempty" doc:"IP address at which the node exchanges the packets of gangs with other nodes"`
+
+	GangInterface   NetworkInterface `json:"gang_interface,omitzero" cbor:"370,keyasint,omitzero" doc:"the interface with gang_address; absent: unknown"`
+	FasterInterface NetworkInterface `json:"faster_interface,omitzero" cbor:"371,keyasint,omitzero" doc:"a working interface that is faster than gang_interface; absent: none"`
+}
+
+// GangNetworkProblem returns a warning if gangs don't use the fastest interface of the host, or "". The remedy follows
+// a semicolon.
+func (f *NodeFacts) GangNetworkProblem() string {
+	if f.FasterInterface.Name == "" {
+		return ""
+	}
+	return fmt.Sprintf("gangs use %s, but %s is faster; if the other hosts are in that network too, set gang_address = %q in [network] of berthd.toml on %s, and restart berthd",
+		f.GangInterface, f.FasterInterface, f.FasterInterface.Address, f.Name)
+}
+
+// NetworkInterface is a network interface of a host with one of its addresses.
+type NetworkInterface struct {
+	Name      string `json:"name" cbor:"1,keyasint"`
+	Address   string `json:"address" cbor:"2,keyasint"`
+	SpeedMbit int64  `json:"speed_mbit,omitempty" cbor:"3,keyasint,omitempty" max:"capacity" doc:"Mbit/s of the network card; absent: unknown"`
+	MTU       int    `json:"mtu" cbor:"4,keyasint" max:"capacity"`
+}
+
+// String returns a text such as "eth0 (10.0.0.5, 10 Gbit/s, MTU 1500)", or "" for the zero value.
+func (i NetworkInterface) String() string {
+	switch {
+	case i.Name == "":
+		return ""
+	case i.SpeedMbit == 0:
+		return fmt.Sprintf("%s (%s, MTU %d)", i.Name, i.Address, i.MTU)
+	}
+	return fmt.Sprintf("%s (%s, %s, MTU %d)", i.Name, i.Address, words.BitRate(i.SpeedMbit*1e6), i.MTU)
 }
 
 // NodeImage is a container image that is stored on a node.

@@ -124,7 +124,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByAll, "image", "named unnamed"},
 		{readByAll, "kill_switch", "off on"},
 		{readByAll, "node", "cordoned drained draining fenced identified not_ready reachable ready rebooted removed"},
-		{readByAll, "node", "disk_freed disk_low uncordoned undrained unreachable"},
+		{readByAll, "node", "disk_freed disk_low faster_interface uncordoned undrained unreachable"},
 		{readByAll, "price", "removed set"},
 		{readByAll, "template", "deleted installed kept updated"},
 		{readByMembers, "array", "ended"},

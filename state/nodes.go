@@ -128,9 +128,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	}
 	n.Stamp, n.UpdatedAt, n.ModifyIndex = r.Stamp, t.at, t.index
 	if r.Facts != nil {
-		t.addDiskEvent(&n, r.Facts.DiskProblem)
-		n.Name, n.Facts = t.chooseName(&n, r.Facts.Name), *r.Facts
-		n.Facts.Name = n.Name
+		t.setFacts(&n, r.Facts)
 	}
 	if r.Devices != nil {
 		n.Links = r.Devices.Links
@@ -160,6 +158,17 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	}
 	if rebooted || r.Orphans != nil {
 		t.orphans.pruneReapOrders(&n)
+	}
+}
+
+// setFacts replaces the facts of a node, and adds events about problems that have begun or ended.
+func (t nodeRules) setFacts(n *model.Node, facts *model.NodeFacts) {
+	t.addDiskEvent(n, facts.DiskProblem)
+	knownFaster := n.Facts.FasterInterface.Name
+	n.Name, n.Facts = t.chooseName(n, facts.Name), *facts
+	n.Facts.Name = n.Name
+	if faster := facts.FasterInterface.Name; faster != "" && faster != knownFaster {
+		t.addEventOf("node.faster_interface", n, "", n.Facts.GangNetworkProblem())
 	}
 }
 

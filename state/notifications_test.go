@@ -108,6 +108,24 @@ func TestNearlyFullDiskIsAnnouncedOnce(t *testing.T) {
 	expectEqual(t, "titles", strings.Join(got, "; "), "host host-n1 has a nearly full disk; host host-n1 has disk space again")
 }
 
+func TestFasterInterfaceIsAnnouncedOnce(t *testing.T) {
+	w := newWorld(t)
+	w.play("init\nreport n1 facts ready\nnotify operator kind=hosts")
+	fast := model.NetworkInterface{Name: "ib0", Address: "10.1.0.5", SpeedMbit: 100_000, MTU: 4092}
+	for _, faster := range []model.NetworkInterface{{}, fast, fast, fast, {}} {
+		node := *w.store.View().Node("n1")
+		node.Facts.GangInterface = model.NetworkInterface{Name: "eth0", Address: "10.0.0.5", SpeedMbit: 1000, MTU: 1500}
+		node.Facts.FasterInterface, node.Stamp.BoottimeMS = faster, node.Stamp.BoottimeMS+1
+		w.apply(&Report{model.Report{Node: "n1", Stamp: node.Stamp, Facts: &node.Facts}}, Caller{Principal: "n1", Role: model.RoleNode})
+	}
+	var got []string
+	for q := range QueueOf(w.store.View(), "operator") {
+		got = append(got, q.Event.Notification.Text)
+	}
+	expectEqual(t, "messages", strings.Join(got, "\n"), "gangs use eth0 (10.0.0.5, 1 Gbit/s, MTU 1500), but ib0 (10.1.0.5, 100 Gbit/s, MTU 4092) is faster; "+
+		`if the other hosts are in that network too, set gang_address = "10.1.0.5" in [network] of berthd.toml on host-n1, and restart berthd. Details: berth node get host-n1`)
+}
+
 // wantTitles checks the notifications that the target "all" hasn't received.
 func (w arrayWorld) wantTitles(want ...string) {
 	w.t.Helper()

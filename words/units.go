@@ -128,3 +128,12 @@ func ExactMoney(micro int64) string {
 	}
 	return text
 }
+
+// BitRate returns the speed of a network, such as "940 Mbit/s" or "2.5 Gbit/s".
+func BitRate(bitsPerSecond int64) string {
+	value, unit := float64(bitsPerSecond)/1e6, " Mbit/s"
+	if value >= 1000 {
+		value, unit = value/1000, " Gbit/s"
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + unit
+}

@@ -12,6 +12,7 @@ func TestWords(t *testing.T) {
 		{Size(0), "0 MB"}, {Size(1000), "1000 MB"}, {Size(10240), "10 GB"}, {Size(81559), "79.6 GB"}, {Size(1 << 20), "1 TB"},
 		{pair(Sizes(1024, 1025)), "1 GB, 1.001 GB"}, {pair(Sizes(2048, 2048)), "2 GB, 2 GB"},
 		{Bytes(1), "1 KB"}, {Bytes(3 << 29), "1.5 GB"},
+		{BitRate(940e6), "940 Mbit/s"}, {BitRate(1e9), "1 Gbit/s"}, {BitRate(2512e6), "2.5 Gbit/s"},
 		{Cores(1000), "1 core"}, {Cores(64000), "64 cores"}, {Cores(10), "0.01 cores"},
 		{GPUs(250), "25 % of a GPU"}, {GPUs(1000), "1 GPU"}, {GPUs(1500), "1.5 GPUs"},
 		{Seconds(59), "59 s"}, {Seconds(600), "10 min"}, {Seconds(86400), "24 h"}, {Seconds(30*86400 + 1), "30 days 1 s"},

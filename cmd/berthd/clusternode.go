@@ -108,6 +108,9 @@ func (p *components) workerOverview() model.Overview {
 		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityWarning, Kind: "node", ID: p.node, Command: command,
 			Message: "new or changed hardware of this host gets no runs until a cluster admin accepts it: run " + command + " on a server"})
 	}
+	if problem := p.agent.Facts().GangNetworkProblem(); problem != "" {
+		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityInfo, Kind: "node", ID: p.node, Message: problem})
+	}
 	return o
 }
 

@@ -74,6 +74,7 @@ var rules = map[string]rule{
 	"node.rebooted":         ofNode("was rebooted", model.NotifyHosts),
 	"node.joined":           ofNode("has joined the cluster", model.NotifyHosts),
 	"node.hardware_waiting": ofNode("has new hardware", model.NotifyHosts, model.NotifyGPUs),
+	"node.faster_interface": ofNode("has a faster network than gangs use", model.NotifyHosts),
 	"node.cordoned":         nodeCordoned,
 	"device.unhealthy":      ofNode("has a faulty GPU", model.NotifyGPUs),
 	"device.healthy":        ofNode("has a GPU that works again", model.NotifyGPUs),

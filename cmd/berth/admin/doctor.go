@@ -94,10 +94,13 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 	d.Version = s.Version
 	if d.IsWorker = s.Role == model.NodeWorker; d.IsWorker {
 		for _, w := range s.Warnings {
-			if w.Kind == "node" {
-				d.AcceptCommand = w.Command
-			} else {
+			switch {
+			case w.Kind != "node":
 				d.Message = w.Message
+			case w.Command != "":
+				d.AcceptCommand = w.Command
+			default:
+				d.GangNetworkProblem = w.Message
 			}
 		}
 		return d, nil
@@ -110,6 +113,7 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 		return d, err
 	}
 	d.Node, d.Ready, d.Reason, d.Message, d.DNSProblem = node.Name, node.Ready, node.Reason, node.Message, node.Facts.DNSProblem
+	d.GangNetworkProblem = node.Facts.GangNetworkProblem()
 	shares, err := cli.ListAll(ctx, cl.Shares, client.ListOptions{Node: node.ID})
 	d.Shares = output.Map(shares, func(s model.ShareOnNode) model.Share { return s.Share })
 	return d, err

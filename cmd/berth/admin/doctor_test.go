@@ -24,13 +24,15 @@ func TestDoctorOnWorker(t *testing.T) {
 			_, _ = io.WriteString(w, `{"server":"s1","version":"of the server"}`)
 			return
 		}
-		_, _ = io.WriteString(w, `{"server":"w1","role":"worker","version":"1.0","warnings":[{"message":"no server can be reached"}]}`)
+		_, _ = io.WriteString(w, `{"server":"w1","role":"worker","version":"1.0","warnings":[{"message":"no server can be reached"},
+			{"kind":"node","command":"accept"},{"kind":"node","message":"ib0 is faster"}]}`)
 	}))
 	server.Listener = l
 	server.Start()
 	defer server.Close()
 	d, err := askDaemon(socket)(t.Context())
-	if err != nil || !d.IsWorker || d.Version != "1.0" || d.Message != "no server can be reached" {
+	if err != nil || !d.IsWorker || d.Version != "1.0" || d.Message != "no server can be reached" ||
+		d.AcceptCommand != "accept" || d.GangNetworkProblem != "ib0 is faster" {
 		t.Errorf("%+v, %v", d, err)
 	}
 }

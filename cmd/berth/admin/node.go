@@ -129,6 +129,7 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		{Label: "Weak isolation", Text: f.Weakness},
 		{Label: "DNS", Text: f.DNSProblem},
 		{Label: "Disk", Text: f.DiskProblem},
+		{Label: "Gang network", Text: cmp.Or(f.GangNetworkProblem(), f.GangInterface.String(), f.GangAddress)},
 		{Label: "GPU source", Text: gpuSourceText(f)},
 		{Label: "GPUs", Text: whyNoGPUs, Rows: output.Map(devices, func(d gpu.Device) []string {
 			row := []string{n.DeviceIndex(&d), d.UUID, d.Type, string(d.State), deviceHealth(&d), holderText(n, &d), problemCause(&d)}

@@ -202,10 +202,8 @@ func (e *checker) daemon(ctx context.Context) {
 	default:
 		e.ok("berthd", "berthd %s answers, and node %s is ready", d.Version, d.Node)
 	}
-	if d.DNSProblem != "" {
-		problem, fix, _ := strings.Cut(d.DNSProblem, "; ")
-		e.warn("dns", fix, "%s", problem)
-	}
+	e.warnIfSet("dns", d.DNSProblem)
+	e.warnIfSet("gang-network", d.GangNetworkProblem)
 	for _, s := range d.Shares {
 		switch {
 		case s.Problem != "":
@@ -213,6 +211,13 @@ func (e *checker) daemon(ctx context.Context) {
 		case s.Note != "":
 			e.ok("share-"+s.Name, "%s: %s", s.Path, s.Note)
 		}
+	}
+}
+
+// warnIfSet warns about a problem that berthd describes as "problem; fix".
+func (e *checker) warnIfSet(name, text string) {
+	if problem, fix, _ := strings.Cut(text, "; "); problem != "" {
+		e.warn(name, fix, "%s", problem)
 	}
 }
 

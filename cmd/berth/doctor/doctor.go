@@ -41,6 +41,8 @@ type Daemon struct {
 	// DNSProblem says why containers can't resolve names; empty: they can.
 	DNSProblem string
 	Shares     []model.Share // directories that the node shares with containers
+	// GangNetworkProblem says which interface is faster than the interface that gangs use; empty: none.
+	GangNetworkProblem string
 }
 
 // Check runs all checks. It writes a temporary file of 40 KiB to the data directory and changes

@@ -236,6 +236,7 @@ func TestJudgements(t *testing.T) {
 		}, map[string]want{"berthd": {fail, "can't start: it stopped for good: run berthd rejoin"}}},
 		"node isn't ready":         {daemon(Daemon{Version: "1.0", Node: "host1", Reason: "runtime_unavailable", Message: "containerd is down"}, nil), map[string]want{"berthd": {fail, "runtime unavailable: containerd is down"}}},
 		"no DNS":                   {daemon(Daemon{Version: "1.0", Node: "host1", Ready: true, DNSProblem: "names aren't resolved; set dns"}, nil), map[string]want{"dns": {warn, "names aren't resolved"}}},
+		"a faster interface":       {daemon(Daemon{Version: "1.0", IsWorker: true, GangNetworkProblem: "ib0 is faster; set gang_address"}, nil), map[string]want{"gang-network": {warn, "ib0 is faster"}}},
 		"a worker":                 {daemon(Daemon{Version: "1.0", IsWorker: true}, nil), map[string]want{"berthd": {ok, "this worker is connected"}}},
 		"a worker without servers": {daemon(Daemon{Version: "1.0", IsWorker: true, Message: "no server can be reached"}, nil), map[string]want{"berthd": {fail, "no server can be reached"}}},
 		"node isn't known":         {daemon(Daemon{Version: "1.0"}, nil), map[string]want{"berthd": {warn, "isn't in the cluster yet"}}},
