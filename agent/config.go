@@ -43,6 +43,8 @@ type Config struct {
 	// IsOnlyHost reports whether the cluster has no other host. Then no host needs the compressed layers of pulled
 	// images.
 	IsOnlyHost func() bool
+	// GangAddress returns the value of model.NodeFacts.GangAddress; nil: as in Facts.
+	GangAddress func() string
 	// DNSProblem returns why containers can't resolve names, or "" if they can. It may be nil.
 	DNSProblem func() string
 	// DiskProblem returns a warning if the disk of the data directory is nearly full, or "". It may be nil.

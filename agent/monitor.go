@@ -149,6 +149,9 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 			return err
 		}
 	}
+	if a.cfg.GangAddress != nil {
+		facts.GangAddress = a.cfg.GangAddress()
+	}
 	if a.cfg.DNSProblem != nil {
 		facts.DNSProblem = a.cfg.DNSProblem()
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"slices"
+	"time"
 )
 
 // Networks gives each container its own network: a named network namespace with an address, published ports, and
@@ -11,12 +13,12 @@ import (
 // concurrent use. Such a network is called an attachment. Attachments stay when the process that created them ends.
 // Package runtime/network is the implementation.
 type Networks interface {
-	// Attach creates and connects the network namespace. Attach is idempotent for the same id
-	// and ports: a complete attachment is returned as it is, an incomplete attachment (after a
+	// Attach creates and connects the network namespace. Attach is idempotent for the same id,
+	// ports and gang: a complete attachment is returned as it is, an incomplete attachment (after a
 	// crash) is created again. After an error nothing is left.
 	//
 	// Errors: ErrPortTaken if a host port is in use, ErrNoAddress if the subnet is full,
-	// ErrInvalid for an invalid id or port.
+	// ErrInvalid for an invalid id, port or gang.
 	Attach(ctx context.Context, spec NetworkSpec) (Attachment, error)
 	// Detach removes namespace, address, ports and rules of an attachment. Detach is idempotent
 	// and also removes incomplete attachments.
@@ -27,6 +29,10 @@ type Networks interface {
 	// only on loopback can be reached. The error is ErrNotFound if the attachment doesn't
 	// exist.
 	Dial(ctx context.Context, id string, port int) (net.Conn, error)
+	// PingGang pings the other members of a gang from the network namespace until all have answered or the timeout has
+	// passed, and returns the ranks that haven't answered, in order. A member answers as soon as its network is
+	// attached. The error is ErrNotFound if the attachment doesn't exist or has no gang.
+	PingGang(ctx context.Context, id string, timeout time.Duration) (unreachable []int, err error)
 	// Repair restores firewall rules that another program has removed (reloading a firewall
 	// deletes all rules), and returns descriptions of the rules that were missing.
 	Repair(ctx context.Context) (missing []string, err error)
@@ -44,6 +50,25 @@ type NetworkSpec struct {
 type GangSpec struct {
 	Rank    int          // index of this container in Members
 	Members []GangMember // including this container
+}
+
+// Equal reports whether both specs describe the same member of the same gang, or are both nil.
+func (g *GangSpec) Equal(other *GangSpec) bool {
+	if g == nil || other == nil {
+		return g == other
+	}
+	return g.Rank == other.Rank && slices.Equal(g.Members, other.Members)
+}
+
+// GangSubnet returns the network of the members of a gang. All gangs have the same addresses, because gangs never
+// exchange packets. RFC 2544 reserves the addresses for tests of network devices, so LANs don't use them.
+func GangSubnet() netip.Prefix { return netip.MustParsePrefix("198.18.0.0/25") }
+
+// MemberAddress returns the address of a member in the network of its gang.
+func MemberAddress(rank int) netip.Addr {
+	address := GangSubnet().Addr().As4()
+	address[3] = byte(rank + 1) // #nosec G115 -- Attach refuses ranks outside of the subnet
+	return netip.AddrFrom4(address)
 }
 
 // GangMember is a container in the network of a gang.
@@ -64,7 +89,7 @@ type PublishedPort struct {
 type Attachment struct {
 	NetNS      string // path of the network namespace
 	SysFS      string // directory on the host with the sysfs of the network namespace
-	Address    string // IP address of the container, such as 10.89.0.7
+	Address    string // IP address at which the host reaches the container, such as 10.89.0.7
 	ResolvConf string // files on the host to mount at /etc/resolv.conf and /etc/hosts
 	Hosts      string
 }

@@ -17,6 +17,7 @@ import (
 	"berth/model"
 	"berth/runtime/containerd"
 	"berth/runtime/containerd/registry"
+	"berth/runtime/network"
 )
 
 // Config has all settings of berthd. Each key is also a flag (--node-cpu-milli) and an
@@ -162,6 +163,8 @@ type NetworkConfig struct {
 	Bridge         string   `toml:"bridge" help:"name of the containers' bridge"`
 	PortRange      string   `toml:"port_range" help:"host ports for published ports, first-last"`
 	PublishAddress string   `toml:"publish_address" help:"address of this host for published ports; default: 127.0.0.1 on a single host, else the address that other hosts use"`
+	GangAddress    string   `toml:"gang_address" help:"IPv4 address of this host for the traffic between the members of gangs; default: the address from which this host reaches the servers"`
+	GangPort       int64    `toml:"gang_port" help:"UDP port for the traffic between the members of gangs, the same on all hosts"`
 	DNS            []string `toml:"dns" help:"DNS servers of the containers; used if the host's resolv.conf has only a local stub"`
 	Deny           []string `toml:"deny" help:"networks that containers can't reach, besides those that are always denied"`
 	Allow          []string `toml:"allow" help:"networks that containers can reach as exceptions: in deny, of other programs on this host (Docker, libvirt), or of a VPN"`
@@ -229,7 +232,7 @@ func defaultConfig() Config {
 		Containerd: ContainerdConfig{CgroupParent: containerd.DefaultCgroupParent, Namespace: containerd.DefaultNamespace},
 		Isolation:  IsolationConfig{UserNamespace: string(containerd.UserNamespacesAuto), IDRange: containerd.DefaultIDRange.String()},
 		Network: NetworkConfig{
-			Subnet: "10.89.0.0/16", Bridge: "berth0", PortRange: "30000-32767",
+			Subnet: "10.89.0.0/16", Bridge: "berth0", PortRange: "30000-32767", GangPort: network.DefaultGangPort,
 		},
 		Images: ImagesConfig{MaxGiB: 64, WorkspaceGiB: 512, MemberGiB: 64, HighWaterPercent: 85, LowWaterPercent: 75},
 		Logs:   LogsConfig{MaxMiB: 4096}, History: HistoryConfig{KeepDays: 90},

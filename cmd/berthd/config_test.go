@@ -132,6 +132,8 @@ func TestConfigLimits(t *testing.T) {
 		{"network-subnet", []string{"10.0.0.0/28"}, []string{"10.0.0.0/29", "fd00::/28"}},
 		{"network-bridge", []string{"b", "b23456789012345"}, []string{"", "b234567890123456", "a/b"}},
 		{"network-port-range", []string{"1024-1024", "1024-65535"}, []string{"1023-2000", "2000-65536", "2001-2000"}},
+		{"network-gang-port", []string{"1", "32767"}, []string{"0", "32768"}},
+		{"network-gang-address", []string{"", "10.0.0.5"}, []string{"gpu-1", "fd00::1", "0.0.0.0", "127.0.0.1", "224.0.0.1"}},
 		{"images-workspace-gib", []string{"0"}, []string{"-1"}},
 		{"images-member-gib", []string{"1"}, []string{"0"}},
 		{"logs-max-mib", []string{"1"}, []string{"0"}},

@@ -80,7 +80,8 @@ func openVolumes(c Config, isThin bool, log *slog.Logger) (*volume.Volumes, erro
 func networkConfig(c Config, log *slog.Logger) network.Config {
 	return network.Config{
 		Dir: networkDir(c), RunDir: networkRunDir(c),
-		Bridge: c.Network.Bridge, Subnet: c.Network.Subnet, DNS: c.Network.DNS, Deny: c.Network.Deny, Allow: c.Network.Allow, Log: log,
+		Bridge: c.Network.Bridge, Subnet: c.Network.Subnet, DNS: c.Network.DNS, Deny: c.Network.Deny, Allow: c.Network.Allow,
+		GangPort: int(c.Network.GangPort), Log: log,
 	}
 }
 

@@ -134,6 +134,13 @@ func (c *Config) validateNetwork() error {
 	if _, err := netip.ParseAddr(c.Network.PublishAddress); err != nil && c.Network.PublishAddress != "" {
 		return fmt.Errorf("config: network.publish_address %q: want an address of this host, such as 127.0.0.1", c.Network.PublishAddress)
 	}
+	if a, err := netip.ParseAddr(c.Network.GangAddress); c.Network.GangAddress != "" && (err != nil || !a.Is4() || !a.IsGlobalUnicast()) {
+		return fmt.Errorf("config: network.gang_address %q: want an IPv4 address at which other hosts reach this host, such as 10.0.0.5", c.Network.GangAddress)
+	}
+	// Linux gives the ports from 32768 on to the connections of all programs.
+	if port := c.Network.GangPort; port < 1 || port > 32767 {
+		return fmt.Errorf("config: network.gang_port %d is outside 1 to 32767", port)
+	}
 	_, err := c.Network.portRange()
 	return err
 }

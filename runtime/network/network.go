@@ -28,7 +28,12 @@ type Config struct {
 	Deny   []string     // networks that containers can't reach, in addition to those in DESIGN.md
 	Allow  []string     // networks that containers can reach nevertheless, except for runtime.ReservedNetworks
 	Log    *slog.Logger // nil means slog.Default
+
+	GangPort int // UDP port of the gangs' VXLAN, the same on all hosts; 0 means DefaultGangPort
 }
+
+// DefaultGangPort is the default of Config.GangPort.
+const DefaultGangPort = 7182
 
 // Networks implements runtime.Networks. All persistent data is in Config.Dir; attachments stay
 // when the process ends.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"berth/runtime"
 )
@@ -28,6 +29,7 @@ type FakeNetworks struct {
 	attached map[string]fakeAttachment
 	taken    map[int]bool
 	missing  []string
+	silent   []int
 	dial     func(ctx context.Context, id string, port int) (net.Conn, error)
 	served   map[fakePort]func(net.Conn)
 }
@@ -74,6 +76,13 @@ func (f *FakeNetworks) SetMissing(rules ...string) {
 	f.missing = rules
 }
 
+// SetUnreachable sets the ranks that don't answer PingGang.
+func (f *FakeNetworks) SetUnreachable(ranks ...int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.silent = slices.Sorted(slices.Values(ranks))
+}
+
 // SetDial replaces the function with which Dial connects to attached containers.
 func (f *FakeNetworks) SetDial(dial func(ctx context.Context, id string, port int) (net.Conn, error)) {
 	f.mu.Lock()
@@ -114,7 +123,7 @@ func (f *FakeNetworks) Attach(ctx context.Context, spec runtime.NetworkSpec) (ru
 		return runtime.Attachment{}, err
 	}
 	old, ok := f.attached[spec.ID]
-	if ok && slices.Equal(old.spec.Ports, spec.Ports) {
+	if ok && slices.Equal(old.spec.Ports, spec.Ports) && old.spec.Gang.Equal(spec.Gang) {
 		return old.Attachment, nil
 	}
 	address := old.Address
@@ -238,6 +247,20 @@ func (f *FakeNetworks) Dial(ctx context.Context, id string, port int) (net.Conn,
 	ours, theirs := net.Pipe()
 	go handle(theirs)
 	return ours, nil
+}
+
+// PingGang implements runtime.Networks. PingGang returns at once, with the ranks from SetUnreachable.
+func (f *FakeNetworks) PingGang(ctx context.Context, id string, _ time.Duration) ([]int, error) {
+	if err := f.enter(ctx, "PingGang"); err != nil {
+		return nil, err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	gang := f.attached[id].spec.Gang
+	if gang == nil {
+		return nil, fmt.Errorf("gang of network %s: %w", id, runtime.ErrNotFound)
+	}
+	return slices.DeleteFunc(slices.Clone(f.silent), func(rank int) bool { return rank == gang.Rank || rank >= len(gang.Members) }), nil
 }
 
 // Repair implements runtime.Networks.

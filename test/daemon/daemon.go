@@ -45,6 +45,7 @@ type Daemon struct {
 
 	Before Counts // host resources before the start of the daemon
 
+	gangPort      string
 	cleanUpErrors []string
 	failed        *failedCommands
 }
@@ -61,7 +62,7 @@ func New(t *testing.T, args ...string) *Daemon {
 	s := claimSlot(t)
 	d := &Daemon{
 		T: t, Dir: dir, Path: filepath.Join(dir, "berth.sock"), HTTP: FreeAddress(t), Args: args, Name: s.name(),
-		Bridge: s.bridge(), Subnet: s.subnet(), Ports: s.ports(), failed: &failedCommands{},
+		Bridge: s.bridge(), Subnet: s.subnet(), Ports: s.ports(), gangPort: s.gangPort(), failed: &failedCommands{},
 	}
 	d.Before = d.Leftovers()
 	t.Cleanup(func() {
@@ -98,7 +99,7 @@ func (d *Daemon) warnings() string {
 func (d *Daemon) CommandLine() []string {
 	return append([]string{"run", "--config", "/dev/null", "--data-dir", d.Data(), "--socket", d.Socket(),
 		"--http-listen", d.HTTP, "--containerd-address", host.containerd, "--run-dir", filepath.Join(d.Dir, "run"), "--network-bridge", d.Bridge, "--network-subnet", d.Subnet, "--network-port-range", d.Ports,
-		"--containerd-cgroup-parent", d.Cgroups(), "--containerd-namespace", d.Name, "--simulate-gpus", "A100-SXM4-80GB:8", "--simulate-steady=true", "--log-level", "debug"}, d.Args...)
+		"--network-gang-port", d.gangPort, "--containerd-cgroup-parent", d.Cgroups(), "--containerd-namespace", d.Name, "--simulate-gpus", "A100-SXM4-80GB:8", "--simulate-steady=true", "--log-level", "debug"}, d.Args...)
 }
 
 // Start starts the daemon and doesn't wait until the node is ready.

@@ -53,6 +53,9 @@ func (s slot) name() string   { return fmt.Sprintf("test%d", s) }
 func (s slot) bridge() string { return "berth" + s.name() }
 func (s slot) subnet() string { return fmt.Sprintf("10.%d.%d.0/24", 212+s/250, s%250) }
 
+// gangPort returns the UDP port for gangs. The clusters of two daemons have the same VXLAN network identifiers.
+func (s slot) gangPort() string { return strconv.Itoa(firstPort + int(s)) }
+
 func (s slot) ports() string {
 	first := firstPort + portsPerSlot*int(s)
 	return fmt.Sprintf("%d-%d", first, first+portsPerSlot-1)
