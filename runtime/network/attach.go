@@ -26,11 +26,11 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 		return runtime.Attachment{}, err
 	}
 	old, known := records[spec.ID]
-	if known && n.isComplete(old) && slices.Equal(old.Spec.Ports, spec.Ports) {
+	if known && n.isComplete(old) && slices.Equal(old.Spec.Ports, spec.Ports) && old.Spec.Gang.Equal(spec.Gang) {
 		old.Spec.Hostname = spec.Hostname
 		return n.attachment(old), n.writeFiles(old)
 	}
-	if err := checkPorts(ctx, spec, records); err != nil {
+	if err := errors.Join(checkPorts(ctx, spec, records), n.checkGang(spec, records)); err != nil {
 		return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, err)
 	}
 	r := record{Spec: spec, Address: old.Address}
@@ -54,7 +54,8 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 }
 
 // isComplete reports whether all parts of an attachment (the network of one container) exist. Firewall rules are not
-// checked: Repair and every change set all rules together.
+// checked: Repair and every change set all rules together. The port of the bridge is connected last, so a connected
+// port also stands for the interfaces of a gang.
 func (n *Networks) isComplete(r record) bool {
 	bridge, err := findLink(n.bridge)
 	if err != nil || bridge == nil {
@@ -65,7 +66,7 @@ func (n *Networks) isComplete(r record) bool {
 		return false
 	}
 	path := n.nsPath(r.Spec.ID)
-	return n.isUsable(r.Address) && isNetNS(path) && hasAddress(path, r.Address)
+	return n.isUsable(r.Address) && isNetNS(path) && hasAddress(path, r.visibleAddress())
 }
 
 func isPluggedIn(link, bridge netlink.Link) bool {
@@ -75,7 +76,7 @@ func isPluggedIn(link, bridge netlink.Link) bool {
 // create creates an attachment. Firewall rules are set before packets can flow, and the record
 // is written before anything that it describes.
 func (n *Networks) create(ctx context.Context, r record, records map[string]record) error {
-	bridge, _, err := n.ensureHost(ctx)
+	bridge, _, err := n.ensureHost()
 	if err != nil {
 		return err
 	}
@@ -83,6 +84,9 @@ func (n *Networks) create(ctx context.Context, r record, records map[string]reco
 		return err
 	}
 	records[r.Spec.ID] = r
+	if _, err := n.ensureChains(ctx, records); err != nil {
+		return err
+	}
 	if err := n.writeFiles(r); err != nil {
 		return err
 	}
@@ -92,12 +96,12 @@ func (n *Networks) create(ctx context.Context, r record, records map[string]reco
 	if err := makeNetNS(n.nsPath(r.Spec.ID), n.sysPath(r.Spec.ID), setLoopbackUp); err != nil {
 		return err
 	}
-	return n.connect(bridge, r)
+	return n.connect(ctx, bridge, r, records)
 }
 
-// ensureHost creates what all attachments share, except for the nftables rules, and returns
+// ensureHost creates what all attachments share, except for the firewall rules, and returns
 // descriptions of what was missing.
-func (n *Networks) ensureHost(ctx context.Context) (bridge netlink.Link, missing []string, err error) {
+func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err error) {
 	bridge, missing, err = n.ensureBridge()
 	if err != nil {
 		return nil, nil, err
@@ -107,11 +111,6 @@ func (n *Networks) ensureHost(ctx context.Context) (bridge netlink.Link, missing
 		return nil, nil, err
 	}
 	missing = append(missing, changed...)
-	hooked, err := n.firewall.hookForwardChain(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	missing = append(missing, hooked...)
 	if bridge.Attrs().Flags&net.FlagUp == 0 {
 		missing = append(missing, "bridge "+n.bridge+" was down")
 		if err := netlink.LinkSetUp(bridge); err != nil {
@@ -143,18 +142,28 @@ func (n *Networks) remove(ctx context.Context, id string, records map[string]rec
 	if err := removeLink(n.linkName(id)); err != nil {
 		return err
 	}
+	r, known := records[id]
+	if !known || r.Spec.Gang != nil {
+		if err := removeGangLinks(n.nsPath(id)); err != nil {
+			return err
+		}
+	}
 	if err := errors.Join(removeMountPoint(n.nsPath(id)), removeMountPoint(n.sysPath(id))); err != nil {
 		return err
 	}
-	r, known := records[id]
 	delete(records, id)
 	if known {
 		if err := n.forgetNeighbour(r.Address); err != nil {
 			return err
 		}
 	}
-	if known && len(r.Spec.Ports) > 0 {
+	if len(r.Spec.Ports) > 0 || r.Spec.Gang != nil {
 		if err := n.applyRules(ctx, records); err != nil {
+			return err
+		}
+	}
+	if r.Spec.Gang != nil {
+		if _, err := n.ensureChains(ctx, records); err != nil {
 			return err
 		}
 	}

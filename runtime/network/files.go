@@ -8,21 +8,33 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"berth/runtime"
 )
 
 // writeFiles writes the files that are mounted at /etc/resolv.conf and /etc/hosts. Existing
 // files are overwritten in place, because containers may have them mounted.
 func (n *Networks) writeFiles(r record) error {
 	a := n.attachment(r)
-	hosts := "127.0.0.1\tlocalhost\n"
-	if r.Spec.Hostname != "" {
-		hosts += a.Address + "\t" + r.Spec.Hostname + "\n"
-	}
 	resolv, _ := n.resolvConf()
-	if err := writeInPlace(a.Hosts, hosts); err != nil {
+	if err := writeInPlace(a.Hosts, hostsFile(r)); err != nil {
 		return err
 	}
 	return writeInPlace(a.ResolvConf, resolv)
+}
+
+// hostsFile returns the text of /etc/hosts: the container itself, and all members of its gang.
+func hostsFile(r record) string {
+	text, gang := "127.0.0.1\tlocalhost\n", r.Spec.Gang
+	if gang != nil {
+		for rank, member := range gang.Members {
+			text += runtime.MemberAddress(rank).String() + "\t" + member.Name + "\n"
+		}
+	}
+	if r.Spec.Hostname != "" && (gang == nil || r.Spec.Hostname != gang.Members[gang.Rank].Name) {
+		text += r.visibleAddress().String() + "\t" + r.Spec.Hostname + "\n"
+	}
+	return text
 }
 
 // writeInPlace writes a file that all users of the container can read, whatever the umask is.

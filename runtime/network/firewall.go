@@ -23,7 +23,7 @@ var rulesText string
 var rulesTemplate = template.Must(template.New("rules.nft").Parse(rulesText))
 
 // firewall manages the firewall rules of berth: an nftables table that denies and forwards, and
-// an iptables chain that accepts. An nftables table can drop packets reliably, because a
+// iptables chains that accept. An nftables table can drop packets reliably, because a
 // dropped packet is gone whatever other tables accept. But if the FORWARD policy of iptables is
 // DROP, as Docker and ufw set it, only a rule in iptables itself can accept a packet.
 type firewall struct {
@@ -48,6 +48,24 @@ type rules struct {
 	CheckedMark           uint32
 	CountsConnections     bool
 	ConnectionRate        int // new connections of a container per second
+	GangPort              int
+	GangSenders           []senders
+}
+
+// senders are the hosts that may send to a member of a gang on this host.
+type senders struct {
+	VNI   uint32 // of the member
+	Hosts []netip.Addr
+}
+
+// gangSenders returns the senders of each member whose gang has other hosts, in the order of the ids.
+func gangSenders(records map[string]record) (all []senders) {
+	for _, id := range slices.Sorted(maps.Keys(records)) {
+		if gang := records[id].Spec.Gang; gang != nil && len(remoteHosts(gang)) > 0 {
+			all = append(all, senders{gang.Members[gang.Rank].VNI, remoteHosts(gang)})
+		}
+	}
+	return all
 }
 
 // published is a port of the host that is forwarded to a port of a container.
@@ -58,8 +76,6 @@ type published struct {
 
 // tableName adds a prefix, because the name of a bridge may be a keyword of nft.
 func (f *firewall) tableName() string { return "berth-" + f.bridge }
-
-func (f *firewall) chain() string { return "BERTH-FWD-" + f.bridge }
 
 // tableDeletion returns the commands of nft that delete the table, and also succeed without the table.
 func (f *firewall) tableDeletion() string {
@@ -79,6 +95,7 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 		Reserved: onlyIPv4(runtime.ReservedNetworks()), Allow: onlyIPv4(n.allow), Deny: onlyIPv4(n.deny),
 		DNS: servers, Uplinks: names, LANKinds: lanKinds, CheckedMark: checkedMark,
 		CountsConnections: n.firewall.countsConnections(ctx), ConnectionRate: connectionRate(),
+		GangPort: n.gangPort, GangSenders: gangSenders(records),
 	}
 	for _, id := range slices.Sorted(maps.Keys(records)) { // the same records must give the same text
 		r := records[id]
@@ -176,62 +193,13 @@ func (f *firewall) list(ctx context.Context) string {
 	return countedElements.ReplaceAllString(text, "$1")
 }
 
-// forwardRules returns the rules of berth's iptables chain, as printed by iptables. The rules accept neither traffic
-// between containers nor new connections to unpublished ports, in case another program deletes the nftables table.
-func (f *firewall) forwardRules() []string {
-	return []string{
-		fmt.Sprintf("-A %s -i %s ! -o %s -j ACCEPT", f.chain(), f.bridge, f.bridge),
-		fmt.Sprintf("-A %s -o %s -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT", f.chain(), f.bridge),
-	}
-}
-
-// hookForwardChain lets the FORWARD chain of iptables call berth's chain, and returns
-// descriptions of what was missing.
-func (f *firewall) hookForwardChain(ctx context.Context) (missing []string, err error) {
-	text, err := run(ctx, "", "iptables", "-w", "5", "-S")
-	if err != nil {
-		return nil, fmt.Errorf("list the rules of iptables: %w", err)
-	}
-	jump := "-A FORWARD -j " + f.chain()
-	var rules []string
-	jumps, isJumpTooLate := 0, false // too late: a rule drops packets before the jump
-	for line := range strings.Lines(text) {
-		line = strings.TrimSpace(line)
-		switch {
-		case strings.HasPrefix(line, "-A "+f.chain()+" "):
-			rules = append(rules, line)
-		case line == jump:
-			jumps++
-		case jumps == 0 && strings.HasPrefix(line, "-A FORWARD ") && (strings.Contains(line, "-j DROP") || strings.Contains(line, "-j REJECT")):
-			isJumpTooLate = true
-		}
-	}
-	if jumps == 1 && !isJumpTooLate && slices.Equal(rules, f.forwardRules()) {
-		return nil, nil
-	}
-	if err := f.resetChain(ctx, jumps, append(f.forwardRules(), "-I FORWARD 1 -j "+f.chain())...); err != nil {
-		return nil, fmt.Errorf("set chain %s of iptables: %w", f.chain(), err)
-	}
-	return []string{"iptables chain " + f.chain()}, nil
-}
-
-// resetChain empties berth's iptables chain, deletes the jumps from FORWARD to the chain, and runs more commands
-// of iptables, all in one transaction.
-func (f *firewall) resetChain(ctx context.Context, jumps int, commands ...string) error {
-	input := "*filter\n:" + f.chain() + " - [0:0]\n" + // declaring a chain empties it
-		strings.Repeat("-D FORWARD -j "+f.chain()+"\n", jumps) + strings.Join(commands, "\n") + "\nCOMMIT\n"
-	_, err := run(ctx, input, "iptables-restore", "-w", "5", "--noflush")
-	return err
-}
-
 // removeRules removes all rules of berth.
 func (f *firewall) removeRules(ctx context.Context) error {
 	f.applied, f.listed = "", ""
 	_, errTable := run(ctx, f.tableDeletion(), "nft", "-f", "-")
-	text, errChain := run(ctx, "", "iptables", "-w", "5", "-S")
-	if errChain == nil && strings.Contains(text, "-N "+f.chain()+"\n") {
-		errChain = f.resetChain(ctx, strings.Count(text, "-A FORWARD -j "+f.chain()+"\n"), "-X "+f.chain())
-	}
+	forward := f.forwardChain()
+	forward.rules = nil
+	_, errChain := setChains(ctx, forward, f.inputChain(0, nil))
 	if err := errors.Join(errTable, errChain); err != nil {
 		return fmt.Errorf("remove the rules of %s: %w", f.bridge, err)
 	}

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -76,7 +77,7 @@ func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err er
 	if err != nil {
 		return nil, nil, fmt.Errorf("addresses of %s: %w", n.bridge, err)
 	}
-	want := netlink.Addr{IPNet: &net.IPNet{IP: n.gateway.AsSlice(), Mask: net.CIDRMask(n.subnet.Bits(), 32)}}
+	want := netlink.Addr{IPNet: ipNetwork(n.gateway, n.subnet.Bits())}
 	has := false
 	for _, address := range addresses {
 		if address.Equal(want) {
@@ -173,13 +174,19 @@ func (n *Networks) checkRoutes(bridge int) error {
 	return nil
 }
 
-// connect creates the missing parts of the veth pair between bridge and network namespace.
-func (n *Networks) connect(bridge netlink.Link, r record) error {
+// connect creates the missing parts of the veth pair between bridge and network namespace, and of the network of a
+// gang.
+func (n *Networks) connect(ctx context.Context, bridge netlink.Link, r record, records map[string]record) error {
 	ns, err := os.Open(n.nsPath(r.Spec.ID))
 	if err != nil {
 		return err
 	}
 	defer ns.Close()
+	if r.Spec.Gang != nil { // first, so that eth0 has the lowest index: some programs take the first interface
+		if err := n.connectGang(ctx, ns, r, records); err != nil {
+			return err
+		}
+	}
 	outer, err := findLink(n.linkName(r.Spec.ID))
 	if err != nil {
 		return err
@@ -188,7 +195,7 @@ func (n *Networks) connect(bridge netlink.Link, r record) error {
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name, attrs.MTU = n.linkName(r.Spec.ID), bridge.Attrs().MTU
 		veth := netlink.NewVeth(attrs)
-		veth.PeerName, veth.PeerHardwareAddr, veth.PeerMTU = containerInterface, macOf(r.Address), uint32(attrs.MTU) // #nosec G115 -- at most 1500
+		veth.PeerName, veth.PeerHardwareAddr, veth.PeerMTU = r.bridgeInterface(), macOf(r.Address), uint32(attrs.MTU) // #nosec G115 -- at most 1500
 		veth.PeerNamespace = netlink.NsFd(int(ns.Fd()))
 		if err := netlink.LinkAdd(veth); err != nil {
 			return fmt.Errorf("make interface %s: %w", attrs.Name, err)
@@ -197,7 +204,7 @@ func (n *Networks) connect(bridge netlink.Link, r record) error {
 			return fmt.Errorf("interface %s: %w", attrs.Name, err)
 		}
 	}
-	if err := inNetNS(ns.Name(), func() error { return n.configureInside(r.Address) }); err != nil {
+	if err := inNetNS(ns.Name(), func() error { return n.configureInside(bridge, r) }); err != nil {
 		return fmt.Errorf("inside the namespace: %w", err)
 	}
 	return n.attachToBridge(bridge, outer, r.Address)
@@ -227,9 +234,9 @@ func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr
 	return nil
 }
 
-func neighbour(bridge netlink.Link, address netip.Addr) *netlink.Neigh {
+func neighbour(link netlink.Link, address netip.Addr) *netlink.Neigh {
 	return &netlink.Neigh{
-		LinkIndex: bridge.Attrs().Index, Family: netlink.FAMILY_V4,
+		LinkIndex: link.Attrs().Index, Family: netlink.FAMILY_V4,
 		State: netlink.NUD_PERMANENT, IP: address.AsSlice(), HardwareAddr: macOf(address),
 	}
 }
@@ -248,21 +255,30 @@ func (n *Networks) forgetNeighbour(address netip.Addr) error {
 
 // configureInside sets the address of the container's interface with a prefix length of 32. So
 // packets to other containers go to the host too, which refuses them at once.
-func (n *Networks) configureInside(address netip.Addr) error {
-	link, err := netlink.LinkByName(containerInterface)
+// The interface of a member of a gang gets no address, see member.nft.tmpl.
+func (n *Networks) configureInside(bridge netlink.Link, r record) error {
+	name, source := r.bridgeInterface(), r.visibleAddress().AsSlice()
+	link, err := netlink.LinkByName(name)
 	if err != nil {
-		return fmt.Errorf("interface %s: %w", containerInterface, err)
-	}
-	if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: hostNetwork(address)}); err != nil {
-		return fmt.Errorf("give %s the address %s: %w", containerInterface, address, err)
+		return fmt.Errorf("interface %s: %w", name, err)
 	}
 	if err := netlink.LinkSetUp(link); err != nil {
-		return fmt.Errorf("set %s up: %w", containerInterface, err)
+		return fmt.Errorf("set %s up: %w", name, err)
+	}
+	if r.Spec.Gang == nil {
+		err = netlink.AddrReplace(link, &netlink.Addr{IPNet: hostNetwork(r.Address)})
+	} else { // a host with rp_filter doesn't answer ARP requests from the address in the gang
+		gateway := neighbour(link, n.gateway)
+		gateway.HardwareAddr = bridge.Attrs().HardwareAddr
+		err = netlink.NeighSet(gateway)
+	}
+	if err != nil {
+		return fmt.Errorf("configure %s for the address %s: %w", name, r.Address, err)
 	}
 	index := link.Attrs().Index
 	for _, route := range []netlink.Route{
-		{LinkIndex: index, Dst: hostNetwork(n.gateway), Scope: netlink.SCOPE_LINK},
-		{LinkIndex: index, Gw: n.gateway.AsSlice()},
+		{LinkIndex: index, Src: source, Dst: hostNetwork(n.gateway), Scope: netlink.SCOPE_LINK},
+		{LinkIndex: index, Src: source, Gw: n.gateway.AsSlice()},
 	} {
 		if err := netlink.RouteReplace(&route); err != nil {
 			return fmt.Errorf("route %v: %w", route, err)
@@ -272,8 +288,10 @@ func (n *Networks) configureInside(address netip.Addr) error {
 }
 
 // hostNetwork returns the network that has only this address.
-func hostNetwork(address netip.Addr) *net.IPNet {
-	return &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(32, 32)}
+func hostNetwork(address netip.Addr) *net.IPNet { return ipNetwork(address, 32) }
+
+func ipNetwork(address netip.Addr, bits int) *net.IPNet {
+	return &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(bits, 32)}
 }
 
 // hasAddress reports whether the namespace has its interface with the address.

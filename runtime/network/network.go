@@ -1,7 +1,7 @@
 // Package network implements runtime.Networks on Linux: a bridge, a named network namespace with a veth pair for each
 // attachment (the network of one container), and an nftables table that forwards published ports and blocks traffic
-// between containers, to the host, to other networks on the host and to metadata services. DESIGN.md explains the
-// design.
+// between containers, to the host, to other networks on the host and to metadata services. The members of a gang also
+// get a private network over VXLAN. DESIGN.md explains the design.
 package network
 
 import (
@@ -42,6 +42,7 @@ type Networks struct {
 	bridge      string
 	subnet      netip.Prefix
 	gateway     netip.Addr // address of the bridge
+	gangPort    int
 	dns         []netip.Addr
 	deny, allow []netip.Prefix
 	resolvPaths []string // files of the host that name DNS servers, in order of preference
@@ -65,6 +66,7 @@ func New(cfg Config) (*Networks, error) {
 	}
 	n := &Networks{
 		bridge: cfg.Bridge, firewall: &firewall{bridge: cfg.Bridge}, log: cmp.Or(cfg.Log, slog.Default()),
+		gangPort: cmp.Or(cfg.GangPort, DefaultGangPort),
 		resolvPaths: []string{
 			"/etc/resolv.conf",
 			// The servers that a resolver on this host asks: systemd-resolved, NetworkManager, resolvconf.

@@ -21,6 +21,22 @@ type record struct {
 	Address netip.Addr
 }
 
+// visibleAddress returns the address that programs in the container see.
+func (r record) visibleAddress() netip.Addr {
+	if r.Spec.Gang != nil {
+		return runtime.MemberAddress(r.Spec.Gang.Rank)
+	}
+	return r.Address
+}
+
+// bridgeInterface returns the name of the container's interface that leads to the bridge.
+func (r record) bridgeInterface() string {
+	if r.Spec.Gang != nil {
+		return wanInterface
+	}
+	return containerInterface
+}
+
 const recordName = "record.json"
 
 var validID = regexp.MustCompile(`^[a-zA-Z0-9_.-]{1,76}$`)

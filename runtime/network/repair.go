@@ -11,13 +11,14 @@ import (
 )
 
 // Repair implements runtime.Networks. If nothing is missing, Repair only runs two programs that list rules and reads a
-// few files. If no container has a network, Repair does nothing. A missing network namespace can't be restored, because
-// only its container still has access to it.
+// few files. If no container has a network, Repair only keeps the nftables table that this process has set, because the
+// table keeps the users of this host from sending to gangs. A missing network namespace can't be restored, because only
+// its container still has access to it.
 func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	records, err := n.records()
-	if err != nil || len(records) == 0 {
+	if err != nil || len(records) == 0 && n.firewall.applied == "" {
 		return nil, err
 	}
 	text, err := n.renderRules(ctx, records)
@@ -25,19 +26,24 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	rules, err := n.firewall.repair(ctx, text)
-	if err != nil {
-		return nil, err
+	if err != nil || len(records) == 0 {
+		return rules, err
 	}
-	bridge, missing, err := n.ensureHost(ctx)
+	chains, err := n.ensureChains(ctx, records)
 	if err != nil {
 		return rules, err
 	}
-	links, err := n.reconnect(bridge, records)
-	return slices.Concat(rules, missing, links), err
+	bridge, missing, err := n.ensureHost()
+	if err != nil {
+		return slices.Concat(rules, chains), err
+	}
+	links, err := n.reconnect(ctx, bridge, records)
+	return slices.Concat(rules, chains, missing, links), err
 }
 
-// reconnect connects interfaces that are no longer part of the bridge, or that have lost their gate.
-func (n *Networks) reconnect(bridge netlink.Link, records map[string]record) (missing []string, err error) {
+// reconnect connects interfaces that are no longer part of the bridge, that have lost their gate, or that no longer
+// lead to their gang.
+func (n *Networks) reconnect(ctx context.Context, bridge netlink.Link, records map[string]record) (missing []string, err error) {
 	links, err := listLinks()
 	if err != nil {
 		return nil, err
@@ -47,10 +53,11 @@ func (n *Networks) reconnect(bridge netlink.Link, records map[string]record) (mi
 		isConnected[link.Attrs().Name] = isPluggedIn(link, bridge) && hasGate(link)
 	}
 	for id, r := range records {
-		if isConnected[n.linkName(id)] || !isNetNS(n.nsPath(id)) || !n.isUsable(r.Address) {
+		isIntact := isConnected[n.linkName(id)] && (r.Spec.Gang == nil || n.isGangConnected(bridge, r, records))
+		if isIntact || !isNetNS(n.nsPath(id)) || !n.isUsable(r.Address) {
 			continue
 		}
-		if err := n.connect(bridge, r); err != nil {
+		if err := n.connect(ctx, bridge, r, records); err != nil {
 			return missing, err
 		}
 		missing = append(missing, "interface of "+id)

@@ -1,0 +1,369 @@
+package network
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/vishvananda/netlink"
+
+	"berth/runtime"
+)
+
+// The gangs of these tests have members on the simulated host, and on a second host behind the interface lan0. Package
+// network serves only the namespace of its process, so ip commands make the members of the second host.
+const (
+	thisHost  = "10.77.0.1"
+	otherHost = "10.77.0.2"
+	thirdHost = "10.77.0.3" // another address in the namespace of the second host
+)
+
+// addOtherHost creates the second host, with jumbo frames, and returns its namespace.
+func addOtherHost(t *testing.T) string {
+	t.Helper()
+	ns := addNamespace(t, "other")
+	mustRun(t, "ip", "link", "add", "lan0", "mtu", "9000", "type", "veth", "peer", "name", "eth0", "mtu", "9000", "netns", ns)
+	t.Cleanup(func() { mustRun(t, "ip", "link", "del", "lan0") })
+	shell(t, "", "ip addr add "+thisHost+"/24 dev lan0; ip link set lan0 up")
+	shell(t, ns, "ip addr add "+otherHost+"/24 dev eth0; ip addr add "+thirdHost+"/24 dev eth0; ip link set eth0 up")
+	return ns
+}
+
+func addNamespace(t *testing.T, name string) string {
+	t.Helper()
+	ns := filepath.Join(t.TempDir(), name)
+	if err := makeNetNS(ns, ns+".sys", setLoopbackUp); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := errors.Join(removeMountPoint(ns), removeMountPoint(ns+".sys")); err != nil {
+			t.Error(err)
+		}
+	})
+	return ns
+}
+
+// shell runs commands in a namespace (empty: that of the host) and returns their output.
+func shell(t *testing.T, ns, commands string) (output string) {
+	t.Helper()
+	if err := within(ns, func() (err error) { output, err = run(t.Context(), "", "sh", "-ec", commands); return err }); err != nil {
+		t.Fatal(commands, ": ", err)
+	}
+	return output
+}
+
+// newGang returns the members NAME-0, NAME-1, … on the hosts, with the VNIs from firstVNI on.
+func newGang(name string, firstVNI uint32, hosts ...string) (members []runtime.GangMember) {
+	for rank, host := range hosts {
+		members = append(members, runtime.GangMember{Name: fmt.Sprint(name, "-", rank), Host: mustAddr(host), VNI: firstVNI + uint32(rank)})
+	}
+	return members
+}
+
+func memberSpec(members []runtime.GangMember, rank int, ports ...runtime.PublishedPort) runtime.NetworkSpec {
+	m := members[rank]
+	return runtime.NetworkSpec{ID: fmt.Sprint("vni", m.VNI), Hostname: m.Name, Ports: ports, Gang: &runtime.GangSpec{Rank: rank, Members: members}}
+}
+
+// attachMember attaches a member, and starts a server on port 80 that answers with the id.
+func attachMember(t *testing.T, n *Networks, spec runtime.NetworkSpec) runtime.Attachment {
+	t.Helper()
+	a, err := n.Attach(t.Context(), spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	serve(t, a.NetNS, "0.0.0.0:80", spec.ID)
+	return a
+}
+
+// addRemoteMember creates a member on the second host, with a server as attachMember has, and returns its namespace.
+func addRemoteMember(t *testing.T, host string, members []runtime.GangMember, rank int) string {
+	t.Helper()
+	ns, address := addNamespace(t, "member"), runtime.MemberAddress(rank)
+	shell(t, host, fmt.Sprintf("ip link add gang address %s mtu 8950 netns %s type vxlan id %d dstport %d local %s nolearning",
+		macOf(address), ns, members[rank].VNI, DefaultGangPort, members[rank].Host))
+	commands := fmt.Sprintf("ip addr add %s/25 dev gang; ip link set gang up", address)
+	for peer, m := range members {
+		if address := runtime.MemberAddress(peer); peer != rank {
+			commands += fmt.Sprintf("; bridge fdb add %[1]s dev gang dst %[2]s vni %[3]d; ip neigh add %[4]s lladdr %[1]s dev gang", macOf(address), m.Host, m.VNI, address)
+		}
+	}
+	shell(t, ns, commands)
+	serve(t, ns, "0.0.0.0:80", memberSpec(members, rank).ID)
+	return ns
+}
+
+func memberAt(rank int) string { return at(runtime.MemberAddress(rank).String(), 80) }
+
+// wantConnected checks that each member, given by its namespace in the order of the ranks, reaches each member.
+func wantConnected(t *testing.T, members []runtime.GangMember, namespaces ...string) {
+	t.Helper()
+	for _, ns := range namespaces {
+		for rank := range namespaces {
+			if reaches(t, ns, memberAt(rank), memberSpec(members, rank).ID); t.Failed() {
+				t.FailNow()
+			}
+		}
+	}
+}
+
+func TestGang(t *testing.T) {
+	serveWorld(t)
+	host := addOtherHost(t)
+	// New namespaces don't always inherit the strict check of source addresses.
+	const strict = "echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter"
+	shell(t, "", strict+"; iptables -P INPUT DROP; iptables -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT") // as ufw does
+	t.Cleanup(func() {
+		mustRun(t, "sh", "-ec", "echo 0 >/proc/sys/net/ipv4/conf/all/rp_filter; iptables -P INPUT ACCEPT; iptables -F INPUT")
+	})
+	n := newNetworks(t, nil)
+	members := newGang("train", 7, thisHost, otherHost, thisHost)
+	last := attachMember(t, n, memberSpec(members, 2))
+	if silent, err := n.PingGang(t.Context(), "vni9", 0); !slices.Equal(silent, []int{0, 1}) || err != nil {
+		t.Errorf("PingGang of the only attached member: %v, %v", silent, err)
+	}
+	first := attachMember(t, n, memberSpec(members, 0, local(31001, 80), runtime.PublishedPort{HostIP: uplinkAddress, HostPort: 31002, Container: 80}))
+	shell(t, first.NetNS, strict)
+	remote := addRemoteMember(t, host, members, 1)
+	if silent, err := n.PingGang(t.Context(), "vni9", connectTimeout); len(silent) > 0 || err != nil {
+		t.Fatalf("PingGang: %v, %v", silent, err)
+	}
+	wantConnected(t, members, first.NetNS, remote, last.NetNS)
+	if count := shell(t, first.NetNS, "cat /proc/sys/net/netfilter/nf_conntrack_count"); count != "0\n" {
+		t.Errorf("the member tracks %s connections within its gang", count)
+	}
+	wantOneAddress(t, first)
+	next, full := listenUDP(t, remote), strings.Repeat("x", 8950-28) // without the headers of IP and UDP
+	sendTo(t, first.NetNS, "", at("198.18.0.2", 9), []byte(full))
+	if got := next(); got == "" || !strings.HasPrefix(full, got) {
+		t.Errorf("a jumbo frame arrives as %q", got)
+	}
+
+	reaches(t, first.NetNS, at(internet, 80), internet)
+	wantRefused(t, first.NetNS, at(metadata, 80))
+	wantRefused(t, first.NetNS, at(last.Address, 80))
+	reaches(t, "", "127.0.0.1:31001", "vni7")
+	reaches(t, internetNS, at(uplinkAddress, 31002), "vni7")
+	conn, err := n.Dial(t.Context(), "vni7", 80)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if word, err := io.ReadAll(conn); string(word) != "vni7" {
+		t.Errorf("Dial: %q, %v", word, err)
+	}
+}
+
+// wantOneAddress checks what programs in the first member of TestGang see.
+func wantOneAddress(t *testing.T, a runtime.Attachment) {
+	t.Helper()
+	got := shell(t, a.NetNS, `ip -o addr | awk '{print $2, $4}'; ip route get 8.8.8.8 | grep -o 'src [^ ]*'; ip -o link | awk -F '[ @:]+' '{print $2}'; cat `+
+		a.SysFS+"/class/net/eth0/mtu "+a.Hosts)
+	want := "lo 127.0.0.1/8\neth0 198.18.0.1/25\nsrc 198.18.0.1\nlo\neth0\nmember2\nwan\n8950\n" +
+		"127.0.0.1\tlocalhost\n198.18.0.1\ttrain-0\n198.18.0.2\ttrain-1\n198.18.0.3\ttrain-2\n"
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
+
+// TestGangOnOneHost checks a host without a network, two attempts of a gang side by side, and a second Attach.
+func TestGangOnOneHost(t *testing.T) {
+	n := newNetworks(t, nil)
+	old, members := newGang("train", 1, "127.0.0.1", "127.0.0.1"), newGang("train", 3, "127.0.0.1", "127.0.0.1")
+	stopping := attachMember(t, n, memberSpec(old, 1))
+	first := attachMember(t, n, memberSpec(members, 0))
+	if silent, err := n.PingGang(t.Context(), "vni3", 0); !slices.Equal(silent, []int{1}) || err != nil || hasLink(stopping.NetNS, "member0") {
+		t.Errorf("a member of the earlier attempt is connected: PingGang: %v, %v", silent, err)
+	}
+	second := attachMember(t, n, memberSpec(members, 1))
+	if err := n.Detach(t.Context(), "vni2"); err != nil {
+		t.Fatal(err)
+	}
+	if again, err := n.Attach(t.Context(), memberSpec(members, 0)); again != first || err != nil {
+		t.Errorf("the second Attach: %v, %v", again, err)
+	}
+	wantConnected(t, members, first.NetNS, second.NetNS)
+
+	// Other ports need a new namespace. The server keeps the old namespace alive.
+	first = attachMember(t, n, memberSpec(members, 0, local(31001, 80)))
+	wantConnected(t, members, first.NetNS, second.NetNS)
+	attach(t, n, "plain")
+	if _, err := n.PingGang(t.Context(), "plain", 0); !errors.Is(err, runtime.ErrNotFound) {
+		t.Errorf("PingGang without a gang: %v", err)
+	}
+	// A container of an older berthd gets its gang with the next Attach.
+	attach(t, n, "vni2")
+	if a := attachMember(t, n, memberSpec(old, 1)); !hasAddress(a.NetNS, runtime.MemberAddress(1)) {
+		t.Error("the member has kept the network without a gang")
+	}
+}
+
+// TestGangCrashes checks that Attach and Repair complete a member that a crash has left at any step.
+func TestGangCrashes(t *testing.T) {
+	n := newNetworks(t, nil)
+	members := newGang("train", 1, thisHost, thisHost)
+	other, spec := attachMember(t, n, memberSpec(members, 1)), memberSpec(members, 0)
+	temporary := "gang" + strings.TrimPrefix(n.linkName(spec.ID), "berth")
+	for name, undo := range map[string]string{
+		"no interface":   "ip link del eth0; ip link del member1; nft flush ruleset",
+		"not renamed":    "ip link del member1; ip link set eth0 down; ip addr flush eth0; ip link set eth0 name " + temporary,
+		"no address":     "ip link del member1; ip addr flush eth0",
+		"no pair":        "ip link del member1",
+		"no route":       "ip route flush dev member1; nsenter --net=" + other.NetNS + " ip route flush dev member0",
+		"only no bridge": "true",
+	} {
+		for _, then := range []string{"attach", "repair"} {
+			t.Run(name+", "+then, func(t *testing.T) {
+				a, err := n.Attach(t.Context(), spec)
+				if err != nil {
+					t.Fatal(err)
+				}
+				shell(t, a.NetNS, "ip link del wan; "+undo)
+				if then == "attach" {
+					_, err = n.Attach(t.Context(), spec)
+				} else {
+					_, err = n.Repair(t.Context())
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				serve(t, a.NetNS, "0.0.0.0:80", spec.ID)
+				wantConnected(t, members, a.NetNS, other.NetNS)
+				reaches(t, "", at(a.Address, 80), spec.ID)
+			})
+		}
+	}
+}
+
+func TestGangRepair(t *testing.T) {
+	host := addOtherHost(t)
+	n := newNetworks(t, nil)
+	members := newGang("train", 1, thisHost, otherHost, thisHost)
+	first, last := attachMember(t, n, memberSpec(members, 0, local(31001, 80))), attachMember(t, n, memberSpec(members, 2))
+	remote := addRemoteMember(t, host, members, 1)
+	for _, test := range []struct{ ns, harm, want string }{
+		{"", "nft flush ruleset", "nftables table"},
+		{"", "iptables -F INPUT", "iptables chain BERTH-IN-btest0"},
+		{"", "ip link set btest0 down", "interface of vni1"},
+		{"", "ip link del btest0", "interface of vni1"},
+		{first.NetNS, "ip link del eth0", "interface of vni1"},
+		{first.NetNS, "ip link set eth0 down", "interface of vni1"},
+		{first.NetNS, "ip link del member2", "interface of vni"},
+	} {
+		shell(t, test.ns, test.harm)
+		if missing, err := n.Repair(t.Context()); err != nil || !strings.Contains(strings.Join(missing, "\n"), test.want) {
+			t.Fatalf("Repair after %s: %q, %v, want %q", test.harm, missing, err, test.want)
+		}
+		if missing, err := n.Repair(t.Context()); len(missing) > 0 || err != nil {
+			t.Errorf("the second Repair after %s: %q, %v", test.harm, missing, err)
+		}
+		reaches(t, "", "127.0.0.1:31001", "vni1")
+		wantConnected(t, members, first.NetNS, remote, last.NetNS)
+	}
+
+	// The servers keep the namespaces alive, but no socket and no rule of the gang stays.
+	const traces = "nft list ruleset; iptables -S; ss -uln"
+	for _, id := range []string{"vni1", "vni3"} {
+		if err := n.Detach(t.Context(), id); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if left, text := leftovers(t, n), shell(t, "", traces); len(left) > 0 || strings.Contains(text, otherHost) || strings.Contains(text, ":7182") {
+		t.Errorf("after Detach: %q\n%s", left, text)
+	}
+	attachMember(t, n, memberSpec(members, 0))
+	if err := n.Clear(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if left, text := leftovers(t, n), shell(t, "", traces); len(left) > 0 || strings.Contains(text, "7182") || strings.Contains(text, "BERTH") {
+		t.Errorf("after Clear: %q\n%s", left, text)
+	}
+}
+
+func TestGangRefused(t *testing.T) {
+	addOtherHost(t)
+	n := newNetworks(t, nil)
+	wantError := func(spec runtime.NetworkSpec, want error, text string) {
+		t.Helper()
+		before := leftovers(t, n)
+		if _, err := n.Attach(t.Context(), spec); !errors.Is(err, want) || !strings.Contains(err.Error(), text) {
+			t.Errorf("Attach: %v, want %v with %q", err, want, text)
+		}
+		if diff := cmp.Diff(before, leftovers(t, n)); diff != "" {
+			t.Errorf("%s (-before +after):\n%s", text, diff)
+		}
+	}
+	for text, change := range map[string]func(*runtime.GangSpec){
+		"rank 2":          func(g *runtime.GangSpec) { g.Rank = 2 },
+		"at most 126":     func(g *runtime.GangSpec) { g.Members = newGang("big", 1, slices.Repeat([]string{thisHost}, 127)...) },
+		"want a host":     func(g *runtime.GangSpec) { g.Members[1].Name = "a\n10.0.0.1 pypi.org" },
+		"VNI 0":           func(g *runtime.GangSpec) { g.Members[1].VNI = 0 },
+		"VNI 1 of":        func(g *runtime.GangSpec) { g.Members[1].VNI = 1 },
+		"VNI 16777216":    func(g *runtime.GangSpec) { g.Members[1].VNI = 1 << 24 },
+		"127.0.0.1: set":  func(g *runtime.GangSpec) { g.Members[1].Host = mustAddr("127.0.0.1") },
+		"224.0.0.1: set":  func(g *runtime.GangSpec) { g.Members[1].Host = mustAddr("224.0.0.1") },
+		"10.89.0.2: set":  func(g *runtime.GangSpec) { g.Members[1].Host = mustAddr("10.89.0.2") },
+		"fd00::1: set":    func(g *runtime.GangSpec) { g.Members[1].Host = mustAddr("fd00::1") },
+		"invalid IP: set": func(g *runtime.GangSpec) { g.Members[1] = runtime.GangMember{Name: "a", VNI: 2} },
+	} {
+		spec := memberSpec(newGang("train", 1, thisHost, otherHost), 0)
+		change(spec.Gang)
+		wantError(spec, runtime.ErrInvalid, text)
+	}
+	members := newGang("train", 1, thisHost, otherHost)
+	wantError(memberSpec(members, 1), runtime.ErrUnavailable, "this host has no address "+otherHost)
+	squatter, err := net.ListenPacket("udp4", at("0.0.0.0", DefaultGangPort))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantError(memberSpec(members, 0), runtime.ErrUnavailable, "uses the UDP port 7182")
+	squatter.Close()
+
+	// The largest gang of berth has 64 members.
+	members = newGang("train", 1, append(slices.Repeat([]string{otherHost}, 63), thisHost)...)
+	a := attachMember(t, n, memberSpec(members, 63))
+	if hosts, err := os.ReadFile(a.Hosts); err != nil || !strings.HasSuffix(string(hosts), "198.18.0.64\ttrain-63\n") {
+		t.Errorf("hosts: %s, %v", hosts, err)
+	}
+	twin := memberSpec(members, 63)
+	twin.ID = "twin"
+	wantError(twin, runtime.ErrUnavailable, "vni64 still has the VNI 64")
+}
+
+func TestGangMTU(t *testing.T) {
+	addOtherHost(t)
+	if err := netlink.RouteAdd(&netlink.Route{Dst: hostNetwork(mustAddr(thirdHost)), Gw: mustAddr(otherHost).AsSlice(), MTU: 4000}); err != nil {
+		t.Fatal(err)
+	}
+	for want, hosts := range map[int][]string{
+		1500: {thisHost, thisHost}, 8950: {thisHost, otherHost}, 3950: {thisHost, otherHost, thirdHost}, 1350: {thisHost, otherHost, internet},
+	} {
+		if got := gangMTU(&runtime.GangSpec{Members: newGang("train", 1, hosts...)}); got != want {
+			t.Errorf("the MTU for %s is %d, want %d", hosts, got, want)
+		}
+	}
+}
+
+// sendTo sends a datagram from a namespace, and from a local address unless that is empty. A refusal is not an error.
+func sendTo(t *testing.T, ns, from, to string, payload []byte) {
+	t.Helper()
+	err := within(ns, func() error {
+		conn, err := net.ListenPacket("udp4", from)
+		if err != nil {
+			return err
+		}
+		_, _ = conn.WriteTo(payload, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(to)))
+		return conn.Close()
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,94 @@
+package network
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+// acceptChain is a chain of berth in iptables, which a built-in chain calls before its own rules.
+type acceptChain struct {
+	builtin, name string
+	rules         []string // as printed by iptables; without rules, the chain doesn't exist
+}
+
+// forwardChain returns the chain for the traffic of containers. The rules accept neither traffic between containers nor
+// new connections to unpublished ports, in case another program deletes the nftables table.
+func (f *firewall) forwardChain() acceptChain {
+	name := "BERTH-FWD-" + f.bridge
+	return acceptChain{builtin: "FORWARD", name: name, rules: []string{
+		fmt.Sprintf("-A %s -i %s ! -o %s -j ACCEPT", name, f.bridge, f.bridge),
+		fmt.Sprintf("-A %s -o %s -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT", name, f.bridge),
+	}}
+}
+
+// inputChain returns the chain for the VXLAN packets from the other hosts of gangs.
+func (f *firewall) inputChain(port int, hosts []netip.Addr) acceptChain {
+	chain := acceptChain{builtin: "INPUT", name: "BERTH-IN-" + f.bridge}
+	for _, host := range hosts {
+		chain.rules = append(chain.rules, fmt.Sprintf("-A %s -s %s/32 -p udp -m udp --dport %d -j ACCEPT", chain.name, host, port))
+	}
+	return chain
+}
+
+// ensureChains sets the chains of iptables for the attachments, and returns descriptions of what was missing.
+func (n *Networks) ensureChains(ctx context.Context, records map[string]record) (missing []string, err error) {
+	var hosts []netip.Addr
+	for _, member := range gangSenders(records) {
+		hosts = append(hosts, member.Hosts...)
+	}
+	slices.SortFunc(hosts, netip.Addr.Compare)
+	return setChains(ctx, n.firewall.forwardChain(), n.firewall.inputChain(n.gangPort, slices.Compact(hosts)))
+}
+
+// setChains creates, corrects or deletes chains, and returns descriptions of the chains that it has created or
+// corrected.
+func setChains(ctx context.Context, chains ...acceptChain) (missing []string, err error) {
+	listing, err := run(ctx, "", "iptables", "-w", "5", "-S")
+	if err != nil {
+		return nil, fmt.Errorf("list the rules of iptables: %w", err)
+	}
+	for _, chain := range chains {
+		commands := chain.corrections(listing)
+		if commands == "" {
+			continue
+		}
+		if _, err := run(ctx, "*filter\n"+commands+"COMMIT\n", "iptables-restore", "-w", "5", "--noflush"); err != nil {
+			return missing, fmt.Errorf("set chain %s of iptables: %w", chain.name, err)
+		}
+		if len(chain.rules) > 0 {
+			missing = append(missing, "iptables chain "+chain.name)
+		}
+	}
+	return missing, nil
+}
+
+// corrections returns the commands of iptables-restore that turn the listed rules into the rules of the chain, or "".
+func (c acceptChain) corrections(listing string) string {
+	jump := c.builtin + " -j " + c.name
+	var rules []string
+	jumps, exists, isJumpTooLate := 0, false, false // too late: a rule drops packets before the jump
+	for line := range strings.Lines(listing) {
+		line = strings.TrimSpace(line)
+		switch {
+		case line == "-N "+c.name:
+			exists = true
+		case strings.HasPrefix(line, "-A "+c.name+" "):
+			rules = append(rules, line)
+		case line == "-A "+jump:
+			jumps++
+		case jumps == 0 && strings.HasPrefix(line, "-A "+c.builtin+" ") && (strings.Contains(line, "-j DROP") || strings.Contains(line, "-j REJECT")):
+			isJumpTooLate = true
+		}
+	}
+	reset := ":" + c.name + " - [0:0]\n" + strings.Repeat("-D "+jump+"\n", jumps) // declaring a chain empties it
+	switch {
+	case len(c.rules) == 0 && exists:
+		return reset + "-X " + c.name + "\n"
+	case len(c.rules) == 0, jumps == 1 && !isJumpTooLate && slices.Equal(rules, c.rules):
+		return ""
+	}
+	return reset + strings.Join(c.rules, "\n") + "\n-I " + c.builtin + " 1 -j " + c.name + "\n"
+}
