@@ -6,7 +6,7 @@
 #   prepare.sh build   Go, a C compiler with libseccomp, because berthd calls the GPU driver's
 #                      library and runc is built too, and Node.js for the web page
 #   prepare.sh run     + root, git, iptables, nftables, iproute2, e2fsprogs, a static busybox
-#   prepare.sh test    + ssh, rsync, promtool, nginx, aiosmtpd, mmdebstrap, a Chromium, a font for pictures
+#   prepare.sh test    + ssh, rsync, bindfs, promtool, nginx, aiosmtpd, mmdebstrap, a Chromium, a font for pictures
 #   prepare.sh vm      the same as run, and mmdebstrap and qemu
 #   prepare.sh image   the same as run, and mmdebstrap
 #
@@ -67,6 +67,7 @@ missing_packages() {
 	[[ $1 == test ]] || return 0
 	command -v ssh >/dev/null || echo openssh-client
 	command -v rsync >/dev/null || echo rsync
+	command -v bindfs >/dev/null || echo bindfs # squashes users, as an NFS server can
 	/usr/bin/python3 -c 'import aiosmtpd' 2>/dev/null || echo python3-aiosmtpd # a mail server without a system service
 	[[ -d /usr/share/fonts/opentype/inter ]] || echo fonts-inter # test/demo/pictures/fonts.conf
 	missing_browser

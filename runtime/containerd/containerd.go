@@ -77,6 +77,8 @@ type Runtime struct {
 	disks       sync.Map // container id → runtime.Spec.Disk, for all known containers
 	chowns      sync.Map // data directory → *tenantfiles.Chown that was interrupted
 
+	squashedShares sync.Map // path of a share → squashedShare
+
 	cpuMu sync.Mutex // held while a container gets its cores
 
 	socketFilter func() (*socketfilter.Filter, error) // socketfilter.Load, except in tests

@@ -17,9 +17,8 @@ import (
 	"berth/runtime"
 )
 
-// errNotMapped is the error for a writable share (a host directory that several containers use) whose owner can't be
-// mapped to a user of the container.
-var errNotMapped = errors.New("containers can't write there, because its file system can't map owners: set read_only = true")
+// errOwnedByRoot is the error for a writable share (a host directory that several containers use) of root.
+var errOwnedByRoot = errors.New("its directory belongs to root, and containers never write as root of the host: give it to a user without other rights (chown USER:GROUP)")
 
 // CheckShare implements runtime.Sharer.
 func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo, err error) {
@@ -39,7 +38,7 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	}
 	info = runtime.ShareInfo{Type: mounted.FSType, Total: int64(disk.Blocks) * disk.Bsize, Free: int64(disk.Bavail) * disk.Bsize} // #nosec G115 -- sizes of a file system
 	if !readOnly {
-		if err := cmp.Or(r.checkWritableShare(mounted, &stat), r.checkNoSockets(dir)); err != nil {
+		if err := r.checkWritableShare(mounted, &stat); err != nil {
 			return info, err
 		}
 	} else if _, err := dir.Readdirnames(1); errors.Is(err, io.EOF) {
@@ -50,15 +49,14 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 		return info, err
 	}
 	defer unix.Close(tree)
-	info.IsPublicOnly = !isMapped
+	info.IsPublicOnly = readOnly && !isMapped
 	if _, err := r.socketFilter(); err != nil {
 		info.OpenSockets = err.Error()
 	}
 	switch {
-	case isMapped:
 	case !readOnly:
-		return info, errNotMapped
-	case stat.Mode&0o005 != 0o005:
+		return info, r.checkWriters(dir, isMapped, true)
+	case !isMapped && stat.Mode&0o005 != 0o005:
 		return info, errors.New("containers can't read its directory, because only some users of the host may: chmod o+rx the directory")
 	}
 	return info, nil
@@ -88,18 +86,28 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 		return errors.New("containers could leave programs there that give users of the host the rights of others: mount its file system with the option nosuid")
 	}
 	if stat.Uid == 0 || stat.Gid == 0 {
-		return errors.New("its directory belongs to root, and containers never write as root of the host: give it to a user without other rights (chown USER:GROUP)")
+		return errOwnedByRoot
 	}
 	return nil
+}
+
+// checkWriters checks that containers act in a writable share as its owner, and reach no socket of the host there.
+// checkSquash explains mayUseCache.
+func (r *Runtime) checkWriters(dir *os.File, isMapped, mayUseCache bool) error {
+	if err := r.checkNoSockets(dir, isMapped); err != nil || isMapped {
+		return err
+	}
+	return r.checkSquash(dir, mayUseCache)
 }
 
 // boundPath matches a line of /proc/net/unix that has a path in the last column.
 var boundPath = regexp.MustCompile(`(?m)^(?:\S+ +){7}(.+)$`)
 
 // checkNoSockets returns an error if containers could connect to a process of the host through a writable share. That is
-// possible on a host without the socket filter, for the sockets that belong to the owner of the share. checkNoSockets finds
-// the sockets that exist now and that were bound to a path below dir or relative to dir.
-func (r *Runtime) checkNoSockets(dir *os.File) error {
+// possible on a host without the socket filter, for the sockets that belong to the owner of the share, and in a share that
+// isn't mapped for other sockets too. checkNoSockets finds the sockets that exist now and that were bound to a path
+// below dir or relative to dir.
+func (r *Runtime) checkNoSockets(dir *os.File, isMapped bool) error {
 	if _, err := r.socketFilter(); err == nil {
 		return nil
 	}
@@ -112,7 +120,7 @@ func (r *Runtime) checkNoSockets(dir *os.File) error {
 		name := strings.TrimPrefix(filepath.Clean(match[1]), filepath.Clean(dir.Name())+"/")
 		var stat unix.Stat_t
 		if filepath.IsLocal(name) && unix.Fstatat(int(dir.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW) == nil &&
-			stat.Mode&unix.S_IFMT == unix.S_IFSOCK && stat.Uid == owner.Uid && stat.Gid == owner.Gid {
+			stat.Mode&unix.S_IFMT == unix.S_IFSOCK && (!isMapped || stat.Uid == owner.Uid && stat.Gid == owner.Gid) {
 			return fmt.Errorf("containers could connect to a process of the host through the socket %q: move the socket out of the share, or set read_only = true", name)
 		}
 	}

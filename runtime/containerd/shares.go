@@ -40,7 +40,7 @@ func openShare(dir string) (*os.File, error) {
 // cloneShare returns a mount of a share that isn't attached to a path yet. The mount is idmapped: the files of the
 // directory's owner appear to belong to user, the container's user as the host sees it. No other ids are mapped: so all
 // files that a container writes belong to the owner, and none belong to root of the host. If the file system can't map
-// ids or the owner is root, isMapped is false, and the mount must be read-only.
+// ids or the owner is root, isMapped is false, and a writable mount needs checkSquash.
 //
 // A read-only mount includes the file systems that are mounted below the directory. A writable mount
 // doesn't, because checkWritableShare checks only the file system of the directory.
@@ -163,18 +163,15 @@ func (r *Runtime) mountShare(m runtime.Mount, target string, user runtime.User) 
 		return err
 	}
 	defer dir.Close()
-	if !m.ReadOnly {
-		if err := r.checkNoSockets(dir); err != nil {
-			return err
-		}
-	}
 	tree, isMapped, err := r.cloneShare(dir, m.ReadOnly, user)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(tree)
-	if !isMapped && !m.ReadOnly {
-		return errNotMapped
+	if !m.ReadOnly {
+		if err := r.checkWriters(dir, isMapped, false); err != nil { // the options of an export can change at any time
+			return err
+		}
 	}
 	if err := os.MkdirAll(target, 0o700); err != nil {
 		return err
