@@ -58,7 +58,7 @@ func (n *Networks) validateGang(gang *runtime.GangSpec) error {
 			return fmt.Errorf("name %q of member %d: want a host name: %w", member.Name, rank, runtime.ErrInvalid)
 		case member.VNI == 0 || member.VNI > maxVNI || isTaken:
 			return fmt.Errorf("VNI %d of %s: want 1 to %d, and another VNI for each member: %w", member.VNI, member.Name, maxVNI, runtime.ErrInvalid)
-		case !member.Host.Is4() || hasRemote && (!member.Host.IsGlobalUnicast() || n.subnet.Contains(member.Host)):
+		case hasRemote && (!member.Host.Is4() || !member.Host.IsGlobalUnicast() || n.subnet.Contains(member.Host)):
 			return fmt.Errorf("other hosts can't reach the host of %s at the address %s: set network.gang_address there: %w",
 				member.Name, member.Host, runtime.ErrInvalid)
 		}
