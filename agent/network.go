@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strconv"
 
@@ -46,7 +47,20 @@ func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.
 	if err != nil {
 		return runtime.Attachment{}, err
 	}
-	return p.agent.cfg.Networks.Attach(ctx, runtime.NetworkSpec{ID: p.run, Hostname: p.assignment.Name, Ports: ports})
+	return p.agent.cfg.Networks.Attach(ctx, runtime.NetworkSpec{ID: p.run, Hostname: p.assignment.Name, Ports: ports, Gang: gangSpec(p.assignment.Gang)})
+}
+
+// gangSpec returns the gang of a run in the form of the runtime; nil: the run has no gang.
+func gangSpec(gang *model.AssignedGang) *runtime.GangSpec {
+	if gang == nil {
+		return nil
+	}
+	spec := &runtime.GangSpec{Rank: gang.Rank}
+	for _, m := range gang.Members {
+		host, _ := netip.ParseAddr(m.Address) // the state has checked the address; the empty address becomes the zero value
+		spec.Members = append(spec.Members, runtime.GangMember{Name: m.Name, Host: host, VNI: m.VNI})
+	}
+	return spec
 }
 
 // attachWithOtherPorts retries after ErrPortTaken, without knowing which port is taken. Each try replaces one host

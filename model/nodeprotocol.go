@@ -46,7 +46,7 @@ type Assignment struct {
 	// ImageScope says for whom the image of the run was imported. The zero value stands for the whole cluster, and
 	// for an image that nobody has imported.
 	ImageScope oci.Scope `json:"image_scope,omitzero"`
-	// Gang is set if the run is a member of a gang.
+	// Gang is set if the run is a member of a gang, unless an older berthd has placed the gang.
 	Gang *AssignedGang `json:"gang,omitempty"`
 }
 
@@ -60,7 +60,7 @@ type AssignedGang struct {
 type AssignedMember struct {
 	Name    string `json:"name"`    // name of the instance
 	Node    string `json:"node"`    // name of the node
-	Address string `json:"address"` // NodeFacts.GangAddress of the node
+	Address string `json:"address"` // NodeFacts.GangAddress of the node; may be empty if the whole gang is on one node
 	VNI     uint32 `json:"vni"`     // VXLAN network identifier of the member's run
 }
 

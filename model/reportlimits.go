@@ -3,6 +3,7 @@ package model
 import (
 	"cmp"
 	"encoding/json"
+	"net/netip"
 	"reflect"
 	"regexp"
 	"strconv"
@@ -83,6 +84,9 @@ func (r *Report) Validate() (err error) {
 		access += len(r.Runs[i].Access)
 	}
 	err = validateCount("runs.access_information", access, MaxPorts)
+	if r.Facts != nil {
+		err = cmp.Or(err, validateGangAddress(r.Facts.GangAddress))
+	}
 	for i := range r.Health {
 		if h := r.Health[i].Health; h != gpu.Healthy && h != gpu.Unhealthy {
 			err = cmp.Or(err, error(InvalidField("health", "%.40q is neither %s nor %s", h, gpu.Healthy, gpu.Unhealthy)))
@@ -105,6 +109,16 @@ func (r *Report) Validate() (err error) {
 		}
 	})
 	return err
+}
+
+// validateGangAddress checks the address to which other nodes send the packets of gangs. Only the standard form is
+// valid, so that equal addresses are equal texts.
+func validateGangAddress(text string) error {
+	a, err := netip.ParseAddr(text)
+	if text == "" || err == nil && a.Unmap().WithZone("").String() == text && !a.IsUnspecified() && !a.IsMulticast() {
+		return nil
+	}
+	return InvalidField("facts.gang_address", "%.60q isn't the IP address of a host in its standard form, such as 10.0.0.5", text)
 }
 
 // WithinLimits shortens what Validate would refuse: long texts, and the complete lists of GPUs,

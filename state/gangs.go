@@ -69,12 +69,56 @@ func gangMembers(in memdb.Reader, inst *model.Instance) []*model.Instance {
 
 // placeGang places all members of a gang. If one member can't be placed, none is, and the runs
 // of all members wait with the reason.
-func (t placer) placeGang(members []Placement) {
+func (t placer) placeGang(members []Placement, connects bool) {
 	reason, message := t.withSavepoint(func() (string, string) { return t.tryPlaceGang(members, t.place) })
 	for i := 0; i < len(members) && reason != ""; i++ {
 		t.runs.setWaiting(runs.Get(t, "id", members[i].Run), reason, message)
 	}
+	if reason == "" && connects {
+		t.connectGang(members)
+	}
 }
+
+// connectGang gives each member of a placed gang a VXLAN network identifier (VNI) and the places of all members.
+func (t placer) connectGang(placements []Placement) {
+	members, vnis := make([]model.PlacedMember, len(placements)), t.takeVNIs(len(placements))
+	for i := range placements {
+		run := runs.Get(t, "id", placements[i].Run)
+		node := nodes.Get(t, "id", run.Node)
+		members[run.Rank] = model.PlacedMember{Run: run.ID, Name: instanceName(t, run), Node: node.ID, NodeName: node.Name,
+			Address: node.Facts.GangAddress, VNI: vnis[run.Rank]}
+	}
+	for i := range members {
+		n := *runs.Get(t, "id", members[i].Run)
+		n.Members = members
+		t.runs.put(&n)
+	}
+}
+
+// takeVNIs returns the next values of the cluster's counter. A free VNI isn't used again before the counter wraps
+// around, because a container that the state has given up may still send to the VNI. After the wrap-around, the counter
+// skips every VNI to which a live member can send.
+func (t placer) takeVNIs(count int) (vnis []uint32) {
+	isLive := map[uint32]bool{}
+	for run := range runs.Scan(t, "connected") {
+		for i := range run.Members {
+			isLive[run.Members[i].VNI] = true
+		}
+	}
+	c := *t.cluster()
+	for len(vnis) < count {
+		vni := uint32((c.VNICounter+(c.Incarnation-1)*vnisPerIncarnation)%model.MaxMemberVNI + 1) // #nosec G115 -- 24 bits
+		if c.VNICounter++; !isLive[vni] {
+			vnis = append(vnis, vni)
+		}
+	}
+	clusters.Put(t, &c)
+	return vnis
+}
+
+// vnisPerIncarnation is how many VNIs each new incarnation skips. After a loss of log entries the incarnation rises by
+// incarnationGap, so a million VNIs stay unused for the unknown gangs, which may still run in quarantine.
+const vnisPerIncarnation = 1024
 
 // placeFunc places a run, or returns why the run can't be placed.
 type placeFunc func(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string)

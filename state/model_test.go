@@ -133,7 +133,8 @@ func hostOf(node string) string {
 // introduce proposes the first report of a node.
 func (m *modelRun) introduce(t *rapid.T, node string) {
 	m.report(t, node, func(r *model.Report) {
-		r.Facts = &model.NodeFacts{Name: node, CPUMilli: 16000, MemoryMiB: 16000, StorageMiB: 8000, Sharing: sharing[hostOf(node)], OnFault: onFault[hostOf(node)]}
+		r.Facts = &model.NodeFacts{Name: node, CPUMilli: 16000, MemoryMiB: 16000, StorageMiB: 8000, Sharing: sharing[hostOf(node)], OnFault: onFault[hostOf(node)],
+			GangAddress: gangAddressOf(node)}
 		r.Ready = &model.Readiness{Ready: true}
 		r.Devices = m.inventory(node)
 	})

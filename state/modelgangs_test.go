@@ -22,7 +22,7 @@ func (m *modelRun) gangs(t *rapid.T) {
 		m.makeGang(t)
 		return
 	}
-	cmd, group := &PlaceRuns{}, one(t, waiting, "gang").Group
+	cmd, group := &PlaceRuns{ConnectsGangs: !rarely(t, "old entry")}, one(t, waiting, "gang").Group
 	for _, r := range waiting {
 		if r.Group != group && !rarely(t, "another's") || rarely(t, "without it") {
 			continue

@@ -65,6 +65,8 @@ func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 // PlaceRuns places a batch of pending runs. The admission rules are checked again for each.
 type PlaceRuns struct {
 	Placements []Placement `cbor:"1,keyasint"`
+	// ConnectsGangs gives the members of gangs a network. Entries of old versions don't have this field.
+	ConnectsGangs bool `cbor:"330,keyasint,omitempty"`
 }
 
 // Placement is the scheduler's suggestion for one pending run.
@@ -84,7 +86,7 @@ func (t placer) withoutOutdated(placements []Placement) []Placement {
 }
 
 func (c *PlaceRuns) apply(t *entryTx) error {
-	c = &PlaceRuns{Placements: t.placer.withoutOutdated(c.Placements)}
+	c = &PlaceRuns{Placements: t.placer.withoutOutdated(c.Placements), ConnectsGangs: c.ConnectsGangs}
 	for i := 0; i < len(c.Placements); i++ {
 		if n := t.placer.leadingReclaimSize(c.Placements[i:]); n > 0 {
 			t.placer.reclaim(c.Placements[i : i+n])
@@ -92,7 +94,7 @@ func (c *PlaceRuns) apply(t *entryTx) error {
 			continue
 		}
 		if n := t.placer.leadingGangSize(c.Placements[i:]); n > 0 {
-			t.placer.placeGang(c.Placements[i : i+n])
+			t.placer.placeGang(c.Placements[i:i+n], c.ConnectsGangs)
 			i += n - 1
 			continue
 		}

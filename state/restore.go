@@ -134,6 +134,7 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	n := *t.cluster()
 	next := nextIncarnation(replaced, &n)
 	n.Version, n.RaftGroup = max(n.Version, replaced.Version), replaced.RaftGroup // the servers stay the same
+	n.VNICounter = max(n.VNICounter, replaced.VNICounter)
 	clusters.Put(t, &n)
 	t.beginIncarnation(next)
 	parts.DeleteAll(t, "id")

@@ -50,6 +50,8 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 	{Name: "ended", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(isFoldable(r), uint64(max(0, r.Times.Ended.UnixMicro())), r.ID) // #nosec G115 -- not negative
 	}},
+	// connected: by node, the members of gangs that have a network
+	{Name: "connected", Key: func(r *model.Run) []byte { return memdb.KeyIf(len(r.Members) > 0, r.Node, r.ID) }},
 	// node: the runs that the agent of a node must know, which are the active runs and those
 	// with unreleased devices
 	{Name: "node", Key: func(r *model.Run) []byte {
@@ -233,6 +235,9 @@ func (t runRules) put(run *model.Run) {
 	run.ModifyIndex = t.index
 	if old := runs.Get(t, "id", run.ID); old != nil && old.Phase.IsActive() && old.Spec.MaxDuration > 0 {
 		run.IsEndPostponed = run.IsEndPostponed || run.Spec.MaxDuration == 0 || run.Spec.MaxDuration > old.Spec.MaxDuration
+	}
+	if run.Phase.IsTerminal() && !run.Unreleased {
+		run.Members = nil
 	}
 	if run.Group != "" && endsGang(run) && !endsGang(runs.Get(t, "id", run.ID)) {
 		t.gangEndingRuns = append(t.gangEndingRuns, run.ID)

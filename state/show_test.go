@@ -30,6 +30,8 @@ func (w *world) show(l *line) (string, bool) {
 		for r := range v.AllRuns() {
 			out.WriteString(showRun(r))
 		}
+	case "peers":
+		out.WriteString(showPeers(v.Run(id)))
 	case "instance":
 		out.WriteString(showInstance(v.Instance(id)))
 	case "devices":
@@ -309,6 +311,10 @@ func (w *world) poke(l *line) {
 	case "cluster-kill-switch":
 		c := *v.Cluster()
 		c.KillSwitch = !c.KillSwitch
+		clusters.Put(txn, &c)
+	case "last-vni": // not a flag: switch NUMBER last-vni sets the counter
+		c := *v.Cluster()
+		c.VNICounter = uint64(number(w.t, id))
 		clusters.Put(txn, &c)
 	case "kill-switch":
 		ws := *v.Workspace(id)

@@ -206,5 +206,5 @@ func (t *term) Propose(ctx context.Context, cmd state.Command) error {
 func (t *term) RenewLeases(ctx context.Context) error { return t.leases.RenewRecent(ctx) }
 
 func (t *term) ProposePlacements(ctx context.Context, placements []state.Placement) (applied func() error, err error) {
-	return t.cluster.ProposeAsync(ctx, &state.PlaceRuns{Placements: placements}, state.Caller{Role: model.RoleSystem})
+	return t.cluster.ProposeAsync(ctx, &state.PlaceRuns{Placements: placements, ConnectsGangs: true}, state.Caller{Role: model.RoleSystem})
 }

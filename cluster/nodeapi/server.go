@@ -176,7 +176,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	a := model.Assignment{
 		Run: run.ID, Instance: run.Instance, Workspace: run.Workspace, Kind: run.Kind, Desired: run.Desired, StopReason: run.StopReason, StopMessage: run.StopMessage,
 		Phase: run.Phase, Epoch: run.Epoch, Devices: run.Devices, Resources: run.Resources, Spec: run.Spec,
-		Lease: hardLease(view, run), Unreleased: run.Unreleased, ImageScope: state.ImageScope(view, run),
+		Lease: hardLease(view, run), Unreleased: run.Unreleased, ImageScope: state.ImageScope(view, run), Gang: assignedGang(run),
 	}
 	if !canStart(run) { // the node needs command, environment and secrets only to create the container
 		a.Spec.Entrypoint, a.Spec.Command, a.Spec.Env = nil, nil, nil
@@ -204,6 +204,18 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		return a, nil
 	}
 	return a, cmp.Or(s.openSecrets(&a, inst, view), s.openLogin(&a, view))
+}
+
+// assignedGang returns what the node of a run learns about the other members; nil: the run has no network of a gang.
+func assignedGang(run *model.Run) *model.AssignedGang {
+	if len(run.Members) == 0 {
+		return nil
+	}
+	gang := &model.AssignedGang{Rank: run.Rank}
+	for _, m := range run.Members {
+		gang.Members = append(gang.Members, model.AssignedMember{Name: m.Name, Node: m.NodeName, Address: m.Address, VNI: m.VNI})
+	}
+	return gang
 }
 
 // confineSSHKeys moves public keys with bounds from the environment of a run to the file authorized_keys. The file has

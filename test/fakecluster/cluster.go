@@ -127,7 +127,7 @@ func (c *cluster) RenewLeases(context.Context) error { return nil }
 
 // ProposePlacements applies placements at once.
 func (c *cluster) ProposePlacements(_ context.Context, placements []state.Placement) (applied func() error, err error) {
-	err = c.propose(state.Caller{Principal: "leader", Role: model.RoleSystem}, &state.PlaceRuns{Placements: placements})
+	err = c.propose(state.Caller{Principal: "leader", Role: model.RoleSystem}, &state.PlaceRuns{Placements: placements, ConnectsGangs: true})
 	return func() error { return nil }, err
 }
 

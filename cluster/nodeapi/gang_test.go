@@ -1,0 +1,51 @@
+package nodeapi
+
+import (
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state"
+)
+
+// reportAs sends a report of any node.
+func (c *fakeCluster) reportAs(node string, r model.Report) {
+	c.t.Helper()
+	r.Node, r.Stamp = node, model.BootTimestamp{BootID: "boot-1", BoottimeMS: 2}
+	if err := c.server(node).Report(c.t.Context(), r); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// newClusterWithGang returns a cluster with the nodes 1 to 3, in which the runs run-0 and run-1 of a gang are placed on
+// the nodes 1 and 2.
+func newClusterWithGang(t *testing.T) *fakeCluster {
+	c := newCluster(t, 0)
+	for _, n := range []string{"1", "2", "3"} {
+		c.reportAs("node-"+n, model.Report{Ready: &model.Readiness{Ready: true},
+			Facts: &model.NodeFacts{Name: "host-" + n, BootID: "boot-1", CPUMilli: 8000, MemoryMiB: 8000, GangAddress: "10.0.0." + n}})
+	}
+	job := createInstance("train", nil)
+	job.ID, job.Run, job.Kind, job.Resources.GPUCount = "", "", model.KindJob, 0
+	c.propose(&state.CreateGang{Job: *job, Members: []state.GangMember{{ID: "inst-0", Run: "run-0"}, {ID: "inst-1", Run: "run-1"}}}, admin)
+	c.propose(&state.PlaceRuns{ConnectsGangs: true, Placements: []state.Placement{
+		{Run: "run-0", Suggestion: state.Suggestion{Node: "node-1"}}, {Run: "run-1", Suggestion: state.Suggestion{Node: "node-2"}},
+	}}, system)
+	return c
+}
+
+func TestAssignmentOfGangMember(t *testing.T) {
+	c := newClusterWithGang(t)
+	members := []model.AssignedMember{{Name: "train-0", Node: "host-1", Address: "10.0.0.1", VNI: 1}, {Name: "train-1", Node: "host-2", Address: "10.0.0.2", VNI: 2}}
+	for rank, node := range []string{"node-1", "node-2"} {
+		got := assignments(t, c.server(node), gpu.Epoch{}).Upsert[0].Gang
+		if got == nil || got.Rank != rank || !cmp.Equal(got.Members, members) {
+			t.Errorf("%s learns of the gang %+v", node, got)
+		}
+	}
+	if view := assignments(t, c.server("node-3"), gpu.Epoch{}); len(view.Upsert) != 0 {
+		t.Errorf("a node without a member learns %+v", view.Upsert)
+	}
+}
