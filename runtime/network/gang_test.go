@@ -352,19 +352,3 @@ func TestGangMTU(t *testing.T) {
 		}
 	}
 }
-
-// sendTo sends a datagram from a namespace, and from a local address unless that is empty. A refusal is not an error.
-func sendTo(t *testing.T, ns, from, to string, payload []byte) {
-	t.Helper()
-	err := within(ns, func() error {
-		conn, err := net.ListenPacket("udp4", from)
-		if err != nil {
-			return err
-		}
-		_, _ = conn.WriteTo(payload, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(to)))
-		return conn.Close()
-	})
-	if err != nil {
-		t.Error(err)
-	}
-}

@@ -30,8 +30,13 @@ func asUser(do func()) {
 // listenUDP opens UDP port 9 in a namespace. The returned function reads the next datagram.
 func listenUDP(t *testing.T, ns string) (next func() string) {
 	t.Helper()
+	return listenUDPAt(t, ns, 9)
+}
+
+func listenUDPAt(t *testing.T, ns string, port int) (next func() string) {
+	t.Helper()
 	var conn net.PacketConn
-	if err := inNetNS(ns, func() (err error) { conn, err = net.ListenPacket("udp4", "0.0.0.0:9"); return err }); err != nil {
+	if err := inNetNS(ns, func() (err error) { conn, err = net.ListenPacket("udp4", at("0.0.0.0", port)); return err }); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })

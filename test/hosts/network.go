@@ -26,6 +26,12 @@ func (r *Rack) makeSwitch(ctx context.Context) error {
 	return err
 }
 
+// SwitchNetNS returns the path of the network namespace of the switch, which has an address in the LAN of the hosts.
+func (r *Rack) SwitchNetNS() string { return "/run/netns/" + r.name("switch") }
+
+// NetNS returns the path of the network namespace of the host.
+func (h *Host) NetNS() string { return "/run/netns/" + h.namespace() }
+
 // connect creates the network namespace of the host and connects it to the switch.
 func (h *Host) connect(ctx context.Context) error {
 	name, port := h.namespace(), "port"+strconv.Itoa(h.number)
@@ -79,7 +85,7 @@ func (r *Rack) HealNetwork(ctx context.Context) error { return r.DropPackets(ctx
 func (r *Rack) nft(ctx context.Context, rules string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, err := runCommand(ctx, rules, "nsenter", "--net=/run/netns/"+r.name("switch"), "nft", "-f", "-")
+	_, err := runCommand(ctx, rules, "nsenter", "--net="+r.SwitchNetNS(), "nft", "-f", "-")
 	return err
 }
 
@@ -89,7 +95,7 @@ var packets = regexp.MustCompile(`packets (\d+)`)
 func (r *Rack) DroppedPackets(ctx context.Context) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out, err := runCommand(ctx, "", "nsenter", "--net=/run/netns/"+r.name("switch"), "nft", "list", "table", "bridge", "faults")
+	out, err := runCommand(ctx, "", "nsenter", "--net="+r.SwitchNetNS(), "nft", "list", "table", "bridge", "faults")
 	n := 0
 	for _, m := range packets.FindAllStringSubmatch(out, -1) {
 		some, _ := strconv.Atoi(m[1]) // always a number
