@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -32,7 +33,7 @@ type gangLab struct {
 // labJob is a running job. Each job answers at port 80 with its name.
 type labJob struct {
 	workspace string
-	run       *model.Run
+	run       string
 	host      *hosts.Host
 }
 
@@ -97,12 +98,9 @@ func (l *gangLab) findJobs(workspace string, names ...string) {
 		job := labJob{workspace: workspace}
 		l.jobs[name] = job
 		l.wantOutput(name, "nc 127.0.0.1 80 </dev/null", name)
-		id := l.execute(name, "echo $BERTH_RUN_ID")
-		var err error
-		job.run, err = l.client().Runs.Get(l.Context(), id)
-		l.must(err)
+		job.run = l.execute(name, "echo $BERTH_RUN")
 		for _, h := range l.rack.Hosts {
-			if len(h.Containers()[id]) > 0 {
+			if len(h.Containers()[job.run]) > 0 {
 				job.host = h
 			}
 		}
@@ -129,7 +127,17 @@ func (l *gangLab) wantOutput(name, line, want string) {
 
 // netNS returns the path of the network namespace of a job.
 func (j labJob) netNS() string {
-	return fmt.Sprintf("/proc/%d/ns/net", j.host.Containers()[j.run.ID][0])
+	return fmt.Sprintf("/proc/%d/ns/net", j.host.Containers()[j.run][0])
+}
+
+// readVNI returns the VXLAN network identifier of a member. An attacker would try all small numbers.
+func (l *gangLab) readVNI(member labJob) (vni uint32) {
+	out, err := exec.CommandContext(l.Context(), "nsenter", "--net="+member.netNS(), "ip", "-d", "link", "show", "eth0").Output()
+	l.must(err)
+	_, rest, _ := strings.Cut(string(out), "vxlan id")
+	_, err = fmt.Sscan(rest, &vni)
+	l.must(err)
+	return vni
 }
 
 // TestGangNetwork checks that the members of a gang reach each other, and that nobody else reaches them.
@@ -148,7 +156,7 @@ func TestGangNetwork(t *testing.T) {
 	l.must(l.rack.WaitNodes(t.Context(), 2))
 	l.checkMembers()
 	for name, job := range l.jobs {
-		l.wantOutput(name, "echo $BERTH_RUN_ID", job.run.ID)
+		l.wantOutput(name, "echo $BERTH_RUN", job.run)
 	}
 }
 
@@ -189,6 +197,7 @@ func (l *gangLab) checkForgedPackets() {
 	single := l.jobs["single"]
 	rank := slices.IndexFunc([]string{"train-0", "train-1", "train-2"}, func(name string) bool { return l.jobs[name].host != single.host })
 	victim := l.jobs[fmt.Sprint("train-", rank)]
+	vni := l.readVNI(victim)
 	var listener net.PacketConn
 	inside(l.T, victim.netNS(), func() (err error) { listener, err = net.ListenPacket("udp4", "0.0.0.0:9"); return err })
 	defer listener.Close()
@@ -206,7 +215,7 @@ func (l *gangLab) checkForgedPackets() {
 				return err
 			}
 			for range 5 { // a refusal is no error
-				_, _ = conn.WriteTo(hosts.ForgeVXLAN(victim.run.Members[rank].VNI, (rank+1)%3, rank, who),
+				_, _ = conn.WriteTo(hosts.ForgeVXLAN(vni, (rank+1)%3, rank, who),
 					&net.UDPAddr{IP: net.ParseIP(victim.host.Address()), Port: network.DefaultGangPort})
 			}
 			return conn.Close()

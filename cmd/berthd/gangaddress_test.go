@@ -1,0 +1,25 @@
+package main
+
+import (
+	"slices"
+	"testing"
+)
+
+// test/attacks.TestGangNetwork checks the default address of a server and of a worker.
+func TestGangAddress(t *testing.T) {
+	c := defaultConfig()
+	c.DataDir, c.TLSAdvertise = t.TempDir(), "10.0.0.5"
+	if got := (&gangAddress{config: c}).destinations(); !slices.Equal(got, []string{"10.0.0.5", "", ":7181", "192.0.2.1"}) {
+		t.Errorf("the destinations are %q", got)
+	}
+	c.Network.GangAddress = "10.9.0.3"
+	if got := (&gangAddress{config: c}).get(); got != "10.9.0.3" {
+		t.Errorf("with gang_address, the address is %s", got)
+	}
+	if got := findSourceAddress([]string{"", ":7181", "127.0.1.1:7181", "[fd00::1]:7181"}, "10.0.0.5"); got != "" {
+		t.Errorf("without a route to another host, the address is %s", got)
+	}
+	if got := findSourceAddress([]string{"no..name:7181", "192.0.2.1"}, "10.0.0.5"); got != "10.0.0.5" {
+		t.Errorf("while DNS fails, the address is %s", got)
+	}
+}
