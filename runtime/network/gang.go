@@ -14,6 +14,7 @@ import (
 	"text/template"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
@@ -146,6 +147,9 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 		return err
 	}
 	for _, other := range n.localMembers(r, records) {
+		if !hasAddress(n.nsPath(other.Spec.ID), other.visibleAddress()) {
+			continue // an incomplete member connects itself later
+		}
 		if err := n.connectMembers(r, other, mtu); err != nil {
 			return fmt.Errorf("connect to %s on this host: %w", other.Spec.ID, err)
 		}
@@ -215,9 +219,8 @@ func (n *Networks) configureVXLAN(gang *runtime.GangSpec) error {
 	return nil
 }
 
-// localMembers returns the other members of a gang that are on this host and have their address. A member without its
-// address connects itself to the others later. Members of an earlier attempt of the gang have other VNIs, so they don't
-// count.
+// localMembers returns the other members of a gang that have a namespace on this host. Members of an earlier attempt of
+// the gang have other VNIs, so they don't count.
 func (n *Networks) localMembers(r record, records map[string]record) (members []record) {
 	gang := r.Spec.Gang
 	for id, other := range records {
@@ -225,7 +228,7 @@ func (n *Networks) localMembers(r record, records map[string]record) (members []
 		if g == nil || g.Rank == gang.Rank || !slices.Equal(g.Members, gang.Members) {
 			continue
 		}
-		if g.Members[g.Rank].Host == gang.Members[gang.Rank].Host && hasAddress(n.nsPath(id), other.visibleAddress()) {
+		if g.Members[g.Rank].Host == gang.Members[gang.Rank].Host && isNetNS(n.nsPath(id)) {
 			members = append(members, other)
 		}
 	}
@@ -239,7 +242,7 @@ func memberLinkName(to record) string { return "member" + strconv.Itoa(to.Spec.G
 // a host, the kernel hands a packet over with the route of the sender, and the receiver drops the packet.
 func (n *Networks) connectMembers(a, b record, mtu int) error {
 	pathA, pathB := n.nsPath(a.Spec.ID), n.nsPath(b.Spec.ID)
-	if !hasLink(pathA, memberLinkName(b)) || !hasLink(pathB, memberLinkName(a)) {
+	if !hasLinks(pathA, memberLinkName(b)) || !hasLinks(pathB, memberLinkName(a)) {
 		nsB, err := os.Open(pathB) // #nosec G304 -- below RunDir
 		if err != nil {
 			return err
@@ -276,14 +279,20 @@ func routeToMember(from, to record) error {
 	)
 }
 
-// hasLink reports whether a namespace has an interface that is up.
-func hasLink(nsPath, name string) (isUp bool) {
-	_ = inNetNS(nsPath, func() error { // after an error, the result is false
-		link, err := findLink(name)
-		isUp = link != nil && link.Attrs().RawFlags&unix.IFF_UP != 0
-		return err
-	})
-	return isUp
+// hasLinks reports whether a namespace has the interfaces, and whether they are up.
+func hasLinks(nsPath string, names ...string) bool {
+	return inNetNS(nsPath, func() error {
+		for _, name := range names {
+			link, err := netlink.LinkByName(name)
+			if err != nil {
+				return err
+			}
+			if link.Attrs().RawFlags&unix.IFF_UP == 0 {
+				return unix.ENETDOWN
+			}
+		}
+		return nil
+	}) == nil
 }
 
 // isGangConnected reports whether a member has its interfaces to the gang, and whether the bridge knows the hardware
@@ -292,8 +301,11 @@ func (n *Networks) isGangConnected(bridge netlink.Link, r record, records map[st
 	path := n.nsPath(r.Spec.ID)
 	entries, _ := netlink.NeighList(bridge.Attrs().Index, netlink.FAMILY_V4) // after an error, the result is false
 	isKnown := slices.ContainsFunc(entries, func(e netlink.Neigh) bool { return e.State == netlink.NUD_PERMANENT && e.IP.Equal(r.Address.AsSlice()) })
-	return isKnown && hasLink(path, containerInterface) && hasAddress(path, r.visibleAddress()) &&
-		!slices.ContainsFunc(n.localMembers(r, records), func(other record) bool { return !hasLink(path, memberLinkName(other)) })
+	names := []string{containerInterface}
+	for _, other := range n.localMembers(r, records) {
+		names = append(names, memberLinkName(other))
+	}
+	return isKnown && hasLinks(path, names...) && hasAddress(path, r.visibleAddress())
 }
 
 // removeGangLinks deletes the interfaces between a namespace and its gang. The namespace can outlive its name, and the
@@ -304,11 +316,23 @@ func removeGangLinks(nsPath string) error {
 	}
 	return inNetNS(nsPath, func() error {
 		links, err := listLinks()
+		links = slices.DeleteFunc(links, func(link netlink.Link) bool { return link.Type() != "vxlan" && link.Type() != "veth" })
+		if err != nil || len(links) == 0 {
+			return err
+		}
+		// A deletion takes tens of milliseconds, for one interface as for a group, and a member can have 64 interfaces.
+		const group = 1
 		for _, link := range links {
-			if link.Type() == "vxlan" || link.Type() == "veth" {
-				err = errors.Join(err, removeLink(link.Attrs().Name))
+			if err := netlink.LinkSetGroup(link, group); err != nil && !errors.Is(err, unix.ENODEV) { // ENODEV: removed with its peer
+				return fmt.Errorf("remove interface %s: %w", link.Attrs().Name, err)
 			}
 		}
-		return err
+		request := nl.NewNetlinkRequest(unix.RTM_DELLINK, unix.NLM_F_ACK)
+		request.AddData(nl.NewIfInfomsg(unix.AF_UNSPEC))
+		request.AddData(nl.NewRtAttr(unix.IFLA_GROUP, nl.Uint32Attr(group)))
+		if _, err := request.Execute(unix.NETLINK_ROUTE, 0); err != nil && !errors.Is(err, unix.ENODEV) {
+			return fmt.Errorf("remove the interfaces to the gang: %w", err)
+		}
+		return nil
 	})
 }

@@ -181,7 +181,7 @@ func TestGangOnOneHost(t *testing.T) {
 	old[0].Host, old[1].Host = netip.Addr{}, netip.Addr{} // a node that has reported no address
 	stopping := attachMember(t, n, memberSpec(old, 1))
 	first := attachMember(t, n, memberSpec(members, 0))
-	if silent, err := n.PingGang(t.Context(), "vni3", 0); !slices.Equal(silent, []int{1}) || err != nil || hasLink(stopping.NetNS, "member0") {
+	if silent, err := n.PingGang(t.Context(), "vni3", 0); !slices.Equal(silent, []int{1}) || err != nil || hasLinks(stopping.NetNS, "member0") {
 		t.Errorf("a member of the earlier attempt is connected: PingGang: %v, %v", silent, err)
 	}
 	second := attachMember(t, n, memberSpec(members, 1))
