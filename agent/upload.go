@@ -49,7 +49,7 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 			message: fmt.Sprintf("the disk of node %s is too full for the uploaded files", p.agent.cfg.Facts.Name)}
 	case archive.err != nil:
 		return &failure{err: archive.err, reason: reasonUploadFailed, permanent: model.CodeOf(archive.err) == model.CodeNotFound,
-			message: "the uploaded files can't be read from their server"}
+			message: "the uploaded files can't be read from any server"}
 	case errors.Is(err, runtime.ErrNoSpace):
 		return &failure{err: err, reason: reasonUploadFailed, permanent: true,
 			message: fmt.Sprintf("the uploaded files don't fit on the disk of %s: ask for more with --storage", words.Size(p.diskSpec().SizeMiB))}

@@ -1,6 +1,9 @@
 package model
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // RestartMode says after which ends of a run a new run is started. An instance that its owner
 // has stopped is never restarted.
@@ -16,7 +19,7 @@ const (
 
 // RestartOptions say whether an instance starts again after the end of a run. The tags are those of Options.
 type RestartOptions[N any] struct {
-	Mode RestartMode `json:"mode,omitempty" cbor:"1,keyasint,omitempty" flag:"restart" enum:"never,on-loss,on-failure,always" doc:"after which ends of a run the instance starts again: never, on-loss (of the node), on-failure or always; default: never for jobs, on-loss for others"`
+	Mode RestartMode `json:"mode,omitempty" cbor:"1,keyasint,omitempty" flag:"restart" enum:"never,on-loss,on-failure,always" doc:"after which ends of a run the instance starts again: never, on-loss (of the node), on-failure or always; default: never for jobs without a failover time, otherwise on-loss"`
 	// A run that lived for RestartCountResetAfter resets the count.
 	MaxRestarts N `json:"max_restarts,omitempty" cbor:"2,keyasint,omitempty" flag:"max-restarts" minimum:"0" most:"1000000" doc:"largest number of restarts in a row; 0: no limit"`
 }
@@ -90,6 +93,29 @@ func (p RestartPolicy) WithDefault(kind RunKind) RestartPolicy {
 	}
 	return p
 }
+
+// GangFailoverAfter is the default failover time of a gang in seconds. The other members can't work without a lost member.
+const GangFailoverAfter = 120
+
+// MaxUncountedLosses is how many runs of a job in a row may be lost with their nodes without using up a restart. After
+// that, the program may be what makes the hosts fail.
+const MaxUncountedLosses = 3
+
+// PoliciesOfNew returns the policies of the instance or gang that a request creates. A job with a failover time starts
+// again after the loss of its node, unless the request or the template has a restart mode.
+func (t *Template) PoliciesOfNew(r *CreateInstanceRequest) Policies {
+	p := t.PoliciesFor(&r.PolicyRequest)
+	if r.Members > 0 && r.FailoverAfter == nil && t.FailoverAfter == nil {
+		p.FailoverAfter = GangFailoverAfter
+	}
+	if t.Kind == KindJob && p.FailoverAfter > 0 && p.RestartPolicy.Mode == "" {
+		p.RestartPolicy = RestartPolicy{Mode: RestartOnLoss, MaxRestarts: cmp.Or(p.RestartPolicy.MaxRestarts, MaxUncountedLosses)}
+	}
+	return p
+}
+
+// HasFailover reports whether an instance is a job with a failover time. Such a job doesn't depend on its node.
+func (i *Instance) HasFailover() bool { return i.Kind == KindJob && i.FailoverAfter > 0 }
 
 // AllowsRestart reports whether a new run follows if a run fails. restarts is Run.Restarts of the failing run.
 func (p RestartPolicy) AllowsRestart(kind RunKind, restarts int) bool {

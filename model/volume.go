@@ -100,11 +100,11 @@ const (
 const DefaultDataDir = "/workspace"
 
 // Upload is a directory that a user has uploaded for an instance: a compressed tar archive on a server.
-// Each node that starts the instance on a new disk fetches the archive.
+// The other servers copy the archive. Each node that starts the instance on a new disk fetches the archive.
 type Upload struct {
 	ID   string `json:"id" cbor:"1,keyasint"`
 	Size int64  `json:"size_bytes" cbor:"2,keyasint"`
-	Node string `json:"node" cbor:"3,keyasint" doc:"id of the server that stores the archive"`
+	Node string `json:"node" cbor:"3,keyasint" doc:"id of the server that has received the archive"`
 }
 
 // UploaderID identifies a user in a workspace. The ids of the user's uploads begin with this text, and only this user

@@ -115,7 +115,7 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 	case failure.reason == nil:
 	case failure.fitting == len(members):
 		r.gangFailures[withOwner] = failure
-	case shape.member.Node == "": // the request isn't bound to the node of a volume
+	case !slices.ContainsFunc(members, func(m *model.Run) bool { return state.VolumeOf(r.view, m) != nil }): // no member is bound to a node
 		r.gangFailures[shape] = failure
 	}
 	return failure
@@ -132,18 +132,25 @@ func (r *round) gangShapes(members []*model.Run) (withOwner, shape gangShape) {
 }
 
 // placeMembers writes the places of all members to decisions. If a member doesn't fit, or the
-// gang exceeds a limit, it undoes all changes of hosts and returns the reason.
+// gang exceeds a limit, it undoes all changes of hosts and returns the reason. Members with
+// volumes come first, so that the other members don't take their hosts.
 func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failure gangFailure) {
 	var saved []savedHost
-	for failure.fitting < len(members) {
-		request := RequestForRun(r.view, members[failure.fitting])
-		d := newDemand(&request)
+	requests, order := r.memberRequests(members, false)
+	for len(order) > 0 {
+		i := order[0]
+		order = order[1:]
+		d := newDemand(&requests[i])
 		h, chosen := findBest(r.hosts, r.scores, d)
+		if h == nil && requests[i].Node != "" && state.MayFollowGang(r.view, members[i]) {
+			requests[i], order = requests[i].withoutVolume(), append(order, i)
+			continue
+		}
 		if h == nil {
-			failure.reason = r.explainGang(d, failure.fitting, len(members))
+			failure.reason = r.refuse(&requests[i], r.explainGang(d, failure.fitting, len(members))).Reason
 			break
 		}
-		decisions[failure.fitting] = newDecision(d, h, chosen)
+		decisions[i] = newDecision(d, h, chosen)
 		saved = append(saved, r.saveHost(h))
 		r.allocate(h, d, chosen)
 		failure.fitting++
@@ -162,6 +169,20 @@ func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failur
 		r.scores.MarkChanged(s.host.index)
 	}
 	return failure
+}
+
+// memberRequests returns the requests of a gang's members, and their indexes in the order of the nodes with their volumes.
+// Members that are bound to no node come last. With followsGang, members that may leave their volumes are bound to no node.
+func (r *round) memberRequests(members []*model.Run, followsGang bool) (requests []Request, order []int) {
+	requests, order = make([]Request, len(members)), make([]int, len(members))
+	for i, m := range members {
+		requests[i], order[i] = RequestForRun(r.view, m), i
+		if followsGang && state.MayFollowGang(r.view, m) {
+			requests[i] = requests[i].withoutVolume()
+		}
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(requests[b].Node, requests[a].Node) })
+	return requests, order
 }
 
 func (r *round) saveHost(h *host) savedHost {
@@ -362,13 +383,9 @@ func (r *round) areFreeNow(slots []gangSlot) bool {
 }
 
 // slotsForMembers returns the earliest slots for all members. Members with volumes are bound to
-// their nodes.
+// their nodes, unless the gang moves.
 func (r *round) slotsForMembers(members []*model.Run, startOn func(*host, *demand) *earliestStart) (all []gangSlot) {
-	requests, order := make([]Request, len(members)), make([]int, len(members))
-	for i, m := range members {
-		requests[i], order[i] = RequestForRun(r.view, m), i
-	}
-	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(requests[a].Node, requests[b].Node) })
+	requests, order := r.memberRequests(members, true)
 	for len(order) > 0 {
 		sameNode := 1
 		for sameNode < len(order) && requests[order[sameNode]].Node == requests[order[0]].Node {
@@ -382,7 +399,10 @@ func (r *round) slotsForMembers(members []*model.Run, startOn func(*host, *deman
 			}
 			sums = append(sums, newDemand(&request))
 		}
-		found := earliestSlots(r.slotsByHost(sums, startOn), sameNode)
+		hosts := slices.DeleteFunc(r.slotsByHost(sums, startOn), func(onHost []gangSlot) bool { // sums lacks the members of earlier turns
+			return slices.ContainsFunc(all, func(s gangSlot) bool { return s.host == onHost[0].host })
+		})
+		found := earliestSlots(hosts, sameNode)
 		if found == nil {
 			return nil
 		}

@@ -22,6 +22,7 @@ func TestCanMove(t *testing.T) {
 		"a node without GPUs":          {gpus: []int{1, 0}},
 		"another broken GPU":           {gpus: []int{2}, broken: 2},
 		"its volume is there":          {gpus: []int{1, 1}, volume: "/home"},
+		"it fails over":                {gpus: []int{1, 1}, volume: "/home", failover: 30, canMove: true},
 		"a GPU beside its volume":      {gpus: []int{2, 0}, volume: "/home", canMove: true},
 		"a gang on the GPUs that work": {gpus: []int{2, 1}, members: 2, canMove: true},
 		"a gang with too few GPUs":     {gpus: []int{1, 1}, members: 2},
@@ -43,12 +44,13 @@ func TestCanMove(t *testing.T) {
 
 // moveCase is a cluster in which the run r0 uses the first GPU of the first node.
 type moveCase struct {
-	gpus    []int  // number of GPUs of each node
-	broken  int    // number of broken GPUs of the first node; 0: one
-	isBusy  bool   // another run uses the first GPU of the second node
-	volume  string // path
-	members int    // size of the gang, whose members are on different nodes; 0: no gang
-	canMove bool
+	gpus     []int  // number of GPUs of each node
+	broken   int    // number of broken GPUs of the first node; 0: one
+	isBusy   bool   // another run uses the first GPU of the second node
+	volume   string // path
+	members  int    // size of the gang, whose members are on different nodes; 0: no gang
+	failover int    // seconds
+	canMove  bool
 }
 
 func (c *moveCase) start(t *testing.T) *statetest.Store {
@@ -68,7 +70,7 @@ func (c *moveCase) start(t *testing.T) *statetest.Store {
 		report(node, model.Report{Devices: inventory, Ready: &model.Readiness{Ready: true},
 			Facts: &model.NodeFacts{Name: fmt.Sprint("host", node), BootID: "boot", CPUMilli: 8000, MemoryMiB: 8000, StorageMiB: 8000, GPUSource: "nvml"}})
 	}
-	job := state.CreateInstance{ID: "i0", Run: "r0", Workspace: "ws", Name: "a", Kind: model.KindJob, Start: true,
+	job := state.CreateInstance{ID: "i0", Run: "r0", Workspace: "ws", Name: "a", Kind: model.KindJob, Start: true, Policies: model.Policies{FailoverAfter: c.failover},
 		Spec: model.RunSpec{Image: "demo", VolumePath: c.volume}, Resources: model.Resources{GPUCount: 1, CPUMilli: 100, MemoryMiB: 100, StorageMiB: 100}}
 	place := &state.PlaceRuns{}
 	for i := range max(1, c.members) {

@@ -245,7 +245,8 @@ func (f *Fleet) Refresh(node string) {
 }
 
 // CanMove reports whether the cluster could hold a run, or all runs of its gang, once other runs have ended. Faulty
-// GPUs and nodes that take no new runs don't count. A run with a volume must fit on the node of the volume.
+// GPUs and nodes that take no new runs don't count. A run with a volume must fit on the node of the volume, unless the
+// run fails over.
 func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 	members := []*model.Run{run}
 	if run.Group != "" {
@@ -254,6 +255,9 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 	byRequest := map[Request]int{} // members of a gang differ only in the node of their volume
 	for _, m := range members {
 		request := RequestForRun(view, m)
+		if state.FailsOver(view, m) {
+			request = request.withoutVolume()
+		}
 		byRequest[request.withoutOwner()]++
 	}
 	p.mu.Lock()

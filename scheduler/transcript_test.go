@@ -128,6 +128,9 @@ func (s *scene) command(line string) string {
 	case "lose", "find": // a node that becomes unreachable, or reachable again
 		s.must(model.RoleSystem, "system", &state.SetReachable{Node: words[1], Reachable: words[0] == "find"})
 		s.settle()
+	case "fence":
+		s.admin(&state.FenceNode{Node: words[1]})
+		s.settle()
 	case "sliced-node":
 		s.slicedNode(words[1], number("gpus", 0))
 	case "make-slices": // on a node, which refuses with an error that says why
@@ -148,6 +151,10 @@ func (s *scene) command(line string) string {
 		c.Priority, c.Resources.GPUShare = number("priority", 0), number("share", 0)
 		if _, isNotebook := args["notebook"]; isNotebook {
 			c.Kind, c.Spec.VolumePath, c.Resources.StorageMiB = model.KindInteractive, "/home", 100
+		}
+		if v := args["failover"]; v != "" { // a job with a volume
+			c.FailoverAfter, c.RestartPolicy.Mode = int(span(v).Seconds()), model.RestartOnLoss
+			c.Spec.VolumePath, c.Resources.StorageMiB = "/workspace", 100
 		}
 		_, c.Preemptible = args["preemptible"]
 		c.Spec.MaxDuration = int64(span(cmp.Or(args["max"], "0s")).Seconds())

@@ -113,6 +113,12 @@ func (r Request) withVolume(v *model.Volume) Request {
 	return r
 }
 
+// withoutVolume returns the request for a run that leaves its volume behind.
+func (r Request) withoutVolume() Request {
+	r.Node, r.ExistingVolumeMiB = "", 0
+	return r
+}
+
 // RequestForNewInstance returns the request of the first run of a new instance. If the command
 // names a volume that doesn't exist, the state refuses the command later.
 func RequestForNewInstance(view state.View, c *state.CreateInstance) Request {

@@ -134,7 +134,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByMembers, "reservation", "created deleted ended incomplete moved started"},
 		{readByMembers, "run", "assigned ends_soon failed gpu_faulty lost pending program_error pulling renewed"},
 		{readByMembers, "run", "restarts_exhausted results_deleted running starting stop_requested stopped stopping"},
-		{readByMembers, "run", "shortage shortage_ended succeeded waiting"},
+		{readByMembers, "run", "shortage shortage_ended succeeded volume_replaced waiting"},
 		{readByMembers, "secret", "removed set"},
 		{readByMembers, "volume", "attached created detached given lost purge_soon purge_waits purged purging retained"},
 		{readByMembers, "workspace", "archived created deleted updated"},

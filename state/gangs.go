@@ -219,12 +219,14 @@ func (t instanceRules) stopGangs() {
 
 // gangEndCause returns the run whose end decides whether the gang restarts: the first run that
 // ended by itself and didn't succeed, or the last run if all have succeeded. It returns nil
-// until the last member has ended, and if a member is deleted or stopped for good.
+// until the last member has ended, and if a member is deleted or stopped for good. A lost member
+// comes before a failed process: the other members often fail before the cluster notices the loss.
 func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *model.Run {
 	if inst.Group == "" {
 		return last
 	}
 	members, cause := gangMembers(t, inst), last
+	var lost *model.Run
 	for _, m := range members {
 		r := t.latestRun(m)
 		if m.Desired != model.DesiredRunning || !r.Phase.IsTerminal() || len(members) != inst.Size {
@@ -234,6 +236,12 @@ func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *mode
 			(!endsGang(cause) || cause.StopReason == model.ReasonGangMemberEnded || r.Times.Ended.Before(cause.Times.Ended)) {
 			cause = r
 		}
+		if isLostJobRun(m, r) {
+			lost = r
+		}
+	}
+	if lost != nil && cause.Phase == model.PhaseFailed && model.IsProcessFailure(cause.Reason) {
+		return lost
 	}
 	return cause
 }

@@ -84,6 +84,9 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 		n.JobArray = n.JobArray.Clone()
 		n.JobArray.User = n.Owner
 	}
+	if n.HasFailover() && !old.HasFailover() && n.RestartPolicy.Mode == model.RestartNever {
+		t.result.Notice = "its restart policy is never, so the job ends after the failover time; to let it start elsewhere: berth set " + n.Name + " --restart on-loss"
+	}
 	t.instances.put(n)
 	t.volumes.followInstance(n)
 	t.instances.addUpdateEvents(old, n, changed)
@@ -471,7 +474,7 @@ func (c *GiveInstance) newInstance(old *model.Instance, at time.Time) *model.Ins
 		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, CreatedAt: at,
 	}
 	if old.Code != nil { // the archive may have files that the giver has deleted from the volume
-		n.Code = &model.Upload{}
+		n.Code, n.Spec.Upload = &model.Upload{}, nil
 	}
 	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
 	n.Spec.Env, n.Spec.Secrets, n.Spec.Page = c.Env, nil, model.PageOwner

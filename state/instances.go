@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,12 +24,12 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 	{Name: "gang", Key: func(i *model.Instance) []byte {
 		return memdb.KeyIf(i.Group != "", i.Group, uint64(max(0, i.Rank)), i.ID) // #nosec G115 -- not negative
 	}},
-	// upload: instances with uploaded files, by the node with the archive
+	// upload: instances that need their uploaded files, by the id of the archive
 	{Name: "upload", Key: func(i *model.Instance) []byte {
-		if i.Spec.Upload == nil || i.Desired == model.DesiredDeleted {
-			return nil
+		if upload := neededUpload(i); upload != nil {
+			return memdb.Key(upload.ID, i.ID)
 		}
-		return memdb.Key(i.Spec.Upload.Node, i.Spec.Upload.ID, i.ID)
+		return nil
 	}},
 	// issuer: instances with public keys of their own, by the API key that has created the instance
 	{Name: "issuer", Key: func(i *model.Instance) []byte {
@@ -49,7 +50,7 @@ type StartInstance struct {
 	ID          string `cbor:"1,keyasint"`
 	Run         string `cbor:"2,keyasint"`
 	ImageDigest string `cbor:"3,keyasint,omitempty"` // of the image that the name refers to now
-	FreshVolume bool   `cbor:"5,keyasint,omitempty"` // detach the present volume and start with an empty one
+	FreshVolume bool   `cbor:"5,keyasint,omitempty"` // detach the present volume and start with a new one
 	FreshRoot   bool   `cbor:"6,keyasint,omitempty"` // start with the image's files; old changes are moved aside
 }
 
@@ -450,7 +451,7 @@ func (t instanceRules) nameTakenError(w *model.Workspace, old *model.Instance) e
 }
 
 // forgetUpload removes the upload of an instance whose volume has the files: later runs must not replace
-// files that the user has changed since, and the archive can be deleted.
+// files that the user has changed since.
 func (t instanceRules) forgetUpload(id string) {
 	inst := instances.Get(t, "id", id)
 	if inst == nil || inst.Spec.Upload == nil {
@@ -462,4 +463,32 @@ func (t instanceRules) forgetUpload(id string) {
 	}
 	n.Spec.Upload = nil
 	t.put(&n)
+}
+
+// codeOf returns the upload that a new volume of a job gets; nil: there is none.
+func codeOf(inst *model.Instance) *model.Upload {
+	if inst.Code == nil || inst.Code.ID == "" {
+		return nil
+	}
+	return inst.Code
+}
+
+// neededUpload returns the archive that the servers must keep for an instance; nil: none. A job needs its archive until
+// its end, because the job may lose its volume.
+func neededUpload(inst *model.Instance) *model.Upload {
+	switch {
+	case inst.Desired == model.DesiredDeleted:
+		return nil
+	case inst.Status == model.StatusPending || inst.Status == model.StatusRunning:
+		return cmp.Or(inst.Spec.Upload, codeOf(inst))
+	}
+	return inst.Spec.Upload
+}
+
+// NeededUploads returns the archives that the servers must keep, by id.
+func NeededUploads(in memdb.Reader) (all []*model.Upload) {
+	for inst := range instances.Scan(in, "upload") {
+		all = append(all, neededUpload(inst))
+	}
+	return slices.CompactFunc(all, func(a, b *model.Upload) bool { return a.ID == b.ID })
 }

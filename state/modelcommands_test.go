@@ -182,7 +182,7 @@ func (m *modelRun) create(t *rapid.T) {
 		c.ToBeDeletedAt = unixMicro(m.now + m.skew + within(t, -1e6, 48*3600e6, "until"))
 	}
 	if rapid.Bool().Draw(t, "volume") {
-		c.Spec.VolumePath = "/home"
+		c.Spec.VolumePath, c.Spec.Upload = "/home", sampleUpload
 		c.Resources.StorageMiB = one(t, []int64{500, 1000, 2000}, "storage")
 		if ids := m.volumeIDs(); len(ids) > 0 && rapid.Bool().Draw(t, "reattach") {
 			c.Volume = oneOf(t, ids)

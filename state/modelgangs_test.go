@@ -42,7 +42,7 @@ func (m *modelRun) makeGang(t *rapid.T) {
 		Policies:  model.Policies{RestartPolicy: model.RestartPolicy{Mode: one(t, []model.RestartMode{"", model.RestartAlways, model.RestartOnFailure}, "restart")}, Preemptible: rarely(t, "preemptible")},
 	}}
 	if rapid.Bool().Draw(t, "volume") {
-		c.Job.Spec.VolumePath = "/home"
+		c.Job.Spec.VolumePath, c.Job.Spec.Upload, c.Job.FailoverAfter = "/home", sampleUpload, one(t, []int{0, model.GangFailoverAfter}, "failover")
 	}
 	for range within(t, 1, 3, "members") {
 		c.Members = append(c.Members, GangMember{ID: m.newID(t, "i", m.instanceIDs()), Run: m.newID(t, "r", m.runIDs())})

@@ -254,14 +254,15 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 	for r := range runs.Scan(v, "expiring", node) {
 		orders.DeleteResults = append(orders.DeleteResults, model.RunResults{Run: r.ID, Volume: r.Volume})
 	}
-	for inst := range instances.Scan(v, "upload", node) {
-		orders.Uploads = append(orders.Uploads, inst.Spec.Upload.ID)
-	}
-	orders.Uploads = slices.Compact(orders.Uploads)
 	for r := range reapOrders.Scan(v, "id", node) {
 		orders.KillOrphans = append(orders.KillOrphans, r.Container)
 	}
 	if n := v.Node(node); n != nil {
+		if n.Role == model.NodeServer {
+			for _, upload := range NeededUploads(v) {
+				orders.Uploads = append(orders.Uploads, upload.ID)
+			}
+		}
 		if n.HasWaitingHardware() {
 			orders.AcceptCommand = "berth node accept " + n.Name
 		}
@@ -305,7 +306,7 @@ func describeNodeRun(v View, n *model.Node, r *model.Run) model.NodeRun {
 	}
 	if inst != nil && n.Reachable && r.Phase.IsActive() {
 		x.EndsAt, _ = inst.EarliestEnd(r)
-		x.AfterStop = afterDrain(inst, r)
+		x.AfterStop = afterDrain(v, inst, r)
 	}
 	if m := v.Meter(r.ID); !n.Reachable && m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
 		x.EndsAt = m.Lease.PaidUntil
@@ -314,11 +315,11 @@ func describeNodeRun(v View, n *model.Node, r *model.Run) model.NodeRun {
 }
 
 // afterDrain returns what follows when a drain stops a run, as restarter.restartDrained decides.
-func afterDrain(inst *model.Instance, run *model.Run) model.AfterStop {
+func afterDrain(v View, inst *model.Instance, run *model.Run) model.AfterStop {
 	switch {
 	case inst.Desired != model.DesiredRunning || !inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost):
 		return model.AfterStopNone
-	case run.Volume != "":
+	case run.Volume != "" && !FailsOver(v, run):
 		return model.AfterStopWaits
 	}
 	return model.AfterStopMoves

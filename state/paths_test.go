@@ -172,6 +172,7 @@ func (p paths) noteRun(before, after View, old, r *model.Run, cmd Command) {
 		return
 	}
 	p.noteGang(old, r)
+	p.count(old != nil && old.ReplacedVolume != r.ReplacedVolume, "volume replaced")
 	p.noteDependencies(after, old, r)
 	p.noteGuarantee(before, old, r)
 	if old == nil {

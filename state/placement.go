@@ -55,7 +55,7 @@ func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 		if reason, message := t.place(run, s, q); reason != "" {
 			t.runs.setWaiting(run, reason, message)
 		}
-	case s.Impossible && run.Restarts == 0:
+	case s.Impossible && run.Restarts == 0 && run.Losses == 0:
 		t.runs.end(run, model.PhaseFailed, s.Reason, s.Message)
 	default:
 		t.runs.setWaitingReason(run, s.Reason, s.Message, s.PlaceReserved)
@@ -215,7 +215,7 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 // addedStorage returns by how many MiB a run raises the storage promised on its node.
 // An existing volume already counts with the space that it occupies.
 func addedStorage(in memdb.Reader, run *model.Run, volume *model.Volume) (mib int64) {
-	if old := VolumeOf(in, run); volume != nil && old != nil {
+	if old := instanceVolume(in, run); volume != nil && old != nil && old.ID == volume.ID {
 		return volume.SizeMiB - old.PromisedMiB()
 	}
 	return run.Resources.StorageMiB

@@ -108,6 +108,8 @@ func (w *world) show(l *line) (string, bool) {
 				out.WriteString(showVolume(x))
 			}
 		}
+	case "uploads": // the archives that a node must keep
+		fmt.Fprintln(&out, len(v.NodeOrders(l.word(0)).Uploads), "needed")
 	case "purges":
 		for _, volume := range v.NodeOrders(id).PurgeVolumes {
 			out.WriteString(volume + "\n")
@@ -156,6 +158,9 @@ func showRun(r *model.Run) string {
 	}
 	if r.Replaces != "" {
 		out += ", after " + r.Replaces
+	}
+	if r.Spec.Upload != nil {
+		out += ", with upload"
 	}
 	if r.ExitCode != nil {
 		out += fmt.Sprintf(", exit %d", *r.ExitCode)

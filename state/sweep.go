@@ -28,7 +28,7 @@ const maxSweptPerEntry = 1000
 func (c *Sweep) apply(t *entryTx) error {
 	for range maxSweptPerEntry {
 		if !t.volumes.sweep() && !t.runs.sweep() && (!c.Warns || !t.runs.sweepWarning()) && !t.instances.sweep(c.Warns) && !t.nodes.sweep() && (!c.Suspends || !t.runs.sweepFailures()) &&
-			!t.calendar.sweep() && !t.runs.sweepReclaim() {
+			!t.calendar.sweep() && !t.runs.sweepReclaim() && !t.runs.sweepFailover() {
 			return nil
 		}
 	}
@@ -45,7 +45,8 @@ func dueKey(at time.Time, id string) []byte {
 // TopicReservations.
 func (v View) NextSweepAt() time.Time {
 	_, proof := nextProof(v.txn)
-	return earliestKnown(proof, calendarDueAt(v), nextDueAt(v, volumes, "due", volumeDueAt), nextDueAt(v, runs, "due", runDueAt), nextDueAt(v, runs, "reclaimed", reclaimExpiresAt),
+	_, failover := nextFailover(v.txn)
+	return earliestKnown(proof, failover, calendarDueAt(v), nextDueAt(v, volumes, "due", volumeDueAt), nextDueAt(v, runs, "due", runDueAt), nextDueAt(v, runs, "reclaimed", reclaimExpiresAt),
 		nextDueAt(v, runs, "ending", runWarningDueAt), nextDueAt(v, instances, "due", instanceDueAt), nextDueAt(v, nodes, "due", nodeDueAt))
 }
 

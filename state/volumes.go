@@ -30,9 +30,18 @@ func needsVolume(run *model.Run) bool {
 	return run.Spec.VolumePath != "" && run.Resources.StorageMiB > 0
 }
 
-// VolumeOf returns the present volume of a run's instance. It returns nil if there is none, or
-// if the run doesn't use a volume.
+// VolumeOf returns the volume that binds a run to a node. It returns nil if there is none, or
+// if the run leaves the volume behind.
 func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
+	if whyVolumeIsLeft(in, run) != "" {
+		return nil
+	}
+	return instanceVolume(in, run)
+}
+
+// instanceVolume returns the present volume of a run's instance. It returns nil if there is none, or
+// if the run doesn't use a volume.
+func instanceVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	inst := instances.Get(in, "id", run.Instance)
 	if inst == nil || !needsVolume(run) {
 		return nil
@@ -48,7 +57,11 @@ func volumeUser(in memdb.Reader, v *model.Volume) *model.Run {
 
 // VolumeBlocker returns why a run can't use its volume now, on any node; empty: it can.
 func VolumeBlocker(in memdb.Reader, run *model.Run) (reason, message string) {
-	v := VolumeOf(in, run)
+	return blockerOf(in, VolumeOf(in, run), run)
+}
+
+// blockerOf returns why a run can't use a volume now; empty: it can, or the volume is nil.
+func blockerOf(in memdb.Reader, v *model.Volume, run *model.Run) (reason, message string) {
 	if v == nil {
 		return "", ""
 	}
@@ -87,14 +100,16 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	}
 	n := model.Volume{ID: cmp.Or(run.Volume, run.ID), Workspace: run.Workspace, Instance: inst.ID, Name: inst.Name, Node: node.ID,
 		Owner: inst.Owner, Policy: storagePolicy(inst), CreatedAt: t.at, OnDisk: run.Volume != "", Array: inst.Array}
-	if old := VolumeOf(t, run); old != nil {
-		if old.Node != node.ID && removedNodes.Get(t, "id", old.Node) == nil {
-			return nil, reasonVolume, fmt.Sprintf("its volume is on node %s: it waits for that node", nodeName(t, old.Node))
+	switch old := instanceVolume(t, run); {
+	case old == nil:
+	case (old.Node != node.ID || old.IsLost()) && (whyVolumeIsLeft(t, run) != "" || MayFollowGang(t, run)):
+	case old.Node != node.ID && removedNodes.Get(t, "id", old.Node) == nil:
+		return nil, reasonVolume, fmt.Sprintf("its volume is on node %s: it waits for that node", nodeName(t, old.Node))
+	default:
+		if reason, message = blockerOf(t, old, run); reason != "" {
+			return nil, reason, message
 		}
 		n = *old
-	}
-	if reason, message = VolumeBlocker(t, run); reason != "" {
-		return nil, reason, message
 	}
 	n.SizeMiB, n.IdleMiB = max(n.SizeMiB, run.Resources.StorageMiB), 0
 	return &n, "", ""
@@ -106,8 +121,11 @@ func storagePolicy(inst *model.Instance) string {
 	return cmp.Or(inst.StoragePolicy, model.DefaultStoragePolicy)
 }
 
-// attach gives a run the volume that plan has returned.
+// attach gives a run the volume that plan has returned. A new volume of a job gets the upload of the job.
 func (t volumeRules) attach(v *model.Volume, run *model.Run) {
+	if old := instanceVolume(t, run); old != nil && old.ID != v.ID {
+		t.replace(old, run)
+	}
 	run.Volume = v.ID
 	if old := volumes.Get(t, "id", v.ID); old == nil || old.PromisedMiB() != v.PromisedMiB() {
 		t.put(v)
@@ -115,8 +133,38 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	if inst := instances.Get(t, "id", run.Instance); inst.Volume != v.ID {
 		n := *inst
 		n.Volume = v.ID
+		if code := codeOf(inst); code != nil && !v.OnDisk {
+			n.Spec.Upload, run.Spec.Upload = code, code
+		}
 		t.instances.put(&n)
 	}
+}
+
+// replace detaches the volume that a job leaves behind, and tells the users. run is being placed on another node, and
+// is written by the caller. The storage policy delete doesn't apply: nobody has deleted the job.
+func (t volumeRules) replace(old *model.Volume, run *model.Run) {
+	inst := *instances.Get(t, "id", run.Instance)
+	why := cmp.Or(whyVolumeIsLeft(t, run), "has no room for it while its gang moves")
+	message := fmt.Sprintf("%s gets a new volume on node %s, because node %s %s. ", inst.Name, nodeName(t, run.Node), nodeName(t, old.Node), why)
+	if inst.Spec.Upload != nil || codeOf(&inst) != nil {
+		message += "Its upload is unpacked again. "
+	}
+	message += fmt.Sprintf("It lacks all files that earlier runs wrote to its disk (%s): volume %s ", run.Spec.VolumePath, old.ID)
+	if storagePolicy(&inst) == "delete" {
+		inst.StoragePolicy = model.DefaultStoragePolicy
+	}
+	switch {
+	case removedNodes.Get(t, "id", old.Node) != nil:
+		t.detach(&inst)
+		message += "was lost with the node"
+	case old.Array != "":
+		t.keepOnlyResults(&inst, run)
+		message += "keeps only their results"
+	default:
+		message += t.detach(&inst) + "; when the node is available, berth instance create NAME --volume " + old.ID + " opens it"
+	}
+	run.ReplacedVolume = old.ID
+	t.addEventOf("run.volume_replaced", run, model.ReasonVolumeLost, message)
 }
 
 // attachDetached gives a new instance a detached volume of its workspace. The instance's owner
@@ -231,7 +279,7 @@ func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 	return fmt.Sprintf("is kept until %s (storage policy %s)", v.PurgeAt.Format(model.TimeLayout), v.Policy)
 }
 
-// detachForEmptyVolume detaches the volume of an instance, so that the next run gets an empty one.
+// detachForEmptyVolume detaches the volume of an instance, so that the next run gets a new one.
 func (t volumeRules) detachForEmptyVolume(inst *model.Instance) (*model.Instance, error) {
 	if run := t.latestRun(inst); run != nil && run.Phase.IsActive() {
 		return nil, model.Errorf(model.CodeConflict, "instance %s has a run that uses its volume: stop the instance first", inst.Name)

@@ -23,7 +23,7 @@ func (t InstanceTarget) Find(v *api.View) (*model.Instance, error) {
 
 type startInput struct {
 	InstanceTarget
-	FreshVolume bool `query:"fresh_volume" doc:"start with an empty volume; the present volume is detached and follows its storage policy"`
+	FreshVolume bool `query:"fresh_volume" doc:"start with a new volume, which is empty but for the upload of a job; the present volume is detached and follows its storage policy"`
 	FreshRoot   bool `query:"fresh_root" doc:"start with the files of the image; changes outside of the data directory are set aside"`
 }
 
@@ -113,6 +113,11 @@ func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, comman
 
 func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Instance, error) {
 	return changeInstance(ctx, v, &in.InstanceTarget, func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+		if in.FreshVolume {
+			if err := checkCodeExists(ctx, v, inst); err != nil {
+				return nil, err
+			}
+		}
 		digest, err := images.Repin(ctx, v, inst)
 		return &state.StartInstance{ID: inst.ID, ImageDigest: digest, FreshVolume: in.FreshVolume, FreshRoot: in.FreshRoot}, err
 	})

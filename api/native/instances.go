@@ -12,6 +12,7 @@ import (
 
 	"berth/api"
 	"berth/api/images"
+	"berth/cluster/uploadcopy"
 	"berth/model"
 	"berth/runtime/process"
 	"berth/state"
@@ -131,7 +132,7 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		Workspace: w.ID, Project: project, Name: b.Name, Description: b.Description,
 		Template: model.TemplateRef{Name: t.Name, Variables: public, Description: t.Description},
 		Secrets:  sealed, Resources: b.Resources.WithDefaults(t.Resources), Kind: t.Kind, Spec: spec,
-		Policies: t.PoliciesFor(&b.PolicyRequest), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
+		Policies: t.PoliciesOfNew(b), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
 		JobArray: b.JobArray, Budget: b.Budget,
 		Start: b.Start == nil || *b.Start, After: b.After,
 	}, nil
@@ -280,10 +281,7 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 	case code.ID == "":
 		return model.Errorf(model.CodeConflict, "the code of %s was uploaded by its previous owner: berth job submit %[1]s --again runs the job with the files on its disk", job.Name)
 	}
-	agent, err := v.Service.Cluster.Node(code.Node)
-	if err == nil {
-		_, err = agent.ReadUpload(ctx, code.ID, model.MaxUploadBytes) // beyond the end, so no data is sent
-	}
+	err := uploadcopy.Check(ctx, v.Service.Cluster, code)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "the server doesn't have the uploaded code of %s any more: submit a new job from your folder, or run this job with the files on its disk: berth job submit %[1]s --again", job.Name)
 	}

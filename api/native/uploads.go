@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"berth/api"
+	"berth/cluster/uploadcopy"
 	"berth/model"
 )
 
@@ -60,11 +61,19 @@ func addUpload(ctx context.Context, v *api.View, spec *model.RunSpec, w *model.W
 	if err := spec.SetWorkDir(b.WorkDir); err != nil || b.Upload == nil {
 		return err
 	}
-	// Check that the upload exists. With each change, every node gets the list of all uploads that instances need, and
+	// Check that the upload exists. With each change, every server gets the list of all uploads that instances need, and
 	// instances with invented upload ids could make this list very long.
-	agent, err := v.Service.Cluster.Node(b.Upload.Node)
-	if err == nil {
-		_, err = agent.ReadUpload(ctx, b.Upload.ID, model.MaxUploadBytes) // beyond the end, so no data is sent
+	return uploadcopy.Check(ctx, v.Service.Cluster, b.Upload)
+}
+
+// checkCodeExists refuses a new volume for a job whose uploaded files are gone: the present volume has the only copy.
+func checkCodeExists(ctx context.Context, v *api.View, job *model.Instance) error {
+	if job.Code == nil || job.Code.ID == "" {
+		return nil
+	}
+	err := uploadcopy.Check(ctx, v.Service.Cluster, job.Code)
+	if model.CodeOf(err) == model.CodeNotFound {
+		return model.Errorf(model.CodeConflict, "no server has the uploaded files of %s any more, so the job can't start on a new volume: submit a new job from your folder", job.Name)
 	}
 	return err
 }

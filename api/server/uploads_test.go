@@ -7,6 +7,7 @@ import (
 
 	"berth/api/access"
 	"berth/model"
+	"berth/state"
 )
 
 // TestUploadsBelongToTheirUser checks that nobody can start an instance with the files of others, or with files
@@ -37,5 +38,36 @@ func TestUploadsBelongToTheirUser(t *testing.T) {
 		if run := decode[model.Run](t, r.requestAs(*user, "GET", "runs/"+inst.Run, ""), 200); (run.Spec.Upload != nil) != isShown {
 			t.Errorf("%+v is shown to the owner or another member", run.Spec.Upload)
 		}
+	}
+}
+
+// TestFreshVolumeNeedsTheCode checks that a job keeps its volume if the volume has the only copy of the uploaded files.
+func TestFreshVolumeNeedsTheCode(t *testing.T) {
+	r := newRig(t)
+	r.withAgent()
+	gone := &model.Upload{ID: model.UploaderID("a", "b", "c") + strings.Repeat("f", 64), Node: "gone"}
+	job := r.As(model.RoleClusterAdmin, "root", &state.CreateInstance{Workspace: r.View().DefaultWorkspace().ID, Name: "train", Kind: model.KindJob, Start: true,
+		Spec: model.RunSpec{Image: "demo", VolumePath: "/data", Upload: gone}, Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100, StorageMiB: 100}})
+	r.Place(job.Run)
+	r.SetPhase(job.Run, model.PhaseRunning, "running")
+	r.SetPhase(job.Run, model.PhaseFailed, model.ReasonExited)
+	wantProblem(t, r.request("POST", "instances/train/start?fresh_volume=true", ""), 409, model.CodeConflict, "no server has the uploaded files of train")
+	if r.View().Instance(job.Object).Volume == "" {
+		t.Error("the job has lost its volume")
+	}
+}
+
+// TestFailoverOfJobs checks the default of a gang, and the notice for a job that the failover time would only end.
+func TestFailoverOfJobs(t *testing.T) {
+	r := newRig(t)
+	r.putTemplate(model.Template{Name: "batch", Kind: model.KindJob, Spec: model.Spec{Image: "demo"}})
+	member := decode[model.Instance](t, r.request("POST", "instances", `{"name":"gang","template":{"name":"batch"},"members":2}`), 201)
+	if member.FailoverAfter != 120 || member.RestartPolicy.Mode != model.RestartOnLoss {
+		t.Errorf("a gang has %+v", member.Policies)
+	}
+	decode[model.Instance](t, r.request("POST", "instances", `{"name":"single","template":{"name":"batch"}}`), 201)
+	notice := r.request("PATCH", "instances/single", `{"failover_after_seconds":60}`).Header.Get(model.NoticeHeader)
+	if !strings.Contains(notice, "berth set single --restart on-loss") {
+		t.Errorf("the notice is %q", notice)
 	}
 }

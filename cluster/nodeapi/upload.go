@@ -3,12 +3,13 @@ package nodeapi
 import (
 	"context"
 
+	"berth/cluster/uploadcopy"
 	"berth/model"
 	"berth/state"
 )
 
 // ReadUpload returns bytes of a run's upload, from an offset on. An upload is the archive of a directory that a user
-// has sent for a new instance; one server stores the archive. The result is empty at the end. A node can read only the
+// has sent for a new instance; the servers store the archive. The result is empty at the end. A node can read only the
 // uploads of its own runs.
 func (s *Server) ReadUpload(ctx context.Context, runID string, offset int64) ([]byte, error) {
 	upload := s.uploadOf(s.cluster.View(), runID)
@@ -21,11 +22,7 @@ func (s *Server) ReadUpload(ctx context.Context, runID string, offset int64) ([]
 			return nil, model.Errorf(model.CodeNotFound, "this node has no run %.80q with uploaded files", runID)
 		}
 	}
-	agent, err := s.cluster.Node(upload.Node)
-	if err != nil {
-		return nil, err
-	}
-	return agent.ReadUpload(ctx, upload.ID, offset)
+	return uploadcopy.Read(ctx, s.cluster, upload, offset)
 }
 
 func (s *Server) uploadOf(view state.View, runID string) *model.Upload {

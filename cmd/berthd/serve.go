@@ -15,6 +15,7 @@ import (
 
 	"berth/cluster/connlimit"
 	"berth/cluster/gpuhistory"
+	"berth/cluster/uploadcopy"
 	"berth/state"
 )
 
@@ -84,6 +85,8 @@ func (p *components) runServices(ctx context.Context, l *listeners) error {
 		run(p.api.Run)
 		recorder := &gpuhistory.Recorder{Store: p.gpuHistory, Cluster: p.cluster.server, NodeID: p.node, Now: wallClock, Log: componentLog(p.log, "gpu-history")}
 		run(p.whenReady(recorder.Run))
+		copier := &uploadcopy.Copier{Cluster: p.cluster.server, NodeID: p.node, Log: componentLog(p.log, "uploads")}
+		run(p.whenReady(copier.Run))
 	}
 
 	control := p.api.Server(p.api.Handler())

@@ -46,6 +46,7 @@ var rules = map[string]rule{
 	"run.waiting":   runWaitsForBudget,
 
 	"run.gpu_faulty":        ofInstance(withMessage("has a faulty GPU", model.NotifyProblem)),
+	"run.volume_replaced":   ofInstance(withMessage("has a new volume", model.NotifyProblem)),
 	"run.shortage":          ofInstance(withMessage("lacks resources", model.NotifyProblem)),
 	"instance.ends_soon":    ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
 	"instance.deleted":      ofInstance(instanceDeleted),

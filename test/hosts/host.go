@@ -53,6 +53,7 @@ func (h *Host) CgroupParent() string { return "/" + h.rack.name(strconv.Itoa(h.n
 func (h *Host) runDir() string    { return filepath.Join(h.dir, "run") }
 func (h *Host) socket() string    { return filepath.Join(h.dir, "berth.sock") }
 func (h *Host) namespace() string { return h.rack.name(strconv.Itoa(h.number)) }
+func (h *Host) port() string      { return "port" + strconv.Itoa(h.number) } // of the switch
 
 // create connects the host to the switch and configures a containerd for the host alone. By
 // default all hosts would share the containerd of this machine.
@@ -257,16 +258,28 @@ func (h *Host) Resume() { h.signal(syscall.SIGCONT) }
 // Reboot kills all processes of a host with a driver, and starts berthd again with another boot id. Only the data
 // directory and the network remain.
 func (h *Host) Reboot(ctx context.Context) error {
+	h.killWithContainers()
+	if err := errors.Join(killInNamespace(h.namespace()), h.driver.boot(ctx), os.RemoveAll(h.runDir())); err != nil {
+		return fmt.Errorf("reboot %s: %w", h.Name, err)
+	}
+	return h.Start()
+}
+
+// PowerOff takes the host off the switch for good, and then kills its berthd and its containers. As after a power
+// failure, the other hosts get no last packet.
+func (h *Host) PowerOff(ctx context.Context) error {
+	_, err := runCommand(ctx, "", "ip", "-n", h.rack.name("switch"), "link", "set", h.port(), "down")
+	h.killWithContainers()
+	return err
+}
+
+func (h *Host) killWithContainers() {
 	h.Kill()
 	for _, pids := range h.Containers() {
 		for _, pid := range pids {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // fails if the process has just ended
 		}
 	}
-	if err := errors.Join(killInNamespace(h.namespace()), h.driver.boot(ctx), os.RemoveAll(h.runDir())); err != nil {
-		return fmt.Errorf("reboot %s: %w", h.Name, err)
-	}
-	return h.Start()
 }
 
 // IsPaused reports whether the host's berthd is stopped by Pause.

@@ -160,7 +160,8 @@ func instanceStartCommand(a *cli.App) *cobra.Command {
 free, the instance waits in the queue; berth instance explain shows why.
 
 --fresh-volume starts with an empty volume, for example if the old volume is lost or
-its node is unreachable. The old volume is detached; berth volume ls shows it until
+its node is unreachable. A job gets its uploaded files again.
+The old volume is detached; berth volume ls shows it until
 its storage policy deletes it.
 
 --fresh-root starts with the files of the image, for example after a broken upgrade of

@@ -69,6 +69,11 @@ when the other job is started again and succeeds.
 files in its data directory. The flags of berth set, and --retries, change its settings. Of
 an array, the failed and cancelled members run again.
 
+--failover-after moves the job when its host is lost: the job starts again elsewhere, with
+its upload but without the other files of its data directory, so keep checkpoints in a
+share. This needs no --retries, and uses up none; --retries 0 forbids every restart. Gangs
+have a failover time of 2 minutes; --failover-after 0 turns it off.
+
 With --wait or --logs, the exit code is the job's. Without a job's exit code it is 5
 if the job was denied, cancelled or never started, 6 if its node was lost or after
 --timeout, and otherwise 1. -o json lets programs distinguish these from the job's own

@@ -1,0 +1,102 @@
+package uploadcopy
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"berth/agent/uploads"
+	"berth/model"
+	"berth/state"
+	"berth/state/statetest"
+)
+
+// storeAgent is an agent with a real store of uploads.
+type storeAgent struct {
+	model.NodeService
+	store *uploads.Store
+}
+
+func (a storeAgent) ReadUpload(_ context.Context, id string, offset int64) ([]byte, error) {
+	return a.store.Read(id, offset)
+}
+
+func (a storeAgent) StoreUpload(ctx context.Context, uploader string, archive io.Reader) (model.Upload, error) {
+	id, size, err := a.store.Add(ctx, uploader, archive)
+	return model.Upload{ID: id, Size: size}, err
+}
+
+// testCluster has the servers a and b, and a job whose upload is only on a.
+type testCluster struct {
+	*statetest.Store
+	agents map[string]storeAgent
+	down   string // id of the server that isn't connected
+	upload *model.Upload
+}
+
+func (c *testCluster) Node(id string) (model.NodeService, error) {
+	if id == c.down {
+		return nil, model.Errorf(model.CodeUnavailable, "it isn't connected")
+	}
+	return c.agents[id], nil
+}
+
+var (
+	now     = time.Unix(1, 0)
+	system  = state.Caller{Role: model.RoleSystem}
+	archive = bytes.Repeat([]byte("archive"), model.MaxUploadChunk/3)
+)
+
+func newCluster(t *testing.T) *testCluster {
+	c := &testCluster{Store: statetest.New(), agents: map[string]storeAgent{}}
+	c.MustPropose(t, &state.InitCluster{ID: "c", Name: "test", Workspace: "ws"}, system, now)
+	for _, id := range []string{"a", "b"} {
+		report := model.Report{Node: id, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Facts: &model.NodeFacts{Name: "host-" + id, BootID: "boot"}}
+		c.MustPropose(t, &state.Report{Report: report}, statetest.Node(id), now)
+		store, err := uploads.Open(t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.agents[id] = storeAgent{store: store}
+	}
+	upload, err := c.agents["a"].StoreUpload(t.Context(), model.UploaderID("ws", "ws", "root"), bytes.NewReader(archive))
+	if err != nil {
+		t.Fatal(err)
+	}
+	upload.Node, c.upload = "a", &upload
+	c.MustPropose(t, &state.CreateInstance{ID: "i", Run: "r", Workspace: "ws", Name: "job", Kind: model.KindJob, Start: true,
+		Spec: model.RunSpec{Image: "demo", Upload: c.upload}, Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100, StorageMiB: 100}}, statetest.Admin("root"), now)
+	return c
+}
+
+// A copy that has failed is repeated later, and serves readers after the loss of the first server.
+func TestCopyOutlivesFirstServer(t *testing.T) {
+	c := newCluster(t)
+	copier := &Copier{Cluster: c, NodeID: "b", Log: slog.New(slog.DiscardHandler)}
+	c.down = "a"
+	copier.copyMissing(t.Context(), c.View(), now)
+	c.down = ""
+	copier.copyMissing(t.Context(), c.View(), now.Add(model.MaxRestartDelay))
+	c.down = "a"
+	if data, err := io.ReadAll(&reader{ctx: t.Context(), cluster: c, upload: c.upload}); err != nil || !bytes.Equal(data, archive) {
+		t.Errorf("read %d of %d bytes: %v", len(data), len(archive), err)
+	}
+}
+
+// Without a copy, a reader learns which server is missing. After a fence, there is nothing to wait for.
+func TestOnlyCopyIsLost(t *testing.T) {
+	c := newCluster(t)
+	c.down = "a"
+	if err := Check(t.Context(), c, c.upload); model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "host-a") {
+		t.Errorf("before the fence: %v", err)
+	}
+	c.MustPropose(t, &state.SetReachable{Node: "a"}, system, now)
+	c.MustPropose(t, &state.FenceNode{Node: "a"}, statetest.Admin("root"), now)
+	if err := Check(t.Context(), c, c.upload); model.CodeOf(err) != model.CodeNotFound {
+		t.Errorf("after the fence: %v", err)
+	}
+}
