@@ -471,7 +471,7 @@ func (i *Instance) JobStatus() string {
 	switch {
 	case i.Kind != KindJob || i.Status != StatusStopped || i.Run == "" && i.JobArray == nil && i.Array == "":
 		return string(i.Status)
-	case i.Reason == ReasonExited:
+	case i.Reason == ReasonExited, i.Reason == ReasonLauncherEnded:
 		return JobSucceeded
 	}
 	return JobCancelled

@@ -54,7 +54,13 @@ type Assignment struct {
 type AssignedGang struct {
 	Rank    int              `json:"rank"`    // of the assigned run
 	Members []AssignedMember `json:"members"` // by rank, including the assigned run
+	// HasLauncher is Gang.HasLauncher.
+	HasLauncher bool `json:"launcher,omitempty"`
 }
+
+// GangSecretKey is the key in Assignment.Secrets of the secret that the members of a gang share. No variable has a name
+// with a blank.
+const GangSecretKey = "gang ssh" // #nosec G101 -- a name
 
 // AssignedMember says where a member of a gang runs.
 type AssignedMember struct {

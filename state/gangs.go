@@ -21,6 +21,8 @@ type CreateGang struct {
 	// members' names: NAME-0, NAME-1 and so on.
 	Job     CreateInstance `cbor:"1,keyasint"`
 	Members []GangMember   `cbor:"2,keyasint"` // in the order of their ranks
+	// HasLauncher makes member 0 the only member that runs the command.
+	HasLauncher bool `cbor:"340,keyasint,omitempty"`
 }
 
 // GangMember has the ids for a new member and its first run.
@@ -46,7 +48,7 @@ func (c *CreateGang) apply(t *entryTx) error {
 	for rank, m := range c.Members {
 		job := c.Job
 		job.ID, job.Run, job.Name = m.ID, m.Run, fmt.Sprintf("%s-%d", c.Job.Name, rank)
-		in := model.Gang{Group: c.Members[0].ID, Rank: rank, Size: size}
+		in := model.Gang{Group: c.Members[0].ID, Rank: rank, Size: size, HasLauncher: c.HasLauncher}
 		env := model.Spec{Env: in.Env()}
 		model.Overlay(&env, &model.Spec{Env: c.Job.Spec.Env})
 		job.Spec.Env = env.Env
@@ -194,6 +196,12 @@ func endsGang(run *model.Run) bool {
 	return run.Desired == model.RunDesiredStopped || run.Phase == model.PhaseStopping
 }
 
+// stopsOtherMembers reports whether the other members of a run's gang must stop: they can't go on, or their launcher has
+// succeeded.
+func stopsOtherMembers(run *model.Run) bool {
+	return endsGang(run) || run.HasLauncher && run.Rank == 0 && run.Phase == model.PhaseSucceeded
+}
+
 // stopGangs stops the other members of each gang that this entry has ended. It is called after
 // the command, whose own reasons for stopping a run have precedence.
 func (t instanceRules) stopGangs() {
@@ -210,6 +218,8 @@ func (t instanceRules) stopGangs() {
 			case r.Attempt != run.Attempt || endsGang(r) || r.Phase.IsTerminal():
 			case r.Phase == model.PhasePending: // all members were waiting, so they get the same reason
 				t.runs.end(r, run.Phase, run.Reason, run.Message)
+			case run.Phase == model.PhaseSucceeded:
+				t.runs.stop(r, model.ReasonLauncherEnded, "the command in member 0 of its gang has succeeded")
 			default:
 				t.runs.stop(r, model.ReasonGangMemberEnded, fmt.Sprintf("it can't go on without member %d of its gang, which %s: %s", run.Rank, how, run.Message))
 			}

@@ -25,6 +25,7 @@ var invariantsAll = func() []invariant {
 		{runsOfInstances, []string{i, r}}, {concurrencyHolds, []string{r}}, {namesUnique, []string{w, i}}, {timeForward, nil},
 		{volumesAttached, []string{v, i, r}}, {volumesFit, []string{v, r}}, {volumesKept, []string{v}}, {restartsWait, []string{r}}, {gangsWhole, []string{i, r}},
 		{dependenciesHold, []string{i, r}}, {gangNetworksApart, []string{r}},
+		{launchersEndGangs, []string{i, r}},
 		{moneyBalances, append(money, r)}, {metersComplete, []string{r, billing.Meters.Name, runCounts.Name}}, {budgetsHold, money}, {leasesForward, []string{billing.Meters.Name}},
 		{plansHold, nil}, {admissionHolds, nil}, {monthsHold, nil}, {killSwitchStops, nil}, {timesKept, nil}, {waitsBounded, nil}, {preemptionsHold, []string{r}}, {evictionsHold, []string{r}}, {gpuFailuresFree, []string{r}}, {suspensionsHold, []string{d, n}}, {slicesKept, []string{d}}, {externalsHold, nil},
 		{membersKept, nil}, {ownersStay, []string{members.Name}}, {projectsHold, []string{projects.Name, i, r}}, {sshKeysHold, []string{authorizedKeys.Name, workspaces.Name}}, {secretsHold, []string{secrets.Name, i, workspaces.Name}}, {ordersHold, nil}, {placesOpen, nil}, {tokensSpent, nil}, {keysKeep, []string{keys.Name}}, {auditGrows, []string{audits.Name}}, {readersDecided, []string{events.Name}},

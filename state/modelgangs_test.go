@@ -32,6 +32,11 @@ func (m *modelRun) gangs(t *rapid.T) {
 		}
 	}
 	m.do(t, cmd, m.caller(t, model.RoleSystem))
+	if all := m.view().Gang(group); len(all) > 0 && all[0].HasLauncher && all[0].Phase.IsActive() && rapid.Bool().Draw(t, "launcher succeeds") {
+		m.report(t, all[0].Node, func(r *model.Report) {
+			r.Runs = []model.RunReport{{Run: all[0].ID, Epoch: all[0].Epoch, Phase: model.PhaseSucceeded}}
+		})
+	}
 }
 
 func (m *modelRun) makeGang(t *rapid.T) {
@@ -44,6 +49,7 @@ func (m *modelRun) makeGang(t *rapid.T) {
 	if rapid.Bool().Draw(t, "volume") {
 		c.Job.Spec.VolumePath, c.Job.Spec.Upload, c.Job.FailoverAfter = "/home", sampleUpload, one(t, []int{0, model.GangFailoverAfter}, "failover")
 	}
+	c.HasLauncher = rapid.Bool().Draw(t, "launcher")
 	for range within(t, 1, 3, "members") {
 		c.Members = append(c.Members, GangMember{ID: m.newID(t, "i", m.instanceIDs()), Run: m.newID(t, "r", m.runIDs())})
 	}
@@ -59,6 +65,7 @@ func (p paths) noteGang(old, r *model.Run) {
 		p.count(old.Phase == model.PhasePending && r.Phase == model.PhaseAssigned, "gang placed")
 		p.count(r.Phase == model.PhasePending && strings.Contains(r.Message, "start together") && r.Message != old.Message, "gang kept whole")
 		p.count(r.StopReason == model.ReasonGangMemberEnded && old.StopReason == "", "gang stopped for a member")
+		p.count(r.StopReason == model.ReasonLauncherEnded && old.StopReason == "", "gang stopped for its launcher")
 	}
 }
 
@@ -80,6 +87,28 @@ func gangsWhole(_, v View, _ Command) error {
 			return fmt.Errorf("gang %s: some of its %d members wait, others don't: %v", group, first.Size, phasesOf(all))
 		case slices.ContainsFunc(all, works) && !every(all, well):
 			return fmt.Errorf("gang %s: some of its members work on, others have ended or are stopped: %v", group, phasesOf(all))
+		}
+	}
+	return nil
+}
+
+// launchersEndGangs: no member works on after its launcher has ended. Only the success of a launcher stops a member
+// with the reason launcher_ended, and such a member succeeds.
+func launchersEndGangs(_, v View, _ Command) error {
+	for r := range v.AllRuns() {
+		isDone := r.StopReason == model.ReasonLauncherEnded
+		if isDone && (!r.ServesLauncher() || r.Phase.IsTerminal() && r.Phase != model.PhaseSucceeded) {
+			return fmt.Errorf("run %s (%+v) was stopped for a launcher, and is %s", r.ID, r.Gang, r.Phase)
+		}
+		if !r.ServesLauncher() || !r.Phase.IsActive() {
+			continue
+		}
+		members := v.Gang(r.Group)
+		if len(members) == 0 || members[0].Rank != 0 { // the launcher is deleted
+			continue
+		}
+		if l := members[0]; l.Phase.IsTerminal() && !endsGang(r) || isDone && l.Phase != model.PhaseSucceeded {
+			return fmt.Errorf("run %s is %s, wanted %s (%s), and its launcher is %s", r.ID, r.Phase, r.Desired, r.StopReason, l.Phase)
 		}
 	}
 	return nil

@@ -29,7 +29,7 @@ var wanted = []string{
 	"denied external forgotten", "step allowed", "step denied by a budget", "step ended above its estimate", "step with too high a cost", "reservation of a step expired", "run ended with open steps", "unpaid time", "restarted", "failover granted", "max duration reached", "answered again", "key reused",
 	"dependencies met", "dependency failed", "dependency failed up a chain", "failed dependency started again",
 	"array ended", "array ended by its budget", "array started again", "array deleted",
-	"gang placed", "gang kept whole", "gang renewed", "gang stopped for a member", "gang started again",
+	"gang placed", "gang kept whole", "gang renewed", "gang stopped for a member", "gang stopped for its launcher", "gang started again",
 	"node drained with runs", "replaced after a drain", "preempted", "waits anew after a preemption", "evicted from a GPU", "replaced after the failure of a GPU", "node fenced with runs", "node fenced and heard again", "node removed", "host joined anew",
 	"data lost with its node", "quarantined container ended", "token refused",
 	"became guaranteed", "warned about lent GPUs", "keeps lent GPUs after a warning", "gave GPUs back", "waits anew after giving GPUs back",

@@ -206,6 +206,9 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	if m := billing.Meters.Get(t, run.ID); m != nil && m.DenialCode != "" && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
 		reason, message = string(m.DenialCode), "the paid time is over: "+m.DenialMessage
 	}
+	if run.StopReason == model.ReasonLauncherEnded { // the work of the gang is done, however the container ends
+		phase, reason, message = model.PhaseSucceeded, run.StopReason, run.StopMessage
+	}
 	n.Blockers = nil
 	t.books().Close(&n, lived)
 	t.instances.addPastCost(n.Instance, n.Cost)
@@ -241,7 +244,7 @@ func (t runRules) put(run *model.Run) {
 	if run.Phase.IsTerminal() && !run.Unreleased {
 		run.Members = nil
 	}
-	if run.Group != "" && endsGang(run) && !endsGang(runs.Get(t, "id", run.ID)) {
+	if run.Group != "" && stopsOtherMembers(run) && !stopsOtherMembers(runs.Get(t, "id", run.ID)) {
 		t.gangEndingRuns = append(t.gangEndingRuns, run.ID)
 	}
 	runs.Put(t, run)

@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 
 	"berth/model"
+	"berth/runtime"
 )
 
 // Files in NoticeDir that list the members of a gang.
@@ -66,7 +68,7 @@ func frameworkEnv(a *model.Assignment) map[string]string {
 		"PDSH_RCMD_TYPE":                 "ssh",
 	}
 	// LOCAL_RANK tells Lightning, accelerate and DeepSpeed that all processes are started and numbered already.
-	if slotsOf(a) == 1 {
+	if slotsOf(a) == 1 && !a.Gang.HasLauncher {
 		maps.Copy(env, map[string]string{"LOCAL_RANK": "0", "LOCAL_WORLD_SIZE": "1"})
 	}
 	return env
@@ -78,5 +80,34 @@ func gangEnv(a *model.Assignment) map[string]string {
 	for _, m := range a.Gang.Members {
 		names = append(names, m.Name)
 	}
-	return map[string]string{"BERTH_HOSTS": strings.Join(names, " "), "BERTH_HOSTFILE": path.Join(NoticeDir, hostFileName)}
+	return map[string]string{
+		"BERTH_HOSTS":       strings.Join(names, " "),
+		"BERTH_HOSTFILE":    path.Join(NoticeDir, hostFileName),
+		"BERTH_GANG_SECRET": a.Secrets[model.GangSecretKey].Reveal(), // berth-helper removes the variable before the command starts
+	}
+}
+
+// setGangCommand lets berth-helper set up SSH between the members before the command starts. In a gang with a launcher,
+// the other members run neither the command nor the entrypoint of the image.
+func setGangCommand(spec *runtime.Spec, a *model.Assignment) {
+	spec.Prelude = []string{"gang", "--port", sshPortOf(a)}
+	switch {
+	case !a.Gang.HasLauncher:
+	case a.Gang.Rank == 0:
+		spec.Prelude = append(spec.Prelude, "--launcher")
+	default:
+		note := "this member serves SSH until the command in " + a.Gang.Members[0].Name + " has ended"
+		spec.Entrypoint, spec.Args, spec.Init = []string{runtime.HelperPath}, []string{"pause", note}, new(true)
+	}
+}
+
+// sshPortOf returns the port for SSH between the members of a gang: 22, or the next number that isn't a port of the run.
+// So an SSH server of the image can keep its port, and no published port leads to the server for the members.
+func sshPortOf(a *model.Assignment) string {
+	for port := 22; ; port++ {
+		number := strconv.Itoa(port)
+		if !slices.ContainsFunc(a.Spec.Ports, func(p model.Port) bool { return strings.TrimLeft(p.Number, "+0") == number }) {
+			return number
+		}
+	}
 }

@@ -2,6 +2,7 @@ package containerspec
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -61,5 +62,32 @@ func TestGangFiles(t *testing.T) {
 	}
 	if got := GangFiles(&model.Assignment{}); len(got) > 0 {
 		t.Errorf("a run without a gang has the files %q", got)
+	}
+}
+
+func TestGangCommands(t *testing.T) {
+	for _, c := range []struct {
+		rank        int
+		hasLauncher bool
+		ports       []model.Port
+		want        string
+	}{
+		{rank: 1, want: "gang --port 22 entry train"},
+		{rank: 1, ports: []model.Port{{Number: "23"}, {Number: "22"}}, want: "gang --port 24 entry train"},
+		{rank: 0, hasLauncher: true, want: "gang --port 22 --launcher entry train"},
+		{rank: 1, hasLauncher: true, want: "gang --port 22 /.berth/helper pause this member serves SSH until the command in train-0 has ended"},
+	} {
+		a := member(c.rank, 1)
+		a.Gang.HasLauncher, a.Spec.Ports, a.Spec.Entrypoint, a.Spec.Command = c.hasLauncher, c.ports, []string{"entry"}, []string{"train"}
+		spec := New("c", "image", "", a, &Resources{})
+		if got := strings.Join(slices.Concat(spec.Prelude, spec.Entrypoint, spec.Args), " "); got != c.want {
+			t.Errorf("%+v: the container runs %q", c, got)
+		}
+		if c.hasLauncher { // the launcher numbers the processes
+			wantEnv(t, a, map[string]string{"LOCAL_RANK": ""})
+		}
+	}
+	if spec := New("c", "image", "", &model.Assignment{}, &Resources{}); spec.Prelude != nil {
+		t.Errorf("a run without a gang has the prelude %q", spec.Prelude)
 	}
 }

@@ -58,6 +58,9 @@ func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *mo
 	if answer, err := replayedInstance(ctx, v, requested); answer != nil || err != nil {
 		return answer, err
 	}
+	if b.HasLauncher && b.Members == 0 {
+		return nil, model.InvalidField("launcher", "only a gang has a launcher: set members, or leave out launcher")
+	}
 	w, err := v.FindWorkspace(cmp.Or(b.Workspace, workspaceRef))
 	if err != nil {
 		return nil, err
@@ -69,14 +72,14 @@ func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *mo
 	if b.DryRun {
 		return planInstance(v, w, cmd, b.Members)
 	}
-	return proposeInstance(ctx, v, cmd, b.Members)
+	return proposeInstance(ctx, v, cmd, b.Members, b.HasLauncher)
 }
 
 // proposeInstance creates an instance, or a gang if members isn't 0.
-func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance, members int) (*model.Instance, error) {
+func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance, members int, hasLauncher bool) (*model.Instance, error) {
 	var proposed state.Command = cmd
 	if members != 0 {
-		proposed = &state.CreateGang{Job: *cmd, Members: slices.Repeat([]state.GangMember{{}}, members)}
+		proposed = &state.CreateGang{Job: *cmd, Members: slices.Repeat([]state.GangMember{{}}, members), HasLauncher: hasLauncher}
 	}
 	res, err := v.Propose(ctx, proposed)
 	if err != nil {
@@ -263,7 +266,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 		return nil, err
 	}
 	cmd.Spec.ImageDigest = cmp.Or(digest, cmd.Spec.ImageDigest)
-	return proposeInstance(ctx, v, cmd, job.Size)
+	return proposeInstance(ctx, v, cmd, job.Size, job.HasLauncher)
 }
 
 // checkRepeatable refuses a job whose code is gone, and a colleague's job with secrets or SSH keys. The new job would get

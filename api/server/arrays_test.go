@@ -156,8 +156,12 @@ func TestWhatAgainLeavesBehind(t *testing.T) {
 		t.Errorf("the copy of a job with a granted priority is %+v", got)
 	}
 
-	submit("gang", `"members":2,"env":[{"name":"WORLD_SIZE","value":"16"}]`)
+	submit("gang", `"members":2,"launcher":true,"env":[{"name":"WORLD_SIZE","value":"16"}]`)
 	first := again("gang-1", "{}")
+	if !first.HasLauncher {
+		t.Error("the new gang has no launcher")
+	}
+	wantProblem(t, r.request("POST", "instances", `{"name":"alone","template":{"name":"job"},"launcher":true}`), 422, model.CodeInvalid, "only a gang has a launcher")
 	for rank := range 2 {
 		member, env := r.View().InstanceByName(first.Workspace, fmt.Sprint("gang-again-", rank)), map[string]string{}
 		for _, v := range member.Spec.Env {

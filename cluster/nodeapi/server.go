@@ -29,6 +29,8 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd state.Command, caller state.Caller) (state.Result, error)
 	// Open decrypts a secret.
 	Open(secret model.SealedSecret) (model.Secret, error)
+	// DeriveKey returns a secret key for a purpose. All servers return the same key.
+	DeriveKey(purpose string) []byte
 	// Node returns the agent of a node.
 	Node(id string) (model.NodeService, error)
 	// Heartbeat passes a heartbeat to the leader.
@@ -186,6 +188,9 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 			a.AuthorizedKeys = append(a.AuthorizedKeys, keys.Keys[i].AuthorizedLine(keys.Keys[i].PublicKey))
 		}
 	}
+	if run.ServesLauncher() { // the probe is for the command, which runs only in the launcher
+		a.Spec.Probe = nil
+	}
 	a.IsIdle, a.Shortage = run.IdleWarning != nil, run.Shortage()
 	a.Warnings = run.Warnings()
 	if v := view.Volume(run.Volume); v != nil {
@@ -203,7 +208,9 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	if !canStart(run) {
 		return a, nil
 	}
-	return a, cmp.Or(s.openSecrets(&a, inst, view), s.openLogin(&a, view))
+	err := cmp.Or(s.openSecrets(&a, inst, view), s.openLogin(&a, view))
+	s.addGangSecret(&a, run)
+	return a, err
 }
 
 // assignedGang returns what the node of a run learns about the other members; nil: the run has no network of a gang.
@@ -211,7 +218,7 @@ func assignedGang(run *model.Run) *model.AssignedGang {
 	if len(run.Members) == 0 {
 		return nil
 	}
-	gang := &model.AssignedGang{Rank: run.Rank}
+	gang := &model.AssignedGang{Rank: run.Rank, HasLauncher: run.HasLauncher}
 	for _, m := range run.Members {
 		gang.Members = append(gang.Members, model.AssignedMember{Name: m.Name, Node: m.NodeName, Address: m.Address, VNI: m.VNI})
 	}

@@ -101,6 +101,8 @@ func (c *fakeCluster) Open(s model.SealedSecret) (model.Secret, error) {
 	return model.NewSecret(string(s.Ciphertext)), nil
 }
 
+func (c *fakeCluster) DeriveKey(purpose string) []byte { return []byte("key for " + purpose) }
+
 func (c *fakeCluster) Heartbeat(_ context.Context, heartbeat model.Heartbeat) error {
 	c.heartbeats = append(c.heartbeats, heartbeat)
 	return nil

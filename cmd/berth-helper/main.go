@@ -2,6 +2,7 @@
 // inside containers:
 //
 //   - init: PID 1 of a container
+//   - gang: prepares a member of a gang for SSH, then becomes its PID 1
 //   - log: writes the container's output; containerd's shim starts it
 //   - guard: ends runs at their deadline (package guard)
 //   - pause, list, tar-out, tar-in, sshd, ssh: tools for images that lack them
@@ -25,8 +26,11 @@ var version = "dev"
 const usage = `usage:
   berth-helper init [--stop-signal NUMBER] -- COMMAND [ARGUMENT...]
                                                run a command as PID 1
+  berth-helper gang --port N [--launcher] -- COMMAND [ARGUMENT...]
+                                               set up SSH between the members of a gang, then
+                                               become the command; a launcher waits for all members
   berth-helper log MAXBYTES:FILE               write fd 3 and fd 4 to a file of bounded size
-  berth-helper pause                           wait for TERM or INT
+  berth-helper pause [NOTE]                    wait for TERM or INT
   berth-helper sh [ARGUMENT...]                run bash, or sh if there is no bash
   berth-helper user USER[:GROUP]               describe a user as JSON
   berth-helper diagnose CODE COMMAND...        say why a command has ended with an exit code
@@ -35,6 +39,7 @@ const usage = `usage:
   berth-helper tar-in DIR                      unpack a tar from stdin in a directory
   berth-helper sshd --port N --dir DIR         serve SSH for the keys in $BERTH_SSH_KEY and in the
                                                file $BERTH_AUTHORIZED_KEYS
+  berth-helper sshd --gang                     serve SSH to the members of a gang on the socket fd 3
   berth-helper ssh                             serve SSH to one client on stdin and stdout
   berth-helper terminal NAME [COMMAND...]      show a kept terminal, which starts with the command;
                                                without a command: end the terminal
@@ -52,10 +57,16 @@ func run(args []string) int {
 		if stop, command, ok := parseInit(args[1:]); ok {
 			return runInit(stop, command)
 		}
+	case len(args) > 1 && args[0] == "gang":
+		if g, ok := parseGang(args[1:]); ok {
+			return runGang(g)
+		}
 	case len(args) == 2 && args[0] == "log":
 		return runLog(args[1])
 	case len(args) == 1 && args[0] == "pause":
-		return runPause()
+		return runPause("waiting for SIGTERM")
+	case len(args) == 2 && args[0] == "pause":
+		return runPause(args[1])
 	case len(args) > 0 && args[0] == "sh":
 		return runShell(args[1:])
 	case len(args) == 2 && args[0] == "user":
@@ -73,6 +84,8 @@ func run(args []string) int {
 		return exitCodeOf(runTarIn(args[1], os.Stdin))
 	case len(args) == 5 && args[0] == "sshd" && args[1] == "--port" && args[3] == "--dir":
 		return runSSHD(args[2], args[4])
+	case len(args) == 2 && args[0] == "sshd" && args[1] == "--gang":
+		return exitCodeOf(runGangServer())
 	case len(args) == 1 && args[0] == "ssh":
 		return exitCodeOf(runSSH(&stdioConn{Reader: os.Stdin, Writer: os.Stdout}))
 	case len(args) == 2 && args[0] == "terminal":

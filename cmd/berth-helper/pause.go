@@ -8,12 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// runPause waits for SIGTERM or SIGINT, so that a container without another program keeps running.
-// As PID 1, runPause also reaps orphaned processes.
-func runPause() int {
+// runPause prints a note and waits for SIGTERM or SIGINT, so that a container without another program keeps
+// running. As PID 1, runPause also reaps orphaned processes.
+func runPause(note string) int {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, unix.SIGTERM, unix.SIGINT, unix.SIGCHLD)
-	fmt.Println("berth: waiting for SIGTERM")
+	fmt.Println("berth:", note)
 	for <-signals == unix.SIGCHLD {
 		reap(func(int, unix.WaitStatus) {})
 	}

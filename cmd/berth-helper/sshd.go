@@ -43,10 +43,7 @@ func runSSHD(port, dir string) int {
 	if err != nil {
 		return exitCodeOf(err)
 	}
-	// -1 selects the kernel's defaults for keep-alives, as in OpenSSH, so that a terminal survives hours without a
-	// network.
-	socket := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: -1, Interval: -1, Count: -1}}
-	listener, err := socket.Listen(context.Background(), "tcp", net.JoinHostPort("", port))
+	listener, err := listenForSSH(port)
 	if err != nil {
 		return exitCodeOf(err)
 	}
@@ -60,6 +57,13 @@ func runSSHD(port, dir string) int {
 	}
 	server.serve(ctx, listener)
 	return 0
+}
+
+func listenForSSH(port string) (net.Listener, error) {
+	// -1 selects the kernel's defaults for keep-alives, as in OpenSSH, so that a terminal survives hours without a
+	// network.
+	socket := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: -1, Interval: -1, Count: -1}}
+	return socket.Listen(context.Background(), "tcp", net.JoinHostPort("", port))
 }
 
 type sshServer struct {

@@ -50,6 +50,12 @@ func hasOwnInit(spec runtime.Spec, command []string) bool {
 	return slices.Contains(inits, command[0])
 }
 
+// isHelperPID1 reports whether PID 1 of the container is berth-helper, after the prelude.
+func isHelperPID1(spec runtime.Spec, image ocispec.ImageConfig) bool {
+	command := commandOf(spec, image)
+	return !hasOwnInit(spec, command) || command[0] == runtime.HelperPath
+}
+
 // stopSignalOf returns the STOPSIGNAL of an image. An invalid signal counts as SIGTERM.
 func stopSignalOf(image ocispec.ImageConfig) unix.Signal {
 	stop, err := signal.ParseSignal(cmp.Or(image.StopSignal, "TERM"))
@@ -92,12 +98,20 @@ func withoutSimpleInit(command []string) []string {
 	return command[program:]
 }
 
+// addPrelude puts berth-helper with the arguments of runtime.Spec.Prelude before the arguments of the first process.
+func addPrelude(p *specs.Process, prelude []string) {
+	if len(prelude) > 0 {
+		p.Args = slices.Concat([]string{runtime.HelperPath}, prelude, []string{"--"}, p.Args)
+	}
+}
+
 // allowInit lets berth-helper signal the processes of all users in the container, such as processes that sudo has
-// started, and link the libraries of the GPU driver into a directory of root. For that, allowInit adds ambient
-// capabilities if the container's user isn't root. berth-helper doesn't pass them on to the container's command.
-func allowInit(p *specs.Process) {
+// started, and write to directories of root: links to the libraries of the GPU driver, and the files of a prelude. For
+// that, allowInit adds ambient capabilities if the container's user isn't root. berth-helper doesn't pass them on to the
+// container's command.
+func allowInit(p *specs.Process, hasPrelude bool) {
 	isInit := len(p.Args) > 1 && p.Args[0] == runtime.HelperPath && p.Args[1] == "init"
-	if p.User.UID != 0 && isInit {
+	if p.User.UID != 0 && (isInit || hasPrelude) {
 		needed := []string{"CAP_KILL", "CAP_DAC_OVERRIDE"}
 		p.Capabilities.Inheritable, p.Capabilities.Ambient = needed, needed
 	}

@@ -69,7 +69,7 @@ func TestLimitsOfCommands(t *testing.T) {
 		}
 	}
 	p := &specs.Process{Args: []string{runtime.HelperPath}, User: specs.User{UID: 1}, Capabilities: &specs.LinuxCapabilities{}}
-	if allowInit(p); len(p.Capabilities.Ambient) > 0 {
+	if allowInit(p, false); len(p.Capabilities.Ambient) > 0 {
 		t.Errorf("a process that isn't the init gets %s", p.Capabilities.Ambient)
 	}
 }

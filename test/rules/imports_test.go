@@ -61,7 +61,7 @@ var importMap = map[string][]string{
 	"cluster/leader":      {"runtime/durablefile", "model", "runtime/process", "gpu", "state", "scheduler"},
 	"agent":               {"runtime/jobmetrics", "agent/results", "runtime/crilog", "model", "runtime/process", "runtime/oci", "gpu", "runtime/listing", "runtime", "runtime/tenantfiles", "agent/checkpoint", "agent/containerspec", "agent/devices", "agent/filecontainer", "agent/gc", "agent/guard", "agent/hostcheck", "agent/images", "agent/locks", "agent/readings", "agent/redact", "agent/reports", "agent/retry", "agent/runio", "agent/shortage", "agent/uploads", "agent/verifier"},
 	"agent/checkpoint":    {"runtime/durablefile", "model", "gpu"},
-	"agent/containerspec": {"model", "gpu", "runtime"},
+	"agent/containerspec": {"model", "gpu", "runtime", "runtime/process"},
 	"agent/devices":       {"model", "gpu", "runtime", "agent/checkpoint", "agent/readings", "agent/reports", "agent/retry", "agent/verifier"},
 	"agent/filecontainer": {"model", "runtime/process", "runtime", "agent/containerspec", "agent/locks", "agent/retry"},
 	"agent/gc":            {"model", "runtime/oci", "runtime", "runtime/tenantfiles", "agent/containerspec", "agent/guard", "agent/locks", "agent/retry"},

@@ -18,11 +18,12 @@ import (
 // submitFlags are createFlags with the flags of job submit.
 type submitFlags struct {
 	createFlags
-	retries int
-	members int // size of a gang: jobs that start and end together
-	array   arrayFlags
-	again   bool
-	wait    jobWaitFlags
+	retries     int
+	members     int // size of a gang: jobs that start and end together
+	hasLauncher bool
+	array       arrayFlags
+	again       bool
+	wait        jobWaitFlags
 	// askFirst asks the user for confirmation before files are uploaded and the job is created; nil: no confirmation.
 	askFirst func(*model.CreateInstanceRequest) error
 }
@@ -58,6 +59,10 @@ and stop together when one fails or is stopped. Each job finds its number in
 $BERTH_RANK (from 0; also $RANK) and the number of jobs in $BERTH_SIZE (also
 $WORLD_SIZE). --retries restarts all members. --wait and --logs follow NAME-0.
 
+torchrun and accelerate find the other members without flags, and ssh NAME-1 works in
+each member. With --launcher, only NAME-0 runs the command, such as mpirun or deepspeed;
+the other members serve SSH, and end with NAME-0.
+
 --after JOB lets the job wait until another job of the workspace has succeeded, with its
 retries; JOB:any accepts any end. The cluster does the waiting, so your machine may be
 off. If the other job fails, this job says that it can never start, and starts by itself
@@ -81,6 +86,7 @@ exit codes.`,
 		Example: `  berth job submit train --gpus 1 --wait -- python train.py --epochs 3
   berth job submit nightly -t job --var command='./eval.sh | tee $BERTH_RESULTS/out' --retries 3 --max-duration 2h
   berth job submit train --members 4 --gpus 8 --retries 3 -- python train.py
+  berth job submit tune --members 4 --gpus 8 --launcher -- deepspeed train.py
   berth job submit eval --after train --gpus 1 -- python eval.py
   berth job submit sweep --array 0-99%10 --gpus 1 --budget 50 -- python train.py --seed {index}
   berth job submit grid --sweep lr=0.1,0.01 --sweep bs=32,64 -- python train.py --lr {lr} --bs {bs}
@@ -105,6 +111,7 @@ func (s *submitFlags) addJobFlags(c *cobra.Command) {
 	s.addSharedFlags(c)
 	f.IntVar(&s.retries, "retries", 0, "maximum number of restarts in a row after a failure (default: the template's)")
 	f.IntVar(&s.members, "members", 0, "create a gang of this many jobs (2 to 64), NAME-0, NAME-1, …, which start together")
+	f.BoolVar(&s.hasLauncher, "launcher", false, "with --members: run the command only in NAME-0, which reaches the other members by ssh")
 	s.array.addFlags(c)
 	s.wait.addFlags(c)
 	f.BoolVarP(&s.wait.logs, "logs", "f", false, "wait, and show the job's output")
@@ -193,7 +200,11 @@ func (s *submitFlags) checkCommandLine(a *cli.App, c *cobra.Command, args, comma
 }
 
 func (s *submitFlags) mergeMembers(c *cobra.Command) error {
+	s.request.HasLauncher = s.request.HasLauncher || s.hasLauncher
 	if !c.Flags().Changed("members") {
+		if s.hasLauncher && s.request.Members == 0 {
+			return cli.Usagef("--launcher needs --members N: only a gang has a launcher")
+		}
 		return nil
 	}
 	if s.members < model.MinGangSize || s.members > model.MaxGangSize {

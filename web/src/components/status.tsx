@@ -7,7 +7,7 @@ import { State, type StateKind } from "./parts";
 /** Returns the status as the command line shows it: a stopped job has succeeded or was cancelled. */
 export function statusOf({ kind, status, run, reason, job_array, array }: Instance): string {
   if (kind !== "job" || status !== "STOPPED" || !(run || job_array || array)) return status;
-  return reason === "exited" ? "SUCCEEDED" : "CANCELLED";
+  return reason === "exited" || reason === "launcher_ended" ? "SUCCEEDED" : "CANCELLED";
 }
 
 /** Whether the reason of an end is a budget. */
