@@ -178,7 +178,6 @@ func wantOneAddress(t *testing.T, a runtime.Attachment) {
 func TestGangOnOneHost(t *testing.T) {
 	n := newNetworks(t, nil)
 	old, members := newGang("train", 1, "127.0.0.1", "127.0.0.1"), newGang("train", 3, "127.0.0.1", "127.0.0.1")
-	old[0].Host, old[1].Host = netip.Addr{}, netip.Addr{} // a node that has reported no address
 	stopping := attachMember(t, n, memberSpec(old, 1))
 	first := attachMember(t, n, memberSpec(members, 0))
 	if silent, err := n.PingGang(t.Context(), "vni3", 0); !slices.Equal(silent, []int{1}) || err != nil || hasLinks(stopping.NetNS, "member0") {
@@ -202,6 +201,7 @@ func TestGangOnOneHost(t *testing.T) {
 	}
 	// A container of an older berthd gets its gang with the next Attach.
 	attach(t, n, "vni2")
+	old[0].Host, old[1].Host = netip.Addr{}, netip.Addr{} // a node that has reported no address
 	if a := attachMember(t, n, memberSpec(old, 1)); !hasAddress(a.NetNS, runtime.MemberAddress(1)) {
 		t.Error("the member has kept the network without a gang")
 	}
