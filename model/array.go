@@ -420,15 +420,24 @@ func (i *Instance) validateArray() error {
 	return spec.validateTexts()
 }
 
-// NoContainerError returns the error that an array has no container. The error suggests the command, with the name of
-// the first member in place of %s.
+// NoContainerError returns the error that an array or a gang has no container. The error suggests the command, with the
+// name of the first member in place of %s.
 func (i *Instance) NoContainerError(command string) error {
-	return Errorf(CodeConflict, "%s is an array, and each member has its own container: name a member, as in %s (berth job ls --array %[1]s shows the members)",
-		i.Name, strings.Replace(command, "%s", MemberRef(i.Name, i.JobArray.Layout().Number(0)), 1))
+	kind, first := "a gang", ""
+	if i.IsGang() {
+		first = i.GangMembers[0].Name
+	} else {
+		kind, first = "an array", MemberRef(i.Name, i.JobArray.Layout().Number(0))
+	}
+	return Errorf(CodeConflict, "%s is %s, and each member has its own container: name a member, as in %s (berth job ls --array %[1]s shows the members)",
+		i.Name, kind, strings.Replace(command, "%s", first, 1))
 }
 
-// MemberNumber returns the number in the name of a member.
+// MemberNumber returns the number in the name of a member of an array or a gang.
 func (i *Instance) MemberNumber() string {
+	if i.Group != "" {
+		return strconv.Itoa(i.Rank)
+	}
 	_, number, _ := SplitMemberRef(i.Name)
 	return strconv.Itoa(number)
 }

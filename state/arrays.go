@@ -402,11 +402,12 @@ func (t volumeRules) applyTrim(v *model.Volume, r *model.VolumeReport) {
 	}
 }
 
-// InstanceOrMember returns the instance with an id; nil: there is none. The instance may be an array's member without a row.
+// InstanceOrMember returns the instance with an id; nil: there is none. The instance may have no row: a member of
+// an array, or a whole gang.
 func InstanceOrMember(in memdb.Reader, id string) *model.Instance {
 	array, position := findUnstored(in, id)
 	if array == nil {
-		return instances.Get(in, "id", id)
+		return instanceOrGang(in, id)
 	}
 	return describeMember(in, array, array.JobArray.Layout(), position)
 }
@@ -436,8 +437,11 @@ func describeMember(in memdb.Reader, array *model.Instance, l *model.ArrayLayout
 // deletedRun stands for the run of a member after FoldHistory.
 var deletedRun = model.Run{Reason: "run_deleted", Message: "its run is deleted, because the retention time is over"}
 
-// ArrayMembers returns all members of an array in the order of their numbers, also the members without rows.
-func ArrayMembers(in memdb.Reader, array *model.Instance) iter.Seq[*model.Instance] {
+// MembersOf returns all members of an array or a whole gang in the order of their numbers, also the members without rows.
+func MembersOf(in memdb.Reader, array *model.Instance) iter.Seq[*model.Instance] {
+	if array.IsGang() {
+		return instances.Scan(in, "gang", array.Group)
+	}
 	return func(yield func(*model.Instance) bool) {
 		l := array.JobArray.Layout()
 		for position := range l.Size {

@@ -268,7 +268,7 @@ func (t *entryTx) rowOf(cmd Command) any {
 	case *UpdateProject, *DeleteProject:
 		return projects.Get(t, "id", id)
 	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *AskOwner, *GiveInstance, *DeleteInstance:
-		return instances.Get(t, "id", id)
+		return instanceOrGang(t, id)
 	case *KeepVolume, *GiveVolume, *RemoveVolume:
 		return volumes.Get(t, "id", id)
 	case *AcceptNode, *CordonNode, *DrainNode, *FenceNode, *ResetNodeKey, *RemoveNode, *ReapOrphan, *AdoptOrphan:

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -45,14 +44,6 @@ func rebuildLinks(txn *memdb.Txn) {
 
 // dependencyID returns the id by which dependencies name an instance. A gang counts as one job.
 func dependencyID(inst *model.Instance) string { return cmp.Or(inst.Group, inst.ID) }
-
-// dependencyName returns the name of an instance, or of its gang.
-func dependencyName(inst *model.Instance) string {
-	if inst.Group == "" {
-		return inst.Name
-	}
-	return strings.TrimSuffix(inst.Name, "-"+strconv.Itoa(inst.Rank))
-}
 
 // jobsOf returns the existing instances with a dependencyID.
 func jobsOf(in memdb.Reader, id string) []*model.Instance {
@@ -102,18 +93,15 @@ func findDependency(in memdb.Reader, workspace, ref string) (model.Dependency, e
 	if name, _, isMember := model.SplitMemberRef(ref); isMember {
 		return model.Dependency{}, model.InvalidField("after", "%.80q names a member of an array, but only a whole array can be waited for: use --after %.60s", ref, name)
 	}
-	inst := instances.Get(in, "id", ref)
+	inst := instanceOrGang(in, ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
-		inst = instances.Get(in, "name", workspace, ref)
-	}
-	if first := instances.Get(in, "name", workspace, ref+"-0"); inst == nil && first != nil && first.Group != "" {
-		inst = first
+		inst = instanceOrGangByName(in, workspace, ref)
 	}
 	if inst == nil {
 		return model.Dependency{}, model.InvalidField("after", "there is no job %.60q in workspace %s, and jobs of other workspaces can't be waited for: berth job ls shows the jobs",
 			ref, workspaces.Get(in, "id", workspace).Slug)
 	}
-	return model.Dependency{Job: dependencyName(inst), ID: dependencyID(inst), IsLost: len(gangMembers(in, inst)) < inst.Size}, nil
+	return model.Dependency{Job: inst.JobName(), ID: dependencyID(inst), IsLost: len(gangMembers(in, inst)) < inst.Size}, nil
 }
 
 // verdict is a dependency with its present state, and with the present name of its job.
@@ -130,7 +118,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	jobs := jobsOf(in, d.ID)
 	d.IsDeleted = len(jobs) == 0
 	if len(jobs) > 0 {
-		d.Job = dependencyName(jobs[0])
+		d.Job = jobs[0].JobName()
 	}
 	result := func(state model.DependencyState, job *model.Instance, problem, command string) verdict {
 		d.State = state
@@ -223,7 +211,7 @@ func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason, me
 	case failed.problem == "":
 		return model.ReasonDependencyFailed, failed.job.Message
 	}
-	name := dependencyName(dependent)
+	name := dependent.JobName()
 	set := func(jobs string) string { return "berth set " + dependent.Name + " --after " + jobs }
 	remedy := fmt.Sprintf("submit a new job %s, then run %s", failed.Job, set(listDependencies(all)))
 	if failed.command != "" {
@@ -301,7 +289,7 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 	} else if failed.command != "" {
 		cause = fmt.Sprintf("%s: first %s, or accept any end with --after %s:any", failed.problem, failed.remedy(inst.Owner), failed.Job)
 	}
-	return "", model.Errorf(model.CodeConflict, "%s isn't created, because it could never start: %s %s", dependencyName(inst), failed.Job, cause)
+	return "", model.Errorf(model.CodeConflict, "%s isn't created, because it could never start: %s %s", inst.JobName(), failed.Job, cause)
 }
 
 // bind is BindDependencies for a command.
@@ -314,7 +302,7 @@ func (t dependencyRules) bind(inst *model.Instance, requested []model.Dependency
 func (t dependencyRules) checkStart(inst *model.Instance) error {
 	switch reason, message := explainDependencies(t, inst); reason {
 	case model.ReasonDependencyFailed:
-		return model.Errorf(model.CodeConflict, "%s isn't started: %s", dependencyName(inst), message)
+		return model.Errorf(model.CodeConflict, "%s isn't started: %s", inst.JobName(), message)
 	case model.ReasonWaitingForDependency:
 		return t.checkAwaitingInstances(inst)
 	}
@@ -394,7 +382,7 @@ func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 // checkNoCycle refuses dependencies by which an instance would wait for itself. A new instance needs no such check,
 // because no other instance waits for a new instance.
 func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Dependency) error {
-	self, name := dependencyID(inst), dependencyName(inst)
+	self, name := dependencyID(inst), inst.JobName()
 	follows := map[string]bool{self: true} // the instance, and its direct and indirect dependents
 	for todo := []string{self}; len(todo) > 0; todo = todo[1:] {
 		for link := range dependencyLinks.Scan(t, "id", todo[0]) {
@@ -421,7 +409,7 @@ func (t dependencyRules) keepResult(inst *model.Instance) {
 		n := *instances.Get(t, "id", link.Dependent)
 		n.After = slices.Clone(n.After)
 		d := &n.After[indexOfDependency(n.After, id)]
-		d.Job, d.IsLost = dependencyName(inst), d.IsLost || !isSuccess
+		d.Job, d.IsLost = inst.JobName(), d.IsLost || !isSuccess
 		t.instances.put(&n)
 	}
 }

@@ -2,10 +2,12 @@ package state
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
 	"berth/model"
+	"berth/state/announce"
 	"berth/state/billing"
 	"berth/state/memdb"
 )
@@ -23,6 +25,8 @@ type CreateGang struct {
 	Members []GangMember   `cbor:"2,keyasint"` // in the order of their ranks
 	// HasLauncher makes member 0 the only member that runs the command.
 	HasLauncher bool `cbor:"340,keyasint,omitempty"`
+	// ReservesName refuses the gang if its name is taken, and keeps the name for the gang.
+	ReservesName bool `cbor:"360,keyasint,omitempty"`
 }
 
 // GangMember has the ids for a new member and its first run.
@@ -45,10 +49,15 @@ func (c *CreateGang) apply(t *entryTx) error {
 	case c.Job.Preemptible:
 		return model.InvalidField("preemptible", "a gang can't be preemptible: its runs on all nodes would end for the place on one")
 	}
+	if w, err := t.requireMember(c.Job.Workspace); err != nil {
+		return err
+	} else if old := instanceOrGangByName(t, w.ID, c.Job.Name); old != nil && c.ReservesName {
+		return t.instances.nameTakenError(w, old)
+	}
 	for rank, m := range c.Members {
 		job := c.Job
 		job.ID, job.Run, job.Name = m.ID, m.Run, fmt.Sprintf("%s-%d", c.Job.Name, rank)
-		in := model.Gang{Group: c.Members[0].ID, Rank: rank, Size: size, HasLauncher: c.HasLauncher}
+		in := model.Gang{Group: c.Members[0].ID, Rank: rank, Size: size, HasLauncher: c.HasLauncher, ReservesName: c.ReservesName}
 		env := model.Spec{Env: in.Env()}
 		model.Overlay(&env, &model.Spec{Env: c.Job.Spec.Env})
 		job.Spec.Env = env.Env
@@ -67,6 +76,96 @@ func gangMembers(in memdb.Reader, inst *model.Instance) []*model.Instance {
 		return []*model.Instance{inst}
 	}
 	return slices.Collect(instances.Scan(in, "gang", inst.Group))
+}
+
+// instanceOrGang returns the instance or the whole gang with an id, or nil.
+func instanceOrGang(in memdb.Reader, id string) *model.Instance {
+	if gang := findGang(in, id); gang != nil {
+		return gang
+	}
+	return instances.Get(in, "id", id)
+}
+
+// instanceOrGangByName returns the instance or the whole gang with a name, unless it is deleted; nil: there is none.
+func instanceOrGangByName(in memdb.Reader, workspace, name string) *model.Instance {
+	if inst := instances.Get(in, "name", workspace, name); inst != nil {
+		return inst
+	}
+	if member := memdb.First(instances.Scan(in, "gangname", workspace, name)); member != nil {
+		return findGang(in, model.GangID(member.Group))
+	}
+	return nil
+}
+
+// nameHolder returns the instance or the whole gang that keeps a name from other instances; nil: the name is free.
+func nameHolder(in memdb.Reader, workspace, name string) *model.Instance {
+	if old := instanceOrGangByName(in, workspace, name); old != nil && (!old.IsGang() || old.ReservesName) {
+		return old
+	}
+	return nil
+}
+
+// findGang returns the description of a whole gang, which has no row; nil: the id isn't that of an existing gang. Deleted
+// members decide the status only if no other member is left.
+func findGang(in memdb.Reader, id string) *model.Instance {
+	group, isGang := model.GroupOf(id)
+	if !isGang {
+		return nil
+	}
+	members := slices.Collect(instances.Scan(in, "gang", group))
+	if len(members) == 0 {
+		return nil
+	}
+	var latest []*model.Run
+	for m := range namedInstances(in, id) {
+		latest = append(latest, runs.Get(in, "id", m.Run))
+	}
+	if len(latest) == 0 {
+		return model.DescribeGang(members, members[0])
+	}
+	return model.DescribeGang(members, instances.Get(in, "id", decidingRun(latest).Instance))
+}
+
+// decidingRun returns the run whose status is the status of a gang: the first run that hasn't started, or else the first
+// run that hasn't ended, or else the run that has ended the gang.
+func decidingRun(latest []*model.Run) *model.Run {
+	if at := slices.IndexFunc(latest, func(r *model.Run) bool { return !r.Phase.IsTerminal() && !hasProcess(r) }); at >= 0 {
+		return latest[at]
+	}
+	if at := slices.IndexFunc(latest, hasProcess); at >= 0 {
+		return latest[at]
+	}
+	return announce.FindEndCause(latest)
+}
+
+// namedInstances returns the instances that aren't deleted, and for which the id in a command stands: one instance, or the
+// members of a gang. Each row is read when it is its turn, so the caller may change rows.
+func namedInstances(in memdb.Reader, id string) iter.Seq[*model.Instance] {
+	ids := []string{id}
+	if group, isGang := model.GroupOf(id); isGang {
+		for m := range instances.Scan(in, "gang", group) {
+			ids = append(ids, m.ID)
+		}
+	}
+	return func(yield func(*model.Instance) bool) {
+		for _, id := range ids {
+			if inst := instances.Get(in, "id", id); inst != nil && inst.Desired != model.DesiredDeleted && !yield(inst) {
+				return
+			}
+		}
+	}
+}
+
+// FirstMember returns the member that stands for a whole gang where only one container can: member 0, or the next
+// member if member 0 is deleted. Any other instance, and nil, is returned as it is.
+func FirstMember(in memdb.Reader, inst *model.Instance) *model.Instance {
+	if inst == nil || !inst.IsGang() {
+		return inst
+	}
+	if first := memdb.First(namedInstances(in, inst.ID)); first != nil {
+		return first
+	}
+	return instances.Get(in, "id", inst.GangMembers[0].ID)
 }
 
 // placeGang places all members of a gang. If one member can't be placed, none is, and the runs
@@ -286,7 +385,7 @@ func (t instanceRules) startGang(named *model.Instance, run, digest string) erro
 			}
 		}
 	}
-	t.result.Object, t.result.Run = named.ID, instances.Get(t, "id", named.ID).Run
+	t.result.Run = instances.Get(t, "id", named.ID).Run
 	return nil
 }
 

@@ -23,7 +23,9 @@ import (
 // changeWithMembers changes an instance and the members of its gang or array, and then their runs.
 func (c *UpdateInstance) changeWithMembers(t *entryTx, named *model.Instance) error {
 	shared := *c
-	shared.Name, shared.Description, shared.ToBeDeletedAt = nil, nil, model.Optional[time.Time]{}
+	if c.ID == named.ID { // only the id of a whole gang changes these fields of all members
+		shared.Name, shared.Description, shared.ToBeDeletedAt = nil, nil, model.Optional[time.Time]{}
+	}
 	if err := c.change(t, named); err != nil {
 		return err
 	}
@@ -190,7 +192,7 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 // checkUpdate checks the changed fields of an instance by the rules for a new instance.
 func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 	w := t.workspace(n.Workspace)
-	if other := instances.Get(t, "name", n.Workspace, n.Name); other != nil && other.ID != n.ID {
+	if other := nameHolder(t, n.Workspace, n.Name); other != nil && other.ID != n.ID {
 		return t.nameTakenError(w, other)
 	}
 	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {

@@ -24,6 +24,14 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 	{Name: "gang", Key: func(i *model.Instance) []byte {
 		return memdb.KeyIf(i.Group != "", i.Group, uint64(max(0, i.Rank)), i.ID) // #nosec G115 -- not negative
 	}},
+	// gangname: the members of each gang that aren't deleted, by the name of the gang. If the name isn't reserved, a later
+	// gang can have the name once member 0 is deleted, so only member 0 counts.
+	{Name: "gangname", Key: func(i *model.Instance) []byte {
+		if i.Group == "" || i.Desired == model.DesiredDeleted || !i.ReservesName && i.Rank > 0 {
+			return nil
+		}
+		return memdb.Key(i.Workspace, i.JobName(), i.ID)
+	}},
 	// upload: instances that need their uploaded files, by the id of the archive
 	{Name: "upload", Key: func(i *model.Instance) []byte {
 		if upload := neededUpload(i); upload != nil {
@@ -63,16 +71,19 @@ func (c *StartInstance) apply(t *entryTx) error {
 		return err
 	}
 	if c.FreshVolume {
-		if inst, err = t.volumes.detachForEmptyVolume(inst); err != nil {
-			return err
+		for named := range namedInstances(t, c.ID) {
+			if _, err = t.volumes.detachForEmptyVolume(named); err != nil {
+				return err
+			}
 		}
+		inst = instances.Get(t, "id", inst.ID)
 	}
 	if c.FreshRoot {
 		n := *inst
 		n.Spec.FreshRoot = true
 		inst = &n
 	}
-	t.result.Object, t.result.Run = inst.ID, inst.Run
+	t.result.Object, t.result.Run = c.ID, inst.Run
 	if inst.Group != "" {
 		return t.instances.startGang(inst, c.Run, c.ImageDigest)
 	}
@@ -138,9 +149,11 @@ func (c *StopInstance) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict,
 			"instance %s can't be stopped, because its template doesn't allow it (stoppable = false): delete the instance instead", inst.Name)
 	}
-	t.result.Object, t.result.Run = inst.ID, inst.Run
-	if inst.Desired == model.DesiredRunning {
-		t.instances.stop(inst, model.ReasonStopRequested, "stopped by "+t.env.Principal)
+	t.result.Object, t.result.Run = c.ID, inst.Run
+	for named := range namedInstances(t, c.ID) {
+		if named.Desired == model.DesiredRunning {
+			t.instances.stop(named, model.ReasonStopRequested, "stopped by "+t.env.Principal)
+		}
 	}
 	return nil
 }
@@ -160,9 +173,12 @@ func (c *RestartInstance) apply(t *entryTx) error {
 	if err = cmp.Or(err, refuseRestart(inst)); err != nil {
 		return err
 	}
-	t.result.Object = inst.ID
+	t.result.Object = c.ID
 	run := t.latestRun(inst)
 	hasEnded := run == nil || run.Phase.IsTerminal()
+	if gang := findGang(t, c.ID); gang != nil && !runs.Get(t, "id", gang.Run).Phase.IsTerminal() {
+		return model.Errorf(model.CodeConflict, "gang %s starts again only after all members have ended: berth stop %[1]s --wait && berth start %[1]s", gang.Name)
+	}
 	if inst.Group != "" && !hasEnded {
 		return model.Errorf(model.CodeConflict,
 			"instance %s is a member of a gang, which starts again only after all members have ended: stop the instance, then start it", inst.Name)
@@ -190,13 +206,13 @@ type DeleteInstance struct {
 }
 
 func (c *DeleteInstance) apply(t *entryTx) error {
-	inst, err := t.instances.requireOrDeleting(c.ID)
+	_, err := t.instances.requireOrDeleting(c.ID)
 	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err != nil {
 		return err
 	}
-	t.result.Object = inst.ID
-	if inst.Desired != model.DesiredDeleted {
-		t.instances.delete(inst, "deleted by "+t.env.Principal)
+	t.result.Object = c.ID
+	for named := range namedInstances(t, c.ID) {
+		t.instances.delete(named, "deleted by "+t.env.Principal)
 	}
 	return nil
 }
@@ -243,7 +259,7 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	t.result.Object = old.ID
+	t.result.Object = c.ID
 	return c.changeWithMembers(t, old)
 }
 
@@ -265,9 +281,10 @@ func (t instanceRules) require(id string) (*model.Instance, error) {
 }
 
 // requireOrDeleting returns an instance that the caller may change; it may be deleted, with its
-// container still there. Callers outside of the workspace get the same error as for an unknown id.
+// container still there. Callers outside of the workspace get the same error as for an unknown id. For the id
+// of a whole gang, the result is the FirstMember.
 func (t instanceRules) requireOrDeleting(id string) (*model.Instance, error) {
-	inst := instances.Get(t, "id", id)
+	inst := FirstMember(t, instanceOrGang(t, id))
 	if inst == nil || !t.isMemberOf(inst.Workspace) {
 		return nil, model.Errorf(model.CodeNotFound, "there is no instance %q", id)
 	}
@@ -411,7 +428,7 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	if err != nil {
 		return err
 	}
-	if old := instances.Get(t, "name", c.Workspace, c.Name); old != nil {
+	if old := nameHolder(t, c.Workspace, c.Name); old != nil {
 		return t.instances.nameTakenError(w, old)
 	}
 	if c.Start && c.Impossible != nil { // a failed instance would only hold the name
@@ -446,8 +463,12 @@ func (t instanceRules) nameTakenError(w *model.Workspace, old *model.Instance) e
 		}
 		remedy += ": berth instance rm " + old.Name
 	}
-	return model.Errorf(model.CodeExists, "instance %q exists in workspace %s: %s has it since %s, and it is %s; %s",
-		old.Name, w.Slug, old.Owner, old.CreatedAt.Format(model.TimeLayout), strings.ToLower(string(old.Status)), remedy)
+	kind := "instance"
+	if old.IsGang() {
+		kind = "gang"
+	}
+	return model.Errorf(model.CodeExists, "%s %q exists in workspace %s: %s has it since %s, and it is %s; %s",
+		kind, old.Name, w.Slug, old.Owner, old.CreatedAt.Format(model.TimeLayout), strings.ToLower(string(old.Status)), remedy)
 }
 
 // forgetUpload removes the upload of an instance whose volume has the files: later runs must not replace

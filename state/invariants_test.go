@@ -23,7 +23,7 @@ var invariantsAll = func() []invariant {
 	return []invariant{
 		{devicesHold, []string{d, r}}, {devicesKept, []string{d}}, {devicesBlocked, []string{d, n}}, {runsForward, []string{r, d}},
 		{runsOfInstances, []string{i, r}}, {concurrencyHolds, []string{r}}, {namesUnique, []string{w, i}}, {timeForward, nil},
-		{volumesAttached, []string{v, i, r}}, {volumesFit, []string{v, r}}, {volumesKept, []string{v}}, {restartsWait, []string{r}}, {gangsWhole, []string{i, r}},
+		{volumesAttached, []string{v, i, r}}, {volumesFit, []string{v, r}}, {volumesKept, []string{v}}, {restartsWait, []string{r}}, {gangsWhole, []string{i, r}}, {gangNamesKept, []string{i}},
 		{dependenciesHold, []string{i, r}}, {gangNetworksApart, []string{r}},
 		{launchersEndGangs, []string{i, r}},
 		{moneyBalances, append(money, r)}, {metersComplete, []string{r, billing.Meters.Name, runCounts.Name}}, {budgetsHold, money}, {leasesForward, []string{billing.Meters.Name}},

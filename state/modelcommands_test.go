@@ -221,6 +221,9 @@ func (m *modelRun) change(t *rapid.T) {
 		return
 	}
 	id := oneOf(t, ids)
+	if inst := m.view().Instance(id); inst != nil && inst.Group != "" && rapid.Bool().Draw(t, "whole gang") {
+		id = model.GangID(inst.Group)
+	}
 	var cmd Command
 	switch upTo(t, 15, "what") {
 	case 6:

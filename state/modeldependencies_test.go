@@ -92,7 +92,7 @@ func (p paths) noteDependencies(after View, old, r *model.Run) {
 	hasFailed := r.Reason == model.ReasonDependencyFailed
 	p.count(r.Phase == model.PhasePending && !r.AwaitsDependencies, "dependencies met")
 	p.count(hasFailed && old.Reason != r.Reason, "dependency failed")
-	p.count(hasFailed && !strings.Contains(r.Message, "because "+dependencyName(after.Instance(r.Instance))+" waits"), "dependency failed up a chain")
+	p.count(hasFailed && !strings.Contains(r.Message, "because "+after.Instance(r.Instance).JobName()+" waits"), "dependency failed up a chain")
 	p.count(old.Reason == model.ReasonDependencyFailed && r.Reason == model.ReasonWaitingForDependency, "failed dependency started again")
 }
 

@@ -40,8 +40,8 @@ func (m *modelRun) gangs(t *rapid.T) {
 }
 
 func (m *modelRun) makeGang(t *rapid.T) {
-	c := &CreateGang{Job: CreateInstance{
-		Workspace: oneOf(t, m.workspaceIDs()), Name: fmt.Sprint("gang-", upTo(t, 30, "name")), Kind: model.KindJob, Start: true,
+	c := &CreateGang{ReservesName: !rarely(t, "old"), Job: CreateInstance{
+		Workspace: oneOf(t, m.workspaceIDs()), Name: fmt.Sprint(one(t, []string{"gang-", "gang-", "name-"}, "prefix"), upTo(t, 30, "name")), Kind: model.KindJob, Start: true,
 		Spec:      model.RunSpec{Image: "i", Stoppable: true},
 		Resources: model.Resources{GPUCount: upTo(t, 1, "gpus"), CPUMilli: 1000, MemoryMiB: 1000, StorageMiB: 100},
 		Policies:  model.Policies{RestartPolicy: model.RestartPolicy{Mode: one(t, []model.RestartMode{"", model.RestartAlways, model.RestartOnFailure}, "restart")}, Preemptible: rarely(t, "preemptible")},
@@ -109,6 +109,22 @@ func launchersEndGangs(_, v View, _ Command) error {
 		}
 		if l := members[0]; l.Phase.IsTerminal() && !endsGang(r) || isDone && l.Phase != model.PhaseSucceeded {
 			return fmt.Errorf("run %s is %s, wanted %s (%s), and its launcher is %s", r.ID, r.Phase, r.Desired, r.StopReason, l.Phase)
+		}
+	}
+	return nil
+}
+
+// gangNamesKept: the name of a gang that has reserved its name stands for no other instance or gang.
+func gangNamesKept(_, v View, _ Command) error {
+	for i := range instances.Scan(v.txn, "gang") {
+		if !i.ReservesName || i.Desired == model.DesiredDeleted {
+			continue
+		}
+		for other := range v.Instances(i.Workspace, "") {
+			isOtherGang := other.Group != i.Group && other.ReservesName && other.JobName() == i.JobName()
+			if other.Desired != model.DesiredDeleted && (other.Name == i.JobName() || isOtherGang) {
+				return fmt.Errorf("instance %s has the name of the gang of %s", other.ID, i.ID)
+			}
 		}
 	}
 	return nil

@@ -328,6 +328,9 @@ func (c *KeepInstance) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+	if gang := findGang(t, c.ID); gang != nil {
+		inst = instances.Get(t, "id", runs.Get(t, "id", gang.Run).Instance)
+	}
 	run := t.latestRun(inst)
 	switch longest := t.at.Add(model.MaxIdleTimeout * time.Second); {
 	case run == nil || run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped:
@@ -337,14 +340,18 @@ func (c *KeepInstance) apply(t *entryTx) error {
 	case !c.Until.After(t.at) || c.Until.After(longest):
 		return model.InvalidField("until", "%s isn't between now and %s", c.Until.Format(time.RFC3339), longest.Format(time.RFC3339))
 	}
-	n := *run
-	n.KeptUntil = c.Until.UTC()
-	t.result.Object, t.result.Run = inst.ID, run.ID
-	if n.IdleWarning != nil {
-		t.runs.warnIdle(&n)
-		return nil
+	t.result.Object, t.result.Run = c.ID, run.ID
+	for named := range namedInstances(t, c.ID) {
+		n := *t.latestRun(named)
+		n.KeptUntil = c.Until.UTC()
+		switch {
+		case n.Phase.IsTerminal():
+		case n.IdleWarning != nil:
+			t.runs.warnIdle(&n)
+		default:
+			t.runs.put(&n)
+		}
 	}
-	t.runs.put(&n)
 	return nil
 }
 
@@ -355,7 +362,7 @@ type AskOwner struct {
 }
 
 func (c *AskOwner) apply(t *entryTx) error {
-	inst := instances.Get(t, "id", c.ID)
+	inst := instanceOrGang(t, c.ID)
 	if inst == nil || !t.isMemberOf(inst.Workspace) {
 		return model.Errorf(model.CodeNotFound, "there is no instance %q", c.ID)
 	}
@@ -380,7 +387,7 @@ func (c *AskOwner) apply(t *entryTx) error {
 	n.Asked = &model.Ask{By: by, At: t.at}
 	t.runs.put(&n)
 	t.result.Object, t.result.Run = inst.ID, run.ID
-	t.addEventOf("instance.asked", inst, "", by+" asks whether you still need "+inst.Name+". To give its resources back: berth stop "+inst.Name)
+	t.addEventOf("instance.asked", instances.Get(t, "id", run.Instance), "", by+" asks whether you still need "+inst.Name+". To give its resources back: berth stop "+inst.Name)
 	return nil
 }
 
@@ -427,6 +434,10 @@ func explainFailure(run *model.Run, message string, at time.Time) string {
 	return message + "; shortly before, " + run.ProgramError.Message
 }
 
+func hasProcess(run *model.Run) bool {
+	return run.Phase == model.PhaseRunning || run.Phase == model.PhaseStopping
+}
+
 // deriveStatus returns the status of an instance, with a reason. The status follows from the
 // desired state and the latest run.
 func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason, message string) {
@@ -439,17 +450,16 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 		return model.StatusStopped, "never_started", "it was created without a start"
 	}
 	reason, message = run.Reason, run.Message
-	hasProcess := run.Phase == model.PhaseRunning || run.Phase == model.PhaseStopping
 	switch isStopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
 	case isStopping && inst.NextRun != "":
 		return model.StatusPending, "restarting", "it starts again when its container has ended"
 	case isStopping:
 		reason = "stopping"
-	case hasProcess && run.ProgramError != nil:
+	case hasProcess(run) && run.ProgramError != nil:
 		message += "; at " + run.ProgramError.At.Format("15:04:05 UTC") + ", " + run.ProgramError.Message
 	}
 	switch {
-	case hasProcess:
+	case hasProcess(run):
 		return model.StatusRunning, reason, message
 	case !run.Phase.IsTerminal():
 		return model.StatusPending, reason, message

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -104,7 +105,7 @@ func (v View) InstanceByName(workspaceID, name string) *model.Instance {
 			return InstanceOrMember(v, model.MemberRef(array.ID, number))
 		}
 	}
-	return instances.Get(v.txn, "name", workspaceID, name)
+	return instanceOrGangByName(v.txn, workspaceID, name)
 }
 
 // Instances returns the instances of a workspace from an id on, by id.
@@ -121,12 +122,18 @@ func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
 		func(r *model.Run) bool { return r.Workspace == workspaceID })
 }
 
-// InstanceRuns returns all runs of an instance, the oldest first. It follows the links in Run.Replaces, so the table
+// InstanceRuns returns all runs of an instance or a whole gang, the oldest first. It follows the links in Run.Replaces, so the table
 // runs needs no index by instance.
 func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 	var all []*model.Run
 	if _, _, isMember := model.SplitMemberRef(id); isMember {
 		return runs.Scan(v.txn, "member", id)
+	}
+	if gang := findGang(v.txn, id); gang != nil {
+		for _, m := range gang.GangMembers {
+			all = slices.AppendSeq(all, v.InstanceRuns(m.ID))
+		}
+		return slices.Values(slices.SortedFunc(slices.Values(all), func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) }))
 	}
 	if inst := v.Instance(id); inst != nil {
 		for run := v.Run(inst.Run); run != nil; run = v.Run(run.Replaces) {

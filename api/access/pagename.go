@@ -125,7 +125,7 @@ func (g *Gate) findPage(v state.View, n pageName) (*model.Instance, *model.Port)
 		}
 		inst = v.InstanceByName(w.ID, n.instance)
 	}
-	if inst == nil || inst.Status == model.StatusDeleted {
+	if inst == nil || inst.Status == model.StatusDeleted || inst.IsGang() { // each member has its own pages
 		return nil, nil
 	}
 	if port := pagePort(inst, n.port); port != nil {

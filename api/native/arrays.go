@@ -35,14 +35,17 @@ func listedInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.
 	if err != nil {
 		return nil, nil, err
 	}
-	if array.JobArray == nil {
-		return nil, nil, model.InvalidField("array", "%s is no array, so it has no members", array.Name)
+	if !array.HasMembers() {
+		return nil, nil, model.InvalidField("array", "%s is no array or gang, so it has no members", array.Name)
 	}
-	return state.ArrayMembers(v, array), func(m *model.Instance) string { return memberKey(m.ID) }, nil
+	return state.MembersOf(v, array), func(m *model.Instance) string { return memberKey(m.Name) }, nil
 }
 
-// memberKey returns a key for the id of a member that sorts member 9 before member 10.
-func memberKey(id string) string { return fmt.Sprintf("%03d%s", len(id), id) }
+// memberKey returns a key for the name of a member that sorts member 9 before member 10, and doesn't change with the
+// name of the array.
+func memberKey(name string) string {
+	return fmt.Sprintf("%09s", name[strings.LastIndexAny(name, "_-")+1:])
+}
 
 // addArrayProgress adds a summary of the members to an array: the cost, the earliest warning, whether any GPUs are
 // lent, and why the next member waits. If inst is a member, inst gets the values of its placeholders.
@@ -111,15 +114,20 @@ func getArrayResults(ctx context.Context, v *api.View, array *model.Instance, in
 	if err := v.CheckOwner(array); err != nil {
 		return nil, err
 	}
-	if array.JobArray == nil {
+	if !array.HasMembers() {
 		return getResultsOfJob(ctx, v, array, in)
 	}
 	var members []model.Instance
 	var reports []*jobmetrics.Report
-	layout := array.JobArray.Layout()
-	for m := range state.ArrayMembers(v, array) {
+	var layout *model.ArrayLayout // nil for a gang
+	if array.JobArray != nil {
+		layout = array.JobArray.Layout()
+	}
+	for m := range state.MembersOf(v, array) {
 		shown := *m
-		shown.Values = layout.Values(len(members))
+		if layout != nil {
+			shown.Values = layout.Values(len(members))
+		}
 		addLatestRun(v, &shown)
 		members = append(members, shown)
 		if report := newReport(v, m); report != nil {
@@ -145,7 +153,7 @@ func getArrayResults(ctx context.Context, v *api.View, array *model.Instance, in
 	})
 }
 
-// getResultsOfJob answers with the results of the latest run of a job that isn't an array.
+// getResultsOfJob answers with the results of the latest run of a job without members.
 func getResultsOfJob(ctx context.Context, v *api.View, job *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
 	report := newReport(v, job)
 	if report == nil {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"berth/api"
@@ -30,7 +29,7 @@ type listInstancesInput struct {
 	Name   string `query:"name" doc:"only the instance with this name"`
 	Kind   string `query:"kind" enum:"interactive,job" doc:"only this kind"`
 	Mine   bool   `query:"mine" doc:"only instances of the caller"`
-	Array  string `query:"array" doc:"id or name of an array: only its members, all of them; *: also the members of all arrays that are in the queue or on nodes; absent: arrays, but no members"`
+	Array  string `query:"array" doc:"id or name of an array or a gang: only its members, all of them; *: also the members of all arrays that are in the queue or on nodes; absent: arrays, but no members"`
 }
 
 type instanceInput struct {
@@ -41,8 +40,8 @@ type instanceInput struct {
 func registerInstances(r *api.Router) {
 	api.AddObject(r, "POST /instances", "create-instance", "Create an instance and start it", createInstance, api.ReturnCreated)
 	api.AddRoute(r, "GET /instances", "list-instances", "List the instances of a workspace (* for all workspaces), oldest first", listInstances)
-	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance", api.WithTarget(getInstance))
-	api.AddRoute(r, "GET /instances/{id}/access", "get-instance-access", "Get the URLs and commands that lead into an instance, with their secrets", api.WithTarget(getAccess), api.ReturnsContents)
+	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance, an array or a whole gang", api.WithTarget(getInstance))
+	api.AddRoute(r, "GET /instances/{id}/access", "get-instance-access", "Get the URLs and commands that lead into an instance, with their secrets", api.WithTarget(inFirstMember(getAccess)), api.ReturnsContents)
 	api.AddObject(r, "GET /instances/{id}/source", "get-job-source", "Get the image, the command and the code of a job or an array", api.WithTarget(getSource))
 	api.AddObject(r, "POST /instances/{id}/again", "submit-job-again", "Submit a new job with the image, the code and the settings of a job, an array or a member of an array. The existing job stays as it is", submitAgain, api.ReturnCreated)
 }
@@ -79,7 +78,7 @@ func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *mo
 func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance, members int, hasLauncher bool) (*model.Instance, error) {
 	var proposed state.Command = cmd
 	if members != 0 {
-		proposed = &state.CreateGang{Job: *cmd, Members: slices.Repeat([]state.GangMember{{}}, members), HasLauncher: hasLauncher}
+		proposed = &state.CreateGang{Job: *cmd, Members: slices.Repeat([]state.GangMember{{}}, members), HasLauncher: hasLauncher, ReservesName: true}
 	}
 	res, err := v.Propose(ctx, proposed)
 	if err != nil {
@@ -340,7 +339,7 @@ func nextJobName(v *api.View, job *model.Instance) string {
 	}
 	base := strings.ReplaceAll(job.Name, "_", "-")
 	if job.Size > 0 {
-		base = strings.TrimSuffix(base, "-"+strconv.Itoa(job.Rank)) + "-again"
+		base = job.JobName() + "-again"
 	}
 	if base != job.Name && !isTaken(base) && len(base) <= maxBaseName {
 		return base

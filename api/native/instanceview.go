@@ -17,6 +17,9 @@ import (
 // the latest run, the cost, the progress of the image pull, the runs that use the missing resources, the
 // consequences of an unreachable node or a full disk, and warnings.
 func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
+	if inst.IsGang() && inst.Status != model.StatusDeleted {
+		return presentGang(v, inst, PresentInstance)
+	}
 	out := *withoutContents(v, inst)
 	out.Warnings, out.ChangeableOptions = warnings(v, inst), inst.Spec.Changeable()
 	out.After = state.DescribeDependencies(v.View, inst.After)
@@ -125,6 +128,9 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 // presentWithPrice is PresentInstance plus the price of the active run and the time until which the budgets can pay for
 // it. Lists don't use presentWithPrice, because this calculation is too slow for many instances.
 func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
+	if inst.IsGang() && inst.Status != model.StatusDeleted {
+		return presentGang(v, inst, presentWithPrice)
+	}
 	out := PresentInstance(v, inst)
 	addArrayPrice(v, out)
 	if run := v.Run(inst.Run); run != nil {

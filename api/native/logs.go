@@ -83,7 +83,7 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	if err := v.CheckOwner(inst); err != nil {
 		return nil, err
 	}
-	if inst.JobArray != nil {
+	if inst.HasMembers() {
 		return nil, inst.NoContainerError("berth logs %s")
 	}
 	run = v.Run(cmp.Or(in.Run, inst.Run))

@@ -23,7 +23,7 @@ func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *
 		Since: inst.Since, Run: inst.Run, Price: inst.Price, InTheWay: inst.InTheWay, After: inst.After,
 	}
 	if run := v.Run(runToExplain(v, inst)); run != nil {
-		why.Phase = run.Phase
+		why.Phase, why.Network = run.Phase, describeGangNetwork(v, run)
 		if run.Phase == model.PhasePending && !run.AwaitsDependencies {
 			release, err := acquirePlanner(ctx, v)
 			if err != nil {

@@ -200,17 +200,17 @@ type metricsInput struct {
 	Curve string `query:"curve" maxLength:"256" doc:"name of the metric whose curves are wanted; * (not for arrays): all curves, and the files"`
 }
 
-// listMetrics returns a report for the latest run of a job, or for the latest run of each member of an array.
+// listMetrics returns a report for the latest run of a job, or for the latest run of each member of an array or a gang.
 func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *metricsInput) (*api.PageResponse[jobmetrics.Report], error) {
 	if err := v.CheckOwner(inst); err != nil {
 		return nil, err
 	}
 	jobs := slices.Values([]*model.Instance{inst})
-	if inst.JobArray != nil {
-		if in.Curve == jobmetrics.Everything {
+	if inst.HasMembers() {
+		if in.Curve == jobmetrics.Everything && !inst.IsGang() {
 			return nil, model.InvalidField("curve", "%s is an array: name one metric, or ask for one member", inst.Name)
 		}
-		jobs = state.ArrayMembers(v, inst)
+		jobs = state.MembersOf(v, inst)
 	}
 	reports := func(yield func(*jobmetrics.Report) bool) {
 		for job := range jobs {
@@ -219,7 +219,7 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 			}
 		}
 	}
-	page, err := api.Paginate(v, "metrics"+inst.ID, &in.Paging, reports, func(r *jobmetrics.Report) string { return memberKey(r.Instance) })
+	page, err := api.Paginate(v, "metrics"+inst.ID, &in.Paging, reports, func(r *jobmetrics.Report) string { return memberKey(r.Name) })
 	if err == nil {
 		fillReports(ctx, v, page.Body.Items, in.Curve)
 	}

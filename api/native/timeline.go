@@ -8,6 +8,7 @@ import (
 	"berth/cluster/gpuhistory"
 	"berth/model"
 	"berth/model/timeline"
+	"berth/state"
 )
 
 type timelineInput struct {
@@ -39,7 +40,7 @@ func getTimeline(ctx context.Context, v *api.View, in *timelineInput) (*timeline
 		if err != nil {
 			return nil, err
 		}
-		q.Instance = inst.ID
+		q.Instance = state.FirstMember(v.View, inst).ID
 	}
 	release, err := v.Acquire(ctx, "timeline of "+v.Caller.User+" in "+v.Caller.Workspace, 1) // a long period takes much CPU time
 	if err != nil {

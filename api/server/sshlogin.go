@@ -126,7 +126,7 @@ func findSSHInstance(v state.View, c sshClient, loginName string) (found sshLogi
 		if w == nil || workspace != "" && workspace != w.Slug {
 			continue
 		}
-		candidate := v.InstanceByName(w.ID, name)
+		candidate := state.FirstMember(v, v.InstanceByName(w.ID, name))
 		if candidate == nil {
 			continue
 		}

@@ -76,6 +76,9 @@ func TestSSHLogins(t *testing.T) {
 	check(evesKey, "lab", `there is no instance "lab"`)
 	check(evesKey, "lab.team", `there is no instance "lab.team"`)
 	check(rootsKey, "own", "own of root in default")
+	decode[model.Instance](t, r.requestAs(eve, "POST", "instances", gangRequest), 201)
+	check(evesKey, "train", "train-0 of eve in default")
+	check(annasKey, "train", "belongs to eve")
 	check("ssh-ed25519 AAAA", "nb", "there is no instance")
 	r.storeKey(eve, "default", annasKey) // so that anna enters an instance of eve by mistake
 	check(annasKey, "box", "log in as box.default")

@@ -187,7 +187,7 @@ func subjectOf(inst *model.Instance) string {
 	case inst.JobArray != nil:
 		return "array " + inst.Name
 	case inst.Group != "":
-		return "gang " + inst.Name[:max(0, strings.LastIndex(inst.Name, "-"))]
+		return "gang " + inst.JobName()
 	case inst.Kind == model.KindJob:
 		return "job " + inst.Name
 	}

@@ -41,8 +41,8 @@ func TestUpload(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.Run("instance", "rm", "first", "--yes", "--wait")
-	d.Run("job", "wait", "gang-0")
-	d.Run("job", "wait", "gang-1")
+	d.Run("job", "wait", "gang")
+	wantText(t, d.Run("logs", "gang"), "[0] /workspace/project\n", "[1] second\n")
 	equal(t, "the output of the second attempt", d.Run("logs", "gang-1"), "/workspace/project\n.gitignore\nlib\nsecond\ntrain.sh\nstep\n")
 	equal(t, "the attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "gang-0").Attempts, 2)
 

@@ -66,6 +66,9 @@ With -o json, --follow prints one line for each event.`,
 				if err != nil {
 					return err
 				}
+				if i.IsGang() {
+					return i.NoContainerError("berth events --instance %s")
+				}
 				object = i.ID
 			}
 			if !follow {

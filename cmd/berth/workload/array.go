@@ -167,17 +167,17 @@ func arrayExitError(j *model.Instance) error {
 	return &model.Error{Code: model.CodeConflict, Message: text}
 }
 
-// fetchArrayResults copies the results of each member into a folder with the member's number, and writes the table
-// of the members. A member whose results can't be copied doesn't stop the copies of the other members.
-func fetchArrayResults(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
+// fetchResultsOfMembers copies the results of each member of an array or a gang into a folder with the member's number,
+// and writes the table of the members. A member whose results can't be copied doesn't stop the copies of the other members.
+func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
 	if to == "-" {
-		return cli.Usagef("the results of an array are many archives: name a directory, or one member (berth job ls --array %s shows the members)", array.Name)
+		return cli.Usagef("the results of %s are many archives: name a directory, or one member (berth job ls --array %[1]s shows the members)", array.Name)
 	}
 	members, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array.ID})
 	if err != nil {
 		return err
 	}
-	if len(members) > 0 && members[0].Values == nil {
+	if array.JobArray != nil && members[0].Values == nil {
 		return model.Errorf(model.CodeDenied, "array %s belongs to %s: only this user, and owners and admins of the workspace, may read its results", array.Name, array.Owner)
 	}
 	reports, err := readMetrics(ctx, cl, array.ID)

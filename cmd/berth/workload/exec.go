@@ -41,6 +41,7 @@ func ExecCommand(a *cli.App) *cobra.Command {
 environment, and exits with the command's exit code. -i connects standard input, -t
 allocates a terminal. The default command is a shell, on a terminal with -it: bash if
 the image has it, else sh. A single argument with blanks is a line for this shell.
+The name of a gang stands for its member 0, as in shell, ssh, cp and port-forward.
 
 The command and its programs end when berth exec ends or loses its connection, except
 programs under nohup, setsid or tmux.
@@ -189,7 +190,10 @@ func LogsCommand(a *cli.App) *cobra.Command {
 		Short: "Show the output of an instance",
 		Long: `Shows the output of an instance's latest run, of the run before (--previous), or of the
 run given by --run. The output of an ended run is available as long as its node keeps
-it. -f follows the output until the run ends.`,
+it. -f follows the output until the run ends.
+
+For a gang, the command shows the lines of all members, each after the member's rank. -f
+then also waits for the start, and follows the gang through its restarts.`,
 		Example: `  berth logs nb
   berth logs -f --tail 20 nb
   berth logs nb --since 10m --timestamps
@@ -207,11 +211,7 @@ it. -f follows the output until the run ends.`,
 			if age, err := quantity.ParseDuration(o.Since); err == nil {
 				o.Since = age.String() // the API has no days
 			}
-			logs := cl.Logs
-			if o.Follow {
-				logs = cl.FollowLogs
-			}
-			err := logs(c.Context(), args[0], o, a.Stdout)
+			err := printLogs(c.Context(), a, cl, args[0], o)
 			if o.Follow && c.Context().Err() != nil && errors.Is(err, c.Context().Err()) {
 				return nil // an interrupt is the usual end of --follow
 			}
@@ -226,4 +226,17 @@ it. -f follows the output until the run ends.`,
 	f.BoolVarP(&o.Previous, "previous", "p", false, "output of the run before the latest one, for example before a restart")
 	f.StringVar(&o.Run, "run", "", "id of an earlier run (see berth runs ls --instance NAME)")
 	return c
+}
+
+func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o client.LogOptions) error {
+	inst, err := cl.Instances.Get(ctx, ref)
+	switch {
+	case err != nil:
+		return err
+	case inst.IsGang():
+		return printGangLogs(ctx, a, cl, inst, o)
+	case o.Follow:
+		return cl.FollowLogs(ctx, ref, o, a.Stdout)
+	}
+	return cl.Logs(ctx, ref, o, a.Stdout)
 }

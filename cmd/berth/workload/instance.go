@@ -145,7 +145,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Asked for by", Text: askText(i.Asked)},
 		{Label: "Since", Text: quantity.FormatTimeAndAge(i.Since)},
 		{Label: "Desired state", Text: string(i.Desired)},
-		{Label: "Gang", Text: gangText(i.Gang)},
+		{Label: "Gang", Text: n.InWorkspace(i.Workspace, gangText(i))},
 		{Label: "After", Rows: dependencyRows(i.After)},
 	}
 	request := []output.Section{
@@ -163,7 +163,11 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "To be deleted", Text: quantity.FormatTimeAndRemaining(i.ToBeDeletedAt)},
 		{Label: "Created", Text: quantity.FormatTimeAndAge(i.CreatedAt)},
 	}
-	return slices.Concat(state, warningSections(n, i.Warnings, i.Workspace), arraySections(n, i), runSections(n, i), request)
+	runs := runSections
+	if i.IsGang() {
+		runs = gangSections
+	}
+	return slices.Concat(state, warningSections(n, i.Warnings, i.Workspace), arraySections(n, i), runs(n, i), request)
 }
 
 // runSections describe the latest run of an instance.
@@ -259,7 +263,8 @@ func instanceExplainCommand(a *cli.App) *cobra.Command {
 		Short: "Explain the status of an instance, and what it waits for",
 		Long: `Explains the status of an instance. For a pending instance the scheduler checks again
 what each node lacks, and shows the position in the queue, the expected start, who is in
-the way, and what would make the instance start sooner.`,
+the way, and what would make the instance start sooner. For a gang on its hosts, the
+command shows which network the members use.`,
 		Example: `  berth instance explain demo`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			e, err := cl.ExplainInstance(c.Context(), args[0])
@@ -286,7 +291,7 @@ func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Secti
 		{Label: "Rate", Text: priceText(e.Price)},
 		{Label: "Others wait", Text: e.InTheWay},
 	}
-	sections = append(sections, queueSections(n, e.Queue)...)
+	sections = slices.Concat(sections, networkSections(e.Network), queueSections(n, e.Queue))
 	if e.Placement != nil {
 		sections = append(sections, output.Section{Label: "Placement", Text: placementText(n, e.Placement)})
 	}
@@ -349,7 +354,7 @@ func (l *listFlags) addAllWorkspacesFlag(c *cobra.Command) {
 func (l *listFlags) addFlags(c *cobra.Command, statuses ...string) {
 	l.addAllWorkspacesFlag(c)
 	c.Flags().BoolVar(&l.Mine, "mine", false, "only your own")
-	c.Flags().StringVar(&l.Array, "array", "", "list the members of the array with this name")
+	c.Flags().StringVar(&l.Array, "array", "", "list the members of the array or gang with this name")
 	c.Flags().Var(quantity.WordFlag(&l.status, statuses...), "status", "only with this status: "+strings.Join(statuses, ", "))
 }
 

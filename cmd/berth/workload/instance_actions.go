@@ -226,6 +226,9 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		if inst.JobArray != nil && act.targetPhase == "deleted" {
 			state += ", and the results of its members are deleted with it"
 		}
+		if inst.IsGang() {
+			state += fmt.Sprintf(", with %s", quantity.Pluralize(len(inst.GangMembers), "member"))
+		}
 		if inst.Owner != status.User {
 			state = "belongs to " + inst.Owner + " and " + state
 		} else if act.targetPhase != "deleted" || inst.Status != model.StatusRunning && inst.JobArray == nil {

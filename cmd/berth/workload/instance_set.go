@@ -104,7 +104,9 @@ func addChangeableFlags(c *cobra.Command, change *model.UpdateInstanceRequest) {
 // printChange says which of the typed flags apply now, and what waits for the next start.
 func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.Instance) error {
 	text, run := inst.Name+" changed", inst.LatestRun
-	if inst.Size > 0 {
+	if inst.IsGang() {
+		text += fmt.Sprintf(", with all %d members", len(inst.GangMembers))
+	} else if inst.Size > 0 {
 		text += fmt.Sprintf(", with all %d members of its gang", inst.Size)
 	}
 	if inst.JobArray != nil && !inst.JobArray.HasEnded() {
@@ -139,7 +141,7 @@ func nextStartText(i *model.Instance) string {
 	}
 	restart := "berth restart " + i.Name
 	if i.Size > 0 {
-		restart = fmt.Sprintf("berth stop %s --wait && berth start %s", i.Name, i.Name)
+		restart = fmt.Sprintf("berth stop %s --wait && berth start %[1]s", i.JobName())
 	}
 	return strings.Join(output.Map(i.NextStart, changeText), ", ") + "; to end its programs and start it again with its files: " + restart
 }
@@ -163,11 +165,6 @@ func submitAgain(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags
 		return err
 	}
 	job, err := findJob(c.Context(), cl, name)
-	if model.CodeOf(err) == model.CodeNotFound {
-		if first, _ := findJob(c.Context(), cl, name+"-0"); first != nil && first.Size > 0 { // error ignored: the error of the first search is more useful
-			job, err = first, nil
-		}
-	}
 	if err != nil {
 		return err
 	}

@@ -91,13 +91,6 @@ func totalCostText(i *model.Instance) string {
 	return model.FormatUSD(i.Cost)
 }
 
-func gangText(g model.Gang) string {
-	if g.Group == "" {
-		return ""
-	}
-	return fmt.Sprintf("member %d of %d (from 0), which start and end together", g.Rank, g.Size)
-}
-
 // jobSections describe the retries, the times and the results (log and files in $BERTH_RESULTS) of a job's latest run.
 func jobSections(j *model.Instance, r *model.Run) []output.Section {
 	return append([]output.Section{
@@ -178,7 +171,7 @@ func requireJob(do func(*client.Client, context.Context, string) (*model.Instanc
 	}
 }
 
-var jobNames = cli.Instances.Where(&client.ListOptions{Kind: string(model.KindJob)}).Names(func(j *model.Instance) string { return j.Name })
+var jobNames = cli.NamesWithGangs(cli.Instances.Where(&client.ListOptions{Kind: string(model.KindJob)}))
 
 func jobResultsCommand(a *cli.App) *cobra.Command {
 	run := ""
@@ -193,10 +186,10 @@ replaced.
 Each attempt of a job has its own results. Without --run, the command gets those of the
 latest attempt that has started.
 
-For an array, the directory gets a folder for each member with results, named by the
-member's number, and the file members.csv with the status, the values and the metrics
-of all members.
-The results of an array are deleted with the array.`,
+For an array or a gang, the directory gets a folder for each member with results, named
+by the member's number, and the file members.csv with the status, the values and the
+metrics of all members. The results of an array are deleted with the array. Of a deleted
+gang, name a member, such as train-0.`,
 		Example: `  berth job results train
   berth job results train out/monday
   berth job results train - | tar tv`,
@@ -205,8 +198,8 @@ The results of an array are deleted with the array.`,
 			if len(args) > 1 {
 				to = args[1]
 			}
-			if j, err := cl.Instances.Get(c.Context(), args[0]); err == nil && j.JobArray != nil && run == "" {
-				return fetchArrayResults(c.Context(), a, cl, j, to)
+			if j, err := cl.Instances.Get(c.Context(), args[0]); err == nil && j.HasMembers() && run == "" {
+				return fetchResultsOfMembers(c.Context(), a, cl, j, to)
 			}
 			r, err := findRunWithResults(c.Context(), cl, args[0], run)
 			if err != nil {

@@ -54,10 +54,11 @@ arguments, and --entrypoint replaces the entrypoint. A single argument with blan
 line for the shell. If the template has a variable "command", the variable contains the
 command.
 
---members creates a gang: several jobs for distributed training, which start together,
-and stop together when one fails or is stopped. Each job finds its number in
-$BERTH_RANK (from 0; also $RANK) and the number of jobs in $BERTH_SIZE (also
-$WORLD_SIZE). --retries restarts all members. --wait and --logs follow NAME-0.
+--members creates a gang for distributed training: the jobs NAME-0, NAME-1, …, which start
+together, and stop together when one fails or is stopped. Each member finds its number in
+$BERTH_RANK (from 0; also $RANK) and the number of members in $BERTH_SIZE (also
+$WORLD_SIZE). --retries restarts all members. In other commands, such as logs, job wait
+and job cancel, NAME stands for the whole gang.
 
 torchrun and accelerate find the other members without flags, and ssh NAME-1 works in
 each member. With --launcher, only NAME-0 runs the command, such as mpirun or deepspeed;
@@ -85,8 +86,8 @@ if the job was denied, cancelled or never started, 6 if its node was lost or aft
 exit codes.`,
 		Example: `  berth job submit train --gpus 1 --wait -- python train.py --epochs 3
   berth job submit nightly -t job --var command='./eval.sh | tee $BERTH_RESULTS/out' --retries 3 --max-duration 2h
-  berth job submit train --members 4 --gpus 8 --retries 3 -- python train.py
-  berth job submit tune --members 4 --gpus 8 --launcher -- deepspeed train.py
+  berth job submit train --members 4 --gpus 8 --upload . --image pytorch/pytorch -- torchrun train.py
+  berth job submit tune --members 4 --gpus 8 --launcher --upload . --image IMAGE -- deepspeed train.py
   berth job submit eval --after train --gpus 1 -- python eval.py
   berth job submit sweep --array 0-99%10 --gpus 1 --budget 50 -- python train.py --seed {index}
   berth job submit grid --sweep lr=0.1,0.01 --sweep bs=32,64 -- python train.py --lr {lr} --bs {bs}
@@ -166,6 +167,10 @@ func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, 
 
 // followJob waits for a submitted job, or prints its status and its price.
 func (s *submitFlags) followJob(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
+	inst, err := wholeJob(ctx, cl, inst)
+	if err != nil {
+		return err
+	}
 	if s.wait.enabled || s.wait.logs {
 		if price := arrayPriceText(inst); price != "" {
 			a.PrintNote("%s", price)
@@ -175,15 +180,12 @@ func (s *submitFlags) followJob(ctx context.Context, a *cli.App, cl *client.Clie
 	if a.IsForPeople() && inst.JobArray == nil { // only a placed run has a price
 		inst = awaitScheduler(ctx, cl, inst)
 	}
-	text := stateText(inst)
-	if inst.Size > 0 {
-		text += fmt.Sprintf("; first of %d members that start together", inst.Size)
-	}
-	err := a.PrintResult(inst, inst.Name, "%s", text)
+	err = a.PrintResult(inst, inst.Name, "%s", stateText(inst))
 	if price := cmp.Or(arrayPriceText(inst), priceText(inst.Price)); price != "" && a.IsForPeople() {
 		a.PrintLine("  %s", price)
 	}
 	printQueueLines(ctx, a, cl, inst)
+	printGangLines(a, inst)
 	return err
 }
 
@@ -233,7 +235,8 @@ func jobWaitCommand(a *cli.App) *cobra.Command {
 		Use:   "wait NAME",
 		Short: "Wait until a job has ended, and exit with its exit code",
 		Long: `Waits until a job has ended, including its retries, and shows the progress on standard
-error. The exit code is the same as that of berth job submit --wait.`,
+error. The exit code is the same as that of berth job submit --wait. A gang has ended when
+all members have, and its exit code is that of the member that has ended the gang.`,
 		Example: `  berth job wait train
   berth job wait train --logs --timeout 1h`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -261,10 +264,8 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	id, again := job.ID, "berth job wait "+job.Name
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
 	defer cancel()
-	out := &jobOutput{a: a, cl: cl, id: id, seen: map[string]bool{}}
-	if w.skipsEarlierRuns {
-		out.firstAttempt = job.Attempts
-	}
+	out := newJobOutput(a, cl, job, w.skipsEarlierRuns)
+	defer out.close()
 	p := output.NewProgress(a.Stderr)
 	hasNotedEnd, show := false, followProgress(waiting, a, cl, p)
 	_, err := cl.Wait(waiting, id, "stopped", maxJobWait, func(i *model.Instance) {
@@ -274,7 +275,7 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 			hasNotedEnd = true
 		}
 		show(i)
-		if w.logs && i.Status == model.StatusRunning {
+		if w.logs && hasOutput(i) {
 			p.Clear()
 			out.show(waiting)
 		}
@@ -295,7 +296,7 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 		return err
 	}
 	if w.logs {
-		out.show(ctx)
+		out.finish(ctx)
 	}
 	return printJobEnd(ctx, a, cl, j, w.logs)
 }
@@ -347,40 +348,4 @@ func jobExitError(j *model.Instance) error {
 		return errors.New(text)
 	}
 	return &model.Error{Code: model.CodeConflict, Message: text}
-}
-
-// jobOutput shows the output of a job's runs in order, each run once.
-type jobOutput struct {
-	a    *cli.App
-	cl   *client.Client
-	id   string
-	seen map[string]bool // by run id
-	// firstAttempt is the number of the first run to show.
-	firstAttempt int
-}
-
-// show writes the output of runs that haven't been shown, and follows a run that goes on.
-func (o *jobOutput) show(ctx context.Context) {
-	runs, err := cli.ListAll(ctx, o.cl.InstanceRuns(o.id), client.ListOptions{})
-	if err != nil {
-		o.warn(ctx, err)
-		return
-	}
-	for i := range runs {
-		r := &runs[i]
-		if o.seen[r.ID] || r.Attempt < o.firstAttempt || r.Times.Running.IsZero() {
-			continue
-		}
-		o.seen[r.ID] = true
-		if err := o.cl.FollowLogs(ctx, o.id, client.LogOptions{Run: r.ID}, o.a.Stdout); err != nil {
-			o.warn(ctx, err)
-		}
-	}
-}
-
-// warn reports that the output can't be shown. The wait for the job continues.
-func (o *jobOutput) warn(ctx context.Context, err error) {
-	if ctx.Err() == nil {
-		o.a.PrintNote("the job's output can't be shown: %s", cli.ErrorText(err))
-	}
 }

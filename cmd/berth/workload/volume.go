@@ -282,7 +282,9 @@ func deleteInstance(a *cli.App) func(*client.Client, context.Context, string) (*
 		if err == nil && inst.JobArray != nil {
 			a.PrintNote("The results of the members of %s are deleted too", inst.Name)
 		}
-		if err == nil && before != nil && before.Volume != "" {
+		if err == nil && before != nil && before.IsGang() {
+			noteKeptFilesOfGang(ctx, a, cl, before)
+		} else if err == nil && before != nil && before.Volume != "" {
 			if text := keptFiles(ctx, cl, before.Volume); text != "" {
 				a.PrintNote("%s", text)
 			}
@@ -299,10 +301,13 @@ func keptFiles(ctx context.Context, cl *client.Client, id string) string {
 	if err != nil || at < 0 || !volumes[at].MayHaveData() {
 		return ""
 	}
-	name, until := volumeNames(volumes)[at], "until you delete them"
-	if end := volumes[at].PurgeAt; !end.IsZero() {
-		until = "until " + end.UTC().Format(time.DateOnly)
-	}
 	return fmt.Sprintf("The files of %s are kept %s. To use them again, create an instance with --volume %s; berth volume ls shows them",
-		volumes[at].Name, until, name)
+		volumes[at].Name, keptUntil(&volumes[at]), volumeNames(volumes)[at])
+}
+
+func keptUntil(v *model.Volume) string {
+	if v.PurgeAt.IsZero() {
+		return "until you delete them"
+	}
+	return "until " + v.PurgeAt.UTC().Format(time.DateOnly)
 }

@@ -8,6 +8,7 @@ import { cores, count, gpuName, listOf, partOf, percent, short, size, span, when
 import { findWorkspace, mayChange, openWorkspaces } from "../../me";
 import type { Instance, ReadingHistory } from "../../model";
 import { href, instanceHref } from "../../router";
+import { GangMembers } from "../job/gang";
 import { WhatRuns } from "../job/source";
 import { type Details, isLive } from "./details";
 import { tabAddress } from "./tab";
@@ -24,6 +25,7 @@ export function Aside({ instance, details }: AsideProps) {
     <aside class="instance-aside" aria-label={`About ${instance.name}`}>
       {runs && isLive(instance) && mayChange(instance) && <Connect instance={instance} details={details} />}
       {runs && !!measurements?.times.length && <Now instance={instance} measurements={measurements} />}
+      {instance.group && <GangMembers member={instance} />}
       {instance.kind === "job" && <WhatRuns job={instance} />}
       <About instance={instance} details={details} />
     </aside>

@@ -1,0 +1,81 @@
+package native
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"berth/api"
+	"berth/model"
+	"berth/state"
+)
+
+// presentGang describes a whole gang by its members, each as present shows the member. A member with a problem that
+// isn't in the state, such as an unreachable node, decides the status of the gang.
+func presentGang(v *api.View, gang *model.Instance, present func(*api.View, *model.Instance) *model.Instance) *model.Instance {
+	var members []*model.Instance
+	for m := range state.MembersOf(v, gang) {
+		members = append(members, present(v, m))
+	}
+	deciding := slices.IndexFunc(members, func(m *model.Instance) bool {
+		return m.Status == gang.Status && slices.Contains([]string{model.ReasonNodeUnreachable, model.ReasonGPUFaulty, model.ReasonDiskFull}, m.Reason)
+	})
+	if deciding < 0 {
+		deciding = max(0, slices.IndexFunc(members, func(m *model.Instance) bool { return m.Run == gang.Run }))
+	}
+	out := model.DescribeGang(members, members[deciding])
+	out.Price = priceOfAll(members)
+	return out
+}
+
+// priceOfAll returns the price of the active runs of all members, with the earliest end of a budget; nil: no run has a price.
+func priceOfAll(members []*model.Instance) (sum *model.RunPrice) {
+	rate := int64(0)
+	for _, m := range members {
+		if p := m.Price; p != nil {
+			if sum == nil || !p.PaidUntil.IsZero() && (sum.PaidUntil.IsZero() || p.PaidUntil.Before(sum.PaidUntil)) {
+				sum = new(*p)
+			}
+			rate += p.Rate
+			sum.Rate = rate
+		}
+	}
+	return sum
+}
+
+// inFirstMember returns a handler for a request about one container. For a whole gang, handle gets the first member.
+func inFirstMember[I, O any](handle func(context.Context, *api.View, *model.Instance, *I) (*O, error)) func(context.Context, *api.View, *model.Instance, *I) (*O, error) {
+	return func(ctx context.Context, v *api.View, inst *model.Instance, in *I) (*O, error) {
+		return handle(ctx, v, state.FirstMember(v.View, inst), in)
+	}
+}
+
+// describeGangNetwork returns the network of a run's gang; nil: the run is in no gang, or isn't on a node.
+func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
+	if run.Group == "" || !run.Phase.IsActive() {
+		return nil
+	}
+	if len(run.Members) == 0 {
+		return &model.GangNetwork{Summary: "none, because an older version of berthd has placed the gang: the members get a network at their next start"}
+	}
+	network, hosts := &model.GangNetwork{}, map[string]bool{}
+	isOnOneHost := !slices.ContainsFunc(run.Members, func(m model.PlacedMember) bool { return m.Node != run.Node })
+	for _, m := range run.Members {
+		shown := model.MemberAddress{Name: m.Name, NodeName: m.NodeName}
+		if !isOnOneHost {
+			shown.Address = m.Address
+		}
+		if node := v.Node(m.Node); node != nil && !isOnOneHost && node.Facts.GangAddress == m.Address {
+			shown.Interface = node.Facts.GangInterface
+			if problem := node.Facts.GangNetworkProblem(); problem != "" && !hosts[m.Node] {
+				network.Warnings = append(network.Warnings, m.NodeName+": "+problem)
+			}
+		}
+		network.Members, hosts[m.Node] = append(network.Members, shown), true
+	}
+	network.Summary = fmt.Sprintf("VXLAN over UDP between %d hosts", len(hosts))
+	if isOnOneHost {
+		network.Summary = "within one host: no packet between the members passes a network card"
+	}
+	return network
+}

@@ -1,0 +1,104 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/model"
+	"berth/words"
+)
+
+// wholeJob returns the whole gang for one of its members, and any other instance as it is.
+func wholeJob(ctx context.Context, cl *client.Client, inst *model.Instance) (*model.Instance, error) {
+	if inst.Group == "" || inst.IsGang() {
+		return inst, nil
+	}
+	return cl.Instances.Get(ctx, model.GangID(inst.Group))
+}
+
+// printGangLines names the members of a gang that was just submitted, and the next commands.
+func printGangLines(a *cli.App, gang *model.Instance) {
+	if members := gang.GangMembers; gang.IsGang() && a.IsForPeople() {
+		a.PrintLine("  a gang of %d members, %s to %s, which start and end together", len(members), members[0].Name, members[len(members)-1].Name)
+		a.PrintLine("  output of all members: berth logs -f %s", gang.Name)
+		a.PrintLine("  hosts and costs: berth job get %s", gang.Name)
+	}
+}
+
+// gangText describes the gang of a member, or a whole gang; empty: the instance is neither.
+func gangText(i *model.Instance) string {
+	switch {
+	case i.Group == "":
+		return ""
+	case !i.IsGang():
+		return fmt.Sprintf("member %d of %d (from 0), which start and end together: berth job get %s", i.Rank, i.Size, i.JobName())
+	case len(i.GangMembers) < i.Size:
+		return fmt.Sprintf("%d of %d members are left, so the gang can't start again", len(i.GangMembers), i.Size)
+	}
+	return fmt.Sprintf("%d members, which start and end together; each has the resources below", i.Size)
+}
+
+// gangSections describe the members and the latest attempt of a whole gang.
+func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
+	rows := [][]string{{"RANK", "NAME", "HOST", "PHASE", "REASON", "EXIT", "COST"}}
+	for _, m := range gang.GangMembers {
+		if run := m.LatestRun; run != nil {
+			cost := totalCostText(&model.Instance{Cost: m.Cost, LatestRun: run})
+			rows = append(rows, orDashes(strconv.Itoa(m.Rank), m.Name, run.NodeName, string(run.Phase), words.Reason(m.Reason), exitText(run), cost))
+		}
+	}
+	sections := []output.Section{
+		{Label: "Members", Rows: rows},
+		{Label: "Exit code", Text: latestRunText(gang, exitText)},
+		{Label: "Rate", Text: priceText(gang.Price)},
+		{Label: "Cost", Text: totalCostText(gang)},
+	}
+	run, err := n.Run(gang.Run)
+	if err != nil {
+		return sections
+	}
+	return slices.Concat(sections, []output.Section{
+		{Label: "Image", Text: run.Spec.Image},
+		{Label: "Command", IsVerbatim: true, Text: commandText(&run.Spec)},
+		{Label: "Max duration", Text: maxDurationText(run)},
+	}, jobSections(gang, run), failureSections(n, run, gang.Name))
+}
+
+// networkSections describe the network of a gang. network may be nil.
+func networkSections(network *model.GangNetwork) []output.Section {
+	if network == nil {
+		return nil
+	}
+	sections := []output.Section{
+		{Label: "Network", Text: network.Summary},
+		{Label: "Members", Rows: output.Map(network.Members, func(m model.MemberAddress) []string {
+			return []string{m.Name, m.NodeName, cmp.Or(m.Interface.String(), m.Address)}
+		})},
+	}
+	for _, text := range network.Warnings {
+		sections = append(sections, output.Section{Label: "Warning", Text: text})
+	}
+	return sections
+}
+
+// orDashes returns the cells of a row, with a dash for each empty cell.
+func orDashes(cells ...string) []string {
+	return output.Map(cells, func(cell string) string { return cmp.Or(cell, "-") })
+}
+
+// noteKeptFilesOfGang says until when the volumes of a deleted gang are kept, if a volume has data.
+func noteKeptFilesOfGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance) {
+	volumes, _ := listDetached(ctx, cl) // error ignored: the note is only an addition
+	at := slices.IndexFunc(volumes, func(v model.Volume) bool {
+		return v.MayHaveData() && slices.ContainsFunc(gang.GangMembers, func(m model.GangMemberSummary) bool { return m.ID == v.Instance })
+	})
+	if at >= 0 {
+		a.PrintNote("The files of the members of %s are kept %s; berth volume ls shows them", gang.Name, keptUntil(&volumes[at]))
+	}
+}

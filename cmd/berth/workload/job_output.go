@@ -1,0 +1,200 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/model"
+)
+
+// jobOutput shows the output of a job's attempts in order, each run once. The runs of one attempt of a gang are
+// followed at the same time.
+type jobOutput struct {
+	a   *cli.App
+	cl  *client.Client
+	job *model.Instance
+	// firstAttempt is the number of the first attempt to show, and firstRange selects the lines of this attempt.
+	firstAttempt int
+	firstRange   client.LogOptions
+
+	attempt   int                           // whose output is being shown; 0: none yet
+	seen      map[string]context.CancelFunc // by run id; the function stops following the run
+	followers sync.WaitGroup
+	lines     *output.RankedLines // nil: the job is no gang
+}
+
+func newJobOutput(a *cli.App, cl *client.Client, job *model.Instance, skipsEarlierRuns bool) *jobOutput {
+	o := &jobOutput{a: a, cl: cl, job: job, seen: map[string]context.CancelFunc{}}
+	if skipsEarlierRuns {
+		o.firstAttempt = job.Attempts
+	}
+	if job.IsGang() {
+		o.lines = &output.RankedLines{W: a.Stdout, Size: job.Size}
+	}
+	return o
+}
+
+// hasOutput reports whether a job, or a member of a gang, may be writing output.
+func hasOutput(job *model.Instance) bool {
+	return job.Status == model.StatusRunning ||
+		slices.ContainsFunc(job.GangMembers, func(m model.GangMemberSummary) bool { return m.Status != model.StatusPending })
+}
+
+// hasRun reports whether the process of a run has started, even if the node has reported only its end.
+func hasRun(r *model.Run) bool { return !r.Times.Running.IsZero() || r.ExitCode != nil }
+
+// startedRuns returns the runs of a job or a gang whose processes have started, by attempt and rank.
+func startedRuns(ctx context.Context, cl *client.Client, job *model.Instance) ([]model.Run, error) {
+	runs, err := cli.ListAll(ctx, cl.InstanceRuns(job.ID), client.ListOptions{})
+	runs = slices.DeleteFunc(runs, func(r model.Run) bool { return !hasRun(&r) })
+	slices.SortFunc(runs, func(x, y model.Run) int { return cmp.Or(x.Attempt-y.Attempt, x.Rank-y.Rank) })
+	return runs, err
+}
+
+// show writes the output of runs that haven't been shown. For a single job, show follows a run that goes on. The
+// members of a gang are followed in the background, because further members may start meanwhile.
+func (o *jobOutput) show(ctx context.Context) {
+	runs, err := startedRuns(ctx, o.cl, o.job)
+	if err != nil {
+		o.warn(ctx, "the job's output", err)
+		return
+	}
+	for i := range runs {
+		r := &runs[i]
+		if stop := o.seen[r.ID]; stop != nil && r.Phase == model.PhaseLost {
+			stop() // the output of a lost node may never end, and would delay the next attempt
+		} else if stop == nil && r.Attempt >= o.firstAttempt {
+			o.follow(ctx, r)
+		}
+	}
+}
+
+func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
+	ctx, o.seen[r.ID] = context.WithCancel(ctx)
+	options := client.LogOptions{Run: r.ID}
+	if r.Attempt == o.firstAttempt {
+		options.Tail, options.Since = o.firstRange.Tail, o.firstRange.Since
+	}
+	if o.lines == nil {
+		o.warn(ctx, "the job's output", o.cl.FollowLogs(ctx, o.job.ID, options, o.a.Stdout))
+		return
+	}
+	if o.attempt != 0 && o.attempt < r.Attempt {
+		o.followers.Wait()
+		o.a.PrintNote("%s: attempt %d begins", o.job.Name, r.Attempt)
+	}
+	o.attempt, options.Timestamps = max(o.attempt, r.Attempt), true
+	o.followers.Go(func() {
+		w := output.NewLineSplitter(r.Rank, o.lines.Print)
+		err := o.cl.FollowLogs(ctx, r.Instance, options, w)
+		o.warn(ctx, fmt.Sprintf("the output of member %d", r.Rank), cmp.Or(w.Close(), err))
+	})
+}
+
+// finish shows the rest of the output of a job that has ended.
+func (o *jobOutput) finish(ctx context.Context) {
+	o.show(ctx)
+	o.followers.Wait()
+}
+
+// close stops following.
+func (o *jobOutput) close() {
+	for _, stop := range o.seen {
+		stop()
+	}
+	o.followers.Wait()
+}
+
+// warn reports an error that hides output. The wait for the job continues.
+func (o *jobOutput) warn(ctx context.Context, what string, err error) {
+	if err != nil && ctx.Err() == nil {
+		o.a.PrintNote("%s can't be shown: %s", what, cli.ErrorText(err))
+	}
+}
+
+// printGangLogs writes the output of all members of a gang.
+func printGangLogs(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance, o client.LogOptions) error {
+	isLive := gang.Status == model.StatusPending || gang.Status == model.StatusRunning
+	if o.Follow && isLive && !o.Previous && o.Run == "" {
+		return followGang(ctx, a, cl, gang, o)
+	}
+	runs, err := startedRuns(ctx, cl, gang)
+	if err != nil {
+		return err
+	}
+	attempt := gang.Attempts
+	if o.Previous {
+		attempt--
+	} else if at := slices.IndexFunc(runs, func(r model.Run) bool { return r.ID == o.Run }); at >= 0 {
+		attempt = runs[at].Attempt
+	} else if o.Run != "" {
+		return model.Errorf(model.CodeNotFound, "gang %s has no started run %q: berth runs ls --instance %[1]s shows the runs", gang.Name, o.Run)
+	}
+	if !slices.ContainsFunc(runs, func(r model.Run) bool { return r.Attempt == attempt }) {
+		return noGangOutputError(gang, attempt, isLive)
+	}
+	var sources []output.LineSource
+	for _, r := range runs {
+		if r.Attempt == attempt {
+			options := client.LogOptions{Run: r.ID, Tail: o.Tail, Since: o.Since, Timestamps: true}
+			sources = append(sources, output.LineSource{Rank: r.Rank, Read: func(ctx context.Context, w io.Writer) error { return cl.Logs(ctx, r.Instance, options, w) }})
+		}
+	}
+	return (&output.RankedLines{W: a.Stdout, Size: gang.Size, ShowsTimes: o.Timestamps}).Merge(ctx, sources)
+}
+
+// noGangOutputError says why an attempt of a gang has no output.
+func noGangOutputError(gang *model.Instance, attempt int, isLive bool) error {
+	if attempt < gang.Attempts {
+		return model.Errorf(model.CodeConflict, "gang %s has no output from before its latest attempt", gang.Name)
+	}
+	text := fmt.Sprintf("gang %s has no output, it %s", gang.Name, gang.DescribeStatus(gang.LatestRun))
+	if isLive {
+		text += "; berth logs -f " + gang.Name + " waits for the output"
+	}
+	if attempt > 1 {
+		text += "; berth logs " + gang.Name + " --previous shows the output of the attempt before"
+	}
+	return model.Errorf(model.CodeConflict, "%s", text)
+}
+
+// followGang writes the output of a gang from its latest attempt on, until the gang has ended in any way.
+func followGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance, o client.LogOptions) error {
+	if _, err := cl.InstanceAccess(ctx, gang.ID); model.CodeOf(err) == model.CodeDenied { // instead of a note for each member, after the wait
+		return err
+	}
+	out := newJobOutput(a, cl, gang, true)
+	defer out.close()
+	out.firstRange, out.lines.ShowsTimes = o, o.Timestamps
+	p := output.NewProgress(a.Stderr)
+	show := followProgress(ctx, a, cl, p)
+	_, err := cl.Wait(ctx, gang.ID, "stopped", maxJobWait, func(i *model.Instance) {
+		if hasOutput(i) {
+			p.Clear()
+			out.show(ctx)
+		} else {
+			show(i)
+		}
+	})
+	p.Clear()
+	if code := model.CodeOf(err); err != nil && code != model.CodeConflict && code != model.CodeNotFound {
+		return cmp.Or(ctx.Err(), err)
+	}
+	last, err := cl.Instances.Get(ctx, gang.ID)
+	if model.CodeOf(err) == model.CodeNotFound {
+		a.PrintNote("%s was deleted", gang.Name)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	out.finish(ctx)
+	a.PrintNote("%s", stateText(last))
+	return nil
+}

@@ -1,0 +1,31 @@
+// The gang of a job: jobs that start and end together.
+import { Fragment } from "preact";
+import { api, listAll } from "../../api";
+import { Problem, Section } from "../../components/parts";
+import { Status } from "../../components/status";
+import { useResource } from "../../live";
+import type { Instance } from "../../model";
+import { instanceHref } from "../../router";
+
+/** Lists all members of the gang of a job, with links to the other members. */
+export function GangMembers({ member }: { member: Instance }) {
+  const array = `${member.group}_all`;
+  const resource = useResource<Instance[]>(() => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array, ...page } } })), [array], {
+    changedBy: (event): boolean => !!resource.value.value?.some(({ id }) => id === event.instance),
+  });
+  return (
+    <Section title={`Gang ${member.gang_members ? member.name : member.name.replace(/-\d+$/, "")}`} note={`${member.size} members start and end together`}>
+      <Problem of={resource} />
+      <dl class="facts">
+        {resource.value.value?.map((other) => (
+          <Fragment key={other.id}>
+            <dt>{other.id === member.id ? <b aria-current="page">{other.name}</b> : <a href={instanceHref(other)}>{other.name}</a>}</dt>
+            <dd>
+              <Status instance={other} /> <span class="soft">{other.latest_run?.node_name}</span>
+            </dd>
+          </Fragment>
+        ))}
+      </dl>
+    </Section>
+  );
+}
