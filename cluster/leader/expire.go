@@ -76,6 +76,9 @@ func (m *leaseManager) expireLeases(ctx context.Context, now time.Duration) (nex
 	cmd := &state.ExpireLeases{Term: m.term}
 	for node := range view.Nodes() {
 		if node.Reachable {
+			if m.grants[node.ID] == nil { // the wait begins with the term: the node may have failed together with the last leader
+				m.observeGrants(view, node.ID, now)
+			}
 			continue
 		}
 		grants := m.observeGrants(view, node.ID, now)

@@ -324,3 +324,17 @@ func TestRunWakes(t *testing.T) {
 		}
 	})
 }
+
+// If a node fails together with the leader, the wait for its leases begins with the next term, and not only when the node
+// becomes unreachable.
+func TestExpiryCountsFromTheTerm(t *testing.T) {
+	c := newTestCluster(t, "n1")
+	c.run("r1", "n1", time.Minute)
+	term, due := newTestLeaseManager(c, c.newHeartbeats()), c.now+expiryWait(c.View().Meter("r1").Lease)
+	for _, c.now = range []time.Duration{c.now, c.now + unreachableAfter, due - 1, due} {
+		c.runPass(term)
+		if phase := c.View().Run("r1").Phase; (phase == model.PhaseLost) != (c.now == due) {
+			t.Errorf("%s before the end of the wait, the run is %s", due-c.now, phase)
+		}
+	}
+}

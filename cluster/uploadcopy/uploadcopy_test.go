@@ -3,31 +3,42 @@ package uploadcopy
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"io"
 	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
-	"berth/agent/uploads"
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
 )
 
-// storeAgent is an agent with a real store of uploads.
+// storeAgent is an agent that stores uploads in memory.
 type storeAgent struct {
 	model.NodeService
-	store *uploads.Store
+	archives map[string][]byte
 }
 
 func (a storeAgent) ReadUpload(_ context.Context, id string, offset int64) ([]byte, error) {
-	return a.store.Read(id, offset)
+	data, ok := a.archives[id]
+	if !ok {
+		return nil, model.Errorf(model.CodeNotFound, "no such upload")
+	}
+	data = data[min(offset, int64(len(data))):]
+	return data[:min(len(data), model.MaxUploadChunk)], nil
 }
 
-func (a storeAgent) StoreUpload(ctx context.Context, uploader string, archive io.Reader) (model.Upload, error) {
-	id, size, err := a.store.Add(ctx, uploader, archive)
-	return model.Upload{ID: id, Size: size}, err
+func (a storeAgent) StoreUpload(_ context.Context, uploader string, archive io.Reader) (model.Upload, error) {
+	data, err := io.ReadAll(archive)
+	if err != nil {
+		return model.Upload{}, err
+	}
+	id := fmt.Sprintf("%s%x", uploader, sha256.Sum256(data))
+	a.archives[id] = data
+	return model.Upload{ID: id, Size: int64(len(data))}, nil
 }
 
 // testCluster has the servers a and b, and a job whose upload is only on a.
@@ -57,11 +68,7 @@ func newCluster(t *testing.T) *testCluster {
 	for _, id := range []string{"a", "b"} {
 		report := model.Report{Node: id, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Facts: &model.NodeFacts{Name: "host-" + id, BootID: "boot"}}
 		c.MustPropose(t, &state.Report{Report: report}, statetest.Node(id), now)
-		store, err := uploads.Open(t.TempDir())
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.agents[id] = storeAgent{store: store}
+		c.agents[id] = storeAgent{archives: map[string][]byte{}}
 	}
 	upload, err := c.agents["a"].StoreUpload(t.Context(), model.UploaderID("ws", "ws", "root"), bytes.NewReader(archive))
 	if err != nil {
