@@ -25,6 +25,7 @@ import (
 	"berth/agent/hostcheck"
 	"berth/agent/images"
 	"berth/agent/locks"
+	"berth/agent/pathprobe"
 	"berth/agent/readings"
 	"berth/agent/reports"
 	"berth/agent/results"
@@ -83,8 +84,9 @@ const ClusterLabel = containerspec.LabelCluster
 // Agent runs the containers of one host. Call Run once; all other methods are safe
 // for concurrent use.
 type Agent struct {
-	*runio.Server   // Exec, Dial and Logs
-	*images.Service // pulls and removes images for the cluster
+	*runio.Server     // Exec, Dial and Logs
+	*images.Service   // pulls and removes images for the cluster
+	*pathprobe.Prober // TestPath
 
 	// Set by New. Each part has its own lock.
 	cfg        Config
@@ -163,6 +165,7 @@ func (a *Agent) addParts() {
 		Node: cfg.Facts.Name, Runtime: cfg.Runtime, Peers: cfg.Cluster, Reports: a.reports, Unavailable: a.runtimeUnavailable,
 		Pulled: func() { a.collector.DiscardLayers() },
 	})
+	a.Prober = pathprobe.New(cfg.PathProbe, cfg.Networks, a.locks, cfg.Log)
 	a.results = results.New(a.LogPath)
 	a.Service = images.NewService(a.images)
 	a.collector, a.files = a.newCollector(), a.newFileContainers()

@@ -9,6 +9,7 @@ import (
 	"berth/agent/gc"
 	"berth/agent/guard"
 	"berth/agent/hostcheck"
+	"berth/agent/pathprobe"
 	"berth/model"
 	"berth/runtime"
 )
@@ -52,6 +53,7 @@ type Config struct {
 	// Interfaces returns the interface with the gang address, and a faster interface (see model.NodeFacts). It may be nil.
 	Interfaces func(gangAddress string) (used, faster model.NetworkInterface, err error)
 
+	PathProbe   pathprobe.Host     // required only for TestPath
 	Images      gc.ImagePolicy     // the zero value keeps all images
 	MaxLogBytes int64              // size of the output of all ended runs together; 0: 4 GiB
 	Crash       func(point string) // called at each point at which a test may crash the daemon (crash.go); may be nil

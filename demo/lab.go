@@ -82,7 +82,7 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 	for i, h := range hosts {
 		host, err := simhost.Boot(ctx, simhost.Config{
 			ID: fmt.Sprintf("01900000-0000-7000-8000-%012d", i+1), Name: h.name, GPUs: h.gpus, Version: config.Version, Images: []string{jobImage, notebookImage},
-			Cluster: c, Now: c.clock.now, Heartbeat: lead.RecordHeartbeat, ProgramOf: l.programOf,
+			Address: fmt.Sprintf("192.0.2.%d", i+1), Cluster: c, Now: c.clock.now, Heartbeat: lead.RecordHeartbeat, ProgramOf: l.programOf,
 		})
 		if err != nil {
 			return nil, err

@@ -3,6 +3,7 @@ package model
 import (
 	"context"
 	"io"
+	"net/netip"
 	"time"
 
 	"berth/gpu"
@@ -62,12 +63,45 @@ type NodeService interface {
 
 	// VerifyGPUs tests the free GPUs of the node.
 	VerifyGPUs(ctx context.Context, request VerifyNodeRequest) ([]DeviceVerification, error)
+	// TestPath runs one step of a test of the path between the node and another node.
+	TestPath(ctx context.Context, request PathTestRequest) (PathTestAnswer, error)
 	// Readings returns the current measurements of the node's GPUs.
 	Readings(ctx context.Context) ([]gpu.Reading, error)
 	// RunReadings returns the current measurements of all running containers, without their instances.
 	RunReadings(ctx context.Context) ([]RunReading, error)
 	// ReadingHistory returns the measurements of a run with its GPUs, or of one GPU, in the last hour.
 	ReadingHistory(ctx context.Context, id string) (ReadingHistory, error)
+}
+
+// PathStep is a step of a test of the path between two nodes.
+type PathStep string
+
+// The steps of a test of a path, in their order.
+const (
+	PathStepOpen  PathStep = "open"  // attach a network, and answer the other node
+	PathStepProbe PathStep = "probe" // send single packets, and wait for their echoes
+	PathStepSend  PathStep = "send"  // measure the bandwidth
+	PathStepClose PathStep = "close" // remove the network
+)
+
+// PathTestRequest asks a node for a step of a test of a path.
+type PathTestRequest struct {
+	Test        string        `json:"test"` // random id
+	Step        PathStep      `json:"step"`
+	Hosts       [2]netip.Addr `json:"hosts"`                  // gang addresses of both nodes
+	Rank        int           `json:"rank"`                   // index of the asked node in Hosts
+	PacketBytes int           `json:"packet_bytes,omitempty"` // size of a full-size probe
+}
+
+// PathTestAnswer has the result of a step. The comment of each field names its step.
+type PathTestAnswer struct {
+	Interface     NetworkInterface `json:"interface,omitzero"`        // open: towards the other node
+	GangPort      int              `json:"gang_port,omitempty"`       // open
+	PacketBytes   int              `json:"packet_bytes,omitempty"`    // open: MTU of a member of a gang
+	RoundTrip     time.Duration    `json:"round_trip,omitempty"`      // probe: of small probes; 0: no echo
+	HasFullEcho   bool             `json:"has_full_echo,omitempty"`   // probe: a full-size probe has got an echo
+	BitsPerSecond int64            `json:"bits_per_second,omitempty"` // send
+	HasReceived   bool             `json:"has_received,omitempty"`    // close: a probe of the other node has arrived
 }
 
 // Stream is a bidirectional connection that can be closed for writing only.

@@ -48,3 +48,9 @@ func (c *Client) VerifyNode(ctx context.Context, ref string, load time.Duration)
 	body := model.VerifyNodeRequest{LoadSeconds: int(load.Seconds())}
 	return requestObject[model.NodeVerification](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "verify"), body: body})
 }
+
+// VerifyPath measures the path that the packets of gangs take between two nodes. The test ends with ctx.
+func (c *Client) VerifyPath(ctx context.Context, ref, with string) (*model.PathVerification, error) {
+	body := model.VerifyPathRequest{With: with}
+	return requestObject[model.PathVerification](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "verify-path"), body: body})
+}

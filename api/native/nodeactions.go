@@ -6,6 +6,7 @@ import (
 	"reflect"
 
 	"berth/api"
+	"berth/api/pathverify"
 	"berth/model"
 	"berth/state"
 )
@@ -35,6 +36,11 @@ type verifyInput struct {
 	Body model.VerifyNodeRequest
 }
 
+type verifyPathInput struct {
+	NodeTarget
+	Body model.VerifyPathRequest
+}
+
 type waitNodeInput struct {
 	NodeTarget
 	Timeout string `query:"timeout" default:"60s" doc:"such as 60s; at most 10m"`
@@ -50,6 +56,7 @@ func registerNodeActions(r *api.Router) {
 	api.AddObject(r, "POST /nodes/{id}/undrain", "undrain-node", "Cancel a drain",
 		onNode(func(node string) state.Command { return &state.DrainNode{Node: node, Off: true} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/verify", "verify-node", "Test the free GPUs of a node in a container, and wait for the results", verifyNode)
+	api.AddObject(r, "POST /nodes/{id}/verify-path", "verify-path", "Measure the path that the packets of gangs take between two nodes, and wait for the results", verifyPath)
 	api.AddObject(r, "GET /nodes/{id}/wait", "wait-for-node", "Wait until a drained node has no runs, or until its runs change", waitForNode)
 	api.AddObject(r, "POST /nodes/{id}/fence", "fence-node", "Confirm that an unreachable host is powered off. Its runs are lost and may start on other nodes",
 		onNode(func(node string) state.Command { return &state.FenceNode{Node: node} }), api.Conditional)
@@ -150,4 +157,22 @@ func verifyNode(ctx context.Context, v *api.View, in *verifyInput) (*model.NodeV
 	defer cancel()
 	results, err := agent.VerifyGPUs(ctx, in.Body)
 	return &model.NodeVerification{Node: n.ID, Name: n.Name, GPUs: results}, err
+}
+
+// verifyPath measures the path between two nodes. The test ends with the request.
+func verifyPath(ctx context.Context, v *api.View, in *verifyPathInput) (*model.PathVerification, error) {
+	if err := v.RequireClusterAdmin("test the path between nodes"); err != nil {
+		return nil, err
+	}
+	var nodes [2]*model.Node
+	for rank, ref := range []string{in.ID, in.Body.With} {
+		n, err := v.FindNode(ref)
+		if err != nil {
+			return nil, err
+		}
+		nodes[rank] = n
+	}
+	ctx, cancel := v.WithShutdown(ctx, "")
+	defer cancel()
+	return pathverify.Run(ctx, nodes, v.Service.Cluster.Node)
 }

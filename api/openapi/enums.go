@@ -171,6 +171,12 @@ var enums = map[string][]string{
 		"members",
 		"public",
 	},
+	"berth/model.PathStep": {
+		"open",
+		"probe",
+		"send",
+		"close",
+	},
 	"berth/model.Phase": {
 		"pending",
 		"assigned",

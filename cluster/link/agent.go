@@ -45,6 +45,7 @@ const (
 	pathList        = "/agent/list-files"
 	pathCopyTo      = "/agent/copy-to"
 	pathVerify      = "/agent/verify-gpus"
+	pathTestPath    = "/agent/test-path"
 	pathReadings    = "/agent/readings"
 	pathRunReadings = "/agent/run-readings"
 	pathRunMetrics  = "/agent/run-metrics"
@@ -207,6 +208,10 @@ func (a *agent) Pulling(run string) (oci.PullProgress, bool) {
 
 func (a *agent) VerifyGPUs(ctx context.Context, request model.VerifyNodeRequest) ([]model.DeviceVerification, error) {
 	return ask[[]model.DeviceVerification](ctx, a, pathVerify, request)
+}
+
+func (a *agent) TestPath(ctx context.Context, request model.PathTestRequest) (model.PathTestAnswer, error) {
+	return ask[model.PathTestAnswer](ctx, a, pathTestPath, request)
 }
 
 func (a *agent) Readings(ctx context.Context) ([]gpu.Reading, error) {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"sync"
 	"testing"
@@ -296,6 +297,10 @@ func testImages(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	wantResults, _ := (&fakeAgent{}).VerifyGPUs(t.Context(), request)
 	if results, err := agent.VerifyGPUs(t.Context(), request); err != nil || !cmp.Equal(results, wantResults) {
 		t.Errorf("results %+v, %v", results, err)
+	}
+	step := model.PathTestRequest{Rank: 1, Hosts: [2]netip.Addr{1: netip.MustParseAddr("10.0.0.2")}}
+	if answer, err := agent.TestPath(t.Context(), step); err != nil || answer.Interface.Address != "10.0.0.2" {
+		t.Errorf("answer %+v, %v", answer, err)
 	}
 	wantRuns, _ := (&fakeAgent{}).RunReadings(t.Context())
 	if readings, err := agent.RunReadings(t.Context()); err != nil || !cmp.Equal(readings, wantRuns) {

@@ -219,6 +219,10 @@ func (a *fakeAgent) VerifyGPUs(_ context.Context, in model.VerifyNodeRequest) ([
 	return []model.DeviceVerification{{UUID: "GPU-1", Result: &gpu.Verification{LoadSeconds: in.LoadSeconds}}}, nil
 }
 
+func (a *fakeAgent) TestPath(_ context.Context, in model.PathTestRequest) (model.PathTestAnswer, error) {
+	return model.PathTestAnswer{Interface: model.NetworkInterface{Address: in.Hosts[in.Rank].String()}}, nil
+}
+
 func (a *fakeAgent) RunReadings(context.Context) ([]model.RunReading, error) {
 	return []model.RunReading{{Run: "r1", At: time.Unix(1, 0).UTC(), Values: map[gpu.Quantity]float64{model.RunCPU: 1.5}}}, nil
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"net/netip"
 
+	"berth/agent/pathprobe"
 	"berth/model"
 	"berth/runtime/network"
 )
@@ -12,4 +13,14 @@ func findInterfaces(gangAddress string) (used, faster model.NetworkInterface, er
 	address, _ := netip.ParseAddr(gangAddress) // without a gang address, no interface is found
 	u, f, err := network.FindInterfaces(address)
 	return model.NetworkInterface(u), model.NetworkInterface(f), err
+}
+
+func pathProbeHost(c Config) pathprobe.Host {
+	return pathprobe.Host{
+		GangPort: int(c.Network.GangPort), InNetNS: network.InNetNS,
+		Route: func(from, to netip.Addr) (model.NetworkInterface, error) {
+			i, err := network.FindRoute(from, to)
+			return model.NetworkInterface(i), err
+		},
+	}
 }

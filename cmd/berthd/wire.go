@@ -154,7 +154,8 @@ func (p *components) newAgent(facts model.NodeFacts) error {
 		Publish:     agent.PublishRange{Address: publish, First: ports[0], Last: ports[1]},
 		Images:      gc.ImagePolicy{High: int(c.Images.HighWaterPercent), Low: int(c.Images.LowWaterPercent), Keep: c.Images.Keep},
 		MaxLogBytes: c.Logs.MaxMiB << 20, DNSProblem: p.network.DNSProblem, DiskProblem: watchDisk(c.DataDir), IsOnlyHost: p.cluster.isOnlyHost,
-		Interfaces: findInterfaces, Log: componentLog(p.log, "agent"), Crash: crashPoint(),
+		Interfaces: findInterfaces, PathProbe: pathProbeHost(c),
+		Log: componentLog(p.log, "agent"), Crash: crashPoint(),
 	})
 	if err == nil {
 		p.cluster.SetAgent(p.agent)

@@ -28,6 +28,7 @@ type Cluster interface {
 // Config describes a host. All fields are required.
 type Config struct {
 	ID, Name  string
+	Address   string // for gangs
 	GPUs      string // as for [simulated.Parse]
 	Version   string
 	Images    []string // references of the images that the host has
@@ -82,7 +83,7 @@ func Boot(ctx context.Context, c Config) (*Host, error) {
 	const storageMiB = 28 << 20
 	return h, h.report(ctx, &model.Report{
 		Facts: &model.NodeFacts{Name: c.Name, BootID: bootID, Version: c.Version, Kernel: "simulated", Arch: goruntime.GOARCH, Runtime: "simulated",
-			CPUMilli: 128_000, MemoryMiB: 1 << 20, StorageMiB: storageMiB, MaxStorageMiB: storageMiB,
+			CPUMilli: 128_000, MemoryMiB: 1 << 20, StorageMiB: storageMiB, MaxStorageMiB: storageMiB, GangAddress: c.Address, GangInterface: h.gangInterface(),
 			GPUSource: h.inventory.Source, DriverVersion: h.inventory.DriverVersion, CUDAVersion: h.inventory.CUDAVersion},
 		Devices: &h.inventory, Images: &images, Ready: &model.Readiness{Ready: true},
 		Shares: &[]model.Share{{Name: "datasets", Path: "/srv/datasets", ReadOnly: true, SizeMiB: 100 << 20, FreeMiB: 37 << 20}},

@@ -24,3 +24,8 @@ func (c *cluster) VerifyGPUs(_ context.Context, in model.VerifyNodeRequest) (res
 	}
 	return results, nil
 }
+
+// TestPath fails, because only one node has an agent.
+func (c *cluster) TestPath(context.Context, model.PathTestRequest) (model.PathTestAnswer, error) {
+	return model.PathTestAnswer{}, model.Errorf(model.CodeUnavailable, "the fake cluster has no network")
+}

@@ -20,9 +20,10 @@ import (
 
 func nodeVerifyCommand(a *cli.App) *cobra.Command {
 	var load time.Duration
+	var with string
 	c := &cobra.Command{
 		Use:   "verify [NODE...]",
-		Short: "Test the free GPUs of nodes",
+		Short: "Test the free GPUs of nodes, or the network between nodes",
 		Long: `Tests the free GPUs of the given nodes, or of all nodes, in a container like that of a
 run. The driver compiles a small program, which computes on each GPU. The command checks
 the results, and measures copies between host and GPU and between the GPUs. With --load,
@@ -30,10 +31,22 @@ the GPUs compute for that time without a pause, and each result is checked.
 
 GPUs in use are skipped. No run starts on a GPU during its test, or after a failed test:
 repair the GPU and test it again, or use it nevertheless with berth device clear. The exit
-code is 1 if a GPU has failed or a node couldn't test its GPUs.`,
+code is 1 if a GPU has failed or a node couldn't test its GPUs.
+
+With --with, the command tests no GPUs, but the path that the packets of gangs take between
+that node and each of the given nodes, or all other nodes: whether full-size packets get
+through, the round-trip time, and the bandwidth. The test fills the link for 2 seconds in
+each direction. The exit code is 1 if gangs can't use a path.`,
 		Example: `  berth node verify gpu-1
-  berth node verify --load 60s`,
+  berth node verify --load 60s
+  berth node verify gpu-1 --with gpu-2`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, nodes []string) (err error) {
+			if c.Flags().Changed("with") {
+				if with == "" || load != 0 {
+					return cli.Usagef("--with needs the name of a node, and can't be used with --load, which is for GPUs")
+				}
+				return verifyPaths(c.Context(), a, cl, nodes, with)
+			}
 			if load < 0 || load > model.MaxVerifyLoad*time.Second {
 				return cli.Usagef("--load %s is outside 0s to %s", load, model.MaxVerifyLoad*time.Second)
 			}
@@ -46,6 +59,8 @@ code is 1 if a GPU has failed or a node couldn't test its GPUs.`,
 		}),
 	}
 	c.Flags().DurationVar(&load, "load", 0, "how long the GPUs compute without a pause, such as 60s")
+	c.Flags().StringVar(&with, "with", "", "measure the network path to this `node` instead of testing GPUs")
+	cli.Must(c.RegisterFlagCompletionFunc("with", a.Complete(reachableNodes)))
 	return c
 }
 
