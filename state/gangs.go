@@ -295,11 +295,13 @@ func endsGang(run *model.Run) bool {
 	return run.Desired == model.RunDesiredStopped || run.Phase == model.PhaseStopping
 }
 
-// stopsOtherMembers reports whether the other members of a run's gang must stop: they can't go on, or their launcher has
-// succeeded.
-func stopsOtherMembers(run *model.Run) bool {
-	return endsGang(run) || run.HasLauncher && run.Rank == 0 && run.Phase == model.PhaseSucceeded
+// isSucceededLauncher reports whether a run is the launcher of its gang, and has succeeded.
+func isSucceededLauncher(run *model.Run) bool {
+	return run.HasLauncher && run.Rank == 0 && run.Phase == model.PhaseSucceeded
 }
+
+// stopsOtherMembers reports whether the other members of a run's gang must stop.
+func stopsOtherMembers(run *model.Run) bool { return endsGang(run) || isSucceededLauncher(run) }
 
 // stopGangs stops the other members of each gang that this entry has ended. It is called after
 // the command, whose own reasons for stopping a run have precedence.
@@ -317,7 +319,7 @@ func (t instanceRules) stopGangs() {
 			case r.Attempt != run.Attempt || endsGang(r) || r.Phase.IsTerminal():
 			case r.Phase == model.PhasePending: // all members were waiting, so they get the same reason
 				t.runs.end(r, run.Phase, run.Reason, run.Message)
-			case run.Phase == model.PhaseSucceeded:
+			case isSucceededLauncher(run):
 				t.runs.stop(r, model.ReasonLauncherEnded, "the command in member 0 of its gang has succeeded")
 			default:
 				t.runs.stop(r, model.ReasonGangMemberEnded, fmt.Sprintf("it can't go on without member %d of its gang, which %s: %s", run.Rank, how, run.Message))

@@ -118,8 +118,12 @@ func leasesExpire(before, after View, cmd Command, term uint64) error {
 		for _, e := range c.Runs {
 			told = told || e.Run == r.ID && e.Grant == m.Lease.GrantNumber
 		}
+		phase := model.PhaseLost
+		if old.StopReason == model.ReasonLauncherEnded {
+			phase = model.PhaseSucceeded
+		}
 		switch {
-		case r.Phase != model.PhaseLost || c.Term != term || !told || !m.Lease.IsDeadline || r.Node == "":
+		case r.Phase != phase || c.Term != term || !told || !m.Lease.IsDeadline || r.Node == "":
 			return fmt.Errorf("I2: %+v in term %d ended run %s, whose lease is %+v", c, term, r.ID, m.Lease)
 		case before.Node(r.Node).Reachable:
 			return fmt.Errorf("I2: %+v ended run %s of a node that is heard", c, r.ID)
