@@ -39,13 +39,7 @@ type jobWaitFlags struct {
 // defaultJobTemplate is the template of a job without --template.
 const defaultJobTemplate = "job"
 
-func jobSubmitCommand(a *cli.App) *cobra.Command {
-	s := &submitFlags{}
-	c := &cobra.Command{
-		Use:     "submit [NAME] [-- COMMAND [ARGUMENT...]]",
-		Aliases: []string{"create", "run"},
-		Short:   "Submit a batch job",
-		Long: `Creates a job from a template of kind job and queues it. The job starts when resources
+const jobSubmitHelp = `Creates a job from a template of kind job and queues it. The job starts when resources
 are free and no limit prevents the start; until then, its status says what it waits
 for.
 
@@ -83,7 +77,15 @@ have a failover time of 2 minutes; --failover-after 0 turns it off.
 With --wait or --logs, the exit code is the job's. Without a job's exit code it is 5
 if the job was denied, cancelled or never started, 6 if its node was lost or after
 --timeout, and otherwise 1. -o json lets programs distinguish these from the job's own
-exit codes.`,
+exit codes.`
+
+func jobSubmitCommand(a *cli.App) *cobra.Command {
+	s := &submitFlags{}
+	c := &cobra.Command{
+		Use:     "submit [NAME] [-- COMMAND [ARGUMENT...]]",
+		Aliases: []string{"create", "run"},
+		Short:   "Submit a batch job",
+		Long:    jobSubmitHelp,
 		Example: `  berth job submit train --gpus 1 --wait -- python train.py --epochs 3
   berth job submit nightly -t job --var command='./eval.sh | tee $BERTH_RESULTS/out' --retries 3 --max-duration 2h
   berth job submit train --members 4 --gpus 8 --upload . --image pytorch/pytorch -- torchrun train.py
