@@ -2,11 +2,11 @@
 # Runs the tests with real containers, and prints the failed and the skipped tests.
 #
 #   run.sh        for "make test": all tests but the long ones
-#   run.sh long   for "make test-long": all tests with the race detector, then the tests of models
+#   run.sh long   for "make test-long": the tests with the race detector, then the tests of models
 #                 with larger sizes
 #
 # Two groups of packages run in parallel: the packages that start containers on this host, whose
-# tests mostly wait, and all other packages.
+# tests mostly wait, and all other packages. Then "make test" runs one package alone.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -14,6 +14,9 @@ readonly timeout=${TEST_TIMEOUT:-20m}
 readonly hosts='^berth/(runtime|test)(/|$)'
 # The packages with the longest tests start first, so that no package runs alone at the end.
 readonly longest=(berth/test/{e2e,faults,gpufaults} berth/runtime/containerd berth/test/{attacks,web} berth/{cluster,cmd/berth,state,agent})
+# This package trains with PyTorch. It needs all processors and writes gigabytes, which would disturb other tests. The race
+# detector would find nothing that the small tests of gangs don't find.
+readonly alone=berth/test/training
 
 # The long tests are left out of "make test": they compute for a minute, build an image with Jupyter,
 # install the clients of other products from npm, or compile a generator of clients.
@@ -41,7 +44,7 @@ mount -t tmpfs tests "$memory"
 export BERTH_REQUIRE_INTEGRATION=1
 mkdir -p build
 
-packages() { printf '%s\n' "${longest[@]}" "$(go list ./...)" | grep -E "$@"; }
+packages() { printf '%s\n' "${longest[@]}" "$(go list ./...)" | grep -vx "$alone" | grep -E "$@"; }
 
 # GOGC speeds up compiler and linker; the tests run with the default.
 go_test() { GOGC=400 xargs go test -exec 'env -u GOGC' -json -vet=off -timeout "$timeout" "$@"; }
@@ -62,6 +65,13 @@ run_all() {
 	return $failed
 }
 
+run_short() {
+	local failed=0
+	run_all -short -skip "$skip|$long" || failed=1
+	go_test <<<"$alone" || failed=1
+	return $failed
+}
+
 run_long() {
 	local failed=0 image
 	# The image with Jupyter is built before the tests, while all packages are compiled: mmdebstrap has
@@ -76,6 +86,6 @@ run_long() {
 }
 
 case ${1:-} in
-"") run_all -short -skip "$skip|$long" ;;
+"") run_short ;;
 long) run_long ;;
 esac | tee build/test.json | go run ./test/report

@@ -107,7 +107,8 @@ func TestCommandsOfSlurmPage(t *testing.T) {
 			t.Errorf("%s isn't a valid command: %v", line, err)
 		}
 	}
-	source := readFile(t, "../../agent/containerspec/spec.go") + readFile(t, "../../model/run.go") + readFile(t, "../../model/array.go")
+	source := readFile(t, "../../agent/containerspec/spec.go") + readFile(t, "../../agent/containerspec/gang.go") +
+		readFile(t, "../../model/run.go") + readFile(t, "../../model/array.go")
 	for _, name := range berthVariable.FindAllString(page, -1) {
 		if !strings.Contains(source, `"`+name+`"`) {
 			t.Errorf("containers get no variable %s", name)

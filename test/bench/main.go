@@ -73,6 +73,7 @@ var steps = []step{
 	{"assignments to a worker", false, (*host).measureAssignments},
 	{"memory after many placements", false, (*host).measurePlacements},
 	{"one line to the registry for many hosts", false, withoutHost(measureUplink)},
+	{"a gang on two hosts", false, withoutHost(measureGang)},
 	{"container starts, beside containerd alone", true, (*host).measureStarts},
 	{"starts with little processor time", true, (*host).measureSlowStarts},
 	{"idle containers, beside containerd alone", true, (*host).measureIdleContainers},

@@ -3,6 +3,7 @@ package hosts
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"berth/api/client"
@@ -123,6 +124,25 @@ func (r *Rack) WaitNodes(ctx context.Context, nodes int) error {
 		}
 		return err
 	})
+}
+
+// RunOf returns the latest run of an instance and its host, as the first host knows them. The host is nil while the run
+// has no place.
+func (r *Rack) RunOf(ctx context.Context, instance string) (*model.Run, *Host, error) {
+	c := r.Hosts[0].Client()
+	inst, err := c.Instances.Get(ctx, instance)
+	if err != nil {
+		return nil, nil, err
+	}
+	run, err := c.Runs.Get(ctx, inst.Run)
+	if err != nil || run.Node == "" {
+		return run, nil, err
+	}
+	node, err := c.Nodes.Get(ctx, run.Node)
+	if err != nil {
+		return nil, nil, err
+	}
+	return run, r.Hosts[slices.IndexFunc(r.Hosts, func(h *Host) bool { return h.Name == node.Name })], nil
 }
 
 const (

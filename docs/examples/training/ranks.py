@@ -1,0 +1,9 @@
+"""An MPI program: rank 0 prints the host of each rank.
+
+    berth job submit ranks --members 2 --gpus 2 --launcher --upload . --image IMAGE -- mpirun python3 ranks.py
+"""
+from mpi4py import MPI
+
+hosts = MPI.COMM_WORLD.gather(MPI.Get_processor_name())
+if MPI.COMM_WORLD.rank == 0:
+    print("the ranks run on", *hosts)

@@ -1,0 +1,62 @@
+"""A training on several hosts that goes on after the loss of a host. Nothing in it is special to berth.
+
+    berth job submit train --members 2 --gpus 2 --share scratch --upload . --image pytorch/pytorch -- torchrun train.py
+"""
+import argparse
+import os
+
+import torch
+import torch.distributed as dist
+from torch import nn
+
+parser = argparse.ArgumentParser()
+parser.add_argument("--checkpoints", default="/shares/scratch/train", help="the same directory for all members")
+parser.add_argument("--epochs", type=int, default=6)
+args = parser.parse_args()
+
+# torchrun has set the variables that tell each process its rank and the address of rank 0.
+device = torch.device("cpu")
+if torch.cuda.is_available():
+    device = torch.device("cuda", int(os.environ["LOCAL_RANK"]))
+    torch.cuda.set_device(device)
+dist.init_process_group("nccl" if device.type == "cuda" else "gloo")
+rank, size = dist.get_rank(), dist.get_world_size()
+
+torch.manual_seed(0)
+net = nn.Sequential(nn.Linear(32, 256), nn.Tanh(), nn.Linear(256, 1)).to(device)
+optimizer = torch.optim.SGD(net.parameters(), lr=0.001, momentum=0.9)
+
+# Every process loads the checkpoint, so all go on with the same epoch.
+latest, first = os.path.join(args.checkpoints, "latest.pt"), 1
+if os.path.exists(latest):
+    saved = torch.load(latest, map_location=device)
+    net.load_state_dict(saved["net"])
+    optimizer.load_state_dict(saved["optimizer"])
+    first = saved["epoch"] + 1
+model = nn.parallel.DistributedDataParallel(net)
+print(f"rank {rank} of {size} on {os.uname().nodename} begins with epoch {first}\n", end="")
+
+for epoch in range(first, args.epochs + 1):
+    # The data depend only on the epoch and the rank, as with DistributedSampler.set_epoch.
+    data = torch.Generator().manual_seed(epoch * size + rank)
+    for _ in range(10):
+        x = torch.randn(64, 32, generator=data).to(device)
+        loss = nn.functional.mse_loss(model(x), x.sin().sum(1, keepdim=True))
+        optimizer.zero_grad()
+        loss.backward()
+        optimizer.step()
+    total = loss.detach()
+    dist.all_reduce(total)
+
+    # The file gets its name only when it is complete: the host may fail while rank 0 writes.
+    if rank == 0:
+        os.makedirs(args.checkpoints, exist_ok=True)
+        partial = os.path.join(args.checkpoints, f"epoch-{epoch}.partial")
+        with open(partial, "wb") as file:
+            torch.save({"net": net.state_dict(), "optimizer": optimizer.state_dict(), "epoch": epoch}, file)
+            file.flush()
+            os.fsync(file.fileno())
+        os.replace(partial, latest)
+        print(f"epoch {epoch} saved, loss {total.item() / size:.6f}")
+
+dist.destroy_process_group()

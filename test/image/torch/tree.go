@@ -1,0 +1,99 @@
+package torch
+
+import (
+	"debug/elf"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// libraryDirs are the directories in which the dynamic linker looks for a library.
+var libraryDirs = []string{"lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu", "usr/lib"}
+
+// unusedDirs are the names of directories with tests and C headers.
+var unusedDirs = []string{"test", "tests", "include"}
+
+// tree is a root file system that gets hard links to some files of another root file system.
+type tree struct {
+	from, to string
+	added    map[string]bool
+}
+
+// linkContents gives image the contents, with all that the contents need.
+func linkContents(unpacked, image string) error {
+	t := tree{from: unpacked, to: image, added: map[string]bool{}}
+	for _, pattern := range contents {
+		names, _ := fs.Glob(os.DirFS(unpacked), pattern) // the patterns are valid
+		if len(names) == 0 {
+			return fmt.Errorf("no package has %s", pattern)
+		}
+		if err := t.add(names...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// add adds files with their libraries, links with their targets, and directories with their entries. The names are
+// relative to the root. add ignores names that don't exist.
+func (t tree) add(names ...string) error {
+	for _, name := range names {
+		info, err := os.Lstat(filepath.Join(t.from, name))
+		if t.added[name] || errors.Is(err, fs.ErrNotExist) || slices.Contains(unusedDirs, path.Base(name)) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		t.added[name] = true
+		needed, err := t.neededBy(name, info.Mode())
+		if err = errors.Join(err, t.link(name, info.IsDir()), t.add(needed...)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t tree) link(name string, isDir bool) error {
+	to := filepath.Join(t.to, name)
+	if isDir {
+		return os.MkdirAll(to, 0o755)
+	}
+	return errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.Link(filepath.Join(t.from, name), to))
+}
+
+// neededBy returns the entries of a directory, the target of a link, or the possible paths of a program's libraries.
+func (t tree) neededBy(name string, mode fs.FileMode) (needed []string, err error) {
+	file := filepath.Join(t.from, name)
+	switch mode.Type() {
+	case fs.ModeDir:
+		entries, err := os.ReadDir(file)
+		for _, entry := range entries {
+			needed = append(needed, path.Join(name, entry.Name()))
+		}
+		return needed, err
+	case fs.ModeSymlink:
+		target, err := os.Readlink(file)
+		if !path.IsAbs(target) {
+			target = path.Join("/", path.Dir(name), target)
+		}
+		return []string{strings.TrimPrefix(target, "/")}, err
+	}
+	program, err := elf.Open(file)
+	if err != nil {
+		return nil, nil // most files are neither programs nor libraries
+	}
+	defer program.Close()
+	libraries, err := program.ImportedLibraries()
+	for _, library := range libraries {
+		for _, dir := range libraryDirs {
+			needed = append(needed, path.Join(dir, library))
+		}
+	}
+	return needed, err
+}

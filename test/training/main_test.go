@@ -1,0 +1,127 @@
+// Package training runs the examples of the user guide with the real PyTorch and Open MPI on several hosts.
+package training
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"testing"
+
+	"berth/api/client"
+	"berth/model"
+	"berth/test/hosts"
+	"berth/test/image/torch"
+)
+
+// programs is the folder with the programs of berth.
+var programs string
+
+func TestMain(m *testing.M) { os.Exit(runTests(m)) }
+
+func runTests(m *testing.M) int {
+	if why := missingRequirement(); why != "" {
+		fmt.Fprintln(os.Stderr, "the tests of trainings are skipped:", why)
+		if os.Getenv("BERTH_REQUIRE_INTEGRATION") != "" {
+			return 1
+		}
+		return 0
+	}
+	return hosts.RunTests(m, &programs)
+}
+
+func missingRequirement() string {
+	if os.Geteuid() != 0 {
+		return "network namespaces need root"
+	}
+	for _, name := range []string{"containerd", "runc", "ip", "nft", "nsenter", "apt-get"} {
+		if _, err := exec.LookPath(name); err != nil {
+			return name + " isn't installed"
+		}
+	}
+	return ""
+}
+
+// lab is a cluster of three hosts with two GPUs each. The first host is the only server. All hosts have the image with
+// PyTorch and the writable share "scratch".
+type lab struct {
+	*testing.T
+	rack    *hosts.Rack
+	scratch string // directory of the share on this machine
+}
+
+func newLab(t *testing.T) *lab {
+	t.Helper()
+	ctx := t.Context()
+	archive, err := torch.Archive(ctx, "../../build")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rack, err := hosts.New(ctx, hosts.Config{Bin: programs}, 3)
+	if rack == nil {
+		t.Fatal(err)
+	}
+	l := &lab{T: t, rack: rack}
+	t.Cleanup(func() {
+		for _, h := range rack.Hosts {
+			if t.Failed() {
+				t.Logf("log of %s:\n%s", h.Name, h.Log())
+			}
+		}
+		if err := rack.Clear(context.Background()); err != nil {
+			t.Error(err)
+		}
+	})
+	l.must(err)
+	l.scratch, err = rack.AddShare(ctx, "scratch")
+	l.must(err)
+	l.must(rack.FormCluster(ctx, 1))
+	l.must(rack.WaitNodes(ctx, len(rack.Hosts)))
+	l.berth("image", "import", archive, "--nodes", "all")
+	l.must(hosts.Eventually(ctx, l.acceptShares))
+	return l
+}
+
+// acceptShares fails until all hosts offer the share. A worker may report its share after the acceptance of its GPUs.
+func (l *lab) acceptShares(ctx context.Context) error {
+	shares, err := l.server().Client().Shares.List(ctx, client.ListOptions{})
+	if err != nil {
+		return err
+	}
+	for _, h := range l.rack.Hosts[1:] {
+		if _, err := l.server().Berth(ctx, "node", "accept", h.Name); err != nil {
+			return err
+		}
+	}
+	if len(shares.Items) < len(l.rack.Hosts) || slices.ContainsFunc(shares.Items, hasProblem) {
+		return fmt.Errorf("the shares are %+v", shares.Items)
+	}
+	return nil
+}
+
+func hasProblem(s model.ShareOnNode) bool { return s.Problem != "" }
+
+func (l *lab) server() *hosts.Host { return l.rack.Hosts[0] }
+
+// must ends the test after an error.
+func (l *lab) must(err error) {
+	l.Helper()
+	if err != nil {
+		l.Fatal(err)
+	}
+}
+
+// within runs a part of a test on the same cluster.
+func (l *lab) within(name string, test func(*lab)) {
+	l.Helper()
+	l.Run(name, func(t *testing.T) { test(&lab{T: t, rack: l.rack, scratch: l.scratch}) })
+}
+
+// berth returns the output of the command-line client on the server.
+func (l *lab) berth(args ...string) string {
+	l.Helper()
+	out, err := l.server().Berth(l.Context(), args...)
+	l.must(err)
+	return out
+}
