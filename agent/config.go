@@ -33,6 +33,7 @@ type Config struct {
 	// reserved, so that writes of containers succeed even if the disk gets full.
 	DiskSpace func() (hostcheck.DiskSpace, error)
 	Shares    []model.Share        // shared directories from the configuration, without their state
+	GangPort  int                  // UDP port for the packets of gangs, for messages
 	Publish   PublishRange         // host ports for the ports of runs
 	Boottime  func() time.Duration // reads CLOCK_BOOTTIME
 	Log       *slog.Logger

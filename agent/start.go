@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,8 @@ import (
 // errDevicesUnknown reports that the runtime hasn't got the devices of this host
 // yet.
 var errDevicesUnknown = errors.New("the devices of this host aren't known yet")
+
+const messageCreated = "its container is created"
 
 // execute runs one action. The next call of step sees the outcome. An error means that the checkpoint can't be written,
 // which is fatal to the agent.
@@ -40,6 +43,10 @@ func (w *worker) execute(ctx context.Context, next action, in input) error {
 		w.createContainer(actionCtx, in)
 	case doAwaitLease:
 		w.reportDelay(in, reasonAwaitingLease, "everything is ready; the run waits until the cluster grants its lease")
+	case doAwaitGang:
+		w.reportGangWait(in)
+	case doPingGang:
+		w.pingGang(ctx)
 	case doSetDeadline:
 		return w.setDeadline(actionCtx, in)
 	case doStart:
@@ -156,11 +163,14 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 		Pid: created.Pid, CgroupPath: created.CgroupPath, StopSignal: created.StopSignal, CreatedAt: time.Now(),
 	})
 	a.cfg.Crash(crashAfterCreate)
-	message := "its container is created"
+	message := messageCreated
 	if created.RootSetAside {
 		message += "; it starts with the files of the image, and earlier changes outside of the data directory were set aside on its volume"
 	}
-	w.reportPhase(in, model.PhaseStarting, reasonStarting, message)
+	w.progress.createdMessage = message
+	if in.assignment.Gang == nil {
+		w.reportPhase(in, model.PhaseStarting, reasonStarting, message)
+	}
 }
 
 func (w *worker) handleCreateError(in input, err error) {
@@ -194,6 +204,9 @@ func (w *worker) handleCreateError(in input, err error) {
 // means that the checkpoint can't be written.
 func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error {
 	a := w.agent
+	if in.assignment.Gang != nil { // for the cluster, the max duration begins with this phase
+		w.reportPhase(in, model.PhaseStarting, reasonStarting, cmp.Or(w.progress.createdMessage, messageCreated))
+	}
 	a.cfg.Crash(crashBeforeStart)
 	process, err := a.cfg.Runtime.Start(actionCtx, w.run)
 	if err != nil {

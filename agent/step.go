@@ -38,6 +38,8 @@ type progress struct {
 	movedPorts       string                   // message about ports that have new host ports
 	networkAttached  bool                     // also true if an earlier agent may have attached the network
 	mountedDisk      string                   // disk that may be mounted for the run
+	createdMessage   string                   // to report with the phase starting
+	hasReachedGang   bool                     // all other members have answered the pings
 	goAheadAskedAt   time.Duration            // when the agent last asked for the permission to start
 	goAhead          *model.GoAheadAnswer
 	lifecycle        checkpoint.Lifecycle
@@ -97,6 +99,8 @@ const (
 	doAskGoAhead       verb = "ask-go-ahead"
 	doCreate           verb = "create"
 	doAwaitLease       verb = "await-lease"
+	doAwaitGang        verb = "await-gang"
+	doPingGang         verb = "ping-gang"
 	doSetDeadline      verb = "set-deadline"
 	doStart            verb = "start"
 	doAdopt            verb = "adopt"
@@ -185,6 +189,8 @@ func stepWanted(in input) action {
 			return action{do: doDelete, end: endReport(in)}
 		case in.awaitsLease():
 			return stepAwaitLease(in)
+		case in.assignment.GangWait != "":
+			return stepAwaitGang(in)
 		case !in.mayStart():
 			return action{do: doAskGoAhead}
 		case in.needsDeadlineUpdate():

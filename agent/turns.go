@@ -97,6 +97,9 @@ func (s *startTurns) leave(w *worker) {
 // run is running need a turn.
 func (w *worker) hasTurn(next verb, in *input) (ok bool, askAgain time.Duration) {
 	turns := &w.agent.turns
+	if next == doStart && in.assignment.Gang != nil { // the other members are starting now
+		return true, 0
+	}
 	switch next {
 	case doPrepare, doCreate, doStart:
 		return turns.take(w, in.assignment.Owner, in.now)

@@ -180,6 +180,7 @@ func (w *worker) setContainer(c *runtime.Container) {
 	state := runtime.State("")
 	if c == nil {
 		p.devicesReserved, p.exitWatched, p.stop, p.guard.killedBeforeStart = false, false, stopProgress{}, false
+		p.hasReachedGang = false
 	} else {
 		state = c.State
 		if state == runtime.StateExited && c.Exit.Known {

@@ -55,10 +55,23 @@ type Node struct {
 	// cordoned the node; empty: an operator has cordoned the node, or the node isn't cordoned.
 	RunFailures  gpu.RunFailures `json:"-" cbor:"31,keyasint,omitempty"`
 	CordonReason string          `json:"cordon_reason,omitempty" cbor:"32,keyasint,omitempty" doc:"why the cluster has cordoned the node by itself"`
+	// FailedPaths has the nodes with which this node couldn't exchange the packets of a gang.
+	FailedPaths []FailedPath `json:"-" cbor:"330,keyasint,omitempty"`
 	// Offers says which hardware of a worker is accepted; nil for a server. The API fills Waiting in answers.
 	Offers  *Offers          `json:"-" cbor:"50,keyasint,omitempty"`
 	Waiting *WaitingHardware `json:"waiting_hardware,omitempty" cbor:"-" doc:"new or changed hardware, which gets no runs until a cluster administrator accepts it; absent: none"`
 }
+
+// FailedPath keeps gangs off a pair of nodes. Both nodes have an entry, and the pair is avoided only while both entries
+// are valid.
+type FailedPath struct {
+	Node    string    `cbor:"1,keyasint"` // id of the other node
+	Address string    `cbor:"2,keyasint"` // of the other node; the entry isn't valid for another address
+	Until   time.Time `cbor:"3,keyasint"`
+}
+
+// FailedPathDuration is how long gangs avoid a pair of nodes.
+const FailedPathDuration = time.Hour
 
 // AfterStop says what follows when a drain of the node stops a run.
 type AfterStop string

@@ -48,7 +48,30 @@ type Assignment struct {
 	ImageScope oci.Scope `json:"image_scope,omitzero"`
 	// Gang is set if the run is a member of a gang, unless an older berthd has placed the gang.
 	Gang *AssignedGang `json:"gang,omitempty"`
+	// GangWait keeps the process from starting while other members aren't ready.
+	GangWait GangWait `json:"gang_wait,omitempty"`
 }
+
+// GangWait says what the members of a gang wait for before their processes start. The empty value means that the
+// processes may start.
+type GangWait string
+
+// The waits in order. The cluster ends a wait when all members have reported its reason.
+const (
+	GangAwaitsContainers GangWait = "containers" // each node creates its member's container, and reports ReasonWaitingForGang
+	GangAwaitsPings      GangWait = "pings"      // each member pings the others, and reports ReasonGangConnected
+)
+
+// Reasons of the members of a gang before their start.
+const (
+	ReasonWaitingForGang  = "waiting_for_gang"
+	ReasonGangConnected   = "gang_connected"
+	ReasonGangUnreachable = "gang_unreachable"
+	ReasonGangNotReady    = "gang_not_ready" // of a member that has kept the others waiting for GangStartTimeout
+)
+
+// GangStartTimeout is how long the first ready member of a gang waits for the last.
+const GangStartTimeout = time.Hour
 
 // AssignedGang describes the gang of an assigned run. The value is fixed by the placement of the gang.
 type AssignedGang struct {
@@ -199,6 +222,8 @@ type RunReport struct {
 	Unused UnusedTime `json:"unused,omitzero" cbor:"15,keyasint,omitzero"`
 	// HasNoVolume reports that the run has ended before the node has created the run's new volume.
 	HasNoVolume bool `json:"has_no_volume,omitempty" cbor:"16,keyasint,omitempty"`
+	// UnreachableRanks has the members that haven't answered the pings, with ReasonGangUnreachable.
+	UnreachableRanks []int `json:"unreachable_ranks,omitempty" cbor:"330,keyasint,omitempty" max:"members"`
 }
 
 // DeviceRelease confirms that the cgroup of a run is empty and that no process of the run uses

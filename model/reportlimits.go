@@ -37,7 +37,7 @@ var reportLimits = map[string]int{
 	"message": MaxReportText, "name": MaxName, "slug": MaxSlug, "text": MaxText, "image": MaxImageReference,
 	"devices": MaxNodeDevices, "links": MaxNodeLinks, "sliceable": MaxSliceableGPUs, "profiles": MaxMIGProfiles, "gpus": MaxGPUCount,
 	"images": MaxNodeImages, "orphans": MaxNodeOrphans, "idle": MaxReportChanges, "ports": MaxPorts, "shares": MaxShares, "workspaces": MaxShareWorkspaces,
-	"capacity": maxNodeCapacity, "slices": gpu.MaxMIGSlices,
+	"capacity": maxNodeCapacity, "slices": gpu.MaxMIGSlices, "members": MaxGangSize,
 }
 
 // eachReportPart calls visit for each text, list and number with a limit. For a list without the tag max,

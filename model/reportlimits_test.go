@@ -40,6 +40,7 @@ func filledReport(text string, length int) (r Report) {
 	for i := range r.Health {
 		r.Health[i].Health, r.Health[i].Severity = gpu.Healthy, gpu.Worn
 	}
+	r.Facts.GangAddress = "10.0.0.5"
 	return r
 }
 

@@ -40,6 +40,8 @@ const (
 	CodeWaitingForOtherPlace = Code(model.ReasonWaitingForOtherPlace)
 	// CodeWaitingForLentGPUs: runs of other workspaces give back the guaranteed GPUs of the run's workspace.
 	CodeWaitingForLentGPUs = Code(model.ReasonWaitingForLentGPUs)
+	// CodeGangUnreachable: the gang fits only on nodes that can't exchange its packets.
+	CodeGangUnreachable = Code(model.ReasonGangUnreachable)
 	// CodeWaitingForAcceptance: the run needs hardware of a worker that no cluster admin has accepted yet.
 	CodeWaitingForAcceptance = Code(model.ReasonWaitingForAcceptance)
 )

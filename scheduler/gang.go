@@ -101,10 +101,10 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 			return failure
 		}
 	}
-	failure := r.placeMembers(members, decisions)
+	failure := r.placeConnected(members, decisions)
 	if failure.fitting < len(members) {
 		if lifted := r.liftForBackfill(shape.member.TimeLimit); lifted != nil {
-			failure = r.placeMembers(members, decisions)
+			failure = r.placeConnected(members, decisions)
 			r.impose(lifted...)
 			for i := range decisions {
 				decisions[i].IsBackfill = failure.reason == nil
@@ -322,6 +322,9 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int)
 	}
 	r.gangsChecked++
 	reason, goesFirst := r.explainGangPlaces(decisions[0].Reason.Code, reservedPlaces, len(members), fit), r.markOwnPlace(members[0].User, reservedPlaces...)
+	if cause := decisions[0].Reason; cause.Code == CodeGangUnreachable {
+		reason.Message, reason.Summary = reason.Message+"; "+cause.Message, reason.Summary+"; "+cause.Message
+	}
 	for i := range decisions {
 		decisions[i].Reason, decisions[i].HasReservation = reason, goesFirst
 	}
@@ -357,11 +360,11 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 // findGangSlots returns a slot for each member; nil: there aren't enough. Runs are preempted
 // only if all members can start at once then.
 func (r *round) findGangSlots(members []*model.Run) []gangSlot {
-	slots := r.slotsForMembers(members, r.onlySoon(r.startWithoutPreemption))
+	slots := r.connectedSlots(members, r.onlySoon(r.startWithoutPreemption))
 	if !r.hasPreemptibleRuns() || r.areFreeNow(slots) {
 		return slots
 	}
-	if preempting := r.slotsForMembers(members, r.earliestStartOn); r.areFreeNow(preempting) {
+	if preempting := r.connectedSlots(members, r.earliestStartOn); r.areFreeNow(preempting) {
 		return preempting
 	}
 	return slots

@@ -2,6 +2,7 @@ package scheduler_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"berth/model"
@@ -58,4 +59,40 @@ func TestWaitingGangTakesNothing(t *testing.T) {
 	if why := scheduler.Explain(r.View(), r.View().Run("000-2")); why.Reason == nil || why.Reason.Message != r.View().Run("000-0").Message {
 		t.Errorf("member 2 is explained by %+v, member 0 waits since %s", why.Reason, r.View().Run("000-0").Message)
 	}
+}
+
+// gangAddress returns the address of a node, or an unused address for a new node.
+func (s *scene) gangAddress(node string) string {
+	if n := s.View().Node(node); n != nil && n.Facts.GangAddress != "" {
+		return n.Facts.GangAddress
+	}
+	count := len(slices.Collect(s.View().Nodes())) + 1
+	return fmt.Sprintf("10.0.%d.%d", count/256, count%256)
+}
+
+// block lets a gang without GPUs find that a node reaches none of the peers.
+func (s *scene) block(node string, peers []string) {
+	gang := &state.CreateGang{Job: *job(0)}
+	gang.Job.Workspace, gang.Job.Name = "ws", "probe"
+	place, silent := &state.PlaceRuns{ConnectsGangs: true}, []int{}
+	for rank, on := range append([]string{node}, peers...) {
+		id := fmt.Sprintf("probe-%d-%d", s.View().Index(), rank)
+		gang.Members, silent = append(gang.Members, state.GangMember{ID: id, Run: id}), append(silent, rank)
+		place.Placements = append(place.Placements, state.Placement{Run: id, Suggestion: state.Suggestion{Node: on}})
+	}
+	s.admin(gang)
+	s.must(model.RoleSystem, "system", place)
+	report := func(r model.RunReport) {
+		for _, p := range place.Placements {
+			r.Run, r.Epoch = p.Run, s.View().Run(p.Run).Epoch
+			s.report(p.Suggestion.Node, model.Report{Runs: []model.RunReport{r}})
+			r.UnreachableRanks = nil
+		}
+	}
+	report(model.RunReport{Phase: model.PhasePulling, Reason: model.ReasonWaitingForGang})
+	report(model.RunReport{Phase: model.PhaseStopped, Reason: model.ReasonGangUnreachable, UnreachableRanks: silent})
+	for _, m := range gang.Members {
+		s.admin(&state.StopInstance{ID: m.ID})
+	}
+	s.describeChanges() // the transcript doesn't show this gang
 }

@@ -19,6 +19,7 @@ type host struct {
 	free        fit.Capacity
 	runs        int // number of active runs
 	devices     []device
+	isExcluded  bool // the current search for the hosts of a gang skips the host
 	hasSlices   bool // some devices are MIG slices
 	freeMilli   int  // free thousandths of all usable devices
 	idleDevices int  // number of usable devices that no run holds
@@ -110,6 +111,9 @@ func (h *host) hasRoom(i, milli int) bool {
 // check returns the problems that prevent the run from starting on the host. It doesn't check the devices.
 func (h *host) check(d *demand) fit.Problems {
 	n := fit.Node{Status: h.node.Status, SharesGPUs: h.node.AllowsSharing, Free: h.free, Runs: h.runs}
+	if h.isExcluded {
+		n.Status |= fit.NodeCordoned
+	}
 	sharedDirs, _ := d.request.Shares.Check(h.node.Shares)
 	return n.Check(&fit.Run{Adds: d.addsTo(h), GPUMilli: d.milli}) | sharedDirs | d.request.Image.check(h.node) | h.calendar.check(d)
 }

@@ -362,7 +362,8 @@ func TestHostWithImage(t *testing.T) {
 func TestNodeOf(t *testing.T) {
 	ready := model.Node{ID: "a", Name: "host", Ready: true, Reachable: true,
 		Facts: model.NodeFacts{CPUMilli: 1, MemoryMiB: 2, StorageMiB: 3, GPUSource: "none", Sharing: "timeslice"}}
-	want := NodeInfo{ID: "a", Name: "host", HasReportedDevices: true, AllowsSharing: true, Total: fit.Capacity{CPUMilli: 1, MemoryMiB: 2, StorageMiB: 3}, Used: fit.Capacity{CPUMilli: 1}}
+	want := NodeInfo{ID: "a", Name: "host", HasReportedDevices: true, AllowsSharing: true, Total: fit.Capacity{CPUMilli: 1, MemoryMiB: 2, StorageMiB: 3}, Used: fit.Capacity{CPUMilli: 1},
+		Gang: fit.GangHost{ID: "a", Name: "host"}}
 	if diff := cmp.Diff(want, newNodeInfo(&ready, nil, fit.Capacity{CPUMilli: 1}), cmp.AllowUnexported(NodeInfo{}, hostCalendar{})); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}

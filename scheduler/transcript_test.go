@@ -118,6 +118,9 @@ func (s *scene) command(line string) string {
 		_, refuses := args["no-member-images"]
 		s.node(words[1], number("gpus", 0), func(f *model.NodeFacts) {
 			f.RefusesMemberImages, f.CPUMilli, f.Sharing = refuses, 1000*int64(number("cpu", 64)), args["sharing"]
+			if address, ok := args["address"]; ok {
+				f.GangAddress = address
+			}
 		})
 	case "join": // a worker, whose reports follow with "node"
 		s.admin(&state.CreateToken{ID: words[1], Role: model.NodeWorker, Hash: "h"})
@@ -195,6 +198,8 @@ func (s *scene) command(line string) string {
 		s.settle()
 	case "reserve", "unreserve", "keep", "sweep", "break", "devices":
 		return s.calendarCommand(words, args)
+	case "block": // the first node can't reach the others
+		s.block(words[1], words[2:])
 	case "nodes":
 		return s.nodes()
 	case "why": // what the API says to a member of a workspace, or to an admin
@@ -215,7 +220,7 @@ func (s *scene) node(name string, gpus int, change ...func(*model.NodeFacts)) {
 	for i := range gpus {
 		inv.Devices = append(inv.Devices, gpu.Info{UUID: fmt.Sprintf("%s-%d", name, i), Type: "H100", Model: "H100", MemoryMiB: 80000, Minor: int64(i)})
 	}
-	facts := model.NodeFacts{Name: name, BootID: "boot", CPUMilli: 64_000, MemoryMiB: 640_000, StorageMiB: 640_000, GPUSource: "simulated"}
+	facts := model.NodeFacts{Name: name, BootID: "boot", CPUMilli: 64_000, MemoryMiB: 640_000, StorageMiB: 640_000, GPUSource: "simulated", GangAddress: s.gangAddress(name)}
 	for _, apply := range change {
 		apply(&facts)
 	}

@@ -36,6 +36,7 @@ type NodeInfo struct {
 	Images             []model.NodeImage
 	// RefusesMemberImages is true if images that members have imported can't be copied to the node.
 	RefusesMemberImages bool
+	Gang                fit.GangHost
 	calendar            hostCalendar
 	// IfAccepted is the node with the hardware that waits for the acceptance of a cluster admin; nil: no hardware waits.
 	IfAccepted *NodeInfo
@@ -158,6 +159,7 @@ func newNodeInfo(n *model.Node, devices []gpu.Device, used fit.Capacity) NodeInf
 		RefusesMemberImages: n.Facts.RefusesMemberImages,
 		Shares:              n.Shares,
 		Images:              n.Images,
+		Gang:                fit.GangHostOf(n),
 		IfAccepted:          infoIfAccepted(n, devices, used),
 	}
 }

@@ -210,6 +210,7 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	}
 	n.ExpiresAt = earliest(n.ExpiresAt, t.at.Add(wait))
 	n.StepsExpireAt = earliest(n.StepsExpireAt, t.at.Add(model.StepReservation))
+	n.GangDeadline = earliest(n.GangDeadline, t.at.Add(model.GangStartTimeout))
 	n.NotBefore = earliest(n.NotBefore, t.at.Add(model.MaxRestartDelay))
 	if m := billing.Meters.Get(t, n.ID); m != nil && !m.AssignedAt.Equal(times.Assigned) {
 		dated := *m

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"pgregory.net/rapid"
+
 	"berth/model"
 )
 
@@ -43,6 +45,80 @@ func gangNetworksApart(before, after View, _ Command) error {
 				return fmt.Errorf("run %s has VNI %d, which is invalid or belongs to %q", m.Run, m.VNI, other)
 			}
 			owners[m.VNI] = m.Run
+		}
+	}
+	return nil
+}
+
+// silentRanks parses silent=RANK in the report of a run.
+func (l *line) silentRanks() (ranks []int) {
+	for _, rank := range l.all("silent") {
+		ranks = append(ranks, int(number(l.t, rank)))
+	}
+	return ranks
+}
+
+// showGangWaits prints what each member of a gang waits for.
+func showGangWaits(v View, group string) (out string) {
+	for _, r := range v.Gang(group) {
+		if r.GangWait == "" {
+			out += r.ID + " may start\n"
+			continue
+		}
+		out += fmt.Sprintf("%s waits for the %s", r.ID, r.GangWait)
+		for _, m := range MissingMembers(v, r) {
+			out += ", misses " + m.ID
+		}
+		if !r.GangDeadline.IsZero() {
+			out += ", until " + r.GangDeadline.Format("15:04:05")
+		}
+		out += "\n"
+	}
+	return out
+}
+
+// readyMember reports a step of a member that waits for its gang.
+func (m *modelRun) readyMember(t *rapid.T, run *model.Run) {
+	report := model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhasePulling, Reason: model.ReasonWaitingForGang}
+	if run.GangWait == model.GangAwaitsPings {
+		report.Reason = model.ReasonGangConnected
+	}
+	if rarely(t, "unreachable") {
+		report.Phase, report.Reason, report.UnreachableRanks = model.PhaseStopped, model.ReasonGangUnreachable, []int{upTo(t, 3, "rank")}
+	}
+	m.report(t, run.Node, func(r *model.Report) { r.Runs = []model.RunReport{report} })
+}
+
+// gangsStartTogether: all members have the same wait. The wait ends if and only if all members reach each other or a
+// member has started.
+func gangsStartTogether(before, after View, cmd Command) error {
+	_, isRestore := cmd.(*RestoreSnapshot)
+	for r := range after.AllRuns() {
+		if len(r.Members) == 0 || !r.Phase.IsActive() || endsGang(r) {
+			continue
+		}
+		var all []*model.Run
+		for _, m := range r.Members {
+			if other := after.Run(m.Run); other != nil {
+				all = append(all, other)
+			}
+		}
+		isConnected := func(m *model.Run) bool {
+			n := after.Node(m.Node)
+			return m.Reason == model.ReasonGangConnected && n != nil && n.Ready && n.Reachable
+		}
+		hasBegun := func(m *model.Run) bool { return hasStarted(m) || m.Phase == model.PhaseSucceeded }
+		mayStart, old := every(all, isConnected) || slices.ContainsFunc(all, hasBegun), before.Run(r.ID)
+		switch {
+		case !every(all, func(m *model.Run) bool { return m.GangWait == r.GangWait }):
+			return fmt.Errorf("run %s waits for %q, and other members don't", r.ID, r.GangWait)
+		case isRestore:
+		case r.GangWait != "" && every(all, isConnected):
+			return fmt.Errorf("run %s waits although all members are ready", r.ID)
+		case r.GangWait == "" && !mayStart && (old == nil || len(old.Members) == 0 || old.GangWait != ""):
+			return fmt.Errorf("run %s may start before the other members are ready: %v", r.ID, phasesOf(all))
+		case r.GangWait != "" && old != nil && len(old.Members) > 0 && old.GangWait == "":
+			return fmt.Errorf("run %s waits again", r.ID)
 		}
 	}
 	return nil

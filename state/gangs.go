@@ -9,7 +9,9 @@ import (
 	"berth/model"
 	"berth/state/announce"
 	"berth/state/billing"
+	"berth/state/fit"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // A gang is a group of jobs that work together, such as a distributed training. One log entry
@@ -126,9 +128,12 @@ func findGang(in memdb.Reader, id string) *model.Instance {
 	return model.DescribeGang(members, instances.Get(in, "id", decidingRun(latest).Instance))
 }
 
-// decidingRun returns the run whose status is the status of a gang: the first run that hasn't started, or else the first
-// run that hasn't ended, or else the run that has ended the gang.
+// decidingRun returns the run whose status is the status of a gang: the first ready run that waits for the others, or
+// else the first run that hasn't started, or else the first run that hasn't ended, or else the run that has ended the gang.
 func decidingRun(latest []*model.Run) *model.Run {
+	if at := slices.IndexFunc(latest, func(r *model.Run) bool { return awaitsGang(r) && r.Reason == model.ReasonWaitingForGang }); at >= 0 {
+		return latest[at]
+	}
 	if at := slices.IndexFunc(latest, func(r *model.Run) bool { return !r.Phase.IsTerminal() && !hasProcess(r) }); at >= 0 {
 		return latest[at]
 	}
@@ -171,13 +176,34 @@ func FirstMember(in memdb.Reader, inst *model.Instance) *model.Instance {
 // placeGang places all members of a gang. If one member can't be placed, none is, and the runs
 // of all members wait with the reason.
 func (t placer) placeGang(members []Placement, connects bool) {
-	reason, message := t.withSavepoint(func() (string, string) { return t.tryPlaceGang(members, t.place) })
+	var reason, message string
+	if connects {
+		reason, message = t.checkGangPaths(members)
+	}
+	if reason == "" {
+		reason, message = t.withSavepoint(func() (string, string) { return t.tryPlaceGang(members, t.place) })
+	}
 	for i := 0; i < len(members) && reason != ""; i++ {
 		t.runs.setWaiting(runs.Get(t, "id", members[i].Run), reason, message)
 	}
 	if reason == "" && connects {
 		t.connectGang(members)
 	}
+}
+
+// checkGangPaths returns why the suggested nodes can't exchange the packets of a gang; empty: nothing is known against
+// the nodes.
+func (t placer) checkGangPaths(members []Placement) (reason, message string) {
+	var hosts []fit.GangHost
+	for i := range members {
+		if node := nodes.Get(t, "id", members[i].Suggestion.Node); node != nil {
+			hosts = append(hosts, fit.GangHostOf(node))
+		}
+	}
+	if conflict := fit.FindGangConflict(hosts, t.at); conflict != nil {
+		return model.ReasonGangUnreachable, conflict.Message
+	}
+	return "", ""
 }
 
 // connectGang gives each member of a placed gang a VXLAN network identifier (VNI) and the places of all members.
@@ -191,7 +217,7 @@ func (t placer) connectGang(placements []Placement) {
 	}
 	for i := range members {
 		n := *runs.Get(t, "id", members[i].Run)
-		n.Members = members
+		n.Members, n.GangWait = members, model.GangAwaitsContainers
 		t.runs.put(&n)
 	}
 }
@@ -229,7 +255,7 @@ type placeFunc func(run *model.Run, s *Suggestion, q billing.Quote) (reason, mes
 func (t placer) tryPlaceGang(members []Placement, place placeFunc) (reason, message string) {
 	first := runs.Get(t, "id", members[0].Run)
 	if len(members) != first.Size {
-		return "waiting_for_gang", fmt.Sprintf("there is a place for %d of the %d members of its gang", len(members), first.Size)
+		return model.ReasonWaitingForGang, fmt.Sprintf("there is a place for %d of the %d members of its gang", len(members), first.Size)
 	}
 	laterRate := int64(0) // price per hour of the members that aren't placed yet
 	for i := range members {
@@ -238,7 +264,7 @@ func (t placer) tryPlaceGang(members []Placement, place placeFunc) (reason, mess
 	for i := range members {
 		s, run := &members[i].Suggestion, t.pendingRun(&members[i])
 		if run == nil || s.Node == "" || len(s.Preempt) > 0 { // a run that is named twice isn't pending any more
-			return "waiting_for_gang", fmt.Sprintf("there is no place for all %d members of its gang", first.Size)
+			return model.ReasonWaitingForGang, fmt.Sprintf("there is no place for all %d members of its gang", first.Size)
 		}
 		request := newAdmissionRequest(t, run, s, t.at)
 		laterRate -= request.quote.Rate
@@ -284,6 +310,125 @@ func (t *entryTx) withSavepoint(do func() (reason, message string)) (reason, mes
 		t.events, t.changedNodes, t.gangEndingRuns = t.events[:events], t.changedNodes[:nodes], t.gangEndingRuns[:enders]
 	}
 	return reason, message
+}
+
+// The processes of a gang start together. The nodes report how far their members are, and the entry with the last
+// report ends the wait (Run.GangWait) of all members. A wait never begins again, so a member that starts late after a
+// crash or a change of the leader doesn't wait for members that are running.
+
+// readiness is how far a member is on the way to its start.
+type readiness int
+
+const (
+	memberUnprepared readiness = iota
+	memberCreated
+	memberConnected
+	memberStarted
+)
+
+// readinessOf returns the readiness of a member's run, which is nil if the history has dropped the run.
+func readinessOf(in memdb.Reader, run *model.Run) readiness {
+	if run == nil || !run.Phase.CanBecome(model.PhaseStarting) {
+		return memberStarted
+	}
+	switch node := nodes.Get(in, "id", run.Node); {
+	case !node.Reachable || !node.Ready: // the latest report may be out of date
+	case run.Reason == model.ReasonWaitingForGang:
+		return memberCreated
+	case run.Reason == model.ReasonGangConnected:
+		return memberConnected
+	}
+	return memberUnprepared
+}
+
+// awaitsGang reports whether a run is wanted, and waits for the start of its gang.
+func awaitsGang(run *model.Run) bool {
+	return run.GangWait != "" && run.Phase.IsActive() && !endsGang(run)
+}
+
+// MissingMembers returns the runs for which a ready member of a gang waits, by rank; nil: the run doesn't wait for others.
+func MissingMembers(in memdb.Reader, run *model.Run) (missing []*model.Run) {
+	if !awaitsGang(run) || readinessOf(in, run) == memberUnprepared {
+		return nil
+	}
+	return unreadyMembers(in, run)
+}
+
+// unreadyMembers returns the members that haven't done what the gang of a run waits for.
+func unreadyMembers(in memdb.Reader, run *model.Run) (unready []*model.Run) {
+	wanted := memberCreated
+	if run.GangWait == model.GangAwaitsPings {
+		wanted = memberConnected
+	}
+	for i := range run.Members {
+		if m := runs.Get(in, "id", run.Members[i].Run); readinessOf(in, m) < wanted {
+			unready = append(unready, m)
+		}
+	}
+	return unready
+}
+
+// advanceGangs updates the waits of the gangs with members on a node, after a change of the node or of its runs.
+func (t runRules) advanceGangs(node string) {
+	for run := range runs.Scan(t, "connected", node) {
+		if awaitsGang(run) {
+			t.advanceGang(runs.Get(t, "id", run.ID))
+		}
+	}
+}
+
+func (t runRules) advanceGang(run *model.Run) {
+	least, most := memberStarted, memberUnprepared
+	for i := range run.Members {
+		m := runs.Get(t, "id", run.Members[i].Run)
+		if m != nil && endsGang(m) {
+			return
+		}
+		r := readinessOf(t, m)
+		least, most = min(least, r), max(most, r)
+	}
+	wait, deadline := run.GangWait, run.GangDeadline
+	if most > memberUnprepared && deadline.IsZero() {
+		deadline = t.at.Add(model.GangStartTimeout)
+	}
+	switch {
+	case wait == "":
+		return
+	case least >= memberConnected || most == memberStarted: // a member may have started before a restore
+		wait, deadline = "", time.Time{}
+	case least == memberCreated:
+		wait = model.GangAwaitsPings
+	}
+	if wait != run.GangWait || !deadline.Equal(run.GangDeadline) {
+		t.setGangWait(run, wait, deadline)
+	}
+}
+
+// setGangWait writes the wait of all members of a run's gang.
+func (t runRules) setGangWait(run *model.Run, wait model.GangWait, deadline time.Time) {
+	for i := range run.Members {
+		if m := runs.Get(t, "id", run.Members[i].Run); m != nil {
+			n := *m
+			n.GangWait, n.GangDeadline = wait, deadline
+			t.put(&n)
+		}
+	}
+}
+
+// failUnreadyMembers ends the members that have kept a gang waiting until its deadline, and so the gang. No confirmation
+// of the nodes is needed, because no process has started.
+func (t runRules) failUnreadyMembers(run *model.Run) {
+	t.setGangWait(run, run.GangWait, time.Time{})
+	for _, m := range unreadyMembers(t, run) {
+		why := m.Message
+		if node := nodes.Get(t, "id", m.Node); !node.Reachable {
+			why = "the node is unreachable"
+		} else if !node.Ready {
+			why = "the node isn't ready: " + node.Message
+		}
+		t.end(m, model.PhaseFailed, model.ReasonGangNotReady, fmt.Sprintf("its gang has waited for %s, but it didn't get ready on node %s: %s",
+			words.Duration(model.GangStartTimeout), nodeName(t, m.Node), why))
+	}
 }
 
 // endsGang reports whether a run has ended or is stopping so that the other members can't go
@@ -404,6 +549,9 @@ func (v View) Gang(group string) (members []*model.Run) {
 // limits are checked.
 func (v View) GangRefusal(members []Placement, now time.Time, ignoresDevices bool) (reason, message string) {
 	t := forkAt(v, now)
+	if reason, message = t.placer.checkGangPaths(members); reason != "" {
+		return reason, message
+	}
 	if ignoresDevices {
 		return t.placer.tryPlaceGang(members, t.placer.assignWithoutDevices)
 	}

@@ -154,6 +154,7 @@ func (c *SetReachable) apply(t *entryTx) error {
 		e.Message = "node " + n.Name + " is unreachable: its runs go on, runs with a lease until the lease ends"
 	}
 	t.addEvent(e)
+	t.runs.advanceGangs(n.ID)
 	return nil
 }
 

@@ -10,8 +10,16 @@ import (
 	"berth/model"
 )
 
-// gangs creates a gang, or suggests devices for all or some members of a pending gang.
+// gangs creates a gang, suggests devices for all or some members of a pending gang, or lets placed members get ready.
 func (m *modelRun) gangs(t *rapid.T) {
+	if placed := slices.DeleteFunc(collect(m.view().AllRuns()), func(r *model.Run) bool { return !awaitsGang(r) }); len(placed) > 0 && !rarely(t, "another gang") {
+		for range within(t, 1, 6, "steps") {
+			if run := m.view().Run(one(t, placed, "member").ID); awaitsGang(run) {
+				m.readyMember(t, run)
+			}
+		}
+		return
+	}
 	var waiting []*model.Run
 	for r := range m.view().PendingRuns() {
 		if r.Group != "" {

@@ -44,7 +44,7 @@ func (c *CordonNode) apply(t *entryTx) error {
 	if !c.On && old.Draining {
 		return model.Errorf(model.CodeConflict, "node %s is being drained: berth node undrain %s ends that", old.Name, old.Name)
 	}
-	if old.Cordoned == c.On && old.CordonReason == "" && (c.On || old.FencedAt.IsZero()) {
+	if old.Cordoned == c.On && old.CordonReason == "" && (c.On || old.FencedAt.IsZero() && len(old.FailedPaths) == 0) {
 		return nil
 	}
 	n := *old

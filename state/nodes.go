@@ -64,6 +64,7 @@ func (c *Report) apply(t *entryTx) error {
 	for i := range c.Runs {
 		t.runs.applyReport(c.Node, &c.Runs[i])
 	}
+	t.runs.advanceGangs(c.Node)
 	for i := range c.Released {
 		t.devices.release(c.Node, &c.Released[i])
 	}
@@ -204,6 +205,7 @@ func (t runRules) applyReport(node string, r *model.RunReport) {
 		if r.HasNoVolume {
 			t.volumes.discardUncreated(run.Volume)
 		}
+		t.noteFailedPaths(run, r)
 		reason, message := t.findFailureCause(run, r)
 		t.endAt(&n, lived, r.Phase, reason, message)
 	default:

@@ -168,6 +168,11 @@ func (t restorer) beginIncarnation(number uint64) {
 		nodes.Put(t, &n)
 	}
 	t.books().ResetDeadlines()
+	for old := range runs.Scan(t, "connected") { // the gang may have started; otherwise the next report sets a new deadline
+		n := *old
+		n.GangDeadline, n.ModifyIndex = time.Time{}, t.index
+		runs.Put(t, &n)
+	}
 }
 
 // markUnreported keeps new runs off a node until its agent reports again. The caller writes the node.

@@ -30,6 +30,8 @@ func (w *world) show(l *line) (string, bool) {
 		for r := range v.AllRuns() {
 			out.WriteString(showRun(r))
 		}
+	case "waits":
+		out.WriteString(showGangWaits(v, id))
 	case "peers":
 		out.WriteString(showPeers(v.Run(id)))
 	case "instance":

@@ -397,7 +397,7 @@ func (t deviceRules) resume(d *gpu.Device) {
 // failures on a node.
 func resumeNode(n *model.Node) {
 	n.Cordoned = n.Cordoned && n.CordonReason == ""
-	n.CordonReason, n.RunFailures = "", nil
+	n.CordonReason, n.RunFailures, n.FailedPaths = "", nil, nil
 }
 
 // resumeAll lets new runs start on all devices of a node again, because the host or its driver was started anew.
@@ -429,4 +429,27 @@ func (t runRules) sweepFailures() bool {
 	}
 	t.suspendIfAtFault(t.noteWorkingRuns(p))
 	return true
+}
+
+// noteFailedPaths keeps gangs off the pairs of nodes whose members couldn't reach each other. A node can only affect
+// pairs to which the node belongs.
+func (t runRules) noteFailedPaths(run *model.Run, r *model.RunReport) {
+	if r.Reason != model.ReasonGangUnreachable || run.GangWait != model.GangAwaitsPings {
+		return
+	}
+	own := run.Members[run.Rank]
+	for rank, peer := range run.Members {
+		// A host that is down answers no ping either, but isn't avoided when the host is back.
+		if node := nodes.Get(t, "id", peer.Node); slices.Contains(r.UnreachableRanks, rank) && peer.Node != own.Node && node != nil && node.Reachable {
+			t.nodes.addFailedPath(own.Node, peer)
+			t.nodes.addFailedPath(peer.Node, own)
+		}
+	}
+}
+
+func (t nodeRules) addFailedPath(node string, peer model.PlacedMember) {
+	n := *nodes.Get(t, "id", node)
+	n.FailedPaths = slices.DeleteFunc(slices.Clone(n.FailedPaths), func(p model.FailedPath) bool { return p.Node == peer.Node || !p.Until.After(t.at) })
+	n.FailedPaths = append(n.FailedPaths, model.FailedPath{Node: peer.Node, Address: peer.Address, Until: t.at.Add(model.FailedPathDuration)})
+	t.put(&n)
 }

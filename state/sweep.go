@@ -93,13 +93,16 @@ func (t volumeRules) sweep() bool {
 
 // runDueAt returns when a Sweep has something to do for a run: a start timeout, the end of an external run without
 // renewal, the release of the money reserved for a step (see StartStep), the removal of a denied external run, the
-// deletion of result data, or the stop of an idle run.
+// deletion of result data, the stop of an idle run, or the end of the wait for the members of a gang.
 func runDueAt(r *model.Run) time.Time {
 	if r.Results == model.ResultsKept && r.Phase.IsTerminal() {
 		return r.ResultsExpireAt
 	}
 	if at := idleStopAt(r); !at.IsZero() {
 		return at
+	}
+	if awaitsGang(r) {
+		return r.GangDeadline
 	}
 	if !r.StepsExpireAt.IsZero() && r.Phase.IsActive() {
 		return earliest(r.ExpiresAt, r.StepsExpireAt)
@@ -115,6 +118,8 @@ func (t runRules) sweep() bool {
 	switch {
 	case r.Phase == model.PhasePending:
 		t.end(r, model.PhaseFailed, model.ReasonStartTimeout, fmt.Sprintf("it has waited for %s: %s", words.Duration(model.StartTimeout), r.Message))
+	case awaitsGang(r):
+		t.failUnreadyMembers(r)
 	case !idleStopAt(r).IsZero():
 		t.stopIdle(r)
 	case !r.Phase.IsTerminal() && r.ExpiresAt.After(t.at):

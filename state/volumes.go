@@ -227,10 +227,22 @@ func (t volumeRules) discardUncreated(id string) {
 	if v == nil || v.MayHaveData() || v.Purging {
 		return
 	}
+	t.discard(v, "its run has ended before the node has created it")
+}
+
+// discardUnused deletes the new volume of an ended member whose gang has never started, so that the volume doesn't bind
+// the next run to the node.
+func (t volumeRules) discardUnused(run *model.Run) {
+	if v := volumes.Get(t, "id", run.Volume); run.GangWait != "" && !hasStarted(run) && run.ExitCode == nil && v != nil && v.ID == run.ID && !v.Detached {
+		t.discard(v, "its gang has ended before the start, and is placed again")
+	}
+}
+
+func (t volumeRules) discard(v *model.Volume, why string) {
 	t.removeFromInstance(v)
 	n := *v
 	n.Detached = true
-	t.purge(&n, "its run has ended before the node has created it")
+	t.purge(&n, why)
 }
 
 // removeFromInstance makes the instance of a volume forget the volume, so that its next run gets a new one.

@@ -27,6 +27,7 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	addNextStart(v, &out)
 	addRemedy(v, &out)
 	addPullProgress(v, &out)
+	addMissingMembers(v, &out)
 	addHolders(v, &out)
 	addGPUFault(v, &out)
 	addNodeProblem(v, &out)
@@ -232,21 +233,84 @@ const maxPullTime = 2 * time.Second
 // state, so the modify index stays the same.
 func addPullProgress(v *api.View, inst *model.Instance) {
 	run := inst.LatestRun
-	if run == nil || run.Phase != model.PhasePulling || v.PullTime >= maxPullTime {
+	if run == nil || run.Phase != model.PhasePulling {
 		return
 	}
-	agent, err := v.Service.Cluster.Node(run.Node)
-	if err != nil {
-		return
-	}
-	start := time.Now()
-	p, isPulling := agent.Pulling(run.ID)
-	v.PullTime += time.Since(start)
-	if isPulling {
+	if p, isPulling := askPullProgress(v, run.Node, run.ID); isPulling {
 		percent := pullPercent(p)
 		run.PullPercent = &percent
 		inst.Reason, inst.Message = model.ReasonPulling, progressText(p)
 	}
+}
+
+func askPullProgress(v *api.View, node, run string) (p oci.PullProgress, isPulling bool) {
+	if v.PullTime >= maxPullTime {
+		return p, false
+	}
+	agent, err := v.Service.Cluster.Node(node)
+	if err != nil {
+		return p, false
+	}
+	start := time.Now()
+	p, isPulling = agent.Pulling(run)
+	v.PullTime += time.Since(start)
+	return p, isPulling
+}
+
+// maxNamedMembers is how many missing members of a gang a message names.
+const maxNamedMembers = 3
+
+// addMissingMembers replaces the message of a ready member of a gang by one that says for which members it waits.
+func addMissingMembers(v *api.View, inst *model.Instance) {
+	run := v.Run(inst.Run)
+	if run == nil {
+		return
+	}
+	missing := state.MissingMembers(v.View, run)
+	if len(missing) == 0 {
+		return
+	}
+	ready, verb := run.Size-len(missing), "are"
+	if ready == 1 {
+		verb = "is"
+	}
+	inst.Reason, inst.Message = model.ReasonWaitingForGang, fmt.Sprintf("%d of %d members %s ready", ready, run.Size, verb)
+	if run.GangWait == model.GangAwaitsPings && !slices.ContainsFunc(missing, func(m *model.Run) bool { return !isPinging(v, m) }) {
+		inst.Message = fmt.Sprintf("all %d members are ready, and check that they reach each other", run.Size)
+		return
+	}
+	for _, m := range missing[:min(len(missing), maxNamedMembers)] {
+		inst.Message += "; " + run.Members[m.Rank].Name + " " + describeMissingMember(v, m)
+	}
+	if more := len(missing) - maxNamedMembers; more > 0 {
+		inst.Message += fmt.Sprintf("; and %d more", more)
+	}
+}
+
+// isPinging reports whether a member for which its gang waits has been ready, and still is.
+func isPinging(v *api.View, member *model.Run) bool {
+	return len(state.MissingMembers(v.View, member)) > 0
+}
+
+// describeMissingMember says what a member of a gang does instead of being ready.
+func describeMissingMember(v *api.View, run *model.Run) string {
+	switch node := v.Node(run.Node); {
+	case !node.Reachable:
+		return "is on node " + node.Name + ", which is unreachable"
+	case !node.Ready:
+		return "is on node " + node.Name + ", which isn't ready"
+	case isPinging(v, run):
+		return "pings the other members"
+	case run.Phase == model.PhaseAssigned:
+		return "waits for node " + node.Name
+	}
+	if p, isPulling := askPullProgress(v, run.Node, run.ID); isPulling {
+		return fmt.Sprintf("pulls its image (%d %%)", pullPercent(p))
+	}
+	if run.Reason == model.ReasonPulling { // the reason stays until the container is created
+		return "is being prepared"
+	}
+	return "isn't ready (" + words.Reason(run.Reason) + ")"
 }
 
 // pullPercent returns the downloaded part of an image, 0 while the size of the image isn't known.

@@ -49,3 +49,22 @@ func TestAssignmentOfGangMember(t *testing.T) {
 		t.Errorf("a node without a member learns %+v", view.Upsert)
 	}
 }
+
+// The report of the last member reaches the nodes of all members, whichever server they ask.
+func TestEndOfGangWaitReachesAllNodes(t *testing.T) {
+	c := newClusterWithGang(t)
+	first := c.server("node-1")
+	view := assignments(t, first, gpu.Epoch{})
+	for _, step := range []struct {
+		reason        string
+		before, after model.GangWait
+	}{{model.ReasonWaitingForGang, model.GangAwaitsContainers, model.GangAwaitsPings}, {model.ReasonGangConnected, model.GangAwaitsPings, ""}} {
+		for i, want := range []model.GangWait{step.before, step.after} {
+			run := c.View().Run([]string{"run-0", "run-1"}[i])
+			c.reportAs(run.Node, model.Report{Runs: []model.RunReport{{Run: run.ID, Epoch: run.Epoch, Phase: model.PhasePulling, Reason: step.reason}}})
+			if view = assignments(t, first, view.At); view.Upsert[0].GangWait != want {
+				t.Fatalf("after %s of %s, node-1 waits for %q, want %q", step.reason, run.ID, view.Upsert[0].GangWait, want)
+			}
+		}
+	}
+}

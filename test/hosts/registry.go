@@ -33,8 +33,15 @@ type Registry struct {
 	address string
 	store   http.Handler
 	sent    atomic.Int64
-	rate    int64      // bytes per second; 0: no limit
-	line    sync.Mutex // locked while the line sends
+	rate    int64        // bytes per second; 0: no limit
+	line    sync.Mutex   // locked while the line sends
+	hold    sync.RWMutex // locked while blobs are held back
+}
+
+// HoldBlobs lets all requests for blobs wait until release is called. release may be called again.
+func (g *Registry) HoldBlobs() (release func()) {
+	g.hold.Lock()
+	return sync.OnceFunc(g.hold.Unlock)
 }
 
 // Sent returns how many bytes the registry has sent.
@@ -126,6 +133,10 @@ func (g *Registry) send(method, url, kind string, body []byte) error {
 
 // ServeHTTP implements http.Handler.
 func (g *Registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
+	if path.Base(path.Dir(request.URL.Path)) == "blobs" {
+		g.hold.RLock()
+		defer g.hold.RUnlock()
+	}
 	g.store.ServeHTTP(&slowWriter{w, g}, request)
 }
 

@@ -1,0 +1,85 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"berth/agent/hostcheck"
+	"berth/model"
+	"berth/words"
+)
+
+// pingTimeout is how long a member of a gang pings members that don't answer. The time is longer than the leader needs
+// to notice a dead host, so that the cluster can tell a dead host from a blocked port.
+const pingTimeout = 15 * time.Second
+
+// stepAwaitGang handles a member of a gang whose container is created, and whose process must not start yet. The
+// guard has no deadline and the run has no turn meanwhile, so the wait uses up no time and delays no other run.
+func stepAwaitGang(in input) action {
+	p := &in.progress
+	switch reason, _ := in.gangReason(); {
+	case in.needsDeviceCheck():
+		return action{do: doCheckDevices}
+	case in.assignment.GangWait == model.GangAwaitsPings && !p.hasReachedGang:
+		return action{do: doPingGang}
+	case p.reason != reason:
+		return action{do: doAwaitGang}
+	case len(in.assignment.Devices) > 0:
+		return action{do: doNothing, until: p.devicesCheckedAt + deviceCheckValidity + time.Millisecond}
+	}
+	return action{do: doNothing}
+}
+
+// gangReason returns what a waiting member reports. The cluster reads from the reason how far the member is.
+func (in *input) gangReason() (reason, message string) {
+	if in.progress.hasReachedGang {
+		return model.ReasonGangConnected, "it reaches all members of its gang, and waits until they reach each other"
+	}
+	return model.ReasonWaitingForGang, "it is ready, and waits for the other members of its gang"
+}
+
+func (w *worker) reportGangWait(in input) {
+	reason, message := in.gangReason()
+	w.reportDelay(in, reason, message)
+}
+
+// pingGang starts a job that pings the other members. If a member doesn't answer, the gang goes back to the queue.
+func (w *worker) pingGang(ctx context.Context) {
+	w.startJob(ctx, &w.prepareJob, pingTimeout+actionTimeout, func(ctx context.Context) func(input) {
+		unreachable, err := w.agent.cfg.Networks.PingGang(ctx, w.run, pingTimeout)
+		return func(in input) { w.finishPing(in, unreachable, err) }
+	})
+}
+
+func (w *worker) finishPing(in input, unreachable []int, err error) {
+	switch {
+	case in.assignment.GangWait == "": // the gang has started, because of the report of an earlier daemon
+	case err != nil:
+		w.failOrRetry(in, "ping its gang", &failure{err: err, reason: hostcheck.ReasonNetworkFailed,
+			message: "node " + w.agent.cfg.Facts.Name + " can't ping the other members of its gang"})
+	case len(unreachable) > 0:
+		end := newEndReport(in.assignment, model.PhaseStopped, model.ReasonGangUnreachable,
+			explainUnreachable(in.assignment.Gang, unreachable, w.agent.cfg.GangPort))
+		end.UnreachableRanks = unreachable
+		w.progress.end = end
+	default:
+		w.resetFailures()
+		w.progress.hasReachedGang = true
+	}
+}
+
+// explainUnreachable names the first member that doesn't answer, and says what to do.
+func explainUnreachable(gang *model.AssignedGang, ranks []int, port int) string {
+	own, peer := gang.Members[gang.Rank], gang.Members[ranks[0]]
+	who := peer.Name
+	if len(ranks) > 1 {
+		who += " (and from " + words.Count(len(ranks)-1, "other member") + ")"
+	}
+	if peer.Node == own.Node {
+		return fmt.Sprintf("%s gets no answer from %s on the same node, %s: a cluster admin must check the log of berthd there", own.Name, who, own.Node)
+	}
+	return fmt.Sprintf("%s gets no answer from %s: node %s (%s) can't reach node %s (%s) at UDP port %d; "+
+		"a cluster admin must open this port in both directions, or set [network] gang_address to addresses that reach each other",
+		own.Name, who, own.Node, own.Address, peer.Node, peer.Address, port)
+}

@@ -1,0 +1,126 @@
+package agent
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+)
+
+// asMember makes a run member 0 of a gang whose containers aren't all created yet. Member 1 is on another node.
+func asMember(a *model.Assignment) {
+	a.GangWait, a.Gang = model.GangAwaitsContainers, &model.AssignedGang{Members: []model.AssignedMember{
+		{Name: "train-0", Node: "alpha", Address: "10.0.0.1", VNI: 7}, {Name: "train-1", Node: "beta", Address: "10.0.0.2", VNI: 8}}}
+}
+
+func (c *fakeCluster) setGangWait(run string, wait model.GangWait) {
+	c.edit(run, func(r *clusterRun) { r.GangWait = wait })
+	advance(time.Second)
+}
+
+func (c *fakeCluster) wantWaiting(t *testing.T, run, reason string) {
+	t.Helper()
+	if r := c.runState(run); r.Phase != model.PhasePulling || r.reason != reason || len(r.starts) > 0 || !c.container(run) {
+		t.Fatalf("%s is %s (%s: %s) after %d starts; want a created container, and the reason %s", run, r.Phase, r.reason, r.message, len(r.starts), reason)
+	}
+}
+
+// A member waits with a created container, also over a restart of berthd. The wait is no part of its max duration.
+func TestMemberWaitsForItsGang(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		c, d := h.cluster, h.startDaemon("")
+		c.configure(func() { c.grants = true })
+		c.place("run-1", func(a *model.Assignment) {
+			asMember(a)
+			a.Spec.MaxDuration, a.Lease = 120, &model.Lease{GrantedMS: 60_000, IsDeadline: true}
+		}, uuid(0))
+		advance(10 * time.Minute)
+		c.wantWaiting(t, "run-1", model.ReasonWaitingForGang)
+		if spec, _ := h.networks.Attached("run-1"); spec.Gang == nil || fmt.Sprint(spec.Gang.Members) != "[{train-0 10.0.0.1 7} {train-1 10.0.0.2 8}]" {
+			t.Errorf("the network has the gang %+v", spec.Gang)
+		}
+		c.setGangWait("run-1", model.GangAwaitsPings)
+		c.wantWaiting(t, "run-1", model.ReasonGangConnected)
+		d.stop(t)
+		d = h.startDaemon("")
+		advance(time.Minute)
+		c.wantWaiting(t, "run-1", model.ReasonGangConnected)
+
+		c.setGangWait("run-1", "")
+		if got := c.phases("run-1"); got != "pulling, starting, running" || len(h.createdSpecs()) != 1 {
+			t.Fatalf("a second after the end of the wait: %s, %d containers", got, len(h.createdSpecs()))
+		}
+		advance(5 * time.Minute)
+		if end := c.runState("run-1").end; end.Reason != model.ReasonMaxDuration || end.LivedMS < 60_000 || end.LivedMS > 121_000 {
+			t.Errorf("the end: %+v", end)
+		}
+		d.stop(t)
+		c.check(t)
+	})
+}
+
+// Waiting members have no turn, and the start of a member needs none.
+func TestMembersAndTurns(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		c, d := h.cluster, h.startDaemon("")
+		advance(time.Second)
+		runs := make([]string, d.turns.maxStarts+1)
+		for i := range runs {
+			runs[i] = fmt.Sprint("run-", i)
+			c.place(runs[i], asMember)
+		}
+		advance(time.Second)
+		for _, run := range runs {
+			c.wantWaiting(t, run, model.ReasonWaitingForGang)
+			d.turns.take(&worker{}, "", h.boottime()) // a slow start of another run
+		}
+		c.setGangWait(runs[0], "")
+		if r := c.runState(runs[0]); r.Phase != model.PhaseRunning {
+			t.Errorf("the member is %s while other runs have all turns", r.Phase)
+		}
+		d.stop(t)
+		c.check(t)
+	})
+}
+
+// A member that can't start goes back to the queue, and its container is deleted.
+func TestWaitingMemberGivesUp(t *testing.T) {
+	for name, test := range map[string]struct {
+		change          func(h *host)
+		reason, message string
+		ranks           []int
+	}{
+		"no answer": {func(h *host) {
+			h.networks.SetUnreachable(1)
+			h.cluster.setGangWait("run-1", model.GangAwaitsPings)
+		}, model.ReasonGangUnreachable, "train-0 gets no answer from train-1: node alpha (10.0.0.1) can't reach node beta (10.0.0.2) at UDP port 7182; ", []int{1}},
+		"no CUDA any more": {func(h *host) {
+			inventory, _ := h.gpus.Inventory(h.t.Context())
+			inventory.Faults = map[string]gpu.Fault{uuid(0): {Reason: "cuda_unavailable", Message: "/dev/nvidia-uvm is missing"}}
+			h.gpus.Set(inventory)
+		}, model.ReasonGPUNotReady, "/dev/nvidia-uvm is missing", nil},
+		"stopped": {func(h *host) { h.cluster.stop("run-1", model.ReasonGangMemberEnded) }, model.ReasonGangMemberEnded, "", nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSynctest(t, func(t *testing.T, h *host) {
+				h.conf = func(c *Config) { c.GangPort = 7182 }
+				c, d := h.cluster, h.startDaemon("")
+				c.place("run-1", asMember, uuid(0))
+				advance(time.Minute)
+				test.change(h)
+				advance(time.Minute)
+				r := c.runState("run-1")
+				if r.Phase != model.PhaseStopped || r.reason != test.reason || !strings.Contains(r.message, test.message) || !slices.Equal(r.end.UnreachableRanks, test.ranks) ||
+					len(r.starts) > 0 || r.end.ExitCode != nil || r.end.LivedMS != 0 || c.container("run-1") {
+					t.Errorf("the end after %d starts: %+v", len(r.starts), r.end)
+				}
+				d.stop(t)
+				c.check(t)
+			})
+		})
+	}
+}

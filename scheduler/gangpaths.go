@@ -1,0 +1,115 @@
+package scheduler
+
+import (
+	"berth/model"
+	"berth/state/fit"
+)
+
+// maxPathAttempts limits how often one search for the hosts of a gang is repeated because of conflicts between hosts.
+const maxPathAttempts = 32
+
+// gangSearch looks for the hosts of a gang's members. nodes has the ids of the nodes that must reach each other.
+type gangSearch func() (nodes []string, isFound bool)
+
+// searchConnected repeats a search until the nodes of the result can exchange the packets of a gang. After a conflict
+// between two hosts, the search runs without the first host, and then without the second. If no attempt succeeds,
+// searchConnected returns the first conflict, preferably of hosts with addresses, and the caller must ignore the
+// result of the last attempt.
+func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) {
+	attempts := 0
+	var try func() bool
+	try = func() bool {
+		attempts++
+		nodes, isFound := search()
+		conflict := r.findConflict(nodes)
+		if conflict == nil {
+			return isFound
+		}
+		if unsolved == nil || !unsolved.A.HasAddress() && conflict.A.HasAddress() {
+			unsolved = conflict
+		}
+		for _, avoided := range []*fit.GangHost{&conflict.A, &conflict.B} {
+			if attempts < maxPathAttempts && r.withoutHost(avoided, try) {
+				return true
+			}
+		}
+		return false
+	}
+	if try() {
+		return nil
+	}
+	return unsolved
+}
+
+func (r *round) findConflict(nodes []string) *fit.GangConflict {
+	var hosts []fit.GangHost
+	for _, node := range nodes {
+		if at, ok := findHost(r.hosts, node); ok {
+			hosts = append(hosts, r.hosts[at].node.Gang)
+		}
+	}
+	return fit.FindGangConflict(hosts, r.now)
+}
+
+// withoutHost calls try while a host takes no runs. A host without an address stands for all such hosts.
+func (r *round) withoutHost(avoided *fit.GangHost, try func() bool) bool {
+	var excluded []int
+	for i := range r.hosts {
+		if h := &r.hosts[i]; !h.isExcluded && (h.node.ID == avoided.ID || !avoided.HasAddress() && !h.node.Gang.HasAddress()) {
+			h.isExcluded, excluded = true, append(excluded, i)
+		}
+	}
+	defer func() {
+		for _, i := range excluded {
+			r.hosts[i].isExcluded = false
+		}
+	}()
+	return try()
+}
+
+// placeConnected is placeMembers on hosts that reach each other.
+func (r *round) placeConnected(members []*model.Run, decisions []Decision) (failure gangFailure) {
+	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
+		failure = r.placeMembers(members, decisions)
+		if failure.reason != nil && failure.reason.Code == CodeGangUnreachable {
+			for i := range decisions {
+				nodes = append(nodes, decisions[i].Node)
+			}
+		}
+		return nodes, failure.fitting == len(members)
+	})
+	if conflict != nil { // other hosts may become free, so places can be reserved
+		return gangFailure{&Reason{Code: CodeGangUnreachable, Message: conflict.Message}, len(members) - 1}
+	}
+	return failure
+}
+
+// connectedSlots is slotsForMembers on hosts that reach each other.
+func (r *round) connectedSlots(members []*model.Run, startOn func(*host, *demand) *earliestStart) (slots []gangSlot) {
+	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
+		slots = r.slotsForMembers(members, startOn)
+		for i := range slots {
+			nodes = append(nodes, r.hosts[slots[i].host].node.ID)
+		}
+		return nodes, slots != nil
+	})
+	if conflict != nil {
+		return nil
+	}
+	return slots
+}
+
+// planConnectedReclaim is planReclaim on hosts that reach each other.
+func (r *round) planConnectedReclaim(members []Request) (plans []*reclaimPlan) {
+	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
+		plans = r.planReclaim(members)
+		for _, p := range plans {
+			nodes = append(nodes, r.hosts[p.host].node.ID)
+		}
+		return nodes, plans != nil
+	})
+	if conflict != nil {
+		return nil
+	}
+	return plans
+}

@@ -1,0 +1,75 @@
+package fit
+
+import (
+	"fmt"
+	"net/netip"
+	"time"
+
+	"berth/model"
+)
+
+// GangHost is a node as the network of a gang sees the node.
+type GangHost struct {
+	ID, Name, Address string
+	FailedPaths       []model.FailedPath
+}
+
+// GangHostOf returns the GangHost of a node.
+func GangHostOf(n *model.Node) GangHost {
+	return GangHost{ID: n.ID, Name: n.Name, Address: n.Facts.GangAddress, FailedPaths: n.FailedPaths}
+}
+
+// HasAddress reports whether other nodes can send the packets of gangs to the host.
+func (h *GangHost) HasAddress() bool {
+	a, err := netip.ParseAddr(h.Address)
+	return err == nil && a.Is4() && a.IsGlobalUnicast()
+}
+
+// failedUntil returns the end of the host's entry about the path to a peer; zero: there is no valid entry.
+func (h *GangHost) failedUntil(peer *GangHost) time.Time {
+	for _, p := range h.FailedPaths {
+		if p.Node == peer.ID && p.Address == peer.Address {
+			return p.Until
+		}
+	}
+	return time.Time{}
+}
+
+// GangConflict is a pair of hosts that can't both have members of one gang. If a host has no address, that host is A.
+type GangConflict struct {
+	A, B    GangHost
+	Message string
+}
+
+// FindGangConflict returns the first conflict among the hosts of a gang's members; nil: there is none.
+func FindGangConflict(hosts []GangHost, now time.Time) *GangConflict {
+	for i := range hosts {
+		for j := range i {
+			a, b := &hosts[j], &hosts[i]
+			if a.ID == b.ID {
+				continue
+			}
+			if a.HasAddress() && !b.HasAddress() {
+				a, b = b, a
+			}
+			if message := checkGangPath(a, b, now); message != "" {
+				return &GangConflict{*a, *b, message}
+			}
+		}
+	}
+	return nil
+}
+
+func checkGangPath(a, b *GangHost, now time.Time) string {
+	switch until := a.failedUntil(b); {
+	case !a.HasAddress():
+		return fmt.Sprintf("its gang needs several nodes, but node %s has no address for gangs: a cluster admin must update berthd there, or set [network] gang_address", a.Name)
+	case a.Address == b.Address:
+		return fmt.Sprintf("its gang needs several nodes, but %s and %s have the same address for gangs, %s: a cluster admin must set [network] gang_address there", a.Name, b.Name, a.Address)
+	case until.After(now) && b.failedUntil(a).After(now):
+		return fmt.Sprintf("%s (%s) and %s (%s) couldn't exchange the packets of a gang, so gangs avoid this pair of nodes until %s: "+
+			"a cluster admin can open the UDP port of [network] gang_port between them, and end the wait with berth node uncordon %[1]s",
+			a.Name, a.Address, b.Name, b.Address, until.Format(model.TimeLayout))
+	}
+	return ""
+}
