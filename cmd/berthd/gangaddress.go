@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -54,7 +56,8 @@ func (g *gangAddress) destinations() []string {
 }
 
 // findSourceAddress returns the IPv4 address from which this host sends to the first destination that has a route and
-// isn't on the loopback interface, or "". While DNS fails, the last result stays.
+// isn't on the loopback interface, or "". While DNS fails, the last result stays as long as this host has the
+// address.
 func findSourceAddress(destinations []string, last string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), gangAddressTimeout)
 	defer cancel()
@@ -68,7 +71,7 @@ func findSourceAddress(destinations []string, last string) string {
 		}
 		// Connecting a UDP socket chooses a route and sends nothing.
 		conn, err := new(net.Dialer).DialContext(dialCtx, "udp4", net.JoinHostPort(host, "9"))
-		if _, isDNS := errors.AsType[*net.DNSError](err); isDNS && last != "" {
+		if _, isDNS := errors.AsType[*net.DNSError](err); isDNS && hasAddress(last) {
 			return last
 		}
 		if err != nil {
@@ -81,4 +84,10 @@ func findSourceAddress(destinations []string, last string) string {
 		}
 	}
 	return ""
+}
+
+// hasAddress reports whether an interface of this host has the IP address.
+func hasAddress(address string) bool {
+	all, _ := net.InterfaceAddrs() // after an error, the result is false
+	return slices.ContainsFunc(all, func(a net.Addr) bool { return strings.HasPrefix(a.String(), address+"/") })
 }

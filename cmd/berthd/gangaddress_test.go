@@ -19,7 +19,10 @@ func TestGangAddress(t *testing.T) {
 	if got := findSourceAddress([]string{"", ":7181", "127.0.1.1:7181", "[fd00::1]:7181"}, "10.0.0.5"); got != "" {
 		t.Errorf("without a route to another host, the address is %s", got)
 	}
-	if got := findSourceAddress([]string{"no..name:7181", "192.0.2.1"}, "10.0.0.5"); got != "10.0.0.5" {
+	if got := findSourceAddress([]string{"no..name:7181", "192.0.2.1"}, "127.0.0.1"); got != "127.0.0.1" {
 		t.Errorf("while DNS fails, the address is %s", got)
+	}
+	if got := findSourceAddress([]string{"no..name:7181"}, "203.0.113.77"); got != "" {
+		t.Errorf("while DNS fails, a host that has lost its address reports %s", got)
 	}
 }
