@@ -52,6 +52,16 @@ type rules struct {
 	GangSenders           []senders
 }
 
+// DNSPorts returns the source ports for the DNS queries of containers: the longest range within 1024 to 32767 that
+// doesn't contain the port of gangs.
+func (r rules) DNSPorts() string {
+	const first, last = 1024, 32767
+	if r.GangPort-first > last-r.GangPort {
+		return fmt.Sprintf("%d-%d", first, min(r.GangPort-1, last))
+	}
+	return fmt.Sprintf("%d-%d", max(r.GangPort+1, first), last)
+}
+
 // senders are the hosts that may send to a member of a gang on this host.
 type senders struct {
 	VNI   uint32 // of the member

@@ -21,8 +21,9 @@ import (
 )
 
 const (
-	wanInterface  = "wan" // name of the interface to the bridge in a member of a gang, whose eth0 leads to the gang
-	vxlanOverhead = 50    // bytes of the IPv4, UDP, VXLAN and Ethernet headers around each packet
+	wanInterface  = "wan"  // name of the interface to the bridge in a member of a gang, whose eth0 leads to the gang
+	idleInterface = "idle" // other end of eth0 in a member whose gang is on one host
+	vxlanOverhead = 50     // bytes of the IPv4, UDP, VXLAN and Ethernet headers around each packet
 	maxVNI        = 1<<24 - 1
 )
 
@@ -117,8 +118,8 @@ func gangMTU(gang *runtime.GangSpec) int {
 	return slices.Min(sizes) - vxlanOverhead
 }
 
-// connectGang creates the missing parts of a member's network: the rules in the namespace, the VXLAN interface, and the
-// veth pairs to the members on this host.
+// connectGang creates the missing parts of a member's network: the rules in the namespace, eth0, and the veth pairs to
+// the members on this host.
 func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, records map[string]record) error {
 	gang, mtu := r.Spec.Gang, gangMTU(r.Spec.Gang)
 	var rules strings.Builder
@@ -129,19 +130,23 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 	if err != nil {
 		return err
 	}
-	var vxlan netlink.Link
+	var link netlink.Link
 	err = inNetNS(ns.Name(), func() error {
 		if _, err := run(ctx, rules.String(), "nft", "-f", "-"); err != nil { // before packets can flow
 			return fmt.Errorf("set the rules inside the namespace: %w", err)
 		}
-		vxlan, err = findLink(containerInterface)
+		link, err = findLink(containerInterface)
 		return err
 	})
-	if err == nil && vxlan == nil {
+	switch {
+	case err != nil:
+	case len(remoteHosts(gang)) == 0:
+		err = inNetNS(ns.Name(), func() error { return ensureIdlePair(link != nil, mtu) })
+	case link == nil:
 		err = n.makeVXLAN(ns, r, mtu)
 	}
 	if err == nil {
-		err = inNetNS(ns.Name(), func() error { return n.configureVXLAN(gang) })
+		err = inNetNS(ns.Name(), func() error { return n.configureGangLink(gang) })
 	}
 	if err != nil {
 		return err
@@ -157,8 +162,24 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 	return nil
 }
 
-// makeVXLAN creates eth0 of a member. The request comes from the namespace of the host, so the UDP socket is there. The
-// interface is never in the namespace of the host, so a crash leaves nothing there.
+// ensureIdlePair runs in the namespace of a member whose gang is on one host. There eth0 only holds the address, so eth0
+// is one end of a veth pair that carries no packets. Unlike VXLAN, the pair needs no further module of the kernel, and
+// no UDP port and VNI of the host, which another berthd on the host may use.
+func ensureIdlePair(exists bool, mtu int) error {
+	attrs := netlink.NewLinkAttrs()
+	attrs.Name, attrs.MTU = idleInterface, mtu
+	veth := netlink.NewVeth(attrs)
+	veth.PeerName = containerInterface // the peer gets the lower index
+	if !exists {
+		if err := netlink.LinkAdd(veth); err != nil {
+			return fmt.Errorf("make interface %s: %w", containerInterface, err)
+		}
+	}
+	return netlink.LinkSetUp(veth) // some programs skip an interface without a carrier
+}
+
+// makeVXLAN creates eth0 of a member whose gang has other hosts. The request comes from the namespace of the host, so the
+// UDP socket is there. The interface is never in the namespace of the host, so a crash leaves nothing there.
 func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 	gang := r.Spec.Gang
 	attrs := netlink.NewLinkAttrs()
@@ -166,13 +187,14 @@ func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 	attrs.Name = "gang" + strings.TrimPrefix(n.linkName(r.Spec.ID), "berth")
 	attrs.MTU, attrs.HardwareAddr, attrs.Namespace = mtu, macOf(r.visibleAddress()), netlink.NsFd(int(ns.Fd()))
 	vxlan := &netlink.Vxlan{LinkAttrs: attrs, VxlanId: int(gang.Members[gang.Rank].VNI), Port: n.gangPort, UDPCSum: true}
-	if len(remoteHosts(gang)) > 0 {
-		vxlan.SrcAddr = gang.Members[gang.Rank].Host.AsSlice()
-	}
+	vxlan.SrcAddr = gang.Members[gang.Rank].Host.AsSlice()
 	if err := inNetNS(ns.Name(), func() error { return removeLink(attrs.Name) }); err != nil { // left by a crash
 		return err
 	}
-	if err := netlink.LinkAdd(vxlan); err != nil {
+	if err := netlink.LinkAdd(vxlan); errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("another program of this host, such as a second berthd, uses the VNI %d at the UDP port %d: give each cluster its own network.gang_port: %w",
+			vxlan.VxlanId, n.gangPort, runtime.ErrUnavailable)
+	} else if err != nil {
 		return fmt.Errorf("make a VXLAN interface with the VNI %d (needs the kernel's module vxlan): %w", vxlan.VxlanId, err)
 	}
 	return inNetNS(ns.Name(), func() error {
@@ -184,9 +206,9 @@ func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 	})
 }
 
-// configureVXLAN runs in the namespace of a member. configureVXLAN gives eth0 its address and a static entry for each
-// member on another host. eth0 has no default destination and learns no addresses, so packets go to these members only.
-func (n *Networks) configureVXLAN(gang *runtime.GangSpec) error {
+// configureGangLink runs in the namespace of a member, and gives eth0 its address and a static entry for each member on
+// another host. eth0 has no default destination and learns no addresses, so packets go to these members only.
+func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 	link, err := netlink.LinkByName(containerInterface)
 	if err != nil {
 		return fmt.Errorf("interface %s: %w", containerInterface, err)

@@ -165,7 +165,7 @@ func TestGang(t *testing.T) {
 // wantOneAddress checks what programs in the first member of TestGang see.
 func wantOneAddress(t *testing.T, a runtime.Attachment) {
 	t.Helper()
-	got := shell(t, a.NetNS, `ip -o addr | awk '{print $2, $4}'; ip route get 8.8.8.8 | grep -o 'src [^ ]*'; ip -o link | awk -F '[ @:]+' '{print $2}'; cat `+
+	got := shell(t, a.NetNS, `ip -o addr | awk '{print $2, $4}'; ip route get 8.8.8.8 | grep -o 'src [^ ]*'; ip -o link show up | awk -F '[ @:]+' '{print $2}'; cat `+
 		a.SysFS+"/class/net/eth0/mtu "+a.Hosts)
 	want := "lo 127.0.0.1/8\neth0 198.18.0.1/25\nsrc 198.18.0.1\nlo\neth0\nmember2\nwan\n8950\n" +
 		"127.0.0.1\tlocalhost\n198.18.0.1\ttrain-0\n198.18.0.2\ttrain-1\n198.18.0.3\ttrain-2\n"
@@ -207,10 +207,46 @@ func TestGangOnOneHost(t *testing.T) {
 	}
 }
 
+// TestGangsOfTwoDaemons checks that gangs on one host need neither the UDP port nor their VNIs, which two clusters count
+// independently.
+func TestGangsOfTwoDaemons(t *testing.T) {
+	defer openUDP(t, "", at("0.0.0.0", DefaultGangPort)).Close()
+	members := newGang("train", 1, thisHost, thisHost)
+	for i := range 2 {
+		n := newNetworks(t, func(c *Config) { c.Bridge, c.Subnet = fmt.Sprint("btest", i), fmt.Sprintf("10.89.%d.0/24", i) })
+		first, second := attachMember(t, n, memberSpec(members, 0)), attachMember(t, n, memberSpec(members, 1))
+		shell(t, first.NetNS, "ip link del wan; ip link set idle down") // as after a crash
+		if _, err := n.Repair(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		wantConnected(t, members, first.NetNS, second.NetNS)
+		if got := shell(t, first.NetNS, "ip -o link show up | awk -F '[ @:]+' '/LOWER_UP/ {printf \"%s \", $2}'"); got != "lo eth0 idle member1 wan " {
+			t.Errorf("the interfaces with a carrier are %q", got)
+		}
+	}
+}
+
+// TestRepairGoesOn checks that members whose UDP port is taken don't keep another container from its repair.
+func TestRepairGoesOn(t *testing.T) {
+	addOtherHost(t)
+	n := newNetworks(t, nil)
+	for _, vni := range []uint32{1, 3} {
+		shell(t, attachMember(t, n, memberSpec(newGang("train", vni, thisHost, otherHost), 0)).NetNS, "ip link del eth0")
+	}
+	plain := attach(t, n, "plain")
+	defer openUDP(t, "", at("0.0.0.0", DefaultGangPort)).Close()
+	mustRun(t, "ip", "link", "del", "btest0")
+	if _, err := n.Repair(t.Context()); strings.Count(fmt.Sprint(err), "uses the UDP port") != 2 {
+		t.Fatalf("Repair: %v, want an error for each member", err)
+	}
+	reaches(t, "", at(plain.Address, 80), "plain")
+}
+
 // TestGangCrashes checks that Attach and Repair complete a member that a crash has left at any step.
 func TestGangCrashes(t *testing.T) {
+	addOtherHost(t)
 	n := newNetworks(t, nil)
-	members := newGang("train", 1, thisHost, thisHost)
+	members := newGang("train", 1, thisHost, thisHost, otherHost)
 	other, spec := attachMember(t, n, memberSpec(members, 1)), memberSpec(members, 0)
 	temporary := "gang" + strings.TrimPrefix(n.linkName(spec.ID), "berth")
 	for name, undo := range map[string]string{
@@ -327,6 +363,9 @@ func TestGangRefused(t *testing.T) {
 	}
 	wantError(memberSpec(members, 0), runtime.ErrUnavailable, "uses the UDP port 7182")
 	squatter.Close()
+	shell(t, "", "ip link add foreign type vxlan id 1 dstport 7182")
+	wantError(memberSpec(members, 0), runtime.ErrUnavailable, "its own network.gang_port")
+	shell(t, "", "ip link del foreign")
 
 	// The largest gang of berth has 64 members.
 	members = newGang("train", 1, append(slices.Repeat([]string{otherHost}, 63), thisHost)...)

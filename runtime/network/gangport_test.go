@@ -1,11 +1,15 @@
 package network
 
 import (
+	"errors"
 	"net"
 	"net/netip"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"berth/test/hosts"
 )
@@ -94,6 +98,7 @@ func TestOnlyItsHostsSendToAMember(t *testing.T) {
 		forge("the Internet", internetNS, "", at(uplinkAddress, DefaultGangPort))
 		forge("a container", a.NetNS, "", gangPort)
 		asUser(func() { forge("a user", "", "", at("127.0.0.1", DefaultGangPort)) })
+		asUser(func() { sendHidden(t, gangPort, hosts.ForgeVXLAN(1, 1, 0, "a user, with segmentation")) })
 	}
 
 	// With masquerade, the packets of the gang from port 40000 would be the answers to this packet.
@@ -109,6 +114,74 @@ func TestOnlyItsHostsSendToAMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantOnlyItsHost()
+}
+
+// TestAnswersToTheGangPort checks that a program gets its answers if the source port of its queries happens to be the port
+// of gangs, also behind a firewall that accepts only answers.
+func TestAnswersToTheGangPort(t *testing.T) {
+	shell(t, "", "iptables -P INPUT DROP; iptables -A INPUT -i lo -j ACCEPT; iptables -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT")
+	t.Cleanup(func() { mustRun(t, "sh", "-ec", "iptables -P INPUT ACCEPT; iptables -F INPUT") })
+	a := attach(t, newNetworks(t, nil), "a")
+	ask := func(clientNS, serverNS, address string) (sourcePort int) {
+		t.Helper()
+		client, server := openUDP(t, clientNS, at("0.0.0.0", DefaultGangPort)), openUDP(t, serverNS, address)
+		defer client.Close()
+		defer server.Close()
+		text := make([]byte, 100)
+		_, errQuery := client.WriteTo([]byte("the query of a program"), server.LocalAddr())
+		length, from, err := server.ReadFromUDP(text)
+		if err == nil {
+			_, err = server.WriteTo(text[:length], from)
+		}
+		if err == nil {
+			_, _, err = client.ReadFrom(text)
+		}
+		if err := errors.Join(errQuery, err); err != nil {
+			t.Fatalf("query to %s from %q: %v", address, clientNS, err)
+		}
+		return from.Port
+	}
+	ask(a.NetNS, internetNS, at(internet, 443))
+	ask("", internetNS, at(internet, 444))
+	asUser(func() { ask("", "", "127.0.0.53:5353") })
+	if port := ask(a.NetNS, internetNS, at(internet, 53)); port == DefaultGangPort {
+		t.Error("a DNS query leaves the host from the port of gangs")
+	}
+	for port, want := range map[int]string{500: "1024-32767", 1024: "1025-32767", 7182: "7183-32767", 20000: "1024-19999", 32767: "1024-32766"} {
+		if got := (rules{GangPort: port}).DNSPorts(); got != want {
+			t.Errorf("with the port %d for gangs, DNS has the ports %s, want %s", port, got, want)
+		}
+	}
+}
+
+// sendHidden sends a datagram from the host behind a datagram of zeros. With UDP segmentation, both pass the firewall as
+// one packet.
+func sendHidden(t *testing.T, to string, payload []byte) {
+	t.Helper()
+	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err == nil {
+		defer unix.Close(socket)
+		address := netip.MustParseAddrPort(to)
+		err = errors.Join(unix.SetsockoptInt(socket, unix.SOL_UDP, unix.UDP_SEGMENT, len(payload)),
+			unix.Sendto(socket, append(make([]byte, len(payload)), payload...), 0, &unix.SockaddrInet4{Addr: address.Addr().As4(), Port: int(address.Port())}))
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+func openUDP(t *testing.T, ns, address string) (conn *net.UDPConn) {
+	t.Helper()
+	err := within(ns, func() (err error) {
+		if conn, err = net.ListenUDP("udp4", net.UDPAddrFromAddrPort(netip.MustParseAddrPort(address))); err != nil {
+			return err
+		}
+		return conn.SetDeadline(time.Now().Add(connectTimeout))
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return conn
 }
 
 // sendTo sends a datagram from a namespace, and from a local address unless that is empty. A refusal is not an error.

@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"slices"
 	"strconv"
@@ -52,17 +53,19 @@ func (n *Networks) reconnect(ctx context.Context, bridge netlink.Link, records m
 	for _, link := range links {
 		isConnected[link.Attrs().Name] = isPluggedIn(link, bridge) && hasGate(link)
 	}
+	var errs []error // a network that can't be repaired doesn't keep the others from their repair
 	for id, r := range records {
 		isIntact := isConnected[n.linkName(id)] && (r.Spec.Gang == nil || n.isGangConnected(bridge, r, records))
 		if isIntact || !isNetNS(n.nsPath(id)) || !n.isUsable(r.Address) {
 			continue
 		}
 		if err := n.connect(ctx, bridge, r, records); err != nil {
-			return missing, err
+			errs = append(errs, fmt.Errorf("network %s: %w", id, err))
+			continue
 		}
 		missing = append(missing, "interface of "+id)
 	}
-	return missing, nil
+	return missing, errors.Join(errs...)
 }
 
 // ensureSysctls sets the kernel parameters that the bridge needs and returns the names of those

@@ -195,7 +195,10 @@ func (l *gangLab) checkConnections() {
 // checkForgedPackets sends VXLAN packets to a member of "train" that isn't on the host of the job "single".
 func (l *gangLab) checkForgedPackets() {
 	single := l.jobs["single"]
-	rank := slices.IndexFunc([]string{"train-0", "train-1", "train-2"}, func(name string) bool { return l.jobs[name].host != single.host })
+	members := []string{"train-0", "train-1", "train-2"}
+	rank := slices.IndexFunc(members, func(name string) bool { return l.jobs[name].host != single.host })
+	// With rp_filter, the victim takes VXLAN packets only from the addresses of members on other hosts.
+	sender := slices.IndexFunc(members, func(name string) bool { return l.jobs[name].host == single.host })
 	victim := l.jobs[fmt.Sprint("train-", rank)]
 	vni := l.readVNI(victim)
 	var listener net.PacketConn
@@ -215,7 +218,7 @@ func (l *gangLab) checkForgedPackets() {
 				return err
 			}
 			for range 5 { // a refusal is no error
-				_, _ = conn.WriteTo(hosts.ForgeVXLAN(vni, (rank+1)%3, rank, who),
+				_, _ = conn.WriteTo(hosts.ForgeVXLAN(vni, sender, rank, who),
 					&net.UDPAddr{IP: net.ParseIP(victim.host.Address()), Port: network.DefaultGangPort})
 			}
 			return conn.Close()
