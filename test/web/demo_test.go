@@ -56,6 +56,7 @@ func TestDemo(t *testing.T) {
 	p.do("the printed address signs in", browser.Open(demo.SignIn), browser.See(`button[aria-label="Menu of tern"]`), browser.SeeText("made-up people"))
 	checkDemoScreens(p, demo)
 	pressDemoButtons(p, demo)
+	visitGang(p, demo)
 	member := *demo.SignIn
 	member.RawQuery = "as=grebe"
 	p.do("the lab as a member", browser.Open(&member), browser.See(`button[aria-label="Menu of grebe"]`), browser.SeeText("figures has been idle since"))
@@ -161,4 +162,18 @@ func pressDemoButtons(p *page, demo *lab.Lab) {
 	wait("visit", "running")
 	p.do("a terminal", browser.ClickText("Terminal"), browser.See(`.terminal-frame[data-state="open"]`), browser.SeeText("visit:/home/jovyan$"),
 		browser.Fill(".xterm-helper-textarea", "ls\r"), browser.SeeText("train.py"))
+}
+
+// visitGang goes from one member of a gang to another member.
+func visitGang(p *page, demo *lab.Lab) {
+	berth := exec.Command(daemon.Binary("berth"), strings.Fields("job submit ddp --members 3 --gpus 0 --image python:3.12 -- torchrun train.py")...)
+	berth.Env = append([]string{"HOME=" + p.t.TempDir()}, demo.Env...)
+	if out, err := berth.CombinedOutput(); err != nil {
+		p.t.Fatalf("submit a gang: %v: %s", err, out)
+	}
+	isAt := func(name string) browser.Step {
+		return browser.WaitFor(fmt.Sprintf(`document.querySelector(".instance-aside [aria-current]")?.innerText === %q`, name))
+	}
+	p.do("a member of a gang", browser.Open(demo.SignIn.ResolveReference(&url.URL{Path: "/ui/jobs/ddp-1"})), browser.SeeText("Gang ddp"), isAt("ddp-1"))
+	p.do("another member", browser.ClickText("ddp-2"), isAt("ddp-2"))
 }
