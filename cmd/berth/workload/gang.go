@@ -14,6 +14,16 @@ import (
 	"berth/words"
 )
 
+const gangHelp = `--members creates a gang for distributed training: the jobs NAME-0, NAME-1, …, which start
+together, and stop together when one fails or is stopped. Each member finds its number in
+$BERTH_RANK (from 0; also $RANK) and the number of members in $BERTH_SIZE (also
+$WORLD_SIZE). --retries restarts all members. In other commands, such as logs, job wait
+and job cancel, NAME stands for the whole gang.
+
+torchrun and accelerate find the other members without flags, and ssh NAME-1 works in
+each member. With --launcher, only NAME-0 runs the command, such as mpirun or deepspeed;
+the other members serve SSH, and end with NAME-0.`
+
 // wholeJob returns the whole gang for one of its members, and any other instance as it is.
 func wholeJob(ctx context.Context, cl *client.Client, inst *model.Instance) (*model.Instance, error) {
 	if inst.Group == "" || inst.IsGang() {

@@ -48,15 +48,7 @@ arguments, and --entrypoint replaces the entrypoint. A single argument with blan
 line for the shell. If the template has a variable "command", the variable contains the
 command.
 
---members creates a gang for distributed training: the jobs NAME-0, NAME-1, …, which start
-together, and stop together when one fails or is stopped. Each member finds its number in
-$BERTH_RANK (from 0; also $RANK) and the number of members in $BERTH_SIZE (also
-$WORLD_SIZE). --retries restarts all members. In other commands, such as logs, job wait
-and job cancel, NAME stands for the whole gang.
-
-torchrun and accelerate find the other members without flags, and ssh NAME-1 works in
-each member. With --launcher, only NAME-0 runs the command, such as mpirun or deepspeed;
-the other members serve SSH, and end with NAME-0.
+` + gangHelp + `
 
 --after JOB lets the job wait until another job of the workspace has succeeded, with its
 retries; JOB:any accepts any end. The cluster does the waiting, so your machine may be

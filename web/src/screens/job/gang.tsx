@@ -2,7 +2,7 @@
 import { Fragment } from "preact";
 import { api, listAll } from "../../api";
 import { Problem, Section } from "../../components/parts";
-import { Status } from "../../components/status";
+import { lookOf } from "../../components/status";
 import { useResource } from "../../live";
 import type { Instance } from "../../model";
 import { instanceHref } from "../../router";
@@ -19,9 +19,10 @@ export function GangMembers({ member }: { member: Instance }) {
       <dl class="facts">
         {resource.value.value?.map((other) => (
           <Fragment key={other.id}>
-            <dt>{other.id === member.id ? <b aria-current="page">{other.name}</b> : <a href={instanceHref(other)}>{other.name}</a>}</dt>
+            <dt>Rank {other.rank ?? 0}</dt>
             <dd>
-              <Status instance={other} /> <span class="soft">{other.latest_run?.node_name}</span>
+              {other.id === member.id ? <b aria-current="page">{other.name}</b> : <a href={instanceHref(other)}>{other.name}</a>}{" "}
+              <span class="soft">{[lookOf(other)[1].toLowerCase(), other.latest_run?.node_name].filter(Boolean).join(" on ")}</span>
             </dd>
           </Fragment>
         ))}
