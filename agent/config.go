@@ -34,6 +34,7 @@ type Config struct {
 	DiskSpace func() (hostcheck.DiskSpace, error)
 	Shares    []model.Share        // shared directories from the configuration, without their state
 	GangPort  int                  // UDP port for the packets of gangs, for messages
+	RDMA      hostcheck.RDMA       // the zero value gives no run RDMA devices
 	Publish   PublishRange         // host ports for the ports of runs
 	Boottime  func() time.Duration // reads CLOCK_BOOTTIME
 	Log       *slog.Logger

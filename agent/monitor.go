@@ -159,12 +159,13 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 		facts.DiskProblem = a.cfg.DiskProblem()
 	}
 	a.addInterfaces(&facts)
+	facts.RDMA = a.cfg.RDMA.Facts()
 	facts.GPUSource, facts.GPUMessage = inventory.Source, inventory.Message
 	facts.DriverVersion, facts.CUDAVersion = inventory.DriverVersion, inventory.CUDAVersion
 	if last.facts == nil || *last.facts != facts {
 		last.facts = &facts
 		a.reportedFacts.Store(&facts)
-		a.reports.Add(model.Report{Facts: &facts})
+		a.reports.Add(model.Report{Facts: &facts, RDMAWorkspaces: a.cfg.RDMA.Workspaces})
 	}
 	return nil
 }

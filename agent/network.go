@@ -23,11 +23,16 @@ type preparer struct {
 	agent      *Agent
 	run        string
 	assignment *model.Assignment
+	rdma       runtime.RDMA // set by attachNetwork
 }
 
 // attachNetwork attaches the network of the run. moved has the new host ports of
 // all ports whose old host port is used by another program.
 func (p *preparer) attachNetwork(ctx context.Context, hostPorts map[string]int, resources *containerspec.Resources) (f *failure, moved map[string]int) {
+	var err error
+	if p.rdma, err = p.agent.cfg.RDMA.DevicesFor(p.assignment.Gang); err != nil {
+		return &failure{err: err, reason: model.ReasonHostNotReady, message: "its gang gets no RDMA on node " + p.agent.cfg.Facts.Name, permanent: true}, nil
+	}
 	attachment, err := p.tryAttach(ctx, hostPorts)
 	if errors.Is(err, runtime.ErrPortTaken) {
 		attachment, moved, err = p.attachWithOtherPorts(ctx, hostPorts, err)
@@ -35,7 +40,7 @@ func (p *preparer) attachNetwork(ctx context.Context, hostPorts map[string]int, 
 	if err != nil {
 		return explainNetworkError(p.agent.cfg.Facts.Name, err), nil
 	}
-	resources.Network = attachment
+	resources.Network, resources.RDMA = attachment, p.rdma
 	p.agent.cfg.Crash(crashAfterAttach)
 	return nil, moved
 }
@@ -47,7 +52,9 @@ func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.
 	if err != nil {
 		return runtime.Attachment{}, err
 	}
-	return p.agent.cfg.Networks.Attach(ctx, runtime.NetworkSpec{ID: p.run, Hostname: p.assignment.Name, Ports: ports, Gang: gangSpec(p.assignment.Gang)})
+	return p.agent.cfg.Networks.Attach(ctx, runtime.NetworkSpec{
+		ID: p.run, Hostname: p.assignment.Name, Ports: ports, Gang: gangSpec(p.assignment.Gang), RoCEInterfaces: p.rdma.Interfaces,
+	})
 }
 
 // gangSpec returns the gang of a run in the form of the runtime; nil: the run has no gang.

@@ -90,6 +90,9 @@ func (w *worker) handlePrepareError(in input, f *failure) {
 	case errors.Is(f.err, errNoImageUser) && errors.Is(f.err, runtime.ErrNotFound):
 		w.progress.image = "" // the image was removed: find or pull it again
 		w.failOrRetry(in, "read the image's user", f)
+	case f.reason == model.ReasonHostNotReady: // the run goes back to the queue, and the next placement has the new facts
+		w.agent.checkHardwareNow()
+		w.progress.end = newEndReport(in.assignment, model.PhaseStopped, f.reason, f.message+": "+f.err.Error())
 	case f.canHostBeCause():
 		if fault := w.agent.startTest.Fault(); fault != nil {
 			// No container can start on this host. The run goes back to the queue, and uses up no restart.

@@ -52,8 +52,8 @@ func ValidateLabel(field, s string, longest int) error {
 	return validateWord(field, s, longest, "-", "a-z, 0-9 and hyphens")
 }
 
-// validateSlug checks the slug of a workspace: a DNS label that may also have inner underscores.
-func validateSlug(slug string) error {
+// ValidateSlug checks the slug of a workspace: a DNS label that may also have inner underscores.
+func ValidateSlug(slug string) error {
 	return validateWord("slug", slug, MaxSlug, "-_", "a-z, 0-9, hyphens and underscores")
 }
 

@@ -49,6 +49,8 @@ type Node struct {
 	UpdatedAt   time.Time     `json:"updated_at" cbor:"23,keyasint"`
 	ModifyIndex uint64        `json:"modify_index" cbor:"24,keyasint"`
 	Shares      []Share       `json:"-" cbor:"30,keyasint,omitempty"` // shared directories; not in answers, because some are restricted to certain workspaces
+	// RDMAWorkspaces is [rdma] workspaces of the node. Answers omit the list, because the list names other tenants.
+	RDMAWorkspaces []string `json:"-" cbor:"380,keyasint,omitempty"`
 	// JoinedFrom is the source address of the join request, as the server saw it. Address comes from the host itself.
 	JoinedFrom string `json:"joined_from,omitempty" cbor:"40,keyasint,omitempty" doc:"IP address of the connection with which the host joined; absent: the first server, or unknown"`
 	// RunFailures has the latest runs that failed soon after their start. CordonReason says why the cluster itself has
@@ -148,7 +150,8 @@ type NodeFacts struct {
 	// RefusesMemberImages is set if images.workspace_gib is 0.
 	RefusesMemberImages bool `json:"refuses_member_images,omitempty" cbor:"33,keyasint,omitempty" doc:"whether the node can't store images that members have imported"`
 	// MaxStorageMiB is the value of StorageMiB while no other files fill the disk.
-	MaxStorageMiB int64 `json:"max_storage_mib,omitempty" cbor:"50,keyasint,omitempty" max:"capacity" doc:"storage for runs while no other files fill the disk"`
+	MaxStorageMiB int64     `json:"max_storage_mib,omitempty" cbor:"50,keyasint,omitempty" max:"capacity" doc:"storage for runs while no other files fill the disk"`
+	RDMA          RDMAFacts `json:"rdma,omitzero" cbor:"380,keyasint,omitzero" doc:"absent: the node trusts no workspace with RDMA"`
 	// GangAddress is [network] gang_address, or the address from which the node reaches the servers.
 	GangAddress string `json:"gang_address,omitempty" cbor:"320,keyasint,omitempty" doc:"IP address at which the node exchanges the packets of gangs with other nodes"`
 
@@ -183,6 +186,30 @@ func (i NetworkInterface) String() string {
 		return fmt.Sprintf("%s (%s, MTU %d)", i.Name, i.Address, i.MTU)
 	}
 	return fmt.Sprintf("%s (%s, %s, MTU %d)", i.Name, i.Address, words.BitRate(i.SpeedMbit*1e6), i.MTU)
+}
+
+// RDMALink is a kind of network with remote direct memory access (RDMA).
+type RDMALink string
+
+// The kinds of RDMA networks.
+const (
+	RDMAInfiniBand RDMALink = "InfiniBand"
+	RDMARoCE       RDMALink = "RoCE" // RDMA over Ethernet
+)
+
+// RDMAFacts describe the RDMA devices that a node gives to the gangs of trusted workspaces.
+type RDMAFacts struct {
+	Link    RDMALink `json:"link,omitempty" cbor:"1,keyasint,omitempty" doc:"absent: gangs get no devices"`
+	Devices string   `json:"devices,omitempty" cbor:"2,keyasint,omitempty" max:"message" doc:"names, such as mlx5_0, mlx5_1"`
+	Problem string   `json:"problem,omitempty" cbor:"3,keyasint,omitempty" max:"message" doc:"why gangs get no devices although the configuration names workspaces"`
+}
+
+// RDMAFor returns the kind of RDMA that the node gives to the gangs of a workspace; empty: none.
+func (n *Node) RDMAFor(w *Workspace) RDMALink {
+	if !w.IsNamedIn(n.RDMAWorkspaces) {
+		return ""
+	}
+	return n.Facts.RDMA.Link
 }
 
 // NodeImage is a container image that is stored on a node.

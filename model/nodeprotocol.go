@@ -78,7 +78,11 @@ type AssignedGang struct {
 	Rank    int              `json:"rank"`    // of the assigned run
 	Members []AssignedMember `json:"members"` // by rank, including the assigned run
 	// HasLauncher is Gang.HasLauncher.
-	HasLauncher bool `json:"launcher,omitempty"`
+	HasLauncher bool     `json:"launcher,omitempty"`
+	RDMA        RDMALink `json:"rdma,omitempty"` // as in Run
+	// WorkspaceNames are the TrustedNames of the run's workspace, if RDMA is set. Unlike the other fields, the names
+	// can change.
+	WorkspaceNames []string `json:"workspace_names,omitempty"`
 }
 
 // GangSecretKey is the key in Assignment.Secrets of the secret that the members of a gang share. No variable has a name
@@ -171,6 +175,8 @@ type Report struct {
 	Volumes  []VolumeReport  `json:"volumes,omitempty" cbor:"11,keyasint,omitempty"`
 	Expired  []string        `json:"expired,omitempty" cbor:"12,keyasint,omitempty"`             // ids of the runs whose results were deleted as ordered
 	Shares   *[]Share        `json:"shares,omitempty" cbor:"20,keyasint,omitempty" max:"shares"` // the complete list
+	// RDMAWorkspaces is the value for Node.RDMAWorkspaces. The field belongs to Facts: with Facts, nil means none.
+	RDMAWorkspaces []string `json:"rdma_workspaces,omitempty" cbor:"380,keyasint,omitempty" max:"workspaces"`
 	// Idle has the runs whose Assignment.IsIdle is out of date.
 	Idle *[]RunIdle `json:"idle,omitempty" cbor:"30,keyasint,omitempty" max:"idle"`
 	// ProgramErrors has errors of programs on GPUs.

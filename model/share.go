@@ -3,7 +3,6 @@ package model
 import (
 	"cmp"
 	"path"
-	"slices"
 	"strings"
 )
 
@@ -31,7 +30,7 @@ type Share struct {
 
 // Allows reports whether the runs of a workspace may use the share.
 func (s *Share) Allows(w *Workspace) bool {
-	return len(s.Workspaces) == 0 || w != nil && (slices.Contains(s.Workspaces, w.ID) || !w.SlugUnconfirmed && slices.Contains(s.Workspaces, w.Slug))
+	return len(s.Workspaces) == 0 || w.IsNamedIn(s.Workspaces)
 }
 
 // ShareOnNode is a share together with the node that has it.

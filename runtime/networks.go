@@ -44,6 +44,8 @@ type NetworkSpec struct {
 	Hostname string // for the hosts file of the container
 	Ports    []PublishedPort
 	Gang     *GangSpec // nil: the container reaches no other container
+	// RoCEInterfaces are the interfaces of the host on which the container gets addresses for RDMA over Ethernet.
+	RoCEInterfaces []string
 }
 
 // GangSpec describes the private network of a group of containers, the members of a gang.
@@ -92,4 +94,5 @@ type Attachment struct {
 	Address    string // IP address at which the host reaches the container, such as 10.89.0.7
 	ResolvConf string // files on the host to mount at /etc/resolv.conf and /etc/hosts
 	Hosts      string
+	RoCERange  netip.Prefix // has the addresses for RDMA over Ethernet, and no address of another container; zero: none
 }

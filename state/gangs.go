@@ -215,11 +215,24 @@ func (t placer) connectGang(placements []Placement) {
 		members[run.Rank] = model.PlacedMember{Run: run.ID, Name: instanceName(t, run), Node: node.ID, NodeName: node.Name,
 			Address: node.Facts.GangAddress, VNI: vnis[run.Rank]}
 	}
+	rdma := t.commonRDMA(members)
 	for i := range members {
 		n := *runs.Get(t, "id", members[i].Run)
-		n.Members, n.GangWait = members, model.GangAwaitsContainers
+		n.Members, n.GangWait, n.RDMA = members, model.GangAwaitsContainers, rdma
 		t.runs.put(&n)
 	}
+}
+
+// commonRDMA returns the kind of RDMA that the nodes of all members give to the workspace of a gang; empty: none.
+func (t placer) commonRDMA(members []model.PlacedMember) model.RDMALink {
+	w := workspaces.Get(t, "id", runs.Get(t, "id", members[0].Run).Workspace)
+	link := nodes.Get(t, "id", members[0].Node).RDMAFor(w)
+	for _, m := range members[1:] {
+		if nodes.Get(t, "id", m.Node).RDMAFor(w) != link {
+			return ""
+		}
+	}
+	return link
 }
 
 // takeVNIs returns the next values of the cluster's counter. A free VNI isn't used again before the counter wraps

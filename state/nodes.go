@@ -130,6 +130,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	n.Stamp, n.UpdatedAt, n.ModifyIndex = r.Stamp, t.at, t.index
 	if r.Facts != nil {
 		t.setFacts(&n, r.Facts)
+		n.RDMAWorkspaces = r.RDMAWorkspaces
 	}
 	if r.Devices != nil {
 		n.Links = r.Devices.Links

@@ -37,3 +37,10 @@ func (l *line) neededShares() (all []model.ShareMount) {
 	}
 	return all
 }
+
+// addRDMA parses rdma=LINK:WORKSPACE,… in a report with facts.
+func (l *line) addRDMA(r *model.Report) {
+	if link, workspaces, ok := strings.Cut(l.get("rdma", ""), ":"); ok {
+		r.Facts.RDMA.Link, r.RDMAWorkspaces = model.RDMALink(link), strings.Split(workspaces, ",")
+	}
+}

@@ -185,6 +185,9 @@ func showRun(r *model.Run) string {
 	if r.Volume != "" {
 		out += ", volume " + r.Volume
 	}
+	if r.RDMA != "" {
+		out += ", " + string(r.RDMA)
+	}
 	if r.Spec.FreshRoot {
 		out += ", fresh root"
 	}

@@ -112,7 +112,9 @@ func (q *Queue) setRecorded(last uint64) {
 // merge appends later to earlier. Of consecutive reports of one run in the same phase
 // merge keeps only the latest.
 func merge(earlier, later model.Report) model.Report {
-	earlier.Facts = cmp.Or(later.Facts, earlier.Facts)
+	if later.Facts != nil {
+		earlier.Facts, earlier.RDMAWorkspaces = later.Facts, later.RDMAWorkspaces
+	}
 	earlier.Devices = cmp.Or(later.Devices, earlier.Devices)
 	earlier.Images = cmp.Or(later.Images, earlier.Images)
 	earlier.Ready = cmp.Or(later.Ready, earlier.Ready)

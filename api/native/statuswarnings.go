@@ -40,7 +40,7 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 		accept.Command = "berth node accept " + n.Name
 		warn(s, accept, "node %s reports new or changed hardware, which gets no runs until a cluster admin accepts it: %s", n.Name, accept.Command)
 	}
-	for _, problem := range []string{n.Facts.CapacityNote, n.Facts.Weakness, n.Facts.DNSProblem, n.Facts.DiskProblem} {
+	for _, problem := range []string{n.Facts.CapacityNote, n.Facts.Weakness, n.Facts.DNSProblem, n.Facts.DiskProblem, n.Facts.RDMA.Problem} {
 		if problem != "" {
 			warn(s, note, "node %s: %s", n.Name, problem)
 		}

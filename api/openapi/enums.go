@@ -195,6 +195,10 @@ var enums = map[string][]string{
 		"scale",
 		"enterprise",
 	},
+	"berth/model.RDMALink": {
+		"InfiniBand",
+		"RoCE",
+	},
 	"berth/model.RestartMode": {
 		"never",
 		"on-loss",

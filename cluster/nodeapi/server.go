@@ -178,7 +178,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	a := model.Assignment{
 		Run: run.ID, Instance: run.Instance, Workspace: run.Workspace, Kind: run.Kind, Desired: run.Desired, StopReason: run.StopReason, StopMessage: run.StopMessage,
 		Phase: run.Phase, Epoch: run.Epoch, Devices: run.Devices, Resources: run.Resources, Spec: run.Spec,
-		Lease: hardLease(view, run), Unreleased: run.Unreleased, ImageScope: state.ImageScope(view, run), Gang: assignedGang(run), GangWait: run.GangWait,
+		Lease: hardLease(view, run), Unreleased: run.Unreleased, ImageScope: state.ImageScope(view, run), Gang: assignedGang(view, run), GangWait: run.GangWait,
 	}
 	if !canStart(run) { // the node needs command, environment and secrets only to create the container
 		a.Spec.Entrypoint, a.Spec.Command, a.Spec.Env = nil, nil, nil
@@ -214,11 +214,14 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 }
 
 // assignedGang returns what the node of a run learns about the other members; nil: the run has no network of a gang.
-func assignedGang(run *model.Run) *model.AssignedGang {
+func assignedGang(view state.View, run *model.Run) *model.AssignedGang {
 	if len(run.Members) == 0 {
 		return nil
 	}
-	gang := &model.AssignedGang{Rank: run.Rank, HasLauncher: run.HasLauncher}
+	gang := &model.AssignedGang{Rank: run.Rank, HasLauncher: run.HasLauncher, RDMA: run.RDMA}
+	if run.RDMA != "" {
+		gang.WorkspaceNames = view.Workspace(run.Workspace).TrustedNames()
+	}
 	for _, m := range run.Members {
 		gang.Members = append(gang.Members, model.AssignedMember{Name: m.Name, Node: m.NodeName, Address: m.Address, VNI: m.VNI})
 	}

@@ -48,6 +48,7 @@ type Config struct {
 	Isolation      IsolationConfig  `toml:"isolation"`
 	GPU            GPUConfig        `toml:"gpu"`
 	Network        NetworkConfig    `toml:"network"`
+	RDMA           RDMAConfig       `toml:"rdma"`
 	Images         ImagesConfig     `toml:"images"`
 	Logs           LogsConfig       `toml:"logs"`
 	History        HistoryConfig    `toml:"history"`
@@ -342,7 +343,7 @@ func (c *Config) validate() error {
 	}
 	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.validateProxy(), c.Auth.validate(), c.GPU.validate(), c.validateNetwork(),
 		c.Images.validate(), c.Logs.validate(), c.History.validate(), c.Snapshots.validate(), c.Metrics.validate(),
-		validateRegistries(c.Registries), c.validateShares())
+		validateRegistries(c.Registries), c.validateShares(), c.RDMA.validate())
 }
 
 func (c *Config) registries() (all []registry.Config) {

@@ -150,6 +150,7 @@ func (p *components) newAgent(facts model.NodeFacts) error {
 		},
 		Facts: facts, Storage: p.storage.offer, DiskSpace: diskSpace, Boottime: boottime,
 		Shares:      c.shares(),
+		RDMA:        c.RDMA.forAgent(),
 		GangAddress: (&gangAddress{config: c}).get, GangPort: int(c.Network.GangPort),
 		Publish:     agent.PublishRange{Address: publish, First: ports[0], Last: ports[1]},
 		Images:      gc.ImagePolicy{High: int(c.Images.HighWaterPercent), Low: int(c.Images.LowWaterPercent), Keep: c.Images.Keep},

@@ -122,6 +122,18 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string) error {
 	return nil
 }
 
+// addDeviceNodes creates device nodes in a container, and lets the cgroup of the container open the devices.
+func addDeviceNodes(linux *specs.Linux, nodes []gpu.DeviceNode) {
+	for _, node := range nodes {
+		linux.Devices = append(linux.Devices, specs.LinuxDevice{
+			Path: node.Path, Type: "c", Major: node.Major, Minor: node.Minor, FileMode: new(os.FileMode(0o666)),
+		})
+		linux.Resources.Devices = append(linux.Resources.Devices, specs.LinuxDeviceCgroup{
+			Allow: true, Type: "c", Major: &node.Major, Minor: &node.Minor, Access: "rw",
+		})
+	}
+}
+
 // bindOptions returns the options of a bind mount. Device nodes and setuid programs below the mount
 // have no effect.
 func bindOptions(m runtime.Mount) []string {

@@ -26,7 +26,8 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 		return runtime.Attachment{}, err
 	}
 	old, known := records[spec.ID]
-	if known && n.isComplete(old) && slices.Equal(old.Spec.Ports, spec.Ports) && old.Spec.Gang.Equal(spec.Gang) {
+	if known && n.isComplete(old) && slices.Equal(old.Spec.Ports, spec.Ports) && old.Spec.Gang.Equal(spec.Gang) &&
+		slices.Equal(old.Spec.RoCEInterfaces, spec.RoCEInterfaces) {
 		old.Spec.Hostname = spec.Hostname
 		return n.attachment(old), n.writeFiles(old)
 	}
@@ -94,6 +95,9 @@ func (n *Networks) create(ctx context.Context, r record, records map[string]reco
 		return err
 	}
 	if err := makeNetNS(n.nsPath(r.Spec.ID), n.sysPath(r.Spec.ID), setLoopbackUp); err != nil {
+		return err
+	}
+	if err := n.addRoCEInterfaces(ctx, r.Spec); err != nil {
 		return err
 	}
 	return n.connect(ctx, bridge, r, records)

@@ -58,7 +58,7 @@ func (n *Networks) attachment(r record) runtime.Attachment {
 	dir := n.recordDir(r.Spec.ID)
 	return runtime.Attachment{
 		NetNS: n.nsPath(r.Spec.ID), SysFS: n.sysPath(r.Spec.ID), Address: r.Address.String(),
-		ResolvConf: filepath.Join(dir, "resolv.conf"), Hosts: filepath.Join(dir, "hosts"),
+		ResolvConf: filepath.Join(dir, "resolv.conf"), Hosts: filepath.Join(dir, "hosts"), RoCERange: roceRange(r.Spec),
 	}
 }
 

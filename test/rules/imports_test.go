@@ -40,6 +40,7 @@ var importMap = map[string][]string{
 	"gpu/cuda":            {"gpu"},
 	"gpu/gputest":         {"gpu", "gpu/nvml/faults"},
 	"runtime":             {"gpu", "runtime/oci", "runtime/process", "runtime/advisory", "runtime/tenantfiles"},
+	"runtime/rdma":        {"gpu", "runtime"},
 	"runtime/network":     {"runtime"},
 	"runtime/volume":      {"runtime", "runtime/durablefile", "runtime/keylock"},
 	"runtime/keylock":     {},

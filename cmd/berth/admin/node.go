@@ -127,6 +127,7 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		{Label: "CAPACITY NOTE", Text: f.CapacityNote},
 		{Label: "Runtime", Text: f.Runtime},
 		{Label: "Weak isolation", Text: f.Weakness},
+		{Label: "RDMA", Text: rdmaText(f.RDMA)},
 		{Label: "DNS", Text: f.DNSProblem},
 		{Label: "Disk", Text: f.DiskProblem},
 		{Label: "Gang network", Text: cmp.Or(f.GangNetworkProblem(), f.GangInterface.String(), f.GangAddress)},
@@ -207,4 +208,12 @@ func nodeGetCommand(a *cli.App) *cobra.Command {
 		Example: `  berth node get gpu-1
   berth node get gpu-1 -o json`,
 	}, cli.Nodes.Get, nodeView)
+}
+
+// rdmaText describes the RDMA devices of a node, or why gangs get none.
+func rdmaText(f model.RDMAFacts) string {
+	if f.Link == "" {
+		return f.Problem
+	}
+	return fmt.Sprintf("%s (%s), for the gangs of trusted workspaces", f.Link, f.Devices)
 }

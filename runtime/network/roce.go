@@ -1,0 +1,118 @@
+package network
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"strconv"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"berth/runtime"
+)
+
+// RoCE (RDMA over Ethernet) derives its addresses from the IP addresses of a card's interfaces. So a container gets a
+// macvlan interface on each card: rdma0, rdma1 and so on. DESIGN.md explains the addresses and the rules.
+
+const rocePrefix = "rdma"
+
+// roceRules close the RoCE interfaces for all IP packets except for the discovery of neighbours, because the packets
+// would pass by the firewall of the host. The card sends and receives the packets of RDMA without the kernel.
+const roceRules = `table inet berth-roce {
+	chain check {
+		icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert, mld-listener-query, mld-listener-report, mld2-listener-report } accept
+		drop
+	}
+	chain incoming {
+		type filter hook prerouting priority raw
+		iifname "` + rocePrefix + `*" jump check
+	}
+	chain outgoing {
+		type filter hook postrouting priority raw
+		oifname "` + rocePrefix + `*" jump check
+	}
+}
+`
+
+// roceSysctls are the settings of a RoCE interface in their order; %s is the name of the interface.
+var roceSysctls = [][2]string{
+	{"net/ipv4/conf/%s/arp_ignore", "8"},    // no answers for the container's IPv4 addresses
+	{"net/ipv6/conf/%s/addr_gen_mode", "1"}, // no address from the hardware address
+	{"net/ipv6/conf/%s/accept_ra", "0"},
+	{"net/ipv6/conf/%s/disable_ipv6", "0"},
+}
+
+// roceRange returns the network that has the addresses of a container's RoCE interfaces and no other address; zero: the
+// container has no such interface. 80 bits come from the id, so that nobody has to allocate addresses.
+func roceRange(spec runtime.NetworkSpec) netip.Prefix {
+	if len(spec.RoCEInterfaces) == 0 {
+		return netip.Prefix{}
+	}
+	sum := sha256.Sum256([]byte(spec.ID))
+	address := [16]byte{0xfe, 0x80}
+	copy(address[2:12], sum[:])
+	address[2] |= 0x80 // outside of fe80::/64, which NCCL never uses
+	return netip.PrefixFrom(netip.AddrFrom16(address), 96)
+}
+
+// addRoCEInterfaces creates the RoCE interfaces in a new network namespace. The interfaces disappear with the namespace.
+func (n *Networks) addRoCEInterfaces(ctx context.Context, spec runtime.NetworkSpec) error {
+	if len(spec.RoCEInterfaces) == 0 {
+		return nil
+	}
+	ns, err := os.Open(n.nsPath(spec.ID))
+	if err != nil {
+		return err
+	}
+	defer ns.Close()
+	err = inNetNS(ns.Name(), func() error {
+		_, err := run(ctx, roceRules, "nft", "-f", "-")
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("set the rules for RoCE: %w", err)
+	}
+	address := roceRange(spec).Addr()
+	for i, card := range spec.RoCEInterfaces {
+		address = address.Next()
+		if err := addRoCEInterface(ns, card, rocePrefix+strconv.Itoa(i), address); err != nil {
+			return fmt.Errorf("interface for RoCE on %s (needs IPv6 and the module macvlan): %w", card, err)
+		}
+	}
+	return nil
+}
+
+func addRoCEInterface(ns *os.File, card, name string, address netip.Addr) error {
+	parent, err := netlink.LinkByName(card)
+	if err != nil {
+		return err
+	}
+	attrs := netlink.NewLinkAttrs()
+	// Older kernels refuse a name that an interface of the host has, and some hosts have an rdma0.
+	attrs.Name, attrs.ParentIndex, attrs.Namespace = "berth-new-roce", parent.Attrs().Index, netlink.NsFd(int(ns.Fd()))
+	if err := netlink.LinkAdd(&netlink.Macvlan{LinkAttrs: attrs, Mode: netlink.MACVLAN_MODE_BRIDGE}); err != nil {
+		return err
+	}
+	return inNetNS(ns.Name(), func() error {
+		link, err := netlink.LinkByName(attrs.Name)
+		if err == nil {
+			err = netlink.LinkSetName(link, name)
+		}
+		if err != nil {
+			return err
+		}
+		for _, setting := range roceSysctls {
+			if _, err := setSysctl(fmt.Sprintf(setting[0], name), setting[1]); err != nil {
+				return err
+			}
+		}
+		if err := netlink.LinkSetUp(link); err != nil {
+			return err
+		}
+		return netlink.AddrAdd(link, &netlink.Addr{IPNet: &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(10, 128)}, Flags: unix.IFA_F_NODAD})
+	})
+}

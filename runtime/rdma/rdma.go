@@ -1,0 +1,121 @@
+// Package rdma finds the InfiniBand and RoCE devices of a host in sysfs.
+package rdma
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"berth/gpu"
+	"berth/runtime"
+)
+
+// nodeDir has the device nodes. Containers never get umadN and issmN from there, which manage the whole fabric.
+const nodeDir = "/dev/infiniband"
+
+// Host reads the devices of a host.
+type Host struct {
+	Root    string   // has the directories sys and dev; "/" except in tests
+	Include []string // names of the devices that containers may get; empty: all
+}
+
+// device is an RDMA device with an active port.
+type device struct {
+	name       string   // such as mlx5_0
+	verbs      string   // name of the device node, such as uverbs0
+	isRoCE     bool     // no active port has InfiniBand
+	interfaces []string // of the active Ethernet ports
+}
+
+// Find returns the devices that have an active port. A host with InfiniBand offers no RoCE, because many ordinary
+// network cards support RoCE too. The error says why containers can use no device, and what to do.
+func (h Host) Find() (runtime.RDMA, error) {
+	if h.read("sys/module/ib_core/parameters/netns_mode") == "N" {
+		return runtime.RDMA{}, errors.New("the kernel hides the RDMA devices from containers: remove the option netns_mode=0 of the module ib_core, and reboot")
+	}
+	devices := h.activeDevices()
+	if len(devices) == 0 {
+		return runtime.RDMA{}, errors.New("no RDMA device has an active port: check rdma link, the module ib_uverbs, and [rdma] devices")
+	}
+	found := runtime.RDMA{IsRoCE: !slices.ContainsFunc(devices, func(d device) bool { return !d.isRoCE })}
+	for _, d := range devices {
+		if d.isRoCE != found.IsRoCE {
+			continue
+		}
+		node, err := h.node(d.verbs)
+		if err != nil {
+			return runtime.RDMA{}, err
+		}
+		found.Names, found.Nodes = append(found.Names, d.name), append(found.Nodes, node)
+		if found.IsRoCE {
+			found.Interfaces = append(found.Interfaces, d.interfaces...)
+		}
+	}
+	switch node, err := h.node("rdma_cm"); {
+	case err == nil:
+		found.Nodes = append(found.Nodes, node)
+	case !errors.Is(err, fs.ErrNotExist): // the module rdma_ucm is optional
+		return runtime.RDMA{}, err
+	}
+	return found, nil
+}
+
+func (h Host) activeDevices() (devices []device) {
+	const class = "sys/class/infiniband_verbs"
+	for _, verbs := range h.list(class) {
+		d := device{name: h.read(class, verbs, "ibdev"), verbs: verbs}
+		if d.name == "" || len(h.Include) > 0 && !slices.Contains(h.Include, d.name) {
+			continue
+		}
+		ports, hasInfiniBand := filepath.Join("sys/class/infiniband", d.name, "ports"), false
+		for _, port := range h.list(ports) {
+			if h.read(ports, port, "state") != "4: ACTIVE" {
+				continue
+			}
+			if h.read(ports, port, "link_layer") == "InfiniBand" {
+				hasInfiniBand = true
+			} else if name := h.read(ports, port, "gid_attrs/ndevs/0"); name != "" { // the first address is the port's own
+				d.interfaces = append(d.interfaces, name)
+			}
+		}
+		if d.isRoCE = !hasInfiniBand; hasInfiniBand || len(d.interfaces) > 0 {
+			devices = append(devices, d)
+		}
+	}
+	return devices
+}
+
+// node returns a device node. A container in a user namespace gets the node of the host with its mode, and is neither its
+// owner nor in its group.
+func (h Host) node(name string) (gpu.DeviceNode, error) {
+	path := filepath.Join(nodeDir, name)
+	var stat unix.Stat_t
+	if err := unix.Stat(filepath.Join(h.Root, path), &stat); err != nil {
+		return gpu.DeviceNode{}, fmt.Errorf("device node %s: %w", path, err)
+	}
+	if stat.Mode&unix.S_IFMT != unix.S_IFCHR || stat.Mode&0o006 != 0o006 {
+		return gpu.DeviceNode{}, fmt.Errorf("containers can't open %s: it must be a character device with the mode 0666; check the rules of udev", path)
+	}
+	return gpu.DeviceNode{Path: path, Major: int64(unix.Major(stat.Rdev)), Minor: int64(unix.Minor(stat.Rdev))}, nil
+}
+
+// read returns the value of an attribute; empty: the attribute is missing or has no value.
+func (h Host) read(path ...string) string {
+	text, _ := os.ReadFile(filepath.Join(h.Root, filepath.Join(path...))) // #nosec G304 -- names from sysfs
+	return strings.TrimSpace(string(text))
+}
+
+// list returns the sorted names in a directory. A missing directory has no names.
+func (h Host) list(dir string) (names []string) {
+	entries, _ := os.ReadDir(filepath.Join(h.Root, dir))
+	for _, entry := range entries {
+		names = append(names, entry.Name())
+	}
+	return names
+}
