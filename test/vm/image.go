@@ -17,11 +17,12 @@ import (
 
 // packages lists the packages of the bare host: the packages that Debian's installer would
 // install, the dependencies of the berth package (the host has no network for a download), an SSH
-// server for the tests, and Docker, which setUp disables.
+// server for the tests, programs for RDMA, and Docker and an NFS server, which setupScript disables. Debian's kernel
+// for clouds has no soft RoCE.
 var packages = []string{
-	"systemd-sysv", "systemd-timesyncd", "udev", "dbus", "linux-image-cloud-amd64", "initramfs-tools", "kmod",
+	"systemd-sysv", "systemd-timesyncd", "udev", "dbus", "linux-image-amd64", "initramfs-tools", "kmod",
 	"apparmor", "iproute2", "iputils-ping", "procps", "ca-certificates", "openssh-server", "nftables", "curl",
-	"libseccomp2", "iptables", "e2fsprogs", "docker.io",
+	"libseccomp2", "iptables", "e2fsprogs", "docker.io", "nfs-kernel-server", "ibverbs-utils", "ibverbs-providers",
 }
 
 // setupScript is a script that runs in the host's root directory after the installation of the
@@ -35,6 +36,7 @@ DHCP=yes
 E
 chroot . systemctl enable systemd-networkd ssh
 chroot . systemctl disable docker.service docker.socket containerd.service
+chroot . systemctl disable nfs-server.service nfs-client.target nfs-blkmap.service rpcbind.service rpcbind.socket
 echo berth-vm > etc/hostname
 echo '/dev/vda / ext4 defaults 0 1' > etc/fstab
 install -D -m 0600 ../key.pub root/.ssh/authorized_keys
@@ -44,6 +46,11 @@ cp boot/vmlinuz-* ../vmlinuz
 cp boot/initrd.img-* ../initrd
 `
 
+// smallInitrd is a hook of mmdebstrap. An initrd with the drivers of all disks would slow down each boot.
+const smallInitrd = `--essential-hook=cd "$1" && mkdir -p etc/initramfs-tools/conf.d usr/share/initramfs-tools/modules.d &&
+echo MODULES=list > etc/initramfs-tools/conf.d/vm &&
+printf '%s\n' virtio_pci virtio_blk crc32c_generic ext4 > usr/share/initramfs-tools/modules.d/vm`
+
 // baseImage returns the directory with the disk, the kernel and the SSH key of a bare host. If
 // no directory exists for this list of packages, baseImage creates the directory. To get
 // updates of Debian, delete the directory.
@@ -52,7 +59,7 @@ func baseImage(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	sum := sha256.Sum256([]byte(strings.Join(packages, " ") + setupScript))
+	sum := sha256.Sum256([]byte(strings.Join(packages, " ") + smallInitrd + setupScript))
 	dir := filepath.Join(cache, "berth", fmt.Sprintf("vm-%x", sum[:6]))
 	if _, err := os.Stat(filepath.Join(dir, "disk.img")); err == nil {
 		return dir, nil
@@ -79,7 +86,7 @@ func makeImage(ctx context.Context, dir string) error {
 	for _, step := range [][]string{
 		{"mmdebstrap", "--quiet", "--variant=minbase", "--mode=root", "--include=" + strings.Join(packages, ","),
 			"--aptopt=Acquire::Languages \"none\"", "--dpkgopt=path-exclude=/usr/share/doc/*",
-			"--dpkgopt=path-exclude=/usr/share/locale/*", "bookworm", root},
+			"--dpkgopt=path-exclude=/usr/share/locale/*", smallInitrd, "bookworm", root},
 		{"bash", "-euc", "cd " + root + setupScript},
 		{"truncate", "--size=6G", disk},
 		{"mkfs.ext4", "-q", "-F", "-d", root, disk},

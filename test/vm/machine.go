@@ -26,7 +26,7 @@ type machine struct {
 	forwards    string   // qemu options for additional ports that qemu forwards to the host
 	signer      ssh.Signer
 	boots       int
-	hung        atomic.Bool // a command has got no answer within commandTimeout
+	hung        atomic.Bool // commandTimeout or answerTimeout has expired
 
 	disk   *disk // disk of the latest boot
 	qemu   *exec.Cmd
@@ -35,8 +35,10 @@ type machine struct {
 }
 
 const (
-	bootTimeout    = 10 * time.Minute
-	commandTimeout = 2 * time.Minute
+	bootTimeout       = 10 * time.Minute
+	commandTimeout    = 10 * time.Minute // on a busy machine, the installation of the package takes several minutes
+	answerTimeout     = 2 * time.Minute  // for a keepalive during a command
+	keepaliveInterval = 10 * time.Second
 )
 
 // newMachine copies the bare host's disk to dir.
@@ -68,7 +70,7 @@ func (m *machine) boot(ctx context.Context) error {
 	inDir := func(file string) string { return filepath.Join(m.dir, file) }
 	// The emulation doesn't use KVM, because nested KVM may hang.
 	args := slices.Concat([]string{"-accel", "tcg,thread=multi", "-cpu", "max",
-		"-display", "none", "-monitor", "none", "-no-reboot", "-kernel", inDir("vmlinuz"), "-initrd", inDir("initrd"),
+		"-display", "none", "-vga", "none", "-monitor", "none", "-no-reboot", "-kernel", inDir("vmlinuz"), "-initrd", inDir("initrd"),
 		"-append", "root=/dev/vda rw console=ttyS0 systemd.unified_cgroup_hierarchy=1",
 		"-drive", "file=nbd:unix:" + inDir("disk.sock") + ",if=virtio,format=raw,cache=writeback",
 		"-nic", fmt.Sprintf("user,model=virtio-net-pci,restrict=on,hostfwd=tcp:127.0.0.1:%d-:22%s", port, m.forwards),
@@ -139,6 +141,9 @@ func (m *machine) shWithInput(ctx context.Context, input io.Reader, script strin
 	// A hanging host doesn't answer the request for a session either, so a timer closes the
 	// connection.
 	defer time.AfterFunc(commandTimeout, m.markHung(m.client)).Stop()
+	finished := make(chan struct{})
+	defer close(finished)
+	go m.sendKeepalives(m.client, finished)
 	session, err := m.client.NewSession()
 	if err != nil {
 		return "", fmt.Errorf("log in: %w", err)
@@ -182,6 +187,20 @@ func (m *machine) expect(ctx context.Context, want, script string, args ...any) 
 		return fmt.Errorf("%s: the output is %q, without %q", fmt.Sprintf(script, args...), out, want)
 	}
 	return nil
+}
+
+// sendKeepalives tells a hanging host from a slow command, until finished is closed.
+func (m *machine) sendKeepalives(client *ssh.Client, finished <-chan struct{}) {
+	for {
+		select {
+		case <-finished:
+			return
+		case <-time.After(keepaliveInterval):
+		}
+		timer := time.AfterFunc(answerTimeout, m.markHung(client))
+		_, _, _ = client.SendRequest("keepalive@openssh.com", true, nil) // the command reports a closed connection
+		timer.Stop()
+	}
 }
 
 // markHung returns a function that marks the host as hung and closes the connection.
