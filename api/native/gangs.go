@@ -77,5 +77,8 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 	if isOnOneHost {
 		network.Summary = "within one host: no packet between the members passes a network card"
 	}
+	if run.RDMA != "" {
+		network.Summary += "; programs can also use RDMA over " + string(run.RDMA)
+	}
 	return network
 }

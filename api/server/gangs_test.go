@@ -101,3 +101,24 @@ func TestGangNetwork(t *testing.T) {
 		t.Errorf("the network is %+v: %s", got, r.request("GET", "instances/train", "").Body)
 	}
 }
+
+// TestGangWithRDMA checks that the explanation names RDMA, and that a node doesn't show which workspaces it trusts.
+func TestGangWithRDMA(t *testing.T) {
+	r := newRig(t)
+	facts := r.View().Node(nodeID).Facts
+	facts.RDMA.Link = model.RDMAInfiniBand
+	r.Report(model.Report{Facts: &facts, RDMAWorkspaces: []string{"default", "other-tenant"}})
+	decode[model.Instance](t, r.request("POST", "instances", strings.Replace(gangRequest, "11", "2", 1)), 201)
+	place := &state.PlaceRuns{ConnectsGangs: true}
+	for _, m := range decode[model.Instance](t, r.request("GET", "instances/train", ""), 200).GangMembers {
+		place.Placements = append(place.Placements, state.Placement{Run: m.LatestRun.ID, Suggestion: state.Suggestion{Node: nodeID}})
+	}
+	r.As(model.RoleSystem, "leader", place)
+	got := decode[model.Explanation](t, r.request("GET", "instances/train/explain", ""), 200).Network
+	if got == nil || !strings.HasSuffix(got.Summary, "RDMA over InfiniBand") {
+		t.Errorf("the network is %+v", got)
+	}
+	if node := string(r.request("GET", "nodes/"+nodeID, "").Body); !strings.Contains(node, "InfiniBand") || strings.Contains(node, "other-tenant") {
+		t.Errorf("the node is %s", node)
+	}
+}
