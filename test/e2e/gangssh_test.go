@@ -11,6 +11,7 @@ import (
 	"berth/model"
 	testdaemon "berth/test/daemon"
 	"berth/test/image/ociarchive"
+	"berth/test/images"
 )
 
 // importSSHImage imports a busybox image with the OpenSSH client of this host. The user of the image has no name, and
@@ -70,4 +71,14 @@ func TestSSHBetweenMembers(t *testing.T) {
 	equal(t, "the exit code of the launcher", d.RunWithInput("", "job", "wait", "own-0").Code, 3)
 	equal(t, "the ports of the other member", d.Run("logs", "own-0"), ":23 \n")
 	d.WaitStatus("own-1", model.StatusStopped, model.ReasonGangMemberEnded)
+
+	// The init of an image is PID 1 in a gang too.
+	archive, err := images.Archive(images.OwnInit)
+	if err != nil {
+		t.Fatal(err)
+	}
+	equal(t, "the exit code of the import", d.RunWithInput(string(archive), "image", "import", "-").Code, 0)
+	submit("init", "netstat -ltn | grep -o ':22 '", "--image", images.OwnInit)
+	d.Run("job", "wait", "init")
+	equal(t, "the output below the init of the image", d.Run("logs", "init-0"), "init runs\n:22 \n")
 }
