@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"berth/model"
@@ -24,8 +25,8 @@ type Cluster interface {
 const (
 	// readTimeout limits the read of one chunk from one server: the connection to a host without power stays open.
 	readTimeout = 30 * time.Second
-	// retryInterval is the longest time between two passes over the uploads.
-	retryInterval = 10 * time.Second
+	// agentInterval is how often a copy looks whether the server has an agent.
+	agentInterval = 10 * time.Second
 	// passPause is the time after a pass in which changes of instances start no further pass.
 	passPause = 200 * time.Millisecond
 )
@@ -88,52 +89,58 @@ type Copier struct {
 	Cluster Cluster
 	NodeID  string
 	Log     *slog.Logger
-
-	attempts map[string]attempt // by the id of the upload
 }
 
-// attempt is the result of the latest copy of an upload.
-type attempt struct {
-	err      error
-	failures int // in a row
-	retryAt  time.Time
-}
-
-// Run copies each upload as soon as an instance needs the upload, until ctx ends, which is no error.
+// Run copies each upload as soon as an instance needs the upload, until ctx ends, which is no error. Each copy has a
+// goroutine: an agent stores the archives of a user one after another, so a user who sends an archive slowly would
+// otherwise hold up the copies for all users.
 func (c *Copier) Run(ctx context.Context) error {
+	var copies sync.WaitGroup
+	defer copies.Wait()
+	var cancels map[string]context.CancelFunc // by the id of the upload
 	for ctx.Err() == nil {
-		view := c.Cluster.View()
-		c.copyMissing(ctx, view, time.Now())
-		select {
-		case <-time.After(passPause):
-		case <-ctx.Done():
+		view, obsolete := c.Cluster.View(), cancels
+		cancels = map[string]context.CancelFunc{}
+		for _, upload := range state.NeededUploads(view) {
+			if cancels[upload.ID] = obsolete[upload.ID]; cancels[upload.ID] == nil {
+				var needed context.Context
+				needed, cancels[upload.ID] = context.WithCancel(ctx)
+				copies.Go(func() { c.copyUntilStored(needed, upload) })
+			}
+			delete(obsolete, upload.ID)
 		}
-		waiting, cancel := context.WithTimeout(ctx, retryInterval)
-		_ = view.Wait(waiting, state.TopicInstances) // the next pass finds out what has changed
-		cancel()
+		for _, cancel := range obsolete {
+			cancel()
+		}
+		sleep(ctx, passPause)
+		_ = view.Wait(ctx, state.TopicInstances) // the next pass finds out what has changed
 	}
 	return nil
 }
 
-// copyMissing copies the needed uploads that the server doesn't have. Failed copies are repeated less and less often,
-// because each try may transfer the whole archive.
-func (c *Copier) copyMissing(ctx context.Context, view state.View, now time.Time) {
-	agent, err := c.Cluster.Node(c.NodeID)
-	if err != nil { // the server has no agent, or the agent hasn't started yet
-		return
-	}
-	attempts := map[string]attempt{}
-	for _, upload := range state.NeededUploads(view) {
-		a, isKnown := c.attempts[upload.ID]
-		if !isKnown || a.err != nil && !now.Before(a.retryAt) {
-			if a.err = c.copy(ctx, agent, upload); a.err != nil && a.failures == 0 && ctx.Err() == nil {
-				c.Log.Warn("an upload can't be copied to this server; it will be tried again", "upload", upload.ID, "error", a.err)
-			}
-			a.retryAt, a.failures = now.Add(model.RestartDelay(a.failures+1)), a.failures+1
+// copyUntilStored repeats a failed copy less and less often, because each try may transfer the whole archive.
+func (c *Copier) copyUntilStored(ctx context.Context, upload *model.Upload) {
+	for failures := 0; ctx.Err() == nil; {
+		agent, err := c.Cluster.Node(c.NodeID)
+		if err != nil { // the server has no agent, or the agent hasn't started yet
+			sleep(ctx, agentInterval)
+			continue
 		}
-		attempts[upload.ID] = a
+		if err = c.copy(ctx, agent, upload); err == nil || ctx.Err() != nil {
+			return
+		}
+		if failures++; failures == 1 {
+			c.Log.Warn("an upload can't be copied to this server; it will be tried again", "upload", upload.ID, "error", err)
+		}
+		sleep(ctx, model.RestartDelay(failures))
 	}
-	c.attempts = attempts
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
 }
 
 func (c *Copier) copy(ctx context.Context, agent model.NodeService, upload *model.Upload) error {

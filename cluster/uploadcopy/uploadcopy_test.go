@@ -8,7 +8,10 @@ import (
 	"io"
 	"log/slog"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"berth/model"
@@ -19,25 +22,30 @@ import (
 // storeAgent is an agent that stores uploads in memory.
 type storeAgent struct {
 	model.NodeService
-	archives map[string][]byte
+	archives *sync.Map // id → []byte
 }
 
 func (a storeAgent) ReadUpload(_ context.Context, id string, offset int64) ([]byte, error) {
-	data, ok := a.archives[id]
+	stored, ok := a.archives.Load(id)
 	if !ok {
 		return nil, model.Errorf(model.CodeNotFound, "no such upload")
 	}
+	data := stored.([]byte)
 	data = data[min(offset, int64(len(data))):]
 	return data[:min(len(data), model.MaxUploadChunk)], nil
 }
 
-func (a storeAgent) StoreUpload(_ context.Context, uploader string, archive io.Reader) (model.Upload, error) {
+func (a storeAgent) StoreUpload(ctx context.Context, uploader string, archive io.Reader) (model.Upload, error) {
+	if uploader == slowUploader {
+		<-ctx.Done()
+		return model.Upload{}, ctx.Err()
+	}
 	data, err := io.ReadAll(archive)
 	if err != nil {
 		return model.Upload{}, err
 	}
 	id := fmt.Sprintf("%s%x", uploader, sha256.Sum256(data))
-	a.archives[id] = data
+	a.archives.Store(id, data)
 	return model.Upload{ID: id, Size: int64(len(data))}, nil
 }
 
@@ -45,12 +53,12 @@ func (a storeAgent) StoreUpload(_ context.Context, uploader string, archive io.R
 type testCluster struct {
 	*statetest.Store
 	agents map[string]storeAgent
-	down   string // id of the server that isn't connected
+	down   atomic.Value // id of the server that isn't connected
 	upload *model.Upload
 }
 
 func (c *testCluster) Node(id string) (model.NodeService, error) {
-	if id == c.down {
+	if c.down.Load() == id {
 		return nil, model.Errorf(model.CodeUnavailable, "it isn't connected")
 	}
 	return c.agents[id], nil
@@ -60,6 +68,8 @@ var (
 	now     = time.Unix(1, 0)
 	system  = state.Caller{Role: model.RoleSystem}
 	archive = bytes.Repeat([]byte("archive"), model.MaxUploadChunk/3)
+	// slowUploader is sending an archive that never ends. The uploads of this user come first in the order of the ids.
+	slowUploader = strings.Repeat("0", len(model.UploaderID("", "", ""))-1) + "-"
 )
 
 func newCluster(t *testing.T) *testCluster {
@@ -68,36 +78,46 @@ func newCluster(t *testing.T) *testCluster {
 	for _, id := range []string{"a", "b"} {
 		report := model.Report{Node: id, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Facts: &model.NodeFacts{Name: "host-" + id, BootID: "boot"}}
 		c.MustPropose(t, &state.Report{Report: report}, statetest.Node(id), now)
-		c.agents[id] = storeAgent{archives: map[string][]byte{}}
+		c.agents[id] = storeAgent{archives: new(sync.Map)}
 	}
 	upload, err := c.agents["a"].StoreUpload(t.Context(), model.UploaderID("ws", "ws", "root"), bytes.NewReader(archive))
 	if err != nil {
 		t.Fatal(err)
 	}
 	upload.Node, c.upload = "a", &upload
-	c.MustPropose(t, &state.CreateInstance{ID: "i", Run: "r", Workspace: "ws", Name: "job", Kind: model.KindJob, Start: true,
-		Spec: model.RunSpec{Image: "demo", Upload: c.upload}, Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100, StorageMiB: 100}}, statetest.Admin("root"), now)
+	c.submit(t, "job", c.upload)
 	return c
 }
 
-// A copy that has failed is repeated later, and serves readers after the loss of the first server.
+func (c *testCluster) submit(t *testing.T, name string, upload *model.Upload) {
+	c.MustPropose(t, &state.CreateInstance{ID: name, Run: name, Workspace: "ws", Name: name, Kind: model.KindJob, Start: true,
+		Spec: model.RunSpec{Image: "demo", Upload: upload}, Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100, StorageMiB: 100}}, statetest.Admin("root"), now)
+}
+
+// A copy that has failed is repeated later, and serves readers after the loss of the first server. The slow upload of
+// another user doesn't hold up the copy.
 func TestCopyOutlivesFirstServer(t *testing.T) {
-	c := newCluster(t)
-	copier := &Copier{Cluster: c, NodeID: "b", Log: slog.New(slog.DiscardHandler)}
-	c.down = "a"
-	copier.copyMissing(t.Context(), c.View(), now)
-	c.down = ""
-	copier.copyMissing(t.Context(), c.View(), now.Add(model.MaxRestartDelay))
-	c.down = "a"
-	if data, err := io.ReadAll(&reader{ctx: t.Context(), cluster: c, upload: c.upload}); err != nil || !bytes.Equal(data, archive) {
-		t.Errorf("read %d of %d bytes: %v", len(data), len(archive), err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.submit(t, "slow", &model.Upload{ID: slowUploader + strings.Repeat("0", 64), Node: "a"})
+		c.down.Store("a")
+		copier := &Copier{Cluster: c, NodeID: "b", Log: slog.New(slog.DiscardHandler)}
+		go func() { _ = copier.Run(t.Context()) }()
+		synctest.Wait()
+		c.down.Store("")
+		time.Sleep(model.MaxRestartDelay)
+		synctest.Wait()
+		c.down.Store("a")
+		if data, err := io.ReadAll(&reader{ctx: t.Context(), cluster: c, upload: c.upload}); err != nil || !bytes.Equal(data, archive) {
+			t.Errorf("read %d of %d bytes: %v", len(data), len(archive), err)
+		}
+	})
 }
 
 // Without a copy, a reader learns which server is missing. After a fence, there is nothing to wait for.
 func TestOnlyCopyIsLost(t *testing.T) {
 	c := newCluster(t)
-	c.down = "a"
+	c.down.Store("a")
 	if err := Check(t.Context(), c, c.upload); model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "host-a") {
 		t.Errorf("before the fence: %v", err)
 	}
