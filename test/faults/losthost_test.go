@@ -73,7 +73,7 @@ func TestJobsSurviveLostHost(t *testing.T) {
 	if want := []string{fresh, fresh, fresh, kept}; !slices.Equal(outputs, want) {
 		t.Errorf("the second runs print %q, want %q", outputs, want)
 	}
-	events, err := survivor.Berth(t.Context(), "events", "-o", "json")
+	events, err := survivor.Berth(t.Context(), "events", "--last", "0", "-o", "json")
 	if want := "single gets a new volume on node"; err != nil || !strings.Contains(events, want) {
 		t.Errorf("no event says %q: %s, %v", want, events, err)
 	}
