@@ -83,7 +83,7 @@ func gangEnv(a *model.Assignment) map[string]string {
 	return map[string]string{
 		"BERTH_HOSTS":       strings.Join(names, " "),
 		"BERTH_HOSTFILE":    path.Join(NoticeDir, hostFileName),
-		"BERTH_GANG_SECRET": a.Secrets[model.GangSecretKey].Reveal(), // berth-helper removes the variable before the command starts
+		"BERTH_GANG_SECRET": a.Secrets[model.GangSecretKey].Reveal(), // the command doesn't get the variable, but berth exec does
 	}
 }
 

@@ -58,14 +58,11 @@ func parseGang(args []string) (g gangStart, ok bool) {
 	return g, args[0] == "--" && len(g.command) > 0
 }
 
-// runGang is the first process in a member of a gang. runGang starts the SSH server for the other members, configures the
-// SSH client, and replaces this process by the command. runGang returns only after an error or SIGTERM.
+// runGang is the first process in a member of a gang. runGang configures the SSH client, starts the SSH server for the
+// other members, and replaces this process by the command. runGang returns only after an error or SIGTERM.
 func runGang(g gangStart) int {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 	defer stop()
-	if err := startGangServer(g.port); err != nil {
-		return exitCodeOf(fmt.Errorf("berth: the SSH server for the other members of the gang can't start: %w", err))
-	}
 	members := findMembers("/", strings.Fields(os.Getenv(hostsVariable)))
 	// The next steps change files of the image. Most commands need none of these files, so an error ends nothing.
 	if err := configureSSHClient("/", members, g.port, os.Getenv(gangSecretVariable)); err != nil {
@@ -73,6 +70,10 @@ func runGang(g gangStart) int {
 	}
 	if err := linkHostFile("/", os.Getenv(hostFileVariable)); err != nil {
 		fmt.Fprintf(os.Stderr, "berth: DeepSpeed needs --hostfile $%s: %v\n", hostFileVariable, err)
+	}
+	// The server starts after the files are written, because a session may use ssh at once, as Open MPI does.
+	if err := startGangServer(g.port); err != nil {
+		return exitCodeOf(fmt.Errorf("berth: the SSH server for the other members of the gang can't start: %w", err))
 	}
 	_ = os.Unsetenv(gangSecretVariable)
 	if g.isLauncher {
@@ -84,12 +85,12 @@ func runGang(g gangStart) int {
 	return execCommand(g.command)
 }
 
-// execCommand replaces this process by a command, and returns only after an error. Only berth-helper inherits the
-// capabilities of this process.
+// execCommand replaces this process by a command, and returns only after an error. Only `berth-helper init`
+// inherits the capabilities of this process: other roles, such as sh, would pass them on to the programs of the user.
 func execCommand(command []string) int {
 	goruntime.LockOSThread() // capabilities are per thread
 	var err error
-	if command[0] != os.Args[0] {
+	if isInit := len(command) > 1 && command[0] == os.Args[0] && command[1] == "init"; !isInit {
 		err = dropCapabilities()
 	}
 	path, lookErr := exec.LookPath(command[0])
@@ -194,7 +195,7 @@ func findMembers(root string, names []string) []gangMember {
 }
 
 // awaitMembers waits until the SSH ports of all members are open, or ctx ends. The wait needs no time limit: if a member
-// can't start, the cluster stops the whole gang.
+// can't start or ends, the cluster stops the whole gang.
 func awaitMembers(ctx context.Context, members []gangMember, port string) {
 	dialer := net.Dialer{Timeout: time.Second}
 	for _, m := range members {
