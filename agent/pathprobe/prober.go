@@ -94,7 +94,7 @@ func (p *Prober) open(ctx context.Context, r *model.PathTestRequest) (answer mod
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.current != nil {
-		return answer, model.Errorf(model.CodeConflict, "another test of a path is running there: try again when that test has ended")
+		return answer, model.Errorf(model.CodeConflict, "another test of a path is running there, for at most %d minutes: try again later", lifetime/time.Minute)
 	}
 	for p.locks.TryLock(networkID, locks.Network(networkID)) != "" { // the garbage collector removes a leftover
 		if retry.Sleep(ctx, lockInterval, nil); ctx.Err() != nil {

@@ -100,6 +100,9 @@ func measure(ctx context.Context, ends [2]*end) error {
 			continue
 		}
 		if err := e.step(ctx, model.PathStepSend, &e.sent); err != nil {
+			if ctx.Err() != nil { // the server shuts down, for example, which says nothing about the path
+				return err
+			}
 			e.sendFailure = model.ErrorOf(err).Message
 		}
 	}

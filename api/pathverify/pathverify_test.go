@@ -102,11 +102,13 @@ func TestFailuresAreExplained(t *testing.T) {
 }
 
 func TestCanceledTestIsClosed(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	a, b := newNodes()
-	a.failingStep, a.onFailure = model.PathStepProbe, cancel
-	if _, err := run(ctx, a, b); err == nil || a.steps[len(a.steps)-1] != "close" || b.steps[len(b.steps)-1] != "close" {
-		t.Errorf("error %v, steps %v and %v", err, a.steps, b.steps)
+	for _, step := range []model.PathStep{model.PathStepProbe, model.PathStepSend} {
+		ctx, cancel := context.WithCancel(t.Context())
+		a, b := newNodes()
+		a.failingStep, a.onFailure = step, cancel
+		if _, err := run(ctx, a, b); err == nil || a.steps[len(a.steps)-1] != "close" || b.steps[len(b.steps)-1] != "close" {
+			t.Errorf("%s: error %v, steps %v and %v", step, err, a.steps, b.steps)
+		}
+		cancel()
 	}
 }
