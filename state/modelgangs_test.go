@@ -108,6 +108,9 @@ func launchersEndGangs(_, v View, _ Command) error {
 		if isDone && (!r.ServesLauncher() || r.Phase.IsTerminal() && r.Phase != model.PhaseSucceeded) {
 			return fmt.Errorf("run %s (%+v) was stopped for a launcher, and is %s", r.ID, r.Gang, r.Phase)
 		}
+		if r.ServesLauncher() && r.Phase == model.PhaseSucceeded && r.StopReason == "" && r.Reason != model.ReasonLauncherEnded {
+			return fmt.Errorf("run %s serves a launcher, and has succeeded by itself", r.ID)
+		}
 		if !r.ServesLauncher() || !r.Phase.IsActive() {
 			continue
 		}

@@ -208,7 +208,11 @@ func (t runRules) applyReport(node string, r *model.RunReport) {
 		}
 		t.noteFailedPaths(run, r)
 		reason, message := t.findFailureCause(run, r)
-		t.endAt(&n, lived, r.Phase, reason, message)
+		phase := r.Phase
+		if phase == model.PhaseSucceeded && run.ServesLauncher() && run.StopReason == "" { // a success would let the launcher wait for ever
+			phase, reason, message = model.PhaseFailed, model.ReasonEndedBeforeLauncher, "its container has ended before the command in member 0 of its gang"
+		}
+		t.endAt(&n, lived, phase, reason, message)
 	default:
 		t.publishAccess(&n, r)
 		t.setPhase(&n, r.Phase, r.Reason, r.Message)

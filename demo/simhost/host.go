@@ -233,7 +233,7 @@ func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.Run
 	case c.Length > 0 && age >= c.Length && c.Diverges:
 		c.lastWords = "FloatingPointError: the loss is NaN"
 		return exit(model.PhaseFailed, 1)
-	case c.Length > 0 && age >= c.Length:
+	case c.Length > 0 && age >= c.Length && !run.ServesLauncher():
 		return exit(model.PhaseSucceeded, 0)
 	case run.Spec.MaxDuration > 0 && age >= maxDuration(run):
 		return &model.RunReport{Phase: model.PhaseFailed, Reason: model.ReasonMaxDuration, Message: "it reached its max duration of " + words.Seconds(run.Spec.MaxDuration)}
