@@ -39,20 +39,25 @@ func (in *input) gangReason() (reason, message string) {
 	return model.ReasonWaitingForGang, "it is ready, and waits for the other members of its gang"
 }
 
-func (w *worker) reportGangWait(in input) {
+// awaitGang executes an action of stepAwaitGang.
+func awaitGang(ctx context.Context, w *worker, do verb, in input) {
+	if do == doPingGang {
+		pingGang(ctx, w)
+		return
+	}
 	reason, message := in.gangReason()
 	w.reportDelay(in, reason, message)
 }
 
 // pingGang starts a job that pings the other members. If a member doesn't answer, the gang goes back to the queue.
-func (w *worker) pingGang(ctx context.Context) {
+func pingGang(ctx context.Context, w *worker) {
 	w.startJob(ctx, &w.prepareJob, pingTimeout+actionTimeout, func(ctx context.Context) func(input) {
 		unreachable, err := w.agent.cfg.Networks.PingGang(ctx, w.run, pingTimeout)
-		return func(in input) { w.finishPing(in, unreachable, err) }
+		return func(in input) { finishPing(w, in, unreachable, err) }
 	})
 }
 
-func (w *worker) finishPing(in input, unreachable []int, err error) {
+func finishPing(w *worker, in input, unreachable []int, err error) {
 	switch {
 	case in.assignment.GangWait == "": // the gang has started, because of the report of an earlier daemon
 	case err != nil:

@@ -43,10 +43,8 @@ func (w *worker) execute(ctx context.Context, next action, in input) error {
 		w.createContainer(actionCtx, in)
 	case doAwaitLease:
 		w.reportDelay(in, reasonAwaitingLease, "everything is ready; the run waits until the cluster grants its lease")
-	case doAwaitGang:
-		w.reportGangWait(in)
-	case doPingGang:
-		w.pingGang(ctx)
+	case doAwaitGang, doPingGang:
+		awaitGang(ctx, w, next.do, in)
 	case doSetDeadline:
 		return w.setDeadline(actionCtx, in)
 	case doStart:

@@ -101,10 +101,10 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 			return failure
 		}
 	}
-	failure := r.placeConnected(members, decisions)
+	failure := placeConnected(r, members, decisions)
 	if failure.fitting < len(members) {
 		if lifted := r.liftForBackfill(shape.member.TimeLimit); lifted != nil {
-			failure = r.placeConnected(members, decisions)
+			failure = placeConnected(r, members, decisions)
 			r.impose(lifted...)
 			for i := range decisions {
 				decisions[i].IsBackfill = failure.reason == nil
@@ -360,11 +360,11 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 // findGangSlots returns a slot for each member; nil: there aren't enough. Runs are preempted
 // only if all members can start at once then.
 func (r *round) findGangSlots(members []*model.Run) []gangSlot {
-	slots := r.connectedSlots(members, r.onlySoon(r.startWithoutPreemption))
+	slots := connectedSlots(r, members, r.onlySoon(r.startWithoutPreemption))
 	if !r.hasPreemptibleRuns() || r.areFreeNow(slots) {
 		return slots
 	}
-	if preempting := r.connectedSlots(members, r.earliestStartOn); r.areFreeNow(preempting) {
+	if preempting := connectedSlots(r, members, r.earliestStartOn); r.areFreeNow(preempting) {
 		return preempting
 	}
 	return slots

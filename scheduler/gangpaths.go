@@ -15,13 +15,13 @@ type gangSearch func() (nodes []string, isFound bool)
 // between two hosts, the search runs without the first host, and then without the second. If no attempt succeeds,
 // searchConnected returns the first conflict, preferably of hosts with addresses, and the caller must ignore the
 // result of the last attempt.
-func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) {
+func searchConnected(r *round, search gangSearch) (unsolved *fit.GangConflict) {
 	attempts := 0
 	var try func() bool
 	try = func() bool {
 		attempts++
 		nodes, isFound := search()
-		conflict := r.findConflict(nodes)
+		conflict := findConflict(r, nodes)
 		if conflict == nil {
 			return isFound
 		}
@@ -29,7 +29,7 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 			unsolved = conflict
 		}
 		for _, avoided := range []*fit.GangHost{&conflict.A, &conflict.B} {
-			if attempts < maxPathAttempts && r.withoutHost(avoided, try) {
+			if attempts < maxPathAttempts && withoutHost(r, avoided, try) {
 				return true
 			}
 		}
@@ -41,7 +41,7 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 	return unsolved
 }
 
-func (r *round) findConflict(nodes []string) *fit.GangConflict {
+func findConflict(r *round, nodes []string) *fit.GangConflict {
 	var hosts []fit.GangHost
 	for _, node := range nodes {
 		if at, ok := findHost(r.hosts, node); ok {
@@ -52,7 +52,7 @@ func (r *round) findConflict(nodes []string) *fit.GangConflict {
 }
 
 // withoutHost calls try while a host takes no runs. A host without an address stands for all such hosts.
-func (r *round) withoutHost(avoided *fit.GangHost, try func() bool) bool {
+func withoutHost(r *round, avoided *fit.GangHost, try func() bool) bool {
 	var excluded []int
 	for i := range r.hosts {
 		if h := &r.hosts[i]; !h.isExcluded && (h.node.ID == avoided.ID || !avoided.HasAddress() && !h.node.Gang.HasAddress()) {
@@ -68,8 +68,8 @@ func (r *round) withoutHost(avoided *fit.GangHost, try func() bool) bool {
 }
 
 // placeConnected is placeMembers on hosts that reach each other.
-func (r *round) placeConnected(members []*model.Run, decisions []Decision) (failure gangFailure) {
-	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
+func placeConnected(r *round, members []*model.Run, decisions []Decision) (failure gangFailure) {
+	conflict := searchConnected(r, func() (nodes []string, isFound bool) {
 		failure = r.placeMembers(members, decisions)
 		if failure.reason != nil && failure.reason.Code == CodeGangUnreachable {
 			for i := range decisions {
@@ -85,8 +85,8 @@ func (r *round) placeConnected(members []*model.Run, decisions []Decision) (fail
 }
 
 // connectedSlots is slotsForMembers on hosts that reach each other.
-func (r *round) connectedSlots(members []*model.Run, startOn func(*host, *demand) *earliestStart) (slots []gangSlot) {
-	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
+func connectedSlots(r *round, members []*model.Run, startOn func(*host, *demand) *earliestStart) (slots []gangSlot) {
+	conflict := searchConnected(r, func() (nodes []string, isFound bool) {
 		slots = r.slotsForMembers(members, startOn)
 		for i := range slots {
 			nodes = append(nodes, r.hosts[slots[i].host].node.ID)
@@ -100,8 +100,8 @@ func (r *round) connectedSlots(members []*model.Run, startOn func(*host, *demand
 }
 
 // planConnectedReclaim is planReclaim on hosts that reach each other.
-func (r *round) planConnectedReclaim(members []Request) (plans []*reclaimPlan) {
-	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
+func planConnectedReclaim(r *round, members []Request) (plans []*reclaimPlan) {
+	conflict := searchConnected(r, func() (nodes []string, isFound bool) {
 		plans = r.planReclaim(members)
 		for _, p := range plans {
 			nodes = append(nodes, r.hosts[p.host].node.ID)

@@ -135,6 +135,10 @@ var enums = map[string][]string{
 		"exclude",
 		"evict",
 	},
+	"berth/model.GangWait": {
+		"containers",
+		"pings",
+	},
 	"berth/model.KeyKind": {
 		"admin",
 		"workspace",
