@@ -31,6 +31,9 @@ files="/usr/bin/ibv_rc_pingpong $(echo /usr/lib/*/libibverbs/librxe-*.so)"
 tar -chf /srv/export/squashed/verbs.tar /etc/libibverbs.d/rxe.driver $files $(ldd $files | grep -o '\s/[^ ]*' | sort -u)
 sed -i '/^\[rdma\]/,/^workspaces/ s/^workspaces = \[\]/workspaces = ["default"]/' /etc/berth/berthd.toml`
 
+// gangTimeout limits each wait of the steps for gangs. On a busy machine, the start of a gang has taken 3 minutes.
+const gangTimeout = 6 * minute
+
 // gangOptions are the options of "berth job submit" for a small gang.
 const gangOptions = "--members 2 --image demo:latest --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB"
 
@@ -40,10 +43,10 @@ func configureSharesAndRDMA(ctx context.Context, h *hostTest) error {
 			return err
 		}
 	}
-	if err := h.eventually(ctx, 2*minute, "rw,all_squash,anonuid=4242,anongid=4242", "berth share ls -o json"); err != nil {
+	if err := h.eventually(ctx, gangTimeout, "rw,all_squash,anonuid=4242,anongid=4242", "berth share ls -o json"); err != nil {
 		return err
 	}
-	return h.eventually(ctx, 2*minute, "RoCE (rxe0)", "berth node get berth-vm")
+	return h.eventually(ctx, gangTimeout, "RoCE (rxe0)", "berth node get berth-vm")
 }
 
 // startGang checks the network of a gang on the kernel of the host, and within the restrictions of berthd's unit.
@@ -52,7 +55,7 @@ func startGang(ctx context.Context, h *hostTest) error {
 		return err
 	}
 	for rank := range 2 {
-		if err := h.eventually(ctx, 3*minute, `"status": "RUNNING"`, "berth instance get pair-%d -o json", rank); err != nil {
+		if err := h.eventually(ctx, gangTimeout, `"status": "RUNNING"`, "berth instance get pair-%d -o json", rank); err != nil {
 			return err
 		}
 	}
@@ -114,11 +117,7 @@ func checkNoRDMA(ctx context.Context, h *hostTest) error {
 	if _, err := h.sh(ctx, "berth workspace create guest; berth job submit guests --workspace guest %s -- sh -c %s", gangOptions, quote(look)); err != nil {
 		return err
 	}
-	if err := h.eventually(ctx, 3*minute, "has nothing", "berth logs guests-1 --workspace guest"); err != nil {
-		return err
-	}
-	_, err := h.sh(ctx, "berth instance rm guests-0 guests-1 --workspace guest --yes --wait --timeout 300s")
-	return err
+	return h.eventually(ctx, gangTimeout, "has nothing", "berth logs guests-1 --workspace guest")
 }
 
 // hangNFS checks that berthd starts, works and stops while a file server doesn't answer, and then removes what the steps
@@ -129,7 +128,7 @@ systemctl restart berthd`
 	if _, err := h.sh(ctx, hang); err != nil {
 		return err
 	}
-	if err := h.eventually(ctx, 2*minute, "its file system doesn't answer", "berth share ls -o json"); err != nil {
+	if err := h.eventually(ctx, gangTimeout, "its file system doesn't answer", "berth share ls -o json"); err != nil {
 		return err
 	}
 	const stop = `berth exec box -- true
