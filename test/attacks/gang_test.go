@@ -62,7 +62,7 @@ func newGangLab(t *testing.T) *gangLab {
 		_, err := l.client().ImportImage(ctx, bytes.NewReader(daemon.Archive()), client.ImportOptions{Node: h.Name}, nil)
 		l.must(err)
 	}
-	_, err = l.client().PutTemplate(ctx, model.Template{Name: "server", Kind: model.KindJob, Spec: model.Spec{
+	_, err = l.client().PutTemplate(ctx, model.Template{Name: "server", Kind: model.KindJob, Resources: model.Resources{StorageMiB: 64}, Spec: model.Spec{
 		Image: daemon.ImageName, StopGrace: new(int64(1)), Command: daemon.Shell("nc -ll -p 80 -e hostname"),
 	}})
 	l.must(err)

@@ -42,6 +42,8 @@ var contents = []string{
 	"usr/bin/seq", "usr/bin/tee", "usr/bin/nproc", "usr/bin/timeout", "usr/bin/dirname", "usr/bin/basename",
 	"usr/lib/python3.11", sitePackages + "torch*", sitePackages + "numpy*", sitePackages + "mpi4py*", sitePackages + "psutil*",
 	sitePackages + "yaml", sitePackages + "six.py", sitePackages + "typing_extensions.py",
+	// Programs from other sources, such as conda's Python, need these parts of the C library.
+	"lib/x86_64-linux-gnu/libdl.so.2", "lib/x86_64-linux-gnu/libpthread.so.0", "lib/x86_64-linux-gnu/librt.so.1", "lib/x86_64-linux-gnu/libutil.so.1",
 }
 
 const sitePackages = "usr/lib/python3/dist-packages/"
