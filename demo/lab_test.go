@@ -87,6 +87,7 @@ func TestLab(t *testing.T) {
 		v := openLab(t, time.Date(2028, 3, 30, 12, 7, 0, 0, time.UTC))
 		v.checkSituation()
 		v.checkHistory()
+		v.checkLargestGang()
 		v.checkVisitorsChanges()
 	})
 }
@@ -175,6 +176,25 @@ func (v *visit) checkLoad(answer *timeline.Timeline, host *timeline.HostLanes, r
 	check(run.From.Add(15*time.Minute), orNow(run.Until, v.wall), false)
 	for _, span := range run.Idle {
 		check(span.From.Add(15*time.Minute), orNow(span.Until, v.wall), true)
+	}
+}
+
+// checkLargestGang starts and deletes more runs at once than fit into one report of a host.
+func (v *visit) checkLargestGang() {
+	v.t.Helper()
+	_, err := v.client.Instances.Create(v.t.Context(), model.CreateInstanceRequest{Name: "wide", Members: model.MaxGangSize,
+		Template:  model.TemplateChoice{Name: "job", Variables: map[string]string{"command": "python train.py"}},
+		Resources: model.ResourceRequest{GPUCount: new(0), CPUMilli: new(int64(100)), MemoryMiB: new(int64(64)), StorageMiB: new(int64(64))}})
+	v.check(err)
+	v.pass(time.Second)
+	gang := v.instance("wide")
+	if gang.Status != model.StatusRunning {
+		v.t.Errorf("the largest gang is %s: %s", gang.Status, gang.Message)
+	}
+	v.check(v.client.Instances.Delete(v.t.Context(), "wide"))
+	v.pass(time.Second)
+	if left := v.cluster.View().Gang(gang.Group); len(left) > 0 {
+		v.t.Errorf("%d members of the deleted gang are left", len(left))
 	}
 }
 

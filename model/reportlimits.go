@@ -180,3 +180,39 @@ func ValidateNodeName(field, name string) error {
 	}
 	return nil
 }
+
+// DivideReport returns the changes that fit into one report, and the rest. Releases, volumes and expired results wait
+// until all changes of runs fit, because the cluster ignores the release of a device whose run hasn't ended.
+func DivideReport(all Report) (next, rest Report, isComplete bool) {
+	next = all
+	next.ProgramErrors, rest.ProgramErrors = cutChanges(all.ProgramErrors) // like Health, these don't wait for the runs
+	next.Health, rest.Health = cutChanges(all.Health)
+	n := countFittingRuns(all.Runs)
+	next.Runs, rest.Runs = all.Runs[:n:n], all.Runs[n:]
+	if len(rest.Runs) > 0 {
+		rest.Released, rest.Volumes, rest.Expired = all.Released, all.Volumes, all.Expired
+		next.Released, next.Volumes, next.Expired = nil, nil, nil
+		return next, rest, false
+	}
+	next.Released, rest.Released = cutChanges(all.Released)
+	next.Volumes, rest.Volumes = cutChanges(all.Volumes)
+	next.Expired, rest.Expired = cutChanges(all.Expired)
+	return next, rest, len(rest.Released)+len(rest.Health)+len(rest.Volumes)+len(rest.Expired)+len(rest.ProgramErrors) == 0
+}
+
+// countFittingRuns returns how many of the runs fit into one report.
+func countFittingRuns(runs []RunReport) int {
+	access := 0
+	for i := range runs {
+		access += len(runs[i].Access)
+		if i == MaxReportChanges || i > 0 && access > MaxPorts {
+			return i
+		}
+	}
+	return len(runs)
+}
+
+func cutChanges[T any](all []T) (next, rest []T) {
+	n := min(len(all), MaxReportChanges)
+	return all[:n:n], all[n:]
+}

@@ -43,11 +43,15 @@ func TestManyChangesAreDivided(t *testing.T) {
 }
 
 func TestRunsInOneReport(t *testing.T) {
-	if n := countRuns(make([]model.RunReport, model.MaxReportChanges+1)); n != model.MaxReportChanges {
+	fitting := func(runs []model.RunReport) int {
+		next, _, _ := model.DivideReport(model.Report{Runs: runs})
+		return len(next.Runs)
+	}
+	if n := fitting(make([]model.RunReport, model.MaxReportChanges+1)); n != model.MaxReportChanges {
 		t.Errorf("%d runs, want %d", n, model.MaxReportChanges)
 	}
 	for ports, want := range map[int]int{model.MaxPorts: 2, model.MaxPorts + 1: 1} {
-		if n := countRuns([]model.RunReport{{Access: make([]model.AccessInfo, 1)}, {Access: make([]model.AccessInfo, ports-1)}}); n != want {
+		if n := fitting([]model.RunReport{{Access: make([]model.AccessInfo, 1)}, {Access: make([]model.AccessInfo, ports-1)}}); n != want {
 			t.Errorf("with %d ports: %d runs, want %d", ports, n, want)
 		}
 	}

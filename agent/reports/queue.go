@@ -95,7 +95,7 @@ func (q *Queue) takeBatch() (batch model.Report, last uint64, ok bool) {
 		return model.Report{}, 0, false
 	}
 	var isComplete bool
-	batch, q.waiting, isComplete = divide(q.waiting)
+	batch, q.waiting, isComplete = model.DivideReport(q.waiting)
 	if !isComplete {
 		return batch, q.lastRecorded, true
 	}

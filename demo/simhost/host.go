@@ -102,10 +102,15 @@ func (h *Host) stamp() model.BootTimestamp {
 	return model.BootTimestamp{BootID: bootID, BoottimeMS: h.Now().Sub(h.bootedAt).Milliseconds()}
 }
 
-func (h *Host) report(ctx context.Context, r *model.Report) error {
-	r.Node, r.Stamp = h.ID, h.stamp()
-	if _, err := h.Cluster.Propose(ctx, &state.Report{Report: *r}, state.Caller{Principal: h.ID, Role: model.RoleNode}); err != nil {
-		return fmt.Errorf("report of %s: %w", h.Name, err)
+// report sends changes to the cluster, in as many reports as the changes need.
+func (h *Host) report(ctx context.Context, changes *model.Report) error {
+	for rest, isComplete := *changes, false; !isComplete; {
+		var next model.Report
+		next, rest, isComplete = model.DivideReport(rest)
+		next.Node, next.Stamp = h.ID, h.stamp()
+		if _, err := h.Cluster.Propose(ctx, &state.Report{Report: next}, state.Caller{Principal: h.ID, Role: model.RoleNode}); err != nil {
+			return fmt.Errorf("report of %s: %w", h.Name, err)
+		}
 	}
 	return nil
 }
@@ -145,7 +150,7 @@ func (h *Host) Step(ctx context.Context) error {
 			lifetime.EndMS = lease.End.BoottimeMS
 		}
 		beat.Runs = append(beat.Runs, lifetime)
-		if isIdle := c.needsIdleWarning(run, age); isIdle != (run.IdleWarning != nil) {
+		if isIdle := c.needsIdleWarning(run, age); isIdle != (run.IdleWarning != nil) && len(idle) < model.MaxReportChanges {
 			idle = append(idle, model.RunIdle{Run: run.ID, Epoch: run.Epoch, IsIdle: isIdle})
 			r.Idle = &idle
 		}
@@ -169,7 +174,6 @@ func (h *Host) followOrders(view state.View) *model.Report {
 	for _, results := range orders.DeleteResults {
 		r.Expired = append(r.Expired, results.Run)
 	}
-	r.Volumes, r.Expired = r.Volumes[:min(len(r.Volumes), model.MaxReportChanges/2)], r.Expired[:min(len(r.Expired), model.MaxReportChanges)]
 	for uuid, epoch := range orders.ClearedDevices {
 		if h.cleared[uuid] != epoch {
 			h.cleared[uuid] = epoch
