@@ -522,10 +522,10 @@ func (t instanceRules) checkGivable(inst *model.Instance, to string) error {
 	switch run := t.latestRun(inst); {
 	case inst.JobArray != nil:
 		return model.Errorf(model.CodeConflict, "%s is an array, which has no files but results, and can't be handed over: berth job results %[1]s copies the results", inst.Name)
-	case run != nil && !run.Phase.IsTerminal():
-		return model.Errorf(model.CodeConflict, "instance %s can be handed over only while it is stopped, and its run is %s: berth stop %s --wait", inst.Name, run.Phase, inst.Name)
 	case inst.Group != "":
 		return model.Errorf(model.CodeConflict, "instance %s is a member of a gang, which has one owner; to hand over only its files: %s", inst.Name, onlyFiles)
+	case run != nil && !run.Phase.IsTerminal():
+		return model.Errorf(model.CodeConflict, "instance %s can be handed over only while it is stopped, and its run is %s: berth stop %s --wait", inst.Name, run.Phase, inst.Name)
 	case isPrivate && !IsImportedImage(t.view(), digest, inst.Workspace, to):
 		return model.Errorf(model.CodeConflict, "image %s was imported only for %s, so %s or an admin of the workspace must import it first; to hand over only the files: %s",
 			inst.Spec.Image, inst.Owner, to, onlyFiles)

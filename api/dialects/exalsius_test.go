@@ -314,6 +314,15 @@ func TestExalsiusStopOfAJob(t *testing.T) {
 	}
 }
 
+// TestExalsiusGang checks that a whole gang is no workspace of exalsius.
+func TestExalsiusGang(t *testing.T) {
+	r := newRig(t)
+	first := decode[model.Instance](t, r.request("POST", "instances", `{"name":"train","kind":"job","members":2,"template":{"name":"demo"}}`), 201)
+	gang := "/v1/workspace/" + model.GangID(first.Group)
+	exalsiusRefused(t, r.exalsius("GET", gang, ""), 404, "not-found")
+	exalsiusRefused(t, r.exalsius("DELETE", gang, ""), 404, "not-found")
+}
+
 func TestExalsiusLogs(t *testing.T) {
 	r := newRig(t)
 	writes("2026-01-02T03:04:05.678Z one\r\n2026-01-02T03:04:06.000Z \n2026-01-02T03:04:07.000Z two " + strings.Repeat("x", 64<<10) + "\nend")(r)

@@ -71,11 +71,11 @@ func DeleteInstance(_ context.Context, _ *api.View, inst *model.Instance) (state
 }
 
 // ChangeInstance proposes a command for the instance with this id. Unlike the native API, it doesn't accept the name of an
-// instance.
+// instance, or the id of a whole gang.
 func ChangeInstance(ctx context.Context, v *api.View, id string, command InstanceCommand) (*model.Instance, error) {
 	return changeInstance(ctx, v, &InstanceTarget{Target: api.Target{ID: id}},
 		func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-			if inst.ID != model.CanonicalID(id) {
+			if inst.ID != model.CanonicalID(id) || inst.IsGang() {
 				return nil, model.Errorf(model.CodeNotFound, "there is no instance with the id %q", id)
 			}
 			return command(ctx, v, inst)

@@ -13,7 +13,7 @@ import (
 
 const gangRequest = `{"name":"train","kind":"job","members":11,"failover_after_seconds":0,"template":{"name":"demo"},"resources":{"gpu_count":0,"cpu_milli":100,"memory_mib":64,"storage_mib":64},"env":[{"name":"DATA","value":"patients"}]}`
 
-// TestGangOfOtherMember sends requests about anna's gang as eve, by the name and by the id of the gang.
+// TestGangOfOtherMember sends requests about anna's gang as eve, with a read-only key and from outside of the workspace.
 func TestGangOfOtherMember(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()
@@ -28,6 +28,12 @@ func TestGangOfOtherMember(t *testing.T) {
 				t.Errorf("GET %s shows another member: %d %s", path, a.Status, a.Body)
 			}
 		}
+	}
+	wantProblem(t, r.requestAs(anna, "POST", "instances/train/give", `{"to":"eve"}`), 409, model.CodeConflict, "a gang, which has one owner")
+	reader := anna
+	reader.ReadOnly = true
+	for _, path := range []string{"logs", "access", "metrics", "results", "files?path=/"} {
+		wantProblem(t, r.requestAs(reader, "GET", "instances/train/"+path, ""), 403, model.CodeDenied)
 	}
 	stranger := eve
 	stranger.User = "mallory"

@@ -32,14 +32,14 @@ type getInput struct {
 }
 
 // Target is the exalsius workspace (in berth: an instance) in the path of a request. Unlike in the native API, only the
-// id is accepted, not the name.
+// id is accepted, not the name. A whole gang is no workspace: its id is no UUID, and only its members have containers.
 type Target struct {
 	ID string `path:"workspace_id"`
 }
 
 // Find returns the instance of berth that the path names.
 func (t Target) Find(v *api.View) (*model.Instance, error) {
-	if inst := v.Instance(t.ID); inst != nil && v.CanSee(inst.Workspace) {
+	if inst := v.Instance(t.ID); inst != nil && v.CanSee(inst.Workspace) && !inst.IsGang() {
 		return inst, nil
 	}
 	return nil, noWorkspace(t.ID)

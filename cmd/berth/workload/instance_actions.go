@@ -165,7 +165,8 @@ The old volume is detached; berth volume ls shows it until
 its storage policy deletes it.
 
 --fresh-root starts with the files of the image, for example after a broken upgrade of
-packages. Everything below the data directory stays.`,
+packages. Everything below the data directory stays. Jobs and gangs always start with the
+files of the image.`,
 		Example: `  berth instance start demo
   berth instance start demo --wait --timeout 2m`,
 	}, instanceAction{apply: func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
