@@ -66,10 +66,13 @@ func TestSSHBetweenMembers(t *testing.T) {
 	equal(t, "the end of the other member", other.JobStatus()+" "+other.Reason, "SUCCEEDED launcher_ended")
 	equal(t, "the output of the other member", d.Run("logs", "train-1"), "berth: this member serves SSH until the command in train-0 has ended\n")
 
-	// Port 22 stays free for a server of the image.
-	submit("own", `ssh own-1 'netstat -ltn | grep -o ":2[0-9] "'; exit 3`, "--ports", "ssh:22/tcp")
+	// Port 22 stays free for a server of the image. A command that is PID 1 gets no capabilities either.
+	plain := model.Template{Name: "plain", Kind: model.KindJob}
+	plain.Init = new(false)
+	d.CreateTemplate(plain)
+	submit("own", `ssh own-1 'netstat -ltn | grep -o ":2[0-9] "'; echo $$; grep CapEff /proc/self/status; exit 3`, "-t", "plain", "--ports", "ssh:22/tcp")
 	equal(t, "the exit code of the launcher", d.RunWithInput("", "job", "wait", "own-0").Code, 3)
-	equal(t, "the ports of the other member", d.Run("logs", "own-0"), ":23 \n")
+	equal(t, "the ports of the other member, and the launcher's process", d.Run("logs", "own-0"), ":23 \n1\nCapEff:\t0000000000000000\n")
 	d.WaitStatus("own-1", model.StatusStopped, model.ReasonGangMemberEnded)
 
 	// The init of an image is PID 1 in a gang too.
