@@ -73,7 +73,7 @@ func (s *scene) gangAddress(node string) string {
 // block lets a gang without GPUs find that a node reaches none of the peers.
 func (s *scene) block(node string, peers []string) {
 	gang := &state.CreateGang{Job: *job(0)}
-	gang.Job.Workspace, gang.Job.Name = "ws", "probe"
+	gang.Job.Workspace, gang.Job.Name = "ws", fmt.Sprint("probe", s.View().Index())
 	place, silent := &state.PlaceRuns{ConnectsGangs: true}, []int{}
 	for rank, on := range append([]string{node}, peers...) {
 		id := fmt.Sprintf("probe-%d-%d", s.View().Index(), rank)
@@ -95,4 +95,22 @@ func (s *scene) block(node string, peers []string) {
 		s.admin(&state.StopInstance{ID: m.ID})
 	}
 	s.describeChanges() // the transcript doesn't show this gang
+}
+
+// One node that reaches no other node doesn't use up the attempts to place a large gang.
+func TestLargeGangAvoidsIsolatedNode(t *testing.T) {
+	s := newScene(t)
+	var nodes []string
+	for i := range 80 {
+		nodes = append(nodes, fmt.Sprintf("n%02d", i))
+		s.node(nodes[i], 2)
+	}
+	s.command("workspace team")
+	const isolated = 39
+	s.block(nodes[isolated], nodes[:isolated])
+	s.block(nodes[isolated], nodes[isolated+1:])
+	s.command("gang team/large members=42 gpus=2")
+	if run := s.runOf("team/large-0"); run.Node == "" {
+		t.Errorf("the gang waits: %s", run.Message)
+	}
 }

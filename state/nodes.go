@@ -62,7 +62,7 @@ func (c *Report) apply(t *entryTx) error {
 		t.runs.applyProgramError(c.Node, &c.ProgramErrors[i])
 	}
 	for i := range c.Runs {
-		t.runs.applyReport(c.Node, &c.Runs[i])
+		t.runs.applyReport(c.Node, &c.Runs[i], late)
 	}
 	t.runs.advanceGangs(c.Node)
 	for i := range c.Released {
@@ -184,8 +184,8 @@ func (t nodeRules) addDiskEvent(n *model.Node, problem string) {
 	}
 }
 
-// applyReport applies the phase of a run that its node has reported.
-func (t runRules) applyReport(node string, r *model.RunReport) {
+// applyReport applies the phase of a run that its node has reported. late means that a newer report was applied before.
+func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	run := runs.Get(t, "id", r.Run)
 	if run == nil || run.Node != node || run.Kind == model.KindExternal || run.Epoch != r.Epoch || !r.Phase.IsReportedByAgent() || run.Phase.IsTerminal() {
 		return
@@ -194,6 +194,7 @@ func (t runRules) applyReport(node string, r *model.RunReport) {
 	t.books().Charge(run.ID, lived, unused)
 	n := *run
 	switch {
+	case run.Phase == r.Phase && late && awaitsGang(run): // with an earlier reason, the gang would wait for a ready member
 	case run.Phase == r.Phase:
 		if run.Reason != r.Reason || run.Message != r.Message {
 			n.Reason, n.Message = r.Reason, r.Message

@@ -434,17 +434,23 @@ func (t runRules) sweepFailures() bool {
 // noteFailedPaths keeps gangs off the pairs of nodes whose members couldn't reach each other. A node can only affect
 // pairs to which the node belongs.
 func (t runRules) noteFailedPaths(run *model.Run, r *model.RunReport) {
-	if r.Reason != model.ReasonGangUnreachable || run.GangWait != model.GangAwaitsPings {
+	if r.Reason != model.ReasonGangUnreachable || run.GangWait != model.GangAwaitsPings || !hasStayedUp(t, run.Node, run.Times.Assigned) {
 		return
 	}
 	own := run.Members[run.Rank]
 	for rank, peer := range run.Members {
-		// A host that is down answers no ping either, but isn't avoided when the host is back.
-		if node := nodes.Get(t, "id", peer.Node); slices.Contains(r.UnreachableRanks, rank) && peer.Node != own.Node && node != nil && node.Reachable {
+		if slices.Contains(r.UnreachableRanks, rank) && peer.Node != own.Node && hasStayedUp(t, peer.Node, run.Times.Assigned) {
 			t.nodes.addFailedPath(own.Node, peer)
 			t.nodes.addFailedPath(peer.Node, own)
 		}
 	}
+}
+
+// hasStayedUp reports whether a node has been reachable, with unchanged readiness, since a time. Pings also fail during
+// the outage of a host, which is no reason to avoid the host later.
+func hasStayedUp(in memdb.Reader, id string, since time.Time) bool {
+	node := nodes.Get(in, "id", id)
+	return node != nil && node.Reachable && !node.Since.After(since)
 }
 
 func (t nodeRules) addFailedPath(node string, peer model.PlacedMember) {

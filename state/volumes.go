@@ -231,8 +231,11 @@ func (t volumeRules) discardUncreated(id string) {
 }
 
 // discardUnused deletes the new volume of an ended member whose gang has never started, so that the volume doesn't bind
-// the next run to the node.
+// the next run to the node. A gang that was placed before a restore may have started without the state knowing.
 func (t volumeRules) discardUnused(run *model.Run) {
+	if run.Epoch.Incarnation != t.cluster().Incarnation {
+		return
+	}
 	if v := volumes.Get(t, "id", run.Volume); run.GangWait != "" && !hasStarted(run) && run.ExitCode == nil && v != nil && v.ID == run.ID && !v.Detached {
 		t.discard(v, "its gang has ended before the start, and is placed again")
 	}

@@ -35,7 +35,8 @@ func (h *GangHost) failedUntil(peer *GangHost) time.Time {
 	return time.Time{}
 }
 
-// GangConflict is a pair of hosts that can't both have members of one gang. If a host has no address, that host is A.
+// GangConflict is a pair of hosts that can't both have members of one gang. A is the more probable cause: the host
+// without an address, or else the host with more failed paths.
 type GangConflict struct {
 	A, B    GangHost
 	Message string
@@ -49,7 +50,7 @@ func FindGangConflict(hosts []GangHost, now time.Time) *GangConflict {
 			if a.ID == b.ID {
 				continue
 			}
-			if a.HasAddress() && !b.HasAddress() {
+			if a.HasAddress() && (!b.HasAddress() || len(b.FailedPaths) > len(a.FailedPaths)) {
 				a, b = b, a
 			}
 			if message := checkGangPath(a, b, now); message != "" {
