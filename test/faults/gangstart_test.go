@@ -74,8 +74,9 @@ func TestGangStartsTogether(t *testing.T) {
 	}
 	nft("delete table ip closed")
 	opened := time.Now()
+	waitingAttempt := tr.latestRun("blocked-0").Attempt // above 2 if a slow node has missed heartbeats during the pings
 	berth("node", "uncordon", second.Name)
-	wantStartAfter("blocked", 2, opened)
+	wantStartAfter("blocked", waitingAttempt, opened)
 }
 
 // pullOnFirstHostOnly forms a cluster in which only the first host has the image of the registry. The other hosts can't
