@@ -58,7 +58,7 @@ when the other job is started again and succeeds.
 ` + arrayHelp + `
 
 --again runs a job again that has ended. The job keeps its command, its upload and the
-files in its data directory. --retries and the flags of "berth set" change its settings. Of
+files in its data directory. --retries and the flags of the command set change its settings. Of
 an array, the failed and cancelled members run again.
 
 --failover-after moves the job when its host is lost: the job starts again elsewhere, with

@@ -88,7 +88,7 @@ func (t tree) neededBy(name string, mode fs.FileMode) (needed []string, err erro
 	if err != nil {
 		return nil, nil // most files are neither programs nor libraries
 	}
-	defer program.Close()
+	defer func() { _ = program.Close() }()
 	libraries, err := program.ImportedLibraries()
 	for _, library := range libraries {
 		for _, dir := range libraryDirs {
