@@ -88,7 +88,7 @@ func clearHost(ctx context.Context, c Config, log *slog.Logger) error {
 	if errs[0] == nil { // else the guard process stays, to end the remaining containers at their deadlines
 		errs = append(errs, guard.Shutdown(ctx, guard.NewClient(guardSocket(c))))
 	}
-	errs = append(errs, containerd.ClearRunDirs(runtimeDirs(c)), clearVolumes(ctx, c, log), clearNetworks(ctx, c, log))
+	errs = append(errs, containerd.ClearRunDirs(c.RunDir), clearVolumes(ctx, c, log), clearNetworks(ctx, c, log))
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("the host isn't clear; remove the causes and repeat the command:\n%w", err)
 	}

@@ -53,20 +53,14 @@ func openRuntime(ctx context.Context, c Config, log *slog.Logger) (*containerd.H
 	if err != nil {
 		return nil, err
 	}
-	dirs := runtimeDirs(c)
 	return containerd.OpenHost(ctx, c.DataDir, containerd.Config{
 		Address: c.Containerd.Address, CgroupParent: c.Containerd.CgroupParent, Namespace: c.Containerd.Namespace,
-		Helper: helper, HostDirs: []string{c.DataDir}, CDIDir: dirs.CDIDir, ExecDir: dirs.ExecDir, MountDir: dirs.MountDir,
+		Helper: helper, HostDirs: []string{c.DataDir}, RunDir: c.RunDir,
 		UserNamespaces: containerd.UserNamespaces(c.Isolation.UserNamespace), IDs: ids,
 		MaxImport: c.Images.MaxGiB << 30, MaxWorkspaceBytes: c.Images.WorkspaceGiB << 30, MaxMemberBytes: c.Images.MemberGiB << 30,
 		Registries: c.registries(), Allowed: c.Images.AllowedRegistries,
 		AllowInsecure: c.Containerd.AllowInsecure, Log: log,
 	})
-}
-
-// runtimeDirs returns a configuration that has only the runtime's directories below run_dir.
-func runtimeDirs(c Config) containerd.Config {
-	return containerd.Config{CDIDir: filepath.Join(c.RunDir, "cdi"), ExecDir: filepath.Join(c.RunDir, "exec"), MountDir: filepath.Join(c.RunDir, "disks")}
 }
 
 func volumesDir(c Config) string    { return filepath.Join(c.DataDir, "volumes") }

@@ -25,14 +25,12 @@ import (
 	"berth/runtime/containerd/socketfilter"
 )
 
-// Config configures a Runtime. Address, Helper and Log are required.
+// Config configures a Runtime. Address, Helper, RunDir and Log are required.
 type Config struct {
 	Address      string   // path of containerd's socket
 	Namespace    string   // containerd namespace; empty: "berth"
 	Helper       string   // absolute path of berth-helper on this host
-	CDIDir       string   // private directory for CDI specs; empty: /run/berth/cdi
-	ExecDir      string   // private directory for the pipes of Exec; empty: /run/berth/exec
-	MountDir     string   // private directory for mounts of disks; images are mounted in the directory images next to it; empty: /run/berth/disks
+	RunDir       string   // New removes the mounts that it finds below this directory, so no other Runtime may use the directory
 	CgroupParent string   // parent cgroup of new containers; empty: /berth
 	HostDirs     []string // a writable shared directory must not be on the file system of / or of these directories
 
@@ -49,13 +47,15 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	c.Namespace = cmp.Or(c.Namespace, DefaultNamespace)
-	c.CDIDir = cmp.Or(c.CDIDir, "/run/berth/cdi")
-	c.ExecDir = cmp.Or(c.ExecDir, "/run/berth/exec")
-	c.MountDir = cmp.Or(c.MountDir, "/run/berth/disks")
 	c.CgroupParent = cmp.Or(c.CgroupParent, DefaultCgroupParent)
 	c.UserNamespaces = cmp.Or(c.UserNamespaces, UserNamespacesAuto)
 	return c
 }
+
+// The private directories below RunDir: for CDI specs, for the pipes of Exec, and for the mounts of disks.
+func (c Config) cdiDir() string   { return filepath.Join(c.RunDir, "cdi") }
+func (c Config) execDir() string  { return filepath.Join(c.RunDir, "exec") }
+func (c Config) disksDir() string { return filepath.Join(c.RunDir, "disks") }
 
 // Runtime implements runtime.Runtime. The state of the containers is in containerd and in the
 // kernel. Runtime only caches values, for speed and for times when containerd doesn't answer.
@@ -103,10 +103,13 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 	if err := checkHelper(cfg.Helper); err != nil {
 		return nil, err
 	}
+	if cfg.RunDir == "" {
+		return nil, fmt.Errorf("the runtime has no run directory: %w", runtime.ErrInvalid)
+	}
 	if err := cfg.removeStaleMounts(); err != nil {
 		return nil, fmt.Errorf("remove the mounts of an earlier berthd: %w", err)
 	}
-	devices, err := openDevices(cfg.CDIDir)
+	devices, err := openDevices(cfg.cdiDir())
 	if err != nil {
 		return nil, err
 	}
@@ -130,10 +133,10 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 	if err != nil {
 		return nil, fmt.Errorf("containerd at %s: %w: %w", cfg.Address, runtime.ErrUnavailable, err)
 	}
-	abandoned, err := lockAbandonedExecs(cfg.ExecDir)
+	abandoned, err := lockAbandonedExecs(cfg.execDir())
 	if err != nil {
 		c.Close()
-		return nil, fmt.Errorf("prepare the directory of pipes %s: %w", cfg.ExecDir, err)
+		return nil, fmt.Errorf("prepare the directory of pipes %s: %w", cfg.execDir(), err)
 	}
 	r := &Runtime{
 		Store: imagestore.New(imagestore.Config{

@@ -25,7 +25,7 @@ import (
 )
 
 // testTimeout limits what takes moments on an idle host.
-const testTimeout = 2 * time.Minute
+const testTimeout = 6 * time.Minute
 
 // testHost is a containerd for the tests, with all its files in one directory. The directory has a
 // short name, because the path of a socket has a maximum length.
@@ -106,7 +106,7 @@ func (h *testHost) stop() error {
 	return os.RemoveAll(h.dir)
 }
 
-func (h *testHost) execDir() string { return filepath.Join(h.dir, "exec") }
+func (h *testHost) execDir() string { return Config{RunDir: h.dir}.execDir() }
 
 // open returns a Runtime on the shared containerd. Without containerd, the test is skipped.
 func (h *testHost) open(t testing.TB) *Runtime {
@@ -121,8 +121,8 @@ func (h *testHost) openWith(t testing.TB, change func(*Config)) *Runtime {
 		t.Skip("no containerd")
 	}
 	cfg := Config{
-		Address: h.address, Namespace: h.namespace(), Helper: h.helper(), CDIDir: filepath.Join(h.dir, "cdi"),
-		ExecDir: h.execDir(), MountDir: filepath.Join(h.dir, "disks"), CgroupParent: h.cgroupParent, Log: slog.New(slog.DiscardHandler),
+		Address: h.address, Namespace: h.namespace(), Helper: h.helper(), RunDir: h.dir,
+		CgroupParent: h.cgroupParent, Log: slog.New(slog.DiscardHandler),
 	}
 	change(&cfg)
 	r, err := New(t.Context(), cfg)

@@ -22,7 +22,7 @@ const coresLabel = "berth.dev/own-cores"
 // uses. In a container with Spec.OwnCores, the file at coresPath is mounted over the list.
 const onlineCores = "/sys/devices/system/cpu/online"
 
-func (c Config) coresDir() string { return filepath.Join(filepath.Dir(c.MountDir), "cores") }
+func (c Config) coresDir() string { return filepath.Join(c.RunDir, "cores") }
 
 func (r *Runtime) coresPath(id string) string { return filepath.Join(r.cfg.coresDir(), id) }
 

@@ -33,16 +33,16 @@ func openDevices(dir string) (*cdi.Cache, error) {
 	return devices, nil
 }
 
-// SetDevices implements runtime.Runtime. The call atomically replaces the only CDI spec in CDIDir.
+// SetDevices implements runtime.Runtime. The call atomically replaces the only CDI spec in cdiDir.
 func (r *Runtime) SetDevices(_ context.Context, devices []gpu.ContainerDevice) error {
 	if err := createDeviceNodes(devices); err != nil {
 		return err
 	}
 	if err := r.writeDevices(devices); err != nil {
-		return fmt.Errorf("write the device spec in %s: %w", r.cfg.CDIDir, err)
+		return fmt.Errorf("write the device spec in %s: %w", r.cfg.cdiDir(), err)
 	}
 	if err := r.devices.Refresh(); err != nil {
-		return fmt.Errorf("read the device specs in %s; the directory must contain only berth's specs: %w", r.cfg.CDIDir, err)
+		return fmt.Errorf("read the device specs in %s; the directory must contain only berth's specs: %w", r.cfg.cdiDir(), err)
 	}
 	return nil
 }

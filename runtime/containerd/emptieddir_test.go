@@ -34,7 +34,7 @@ func TestEmptiedDataDir(t *testing.T) {
 		return choice
 	}
 	r, err := New(t.Context(), Config{
-		Address: choose().Address, Namespace: own.namespace(), Helper: shared.helper(), CDIDir: filepath.Join(shared.dir, "cdi3"),
+		Address: choose().Address, Namespace: own.namespace(), Helper: shared.helper(), RunDir: filepath.Join(shared.dir, "run3"),
 		CgroupParent: own.cgroupParent, Log: shared.spawnConfig().Log,
 	})
 	if err != nil {

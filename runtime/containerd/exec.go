@@ -57,7 +57,7 @@ func (r *Runtime) runProcess(ctx context.Context, record containers.Container, p
 	if p.Terminal && streams.Stdin == nil {
 		streams.Stdin = strings.NewReader("")
 	}
-	dir, err := makeExecDir(r.cfg.ExecDir, id)
+	dir, err := makeExecDir(r.cfg.execDir(), id)
 	if err != nil {
 		return 0, fmt.Errorf("exec in container %s: %w", id, err)
 	}

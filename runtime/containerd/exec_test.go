@@ -275,7 +275,7 @@ const daemonVariable = "BERTH_TEST_EXEC_IN"
 func runExecDaemon(target string) int {
 	config := strings.Split(target, "\n")
 	r, err := New(context.Background(), Config{
-		Address: config[0], Namespace: config[1], Helper: config[2], ExecDir: config[3], CDIDir: config[4],
+		Address: config[0], Namespace: config[1], Helper: config[2], RunDir: config[3],
 		Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
@@ -299,7 +299,7 @@ func TestExecOfKilledDaemon(t *testing.T) {
 	before := f.cgroups.Processes(cgroup)
 	daemon := exec.Command(os.Args[0])
 	daemon.Env = append(os.Environ(), daemonVariable+"="+strings.Join([]string{
-		shared.address, shared.namespace(), shared.helper(), shared.execDir(), filepath.Join(shared.dir, "cdi"),
+		shared.address, shared.namespace(), shared.helper(), shared.dir,
 	}, "\n"))
 	stdout, err := daemon.StdoutPipe()
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 const maxUserFile = 1 * mib
 
 // imagesDir returns the directory for the mounts of readFiles and mountShares.
-func (c Config) imagesDir() string { return filepath.Join(filepath.Dir(c.MountDir), "images") }
+func (c Config) imagesDir() string { return filepath.Join(c.RunDir, "images") }
 
 // readFiles mounts the files of an image or of a container read-only, calls read with the path of the
 // mount, and unmounts the files.

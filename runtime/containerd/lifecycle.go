@@ -151,7 +151,7 @@ func (r *Runtime) getContainer(ctx context.Context, id string) (containers.Conta
 
 // List implements runtime.Runtime.
 func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
-	mapped, err := os.ReadDir(r.cfg.MountDir)
+	mapped, err := os.ReadDir(r.cfg.disksDir())
 	if ignoreNotExist(err) != nil {
 		return nil, fmt.Errorf("list the mounted disks of containers: %w", err)
 	}

@@ -15,7 +15,7 @@ import (
 
 // TestRootCannotBeMounted checks that a failed mount of a root file system is an error and leaves no directory.
 func TestRootCannotBeMounted(t *testing.T) {
-	r := &Runtime{cfg: Config{MountDir: filepath.Join(t.TempDir(), "disks")}}
+	r := &Runtime{cfg: Config{RunDir: t.TempDir()}}
 	if _, _, err := r.mountRoot("a", mount.Mount{Type: "no-such-type", Source: "none"}); err == nil {
 		t.Fatal("an unknown file system was mounted")
 	}
@@ -27,7 +27,7 @@ func TestRootCannotBeMounted(t *testing.T) {
 // TestShareAnswersTooLate checks that the mount of a share may end after mountShares has returned.
 func TestShareAnswersTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Runtime{cfg: Config{MountDir: filepath.Join(t.TempDir(), "disks")}}
+		r := &Runtime{cfg: Config{RunDir: t.TempDir()}}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		spec := runtime.Spec{ID: "a", Mounts: []runtime.Mount{{Source: filepath.Join(t.TempDir(), "missing"), Target: "/data", Share: true}}}

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -280,7 +279,7 @@ func (h *testHost) openPulling(t *testing.T, change func(*Config)) *Runtime {
 		t.Skip("no containerd")
 	}
 	cfg := Config{
-		Address: h.address, Namespace: h.namespace(), Helper: h.helper(), CDIDir: filepath.Join(h.dir, "cdi"),
+		Address: h.address, Namespace: h.namespace(), Helper: h.helper(), RunDir: h.dir,
 		CgroupParent: h.cgroupParent, Log: slog.New(slog.DiscardHandler),
 	}
 	change(&cfg)

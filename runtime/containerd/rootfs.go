@@ -65,7 +65,7 @@ func (r *Runtime) diskPath(spec runtime.Spec, ids idMapping) string {
 	if !ids.isUsed() {
 		return spec.Disk
 	}
-	return filepath.Join(r.cfg.MountDir, spec.ID)
+	return filepath.Join(r.cfg.disksDir(), spec.ID)
 }
 
 // mapDisk mounts a disk a second time, with mapped ids: on target, the files of the ids 0 to 65535
@@ -87,7 +87,7 @@ func (r *Runtime) mapDisk(disk, target string, ids idMapping) error {
 }
 
 // unmapDisk removes the mount of mapDisk. A missing mount is not an error.
-func (r *Runtime) unmapDisk(id string) error { return removeMount(filepath.Join(r.cfg.MountDir, id)) }
+func (r *Runtime) unmapDisk(id string) error { return removeMount(filepath.Join(r.cfg.disksDir(), id)) }
 
 // removeMount unmounts a directory and deletes the empty directory. A missing mount or directory is not an error.
 func removeMount(path string) error {
@@ -102,7 +102,7 @@ func removeMount(path string) error {
 	return nil
 }
 
-// unmapUnused removes the mounts of containers that another program has deleted. mapped has the entries of MountDir.
+// unmapUnused removes the mounts of containers that another program has deleted. mapped has the entries of disksDir.
 // The caller must read mapped before records: in the opposite order, a container that is created in between would look
 // deleted.
 func (r *Runtime) unmapUnused(mapped []os.DirEntry, records []containers.Container) {

@@ -80,7 +80,7 @@ func TestClear(t *testing.T) {
 		t.Fatal(err)
 	}
 	r, err := New(t.Context(), Config{
-		Address: own.address, Namespace: own.namespace(), Helper: shared.helper(), CDIDir: filepath.Join(own.dir, "cdi"),
+		Address: own.address, Namespace: own.namespace(), Helper: shared.helper(), RunDir: own.dir,
 		CgroupParent: own.cgroupParent, Log: spawn.Log,
 	})
 	if err != nil {

@@ -80,19 +80,19 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 	return os.RemoveAll(stateDir(dir))
 }
 
-// ClearRunDirs removes the mounts and files that a Runtime with this configuration keeps for its containers. No Runtime
-// may use the directories any more.
-func ClearRunDirs(cfg Config) error {
-	cfg = cfg.withDefaults()
+// ClearRunDirs removes the mounts and files that a Runtime keeps for its containers below Config.RunDir. No Runtime
+// may use the directory any more.
+func ClearRunDirs(runDir string) error {
+	cfg := Config{RunDir: runDir}
 	var errs []error
-	for _, dir := range []string{cfg.imagesDir(), cfg.MountDir} {
+	for _, dir := range []string{cfg.imagesDir(), cfg.disksDir()} {
 		entries, err := os.ReadDir(dir)
 		errs = append(errs, ignoreNotExist(err))
 		for _, entry := range entries {
 			errs = append(errs, removeMount(filepath.Join(dir, entry.Name())))
 		}
 	}
-	return errors.Join(append(errs, os.RemoveAll(cfg.coresDir()), os.RemoveAll(cfg.ExecDir), os.RemoveAll(cfg.CDIDir))...)
+	return errors.Join(append(errs, os.RemoveAll(cfg.coresDir()), os.RemoveAll(cfg.execDir()), os.RemoveAll(cfg.cdiDir()))...)
 }
 
 // bundlePath returns the directory in which the containerd of a directory stores the OCI spec of a container.

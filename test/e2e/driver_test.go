@@ -142,7 +142,7 @@ func TestDriverLibrariesInAContainer(t *testing.T) {
 	dir := t.TempDir()
 	r, err := containerd.New(t.Context(), containerd.Config{
 		Address: testdaemon.Containerd(), Namespace: "berth-e2e-driver", Helper: testdaemon.Binary("berth-helper"),
-		CDIDir: filepath.Join(dir, "cdi"), ExecDir: filepath.Join(dir, "exec"), CgroupParent: testdaemon.CgroupParent(), Log: slog.New(slog.DiscardHandler),
+		RunDir: dir, CgroupParent: testdaemon.CgroupParent(), Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
