@@ -94,5 +94,5 @@ type Attachment struct {
 	Address    string // IP address at which the host reaches the container, such as 10.89.0.7
 	ResolvConf string // files on the host to mount at /etc/resolv.conf and /etc/hosts
 	Hosts      string
-	RoCERange  netip.Prefix // has the addresses for RDMA over Ethernet, and no address of another container; zero: none
+	RoCERange  string // IPv6 prefix with the addresses for RDMA over Ethernet, and no address of another container; empty: none
 }

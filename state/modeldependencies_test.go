@@ -178,6 +178,7 @@ func arrayAwaits(before, after View, inst *model.Instance, reason string) error 
 func TestLimitsOfDependencies(t *testing.T) {
 	w := newWorld(t)
 	w.play("init")
+	w.play("report n1 facts")
 	apply := func(cmd Command) *model.Error {
 		w.index++
 		return must(w.store.Apply(w.index, must(Encode(cmd, rootCaller, w.clock)))).Err

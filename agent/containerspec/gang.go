@@ -114,9 +114,9 @@ func sshPortOf(a *model.Assignment) string {
 
 // roceEnv returns the variables for a member with RoCE devices. Variables of the user override these variables.
 func roceEnv(r *Resources) map[string]string {
-	if !r.Network.RoCERange.IsValid() {
+	if r.Network.RoCERange == "" {
 		return nil
 	}
 	// A card has the addresses of its host and of all containers. NCCL 2.21 and newer choose an address by these variables.
-	return map[string]string{"NCCL_IB_ADDR_FAMILY": "AF_INET6", "NCCL_IB_ADDR_RANGE": r.Network.RoCERange.String()}
+	return map[string]string{"NCCL_IB_ADDR_FAMILY": "AF_INET6", "NCCL_IB_ADDR_RANGE": r.Network.RoCERange}
 }

@@ -56,10 +56,14 @@ func (n *Networks) sysPath(id string) string { return filepath.Join(n.runDir, "s
 // attachment converts a record to the data for the container.
 func (n *Networks) attachment(r record) runtime.Attachment {
 	dir := n.recordDir(r.Spec.ID)
-	return runtime.Attachment{
+	a := runtime.Attachment{
 		NetNS: n.nsPath(r.Spec.ID), SysFS: n.sysPath(r.Spec.ID), Address: r.Address.String(),
-		ResolvConf: filepath.Join(dir, "resolv.conf"), Hosts: filepath.Join(dir, "hosts"), RoCERange: roceRange(r.Spec),
+		ResolvConf: filepath.Join(dir, "resolv.conf"), Hosts: filepath.Join(dir, "hosts"),
 	}
+	if prefix := roceRange(r.Spec); prefix.IsValid() {
+		a.RoCERange = prefix.String()
+	}
+	return a
 }
 
 // knownIDs returns the ids of all attachments, including incomplete ones, in order.

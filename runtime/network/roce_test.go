@@ -28,7 +28,7 @@ func TestRoCEInterfaces(t *testing.T) {
 		}
 		members = append(members, a)
 	}
-	first, peer := members[0].NetNS, members[1].RoCERange.Addr().Next()
+	first, peer := members[0].NetNS, netip.MustParsePrefix(members[1].RoCERange).Addr().Next()
 	if got, want := visibleAddresses(t, members[1].NetNS), []string{members[1].Address}; !slices.Equal(got, want) {
 		t.Errorf("programs see the addresses %v, want %v", got, want)
 	}
