@@ -12,8 +12,10 @@ type Cluster struct {
 	ID          string `json:"id" cbor:"1,keyasint"`
 	Name        string `json:"name" cbor:"2,keyasint"`
 	Incarnation uint64 `json:"incarnation" cbor:"3,keyasint" doc:"increased by each restore and recovery"`
-	Version     uint64 `json:"cluster_version" cbor:"4,keyasint" doc:"feature version that all servers support"`
-	KillSwitch  bool   `json:"kill_switch" cbor:"5,keyasint" doc:"while the switch is on, no run starts in any workspace"`
+	// IncarnationSince is the time of the latest restore or recovery; zero: there was none.
+	IncarnationSince time.Time `json:"-" cbor:"390,keyasint,omitzero"`
+	Version          uint64    `json:"cluster_version" cbor:"4,keyasint" doc:"feature version that all servers support"`
+	KillSwitch       bool      `json:"kill_switch" cbor:"5,keyasint" doc:"while the switch is on, no run starts in any workspace"`
 	// Limits apply to all workspaces together.
 	Limits      LimitValues       `json:"limits" cbor:"12,keyasint,omitzero" doc:"of all workspaces together; an absent limit means unlimited"`
 	Defaults    WorkspaceDefaults `json:"new_workspace_defaults" cbor:"7,keyasint"`

@@ -160,7 +160,7 @@ func nextIncarnation(current, saved *model.Cluster) uint64 {
 // confirmed the new end.
 func (t restorer) beginIncarnation(number uint64) {
 	c := *t.cluster()
-	c.Incarnation, c.ModifyIndex = number, t.index
+	c.Incarnation, c.IncarnationSince, c.ModifyIndex = number, t.at, t.index
 	clusters.Put(t, &c)
 	for old := range nodes.Scan(t, "id") {
 		n := *old

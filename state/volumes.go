@@ -231,9 +231,9 @@ func (t volumeRules) discardUncreated(id string) {
 }
 
 // discardUnused deletes the new volume of an ended member whose gang has never started, so that the volume doesn't bind
-// the next run to the node. A gang that was placed before a restore may have started without the state knowing.
+// the next run to the node. A run from before a restore, even a pending run, may have started without the state knowing.
 func (t volumeRules) discardUnused(run *model.Run) {
-	if run.Epoch.Incarnation != t.cluster().Incarnation {
+	if c := t.cluster(); run.Epoch.Incarnation != c.Incarnation || !run.Times.Created.After(c.IncarnationSince) {
 		return
 	}
 	if v := volumes.Get(t, "id", run.Volume); run.GangWait != "" && !hasStarted(run) && run.ExitCode == nil && v != nil && v.ID == run.ID && !v.Detached {
