@@ -15,7 +15,8 @@ import (
 const pingTimeout = 15 * time.Second
 
 // stepAwaitGang handles a member of a gang whose container is created, and whose process must not start yet. The
-// guard has no deadline and the run has no turn meanwhile, so the wait uses up no time and delays no other run.
+// guard has no deadline and the run holds none of the startTurns meanwhile, so the wait uses up no run time and delays no
+// other run.
 func stepAwaitGang(in input) action {
 	p := &in.progress
 	switch reason, _ := in.gangReason(); {
@@ -31,7 +32,7 @@ func stepAwaitGang(in input) action {
 	return action{do: doNothing}
 }
 
-// gangReason returns what a waiting member reports. The cluster reads from the reason how far the member is.
+// gangReason returns what a waiting member reports. The reason tells the cluster which wait the member has finished.
 func (in *input) gangReason() (reason, message string) {
 	if in.progress.hasReachedGang {
 		return model.ReasonGangConnected, "it reaches all members of its gang, and waits until they reach each other"
@@ -59,7 +60,7 @@ func pingGang(ctx context.Context, w *worker) {
 
 func finishPing(w *worker, in input, unreachable []int, err error) {
 	switch {
-	case in.assignment.GangWait == "": // the gang has started, because of the report of an earlier daemon
+	case in.assignment.GangWait == "": // the gang has started: this node had reported the answers before a restart of berthd
 	case err != nil:
 		w.failOrRetry(in, "ping its gang", &failure{err: err, reason: hostcheck.ReasonNetworkFailed,
 			message: "node " + w.agent.cfg.Facts.Name + " can't ping the other members of its gang"})

@@ -170,7 +170,7 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 	return nil
 }
 
-// addInterfaces adds the interfaces to facts that have the gang address. After an error the earlier interfaces stay, so
+// addInterfaces sets the network interfaces in facts, from facts.GangAddress. After an error the earlier values stay, so
 // that the cluster doesn't repeat its warning about a faster interface.
 func (a *Agent) addInterfaces(facts *model.NodeFacts) {
 	if a.cfg.Interfaces == nil {

@@ -26,7 +26,7 @@ type Cluster struct {
 	// RaftGroup is the group that the latest `berthd recover` has created. Without a recovery the field is zero, and
 	// each server knows its group only from outside the replicated state.
 	RaftGroup RaftGroup `json:"-" cbor:"11,keyasint,omitzero"`
-	// VNICounter counts the VXLAN network identifiers that members of gangs have got or skipped. The counter isn't a
+	// VNICounter counts the VXLAN network identifiers that placements of gangs have assigned or skipped. The counter isn't a
 	// setting, so ModifyIndex doesn't follow the counter.
 	VNICounter uint64 `json:"-" cbor:"330,keyasint,omitempty"`
 }

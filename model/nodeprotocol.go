@@ -67,7 +67,7 @@ const (
 	ReasonWaitingForGang  = "waiting_for_gang"
 	ReasonGangConnected   = "gang_connected"
 	ReasonGangUnreachable = "gang_unreachable"
-	ReasonGangNotReady    = "gang_not_ready" // of a member that has kept the others waiting for GangStartTimeout
+	ReasonGangNotReady    = "gang_not_ready" // of a member that has kept its gang waiting for GangStartTimeout
 )
 
 // GangStartTimeout is how long the first ready member of a gang waits for the last.

@@ -185,7 +185,7 @@ func ValidateNodeName(field, name string) error {
 // until all changes of runs fit, because the cluster ignores the release of a device whose run hasn't ended.
 func DivideReport(all Report) (next, rest Report, isComplete bool) {
 	next = all
-	next.ProgramErrors, rest.ProgramErrors = cutChanges(all.ProgramErrors) // like Health, these don't wait for the runs
+	next.ProgramErrors, rest.ProgramErrors = cutChanges(all.ProgramErrors) // like Health, program errors don't wait for the runs
 	next.Health, rest.Health = cutChanges(all.Health)
 	n := countFittingRuns(all.Runs)
 	next.Runs, rest.Runs = all.Runs[:n:n], all.Runs[n:]

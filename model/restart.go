@@ -97,8 +97,8 @@ func (p RestartPolicy) WithDefault(kind RunKind) RestartPolicy {
 // GangFailoverAfter is the default failover time of a gang in seconds. The other members can't work without a lost member.
 const GangFailoverAfter = 120
 
-// MaxUncountedLosses is how many runs of a job in a row may be lost with their nodes without using up a restart. After
-// that, the program may be what makes the hosts fail.
+// MaxUncountedLosses is how many runs of a job in a row may be lost with their nodes without using up a restart. Further
+// losses count, because the program may be the cause of the failures of the hosts.
 const MaxUncountedLosses = 3
 
 // PoliciesOfNew returns the policies of the instance or gang that a request creates. A job with a failover time starts

@@ -132,7 +132,7 @@ func (r *round) gangShapes(members []*model.Run) (withOwner, shape gangShape) {
 }
 
 // placeMembers writes the places of all members to decisions. If a member doesn't fit, or the
-// gang exceeds a limit, it undoes all changes of hosts and returns the reason. Members with
+// gang exceeds a limit, placeMembers undoes all changes of hosts and returns the reason. Members with
 // volumes come first, so that the other members don't take their hosts.
 func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failure gangFailure) {
 	var saved []savedHost
@@ -171,7 +171,7 @@ func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failur
 	return failure
 }
 
-// memberRequests returns the requests of a gang's members, and their indexes in the order of the nodes with their volumes.
+// memberRequests returns the requests of a gang's members, and the members' indexes, grouped by the node of the volume.
 // Members that are bound to no node come last. With followsGang, members that may leave their volumes are bound to no node.
 func (r *round) memberRequests(members []*model.Run, followsGang bool) (requests []Request, order []int) {
 	requests, order = make([]Request, len(members)), make([]int, len(members))
@@ -402,7 +402,7 @@ func (r *round) slotsForMembers(members []*model.Run, startOn func(*host, *deman
 			}
 			sums = append(sums, newDemand(&request))
 		}
-		hosts := slices.DeleteFunc(r.slotsByHost(sums, startOn), func(onHost []gangSlot) bool { // sums lacks the members of earlier turns
+		hosts := slices.DeleteFunc(r.slotsByHost(sums, startOn), func(onHost []gangSlot) bool { // sums doesn't count the members that earlier iterations have put on a host
 			return slices.ContainsFunc(all, func(s gangSlot) bool { return s.host == onHost[0].host })
 		})
 		found := earliestSlots(hosts, sameNode)

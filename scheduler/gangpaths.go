@@ -51,7 +51,8 @@ func findConflict(r *round, nodes []string) *fit.GangConflict {
 	return fit.FindGangConflict(hosts, r.now)
 }
 
-// withoutHost calls try while a host takes no runs. A host without an address stands for all such hosts.
+// withoutHost calls try while a host takes no runs. If the host has no address, all hosts without an address are
+// excluded.
 func withoutHost(r *round, avoided *fit.GangHost, try func() bool) bool {
 	var excluded []int
 	for i := range r.hosts {

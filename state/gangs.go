@@ -88,7 +88,7 @@ func instanceOrGang(in memdb.Reader, id string) *model.Instance {
 	return instances.Get(in, "id", id)
 }
 
-// instanceOrGangByName returns the instance or the whole gang with a name, unless it is deleted; nil: there is none.
+// instanceOrGangByName returns the instance or the whole gang with a name; nil: the name is unused, or its holder is deleted.
 func instanceOrGangByName(in memdb.Reader, workspace, name string) *model.Instance {
 	if inst := instances.Get(in, "name", workspace, name); inst != nil {
 		return inst
@@ -99,7 +99,7 @@ func instanceOrGangByName(in memdb.Reader, workspace, name string) *model.Instan
 	return nil
 }
 
-// nameHolder returns the instance or the whole gang that keeps a name from other instances; nil: the name is free.
+// nameHolder returns the instance or the whole gang that has reserved a name; nil: the name is free.
 func nameHolder(in memdb.Reader, workspace, name string) *model.Instance {
 	if old := instanceOrGangByName(in, workspace, name); old != nil && (!old.IsGang() || old.ReservesName) {
 		return old
@@ -128,7 +128,7 @@ func findGang(in memdb.Reader, id string) *model.Instance {
 	return model.DescribeGang(members, instances.Get(in, "id", decidingRun(latest).Instance))
 }
 
-// decidingRun returns the run whose status is the status of a gang: the first ready run that waits for the others, or
+// decidingRun returns the run whose status is the status of a gang: the first ready run that waits for its gang, or
 // else the first run that hasn't started, or else the first run that hasn't ended, or else the run that has ended the gang.
 func decidingRun(latest []*model.Run) *model.Run {
 	if at := slices.IndexFunc(latest, func(r *model.Run) bool { return awaitsGang(r) && r.Reason == model.ReasonWaitingForGang }); at >= 0 {
@@ -143,8 +143,8 @@ func decidingRun(latest []*model.Run) *model.Run {
 	return announce.FindEndCause(latest)
 }
 
-// namedInstances returns the instances that aren't deleted, and for which the id in a command stands: one instance, or the
-// members of a gang. Each row is read when it is its turn, so the caller may change rows.
+// namedInstances returns the instances that the id in a command names: one instance, or the members of a gang. Deleted
+// instances are skipped. Each row is read just before it is yielded, so the caller may change rows during the loop.
 func namedInstances(in memdb.Reader, id string) iter.Seq[*model.Instance] {
 	ids := []string{id}
 	if group, isGang := model.GroupOf(id); isGang {
@@ -161,8 +161,8 @@ func namedInstances(in memdb.Reader, id string) iter.Seq[*model.Instance] {
 	}
 }
 
-// FirstMember returns the member that stands for a whole gang where only one container can: member 0, or the next
-// member if member 0 is deleted. Any other instance, and nil, is returned as it is.
+// FirstMember returns the member of a whole gang that gets requests about one container: member 0, or the next
+// member if member 0 is deleted. Any other instance, and nil, is returned unchanged.
 func FirstMember(in memdb.Reader, inst *model.Instance) *model.Instance {
 	if inst == nil || !inst.IsGang() {
 		return inst
@@ -191,8 +191,8 @@ func (t placer) placeGang(members []Placement, connects bool) {
 	}
 }
 
-// checkGangPaths returns why the suggested nodes can't exchange the packets of a gang; empty: nothing is known against
-// the nodes.
+// checkGangPaths returns why the suggested nodes can't exchange the packets of a gang; empty: no conflict between the
+// nodes is known.
 func (t placer) checkGangPaths(members []Placement) (reason, message string) {
 	var hosts []fit.GangHost
 	for i := range members {
@@ -257,7 +257,7 @@ func (t placer) takeVNIs(count int) (vnis []uint32) {
 }
 
 // vnisPerIncarnation is how many VNIs each new incarnation skips. After a loss of log entries the incarnation rises by
-// incarnationGap, so a million VNIs stay unused for the unknown gangs, which may still run in quarantine.
+// incarnationGap, so a million VNIs are skipped: the gangs of the lost entries may still run in quarantine.
 const vnisPerIncarnation = 1024
 
 // placeFunc places a run, or returns why the run can't be placed.
@@ -329,7 +329,7 @@ func (t *entryTx) withSavepoint(do func() (reason, message string)) (reason, mes
 // report ends the wait (Run.GangWait) of all members. A wait never begins again, so a member that starts late after a
 // crash or a change of the leader doesn't wait for members that are running.
 
-// readiness is how far a member is on the way to its start.
+// readiness is the stage that a member of a gang has reached before its start.
 type readiness int
 
 const (
@@ -339,7 +339,7 @@ const (
 	memberStarted
 )
 
-// readinessOf returns the readiness of a member's run, which is nil if the history has dropped the run.
+// readinessOf returns the readiness of a member's run. run is nil if the run was deleted from the history.
 func readinessOf(in memdb.Reader, run *model.Run) readiness {
 	if run == nil || !run.Phase.CanBecome(model.PhaseStarting) {
 		return memberStarted
@@ -359,7 +359,7 @@ func awaitsGang(run *model.Run) bool {
 	return run.GangWait != "" && run.Phase.IsActive() && !endsGang(run)
 }
 
-// MissingMembers returns the runs for which a ready member of a gang waits, by rank; nil: the run doesn't wait for others.
+// MissingMembers returns the runs for which a ready member of a gang waits, by rank; nil: the run waits for no member.
 func MissingMembers(in memdb.Reader, run *model.Run) (missing []*model.Run) {
 	if !awaitsGang(run) || readinessOf(in, run) == memberUnprepared {
 		return nil
@@ -367,7 +367,7 @@ func MissingMembers(in memdb.Reader, run *model.Run) (missing []*model.Run) {
 	return unreadyMembers(in, run)
 }
 
-// unreadyMembers returns the members that haven't done what the gang of a run waits for.
+// unreadyMembers returns the members of a run's gang that haven't reached the readiness that Run.GangWait requires.
 func unreadyMembers(in memdb.Reader, run *model.Run) (unready []*model.Run) {
 	wanted := memberCreated
 	if run.GangWait == model.GangAwaitsPings {
@@ -428,8 +428,8 @@ func (t runRules) setGangWait(run *model.Run, wait model.GangWait, deadline time
 	}
 }
 
-// failUnreadyMembers ends the members that have kept a gang waiting until its deadline, and so the gang. No confirmation
-// of the nodes is needed, because no process has started.
+// failUnreadyMembers ends the members that have kept a gang waiting until its deadline, which also ends the gang. No
+// confirmation of the nodes is needed, because no process has started.
 func (t runRules) failUnreadyMembers(run *model.Run) {
 	t.setGangWait(run, run.GangWait, time.Time{})
 	for _, m := range unreadyMembers(t, run) {

@@ -194,7 +194,7 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	t.books().Charge(run.ID, lived, unused)
 	n := *run
 	switch {
-	case run.Phase == r.Phase && late && awaitsGang(run): // with an earlier reason, the gang would wait for a ready member
+	case run.Phase == r.Phase && late && awaitsGang(run): // an outdated reason would make the gang wait for a ready member
 	case run.Phase == r.Phase:
 		if run.Reason != r.Reason || run.Message != r.Message {
 			n.Reason, n.Message = r.Reason, r.Message

@@ -431,8 +431,8 @@ func (t runRules) sweepFailures() bool {
 	return true
 }
 
-// noteFailedPaths keeps gangs off the pairs of nodes whose members couldn't reach each other. A node can only affect
-// pairs to which the node belongs.
+// noteFailedPaths keeps gangs off the pairs of nodes whose members couldn't reach each other. A report only affects
+// pairs that include the reporting node.
 func (t runRules) noteFailedPaths(run *model.Run, r *model.RunReport) {
 	if r.Reason != model.ReasonGangUnreachable || run.GangWait != model.GangAwaitsPings || !hasStayedUp(t, run.Node, run.Times.Assigned) {
 		return

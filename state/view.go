@@ -122,8 +122,8 @@ func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
 		func(r *model.Run) bool { return r.Workspace == workspaceID })
 }
 
-// InstanceRuns returns all runs of an instance or a whole gang, the oldest first. It follows the links in Run.Replaces, so the table
-// runs needs no index by instance.
+// InstanceRuns returns all runs of an instance or a whole gang, the oldest first. InstanceRuns follows the links in
+// Run.Replaces, so the table runs needs no index by instance.
 func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 	var all []*model.Run
 	if _, _, isMember := model.SplitMemberRef(id); isMember {

@@ -30,7 +30,7 @@ func needsVolume(run *model.Run) bool {
 	return run.Spec.VolumePath != "" && run.Resources.StorageMiB > 0
 }
 
-// VolumeOf returns the volume that binds a run to a node. It returns nil if there is none, or
+// VolumeOf returns the volume that binds a run to a node. The result is nil if the run has no volume, or
 // if the run leaves the volume behind.
 func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
 	if whyVolumeIsLeft(in, run) != "" {
@@ -39,7 +39,7 @@ func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
 	return instanceVolume(in, run)
 }
 
-// instanceVolume returns the present volume of a run's instance. It returns nil if there is none, or
+// instanceVolume returns the present volume of a run's instance. The result is nil if the instance has no volume, or
 // if the run doesn't use a volume.
 func instanceVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	inst := instances.Get(in, "id", run.Instance)
@@ -60,7 +60,7 @@ func VolumeBlocker(in memdb.Reader, run *model.Run) (reason, message string) {
 	return blockerOf(in, VolumeOf(in, run), run)
 }
 
-// blockerOf returns why a run can't use a volume now; empty: it can, or the volume is nil.
+// blockerOf returns why a run can't use a volume now; empty: the volume is usable or nil.
 func blockerOf(in memdb.Reader, v *model.Volume, run *model.Run) (reason, message string) {
 	if v == nil {
 		return "", ""
@@ -294,7 +294,7 @@ func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 	return fmt.Sprintf("is kept until %s (storage policy %s)", v.PurgeAt.Format(model.TimeLayout), v.Policy)
 }
 
-// detachForEmptyVolume detaches the volume of an instance, so that the next run gets a new one.
+// detachForEmptyVolume detaches the volume of an instance, so that the next run gets a new volume.
 func (t volumeRules) detachForEmptyVolume(inst *model.Instance) (*model.Instance, error) {
 	if run := t.latestRun(inst); run != nil && run.Phase.IsActive() {
 		return nil, model.Errorf(model.CodeConflict, "instance %s has a run that uses its volume: stop the instance first", inst.Name)

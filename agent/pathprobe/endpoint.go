@@ -27,14 +27,14 @@ const (
 	ipUDPHeaderBytes = 28
 	probeTries       = 40
 	probeInterval    = 250 * time.Millisecond
-	roundTrips       = 9    // of which the median counts
-	maxEchoes        = 1000 // of one test
+	roundTrips       = 9    // number of small probes; the median time is reported
+	maxEchoes        = 1000 // limit for the echoes that an endpoint sends in one test
 )
 
 // header has the kind of the packet and a random number.
 type header [17]byte
 
-// Limits of the step send.
+// Limits of model.PathStepSend.
 const (
 	streams        = 4 // one connection doesn't fill a fast link
 	maxStreamBytes = 2 << 30
@@ -169,7 +169,7 @@ func (e *endpoint) exchange(ctx context.Context, payloadBytes int) (roundTrip ti
 	defer ticker.Stop()
 	for range e.tries {
 		sentAt := time.Now()
-		_, _ = e.udp.Write(packet) // counts as a lost packet
+		_, _ = e.udp.Write(packet) // an error counts as a lost packet
 		for isWaiting := true; isWaiting; {
 			select {
 			case echo := <-e.echoes:

@@ -1,5 +1,5 @@
 // Package pathprobe is one end of a test of the path between two hosts (berth node verify --with). Each host attaches a
-// network without a container, and both networks form a gang. So the packets of the test take the same way as the
+// network without a container, and both networks form a gang. So the packets of the test take the same route as the
 // packets of a training, and firewalls need no other port. Package api/pathverify leads both ends through the steps.
 package pathprobe
 
@@ -26,7 +26,7 @@ const (
 	// testPort is the UDP and TCP port inside of the attachment.
 	testPort = 5201
 
-	lifetime      = 3 * time.Minute // of a test that nobody closes, because its server has failed
+	lifetime      = 3 * time.Minute // a test ends by itself after this time, in case its server has failed
 	detachTimeout = 30 * time.Second
 	lockInterval  = 50 * time.Millisecond
 )
@@ -34,7 +34,7 @@ const (
 // Host has what a test needs from this host in addition to runtime.Networks.
 type Host struct {
 	GangPort int // UDP port of gangs
-	// InNetNS runs do in the network namespace at a path. Sockets that do opens stay in that namespace.
+	// InNetNS calls a function in the network namespace at a path. Sockets that the function opens stay in the namespace.
 	InNetNS func(path string, do func() error) error
 	// Route returns the interface by which packets from an address of this host leave for another host.
 	Route func(from, to netip.Addr) (model.NetworkInterface, error)

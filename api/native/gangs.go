@@ -10,7 +10,7 @@ import (
 	"berth/state"
 )
 
-// presentGang describes a whole gang by its members, each as present shows the member. A member with a problem that
+// presentGang describes a whole gang from the results of present for its members. A member with a problem that
 // isn't in the state, such as an unreachable node, decides the status of the gang.
 func presentGang(v *api.View, gang *model.Instance, present func(*api.View, *model.Instance) *model.Instance) *model.Instance {
 	var members []*model.Instance

@@ -260,7 +260,7 @@ func askPullProgress(v *api.View, node, run string) (p oci.PullProgress, isPulli
 // maxNamedMembers is how many missing members of a gang a message names.
 const maxNamedMembers = 3
 
-// addMissingMembers replaces the message of a ready member of a gang by one that says for which members it waits.
+// addMissingMembers replaces the message of a ready member of a gang by a message that names the missing members.
 func addMissingMembers(v *api.View, inst *model.Instance) {
 	run := v.Run(inst.Run)
 	if run == nil {
@@ -287,7 +287,7 @@ func addMissingMembers(v *api.View, inst *model.Instance) {
 	}
 }
 
-// isPinging reports whether a member for which its gang waits has been ready, and still is.
+// isPinging reports whether a missing member of a gang is ready itself, so that only its pings are outstanding.
 func isPinging(v *api.View, member *model.Run) bool {
 	return len(state.MissingMembers(v.View, member)) > 0
 }

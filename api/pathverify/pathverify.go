@@ -21,7 +21,7 @@ const (
 	minPacketBytes = 576
 )
 
-// end is a node in a test, with its answers.
+// end is one of the two nodes of a test, with its answers.
 type end struct {
 	node    *model.Node
 	agent   model.NodeService

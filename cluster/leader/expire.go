@@ -76,7 +76,7 @@ func (m *leaseManager) expireLeases(ctx context.Context, now time.Duration) (nex
 	cmd := &state.ExpireLeases{Term: m.term}
 	for node := range view.Nodes() {
 		if node.Reachable {
-			if m.grants[node.ID] == nil { // the wait begins with the term: the node may have failed together with the last leader
+			if m.grants[node.ID] == nil { // count from the start of the term: the node may have failed together with the last leader
 				m.observeGrants(view, node.ID, now)
 			}
 			continue

@@ -25,9 +25,9 @@ type Cluster interface {
 const (
 	// readTimeout limits the read of one chunk from one server: the connection to a host without power stays open.
 	readTimeout = 30 * time.Second
-	// agentInterval is how often a copy looks whether the server has an agent.
+	// agentInterval is how often a waiting copy checks whether the server has an agent.
 	agentInterval = 10 * time.Second
-	// passPause is the time after a pass in which changes of instances start no further pass.
+	// passPause is the shortest time between two scans of the needed uploads.
 	passPause = 200 * time.Millisecond
 )
 

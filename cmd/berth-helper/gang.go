@@ -64,7 +64,7 @@ func runGang(g gangStart) int {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 	defer stop()
 	members := findMembers("/", strings.Fields(os.Getenv(hostsVariable)))
-	// The next steps change files of the image. Most commands need none of these files, so an error ends nothing.
+	// The next steps change files of the image. Most commands need none of these files, so an error is only printed.
 	if err := configureSSHClient("/", members, g.port, os.Getenv(gangSecretVariable)); err != nil {
 		fmt.Fprintln(os.Stderr, "berth: ssh to the other members of the gang won't work:", err)
 	}
@@ -86,7 +86,8 @@ func runGang(g gangStart) int {
 }
 
 // execCommand replaces this process by a command, and returns only after an error. Only `berth-helper init`
-// inherits the capabilities of this process: other roles, such as sh, would pass them on to the programs of the user.
+// inherits the capabilities of this process: other subcommands, such as sh, would pass the capabilities on to the
+// programs of the user.
 func execCommand(command []string) int {
 	goruntime.LockOSThread() // capabilities are per thread
 	var err error

@@ -17,7 +17,7 @@ import (
 	"berth/runtime"
 )
 
-// errOwnedByRoot is the error for a writable share (a host directory that several containers use) of root.
+// errOwnedByRoot is the error for a writable share (a host directory that several containers use) that belongs to root.
 var errOwnedByRoot = errors.New("its directory belongs to root, and containers never write as root of the host: give it to a user without other rights (chown USER:GROUP)")
 
 // CheckShare implements runtime.Sharer.

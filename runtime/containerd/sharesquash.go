@@ -13,7 +13,7 @@ import (
 
 // A file system that can't map owners, such as NFS, is writable for containers if the file server squashes all users:
 // the server then treats every user of this host as one user, who must be the owner of the share. A client can't read
-// the options of an export, so berthd tries what the server does.
+// the options of an export, so berthd tests how the server behaves.
 
 // probePrefix begins the name of the directory that probeSquash creates in a share.
 const probePrefix = ".berth-probe-"

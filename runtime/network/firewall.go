@@ -68,7 +68,7 @@ type senders struct {
 	Hosts []netip.Addr
 }
 
-// gangSenders returns the senders of each member whose gang has other hosts, in the order of the ids.
+// gangSenders returns the senders for each member whose gang has other hosts, sorted by the id of the attachment.
 func gangSenders(records map[string]record) (all []senders) {
 	for _, id := range slices.Sorted(maps.Keys(records)) {
 		if gang := records[id].Spec.Gang; gang != nil && len(remoteHosts(gang)) > 0 {

@@ -153,7 +153,7 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 	}
 	for _, other := range n.localMembers(r, records) {
 		if !hasAddress(n.nsPath(other.Spec.ID), other.visibleAddress()) {
-			continue // an incomplete member connects itself later
+			continue // the pair is created when the other member's network is completed
 		}
 		if err := n.connectMembers(r, other, mtu); err != nil {
 			return fmt.Errorf("connect to %s on this host: %w", other.Spec.ID, err)
@@ -260,7 +260,7 @@ func (n *Networks) localMembers(r record, records map[string]record) (members []
 // memberLinkName returns the name of the interface that leads to a member on the same host.
 func memberLinkName(to record) string { return "member" + strconv.Itoa(to.Spec.Gang.Rank) }
 
-// connectMembers connects two members on this host by a veth pair without addresses. VXLAN can't connect them: within
+// connectMembers connects two members on this host by a veth pair without addresses. VXLAN can't be used: within
 // a host, the kernel hands a packet over with the route of the sender, and the receiver drops the packet.
 func (n *Networks) connectMembers(a, b record, mtu int) error {
 	pathA, pathB := n.nsPath(a.Spec.ID), n.nsPath(b.Spec.ID)
@@ -275,7 +275,7 @@ func (n *Networks) connectMembers(a, b record, mtu int) error {
 		veth := netlink.NewVeth(attrs)
 		veth.PeerName, veth.PeerHardwareAddr, veth.PeerMTU = memberLinkName(a), macOf(b.visibleAddress()), uint32(mtu) // #nosec G115 -- at most 65535
 		veth.PeerNamespace = netlink.NsFd(int(nsB.Fd()))
-		// An end that exists leads to an earlier namespace of the other member.
+		// An existing end of the pair is stale: its peer is in an earlier namespace of the other member.
 		if err := inNetNS(pathB, func() error { return removeLink(veth.PeerName) }); err != nil {
 			return err
 		}
@@ -301,7 +301,7 @@ func routeToMember(from, to record) error {
 	)
 }
 
-// hasLinks reports whether a namespace has the interfaces, and whether they are up.
+// hasLinks reports whether all named interfaces exist in a namespace and are up.
 func hasLinks(nsPath string, names ...string) bool {
 	return inNetNS(nsPath, func() error {
 		for _, name := range names {

@@ -53,7 +53,7 @@ func (n *Networks) reconnect(ctx context.Context, bridge netlink.Link, records m
 	for _, link := range links {
 		isConnected[link.Attrs().Name] = isPluggedIn(link, bridge) && hasGate(link)
 	}
-	var errs []error // a network that can't be repaired doesn't keep the others from their repair
+	var errs []error // an error in one network doesn't stop the repair of the other networks
 	for id, r := range records {
 		isIntact := isConnected[n.linkName(id)] && (r.Spec.Gang == nil || n.isGangConnected(bridge, r, records))
 		if isIntact || !isNetNS(n.nsPath(id)) || !n.isUsable(r.Address) {

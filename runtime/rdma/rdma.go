@@ -16,7 +16,7 @@ import (
 	"berth/runtime"
 )
 
-// nodeDir has the device nodes. Containers never get umadN and issmN from there, which manage the whole fabric.
+// nodeDir has the device nodes. Containers never get the nodes umadN and issmN, which manage the whole fabric.
 const nodeDir = "/dev/infiniband"
 
 // Host reads the devices of a host.
@@ -91,8 +91,8 @@ func (h Host) activeDevices() (devices []device) {
 	return devices
 }
 
-// node returns a device node. A container in a user namespace gets the node of the host with its mode, and is neither its
-// owner nor in its group.
+// node returns a device node. A container in a user namespace gets the host's device node with an unchanged mode, and is
+// neither the owner nor in the group. So all users must be able to read and write the node.
 func (h Host) node(name string) (gpu.DeviceNode, error) {
 	path := filepath.Join(nodeDir, name)
 	var stat unix.Stat_t

@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-// GangHost is a node as the network of a gang sees the node.
+// GangHost has the properties of a node that decide whether the node can exchange the packets of gangs.
 type GangHost struct {
 	ID, Name, Address string
 	FailedPaths       []model.FailedPath

@@ -34,7 +34,7 @@ type Registry struct {
 	store   http.Handler
 	sent    atomic.Int64
 	rate    int64        // bytes per second; 0: no limit
-	line    sync.Mutex   // locked while the line sends
+	line    sync.Mutex   // held while data is sent at the limited rate
 	hold    sync.RWMutex // locked while blobs are held back
 }
 

@@ -78,9 +78,10 @@ cd /srv/export; echo $(find squashed plain -mindepth 1 | sort) end`
 	return h.expect(ctx, "weights\nmore\n4242:4242\nsquashed/run squashed/run/last squashed/verbs.tar end", "%s", script)
 }
 
-// wireSoftRoCE is a script that does what a real card does by itself. Soft RoCE of Linux 6.1 sends and receives only in
-// the network namespace of the host, and accepts only packets that arrive on the card for an address of the card. The
-// driver looks for a route through the host's interface with the index of rdma0, which is the card.
+// wireSoftRoCE is a script that redirects the packets of soft RoCE, which real cards don't need.
+// Soft RoCE of Linux 6.1 sends and receives only in the network namespace of the host, and accepts only packets that
+// arrive on the card for an address of the card. The driver looks for a route through the host's interface with the
+// index of rdma0, which is the card.
 const wireSoftRoCE = findCard + `cd /sys/class/infiniband/rxe0/ports/1
 for file in $(grep -slx rdma0 gid_attrs/ndevs/*); do ip addr add $(cat gids/${file##*/})/128 dev $card nodad; done
 tc qdisc add dev lo clsact

@@ -24,7 +24,7 @@ type jobOutput struct {
 	firstAttempt int
 	firstRange   client.LogOptions
 
-	attempt   int                           // whose output is being shown; 0: none yet
+	attempt   int                           // the attempt whose output is being shown; 0: none yet
 	seen      map[string]context.CancelFunc // by run id; the function stops following the run
 	followers sync.WaitGroup
 	lines     *output.RankedLines // nil: the job is no gang
@@ -167,7 +167,7 @@ func noGangOutputError(gang *model.Instance, attempt int, isLive bool) error {
 
 // followGang writes the output of a gang from its latest attempt on, until the gang has ended in any way.
 func followGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance, o client.LogOptions) error {
-	if _, err := cl.InstanceAccess(ctx, gang.ID); model.CodeOf(err) == model.CodeDenied { // instead of a note for each member, after the wait
+	if _, err := cl.InstanceAccess(ctx, gang.ID); model.CodeOf(err) == model.CodeDenied { // refuse now, not once for each member after the wait
 		return err
 	}
 	out := newJobOutput(a, cl, gang, true)
