@@ -1,6 +1,7 @@
 package model
 
 import (
+	"net/netip"
 	"slices"
 	"time"
 
@@ -88,6 +89,12 @@ type AssignedGang struct {
 // GangSecretKey is the key in Assignment.Secrets of the secret that the members of a gang share. No variable has a name
 // with a blank.
 const GangSecretKey = "gang ssh" // #nosec G101 -- a name
+
+// ParseGangAddress parses NodeFacts.GangAddress. ok is false unless other hosts can send the packets of gangs to the address.
+func ParseGangAddress(text string) (address netip.Addr, ok bool) {
+	address, err := netip.ParseAddr(text)
+	return address, err == nil && address.Is4() && address.IsGlobalUnicast()
+}
 
 // AssignedMember says where a member of a gang runs.
 type AssignedMember struct {

@@ -64,7 +64,8 @@ func gangAddresses(nodes [2]*model.Node) (hosts [2]netip.Addr, err error) {
 		if !n.Reachable {
 			return hosts, model.Errorf(model.CodeUnavailable, "node %s is unreachable: is the host on, and does berthd run there?", n.Name)
 		}
-		if hosts[rank], err = netip.ParseAddr(n.Facts.GangAddress); err != nil || !hosts[rank].IsGlobalUnicast() {
+		var ok bool
+		if hosts[rank], ok = model.ParseGangAddress(n.Facts.GangAddress); !ok {
 			return hosts, model.Errorf(model.CodeConflict,
 				"node %s has no gang address that other hosts can reach (it reports %q): set gang_address in [network] of berthd.toml there", n.Name, n.Facts.GangAddress)
 		}

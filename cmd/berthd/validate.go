@@ -134,7 +134,7 @@ func (c *Config) validateNetwork() error {
 	if _, err := netip.ParseAddr(c.Network.PublishAddress); err != nil && c.Network.PublishAddress != "" {
 		return fmt.Errorf("config: network.publish_address %q: want an address of this host, such as 127.0.0.1", c.Network.PublishAddress)
 	}
-	if a, err := netip.ParseAddr(c.Network.GangAddress); c.Network.GangAddress != "" && (err != nil || !a.Is4() || !a.IsGlobalUnicast()) {
+	if _, ok := model.ParseGangAddress(c.Network.GangAddress); !ok && c.Network.GangAddress != "" {
 		return fmt.Errorf("config: network.gang_address %q: want an IPv4 address at which other hosts reach this host, such as 10.0.0.5", c.Network.GangAddress)
 	}
 	// Linux gives the ports from 32768 on to the connections of all programs.

@@ -2,7 +2,6 @@ package fit
 
 import (
 	"fmt"
-	"net/netip"
 	"time"
 
 	"berth/model"
@@ -21,8 +20,8 @@ func GangHostOf(n *model.Node) GangHost {
 
 // HasAddress reports whether other nodes can send the packets of gangs to the host.
 func (h *GangHost) HasAddress() bool {
-	a, err := netip.ParseAddr(h.Address)
-	return err == nil && a.Is4() && a.IsGlobalUnicast()
+	_, ok := model.ParseGangAddress(h.Address)
+	return ok
 }
 
 // failedUntil returns the end of the host's entry about the path to a peer; zero: there is no valid entry.
