@@ -127,7 +127,8 @@ func (tr *faultTest) awaitWaitingGang(name, pattern string) {
 			if err != nil {
 				return err
 			}
-			if inst.Cost != 0 || !inst.LatestRun.Phase.CanBecome(model.PhaseStarting) {
+			// A run that has stopped before its start is replaced when the other member has stopped too.
+			if run := inst.LatestRun; inst.Cost != 0 || !run.Times.Starting.IsZero() || !run.Times.Running.IsZero() {
 				tr.Fatalf("%s is %s (%s), and has cost %d micro-USD", member, inst.LatestRun.Phase, inst.Message, inst.Cost)
 			}
 			said = append(said, inst.Reason+": "+inst.Message)
