@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"time"
 )
@@ -240,10 +242,17 @@ const askGuard = `ask() { printf '%s\n' "$1" | curl -sN -m 2 --unix-socket /run/
 
 // upgrade installs a package with the same files and a higher version.
 func upgrade(ctx context.Context, h *hostTest) error {
-	const next = `cd /root; rm -rf next; dpkg-deb -R berth.deb next
-sed -i 's/^Version: .*/Version: 9999.0/' next/DEBIAN/control
-dpkg-deb -Zgzip -z1 --build next next.deb >/dev/null
-pids() { systemctl show -p MainPID --value berthd berth-containerd berth-guard | grep . ; }
+	// This machine builds the package, because the emulated machine would need minutes.
+	const repack = `dpkg-deb -R "$1" "$2/next"
+sed -i 's/^Version: .*/Version: 9999.0/' "$2/next/DEBIAN/control"
+dpkg-deb -Zgzip -z1 --build "$2/next" "$2/next.deb"`
+	if out, err := exec.CommandContext(ctx, "sh", "-ec", repack, "sh", h.deb, h.dir).CombinedOutput(); err != nil {
+		return fmt.Errorf("build the next package: %w: %s", err, out)
+	}
+	if err := h.upload(ctx, filepath.Join(h.dir, "next.deb"), "/root/next.deb"); err != nil {
+		return err
+	}
+	const next = `pids() { systemctl show -p MainPID --value berthd berth-containerd berth-guard | grep . ; }
 old=$(pids)
 DEBIAN_FRONTEND=noninteractive apt-get install -y /root/next.deb
 for pid in $old; do ! pids | grep -qx $pid || exit; done
