@@ -128,7 +128,7 @@ func (tr *faultTest) awaitWaitingGang(name, pattern string) {
 				return err
 			}
 			// A run that has stopped before its start is replaced when the other member has stopped too.
-			if run := inst.LatestRun; inst.Cost != 0 || !run.Times.Starting.IsZero() || !run.Times.Running.IsZero() {
+			if times := tr.latestRun(member).Times; inst.Cost != 0 || !times.Starting.IsZero() || !times.Running.IsZero() {
 				tr.Fatalf("%s is %s (%s), and has cost %d micro-USD", member, inst.LatestRun.Phase, inst.Message, inst.Cost)
 			}
 			said = append(said, inst.Reason+": "+inst.Message)
