@@ -68,7 +68,7 @@ func withoutHost(r *round, avoided *fit.GangHost, try func() bool) bool {
 	return try()
 }
 
-// placeConnected is placeMembers on hosts that reach each other.
+// placeConnected is placeMembers on hosts with working network paths between all pairs.
 func placeConnected(r *round, members []*model.Run, decisions []Decision) (failure gangFailure) {
 	conflict := searchConnected(r, func() (nodes []string, isFound bool) {
 		failure = r.placeMembers(members, decisions)
@@ -85,7 +85,7 @@ func placeConnected(r *round, members []*model.Run, decisions []Decision) (failu
 	return failure
 }
 
-// connectedSlots is slotsForMembers on hosts that reach each other.
+// connectedSlots is slotsForMembers on hosts with working network paths between all pairs.
 func connectedSlots(r *round, members []*model.Run, startOn func(*host, *demand) *earliestStart) (slots []gangSlot) {
 	conflict := searchConnected(r, func() (nodes []string, isFound bool) {
 		slots = r.slotsForMembers(members, startOn)
@@ -100,7 +100,7 @@ func connectedSlots(r *round, members []*model.Run, startOn func(*host, *demand)
 	return slots
 }
 
-// planConnectedReclaim is planReclaim on hosts that reach each other.
+// planConnectedReclaim is planReclaim on hosts with working network paths between all pairs.
 func planConnectedReclaim(r *round, members []Request) (plans []*reclaimPlan) {
 	conflict := searchConnected(r, func() (nodes []string, isFound bool) {
 		plans = r.planReclaim(members)

@@ -108,7 +108,7 @@ func TestGangNetwork(t *testing.T) {
 	}
 }
 
-// TestGangWithRDMA checks that the explanation names RDMA, and that a node doesn't show which workspaces it trusts.
+// TestGangWithRDMA checks that the explanation names RDMA, and that a node hides the list of trusted workspaces.
 func TestGangWithRDMA(t *testing.T) {
 	r := newRig(t)
 	facts := r.View().Node(nodeID).Facts

@@ -140,7 +140,7 @@ func (l *gangLab) readVNI(member labJob) (vni uint32) {
 	return vni
 }
 
-// TestGangNetwork checks that the members of a gang reach each other, and that nobody else reaches them.
+// TestGangNetwork checks that the members of a gang can connect to their peers, and that outsiders reach no member.
 func TestGangNetwork(t *testing.T) {
 	t.Parallel()
 	daemon.SkipIfMissing(t)

@@ -41,7 +41,7 @@ type Daemon struct {
 	// DNSProblem says why containers can't resolve names; empty: they can.
 	DNSProblem string
 	Shares     []model.Share // directories that the node shares with containers
-	// GangNetworkProblem says which interface is faster than the interface that gangs use; empty: none.
+	// GangNetworkProblem names a faster interface than the interface of gangs; empty: no interface is faster.
 	GangNetworkProblem string
 }
 

@@ -24,7 +24,7 @@ torchrun and accelerate find the other members without flags, and ssh NAME-1 wor
 each member. With --launcher, only NAME-0 runs the command, such as mpirun or deepspeed;
 the other members serve SSH, and end with NAME-0.`
 
-// wholeJob returns the whole gang for one of its members, and any other instance as it is.
+// wholeJob returns the whole gang for a member of a gang. An instance without a gang is returned unchanged.
 func wholeJob(ctx context.Context, cl *client.Client, inst *model.Instance) (*model.Instance, error) {
 	if inst.Group == "" || inst.IsGang() {
 		return inst, nil
