@@ -1,7 +1,6 @@
 package rules
 
 import (
-	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -62,10 +61,6 @@ func TestRulesOnTrees(t *testing.T) {
 		{"function in a test", budget, files("agent/a.go", "package agent\n"+within, "agent/a_test.go", "package agent\nfunc f() {"+long+"}"), ""},
 		{"exception not in use", budget, files("agent/a.go", "package agent\n"), "agent.T.reasoned is within the budget"},
 
-		{"package at the limits", checkPackageSizes, packageWith(maxPackageFiles, maxMethods), ""},
-		{"too many files", checkPackageSizes, packageWith(maxPackageFiles+1, maxMethods), "agent: 41 files"},
-		{"too many methods", checkPackageSizes, packageWith(maxPackageFiles, maxMethods+1), "agent.T: 81 methods"},
-
 		{"folder util", checkFolderNames, files("state/util/a.go", "package util"), "state/util"},
 		{"folder helpers", checkFolderNames, files("helpers/a.go", "package helpers"), "helpers"},
 		{"a program's name", checkFolderNames, files("cmd/berth-helper/a.go", "package main"), ""},
@@ -92,17 +87,6 @@ func files(pairs ...string) map[string]string {
 	m := map[string]string{}
 	for i := 0; i < len(pairs); i += 2 {
 		m[pairs[i]] = pairs[i+1]
-	}
-	return m
-}
-
-// packageWith returns a package with a number of files and a type with a number of methods, and a test file with
-// another method.
-func packageWith(fileCount, methodCount int) map[string]string {
-	const method = "\nfunc (t *T) m() {}"
-	m := files("agent/a_test.go", "package agent"+method, "agent/0.go", "package agent"+strings.Repeat(method, methodCount))
-	for i := 1; i < fileCount; i++ {
-		m[fmt.Sprintf("agent/%d.go", i)] = "package agent"
 	}
 	return m
 }

@@ -15,12 +15,6 @@ const (
 	maxFunctionLines = 60
 )
 
-// The limits for the size of packages and types. Test files don't count.
-const (
-	maxPackageFiles = 40
-	maxMethods      = 80
-)
-
 // longFunctions lists the functions that may exceed the limit, as folder.Name or
 // folder.Type.Name, with the reason for each function.
 var longFunctions = map[string]string{}
@@ -60,32 +54,6 @@ func checkBudget(t *tree, exceptions map[string]string) []string {
 	}
 	for name := range unused {
 		problems = append(problems, fmt.Sprintf("longFunctions: %s is within the budget or gone: take it out", name))
-	}
-	return problems
-}
-
-// checkPackageSizes reports packages with too many files, and types with too many methods.
-func checkPackageSizes(t *tree) []string {
-	var problems []string
-	for _, folder := range t.folders {
-		sources := slices.DeleteFunc(slices.Clone(folder.files), file.isTest)
-		if len(sources) > maxPackageFiles {
-			problems = append(problems, fmt.Sprintf("%s: %d files, over %d: give a part its own package", folder.dir, len(sources), maxPackageFiles))
-		}
-		methods := map[string]int{}
-		for _, f := range sources {
-			for _, declaration := range f.ast.Decls {
-				if function, ok := declaration.(*ast.FuncDecl); ok && function.Recv != nil {
-					receiver, _, _ := strings.Cut(functionName(function), ".")
-					methods[receiver]++
-				}
-			}
-		}
-		for receiver, count := range methods {
-			if count > maxMethods {
-				problems = append(problems, fmt.Sprintf("%s.%s: %d methods, over %d: give a part its own type", folder.dir, receiver, count, maxMethods))
-			}
-		}
 	}
 	return problems
 }

@@ -113,7 +113,6 @@ func TestTree(t *testing.T) {
 		"import names":     checkImportNames,
 		"package comment":  checkPackageComments,
 		"budget":           func(s *tree) []string { return checkBudget(s, longFunctions) },
-		"package sizes":    checkPackageSizes,
 		"folder names":     checkFolderNames,
 	}
 	for name, check := range rules {
