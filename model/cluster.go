@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"berth/model/next"
 )
 
 // Cluster holds the identity and the settings of the whole cluster.
@@ -35,7 +33,6 @@ type Cluster struct {
 	VNICounter uint64 `json:"-" cbor:"330,keyasint,omitempty"`
 
 	HoldsVersion bool `json:"hold_version,omitempty" cbor:"480,keyasint,omitempty" doc:"cluster_version doesn't rise after an upgrade of all nodes, so a rollback stays possible"`
-	next.AddedSettings
 }
 
 // CreationPolicy says which users may create workspaces.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"berth/gpu"
-	"berth/model/next"
 	"berth/words"
 )
 
@@ -205,8 +204,6 @@ const (
 // for runs, without the part that the configuration reserves for the host. In the row of a worker, capacity and
 // settings are limited to the accepted Offers.
 type NodeFacts struct {
-	next.AddedFacts
-
 	Name           string `json:"name" cbor:"1,keyasint" max:"name"`
 	BootID         string `json:"boot_id" cbor:"2,keyasint"`
 	Version        string `json:"version" cbor:"3,keyasint"`

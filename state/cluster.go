@@ -10,7 +10,6 @@ import (
 
 	"berth/gpu"
 	"berth/model"
-	"berth/model/next"
 	"berth/state/billing"
 	"berth/state/memdb"
 	"berth/words"
@@ -76,7 +75,6 @@ type UpdateCluster struct {
 
 	ServerAddresses *[]string `cbor:"500,keyasint,omitempty"`
 	HoldsVersion    *bool     `cbor:"480,keyasint,omitempty"`
-	next.AddedSettings
 }
 
 func (c *UpdateCluster) apply(t *entryTx) error {
@@ -112,7 +110,6 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 	}
 	n.KillSwitch = *cmp.Or(c.KillSwitch, &n.KillSwitch)
 	n.HoldsVersion = *cmp.Or(c.HoldsVersion, &n.HoldsVersion)
-	n.AddedSettings = cmp.Or(c.AddedSettings, n.AddedSettings)
 	if c.Creation != nil {
 		if *c.Creation != model.CreationByAdmins && *c.Creation != model.CreationByAnyone {
 			return model.InvalidField("workspace_creation", "%.40q is neither admin nor anyone", *c.Creation)

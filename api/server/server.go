@@ -24,8 +24,6 @@ type API struct {
 	handler http.Handler
 }
 
-var nativeRoutes = []func(*api.Router){native.Register, images.Register}
-
 // New registers all routes. It starts nothing.
 func New(c api.Config) (*API, error) {
 	s, err := api.NewService(c)
@@ -50,9 +48,8 @@ func New(c api.Config) (*API, error) {
 	}
 	mux := http.NewServeMux()
 	s.ServeNative(mux, func(r *api.Router) {
-		for _, register := range nativeRoutes {
-			register(r)
-		}
+		native.Register(r)
+		images.Register(r)
 	})
 	for _, d := range c.Dialects {
 		s.ServeDialect(mux, d)

@@ -74,14 +74,9 @@ func addToGroup(root *cobra.Command, id string, commands ...*cobra.Command) {
 	}
 }
 
-// addNextCommands is replaced by the build tag nextversion.
-var addNextCommands = func(*cli.App, *cobra.Command) {}
-
 func clusterCommand(a *cli.App) *cobra.Command {
-	c := a.Group("cluster", "Manage the cluster: servers, join tokens, limits, snapshots", nil, nil,
+	return a.Group("cluster", "Manage the cluster: servers, join tokens, limits, snapshots", nil, nil,
 		admin.ClusterStatusCommand(a), admin.TokenCommand(a), tenancy.ClusterGetCommand(a), tenancy.ClusterSetCommand(a), tenancy.ClusterKillSwitchCommand(a), admin.SnapshotCommand(a), admin.ClockCommand(a))
-	addNextCommands(a, c)
-	return c
 }
 
 // versionReport holds the versions of this program and of the daemon.

@@ -13,7 +13,6 @@ import (
 
 	"berth/agent/hostcheck"
 	"berth/model"
-	"berth/model/next"
 	"berth/runtime/volume"
 	"berth/state/gate"
 )
@@ -88,7 +87,7 @@ func hostFacts(c Config) (model.NodeFacts, error) {
 		Name: nodeName(c), BootID: boot, Version: version, Kernel: kernelRelease(), Arch: goruntime.GOARCH,
 		CPUMilli: sizes.CPUMilli, MemoryMiB: sizes.MemoryMiB, StorageMiB: sizes.StorageMiB, MaxStorageMiB: sizes.StorageMiB, CapacityNote: note,
 		Sharing: c.GPU.Sharing, OnFault: model.FaultPolicy(c.GPU.OnFault), RefusesMemberImages: agentSettings(c).RefusesMemberImages,
-		ClusterVersion: gate.Version, AddedFacts: next.HostFacts(),
+		ClusterVersion: gate.Version,
 	}, nil
 }
 

@@ -23,8 +23,8 @@ type Feature struct {
 	IsOptional bool
 }
 
-// FeatureOf reads the tag of a field: since:"2" or since:"2,optional". Without the tag, Since is 1. The version "next"
-// is that of the build tag nextversion. An invalid version counts as a version that no cluster reaches.
+// FeatureOf reads the tag of a field: since:"2" or since:"2,optional". Without the tag, Since is 1.
+// An invalid version counts as a version that no cluster reaches.
 func FeatureOf(field reflect.StructField) Feature {
 	f := Feature{Since: 1}
 	if f.Name, _, _ = strings.Cut(field.Tag.Get("json"), ","); f.Name == "" || f.Name == "-" {
@@ -34,8 +34,6 @@ func FeatureOf(field reflect.StructField) Feature {
 	tag, f.IsOptional = strings.CutSuffix(tag, ",optional")
 	switch since, err := strconv.ParseUint(tag, 10, 64); {
 	case !hasTag:
-	case tag == "next":
-		f.Since = sourceVersion + 1
 	case err != nil:
 		f.Since = math.MaxUint64
 	default:

@@ -2,17 +2,11 @@
 // by the tag since, and commands, rows and constants by the interface Versioned. state/DESIGN.md has the rules.
 package gate
 
-import (
-	"fmt"
+import "fmt"
 
-	"berth/model/next"
-)
-
-// sourceVersion rises by one with the first change of a format after a release.
-const sourceVersion = 1
-
-// Version is the newest cluster version that this binary supports.
-const Version = sourceVersion + next.Offset
+// Version is the newest cluster version that this binary supports. It rises by one with the first change of a format
+// after a release.
+const Version = 1
 
 // NewerDataError says that data isn't damaged, but that this binary is too old for the data.
 type NewerDataError struct {

@@ -14,7 +14,7 @@ import (
 
 	"berth/state"
 	"berth/test/hosts"
-	"berth/test/programs"
+	"berth/test/nextversion"
 	"berth/test/releases"
 )
 
@@ -22,7 +22,7 @@ import (
 type upgradeTest struct {
 	*faultTest
 	old, next build
-	// isMadeUp says that the source has the cluster version of the release. Then next is built with the tag
+	// isMadeUp says that the source has the cluster version of the release. Then next is built by the package
 	// nextversion, which adds a cluster version with a setting and a command.
 	isMadeUp bool
 }
@@ -73,8 +73,8 @@ func newUpgradeTest(t *testing.T) *upgradeTest {
 	}
 	err = release.Build(t.Context(), tr.old.bin)
 	if err == nil && tr.isMadeUp {
-		tr.next = build{t.TempDir(), "dev", state.Version + 1}
-		err = programs.Build(tr.next.bin, programs.All, "-tags="+programs.Tags+",nextversion")
+		tr.next = build{t.TempDir(), "dev", nextversion.ClusterVersion}
+		err = nextversion.Build(tr.next.bin)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -160,12 +160,12 @@ func (tr *upgradeTest) berth(h *hosts.Host, args ...string) (out string) {
 	return out
 }
 
-// hasMadeUpFact asks an upgraded server whether the worker has the fact that the tag nextversion adds.
+// hasMadeUpFact asks an upgraded server whether the worker has the fact that the made-up version adds.
 func (tr *upgradeTest) hasMadeUpFact(h *hosts.Host) bool {
 	return strings.Contains(tr.berth(h, "node", "get", tr.worker.Name, "-o", "json"), `"color": "green"`)
 }
 
-// madeUpFeatures are the setting and the command that the tag nextversion adds.
+// madeUpFeatures are the setting and the command that the made-up version adds.
 var madeUpFeatures = [][]string{{"cluster", "set", "--motto", "onward"}, {"cluster", "greet", "hello"}}
 
 // checkFeaturesOff checks that the cluster has the old version, and that an upgraded server refuses new features with

@@ -44,7 +44,7 @@ func describeSource(t *testing.T, source fs.FS, folders []string) Description {
 			switch {
 			case err != nil:
 				return err
-			case entry.IsDir() && (strings.HasSuffix(name, "test") || entry.Name() == "testdata" || name == "model/next"):
+			case entry.IsDir() && (strings.HasSuffix(name, "test") || entry.Name() == "testdata"):
 				return fs.SkipDir
 			case strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go"):
 				return d.readFile(source, name)

@@ -26,7 +26,7 @@ var importMap = map[string][]string{
 	"runtime/containerd/imagestore":   {"runtime", "runtime/keylock", "runtime/oci", "runtime/containerd/connection", "runtime/containerd/registry"},
 	"runtime/containerd/registry":     {"runtime", "runtime/oci"},
 
-	"model":               {"model/next", "model/label", "runtime/jobmetrics", "gpu", "runtime/listing", "runtime/oci", "runtime/process"},
+	"model":               {"model/label", "runtime/jobmetrics", "gpu", "runtime/listing", "runtime/oci", "runtime/process"},
 	"model/label":         {},
 	"model/timeline":      {"model"},
 	"runtime/oci":         {},
@@ -52,12 +52,11 @@ var importMap = map[string][]string{
 	"packaging":           {"model"}, // only in tests
 	"cluster/stream":      {"model", "runtime/process", "runtime/oci"},
 	"state/fit":           {"model/label", "model", "gpu"},
-	"state":               {"state/gate", "model/next", "model/label", "state/announce", "model", "runtime/process", "runtime/oci", "gpu", "state/fit", "state/billing", "state/memdb"},
+	"state":               {"state/gate", "model/label", "state/announce", "model", "runtime/process", "runtime/oci", "gpu", "state/fit", "state/billing", "state/memdb"},
 	"state/billing":       {"model", "gpu", "state/memdb"},
 	"state/announce":      {"model"},
 	"state/memdb":         {"state/gate"},
-	"state/gate":          {"model/next"},
-	"model/next":          {},
+	"state/gate":          {},
 	"state/statetest":     {"model", "state"},
 	"scheduler":           {"model", "gpu", "state/fit", "runtime/oci", "state", "scheduler/mig", "scheduler/queue", "scheduler/score", "scheduler/topology"},
 	"scheduler/mig":       {"gpu", "model", "scheduler/score"},

@@ -103,7 +103,6 @@ is higher, or a cluster admin changes the workspace.`,
 		"which hardware of workers gets runs without berth node accept: never (as in a new cluster), joining (what a worker has at its join) or always")
 	f.BoolVar(&holdsVersion, "hold-version", false,
 		"keep the cluster version after an upgrade of all nodes: new features stay off, and a rollback stays possible; --hold-version=false ends the hold")
-	change.AddFlags(f)
 	f.Func("server-addresses", "DNS names or IP addresses at which hosts search for servers whose addresses have changed: `NAME[:PORT],...` or none", func(text string) error {
 		addresses, err := parseServerAddresses(text)
 		change.ServerAddresses = new(append(*cmp.Or(change.ServerAddresses, &[]string{}), addresses...))

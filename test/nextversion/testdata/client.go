@@ -1,5 +1,3 @@
-//go:build nextversion
-
 package client
 
 import (
