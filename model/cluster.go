@@ -221,7 +221,7 @@ type Server struct {
 // begins a new group with one server. Two groups can have the same cluster id, certificate authority and node ids,
 // so servers compare their groups before anything else.
 type RaftGroup struct {
-	// ID is random. It is empty if an older version has created the cluster and no recovery has followed.
+	// ID is random.
 	ID string `json:"id" cbor:"1,keyasint"`
 	// Replaced has the ids of the groups that recoveries have replaced by this group.
 	Replaced []string `json:"replaced,omitempty" cbor:"2,keyasint,omitempty"`

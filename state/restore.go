@@ -301,11 +301,9 @@ type RaiseIncarnation struct {
 func (c *RaiseIncarnation) apply(t *entryTx) error {
 	parts.DeleteAll(t, "id")
 	t.restorer.beginIncarnation(t.cluster().Incarnation + incarnationGap)
-	if c.RaftGroup.ID != "" {
-		n := *t.cluster()
-		n.RaftGroup = c.RaftGroup
-		clusters.Put(t, &n)
-	}
+	n := *t.cluster()
+	n.RaftGroup = c.RaftGroup
+	clusters.Put(t, &n)
 	t.addEventOf("cluster.recovered", t.cluster(), "", fmt.Sprintf(
 		"the cluster was recovered from the data of one server; its incarnation is %d now", t.cluster().Incarnation))
 	return nil

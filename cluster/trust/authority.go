@@ -136,13 +136,11 @@ func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		URIs:                  []*url.URL{uri},
 	}
-	if a.raftGroup.ID != "" {
-		value, err := asn1.Marshal(a.raftGroup)
-		if err != nil {
-			return nil, fmt.Errorf("encode the Raft group for certificates: %w", err)
-		}
-		template.ExtraExtensions = []pkix.Extension{{Id: raftGroupExtension, Value: value}}
+	group, err := asn1.Marshal(a.raftGroup)
+	if err != nil {
+		return nil, fmt.Errorf("encode the Raft group for certificates: %w", err)
 	}
+	template.ExtraExtensions = []pkix.Extension{{Id: raftGroupExtension, Value: group}}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.certificate, key, a.key)
 	if err != nil {
 		return nil, fmt.Errorf("make a certificate for %s: %w", peer, err)
@@ -192,7 +190,7 @@ func parsePEM(text []byte) (key *ecdsa.PrivateKey, certificates []*x509.Certific
 }
 
 // raftGroupExtension is the id of the certificate extension with a Raft group: a random number under the OID arc 2.25,
-// which needs no registration. Older versions ignore the extension.
+// which needs no registration.
 var raftGroupExtension = asn1.ObjectIdentifier{2, 25, 1408193307}
 
 // WithRaftGroup returns the same authority for the nodes of a Raft group (the servers that share one log; berthd
@@ -208,11 +206,12 @@ func (a *Authority) HasRaftGroupOf(certificate *x509.Certificate) bool {
 	return err == nil && group.ID == a.raftGroup.ID // ids are random
 }
 
-// RaftGroupOf returns the Raft group in a certificate of a node. Certificates of older versions have the zero group.
+// RaftGroupOf returns the Raft group in a certificate of a node. The group is zero if the certificate was issued without
+// WithRaftGroup, as by a server that rejoins.
 func RaftGroupOf(certificate *x509.Certificate) (group model.RaftGroup, err error) {
 	i := slices.IndexFunc(certificate.Extensions, func(e pkix.Extension) bool { return e.Id.Equal(raftGroupExtension) })
 	if i < 0 {
-		return group, nil
+		return group, errors.New("the certificate has no Raft group")
 	}
 	if _, err := asn1.Unmarshal(certificate.Extensions[i].Value, &group); err != nil {
 		return group, fmt.Errorf("read the Raft group in a certificate: %w", err)

@@ -14,6 +14,9 @@ func TestRaftGroupInCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if _, err := RaftGroupOf(plain.certificate); err == nil {
+		t.Error("a certificate without the extension has a group")
+	}
 	first := model.RaftGroup{ID: "first"}
 	groups := []model.RaftGroup{{}, first, first.Successor("second"), model.RaftGroup{}.Successor("third")}
 	for i, group := range groups {
