@@ -161,14 +161,12 @@ release-test: prepare-emulation release ## install the release in Debian 12 and 
 	bash test/packages/chroot.sh trixie
 	bash test/packages/arm64.sh
 
-# REPLACE=1 replaces the files of a release that isn't published yet.
 .PHONY: keep-release
 keep-release: export PATH := $(CURDIR)/bin/runtime:$(PATH)
 keep-release: export BERTH_BUSYBOX ?= $(firstword $(wildcard $(CURDIR)/build/tools/busybox) /bin/busybox)
 keep-release: prepare-run ## keep this commit and its data for the tests of later versions: RELEASE=v1.2.3
 	@command -v containerd-shim-runc-v2 >/dev/null || $(MAKE) --no-print-directory build
-	go run -exec 'bash test/releases/keep/otherboot.sh' ./test/releases/keep $(if $(REPLACE),-replace) $(RELEASE)
-	$(if $(REPLACE),rm -rf test/formats/testdata/$(RELEASE))
+	go run -exec 'bash test/releases/keep/otherboot.sh' ./test/releases/keep $(RELEASE)
 	bash test/formats/freeze.sh $(RELEASE)
 
 vm-test: prepare-vm deb ## test the Debian package in a virtual machine with systemd

@@ -24,6 +24,11 @@ func TestKeptShapes(t *testing.T) {
 			t.Errorf("the description lacks %s", path)
 		}
 	}
+	for path, part := range now.Parts {
+		if part.Since > Version {
+			t.Errorf("%s needs cluster version %d, but the source has %d (docs/formats.md)", path, part.Since, Version)
+		}
+	}
 	keptFormats.Check(t, "state", now)
 }
 
@@ -38,18 +43,21 @@ type keptLog struct {
 // TestKeptLogs requires that the logs of all releases lead to the same bytes as in the release. Servers of two releases
 // apply the same log, and they compare their states as soon as both have the newer release.
 func TestKeptLogs(t *testing.T) {
-	keptFormats.Freeze(t, "logs.cbor", func() []byte {
+	record := func() []byte {
 		files, err := filepath.Glob("testdata/transcripts/*.txt")
 		if err != nil {
 			t.Fatal(err)
 		}
 		var logs []keptLog
-		for _, file := range files {
+		for i, file := range files {
+			if testing.Short() && i%10 != 0 { // recording takes two snapshots after each command
+				continue
+			}
 			logs = append(logs, recordLogs(t, filepath.Base(file), string(must(os.ReadFile(file))))...)
 		}
 		return must(memdb.Marshal(logs))
-	})
-	keptFormats.ForEachRelease(t, "logs.cbor", func(release string, content []byte) {
+	}
+	keptFormats.ForEachRelease(t, "logs.cbor", record, func(release string, content []byte) {
 		var logs []keptLog
 		if err := memdb.Unmarshal(content, &logs); err != nil || len(logs) == 0 {
 			t.Fatalf("%d logs of %s: %v", len(logs), release, err)

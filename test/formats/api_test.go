@@ -3,6 +3,7 @@ package formats
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -21,20 +22,23 @@ func TestKeptAPI(t *testing.T) {
 	}
 	now := describeAPI(t, document)
 	wantParts(t, now, "POST /berth/v1/instances request.name", "GET /berth/v1/nodes/{} 200.facts.kernel", "GET /berth/v1/nodes query limit")
-	store.Freeze(t, "openapi.json", func() []byte { return document })
-	store.ForEachRelease(t, "openapi.json", func(release string, kept []byte) {
+	store.ForEachRelease(t, "openapi.json", func() []byte { return document }, func(release string, kept []byte) {
 		for _, problem := range Compare(describeAPI(t, kept), now) {
 			t.Errorf("against %s: %s (docs/formats.md)", release, problem)
 		}
 	})
 }
 
+// wantParts requires that a description has some parts, and that Compare reports the loss of each one.
 func wantParts(t *testing.T, d Description, paths ...string) {
 	t.Helper()
 	for _, path := range paths {
 		if _, ok := d.Parts[path]; !ok {
 			t.Errorf("the description, with %d parts, lacks %s", len(d.Parts), path)
 		}
+		without := Description{Parts: maps.Clone(d.Parts)}
+		delete(without.Parts, path)
+		wantProblem(t, "without "+path, Compare(d, without), "is gone")
 	}
 }
 

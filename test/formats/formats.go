@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -21,16 +22,6 @@ const freezeVariable = "BERTH_FREEZE"
 
 // Store is the folder with one folder for each release, and with the file renames.txt.
 type Store string
-
-// Freeze writes a compressed file of a release, if freeze.sh runs the test. An existing file is an error.
-func (s Store) Freeze(t testing.TB, name string, content func() []byte) {
-	t.Helper()
-	if release := os.Getenv(freezeVariable); release != "" {
-		if err := s.write(release, name, content()); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
 
 func (s Store) write(release, name string, content []byte) error {
 	dir := filepath.Join(string(s), release)
@@ -46,13 +37,21 @@ func (s Store) write(release, name string, content []byte) error {
 	return errors.Join(err, compressor.Close(), file.Close())
 }
 
-// ForEachRelease calls check with the file of each release. Every release must have the file, except a release that is
-// being frozen.
-func (s Store) ForEachRelease(t testing.TB, name string, check func(release string, content []byte)) {
+// ForEachRelease calls check with the file of each release. record returns the file of the present source, which is
+// written if freeze.sh runs the test, and which stands in for a release while there is none.
+func (s Store) ForEachRelease(t testing.TB, name string, record func() []byte, check func(release string, content []byte)) {
 	t.Helper()
+	if release := os.Getenv(freezeVariable); release != "" {
+		if err := s.write(release, name, record()); err != nil {
+			t.Fatal(err)
+		}
+	}
 	folders, err := os.ReadDir(string(s))
 	if err != nil {
 		t.Fatal(err)
+	}
+	if !slices.ContainsFunc(folders, os.DirEntry.IsDir) {
+		check("the present source", record())
 	}
 	for _, folder := range folders {
 		if !folder.IsDir() || folder.Name() == os.Getenv(freezeVariable) {
@@ -82,18 +81,18 @@ func readCompressed(path string) ([]byte, error) {
 // those of all releases.
 func (s Store) Check(t testing.TB, name string, now Description) {
 	t.Helper()
-	s.Freeze(t, name+".json", func() []byte {
+	record := func() []byte {
 		text, err := json.MarshalIndent(now, "", "")
 		if err != nil {
 			t.Fatal(err)
 		}
 		return text
-	})
+	}
 	renames, err := os.ReadFile(filepath.Join(string(s), "renames.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.ForEachRelease(t, name+".json", func(release string, content []byte) {
+	s.ForEachRelease(t, name+".json", record, func(release string, content []byte) {
 		var kept Description
 		if err := json.Unmarshal(applyRenames(content, name, string(renames)), &kept); err != nil {
 			t.Fatal(err)

@@ -12,7 +12,7 @@ if [[ -e $dir ]]; then
 	echo "$dir exists, and the files of a release are never written again" >&2
 	exit 1
 fi
-if ! BERTH_FREEZE=$1 go test -count=1 -run '^TestKept' ./state ./test/formats; then
+if ! BERTH_FREEZE=$1 go test -count=1 -short=false -run '^TestKept' ./state ./test/formats; then
 	rm -rf "$dir"
 	exit 1
 fi

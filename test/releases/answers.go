@@ -73,7 +73,7 @@ func parseOutput(out string) (values []any) {
 
 // Answers returns the recorded answers of the release about its data.
 func (r Release) Answers() (answers []Answer, err error) {
-	err = readJSON(filepath.Join(r.Dir(), AnswersFile), &answers)
+	err = readJSON(filepath.Join(r.Dir, AnswersFile), &answers)
 	return answers, err
 }
 

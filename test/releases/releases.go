@@ -1,12 +1,12 @@
 // Package releases has what the tests need of berth's former releases. The folder testdata has one folder for each
 // release, written by "make keep-release": the commit, a data directory, a snapshot, and what the release has answered
-// about this data. The programs of a release are built from its commit.
+// about this data. The programs of a release are built from its commit. While no release is recorded, the present
+// source stands in for one.
 package releases
 
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"berth/state/gate"
 	"berth/test/programs"
 )
 
@@ -25,7 +26,10 @@ const (
 	AnswersFile  = "answers.json" // Answers about the data
 )
 
-// Release is a former release.
+// StandIn is the version under which the present source stands in for a release.
+const StandIn = "v0.0.0"
+
+// Release is a former release, or the stand-in.
 type Release struct {
 	Version        string    `json:"version"` // such as v0.1.0
 	Commit         string    `json:"commit"`
@@ -33,32 +37,48 @@ type Release struct {
 	RecordedAt     time.Time `json:"recorded_at"` // just after the last write to the data
 	APIKey         string    `json:"api_key"`     // of User, in the data
 
+	Dir    string `json:"-"` // has the files of the release; the stand-in has none before Record
 	module string // root folder of the present source
 }
 
 // New returns a release that isn't kept yet.
 func New(version string) (Release, error) {
 	module, err := programs.ModuleDir()
-	return Release{Version: version, module: module}, err
+	dir := filepath.Join(module, "test", "releases", "testdata", version)
+	return Release{Version: version, ClusterVersion: gate.Version, Dir: dir, module: module}, err
 }
 
-// Dir returns the folder with the files of the release.
-func (r Release) Dir() string {
-	return filepath.Join(r.module, "test", "releases", "testdata", r.Version)
+// Record returns the stand-in with a recording of its data, which the program of "make keep-release" writes to dir.
+func Record(ctx context.Context, dir string) (Release, error) {
+	r, err := New(StandIn)
+	if err != nil {
+		return r, err
+	}
+	if out, err := r.shell(ctx, `go run -exec 'bash test/releases/keep/otherboot.sh' ./test/releases/keep -stand-in "$1"`, dir); err != nil {
+		return r, fmt.Errorf("record the present source: %w\n%s", err, out)
+	}
+	r.Dir = dir
+	err = readJSON(filepath.Join(dir, ReleaseFile), &r)
+	return r, err
 }
 
-// All returns the kept releases in the order in which they were recorded.
+// All returns the kept releases in the order in which they were recorded, or else the stand-in.
 func All() ([]Release, error) {
 	blank, err := New("*")
 	if err != nil {
 		return nil, err
 	}
-	dirs, err := filepath.Glob(blank.Dir())
-	if err != nil || len(dirs) == 0 {
-		return nil, errors.Join(err, errors.New("test/releases/testdata has no release"))
+	dirs, err := filepath.Glob(blank.Dir)
+	if err != nil {
+		return nil, err
+	}
+	if len(dirs) == 0 {
+		standIn, err := New(StandIn)
+		return []Release{standIn}, err
 	}
 	all := slices.Repeat([]Release{blank}, len(dirs))
 	for i, dir := range dirs {
+		all[i].Dir = dir
 		if err := readJSON(filepath.Join(dir, ReleaseFile), &all[i]); err != nil {
 			return nil, err
 		}
@@ -77,7 +97,11 @@ func Latest() (Release, error) {
 }
 
 // Source returns a folder below build with the source of the release, and unpacks the source at the first call.
+// For the stand-in, it returns the present source.
 func (r Release) Source(ctx context.Context) (string, error) {
+	if r.Version == StandIn {
+		return r.module, nil
+	}
 	dir := filepath.Join(r.module, "build", "releases", r.Commit)
 	if _, err := os.Stat(dir); err == nil {
 		return dir, nil
@@ -111,7 +135,7 @@ func (r Release) Build(ctx context.Context, bin string) error {
 	if err != nil {
 		return err
 	}
-	return programs.BuildFrom(source, filepath.Join(source, "build", "tests"), bin, programs.All, "-ldflags=-s -w -X main.version="+r.Version)
+	return programs.BuildFrom(source, filepath.Join(source, "build", "tests", r.Version), bin, programs.All, "-ldflags=-s -w -X main.version="+r.Version)
 }
 
 // Package builds the Debian package of the release with the release's own Makefile, and returns its path.
@@ -119,6 +143,13 @@ func (r Release) Package(ctx context.Context) (string, error) {
 	source, err := r.Source(ctx)
 	if err != nil {
 		return "", err
+	}
+	if r.Version == StandIn { // in a new copy, because make would replace the present programs and packages
+		source = filepath.Join(r.module, "build", "releases", StandIn)
+		const copySource = `rm -rf "$1"; mkdir -p "$1"; tar -c --exclude=./.git --exclude=./bin --exclude=./build . | tar -x -C "$1"`
+		if out, err := r.shell(ctx, copySource, source); err != nil {
+			return "", fmt.Errorf("copy the source: %w: %s", err, out)
+		}
 	}
 	deb := filepath.Join(source, "build", "berth_"+r.Version[len("v"):]+"_amd64.deb")
 	if _, err := os.Stat(deb); err == nil {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -92,10 +93,26 @@ func (tr *trial) oldClient() Client {
 	return old
 }
 
+// recordStandIn records the present source once. The files are deleted with the folder bin.
+var recordStandIn = sync.OnceValues(func() (Release, error) { return Record(context.Background(), filepath.Join(bin, "recording")) })
+
+// loadRecording returns the recorded answers of the release. The stand-in is recorded first.
+func (tr *trial) loadRecording() []Answer {
+	tr.Helper()
+	if tr.release.Version == StandIn {
+		recorded, err := recordStandIn()
+		tr.must(err)
+		tr.release = recorded
+	}
+	answers, err := tr.release.Answers()
+	tr.must(err)
+	return answers
+}
+
 // unpack copies files of the release's data directory to the host; no names: all files.
 func (tr *trial) unpack(names ...string) {
 	tr.Helper()
-	args := append([]string{"-C", tr.host.Data(), "--numeric-owner", "-xzf", filepath.Join(tr.release.Dir(), DataFile)}, names...)
+	args := append([]string{"-C", tr.host.Data(), "--numeric-owner", "-xzf", filepath.Join(tr.release.Dir, DataFile)}, names...)
 	if out, err := exec.Command("tar", args...).CombinedOutput(); err != nil {
 		tr.Fatalf("%v: %s", err, out)
 	}
@@ -122,8 +139,7 @@ func (tr *trial) wantAnswers(c Client, want []Answer, ignored ...string) {
 // API key, the secrets and the volumes still work.
 func TestDataDirectory(t *testing.T) {
 	forEachRelease(t, func(tr *trial) {
-		want, err := tr.release.Answers()
-		tr.must(err)
+		want := tr.loadRecording()
 		old := tr.oldClient()
 		tr.unpack()
 		if snapshots, _ := filepath.Glob(filepath.Join(tr.host.Data(), "raft", "snapshots", "*", "*")); len(snapshots) == 0 {
@@ -157,11 +173,10 @@ func (tr *trial) useInstances() {
 // describes.
 func TestSnapshot(t *testing.T) {
 	forEachRelease(t, func(tr *trial) {
-		want, err := tr.release.Answers()
-		tr.must(err)
+		want := tr.loadRecording()
 		tr.unpack("./secret.key", "./node-id", "./volumes")
 		tr.startAfter(0)
-		file := filepath.Join(tr.release.Dir(), SnapshotFile)
+		file := filepath.Join(tr.release.Dir, SnapshotFile)
 		tr.run(tr.client, "cluster snapshot inspect", file)
 		tr.run(tr.client, "cluster snapshot restore --yes", file)
 		want = slices.DeleteFunc(want, func(a Answer) bool { return a.NotRestored })

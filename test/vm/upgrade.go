@@ -19,7 +19,7 @@ func releasedPackage(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	logf("the hosts begin with the package of %s; its first build takes minutes", release.Version)
+	logf("the hosts begin with the package of %s; its build can take minutes", release.Version)
 	return release.Package(ctx)
 }
 

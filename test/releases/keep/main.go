@@ -18,24 +18,23 @@ import (
 	"time"
 
 	"berth/cluster"
-	"berth/state"
 	"berth/test/hosts"
 	"berth/test/releases"
 )
 
 func main() {
-	replace := flag.Bool("replace", false, "replace the files of a release that isn't published yet")
+	standInDir := flag.String("stand-in", "", "record the working tree in this `folder`, as the stand-in for a release")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := keepRelease(ctx, flag.Arg(0), *replace); err != nil {
+	if err := keepRelease(ctx, flag.Arg(0), *standInDir); err != nil {
 		fmt.Fprintln(os.Stderr, "keep-release:", err)
 		os.Exit(1)
 	}
 }
 
-func keepRelease(ctx context.Context, version string, replace bool) error {
-	r, err := newRelease(ctx, version, replace)
+func keepRelease(ctx context.Context, version, standInDir string) error {
+	r, err := newRelease(ctx, version, standInDir)
 	if err != nil {
 		return err
 	}
@@ -58,29 +57,33 @@ func keepRelease(ctx context.Context, version string, replace bool) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(r.Dir()), os.CopyFS(r.Dir(), os.DirFS(files))); err != nil {
+	if err := os.CopyFS(r.Dir, os.DirFS(files)); err != nil || standInDir != "" {
 		return err
 	}
 	fmt.Printf("%s is commit %s. Commit the new files, and never rewrite the history up to that commit.\n", version, r.Commit)
 	return nil
 }
 
-// newRelease checks that the working tree can be kept as a release.
-func newRelease(ctx context.Context, version string, replace bool) (releases.Release, error) {
+// newRelease checks that the working tree can be kept as a release. The stand-in needs no commit.
+func newRelease(ctx context.Context, version, standInDir string) (releases.Release, error) {
+	if standInDir != "" {
+		r, err := releases.New(releases.StandIn)
+		r.Dir = standInDir
+		return r, err
+	}
 	r, err := releases.New(version)
 	if err != nil {
 		return r, err
 	}
-	if !regexp.MustCompile(`^v\d+\.\d+\.\d+$`).MatchString(version) {
+	if !regexp.MustCompile(`^v\d+\.\d+\.\d+$`).MatchString(version) || version == releases.StandIn {
 		return r, fmt.Errorf("%q isn't a version: run make keep-release RELEASE=v1.2.3", version)
 	}
-	if _, err := os.Stat(r.Dir()); err == nil && !replace {
-		return r, fmt.Errorf("%s is kept already, and its files never change. Only if the release isn't published yet, add REPLACE=1", version)
+	if _, err := os.Stat(r.Dir); err == nil {
+		return r, fmt.Errorf("%s is kept already, and its files never change", version)
 	}
 	if changes, err := output(ctx, "git", "status", "--porcelain"); err != nil || changes != "" {
 		return r, errors.Join(err, fmt.Errorf("a release is a commit, so commit these changes first:\n%s", changes))
 	}
-	r.ClusterVersion = state.Version
 	r.Commit, err = output(ctx, "git", "rev-parse", "HEAD")
 	return r, err
 }
