@@ -1,5 +1,4 @@
-# "make help" lists the targets. The targets that run real containers need root: demo,
-# cluster-demo, test, torture and bench.
+# "make help" lists the targets. docs/testing.md describes those for tests.
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := build
@@ -29,16 +28,18 @@ GOLANGCI := build/tools/golangci-lint-$(GOLANGCI_VERSION)
 NFPM_VERSION := v2.45.0
 NFPM := build/tools/nfpm-$(NFPM_VERSION)
 
-# TEST_TIMEOUT is the timeout for the tests of one package. With the race detector on 2 cores, a package with low
-# priority waits for half an hour.
-export TEST_TIMEOUT ?= 55m
-
+export PATH := $(CURDIR)/bin/runtime:$(CURDIR)/build/tools:$(shell bash packaging/toolpath.sh)
 # BERTH_BUSYBOX is the static busybox for the images of the tests and demos. If /bin/busybox
 # isn't static, packaging/prepare.sh unpacks a static busybox to build/tools.
-test test-long torture gpu-test fleet-test bench: export PATH := $(CURDIR)/bin/runtime:$(CURDIR)/build/tools:$(PATH)
-test test-long torture demo cluster-demo gpu-test fleet-test pictures bench: export BERTH_BUSYBOX = $(shell if [[ -x build/tools/busybox ]]; then echo $(CURDIR)/build/tools/busybox; else echo /bin/busybox; fi)
+export BERTH_BUSYBOX = $(shell if [[ -x build/tools/busybox ]]; then echo $(CURDIR)/build/tools/busybox; else echo /bin/busybox; fi)
+# BERTH_SPECS is the directory with the published API documents of other products, if there is a copy.
+export BERTH_SPECS ?= $(realpath ../shared/specs)
+# WHY_NO_CONTAINERS is empty where containers can run.
+WHY_NO_CONTAINERS := $(shell sh test/need/root.sh)
+RUNNER := build/tools/test-runner
 
-.PHONY: fleet-test gpu-test pictures build-tools fuzz cluster-demo jupyter-image deb release release-test build-arm64 vm-test vm-cluster-test build test test-long torture demo bench bench-sched lint fmt clean help prepare-build prepare-run prepare-test prepare-vm prepare-image prepare-release prepare-emulation
+# Each target with a line of help is a command, not a file.
+.PHONY: $(shell sed -n 's/^\([a-z-]*\):.* [\#][\#] .*/\1/p' Makefile) build-arm64 $(RUNNER)
 
 # The containerd and runc that berthd starts. go.mod has their versions
 # (docs/upgrading-the-runtime.md). The tags leave out the parts that berth doesn't use.
@@ -55,7 +56,7 @@ $(GO) build -ldflags '-s -w' -tags $(TAGS),no_grpc -o $(1)/runtime/ $(CONTAINERD
 endef
 
 # The first command compiles the packages of all programs together, while npm downloads packages.
-build: prepare-build ## build bin/berthd, bin/berth, bin/berth-helper, and containerd and runc in bin/runtime
+build: prepare-runtime ## build bin/berthd, bin/berth, bin/berth-helper, and containerd and runc in bin/runtime
 	@$(GO) list -e -export -deps -tags $(TAGS),$(RUNTIME_TAGS) $(PROGRAMS) $(RUNTIME) >/dev/null 2>&1 & \
 	$(MAKE) --no-print-directory web/dist/index.html; wait
 	$(call build_programs,bin)
@@ -70,49 +71,37 @@ web/node_modules/.package-lock.json: web/package-lock.json
 build-tools: prepare-build ## build bin/berth-sim, a simulator that measures the scheduler
 	$(GO_BUILD) -o bin/berth-sim ./test/simulate/berth-sim
 
-test: prepare-test build ## build and test everything, with real containers
-	cd web && npm test --silent
-	bash test/run.sh
+test-unit: prepare-build web/dist/index.html $(RUNNER) ## run the tests that need no root
+	@$(RUNNER) unit
 
-test-long: prepare-test build lint ## run the linter, the tests with the race detector, tests that need minutes, and fuzz
-	bash test/run.sh long
-	$(MAKE) --no-print-directory fuzz
+test: $(if $(WHY_NO_CONTAINERS),prepare-build web/dist/index.html,prepare-test build) $(RUNNER) ## run test-unit, and the main path with real containers
+	@$(RUNNER) test build/test-result.json
 
-# FUZZED is the number of random requests to each API.
-FUZZED ?= 20000
+# .ci/run sets TEST_RESULT to the file that "make test" has written.
+test-gate: prepare-gate build $(RUNNER) ## run the tests that .ci/run adds to make test
+	@$(RUNNER) gate $(TEST_RESULT)
 
-fuzz: ## send random requests to each API to find panics, 5xx answers and memory leaks
-	@mkdir -p build
-	@for target in api/server/Bodies api/dialects/Boltz api/dialects/Policy api/dialects/CRUD api/dialects/Exalsius; do \
-	  package=$${target%/*} name=Fuzz$${target##*/}; \
-	  echo "go test ./$$package -fuzz $$name -fuzztime $(FUZZED)x"; \
-	  go test ./$$package -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZED)x >build/fuzz.log 2>&1 && ! grep "no fuzz tests" build/fuzz.log || { cat build/fuzz.log; exit 1; }; \
-	  tail -n 1 build/fuzz.log; \
-	done
+test-full: prepare-full build $(RUNNER) ## run all other tests, or some areas: AREA="hosts gpus"
+	@$(RUNNER) full $(AREA)
 
-torture: export BERTH_TORTURE = 1
-torture: export FUZZED = 200000
-torture: export TEST_TIMEOUT = 3h
-torture: test-long vm-cluster-test ## run test-long with larger sizes, and vm-cluster-test
+torture: prepare-full build $(RUNNER) ## run test-full with larger sizes, and the areas vm-cluster and fleet
+	@$(RUNNER) torture $(AREA)
 
-# The made-up lab runs until Ctrl-C, so it starts only for a person at a terminal.
-demo: prepare-run build ## run a GPU instance in a real container, kill and restart the daemon, then show a made-up lab
-	bash test/demo/demo.sh
-	@echo; if [[ -t 0 && -t 1 && -z $${CI:-} ]]; then bin/berthd run --demo; \
-	else echo "demo: to see the web page with a made-up lab, run: bin/berthd run --demo"; fi
+$(RUNNER):
+	@$(GO) build -o $@ ./test/runner
+
+demo: $(if $(WHY_NO_CONTAINERS),prepare-build web/dist/index.html,prepare-run build) ## run a GPU instance in a real container, kill and restart the daemon, then show a made-up lab
+	$(if $(WHY_NO_CONTAINERS),$(GO_BUILD) -o bin/ $(PROGRAMS),bash test/demo/demo.sh)
+	@bash test/demo/lab.sh "$(WHY_NO_CONTAINERS)"
 
 cluster-demo: prepare-run build ## run a cluster of four simulated hosts that loses its leader and a worker
 	go run ./test/demo/cluster
 
 # The folder has what the driver answers, for the stub of the driver in the tests.
 gpu-test: prepare-run build ## check berth on this host with its NVIDIA GPUs; writes build/gpu-test
-	go test ./test/realgpu -count=1 -timeout $(TEST_TIMEOUT) -v -real -out $(CURDIR)/build/gpu-test
+	go test ./test/realgpu -run . -count=1 -timeout 1h -v -real -out $(CURDIR)/build/gpu-test
 
-fleet-test: prepare-run build ## run fifty hosts in network namespaces through an hour of faults; writes the logs to build/fleet
-	mkdir -p build/fleet
-	go test ./test/faults -run '^TestFleet$$' -count=1 -timeout 90m -v -hosts 50 -duration 1h -logs $(CURDIR)/build/fleet
-
-pictures: prepare-test build ## take pictures of all screens of the demo, in docs/images
+pictures: prepare-full build ## take pictures of all screens of the demo, in docs/images
 	FONTCONFIG_FILE=$(CURDIR)/test/demo/pictures/fonts.conf go run ./test/demo/pictures
 
 bench: prepare-run build ## measure the speed of berth; writes build/bench.json
@@ -156,14 +145,6 @@ build-arm64: GO := GOARCH=arm64 CGO_ENABLED=1 CC=aarch64-linux-gnu-gcc $(GO)
 build-arm64: prepare-release web/dist/index.html
 	$(call build_programs,build/arm64, -extldflags=-L$(CURDIR)/build/tools/arm64)
 
-release-test: prepare-emulation release ## install the release in Debian 12 and 13, and start it in an emulated arm64 machine
-	bash test/packages/chroot.sh bookworm
-	bash test/packages/chroot.sh trixie
-	bash test/packages/arm64.sh
-
-.PHONY: keep-release
-keep-release: export PATH := $(CURDIR)/bin/runtime:$(PATH)
-keep-release: export BERTH_BUSYBOX ?= $(firstword $(wildcard $(CURDIR)/build/tools/busybox) /bin/busybox)
 keep-release: prepare-run ## keep this commit and its data for the tests of later versions: RELEASE=v1.2.3
 	@command -v containerd-shim-runc-v2 >/dev/null || $(MAKE) --no-print-directory build
 	go run -exec 'bash test/releases/keep/otherboot.sh' ./test/releases/keep $(RELEASE)
@@ -171,9 +152,6 @@ keep-release: prepare-run ## keep this commit and its data for the tests of late
 
 vm-test: prepare-vm deb ## test the Debian package in a virtual machine with systemd
 	go run ./test/vm
-
-vm-cluster-test: prepare-vm deb jupyter-image ## test a cluster of three virtual machines: an upgrade, power cuts, network faults, wrong clocks
-	go run ./test/vm -cluster
 
 jupyter-image: prepare-image ## build build/jupyter.tar, an image with Jupyter from Debian packages
 	go run ./test/image/jupyter
@@ -191,8 +169,8 @@ clean: ## delete all built files
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.* ## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
 
-prepare-build prepare-run prepare-test prepare-vm prepare-image prepare-release prepare-emulation: prepare-%:
-	@bash packaging/prepare.sh $*
+prepare-%:
+	@bash packaging/prepare.sh $* $(MAKECMDGOALS)
 
 # The file name has the version, and the finished binary is moved to its name at the end.
 # Therefore make never uses an older or an incomplete golangci-lint.

@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -477,21 +475,6 @@ func TestAStopIsCompletedWithoutADaemon(t *testing.T) {
 		d.stop(t)
 		c.check(t)
 	})
-}
-
-// The daemon crashes at each point and stays down for a while. The run starts once,
-// only with a stored deadline, and the reported lifetime is exact.
-func TestACrashAtAnyPointOfALimitedRun(t *testing.T) {
-	points := slices.DeleteFunc(append(CrashPoints(), crashAfterDeadlineSet, crashAfterDeadlineSaved, crashBeforeExpiry), func(point string) bool {
-		return point == crashBeforeKill || point == crashAfterKill // the guard does that
-	})
-	for _, point := range points {
-		for _, away := range []time.Duration{0, 3 * time.Second, time.Hour} {
-			t.Run(fmt.Sprintf("%s, away for %s", point, away), func(t *testing.T) {
-				inSynctest(t, func(t *testing.T, h *host) { crashLimited(t, h, point, away) })
-			})
-		}
-	}
 }
 
 func crashLimited(t *testing.T, h *host, point string, away time.Duration) {

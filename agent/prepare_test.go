@@ -20,6 +20,8 @@ import (
 	"berth/runtime/oci"
 	"berth/runtime/process"
 	"berth/runtime/runtimetest"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // startPrepared starts an agent with a run that has a volume, a port and a probe
@@ -103,6 +105,8 @@ func TestATemplatesHomeStays(t *testing.T) {
 }
 
 func TestResultsDir(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
 	volume, user := t.TempDir(), runtime.User{UID: 12, GID: 34}
 	for range 2 {
 		if dir, err := makeResultsDir(volume, "run-1", user); err != nil || dir != filepath.Join(volume, "results", "run-1") {

@@ -6,10 +6,12 @@ import (
 
 	"berth/cluster/trust"
 	"berth/model"
+	"berth/test/tier"
 )
 
 // A server without a leader may lack the newest tokens, so the server must not tell a host that its token is wrong.
 func TestUnknownTokenIsRefusedOnlyWithALeader(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	all := startThree(t)
 	join := func() error {

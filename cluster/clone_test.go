@@ -12,11 +12,13 @@ import (
 	"testing"
 
 	"berth/cluster/trust"
+	"berth/test/tier"
 )
 
 // TestClonesJoin checks that hosts that were cloned after the first start of berthd become different nodes,
 // and that a repeated request of a host gets the same new id.
 func TestClonesJoin(t *testing.T) {
+	tier.Gate(t)
 	c := startFirstServer(t)
 	template := startServer(t, "template", t.TempDir())
 	waitReady(t, template.Cluster)
@@ -50,6 +52,7 @@ func TestClonesJoin(t *testing.T) {
 // TestCopyOfAWorker checks that a copy of a connected worker ends with the reason, and that the worker stays
 // connected; and that the worker may connect again after a restart.
 func TestCopyOfAWorker(t *testing.T) {
+	tier.Gate(t)
 	c := startFirstServer(t)
 	i, original, copied := c.invite(trust.Worker, 1), t.TempDir(), t.TempDir()
 	if _, err := joinWithLeader(JoinConfig{Dir: original, Server: i.Address, Token: i.Token, Name: "gpu-1"}); err != nil {

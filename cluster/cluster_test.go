@@ -16,6 +16,7 @@ import (
 	"berth/cluster/raftstore"
 	"berth/model"
 	"berth/state"
+	"berth/test/tier"
 )
 
 func TestLeadsWithinASecond(t *testing.T) {
@@ -41,6 +42,7 @@ func TestLeadsWithinASecond(t *testing.T) {
 }
 
 func TestRestartKeepsState(t *testing.T) {
+	tier.Invariant(t)
 	dir := t.TempDir()
 	a := start(t, Config{Dir: dir})
 	a.propose(initCluster(), system)
@@ -61,6 +63,8 @@ func TestRestartKeepsState(t *testing.T) {
 // A new leader may not have applied yet what earlier leaders have acknowledged, so Current
 // waits for the barrier of the term.
 func TestReadsWaitForNewLeader(t *testing.T) {
+	tier.Gate(t)
+	tier.Invariant(t)
 	c := startFirstServer(t)
 	term := c.settledTerm.Swap(0)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
@@ -78,6 +82,7 @@ func TestReadsWaitForNewLeader(t *testing.T) {
 }
 
 func TestSnapshotAndLogTogetherGiveTheState(t *testing.T) {
+	tier.Invariant(t)
 	dir := t.TempDir()
 	a := start(t, Config{Dir: dir})
 	a.propose(initCluster(), system)
@@ -212,6 +217,7 @@ func TestLeaderWorkIsRetried(t *testing.T) {
 }
 
 func TestLeaderWorkSeesEverythingCommitted(t *testing.T) {
+	tier.Invariant(t)
 	dir := t.TempDir()
 	a := start(t, Config{Dir: dir})
 	a.propose(initCluster(), system)
@@ -231,6 +237,7 @@ func TestLeaderWorkSeesEverythingCommitted(t *testing.T) {
 
 // If a server leads again at once, the new term waits for the work of the term before.
 func TestTermsDontOverlap(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		var now, most atomic.Int64
 		terms := newTermRunner(context.Background(), func(ctx context.Context) {

@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"berth/state"
+	"berth/test/tier"
 )
 
 // After a write through any server, all servers show the write before Raft itself would have
 // told the followers about the commit. The time is simulated.
 func TestFollowersLearnCommitAtOnce(t *testing.T) {
+	tier.Invariant(t)
 	testThreeServers(t, func(t *testing.T, w *simWorld) {
 		w.leader()
 		commitTimeout := Config{Timers: simTimers}.withDefaults().raftConfig(nil).CommitTimeout

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 
 	"berth/state"
+	"berth/test/tier"
 )
 
 // stopped creates a data directory with two snapshots and a log that begins after the older
@@ -54,6 +55,7 @@ func stopped(t *testing.T) (dir string, files map[string][]byte, want []byte, te
 // Whatever bit of its files flips, and wherever a file is cut off, a server either starts with
 // its complete state, or says what is damaged and what to do.
 func TestCorruption(t *testing.T) {
+	tier.Invariant(t)
 	dir, files, want, term := stopped(t)
 	times := 300
 	if testing.Short() {

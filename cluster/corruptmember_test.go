@@ -11,6 +11,7 @@ import (
 
 	"berth/model"
 	"berth/state"
+	"berth/test/tier"
 )
 
 // restartConfig returns the configuration for starting a stopped server again.
@@ -24,6 +25,8 @@ func (r *testServer) restartConfig() Config {
 // with C. With its damaged log, B could elect a leader without the entry. So B must refuse to
 // start, even after its log was moved away, and tell how B can join again.
 func TestCorruptMemberDoesNotVote(t *testing.T) {
+	tier.Gate(t)
+	tier.Invariant(t)
 	all := startThree(t)
 	a := leader(t, all)
 	b, c := without(all, a)[0], without(all, a)[1]
@@ -86,6 +89,7 @@ func corrupt(t *testing.T, path, text string) {
 // A server with a failing disk ends with the reason, whether it leads or not, and the other
 // servers go on.
 func TestFailedWriteEndsOneOfThree(t *testing.T) {
+	tier.Gate(t)
 	for _, leads := range []bool{false, true} {
 		all := startThree(t)
 		failing := leader(t, all)

@@ -12,11 +12,13 @@ import (
 	"berth/cluster/digest"
 	"berth/model"
 	"berth/state"
+	"berth/test/tier"
 )
 
 // If a bit flips in the memory of a server, in a row that no entry touches, the server stops
 // and tells how it can join again. The other servers go on.
 func TestDivergedServerStops(t *testing.T) {
+	tier.Gate(t)
 	for _, leads := range []bool{false, true} {
 		all := startThree(t)
 		all[0].propose(createWorkspace("ws-rots"), admin)

@@ -17,6 +17,7 @@ import (
 
 	"berth/model"
 	"berth/state"
+	"berth/test/tier"
 )
 
 // childEnv is the environment variable with the data directory for a child process of the test,
@@ -57,6 +58,7 @@ func writeUntilKilled(dir string) {
 }
 
 func TestAcknowledgedWritesSurviveKill(t *testing.T) {
+	tier.Invariant(t)
 	dir := t.TempDir()
 	var acknowledged []string
 	for range 3 {

@@ -8,6 +8,7 @@ import (
 
 	"berth/cluster/eventlog"
 	"berth/state"
+	"berth/test/tier"
 )
 
 // forgetfulLog drops a range of events, as a state does that gets more than state.MaxEvents events.
@@ -23,6 +24,7 @@ func (l forgetfulLog) Add(events []state.EventRecord) {
 // The export of the first server has no loop, so only the snapshot writes its events. The second server copies the
 // events that its state lacks.
 func TestEventsAreCopiedBetweenServers(t *testing.T) {
+	tier.Gate(t)
 	dir := t.TempDir()
 	id, err := LoadNodeID(dir)
 	if err != nil {

@@ -15,6 +15,8 @@ import (
 	"berth/cluster/raftstore"
 	"berth/cluster/trust"
 	"berth/state"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // smallDisk mounts a file system with 16 MiB. fill fills the rest of the file system.
@@ -43,6 +45,8 @@ func smallDisk(t *testing.T) (dir string, fill func()) {
 
 // TestRestartOnFullDisk checks that the disk space for the Raft log stays reserved while berthd doesn't run.
 func TestRestartOnFullDisk(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
 	dir, fill := smallDisk(t)
 	cfg := Config{Dir: dir, LogSpace: 4 << 20}
 	c := start(t, cfg)
@@ -60,6 +64,8 @@ func TestRestartOnFullDisk(t *testing.T) {
 // TestFailedWriteAtStart checks that a log that can't be written isn't taken for a damaged log: the advice
 // for a damaged log is to delete the log.
 func TestFailedWriteAtStart(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
 	dir, _ := smallDisk(t)
 	start(t, Config{Dir: dir}).stop()
 	if err := unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""); err != nil {
@@ -73,6 +79,8 @@ func TestFailedWriteAtStart(t *testing.T) {
 
 // TestFailedFirstStartAfterJoin checks that a new server can start after its first start has failed on a full disk.
 func TestFailedFirstStartAfterJoin(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
 	disk, fill := smallDisk(t)
 	dir := t.TempDir()
 	membership := Membership{Role: trust.Server, Joined: true}
@@ -103,6 +111,8 @@ func TestFailedFirstStartAfterJoin(t *testing.T) {
 // TestSnapshotOnFullDisk checks that no attempt to write a snapshot leaves files on a full disk, and no
 // interrupted snapshot after a restart.
 func TestSnapshotOnFullDisk(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
 	dir, fill := smallDisk(t)
 	cfg := Config{Dir: dir, LogSpace: 4 << 20}
 	c := start(t, cfg)

@@ -10,11 +10,13 @@ import (
 	"berth/cluster/nodeapi"
 	"berth/cluster/trust"
 	"berth/model"
+	"berth/test/tier"
 )
 
 // TestOnlyServerLosesItsLog checks that the only server of a cluster with a worker starts without its Raft log, so
 // that an operator can restore a snapshot there.
 func TestOnlyServerLosesItsLog(t *testing.T) {
+	tier.Gate(t)
 	c := startFirstServer(t)
 	i := c.invite(trust.Worker, 1)
 	if _, err := joinWithLeader(JoinConfig{Dir: t.TempDir(), Server: i.Address, Token: i.Token, Name: "gpu-1"}); err != nil {
@@ -36,6 +38,7 @@ func TestOnlyServerLosesItsLog(t *testing.T) {
 // TestPortOpensForKnownNodes checks that a server whose state has other nodes opens its port, although nothing in
 // its data directory says so. This is the situation after the restore of a snapshot on a new disk.
 func TestPortOpensForKnownNodes(t *testing.T) {
+	tier.Gate(t)
 	c := startFirstServer(t)
 	i := c.invite(trust.Worker, 1)
 	if _, err := joinWithLeader(JoinConfig{Dir: t.TempDir(), Server: i.Address, Token: i.Token, Name: "gpu-1"}); err != nil {

@@ -9,11 +9,13 @@ import (
 
 	"berth/cluster/link"
 	"berth/cluster/trust"
+	"berth/test/tier"
 )
 
 // A node connects again although a request of the last session hasn't ended, for example because a disk
 // hangs.
 func TestSessionAfterHangingRequest(t *testing.T) {
+	tier.Gate(t)
 	c := startFirstServer(t)
 	dir, i := t.TempDir(), c.invite(trust.Worker, 1)
 	if _, err := joinWithLeader(JoinConfig{Dir: dir, Server: i.Address, Token: i.Token, Name: "worker"}); err != nil {

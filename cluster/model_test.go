@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"berth/state"
+	"berth/test/tier"
 )
 
 // TestModel runs real servers in simulated time, on a network that fails again and again around
@@ -333,6 +334,7 @@ func simulate(t *testing.T, seed, isolations int) *simResult {
 }
 
 func TestModel(t *testing.T) {
+	tier.Invariant(t)
 	worlds, isolations := 2, 260
 	torture := os.Getenv("BERTH_TORTURE") != ""
 	if testing.Short() {

@@ -15,12 +15,14 @@ import (
 
 	"berth/cluster/raftstore"
 	"berth/state"
+	"berth/test/tier"
 )
 
 // TestOldServersComeBack kills three servers, recovers one of them, and writes there. Then the servers start in all
 // orders, two of them with their old data. The recovered server must keep all acknowledged writes, and the old servers
 // must stop for good. While the recovered server runs, the old servers must not even start.
 func TestOldServersComeBack(t *testing.T) {
+	tier.Invariant(t)
 	for _, pause := range []time.Duration{0, 50 * time.Millisecond, time.Minute} {
 		for _, order := range []string{"1 2", "2 1", "0 1 2", "0 2 1", "1 0 2", "2 0 1", "1 2 0", "2 1 0"} {
 			t.Run(fmt.Sprintf("%s, pause %s", order, pause), func(t *testing.T) {
@@ -62,6 +64,7 @@ func testComeback(t *testing.T, order []string, pause time.Duration) {
 // TestOldServersWereCutOff recovers a server although the other two run, but out of its reach. When the network works
 // again, they must stop.
 func TestOldServersWereCutOff(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newRecoveredWorld(t)
 		for _, id := range w.others(recovered) {
@@ -83,6 +86,7 @@ func TestOldServersWereCutOff(t *testing.T) {
 // TestRecoveryByMistake recovers a server while the other two work. They must refuse the server, and go on for the time
 // that an operator needs to stop it.
 func TestRecoveryByMistake(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := &recoveredWorld{simWorld: newSimWorld(t, 0, 3, simTimers)}
 		defer w.shutDown()

@@ -22,6 +22,7 @@ import (
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
+	"berth/test/tier"
 )
 
 // testTimeout limits each wait of the tests with real connections.
@@ -155,6 +156,8 @@ func startThree(t testing.TB, options ...serverOption) []*testServer {
 }
 
 func TestThreeServers(t *testing.T) {
+	tier.MainPath(t)
+	tier.Invariant(t)
 	all := startThree(t)
 	for i, c := range all {
 		id := fmt.Sprintf("ws-%d", i)
@@ -240,6 +243,8 @@ func (s silentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestStoppedLeaderIsReplaced(t *testing.T) {
+	tier.MainPath(t)
+	tier.Invariant(t)
 	all := startThree(t)
 	old := leader(t, all)
 	c := without(all, old)[0]
@@ -278,6 +283,8 @@ func TestStoppedLeaderIsReplaced(t *testing.T) {
 // All servers were off, and their certificates have expired. They issue new certificates and
 // find each other through the addresses on their disks.
 func TestRestartOfAllServers(t *testing.T) {
+	tier.Gate(t)
+	tier.Invariant(t)
 	all := startThree(t)
 	all[1].propose(createWorkspace("ws-1"), admin)
 	var configs []Config
@@ -303,6 +310,7 @@ func TestRestartOfAllServers(t *testing.T) {
 }
 
 func TestJoinRefused(t *testing.T) {
+	tier.Gate(t)
 	c := startFirstServer(t)
 	i := c.invite(trust.Server, 1)
 	other := startFirstServer(t).invite(trust.Server, 1)
@@ -336,6 +344,7 @@ func TestJoinRefused(t *testing.T) {
 
 // Whoever knows the token and the id of a joined host doesn't get the answer that the host got.
 func TestRepeatedJoin(t *testing.T) {
+	tier.Gate(t)
 	c := startFirstServer(t)
 	i := c.invite(trust.Server, 1)
 	j := JoinConfig{Dir: t.TempDir(), Server: i.Address, Token: i.Token, Name: "host-2", Listen: "127.0.0.1:1"}
@@ -366,6 +375,7 @@ func TestRepeatedJoin(t *testing.T) {
 
 // The port opens only after the state has accepted a join token.
 func TestRefusedTokenOpensNothing(t *testing.T) {
+	tier.Gate(t)
 	c := startFirstServer(t)
 	_, err := inviteAs(t.Context(), c.Cluster, state.Caller{Principal: "eve", Role: model.RoleMember}, model.CreateJoinTokenRequest{Role: trust.Worker})
 	wantCode(t, err, model.CodeDenied)
@@ -398,6 +408,7 @@ func (uploadAgent) ReadUpload(_ context.Context, id string, offset int64) ([]byt
 // A worker gets its assignments from any server, and each server reaches the worker's agent,
 // also after a server has stopped.
 func TestWorker(t *testing.T) {
+	tier.MainPath(t)
 	all := startThree(t)
 	dir := t.TempDir()
 	i := all[0].invite(trust.Worker, 1)
@@ -488,6 +499,7 @@ func TestWorker(t *testing.T) {
 
 // A worker whose certificate has expired gets its next certificate and reports again.
 func TestWorkerWithExpiredCertificate(t *testing.T) {
+	tier.Gate(t)
 	server := startFirstServer(t)
 	dir, i := t.TempDir(), server.invite(trust.Worker, 1)
 	if _, err := joinWithLeader(JoinConfig{Dir: dir, Server: i.Address, Token: i.Token, Name: "worker"}); err != nil {

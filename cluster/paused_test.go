@@ -14,6 +14,7 @@ import (
 
 	"berth/cluster/trust"
 	"berth/state"
+	"berth/test/tier"
 )
 
 // pausedEnv is the environment variable with the data directory for a child process of the
@@ -92,6 +93,7 @@ func startPausable(t *testing.T, first *testServer) (id string, child *exec.Cmd,
 // A leader that was paused while another server was elected doesn't know of the new leader. Its
 // state is old, and it must not return that state as consistent.
 func TestPausedLeader(t *testing.T) {
+	tier.Full(t, "hosts")
 	const times = 20
 	first := startFirstServer(t)
 	first.propose(createWorkspace("ws-1"), admin)

@@ -12,9 +12,11 @@ import (
 
 	"berth/model"
 	"berth/state"
+	"berth/test/tier"
 )
 
 func TestRequestHappensOnce(t *testing.T) {
+	tier.Invariant(t)
 	c := start(t, Config{Dir: t.TempDir()})
 	c.propose(initCluster(), system)
 	by := admin
@@ -67,6 +69,7 @@ func TestNoLeader(t *testing.T) {
 }
 
 func TestUnknownOutcomeCanBeRetried(t *testing.T) {
+	tier.Invariant(t)
 	taken, proceed := make(chan struct{}), make(chan struct{})
 	var once sync.Once
 	c := start(t, Config{Dir: t.TempDir(), Prepare: func(_ state.View, cmd state.Command) {

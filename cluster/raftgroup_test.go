@@ -17,6 +17,7 @@ import (
 	"berth/cluster/trust"
 	"berth/model"
 	"berth/state"
+	"berth/test/tier"
 )
 
 // listenAs opens a port with the certificate of a server in a Raft group, and returns its address.
@@ -45,6 +46,7 @@ func listenAs(t *testing.T, authority *trust.Authority, node string, group model
 // TestWorkerLeavesOldServers connects a worker to a server with the data from before a recovery, and then to the
 // recovered server. The worker must leave the old server, and must refuse it also after a restart.
 func TestWorkerLeavesOldServers(t *testing.T) {
+	tier.Gate(t)
 	old, dir := startFirstServer(t), t.TempDir()
 	i := old.invite(trust.Worker, 1)
 	if _, err := joinWithLeader(JoinConfig{Dir: dir, Server: i.Address, Token: i.Token, Name: "worker"}); err != nil {
@@ -80,6 +82,7 @@ func TestWorkerLeavesOldServers(t *testing.T) {
 // restores a snapshot after all servers were lost. A server of the old cluster then comes back. Neither cluster may
 // change the other.
 func TestTwoClustersFromOne(t *testing.T) {
+	tier.Gate(t)
 	all := startThree(t)
 	saved := all[0].savedState()
 	var configs []Config
@@ -122,6 +125,7 @@ func TestTwoClustersFromOne(t *testing.T) {
 
 // TestRecoveryWhileOthersRun checks that a recovery isn't possible while berthd answers on another server.
 func TestRecoveryWhileOthersRun(t *testing.T) {
+	tier.Gate(t)
 	all := startThree(t)
 	all[0].stop()
 	r := openRecovery(t, all[0].cfg.Dir, all[0].cfg.NodeID)
@@ -138,6 +142,7 @@ func TestRecoveryWhileOthersRun(t *testing.T) {
 // TestForgedRecovery connects with a certificate that says that a recovery has replaced the server's Raft group, but
 // that isn't from the cluster's authority. The server must go on.
 func TestForgedRecovery(t *testing.T) {
+	tier.Gate(t)
 	c := startFirstServer(t)
 	address := c.invite(trust.Worker, 1).Address
 	authority, err := trust.NewAuthority(time.Now())
@@ -165,6 +170,7 @@ func TestForgedRecovery(t *testing.T) {
 // A server that has just started can refuse a node before the server has read the node's name from its log. The advice
 // for the operator must have the name nevertheless.
 func TestRefusalBeforeNameIsKnown(t *testing.T) {
+	tier.Gate(t)
 	c := startFirstServer(t)
 	if c.checkRaftGroup(trust.Peer{Node: "late", Role: trust.Server}, model.RaftGroup{ID: "another"}) == nil {
 		t.Fatal("a server of another Raft group may connect")

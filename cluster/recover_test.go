@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"berth/state"
+	"berth/test/tier"
 )
 
 func openRecovery(t *testing.T, dir, id string) *Recovery {
@@ -28,6 +29,7 @@ func openRecovery(t *testing.T, dir, id string) *Recovery {
 // One of three servers is left. After the recovery it goes on alone with its complete state and
 // a higher incarnation.
 func TestRecoverFromOneServer(t *testing.T) {
+	tier.Invariant(t)
 	for _, compacted := range []bool{false, true} {
 		all := voters(t, nil)
 		c := leader(t, all)
@@ -77,6 +79,7 @@ func TestRecoverFromOneServer(t *testing.T) {
 
 // A crash during a recovery leaves either the old cluster or the new cluster.
 func TestInterruptedRecovery(t *testing.T) {
+	tier.Invariant(t)
 	all := voters(t, nil)
 	c := leader(t, all)
 	c.propose(initCluster(), system)

@@ -18,6 +18,8 @@ import (
 	"berth/cluster/trust"
 	"berth/model"
 	"berth/state"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // rejoinConfig returns the configuration with which a stopped server rejoins.
@@ -86,6 +88,8 @@ func awaitVoters(t *testing.T, all ...*testServer) {
 // A server with a lost, damaged or diverged log gets a vote again under its node id and with a new id in Raft. It has
 // all acknowledged writes. That works again and again.
 func TestRejoin(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
 	all := startThree(t)
 	for name, harm := range map[string]func(Config) error{
 		"damaged": func(cfg Config) error { damageLog(t, cfg); return nil },
@@ -142,6 +146,7 @@ func TestRejoin(t *testing.T) {
 // A server that has lost cluster.json, but not its log, stops and names the command with an address. That works also
 // after the server has rejoined.
 func TestServerWithoutMembershipFile(t *testing.T) {
+	tier.Gate(t)
 	all := startThree(t)
 	c := without(all, leader(t, all))[0]
 	rest := without(all, c)
@@ -173,6 +178,8 @@ func TestServerWithoutMembershipFile(t *testing.T) {
 // A server that has lost its vote never votes again under the same id: a message for the old id doesn't reach the new
 // server.
 func TestRejoinedServerHasNoOldVote(t *testing.T) {
+	tier.Gate(t)
+	tier.Invariant(t)
 	all := startThree(t)
 	c := without(all, leader(t, all))[0]
 	rest := without(all, c)
@@ -207,6 +214,7 @@ func TestRejoinedServerHasNoOldVote(t *testing.T) {
 
 // The files of an interrupted Rejoin never let the server start, and another Rejoin completes them.
 func TestInterruptedRejoin(t *testing.T) {
+	tier.Gate(t)
 	all := startThree(t)
 	c := all[2]
 	rest := all[:2]
@@ -247,6 +255,7 @@ func TestInterruptedRejoin(t *testing.T) {
 // Two servers have acknowledged a write, and one of them loses its log. As long as only the third server runs, which
 // lacks the write, the server can't rejoin: they could go on without the write.
 func TestRejoinNeedsMajority(t *testing.T) {
+	tier.Gate(t)
 	all := startThree(t)
 	a := leader(t, all)
 	b, c := without(all, a)[0], without(all, a)[1]
@@ -285,6 +294,7 @@ func TestRejoinNeedsMajority(t *testing.T) {
 
 // After a recovery, the two other servers rejoin at the same time with their old data.
 func TestRejoinAfterRecovery(t *testing.T) {
+	tier.Gate(t)
 	all := startThree(t)
 	all[0].propose(createWorkspace("ws-1"), admin)
 	var configs []Config
@@ -309,6 +319,7 @@ func TestRejoinAfterRecovery(t *testing.T) {
 
 // A worker has lost its key. After an admin has reset the key, the worker joins as the same node.
 func TestWorkerJoinsWithNewKey(t *testing.T) {
+	tier.Gate(t)
 	c := startFirstServer(t)
 	i, dir := c.invite(trust.Worker, 2), t.TempDir()
 	j := JoinConfig{Dir: dir, Server: i.Address, Token: i.Token, Name: "gpu-1"}
@@ -334,6 +345,7 @@ func TestWorkerJoinsWithNewKey(t *testing.T) {
 
 // Only a member of the cluster can rejoin, only while it is stopped, and a worker gets no keys.
 func TestWhoMayRejoin(t *testing.T) {
+	tier.Gate(t)
 	all := startThree(t)
 	c := all[0]
 	if _, err := Rejoin(t.Context(), rejoinConfig(all[1].restartConfig())); model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "stop berthd first") {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"berth/state"
+	"berth/test/tier"
 )
 
 // savedState returns the state in the form of a snapshot.
@@ -48,7 +49,10 @@ func slugs(v state.View) (all []string) {
 
 // Other clients write during a restore. Writes before the restore are gone, later writes stay,
 // and all servers have the same state.
-func TestRestoreUnderWrites(t *testing.T) { synctest.Test(t, restoreUnderWrites) }
+func TestRestoreUnderWrites(t *testing.T) {
+	tier.Invariant(t)
+	synctest.Test(t, restoreUnderWrites)
+}
 
 func restoreUnderWrites(t *testing.T) {
 	all := voters(t, nil)
@@ -168,6 +172,8 @@ func TestResetClock(t *testing.T) {
 // A server that has missed many entries gets a snapshot from the leader. The server can then restart,
 // although its log has a gap before the snapshot.
 func TestRestartAfterSnapshotFromLeader(t *testing.T) {
+	tier.Gate(t)
+	tier.Invariant(t)
 	all := startThree(t)
 	leads := leader(t, all)
 	late := without(all, leads)[0]

@@ -12,6 +12,7 @@ import (
 	"berth/cluster/trust"
 	"berth/model"
 	"berth/state"
+	"berth/test/tier"
 )
 
 // askForRole sends the request for the files of a role with the identity in a data directory.
@@ -53,6 +54,7 @@ func startPromoted(t *testing.T, w *testWorker, listen string) *testServer {
 // The only server and a worker swap roles twice. A second worker is off during the first swap, and finds the new server
 // after berthd connect.
 func TestRolesSwap(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	first, listen := startFirstServer(t), freePort(t)
 	w, absent := startWorker(t, first.joinWorker("gpu-1", ""), listen), first.joinWorker("gpu-2", "")
@@ -97,6 +99,7 @@ func TestRolesSwap(t *testing.T) {
 
 // A host crashes after each step of a promotion, and of a demotion. The demotions are ordered while the host is off.
 func TestRoleChangeAfterCrashes(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	c := startFirstServer(t)
 	dir := c.joinWorker("gpu-1", "")
@@ -136,6 +139,7 @@ func TestRoleChangeAfterCrashes(t *testing.T) {
 
 // Only the host with the key of a node that an admin has chosen gets the keys of the cluster.
 func TestWhoMayBecomeServer(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	c, other := startFirstServer(t), startFirstServer(t)
 	hostile, chosen := c.joinWorker("hostile", ""), c.joinWorker("chosen", "")
@@ -173,6 +177,7 @@ func TestWhoMayBecomeServer(t *testing.T) {
 // A worker with an order to become a server has an invalid address, an old berthd or a wrong clock. The node stays a worker,
 // and gets no keys.
 func TestFailedPromotionGivesNoKeys(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	c := startFirstServer(t)
 	own, err := trust.LoadIdentity(filepath.Join(c.joinWorker("gpu-1", ""), identityFile))
@@ -197,6 +202,7 @@ func TestFailedPromotionGivesNoKeys(t *testing.T) {
 
 // A cluster from an old snapshot lists a server as a worker. The server must not delete the Raft log with the newer state.
 func TestOtherRaftGroupDemotesNobody(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	c := startFirstServer(t)
 	dir := c.joinWorker("gpu-1", "")
@@ -227,6 +233,7 @@ func TestOtherRaftGroupDemotesNobody(t *testing.T) {
 // A server without a leader misses promotions and joins, and must accept unknown servers, because an unknown server may be
 // the leader. Servers that the state has as demoted or removed are still refused.
 func TestServerWithoutLeaderAcceptsNewServers(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	all := startThree(t)
 	c, ids := all[0], map[string]string{"joined": "unknown"}

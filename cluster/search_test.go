@@ -17,6 +17,7 @@ import (
 	"berth/cluster/trust"
 	"berth/model"
 	"berth/state"
+	"berth/test/tier"
 )
 
 // testNames has the IP addresses of DNS names in tests.
@@ -121,6 +122,7 @@ func samePort(t *testing.T, n int) (addresses, ips []string, port string) {
 // All servers get new addresses at once, and all nodes find the servers by the DNS name in the settings of the cluster.
 // The name also resolves to a server of another cluster.
 func TestServersFoundByName(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	all := startThree(t)
 	w := startWorker(t, all[0].joinWorker("gpu-1", ""), "")
@@ -151,6 +153,7 @@ func TestServersFoundByName(t *testing.T) {
 // The cluster has no DNS name. First a single server moves, then the servers swap addresses. At last all servers move,
 // and berthd connect runs on the first server and on the worker.
 func TestServersFoundWithoutName(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	all := startThree(t)
 	w := startWorker(t, all[0].joinWorker("gpu-1", ""), "")
@@ -183,6 +186,7 @@ func TestServersFoundWithoutName(t *testing.T) {
 
 // A worker finds the only server again by the name with which the worker has joined.
 func TestOnlyServerFoundByNameOfJoin(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	c := startFirstServer(t)
 	_, port, _ := net.SplitHostPort(c.invite(trust.Worker, 1).Address)
@@ -208,6 +212,7 @@ func newTestSearch(t *testing.T, dir string, listed map[string]string, isStrande
 
 // A server answers at two addresses. A search that took the addresses in turn would log a new address each second.
 func TestServerWithTwoAddressesIsFoundOnce(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	c := startFirstServer(t)
 	dir := c.joinWorker("gpu-1", "")
@@ -225,6 +230,7 @@ func TestServerWithTwoAddressesIsFoundOnce(t *testing.T) {
 // A removed or demoted server may still answer with a valid certificate. Only a node without a leader dials a server that
 // isn't listed.
 func TestUnlistedServerIsOnlyForStrandedNodes(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	c, isStranded := startFirstServer(t), false
 	s := newTestSearch(t, c.joinWorker("gpu-1", ""), map[string]string{}, &isStranded, c.Address())
@@ -244,6 +250,7 @@ func TestUnlistedServerIsOnlyForStrandedNodes(t *testing.T) {
 
 // Fifty hosts with the same IP address and the same token join at the same time, through all servers.
 func TestFiftyJoinsAtOnce(t *testing.T) {
+	tier.Gate(t)
 	const hosts = 50
 	all := startThree(t, withLongTimeouts)
 	i, errs := all[0].invite(trust.Worker, hosts), make([]error, hosts+1)

@@ -16,6 +16,7 @@ import (
 	"berth/cluster/raftstore"
 	"berth/model"
 	"berth/state"
+	"berth/test/tier"
 )
 
 // voters starts three servers that are connected in memory.
@@ -93,6 +94,7 @@ func without(all []*testServer, c *testServer) (rest []*testServer) {
 // A leader without contact to the others answers no consistent read and acknowledges no write,
 // and its work ends before the work of the next leader begins.
 func TestLeaderCutOff(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		leading := make(chan string, 16)
 		all := voters(t, func(ctx context.Context, node string) error {

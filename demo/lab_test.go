@@ -13,6 +13,7 @@ import (
 	"berth/model/timeline"
 	"berth/scheduler"
 	"berth/state"
+	"berth/test/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -74,6 +75,7 @@ func (v *visit) timeline(from time.Time, step time.Duration) *timeline.Timeline 
 
 // TestLab opens the lab shortly before a year ends, and at noon. Both visitors find the same situation.
 func TestLab(t *testing.T) {
+	tier.Gate(t)
 	t.Run("before midnight", func(t *testing.T) {
 		v := openLab(t, time.Date(2027, 12, 31, 23, 59, 30, 0, time.UTC))
 		v.checkSituation()

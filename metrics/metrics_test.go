@@ -18,6 +18,7 @@ import (
 	"berth/metrics"
 	"berth/model"
 	"berth/state"
+	"berth/test/tier"
 )
 
 var updateGolden = flag.Bool("rewrite", false, "write the golden scrape anew")
@@ -122,6 +123,7 @@ func TestScrape(t *testing.T) {
 // promtool accepts all names, units, types and help texts, except those with names of
 // dcgm-exporter.
 func TestGoldenIsClean(t *testing.T) {
+	tier.Gate(t)
 	raw, err := os.ReadFile(goldenFile)
 	if err != nil {
 		t.Fatal(err)

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"berth/test/tier"
+
 	"github.com/grafana/grafana-foundation-sdk/go/cog"
 	"github.com/grafana/grafana-foundation-sdk/go/dashboard"
 	"github.com/grafana/grafana-foundation-sdk/go/prometheus"
@@ -48,6 +50,7 @@ func TestDashboardFitsGrafanasSchema(t *testing.T) {
 // Prometheus evaluates each query on the golden scrape, and each query must have a result. The series with names of
 // hosts come from another instance than all other series, as the leader sends them for workers.
 func TestDashboardShowsData(t *testing.T) {
+	tier.Gate(t)
 	var series, queries []map[string]any
 	scrape := readAll(t, false, "metrics/testdata/scrape.txt") + "process_resident_memory_bytes 1\nprocess_cpu_seconds_total 1\n"
 	for line := range strings.Lines(scrape) {

@@ -4,11 +4,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"berth/test/tier"
 )
 
 // TestLicenses checks that the package gets the licences of Go and of linked modules,
 // also those of code that a module has copied from elsewhere.
 func TestLicenses(t *testing.T) {
+	tier.Gate(t)
 	dir := filepath.Join(t.TempDir(), "licenses")
 	if out, err := exec.Command("package/licenses.sh", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"berth/test/tier"
+
 	"go.yaml.in/yaml/v3"
 )
 
@@ -103,6 +105,7 @@ func promtool(t *testing.T, args ...string) {
 }
 
 func TestAlerts(t *testing.T) {
+	tier.Gate(t)
 	const file = "prometheus/alerts.yml"
 	promtool(t, "check", "rules", file)
 	promtool(t, "test", "rules", "prometheus/alerts_test.yml")
@@ -148,6 +151,7 @@ type panel struct {
 // All queries of the dashboard are valid PromQL, use existing metrics, and go to the data
 // source that the user has selected.
 func TestDashboard(t *testing.T) {
+	tier.Gate(t)
 	raw, err := os.ReadFile("grafana/berth.json")
 	if err != nil {
 		t.Fatal(err)
@@ -203,6 +207,7 @@ func TestDashboard(t *testing.T) {
 }
 
 func TestExampleOfPrometheus(t *testing.T) {
+	tier.Gate(t)
 	promtool(t, "check", "config", "--syntax-only", "../docs/examples/prometheus.yml")
 }
 

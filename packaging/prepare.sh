@@ -3,15 +3,18 @@
 # A package is installed only if its program is missing, so that programs from other
 # sources stay. No package is ever removed.
 #
-#   prepare.sh build   Go, a C compiler with libseccomp, because berthd calls the GPU driver's
-#                      library and runc is built too, and Node.js for the web page
-#   prepare.sh run     + root, git, iptables, nftables, iproute2, e2fsprogs, a static busybox
-#   prepare.sh test    + ssh, rsync, bindfs, promtool, nginx, aiosmtpd, mmdebstrap, a Chromium, a font for pictures,
-#                      Ansible, cloud-init, systemd
-#   prepare.sh vm      the same as run, and mmdebstrap and qemu
-#   prepare.sh image   the same as run, and mmdebstrap
-#   prepare.sh release the same as build, and a C compiler and libseccomp for arm64
-#   prepare.sh emulation  the same as image, and qemu for arm64
+# The first argument is the purpose. Further arguments are the targets of make, for messages.
+#
+#   build      Go, a C compiler, because berthd calls the GPU driver's library, and Node.js for the web page
+#   runtime    + libseccomp for runc
+#   run        + root, git, iptables, nftables, iproute2, e2fsprogs, a static busybox
+#   test       + ssh, xz
+#   gate       + rsync, bindfs, promtool, nginx, aiosmtpd, systemd, a Chromium (on Ubuntu, install one yourself)
+#   full       + mmdebstrap, a font for pictures, Ansible, cloud-init
+#   image      the same as run, and mmdebstrap
+#   vm         the same as image, and qemu
+#   emulation  the same as image, and qemu for arm64
+#   release    the same as runtime, and a C compiler and libseccomp for arm64
 #
 # Most Debian servers have a busybox with shared libraries, which their initramfs needs.
 # There a static busybox is unpacked to build/tools.
@@ -19,7 +22,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly go_needed=1.26.6 node_needed=18
-declare -rA targets=([run]=demo [test]=test [vm]=vm-test [image]=jupyter-image [emulation]=release-test) # make targets for the error message
+readonly purpose=${1:-} targets=${*:2}
 
 fail() {
 	printf 'berth: %s\n' "$@" >&2
@@ -31,7 +34,9 @@ check_go() {
 		fail "go isn't in PATH; berth needs Go $go_needed or newer." \
 			"Install it as go.dev/doc/install says and put its bin folder into PATH."
 	local version
-	version=$(go env GOVERSION 2>/dev/null) || version="older than go.mod asks for"
+	version=$(go env GOVERSION) && [[ $version == go[0-9]* || $version == devel* ]] ||
+		fail "$(command -v go) doesn't work in this folder; berth needs Go $go_needed or newer." \
+			"Install it as go.dev/doc/install says and put its bin folder first in PATH."
 	version=${version#go}
 	[[ $version == devel* ]] && return
 	printf '%s\n' "$go_needed" "$version" | sort --check=quiet --version-sort ||
@@ -41,51 +46,65 @@ check_go() {
 
 check_host() {
 	[[ $(uname -s) == Linux ]] || fail "containers need Linux; this is $(uname -s)."
-	[[ $(id -u) == 0 ]] ||
-		fail "real containers need root; this is $(id -un)." "Type: sudo make ${1}"
-	command -v git >/dev/null || fail "git isn't in PATH." "Type: apt-get install git"
+	local why
+	why=$(sh test/need/root.sh)
+	[[ -z $why ]] || fail "make $targets: $why."
 }
 
-# missing_compiler and missing_packages print the Debian packages of missing programs.
+# check_owner finds the files that an earlier "sudo make" has left.
+check_owner() {
+	local name
+	for name in bin build build/* web/node_modules web/node_modules/.tests web/dist/*; do
+		[[ ! -e $name || -w $name ]] ||
+			fail "$name belongs to another user." "Type: sudo make $targets" "or: sudo chown -R $(id -un) $PWD"
+	done
+}
+
+# missing_compiler and missing_packages print the packages of missing programs.
 missing_compiler() {
 	command -v gcc >/dev/null || echo gcc
 	[[ -e /usr/include/stdlib.h ]] || echo libc6-dev
-	[[ -e /usr/include/seccomp.h ]] || echo libseccomp-dev # for runc
-	command -v pkg-config >/dev/null || echo pkg-config
 	command -v node >/dev/null || echo nodejs
 	command -v npm >/dev/null || echo npm
+	[[ $purpose != build ]] || return 0
+	[[ -e /usr/include/seccomp.h ]] || echo libseccomp-dev
+	command -v pkg-config >/dev/null || echo pkg-config
 }
 
 missing_packages() {
 	missing_compiler
+	command -v git >/dev/null || echo git
 	command -v iptables >/dev/null || echo iptables
 	command -v nft >/dev/null || echo nftables
 	command -v ip >/dev/null || echo iproute2
 	[[ -e /bin/busybox ]] || echo busybox-static
-	PATH=$PATH:/usr/sbin:/sbin command -v mkfs.ext4 >/dev/null || echo e2fsprogs # also has e2fsck and resize2fs
-	[[ $1 == run ]] || command -v mmdebstrap >/dev/null || echo mmdebstrap
-	if [[ $1 == vm ]]; then
+	command -v mkfs.ext4 >/dev/null || echo e2fsprogs # also has e2fsck and resize2fs
+	[[ $purpose == @(run|test|gate) ]] || command -v mmdebstrap >/dev/null || echo mmdebstrap
+	if [[ $purpose == vm ]]; then
 		command -v qemu-system-x86_64 >/dev/null || echo qemu-system-x86
 	fi
-	if [[ $1 == emulation ]]; then
+	if [[ $purpose == emulation ]]; then
 		command -v qemu-system-aarch64 >/dev/null || echo qemu-system-arm
 		command -v depmod >/dev/null || echo kmod
 		command -v cpio >/dev/null || echo cpio
 		command -v xz >/dev/null || echo xz-utils
 	fi
-	[[ $1 == test ]] || return 0
+	[[ $purpose == @(test|gate|full) ]] || return 0
 	command -v ssh >/dev/null || echo openssh-client
+	command -v xz >/dev/null || echo xz-utils
+	[[ $purpose != test ]] || return 0
 	command -v rsync >/dev/null || echo rsync
 	command -v bindfs >/dev/null || echo bindfs # squashes users, as an NFS server can
 	/usr/bin/python3 -c 'import aiosmtpd' 2>/dev/null || echo python3-aiosmtpd # a mail server without a system service
+	[[ -x /lib/systemd/systemd ]] || echo systemd # rates the unit, and runs only in the namespaces of test/provision
+	missing_browser
+	[[ $purpose == full ]] || return 0
 	[[ -d /usr/share/fonts/opentype/inter ]] || echo fonts-inter # test/demo/pictures/fonts.conf
 	command -v ansible-playbook >/dev/null || echo ansible-core
-	[[ -x /lib/systemd/systemd ]] || echo systemd # runs only in the namespaces of test/provision
 	local module # for cloud-init
 	for module in configobj jinja2 jsonpatch jsonschema netifaces oauthlib requests serial yaml; do
 		[[ -n $(compgen -G "/usr/lib/python3/dist-packages/$module*") ]] || echo "python3-$module"
 	done
-	missing_browser
 }
 
 # missing_browser accepts any Chromium. The package without a window is the smallest.
@@ -103,7 +122,7 @@ check_compiler() {
 	mapfile -t packages < <(missing_compiler)
 	((${#packages[@]} == 0)) && return
 	[[ $(id -u) == 0 ]] ||
-		fail "the build needs a C compiler, the headers of libseccomp, and Node.js with npm." \
+		fail "the build needs packages that only root can install." \
 			"Type: sudo apt-get install ${packages[*]}"
 	install_packages "${packages[@]}"
 }
@@ -190,30 +209,31 @@ apt_install() {
 }
 
 main() {
-	local purpose=${1:-}
 	case $purpose in
-	build | release)
+	build | runtime | release)
 		check_go
+		check_owner
 		check_compiler
 		check_node
-		[[ $purpose == build ]] || prepare_arm64
+		[[ $purpose != release ]] || prepare_arm64
 		;;
-	run | test | vm | image | emulation)
+	run | test | gate | full | vm | image | emulation)
 		check_go
-		check_host "${targets[$purpose]}"
+		check_host
 		local packages
-		mapfile -t packages < <(missing_packages "$purpose")
+		mapfile -t packages < <(missing_packages)
 		((${#packages[@]} == 0)) || install_packages "${packages[@]}"
 		is_static /bin/busybox || is_static build/tools/busybox || unpack busybox-static /bin/busybox busybox
-		[[ $purpose != test ]] || command -v promtool >/dev/null || [[ -x build/tools/promtool ]] ||
+		[[ $purpose == @(gate|full) ]] || return 0
+		command -v promtool >/dev/null || [[ -x build/tools/promtool ]] ||
 			unpack prometheus /usr/bin/promtool promtool
-		[[ $purpose != test ]] || command -v nginx >/dev/null || [[ -x build/tools/nginx ]] ||
+		command -v nginx >/dev/null || [[ -x build/tools/nginx ]] ||
 			unpack nginx /usr/sbin/nginx nginx # the installed package would start a web server
-		[[ $purpose != test || -d build/tools/cloud-init ]] ||
+		[[ $purpose != full || -d build/tools/cloud-init ]] ||
 			unpack cloud-init "" cloud-init # the installed package would configure this host at its next boot
 		;;
-	*) fail "usage: prepare.sh build|run|test|vm|image|release|emulation" ;;
+	*) fail "usage: prepare.sh build|runtime|run|test|gate|full|image|vm|emulation|release [TARGET…]" ;;
 	esac
 }
 
-main "$@"
+main

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"berth/test/image/ociarchive"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 const configFile = "/etc/berth/berthd.toml"
@@ -23,9 +25,7 @@ type system struct {
 }
 
 func newSystem(t *testing.T) system {
-	if os.Getuid() != 0 && os.Getenv("BERTH_REQUIRE_INTEGRATION") == "" {
-		t.Skip("chroot needs root")
-	}
+	need.Root(t)
 	s := system{t, t.TempDir()}
 	s.write("/bin/busybox", readFile(t, ociarchive.Busybox()))
 	s.mustRun("chroot", s.root, "/bin/busybox", "sh", "-c", `for name in sh mkdir rm rmdir id mktemp cp cat grep sed wc sha256sum dirname; do /bin/busybox ln -s busybox /bin/$name; done`)
@@ -112,6 +112,7 @@ func buildPackage(t *testing.T, version string) string {
 // TestInstallationAsksNothing checks with the real dpkg that neither an installation nor an upgrade asks about the
 // configuration or changes it.
 func TestInstallationAsksNothing(t *testing.T) {
+	tier.Gate(t)
 	first, second := buildPackage(t, "1"), buildPackage(t, "2")
 	wantConfig := func(s system, want string) {
 		t.Helper()
@@ -136,6 +137,7 @@ func TestInstallationAsksNothing(t *testing.T) {
 
 // TestScriptsControlUnits checks that the scripts do the same for the arguments of dpkg and of rpm.
 func TestScriptsControlUnits(t *testing.T) {
+	tier.Gate(t)
 	first, second := buildPackage(t, "1"), buildPackage(t, "2")
 	type manager struct{ install, upgrade, remove func(system) }
 	scripts := func(calls string) func(system) {
@@ -174,6 +176,7 @@ func TestScriptsControlUnits(t *testing.T) {
 // TestInstallScript checks that install.sh chooses the package for the host, installs it only once, and installs no
 // damaged package.
 func TestInstallScript(t *testing.T) {
+	tier.Gate(t)
 	hosts := []struct{ machine, installer, query, installed, file string }{
 		{"x86_64", "apt-get", "dpkg-query", "install ok installed ", "berth_1.2.0_amd64.deb"},
 		{"aarch64", "apt-get", "dpkg-query", "install ok installed ", "berth_1.2.0_arm64.deb"},

@@ -1,13 +1,15 @@
 package packaging_test
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 func readFile(t *testing.T, file string) string {
@@ -39,6 +41,7 @@ func TestUnitsArePackaged(t *testing.T) {
 // TestDaemonUnit checks the systemd unit of berthd: berthd and containerd share mounts and devices, and
 // all other restrictions of the unit stay.
 func TestDaemonUnit(t *testing.T) {
+	tier.Gate(t)
 	unit := readFile(t, "systemd/berthd.service")
 	for line := range strings.Lines(unit) {
 		for _, bad := range []string{"Private", "Protect", "ReadOnly", "ReadWrite", "Inaccessible", "TemporaryFileSystem", "Bind", "Mount", "Root", "DeviceAllow", "DevicePolicy", "ProcSubset", "RuntimeDirectory"} {
@@ -73,10 +76,8 @@ func TestDaemonUnit(t *testing.T) {
 	if err := os.WriteFile(rated, []byte(strings.Replace(unit, readClock, "", 1)), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	need.Programs(t, "systemd-analyze")
 	out, err := exec.Command("systemd-analyze", "security", "--offline=yes", "--threshold=70", rated).CombinedOutput()
-	if errors.Is(err, exec.ErrNotFound) {
-		t.Skip("systemd isn't installed")
-	}
 	if err != nil {
 		t.Errorf("the exposure level of the unit is above 7.0: %v\n%s", err, out)
 	}

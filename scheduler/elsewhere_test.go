@@ -11,6 +11,7 @@ import (
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
+	"berth/test/tier"
 )
 
 // jobs describes equal jobs of several people on a host with four GPUs. GPU 0 fails each program at once, although the
@@ -116,6 +117,7 @@ func (j jobs) isBroken(job string) bool {
 
 // TestFailingGPU runs jobs on a host whose first GPU fails each program at once.
 func TestFailingGPU(t *testing.T) {
+	tier.Gate(t)
 	for _, test := range []struct {
 		name        string
 		jobs        jobs

@@ -11,6 +11,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/test/tier"
 )
 
 const (
@@ -21,6 +22,7 @@ const (
 // TestBiller simulates 50 workspaces for 30 days, and compares the state with an independent
 // biller at the end of each day.
 func TestBiller(t *testing.T) {
+	tier.Gate(t)
 	l := newBillingSim(t, 20260101)
 	day := 1
 	for day <= billedDays {
@@ -38,6 +40,7 @@ func TestBiller(t *testing.T) {
 // TestBillerCatches plants bugs that TestBiller must find: one bug, or all with
 // BERTH_TORTURE=1.
 func TestBillerCatches(t *testing.T) {
+	tier.Full(t, "random")
 	bugs := []string{"posting_day", "truncate", "charge_twice"}
 	if os.Getenv("BERTH_TORTURE") == "" {
 		bugs = bugs[:1]

@@ -18,6 +18,7 @@ import (
 	"berth/model"
 	"berth/state/memdb"
 	"berth/test/programs"
+	"berth/test/tier"
 )
 
 var commandsWanted = flag.Int64("model.commands", 0, "how many commands TestModel sends at least; 0: as many as befits")
@@ -27,6 +28,7 @@ var commandsWanted = flag.Int64("model.commands", 0, "how many commands TestMode
 // be equal; at the end the bytes must be equal. The commands must have covered all paths of
 // paths_test.go. BERTH_TORTURE=1 makes the test longer, and -short and -race shorter.
 func TestModel(t *testing.T) {
+	tier.Gate(t)
 	steps, atLeast := "250", int64(105_000)
 	switch {
 	case os.Getenv("BERTH_TORTURE") != "":
@@ -53,13 +55,16 @@ func TestModel(t *testing.T) {
 		n := commands.Load()
 		return n >= atLeast && (!needsAll || len(gone.missing()) == 0 || n >= 10*atLeast)
 	}
-	// Two halves, so that each has a processor.
+	halves := 2 // so that each has a processor
+	if fixedSeed() != 0 {
+		halves = 1 // the seed is a global variable
+	}
 	t.Run("seeds", func(t *testing.T) {
-		for half := range 2 {
+		for half := range halves {
 			t.Run(fmt.Sprint(half), func(t *testing.T) {
 				t.Parallel()
-				for !isDone() && !t.Failed() {
-					rapid.Check(t, func(rt *rapid.T) {
+				for round := 0; !isDone() && !t.Failed(); round++ {
+					checkRound(t, round, func(rt *rapid.T) {
 						m := newModel(rt)
 						rt.Repeat(m.actions())
 						m.sameBytes(rt)

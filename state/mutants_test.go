@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"berth/test/tier"
 )
 
 // plantedBugs lists the bugs that TestMutants plants, and the invariants of which TestModel must name one.
@@ -69,6 +71,7 @@ var plantedEdits = []struct{ file, old, new string }{
 
 // TestMutants requires that TestModel fails with each planted bug, and names a broken invariant.
 func TestMutants(t *testing.T) {
+	tier.Full(t, "random")
 	binary := buildWithBugs(t)
 	for _, bug := range plantedBugs {
 		t.Run(bug.name, func(t *testing.T) {

@@ -88,7 +88,7 @@ func TestModelOfRepairs(t *testing.T) {
 		return gone.n["repair: rebooting, then testing"] > 0
 	}
 	for round := 0; round < 20 && !isDone() && !t.Failed(); round++ {
-		rapid.Check(t, func(rt *rapid.T) {
+		checkRound(t, round, func(rt *rapid.T) {
 			m := newModel(rt)
 			m.boots["n3"] = new(*m.boots["n1"])
 			m.introduce(rt, "n3")

@@ -10,14 +10,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/model"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // TestFullDisk checks that the checkpoint can be written while the disk has no free space, and that the
 // file has the latest content.
 func TestFullDisk(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("a mount needs root")
-	}
+	tier.Gate(t)
+	need.Root(t)
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
 		t.Fatal(err)

@@ -7,12 +7,15 @@ import (
 	"strings"
 	"testing"
 
+	"berth/test/tier"
+
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
 // Directories that can't be a run's cgroup are neither accepted nor killed.
 func TestNoRunsCgroup(t *testing.T) {
+	tier.Gate(t)
 	h := hostProcesses{}
 	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
@@ -45,6 +48,7 @@ func TestNoRunsCgroup(t *testing.T) {
 
 // A frozen run with a nested cgroup is killed.
 func TestFrozenRun(t *testing.T) {
+	tier.Gate(t)
 	here := hierarchies(t)
 	for _, c := range []struct{ hierarchy, file, text string }{
 		{"freezer", freezerState, "FROZEN"}, {"v2", "cgroup.freeze", "1"},
@@ -74,6 +78,7 @@ func TestFrozenRun(t *testing.T) {
 
 // The process is started like by a runtime.
 func TestCgroupsOf(t *testing.T) {
+	tier.Gate(t)
 	w := start(t, idle, "freezer", "pids", "v2")
 	go func() { _ = w.cmd.Wait() }()
 	dirs, err := CgroupsOf(w.cmd.Process.Pid)

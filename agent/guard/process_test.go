@@ -17,6 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/test/hosts"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // These tests use real cgroups and processes. They need root.
@@ -111,12 +113,7 @@ type workload struct {
 // name.
 func hierarchies(t *testing.T) map[string]string {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		if os.Getenv("BERTH_REQUIRE_INTEGRATION") != "" {
-			t.Fatal("needs root")
-		}
-		t.Skip("needs root")
-	}
+	need.Root(t)
 	mounts, err := mountinfo.GetMounts(onlyCgroups)
 	if err != nil {
 		t.Fatal(err)
@@ -248,6 +245,7 @@ const (
 
 // No process of a run survives, in any kind of cgroup.
 func TestEnds(t *testing.T) {
+	tier.Gate(t)
 	here := hierarchies(t)
 	g := newGuardProcess(t)
 	for kinds, in := range map[string][]string{
@@ -311,6 +309,7 @@ func dirsFor(t *testing.T, in []string) string {
 
 // TestSignalOfAnInit checks that an image's own init gets the stop signal of the image.
 func TestSignalOfAnInit(t *testing.T) {
+	tier.Gate(t)
 	w := start(t, "trap 'exit 4' USR1; echo ready; while :; do sleep 0.01; done", "pids", "v2")
 	d := w.deadline(t, "r", time.Minute)
 	d.Signal = int(unix.SIGUSR1)
@@ -324,6 +323,7 @@ func TestSignalOfAnInit(t *testing.T) {
 
 // Only the first process of the run gets SIGTERM, even if the deadline is wrong.
 func TestTermIsForTheRightProcess(t *testing.T) {
+	tier.Gate(t)
 	w := start(t, "trap 'echo asked >&2; exit 3' TERM; echo ready; while :; do sleep 0.01; done", "pids", "v2")
 	ended := make(chan error, 1)
 	go func() { ended <- w.cmd.Wait() }()

@@ -5,11 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"berth/test/tier"
+
 	"golang.org/x/sys/unix"
 )
 
 // A guard is killed after Set, and restarted before or after the deadline.
 func TestGuardRestarted(t *testing.T) {
+	tier.Gate(t)
 	hierarchies(t)
 	for name, gap := range map[string]time.Duration{"before the end": 0, "after the end": 400 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
@@ -59,6 +62,7 @@ func pauseBeforeDeadline(t *testing.T) (*guardProcess, *workload, Deadline) {
 
 // A paused guard doesn't answer. After the pause, overdue actions are executed.
 func TestGuardPaused(t *testing.T) {
+	tier.Gate(t)
 	hierarchies(t)
 	g, w, d := pauseBeforeDeadline(t)
 	if _, err := g.Status(t.Context()); !errors.Is(err, ErrUnavailable) {
@@ -82,6 +86,7 @@ func TestGuardPaused(t *testing.T) {
 
 // A call to a dead guard fails.
 func TestGuardGone(t *testing.T) {
+	tier.Gate(t)
 	hierarchies(t)
 	g := newGuardProcess(t)
 	g.end(unix.SIGKILL)
@@ -94,6 +99,7 @@ func TestGuardGone(t *testing.T) {
 
 // The reported protection matches the state of the process.
 func TestProtected(t *testing.T) {
+	tier.Gate(t)
 	hierarchies(t)
 	g := newGuardProcess(t)
 	s, err := g.Status(t.Context())

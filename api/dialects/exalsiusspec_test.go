@@ -23,6 +23,7 @@ import (
 	"github.com/google/uuid"
 
 	"berth/test/published"
+	"berth/test/tier"
 )
 
 // exalsiusDocuments loads the published documents, and none if they aren't available.
@@ -166,6 +167,7 @@ var unserved = map[string]string{
 
 // Every status in the published documents occurs, and every response matches them.
 func TestExalsiusAsPublished(t *testing.T) {
+	tier.Full(t, "clients")
 	published.Path(t, "exalsius-1.46.0-full.json")
 	docs, err := exalsiusDocuments()
 	if err != nil {
@@ -206,6 +208,7 @@ func TestExalsiusAsPublished(t *testing.T) {
 // TestDeviationsAsPublished checks that validateResponse refuses answers that differ from
 // the published documents.
 func TestDeviationsAsPublished(t *testing.T) {
+	tier.Full(t, "clients")
 	published.Path(t, "exalsius-1.23.0-workspaces.json")
 	docs, err := exalsiusDocuments()
 	if err != nil {

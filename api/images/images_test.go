@@ -29,8 +29,8 @@ func (a importingAgent) ImportImage(_ context.Context, archive io.Reader, _ stri
 // other images causes an error.
 func TestImportOnWorker(t *testing.T) {
 	var archive bytes.Buffer
-	if err := ociarchive.Write(&archive, ociarchive.Options{Name: "lab/train:1"}); err != nil {
-		t.Skip(err) // no busybox on this host
+	if err := ociarchive.Write(&archive, ociarchive.Options{Name: "lab/train:1", Busybox: "/bin/true"}); err != nil { // the image never runs
+		t.Fatal(err)
 	}
 	found, err := new(oci.Archive).Read(bytes.NewReader(archive.Bytes()), "")
 	if err != nil {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"berth/test/tier"
 )
 
 // The model of leases has replicas of the real state behind a simulated log, the real lease
@@ -239,6 +241,7 @@ func TestModel(t *testing.T) {
 
 // The model finds violations in each world that lacks one of the rules.
 func TestModelFindsNaiveRules(t *testing.T) {
+	tier.Full(t, "random")
 	for name, c := range map[string]struct {
 		protocol protocol
 		broken   func(*findings) int

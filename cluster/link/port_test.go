@@ -14,9 +14,11 @@ import (
 	"berth/cluster/connlimit"
 	"berth/cluster/trust"
 	"berth/model"
+	"berth/test/tier"
 )
 
 func TestWhoMayConnect(t *testing.T) {
+	tier.Gate(t)
 	c := newCluster(t)
 	c.remove("gone")
 	knowsAll := func(config Config) Config { // like a worker, which has no list of members

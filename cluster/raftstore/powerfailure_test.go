@@ -10,6 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"berth/test/need"
+	"berth/test/tier"
+
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 )
@@ -115,6 +118,8 @@ func mixSectors(rng *rand.Rand, before, after []byte) []byte {
 // TestPowerFailures makes random changes to a log. During and after each change, the power fails. The next
 // start has all completed changes, and the last change completely or not at all.
 func TestPowerFailures(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
 	disk := t.TempDir()
 	if err := unix.Mount("test", disk, "tmpfs", 0, ""); err != nil { // a sync takes no time
 		t.Fatal(err)

@@ -7,6 +7,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"berth/test/need"
+	"berth/test/tier"
+
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
@@ -67,6 +70,8 @@ func storeBytes(t *testing.T, s *Store, size int) {
 // TestFullDisk checks that the Raft log can grow by its reserved space on a full disk without free inodes, and
 // that a log of constant size never needs more.
 func TestFullDisk(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
 	s, fill := openOnSmallDisk(t)
 	fill()
 	disk := filepath.Dir(s.Dir())

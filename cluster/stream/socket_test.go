@@ -2,14 +2,18 @@ package stream
 
 import (
 	"net"
-	"os"
 	"testing"
+
+	"berth/test/need"
+	"berth/test/tier"
 
 	"golang.org/x/sys/unix"
 )
 
 // TestPrepareSocket checks that a connection may have a large buffer, but only few unsent bytes.
 func TestPrepareSocket(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +36,7 @@ func TestPrepareSocket(t *testing.T) {
 	}
 	before := read(unix.SOL_SOCKET, unix.SO_SNDBUF)
 	PrepareSocket(conn)
-	if after := read(unix.SOL_SOCKET, unix.SO_SNDBUF); after < before || os.Geteuid() == 0 && after < 2*sendBuffer {
+	if after := read(unix.SOL_SOCKET, unix.SO_SNDBUF); after < before || after < 2*sendBuffer {
 		t.Errorf("the buffer has %d bytes, before %d", after, before)
 	}
 	if unsent := read(unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT); unsent != maxUnsentBytes {

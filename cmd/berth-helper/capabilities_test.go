@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"berth/test/tier"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -13,6 +15,7 @@ import (
 // although init itself can read the directories of root. Otherwise the command could be a program of root
 // that can't read its own files.
 func TestCommandIsFoundAsUser(t *testing.T) {
+	tier.Gate(t)
 	cmd := userHelper(t, "init", "--", "tool")
 	ofRoot, ofAll := filepath.Join(t.TempDir(), "root"), t.TempDir()
 	noErrors(t, os.Mkdir(ofRoot, 0o700))

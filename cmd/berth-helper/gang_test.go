@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"berth/test/need"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -47,8 +49,7 @@ func fileText(t *testing.T, root, name string) string {
 
 // OpenSSH's client logs in with the files of its own gang, whatever the image has configured, and only with these files.
 func TestSSHInGang(t *testing.T) {
-	_, err := exec.LookPath("ssh")
-	requireTool(t, err == nil, "ssh")
+	need.Programs(t, "ssh")
 	port := serveGang(t, "ours")
 	configure := func(secret string) string {
 		root := newRoot(t, map[string]string{"etc/ssh/ssh_config": "Port 2222\n", "etc/hosts": "10.0.0.1 train-10\n127.0.0.1\tother train-1\n"})

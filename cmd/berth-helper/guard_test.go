@@ -17,7 +17,9 @@ import (
 
 	"berth/agent/guard"
 	"berth/test/hosts"
+	"berth/test/need"
 	"berth/test/programs"
+	"berth/test/tier"
 )
 
 // testGuard starts guards with the real program, as berthd does. A guard continues when the process
@@ -30,7 +32,7 @@ type testGuard struct {
 
 func newTestGuard(t *testing.T) *testGuard {
 	t.Helper()
-	requireTool(t, os.Geteuid() == 0, "root")
+	need.Root(t)
 	bin := t.TempDir()
 	if err := programs.Build(bin, []string{"berth-helper"}); err != nil {
 		t.Fatal(err)
@@ -95,6 +97,7 @@ func (b *testGuard) guards() (pids []int) {
 // TestGuardIsIndependent checks that a guard in the background is independent of its parent
 // process, and that there is only one guard per directory.
 func TestGuardIsIndependent(t *testing.T) {
+	tier.Gate(t)
 	b := newTestGuard(t)
 	inherited, err := os.CreateTemp(t.TempDir(), "inherited")
 	if err != nil {
@@ -153,6 +156,7 @@ func TestGuardIsIndependent(t *testing.T) {
 // TestGuardThatHangs checks that a hanging guard is replaced, and that the next guard loads the
 // stored deadlines.
 func TestGuardThatHangs(t *testing.T) {
+	tier.Gate(t)
 	b := newTestGuard(t)
 	b.start()
 	s := b.status()

@@ -12,6 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"berth/test/need"
+	"berth/test/tier"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -40,7 +43,7 @@ func saveOnTerm() int {
 // after the line "ready", and returns the exit code and the output of the command.
 func startContainer(t *testing.T, args ...string) (stop func(unix.Signal) (int, string)) {
 	t.Helper()
-	requireTool(t, os.Geteuid() == 0, "root")
+	need.Root(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, "unshare", append([]string{"--pid", "--fork", "--kill-child", "--mount-proc", os.Args[0], "init"}, args...)...)
@@ -86,6 +89,7 @@ func waitForLine(t *testing.T, name, line string) {
 // TestStopReachesTheProgram checks for commands of many forms that the program can save its work, and that
 // the shell doesn't run further commands.
 func TestStopReachesTheProgram(t *testing.T) {
+	tier.Gate(t)
 	for _, test := range []struct {
 		shell, line string
 		code        int
@@ -113,6 +117,7 @@ func TestStopReachesTheProgram(t *testing.T) {
 
 // TestStopSignal checks that the command gets the stop signal of its image.
 func TestStopSignal(t *testing.T) {
+	tier.Gate(t)
 	code, output := startContainer(t, "--stop-signal", strconv.Itoa(int(unix.SIGQUIT)), "--",
 		"bash", "-c", "trap 'echo quit; exit 3' QUIT; sh -c 'echo ready; exec sleep 1000'")(unix.SIGTERM)
 	if code != 3 || output != "ready quit" {
@@ -123,6 +128,7 @@ func TestStopSignal(t *testing.T) {
 // TestLeftoversGetTerm checks that the other processes of a container can save their work when the
 // command ends by itself. The signal ends the command only.
 func TestLeftoversGetTerm(t *testing.T) {
+	tier.Gate(t)
 	code, output := startContainer(t, "--", "bash", "-c", "$SAVE & trap 'exit 7' USR1; wait")(unix.SIGUSR1)
 	if code != 7 || output != "ready saving saved" {
 		t.Errorf("exit code %d, output %q", code, output)

@@ -17,6 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime/crilog"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // asHelper is an environment variable. If asHelper is set, the test binary runs as berth-helper.
@@ -44,7 +46,7 @@ func helper(t *testing.T, args ...string) *exec.Cmd {
 // userHelper is helper with the rights of an unprivileged user. The user can reach t.TempDir.
 func userHelper(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
-	requireTool(t, os.Geteuid() == 0, "root")
+	need.Root(t)
 	dir := t.TempDir()
 	binary := filepath.Join(dir, "helper")
 	content, err := os.ReadFile(os.Args[0])
@@ -55,23 +57,10 @@ func userHelper(t *testing.T, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// requireTool skips a test if a tool or a permission is missing. If integration tests are required,
-// the test fails instead.
-func requireTool(t *testing.T, exists bool, what string) {
-	t.Helper()
-	if exists {
-		return
-	}
-	if os.Getenv("BERTH_REQUIRE_INTEGRATION") != "" {
-		t.Fatal("needs " + what)
-	}
-	t.Skip("needs " + what)
-}
-
 // asPid1 makes cmd start as PID 1 of a new PID namespace.
 func asPid1(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
-	requireTool(t, os.Geteuid() == 0, "root")
+	need.Root(t)
 	cmd.SysProcAttr = &unix.SysProcAttr{Cloneflags: unix.CLONE_NEWPID}
 }
 
@@ -114,6 +103,7 @@ func TestInitExitCodes(t *testing.T) {
 // TestInitPassesSignals checks that PID 1 forwards signals to the command. The kernel drops signals
 // to a PID 1 without a handler.
 func TestInitPassesSignals(t *testing.T) {
+	tier.Gate(t)
 	for _, signal := range []unix.Signal{unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2, unix.SIGWINCH} {
 		t.Run(unix.SignalName(signal), func(t *testing.T) {
 			name := strings.TrimPrefix(unix.SignalName(signal), "SIG")
@@ -154,6 +144,7 @@ func startReady(t *testing.T, cmd *exec.Cmd) (wait func()) {
 
 // TestInitReaps checks that PID 1 reaps processes whose parents have exited.
 func TestInitReaps(t *testing.T) {
+	tier.Gate(t)
 	// The line "ready" arrives after the exit of the orphans, because cat reads until then.
 	script := "(for i in 1 2 3 4 5; do (sleep 0.01 &) ; done) | cat; echo ready; exec sleep 600"
 	cmd := helper(t, "init", "--", "bash", "-c", script)
@@ -322,7 +313,8 @@ func TestLogOutlivesTerm(t *testing.T) {
 // TestLogOnFullDisk checks that the container can write its output although the disk is full, and
 // that the log has a note about the missing output.
 func TestLogOnFullDisk(t *testing.T) {
-	requireTool(t, os.Geteuid() == 0, "root")
+	tier.Gate(t)
+	need.Root(t)
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=512k"); err != nil {
 		t.Fatal(err)

@@ -21,6 +21,8 @@ import (
 	"testing"
 	"time"
 
+	"berth/test/need"
+
 	"github.com/pkg/sftp"
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
@@ -433,8 +435,7 @@ func TestSSHAgent(t *testing.T) {
 		_, err := os.Stat(string(path))
 		return len(path) > 0 && errors.Is(err, fs.ErrNotExist)
 	})
-	_, err = exec.LookPath("ssh-add")
-	requireTool(t, err == nil, "ssh-add")
+	need.Programs(t, "ssh-add")
 	session = newSession(t, client)
 	noErrors(t, agent.RequestAgentForwarding(session))
 	if listed, err := session.Output("ssh-add -l"); err != nil || !strings.Contains(string(listed), "mine (ED25519)") {
@@ -472,8 +473,7 @@ func TestSFTP(t *testing.T) {
 
 // TestOpenSSH checks that the server works with the OpenSSH client.
 func TestOpenSSH(t *testing.T) {
-	_, err := exec.LookPath("ssh")
-	requireTool(t, err == nil, "OpenSSH's client")
+	need.Programs(t, "ssh")
 	_, private, err := ed25519.GenerateKey(nil)
 	noErrors(t, err)
 	signer, err := ssh.NewSignerFromKey(private)

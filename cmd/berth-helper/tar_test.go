@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"berth/test/tier"
+
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 )
@@ -136,6 +138,7 @@ func TestTarOutOfFile(t *testing.T) {
 
 // TestTarOutUnreadable checks that tar-out skips unreadable files.
 func TestTarOutUnreadable(t *testing.T) {
+	tier.Gate(t)
 	dir := t.TempDir()
 	noErrors(t, os.WriteFile(filepath.Join(dir, "secret"), nil, 0o000), os.WriteFile(filepath.Join(dir, "zebra"), nil, 0o644))
 	cmd := userHelper(t, "tar-out", dir)
@@ -171,6 +174,7 @@ func TestTarInBroken(t *testing.T) {
 
 // TestPause checks that pause exits on SIGTERM and SIGINT, also as PID 1.
 func TestPause(t *testing.T) {
+	tier.Gate(t)
 	for _, signal := range []unix.Signal{unix.SIGTERM, unix.SIGINT} {
 		cmd := helper(t, "pause")
 		asPid1(t, cmd)

@@ -12,18 +12,19 @@ import (
 
 	"berth/gpu"
 	"berth/gpu/gputest"
+	"berth/test/tier"
 )
 
 // TestMain runs the tests, or one of the programs of the package in a process of the tests.
 func TestMain(m *testing.M) {
-	switch os.Getenv("CUDA_TEST_PROGRAM") {
-	case "child":
+	if os.Getenv("CUDA_TEST_PROGRAM") == "child" {
 		if err := ChildMain(os.Args[1:], os.Stdout); err != nil {
 			os.Exit(1)
 		}
-	default:
-		os.Exit(m.Run())
+		return
 	}
+	tier.Gate(m)
+	os.Exit(m.Run())
 }
 
 // useStub compiles the stub of the driver's library. Child processes load the stub.

@@ -15,6 +15,7 @@ import (
 
 	"berth/gpu"
 	"berth/gpu/gputest"
+	"berth/test/tier"
 )
 
 // asChild makes the test binary the child of a Driver.
@@ -53,6 +54,7 @@ func TestMain(m *testing.M) {
 	if command := os.Getenv(asParent); command != "" {
 		parent(strings.Fields(command), os.Getenv("ROOT"))
 	}
+	tier.Gate(m)
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
 		if builtIn != "" {
 			os.RemoveAll(builtIn)

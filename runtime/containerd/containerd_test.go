@@ -3,6 +3,7 @@ package containerd
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -21,7 +22,9 @@ import (
 	"berth/runtime/containerd/registry"
 	"berth/runtime/runtimetest"
 	"berth/test/image/ociarchive"
+	"berth/test/need"
 	"berth/test/programs"
+	"berth/test/tier"
 )
 
 // testTimeout limits what takes moments on an idle host.
@@ -41,17 +44,15 @@ func TestMain(m *testing.M) {
 	if target := os.Getenv(daemonVariable); target != "" {
 		os.Exit(runExecDaemon(target))
 	}
+	tier.Gate(m)
+	need.Containers(m)
 	os.Exit(runTests(m))
 }
 
 func runTests(m *testing.M) int {
 	if err := shared.start(); err != nil {
-		if os.Getenv("BERTH_REQUIRE_INTEGRATION") != "" {
-			fmt.Fprintln(os.Stderr, "the tests with a real containerd can't run:", err)
-			return 1
-		}
-		fmt.Fprintln(os.Stderr, "skipping the tests with a real containerd:", err)
-		shared.address = ""
+		fmt.Fprintln(os.Stderr, "start containerd:", errors.Join(err, shared.stop()))
+		return 1
 	}
 	code := m.Run()
 	if err := shared.stop(); err != nil {
@@ -66,9 +67,6 @@ func runTests(m *testing.M) int {
 }
 
 func (h *testHost) start() (err error) {
-	if os.Geteuid() != 0 {
-		return fmt.Errorf("not root")
-	}
 	if h.dir, err = os.MkdirTemp("", "bc"); err != nil {
 		return err
 	}
@@ -108,18 +106,15 @@ func (h *testHost) stop() error {
 
 func (h *testHost) execDir() string { return Config{RunDir: h.dir}.execDir() }
 
-// open returns a Runtime on the shared containerd. Without containerd, the test is skipped.
+// open returns a Runtime on the shared containerd.
 func (h *testHost) open(t testing.TB) *Runtime {
 	t.Helper()
 	return h.openWith(t, func(*Config) {})
 }
 
-// openWith returns a Runtime with a changed configuration. Without containerd, the test is skipped.
+// openWith returns a Runtime with a changed configuration.
 func (h *testHost) openWith(t testing.TB, change func(*Config)) *Runtime {
 	t.Helper()
-	if h.address == "" {
-		t.Skip("no containerd")
-	}
 	cfg := Config{
 		Address: h.address, Namespace: h.namespace(), Helper: h.helper(), RunDir: h.dir,
 		CgroupParent: h.cgroupParent, Log: slog.New(slog.DiscardHandler),
@@ -210,6 +205,7 @@ func demoArchive(t testing.TB, options ociarchive.Options) []byte {
 }
 
 func TestSuite(t *testing.T) {
+	tier.MainPath(t)
 	server := newTestRegistry(t)
 	r := shared.openPulling(t, func(c *Config) {
 		// No registry listens at the second address.

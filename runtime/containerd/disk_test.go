@@ -18,6 +18,7 @@ import (
 	"berth/runtime/crilog"
 	"berth/runtime/process"
 	"berth/test/image/ociarchive"
+	"berth/test/need"
 )
 
 // newDisk returns the directory of a mounted file system, as Volumes would create it.
@@ -171,9 +172,7 @@ func TestFullDisk(t *testing.T) {
 // no rights on the host.
 func TestRootInAContainer(t *testing.T) {
 	f := newFixture(t, ociarchive.Options{})
-	if f.ids == nil {
-		t.Skip("this kernel has no user namespaces for containers: " + f.weakness)
-	}
+	need.That(t, f.ids != nil, "this kernel has no user namespaces for containers: "+f.weakness)
 	secret := filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(secret, []byte("secret"), 0o600); err != nil {
 		t.Fatal(err)

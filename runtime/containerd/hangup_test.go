@@ -1,10 +1,10 @@
 package containerd
 
 import (
+	"fmt"
 	"os"
 	"os/signal"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -28,7 +28,11 @@ func TestHangUpUnderNohup(t *testing.T) {
 		t.Fatal(err)
 	}
 	ignored, err := os.ReadFile(filepath.Join(dir, logName))
-	if err != nil || !strings.HasSuffix(strings.TrimSpace(string(ignored)), "0") {
+	var mask uint64 // also has SIGINT, if a shell runs the test in the background
+	if err == nil {
+		_, err = fmt.Sscanf(string(ignored), "SigIgn: %x", &mask)
+	}
+	if err != nil || mask&(1<<(unix.SIGHUP-1)) != 0 {
 		t.Errorf("%s (%v), want a mask without SIGHUP", ignored, err)
 	}
 }

@@ -275,9 +275,6 @@ func (g *testRegistry) offerImage(t *testing.T, remote runtimetest.Remote) strin
 // removed images leave nothing in containerd.
 func (h *testHost) openPulling(t *testing.T, change func(*Config)) *Runtime {
 	t.Helper()
-	if h.address == "" {
-		t.Skip("no containerd")
-	}
 	cfg := Config{
 		Address: h.address, Namespace: h.namespace(), Helper: h.helper(), RunDir: h.dir,
 		CgroupParent: h.cgroupParent, Log: slog.New(slog.DiscardHandler),

@@ -11,9 +11,6 @@ import (
 // TestUserNamespacesAreKept checks that a second mount with the same ids needs no new namespace, and that
 // a namespace in use stays open after its removal from the cache.
 func TestUserNamespacesAreKept(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root can make user namespaces for mounts")
-	}
 	all := &userNamespaces{}
 	defer all.close()
 	open := func(first int) (file *os.File, namespace uint64) {

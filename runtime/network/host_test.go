@@ -23,6 +23,8 @@ import (
 
 	"berth/runtime"
 	"berth/test/hosts"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // The tests run in their own network and mount namespaces, which simulate the host, so the
@@ -40,6 +42,8 @@ const (
 var internetNS string // path of the namespace that simulates the Internet
 
 func TestMain(m *testing.M) {
+	tier.Gate(m)
+	need.Root(m)
 	os.Exit(hosts.RunInNamespaces(syscall.CLONE_NEWNET, func(dir string) int { return runTests(m, dir) }))
 }
 

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
+	"berth/test/tier"
 )
 
 // addNeighbour connects a network namespace to the host as other programs do, with an interface of
@@ -237,6 +238,7 @@ func TestSourcePorts(t *testing.T) {
 // TestConnectionTable checks that one container can't fill the connection tracking table of the
 // host, and that the others still have their connections.
 func TestConnectionTable(t *testing.T) {
+	tier.Full(t, "busy")
 	serveWorld(t)
 	n := newNetworks(t, nil)
 	a, b := attach(t, n, "a"), attach(t, n, "b")

@@ -12,9 +12,11 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/runtimetest"
+	"berth/test/tier"
 )
 
 func TestNetworks(t *testing.T) {
+	tier.MainPath(t)
 	base := t.TempDir()
 	cfg := Config{
 		Dir: filepath.Join(base, "state"), RunDir: filepath.Join(base, "run"),

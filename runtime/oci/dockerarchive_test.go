@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"berth/test/need"
+
 	"github.com/klauspost/compress/zstd"
 	"github.com/opencontainers/go-digest"
 )
@@ -131,6 +133,7 @@ func TestCompressedArchive(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	need.Programs(t, "xz")
 	xz := exec.Command("xz", "--stdout")
 	xz.Stdin = bytes.NewReader(plain)
 	packed, err := xz.Output()

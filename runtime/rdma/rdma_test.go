@@ -8,6 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"berth/test/need"
+	"berth/test/tier"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -57,6 +60,8 @@ func newTree(t *testing.T) tree {
 }
 
 func TestFind(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
 	const manager = "{/dev/infiniband/rdma_cm 10 58}"
 	for _, test := range []struct {
 		name    string

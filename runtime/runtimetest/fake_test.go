@@ -21,7 +21,7 @@ func TestFake(t *testing.T) {
 		Reopen:  func(*testing.T) runtime.Runtime { return fake },
 		Archive: func(t *testing.T, name string) []byte {
 			var archive bytes.Buffer
-			if err := ociarchive.Write(&archive, ociarchive.Options{Name: name}); err != nil {
+			if err := ociarchive.Write(&archive, ociarchive.Options{Name: name, Busybox: "/bin/true"}); err != nil { // the fake runs no program
 				t.Fatal(err)
 			}
 			return archive.Bytes()

@@ -77,8 +77,8 @@ func (s *volumesSuite) mount(t *testing.T) {
 	if err := unix.Stat(path, &stat); err != nil {
 		t.Fatal(err)
 	}
-	if stat.Uid != 0 || stat.Gid != 0 {
-		t.Errorf("the root directory is of %d:%d, want 0:0", stat.Uid, stat.Gid)
+	if int(stat.Uid) != os.Geteuid() || int(stat.Gid) != os.Getegid() { // root, for real volumes
+		t.Errorf("the root directory is of %d:%d, want %d:%d", stat.Uid, stat.Gid, os.Geteuid(), os.Getegid())
 	}
 	s.want(t, runtime.Volume{ID: "vol-1", SizeMiB: 16, Mounted: true, Path: path})
 }

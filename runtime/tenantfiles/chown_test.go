@@ -10,11 +10,16 @@ import (
 	"strings"
 	"testing"
 
+	"berth/test/need"
+	"berth/test/tier"
+
 	"golang.org/x/sys/unix"
 )
 
 // TestChown checks that links and deep directories lead Chown nowhere else.
 func TestChown(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
 	dir := t.TempDir()
 	deepest := "data" + strings.Repeat("/d", maxChownDepth)
 	err := errors.Join(os.MkdirAll(filepath.Join(dir, deepest, "beyond"), 0o700), os.MkdirAll(filepath.Join(dir, "host/file"), 0o700),
@@ -61,6 +66,8 @@ func (c *shortContext) Err() error {
 
 // TestChownContinues checks a tree that no single call can walk through.
 func TestChownContinues(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
 	dir := t.TempDir()
 	for i := range 125 {
 		if err := os.MkdirAll(fmt.Sprintf("%s/data/%d/%d/%d", dir, i/25, i/5%5, i%5), 0o700); err != nil {

@@ -2,11 +2,15 @@ package tenantfiles
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"berth/test/need"
+	"berth/test/tier"
 
 	"golang.org/x/sys/unix"
 )
@@ -91,10 +95,10 @@ func TestReadFile(t *testing.T) {
 // TestDevices checks that ReadFile doesn't open a device, because opening can change a device. The opening
 // of this device would fail with another error.
 func TestDevices(t *testing.T) {
+	tier.Gate(t)
 	root := t.TempDir()
-	if err := unix.Mknod(filepath.Join(root, "zero"), unix.S_IFCHR|0o666, int(unix.Mkdev(0, 0))); err != nil {
-		t.Skip("this user can't create devices: ", err)
-	}
+	err := unix.Mknod(filepath.Join(root, "zero"), unix.S_IFCHR|0o666, int(unix.Mkdev(0, 0)))
+	need.That(t, err == nil, fmt.Sprint("this user can't create devices: ", err))
 	if _, err := ReadFile(root, "/zero", 8); err == nil || !strings.Contains(err.Error(), "isn't a regular file") {
 		t.Errorf("a device: %v", err)
 	}

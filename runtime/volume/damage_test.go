@@ -12,6 +12,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/volume"
+	"berth/test/tier"
 )
 
 func writeFile(t *testing.T, path, text string) {
@@ -38,6 +39,7 @@ func wantFile(t *testing.T, path, text string) {
 
 // TestCrashPoints checks each state that a killed process can leave.
 func TestCrashPoints(t *testing.T) {
+	tier.Invariant(t)
 	unfinished := func(f *fixture) string {
 		work := filepath.Join(f.dir, "images", ".new-vol")
 		if err := os.MkdirAll(filepath.Join(work, "root"), 0o755); err != nil {
@@ -125,6 +127,7 @@ func simulatePowerFailure(t *testing.T, f *fixture, id string) {
 }
 
 func TestPowerCut(t *testing.T) {
+	tier.Invariant(t)
 	f := newFixture(t)
 	path := f.mustMount("vol", 32)
 	writeFile(t, filepath.Join(path, "file"), "synced")

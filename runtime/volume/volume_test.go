@@ -15,10 +15,14 @@ import (
 	"berth/runtime/runtimetest"
 	"berth/runtime/volume"
 	"berth/test/hosts"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // The tests have their own mount namespace, so that the containers of other packages' tests get no copies of the mounts.
 func TestMain(m *testing.M) {
+	tier.Gate(m)
+	need.Root(m)
 	os.Exit(hosts.RunInNamespaces(0, func(string) int {
 		goleak.VerifyTestMain(m) // ends the process
 		return 0
@@ -152,6 +156,7 @@ func (f *fixture) tryMount(id string) error {
 }
 
 func TestSuite(t *testing.T) {
+	tier.MainPath(t)
 	f := newFixture(t)
 	runtimetest.VolumesSuite(t, runtimetest.VolumesHost{
 		Volumes: f.Volumes,

@@ -19,6 +19,7 @@ import (
 	"berth/runtime/process"
 	"berth/test/daemon"
 	"berth/test/ports"
+	"berth/test/tier"
 )
 
 // TestStrangers attacks the ports of a daemon without an API key.
@@ -149,6 +150,7 @@ func guessJoinTokens(t *testing.T, d *daemon.Daemon) {
 // TestFullWorkspace lets a member fill the state with stopped instances, and an admin of the
 // workspace nest its settings so deeply that programs can't read the list of workspaces.
 func TestFullWorkspace(t *testing.T) {
+	tier.Full(t, "busy")
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()

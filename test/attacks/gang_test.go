@@ -143,7 +143,6 @@ func (l *gangLab) readVNI(member labJob) (vni uint32) {
 // TestGangNetwork checks that the members of a gang can connect to their peers, and that outsiders reach no member.
 func TestGangNetwork(t *testing.T) {
 	t.Parallel()
-	daemon.SkipIfMissing(t)
 	l := newGangLab(t)
 	l.checkMembers()
 	l.checkConnections()

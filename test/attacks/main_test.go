@@ -7,8 +7,10 @@ import (
 	"testing"
 
 	"berth/test/daemon"
+	"berth/test/tier"
 )
 
 func TestMain(m *testing.M) {
+	tier.Gate(m)
 	os.Exit(daemon.Main(m, "attacks"))
 }

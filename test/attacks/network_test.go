@@ -116,7 +116,6 @@ func serve(t *testing.T, namespace, address string) *atomic.Int32 {
 // One container can't fill the connection tracking table either.
 func TestNetworkOfTheHost(t *testing.T) {
 	t.Parallel()
-	daemon.SkipIfMissing(t)
 	f := newFakeHost(t)
 	d := daemon.New(t)
 	d.Wrap = func(cmd *exec.Cmd) {

@@ -55,7 +55,6 @@ type Daemon struct {
 // resources on the host.
 func New(t *testing.T, args ...string) *Daemon {
 	t.Helper()
-	SkipIfMissing(t)
 	dir, err := os.MkdirTemp(host.dir, "d")
 	if err != nil {
 		t.Fatal(err)

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"berth/runtime/network"
 	"berth/test/hosts"
 	"berth/test/image/ociarchive"
+	"berth/test/need"
 	"berth/test/programs"
 )
 
@@ -33,21 +33,13 @@ var host struct {
 	suite                string // name of the package in the names of directories and cgroups
 	dir, bin, containerd string
 	archive              []byte
-	skipped              string // why no daemon can start on this host; empty: daemons can start
 }
 
 // Main runs the tests of a package and returns the exit code. The short name of the package is in the names of
-// directories and cgroups. Without root or containerd the
-// tests are skipped, or fail if BERTH_REQUIRE_INTEGRATION is set.
+// directories and cgroups. Where containers can't run, the package is left out.
 func Main(m *testing.M, suite string) int {
 	host.suite = suite
-	if host.skipped = missing(); host.skipped != "" {
-		if os.Getenv("BERTH_REQUIRE_INTEGRATION") != "" {
-			fmt.Fprintln(os.Stderr, suite+":", host.skipped)
-			return 1
-		}
-		return m.Run()
-	}
+	need.Containers(m)
 	clearAbandoned()
 	dir, err := os.MkdirTemp("/tmp", fmt.Sprintf("berth-%s-%d-", suite, os.Getpid()))
 	if err != nil {
@@ -64,6 +56,7 @@ func Main(m *testing.M, suite string) int {
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
+	flag.Parse()
 	return m.Run()
 }
 
@@ -82,14 +75,6 @@ func Archive() []byte { return host.archive }
 
 // CgroupParent returns the parent cgroup of all containers of the package's tests.
 func CgroupParent() string { return "/berth-" + host.suite }
-
-// SkipIfMissing skips a test on a host that can't run containers.
-func SkipIfMissing(t *testing.T) {
-	t.Helper()
-	if host.skipped != "" {
-		t.Skip(host.skipped)
-	}
-}
 
 // clearAbandoned ends the daemons and containers of test processes that were killed before their cleanup.
 func clearAbandoned() {
@@ -144,18 +129,6 @@ func clearNetworks(ctx context.Context, dir string) error {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
-}
-
-func missing() string {
-	if os.Geteuid() != 0 {
-		return "containers need root"
-	}
-	for _, b := range []string{"containerd", "runc", "ctr"} {
-		if _, err := exec.LookPath(b); err != nil {
-			return b + " isn't installed"
-		}
-	}
-	return ""
 }
 
 func setUp() error {

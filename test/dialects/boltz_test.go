@@ -14,9 +14,12 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/test/fakecluster"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 func TestBoltzClients(t *testing.T) {
+	tier.Full(t, "clients")
 	dir := installClient(t, "boltz")
 	sockets := t.TempDir()
 	socket := filepath.Join(sockets, "s")
@@ -65,12 +68,7 @@ func runFor(t *testing.T, server *fakecluster.Server, socket, name string, lived
 // installClient copies a folder and installs the packages in its lock file.
 func installClient(t *testing.T, folder string) (dir string) {
 	t.Helper()
-	if _, err := exec.LookPath("npm"); err != nil {
-		if os.Getenv("BERTH_REQUIRE_INTEGRATION") != "" {
-			t.Fatal("npm isn't here: packaging/prepare.sh test installs it")
-		}
-		t.Skip("npm isn't here")
-	}
+	need.Programs(t, "npm")
 	dir = t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(folder)); err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	testdaemon "berth/test/daemon"
+	"berth/test/tier"
 )
 
 // wantText checks that a message has all of the given texts.
@@ -81,6 +82,7 @@ func TestNoContainerd(t *testing.T) {
 // TestTornRaftLog checks that berthd refuses a damaged Raft log and doesn't change the file, so
 // that an operator can repair the log.
 func TestTornRaftLog(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

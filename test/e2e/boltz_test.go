@@ -6,11 +6,13 @@ import (
 
 	"berth/model"
 	testdaemon "berth/test/daemon"
+	"berth/test/tier"
 )
 
 // TestBoltzClients checks that both official TypeScript clients of Boltz create, list, limit and archive
 // workspaces of a real berthd. The tests of test/dialects also check keys, usage and a missing leader.
 func TestBoltzClients(t *testing.T) {
+	tier.Full(t, "clients")
 	t.Parallel()
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("../dialects/boltz")); err != nil {

@@ -19,6 +19,7 @@ import (
 
 	"berth/model"
 	testdaemon "berth/test/daemon"
+	"berth/test/tier"
 )
 
 // One GPU costs 1 USD per second in these tests, so that a budget runs out during a test.
@@ -36,6 +37,8 @@ const (
 // ledger matches the granted time and the run time. The tests of agent/guard check the exact
 // deadline in simulated time.
 func TestBudgetRunsOut(t *testing.T) {
+	tier.MainPath(t)
+	tier.Invariant(t)
 	for name, c := range map[string]struct {
 		budget string // USD per day, for two GPUs
 		after  func(*daemon)

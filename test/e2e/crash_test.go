@@ -7,12 +7,14 @@ import (
 	"berth/agent"
 	"berth/model"
 	testdaemon "berth/test/daemon"
+	"berth/test/tier"
 )
 
 // TestCrashMatrix kills the daemon at each named point of a start and of a stop. After a
 // restart of the daemon there must be exactly one container, or none, and the host must have no
 // leftover resources (newDaemon checks the leftovers).
 func TestCrashMatrix(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	points := agent.CrashPoints()
 	stop := slices.Index(points, "before-term")

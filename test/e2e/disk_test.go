@@ -15,6 +15,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/test/image/ociarchive"
+	"berth/test/tier"
 )
 
 // onSmallDisk mounts a new file system of the given size in MiB on a directory, and counts the
@@ -113,6 +114,7 @@ func TestHostDiskIsFull(t *testing.T) {
 // full, that the containers continue, and that every acknowledged write is present once the
 // disk has free space.
 func TestFullDiskOfRaft(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	raft := filepath.Join(d.Data(), "raft")

@@ -19,6 +19,7 @@ import (
 	"berth/runtime/crilog"
 	testdaemon "berth/test/daemon"
 	"berth/test/image/ociarchive"
+	"berth/test/tier"
 )
 
 const driverVersion = "550.54.15"
@@ -130,7 +131,7 @@ func cudaImage(t *testing.T) []byte {
 // driver libraries that berthd found on the host, and that a container without a GPU has no
 // driver files.
 func TestDriverLibrariesInAContainer(t *testing.T) {
-	testdaemon.SkipIfMissing(t)
+	tier.MainPath(t)
 	driver := stubDriver(t, driverRoot(t))
 	inventory, err := driver.Inventory(t.Context())
 	for errors.Is(err, gpu.ErrStarting) || err == nil && len(inventory.Devices) == 0 && driver.Status().IsSlow {

@@ -12,14 +12,15 @@ import (
 	testdaemon "berth/test/daemon"
 	"berth/test/ports"
 	"berth/test/published"
+	"berth/test/tier"
 )
 
 // TestExalsiusClientsAsPublished checks that clients that a code generator made from the published
 // exalsius documents can create, use and delete a workspace. The clients refuse responses that differ
 // from their document. The newest client also repeats what exalsius' command line does.
 func TestExalsiusClientsAsPublished(t *testing.T) {
+	tier.Full(t, "clients")
 	t.Parallel()
-	testdaemon.SkipIfMissing(t)
 	dir := exalsiusClients(t)
 	address := ports.Reserve(t)
 	d := newDaemon(t, "--http-listen", address, "--node-cpu-milli", "16000", "--node-memory-mib", "65536", "--node-storage-mib", "409600")

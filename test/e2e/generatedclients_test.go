@@ -12,6 +12,7 @@ import (
 	"berth/api/apitest"
 	"berth/model"
 	testdaemon "berth/test/daemon"
+	"berth/test/tier"
 )
 
 const clientsDir = "testdata/clients"
@@ -19,6 +20,7 @@ const clientsDir = "testdata/clients"
 // TestGeneratedClients generates a Go client and a TypeScript client from the document of a real berthd, and runs a
 // program with each client. The programs don't compile if fields of answers are optional.
 func TestGeneratedClients(t *testing.T) {
+	tier.Full(t, "clients")
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

@@ -13,11 +13,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent/guard"
+	"berth/test/tier"
 )
 
 // TestGuardOutlivesTheDaemon checks that berthd starts the guard, restarts a killed guard, and
 // that the guard enforces a deadline while berthd is dead.
 func TestGuardOutlivesTheDaemon(t *testing.T) {
+	tier.MainPath(t)
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

@@ -11,11 +11,13 @@ import (
 	"berth/model"
 	"berth/runtime/process"
 	testdaemon "berth/test/daemon"
+	"berth/test/tier"
 )
 
 // TestExec checks the exit code and the output of commands in a container, and that no process
 // of a command remains.
 func TestExec(t *testing.T) {
+	tier.MainPath(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

@@ -7,6 +7,7 @@ import (
 	"berth/model"
 	testdaemon "berth/test/daemon"
 	"berth/test/image/ociarchive"
+	"berth/test/tier"
 )
 
 // submitJob runs a shell command as a job of the built-in template and waits for the end of the
@@ -21,6 +22,7 @@ func (d *daemon) submitJob(name, line string, more ...string) testdaemon.Result 
 // TestJob checks that berth returns the output and the exit code of a job's command, also after
 // retries.
 func TestJob(t *testing.T) {
+	tier.MainPath(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

@@ -14,6 +14,7 @@ import (
 	"berth/api/client"
 	testdaemon "berth/test/daemon"
 	"berth/test/ports"
+	"berth/test/tier"
 )
 
 // holds counts the resources of a daemon process and the resources that the host has for the
@@ -67,6 +68,7 @@ func (d *daemon) rules() (n int) {
 // the host nor in the daemon. The instance has a volume, a network, a port, a probe and an exec
 // process.
 func TestNothingLeaks(t *testing.T) {
+	tier.Full(t, "busy")
 	t.Parallel()
 	rounds := 20
 	if os.Getenv("BERTH_TORTURE") != "" {

@@ -15,6 +15,7 @@ import (
 	"berth/model"
 	"berth/runtime/crilog"
 	testdaemon "berth/test/daemon"
+	"berth/test/tier"
 )
 
 // pid returns the ID of a container's first process: the process in the cgroup with the
@@ -87,6 +88,7 @@ func (d *daemon) waitForOutput(run, text string) {
 }
 
 func TestLifeOfAnInstance(t *testing.T) {
+	tier.MainPath(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()
@@ -122,6 +124,8 @@ func TestLifeOfAnInstance(t *testing.T) {
 }
 
 func TestKilledDaemonAdopts(t *testing.T) {
+	tier.MainPath(t)
+	tier.Invariant(t)
 	t.Parallel()
 	for _, sig := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM} {
 		t.Run(sig.String(), func(t *testing.T) {
@@ -210,6 +214,7 @@ func TestContainerThatIgnoresTERM(t *testing.T) {
 // TestTheNinthWaits checks that the ninth instance on eight GPUs stays pending with a reason,
 // and runs as soon as a GPU is free.
 func TestTheNinthWaits(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t, "--node-cpu-milli", "16000")
 	d.Up()

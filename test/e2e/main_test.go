@@ -7,9 +7,11 @@ import (
 	"testing"
 
 	testdaemon "berth/test/daemon"
+	"berth/test/tier"
 )
 
 func TestMain(m *testing.M) {
+	tier.Gate(m)
 	os.Exit(testdaemon.Main(m, "e2e"))
 }
 

@@ -23,6 +23,7 @@ import (
 	"berth/model"
 	"berth/test/browser"
 	testdaemon "berth/test/daemon"
+	"berth/test/tier"
 )
 
 // jupyter imports the Jupyter image with the given import options. The first call builds the
@@ -85,6 +86,7 @@ sudo apt-get install -y /tmp/hello.deb 2>&1`
 
 // TestNotebook opens two notebooks of one daemon, because the import of Jupyter takes long.
 func TestNotebook(t *testing.T) {
+	tier.Full(t, "page")
 	t.Parallel()
 	d := newDaemon(t, "--node-cpu-milli", "8000", "--node-memory-mib", "65536", "--node-storage-mib", "204800")
 	d.Up()

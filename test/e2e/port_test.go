@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/test/tier"
 )
 
 // page requests the web page at an instance's published port, and returns the port.
@@ -47,6 +48,7 @@ func (d *daemon) page(name string) (port int) {
 // restarts of the daemon. Only if another program uses the port does the instance get a new
 // port, with a message.
 func TestPublishedPort(t *testing.T) {
+	tier.MainPath(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()
@@ -86,6 +88,7 @@ func TestPublishedPort(t *testing.T) {
 // TestWorkspacesAreApart checks that a container reaches neither containers of another
 // workspace nor the host.
 func TestWorkspacesAreApart(t *testing.T) {
+	tier.MainPath(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

@@ -9,11 +9,13 @@ import (
 
 	"berth/api/client"
 	"berth/model"
+	"berth/test/tier"
 )
 
 // TestRepeatedRequests repeats requests with an Idempotency-Key after a restart of berthd. The join token is the same, and
 // a repeated restore doesn't undo the changes since the first restore.
 func TestRepeatedRequests(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t, "--tls-listen", "127.0.0.1:0")
 	d.Up()

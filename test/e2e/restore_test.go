@@ -11,6 +11,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	testdaemon "berth/test/daemon"
+	"berth/test/tier"
 )
 
 // TestRestoreASnapshot checks that a restore touches no container. A run in the snapshot
@@ -18,6 +19,7 @@ import (
 // snapshot doesn't know stay in quarantine with their GPUs until an operator ends the
 // containers or, if the instance is known, adopts them.
 func TestRestoreASnapshot(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

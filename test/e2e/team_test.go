@@ -9,10 +9,12 @@ import (
 
 	"berth/api/client"
 	"berth/model"
+	"berth/test/tier"
 )
 
 // TestTwelvePeopleUseAllGPUs has the set-up of the README: all people are in one workspace, and nobody sets a limit.
 func TestTwelvePeopleUseAllGPUs(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t, "--simulate-gpus", "A100-SXM4-80GB:16")
 	d.Up()

@@ -9,6 +9,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	testdaemon "berth/test/daemon"
+	"berth/test/tier"
 )
 
 // TestHostWithoutGPUs checks that a host without a GPU driver reports the missing driver, and
@@ -56,6 +57,7 @@ func TestImageInUse(t *testing.T) {
 // TestNoAcknowledgedWriteIsLost checks that every acknowledged write is present after kill -9
 // of the daemon (docs/domain.md, I8).
 func TestNoAcknowledgedWriteIsLost(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	const writers = 16
 	d := newDaemon(t)

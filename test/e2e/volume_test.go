@@ -13,6 +13,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	testdaemon "berth/test/daemon"
+	"berth/test/tier"
 )
 
 // images counts the disk image files of volumes in the daemon's directory.
@@ -37,6 +38,8 @@ func (d *daemon) volumes() []model.Volume {
 // TestVolumeKeepsData checks that a full volume affects only its own container, and that the
 // data survives stops, a killed daemon and the growth of the volume.
 func TestVolumeKeepsData(t *testing.T) {
+	tier.MainPath(t)
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

@@ -17,7 +17,6 @@ import (
 // TestLostServersComeBack recovers one of three servers and then starts the other two with their old data, as systemd
 // does when the power returns. In every order the old servers must stop, and the recovered server must keep its data.
 func TestLostServersComeBack(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newHosts(t, servers, servers)
 	ctx, left, gone := tr.Context(), tr.rack.Hosts[0], tr.rack.Hosts[1:servers]
 	if err := tr.rack.FormCluster(ctx, servers); err != nil {

@@ -23,7 +23,6 @@ var advisedCommand = regexp.MustCompile(`run berthd ([a-z]+)`)
 // The Raft log of a server is damaged while an instance with a volume runs there. berthd refuses to start and names a
 // command. After exactly that command, the server votes again, and the container has never stopped.
 func TestDamagedLogKeepsVolumes(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newHosts(t, 0, servers)
 	tr.cut = true
 	ctx, first := tr.Context(), tr.rack.Hosts[0]
@@ -110,7 +109,6 @@ func (tr *faultTest) startLab(h *hosts.Host, ports ...model.Port) {
 // A host with a volume is removed. The operator reads which volume is lost, and the files of the volume stay on the disk
 // of the host, also when the host joins as a new node.
 func TestRemovedHostJoinsAgain(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newHosts(t, 0, 2)
 	tr.cut = true
 	ctx, first, removed := tr.Context(), tr.rack.Hosts[0], tr.rack.Hosts[1]

@@ -24,7 +24,7 @@ import (
 	"berth/test/image/ociarchive"
 )
 
-// The defaults make TestFleet small. "make fleet-test" runs fifty hosts for an hour.
+// The defaults make TestFleet small. "make torture AREA=fleet" runs fifty hosts for an hour.
 var (
 	fleetHosts    = flag.Int("hosts", servers+2, "the number of hosts in TestFleet")
 	fleetDuration = flag.Duration("duration", 15*time.Second, "how long TestFleet injects faults")
@@ -62,7 +62,6 @@ func (tr *faultTest) someWorkers() []*hosts.Host {
 // and jobs are submitted. No notebook may end, each job must succeed in its first run, and the export must have each
 // event. The test logs the memory and the processor time of the daemons.
 func TestFleet(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newHosts(t, servers, *fleetHosts)
 	tr.chooseSeed()
 	t.Cleanup(tr.saveLogs)

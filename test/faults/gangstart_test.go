@@ -20,7 +20,6 @@ import (
 // TestGangStartsTogether checks on two hosts that no member starts or pays while the other host pulls the image, or
 // while the hosts can't exchange the packets of the gang.
 func TestGangStartsTogether(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newHosts(t, 0, 2)
 	registry := tr.pullOnFirstHostOnly()
 	first, second := tr.rack.Hosts[0], tr.rack.Hosts[1]

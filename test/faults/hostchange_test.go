@@ -16,7 +16,6 @@ import (
 // Three servers and a worker get other addresses and other roles, while an instance with a volume and a published port
 // runs on the worker. The container never stops.
 func TestHostsChange(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newFaultTest(t)
 	ctx, all := tr.Context(), tr.rack.Hosts
 	if err := tr.rack.FormCluster(ctx, servers); err != nil {

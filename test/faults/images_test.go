@@ -15,7 +15,6 @@ import (
 // A cluster admin imports an image on the first host, and an instance with the image runs on the second host. No
 // registry has the image.
 func TestImageComesFromAnotherHost(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newHosts(t, 0, 2)
 	if err := tr.rack.FormCluster(t.Context(), 1); err != nil {
 		t.Fatal(err)
@@ -51,7 +50,6 @@ func TestImageComesFromAnotherHost(t *testing.T) {
 // TestOneDownloadForAllHosts checks that hosts that start the same image at the same moment get the image from the
 // registry about once, and that another host can copy the image in advance.
 func TestOneDownloadForAllHosts(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newHosts(t, 0, 4)
 	var archive bytes.Buffer
 	data := make([]byte, 16<<20)

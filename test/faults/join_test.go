@@ -13,7 +13,6 @@ import (
 // A repeated berthd join changes nothing, while berthd runs. The command succeeds only on a host that is what the
 // token would make it.
 func TestJoinTwice(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newHosts(t, 3, 3)
 	ctx, server, worker, stranger := t.Context(), tr.rack.Hosts[0], tr.rack.Hosts[1], tr.rack.Hosts[2]
 	for _, h := range []*hosts.Host{server, stranger} {

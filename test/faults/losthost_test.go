@@ -25,7 +25,6 @@ var failover = flag.Duration("failover", 0, "TestJobsSurviveLostHost waits for t
 // TestJobsSurviveLostHost switches off the server that has received the upload, and that runs a single job, the member of
 // an array and a member of a gang. All start again on the other hosts with the uploaded files, without --retries.
 func TestJobsSurviveLostHost(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newHosts(t, 0, servers)
 	tr.must(nil, tr.rack.FormCluster(t.Context(), servers))
 	lost, survivor, spare := tr.rack.Hosts[0], tr.rack.Hosts[1], tr.rack.Hosts[2]

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"os/signal"
 	"slices"
 	"strings"
@@ -23,6 +22,8 @@ import (
 	"berth/model"
 	"berth/test/hosts"
 	"berth/test/image/ociarchive"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 var (
@@ -59,10 +60,13 @@ func (tr *faultTest) Errorf(format string, args ...any) {
 // bin is the folder with the programs of berth.
 var bin string
 
-func TestMain(m *testing.M) { os.Exit(hosts.RunTests(m, &bin)) }
+func TestMain(m *testing.M) {
+	tier.Full(m, "hosts")
+	need.Containers(m)
+	os.Exit(hosts.RunTests(m, &bin))
+}
 
 func TestFaults(t *testing.T) {
-	skipUnlessPossible(t)
 	if os.Getenv("BERTH_TORTURE") != "" {
 		*many = 400
 	}
@@ -86,31 +90,6 @@ func (tr *faultTest) chooseSeed() {
 	}
 	tr.Logf("again with: go test ./test/faults -run %s -seed %d", tr.Name(), *seed)
 	tr.random = rand.New(rand.NewPCG(*seed, 0))
-}
-
-// skipUnlessPossible skips the test if something is missing on this machine. Under make test,
-// it fails the test.
-func skipUnlessPossible(t *testing.T) {
-	t.Helper()
-	switch why := missingRequirement(); {
-	case why == "":
-	case os.Getenv("BERTH_REQUIRE_INTEGRATION") != "":
-		t.Fatal(why)
-	default:
-		t.Skip(why)
-	}
-}
-
-func missingRequirement() string {
-	if os.Geteuid() != 0 {
-		return "network namespaces need root"
-	}
-	for _, b := range []string{"containerd", "runc", "ip", "nft", "nsenter"} {
-		if _, err := exec.LookPath(b); err != nil {
-			return b + " isn't installed"
-		}
-	}
-	return ""
 }
 
 // newFaultTest creates servers without containers and a worker.

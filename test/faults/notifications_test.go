@@ -19,7 +19,6 @@ import (
 // The leader dies while a webhook holds back its answer to the second notification. The next leader sends this
 // notification again with the same id, and then the others in their order.
 func TestNotificationsSurviveLeaderFailure(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newFaultTest(t)
 	var mu sync.Mutex
 	var received []string // name of the instance, and id

@@ -14,7 +14,6 @@ import (
 // An open web page survives the loss of the leader. The page then shows changes that came later, and what
 // the user has typed is still there.
 func TestPageSurvivesLeaderFailure(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newFaultTest(t)
 	if err := tr.rack.FormCluster(t.Context(), servers); err != nil {
 		t.Fatal(err)

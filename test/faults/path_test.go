@@ -19,7 +19,6 @@ import (
 // TestPathBetweenHosts runs berth node verify --with while the firewall of a worker drops packets, and while the worker
 // crashes.
 func TestPathBetweenHosts(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newHosts(t, 0, 2)
 	ctx, server, worker := t.Context(), tr.rack.Hosts[0], tr.rack.Hosts[1]
 	tr.must(nil, tr.rack.FormCluster(ctx, 1))

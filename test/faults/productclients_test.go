@@ -18,16 +18,16 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/test/hosts"
+	"berth/test/need"
 	"berth/test/published"
+	"berth/test/tier"
 )
 
 // The clients of two products write to one cluster, each through a different server, while the
 // third server, the leader, is killed. Both clients go on, and no acknowledged write is lost.
 func TestProductClientsSurviveLeaderFailure(t *testing.T) {
-	skipUnlessPossible(t)
-	if _, err := exec.LookPath("npm"); err != nil && os.Getenv("BERTH_REQUIRE_INTEGRATION") == "" {
-		t.Skip("npm isn't here")
-	}
+	tier.Full(t, "clients")
+	need.Programs(t, "npm")
 	programs := []string{filepath.Join(buildProductClient(t, "boltz"), "writes.js")}
 	if published.Available() { // the exalsius client is generated from the published document
 		programs = append(programs, filepath.Join(buildProductClient(t, "exalsius"), "built", "writes.js"))

@@ -15,7 +15,6 @@ import (
 // state, the worker follows it, and the worker's container never stops. Then the lost servers
 // come back with their old data, and join again with the command that their logs advise.
 func TestLostMajority(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newFaultTest(t)
 	tr.prepare()
 	stay := tr.startContainer()

@@ -18,7 +18,6 @@ import (
 // The leader and the worker die. The other servers show the worker as down, with its past. The old leader comes back
 // without its history, and gets the history from the other servers: the state lacks the name of a deleted instance.
 func TestTimelineSurvivesLeaderFailure(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newFaultTest(t)
 	tr.prepare()
 	leader := tr.leader()

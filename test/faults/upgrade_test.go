@@ -37,7 +37,6 @@ type build struct {
 // describes. No acknowledged write is lost, no container stops, each version leads servers of the other, and the new
 // cluster version begins only when all nodes support it and nobody holds it back. After that, a snapshot is the way back.
 func TestRollingUpgrade(t *testing.T) {
-	skipUnlessPossible(t)
 	tr := newUpgradeTest(t)
 	tr.gpuRuns = 1 // each takes some seconds
 	tr.prepare()

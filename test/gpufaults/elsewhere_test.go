@@ -6,10 +6,12 @@ import (
 
 	"berth/model"
 	"berth/test/hosts"
+	"berth/test/tier"
 )
 
 // TestJobMovesToAnotherHost takes all GPUs from the host of a job with retries. The job starts again on the other host.
 func TestJobMovesToAnotherHost(t *testing.T) {
+	tier.Gate(t)
 	c := newCluster(t, 2)
 	_, err := c.client().PutTemplate(c.Context(), model.Template{Name: "train", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindJob,
 		PolicyRequest: model.PolicyRequest{RestartPolicy: model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: new(1)}}})

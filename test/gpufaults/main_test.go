@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -17,34 +16,17 @@ import (
 	"berth/model"
 	"berth/test/hosts"
 	"berth/test/image/ociarchive"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // programs is the folder with the programs of berth.
 var programs string
 
-func TestMain(m *testing.M) { os.Exit(runTests(m)) }
-
-func runTests(m *testing.M) int {
-	if why := missingRequirement(); why != "" {
-		fmt.Fprintln(os.Stderr, "the tests of GPUs are skipped:", why)
-		if os.Getenv("BERTH_REQUIRE_INTEGRATION") != "" {
-			return 1
-		}
-		return 0
-	}
-	return hosts.RunTests(m, &programs)
-}
-
-func missingRequirement() string {
-	if os.Geteuid() != 0 {
-		return "network namespaces need root"
-	}
-	for _, name := range []string{"containerd", "runc", "ip", "nft", "nsenter", "gcc"} {
-		if _, err := exec.LookPath(name); err != nil {
-			return name + " isn't installed"
-		}
-	}
-	return ""
+func TestMain(m *testing.M) {
+	tier.Full(m, "gpus")
+	need.Containers(m)
+	os.Exit(hosts.RunTests(m, &programs))
 }
 
 // testCluster is a cluster whose first host is the only server.

@@ -13,12 +13,18 @@ import (
 	"testing"
 
 	"berth/test/hosts"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // bin is the folder with the newest programs.
 var bin string
 
-func TestMain(m *testing.M) { os.Exit(hosts.RunTests(m, &bin)) }
+func TestMain(m *testing.M) {
+	tier.Full(m, "package")
+	need.Containers(m)
+	os.Exit(hosts.RunTests(m, &bin))
+}
 
 // machine is a copy of this machine with its own files, processes and systemd (boot.sh), in the network of a host of a
 // rack.
@@ -38,9 +44,6 @@ func must(t *testing.T, err error) {
 
 // bootMachines boots the machines gpu-1 to gpu-N.
 func bootMachines(t *testing.T, n int) (all []*machine) {
-	if os.Geteuid() != 0 && os.Getenv("BERTH_REQUIRE_INTEGRATION") == "" {
-		t.Skip("namespaces need root")
-	}
 	rack, err := hosts.New(t.Context(), hosts.Config{Bin: bin, ServersOnly: n}, n)
 	if rack != nil {
 		t.Cleanup(func() { must(t, rack.Clear(context.Background())) })

@@ -7,18 +7,18 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"berth/test/need"
 )
 
 // Available reports whether BERTH_SPECS is set.
 func Available() bool { return os.Getenv("BERTH_SPECS") != "" }
 
-// Path returns the path of a document. The test is skipped if BERTH_SPECS is not set, and
+// Path returns the path of a document. The test is left out if BERTH_SPECS is not set, and
 // fails if BERTH_SPECS is set but the document is missing.
-func Path(t testing.TB, name string) string {
+func Path(t *testing.T, name string) string {
 	t.Helper()
-	if !Available() {
-		t.Skip("the published document ", name, " is not available: set BERTH_SPECS to the directory that holds it")
-	}
+	need.That(t, Available(), "set BERTH_SPECS to the directory with the published document "+name)
 	path := filepath.Join(os.Getenv("BERTH_SPECS"), name)
 	if _, err := os.Stat(path); err != nil {
 		t.Fatalf("published document: %v", err)
@@ -27,7 +27,7 @@ func Path(t testing.TB, name string) string {
 }
 
 // Copy copies a document to a file.
-func Copy(t testing.TB, name, to string) {
+func Copy(t *testing.T, name, to string) {
 	t.Helper()
 	document, err := os.ReadFile(Path(t, name))
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"berth/api/client"
 	"berth/test/hosts"
 	"berth/test/image/ociarchive"
+	"berth/test/need"
 	"berth/test/programs"
 )
 
@@ -39,11 +40,8 @@ func (h *host) program(name string) string { return filepath.Join(h.bin, name) }
 
 func newHost(t *testing.T) *host {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		if os.Getenv("BERTH_REQUIRE_INTEGRATION") != "" || *real {
-			t.Fatal("containers need root")
-		}
-		t.Skip("containers need root")
+	if !*real { // "make gpu-test" must not pass without having run
+		need.Containers(t)
 	}
 	bin := t.TempDir()
 	if err := programs.Build(bin, programs.All); err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/test/tier"
 )
 
 // step is a check of a host with GPUs. It returns details for people.
@@ -47,6 +48,7 @@ const onlyReal = "that the driver's compiler and all of its libraries work in a 
 
 // TestHost prints a table with the result of each step.
 func TestHost(t *testing.T) {
+	tier.Gate(t)
 	h := newHost(t)
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)

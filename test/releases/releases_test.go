@@ -13,12 +13,18 @@ import (
 	"time"
 
 	"berth/test/hosts"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // bin is the folder with the newest programs.
 var bin string
 
-func TestMain(m *testing.M) { os.Exit(hosts.RunTests(m, &bin)) }
+func TestMain(m *testing.M) {
+	tier.Gate(m)
+	need.Containers(m)
+	os.Exit(hosts.RunTests(m, &bin))
+}
 
 // trial is a host that gets the data or the programs of a former release.
 type trial struct {
@@ -30,9 +36,6 @@ type trial struct {
 
 // forEachRelease runs a test for each kept release, on a new host.
 func forEachRelease(t *testing.T, test func(*trial)) {
-	if _, err := exec.LookPath("containerd"); (err != nil || os.Geteuid() != 0) && os.Getenv("BERTH_REQUIRE_INTEGRATION") == "" {
-		t.Skip("containers need root and containerd")
-	}
 	t.Parallel()
 	all, err := All()
 	if err != nil {
@@ -138,6 +141,7 @@ func (tr *trial) wantAnswers(c Client, want []Answer, ignored ...string) {
 // release what the release has told. More than a year later, when certificates, tokens and results have expired, the
 // API key, the secrets and the volumes still work.
 func TestDataDirectory(t *testing.T) {
+	tier.Invariant(t)
 	forEachRelease(t, func(tr *trial) {
 		want := tr.loadRecording()
 		old := tr.oldClient()
@@ -172,6 +176,7 @@ func (tr *trial) useInstances() {
 // The newest berthd restores the snapshot of each release on a host that has lost its state, as the operator guide
 // describes.
 func TestSnapshot(t *testing.T) {
+	tier.Invariant(t)
 	forEachRelease(t, func(tr *trial) {
 		want := tr.loadRecording()
 		tr.unpack("./secret.key", "./node-id", "./volumes")

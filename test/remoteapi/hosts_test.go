@@ -2,25 +2,22 @@ package remoteapi
 
 import (
 	"context"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"berth/model"
 	"berth/test/hosts"
+	"berth/test/need"
 	"berth/test/programs"
+	"berth/test/tier"
 )
 
 // A user reaches the API of real daemons: directly on a server, through a worker with an API
 // key, and after a login from another host.
 func TestAccessFromOtherHosts(t *testing.T) {
-	if os.Geteuid() != 0 {
-		if os.Getenv("BERTH_REQUIRE_INTEGRATION") != "" {
-			t.Fatal("network namespaces need root")
-		}
-		t.Skip("network namespaces need root")
-	}
+	tier.Gate(t)
+	need.Containers(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	bin := t.TempDir()

@@ -27,6 +27,7 @@ import (
 	"berth/runtime/process"
 	"berth/test/fakecluster"
 	"berth/test/nginx"
+	"berth/test/tier"
 )
 
 // behindNginx is a cluster behind a real nginx. Its instance nb runs, and has a page.
@@ -146,6 +147,7 @@ func (v *visitor) upgrade(address, origin string) int {
 }
 
 func TestBehindNginx(t *testing.T) {
+	tier.Gate(t)
 	n := startBehindNginx(t)
 	t.Run("sign-in", n.testSignIn)
 	t.Run("pages", n.testPages)

@@ -14,6 +14,7 @@ import (
 	"berth/cluster/link"
 	"berth/model"
 	"berth/test/fakecluster"
+	"berth/test/tier"
 )
 
 // halfRequests are the beginnings of requests without credentials, by protocol (ALPN).
@@ -47,6 +48,7 @@ func holdConnection(t *testing.T, server, from, protocol, request string) {
 // Strangers hold all connections that they can get, in every state of a request. Callers with a
 // key, nodes and the control socket still get answers, also on new connections.
 func TestStrangersHoldAllConnections(t *testing.T) {
+	tier.Gate(t)
 	s, address, admin := startServerWith(t, fakecluster.Config{MaxConnections: 64})
 	key := createKey(t, admin, model.KeyUser)
 	session, err := s.DialAsWorker(t.Context(), "worker-1")

@@ -18,6 +18,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/test/fakecluster"
+	"berth/test/tier"
 )
 
 // startServer starts a cluster whose API is open to other hosts. It returns the server, its
@@ -142,6 +143,7 @@ func TestRate(t *testing.T) {
 // With 1 000 connections that send almost nothing, other callers still get answers, even if the
 // server has room for fewer connections.
 func TestSlowConnections(t *testing.T) {
+	tier.Gate(t)
 	// The goal is 100 ms. The test allows more because other programs use this machine too; the callers
 	// with new connections, a tenth of all, would wait for 10 s if they had to wait for a slow connection.
 	const slow, asked, goal, most = 1000, 500, 100 * time.Millisecond, 8 * time.Second

@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"berth/test/tier"
 )
 
 func TestBadSlicesAreNamedByTheirPlace(t *testing.T) {
@@ -63,6 +65,7 @@ func TestAMixIsTheSameInAnyOrder(t *testing.T) {
 // The first mix of the example reaches its goals. No mix has a worse result than with a simple
 // rule.
 func TestSlicesAccepted(t *testing.T) {
+	tier.Gate(t)
 	file, err := os.Open("../../docs/examples/mig.yaml")
 	if err != nil {
 		t.Fatal(err)

@@ -3,10 +3,13 @@ package simulate
 import (
 	"slices"
 	"testing"
+
+	"berth/test/tier"
 )
 
 // TestMonth holds the results in docs/scheduling.md, with some room. The simulation has no chance in it.
 func TestMonth(t *testing.T) {
+	tier.Gate(t)
 	for _, c := range []struct {
 		hosts, days int
 		idlePercent float64 // of the used GPU hours

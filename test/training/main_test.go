@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"testing"
 
@@ -13,34 +12,17 @@ import (
 	"berth/model"
 	"berth/test/hosts"
 	"berth/test/image/torch"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // programs is the folder with the programs of berth.
 var programs string
 
-func TestMain(m *testing.M) { os.Exit(runTests(m)) }
-
-func runTests(m *testing.M) int {
-	if why := missingRequirement(); why != "" {
-		fmt.Fprintln(os.Stderr, "the tests of trainings are skipped:", why)
-		if os.Getenv("BERTH_REQUIRE_INTEGRATION") != "" {
-			return 1
-		}
-		return 0
-	}
-	return hosts.RunTests(m, &programs)
-}
-
-func missingRequirement() string {
-	if os.Geteuid() != 0 {
-		return "network namespaces need root"
-	}
-	for _, name := range []string{"containerd", "runc", "ip", "nft", "nsenter", "apt-get"} {
-		if _, err := exec.LookPath(name); err != nil {
-			return name + " isn't installed"
-		}
-	}
-	return ""
+func TestMain(m *testing.M) {
+	tier.Full(m, "training")
+	need.Containers(m)
+	os.Exit(hosts.RunTests(m, &programs))
 }
 
 // lab is a cluster of three hosts with two GPUs each. The first host is the only server. All hosts have the image with

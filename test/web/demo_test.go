@@ -26,7 +26,6 @@ const nobody = 65534
 
 // TestDemo starts "berthd run --demo" without root on a host with an installation, and does what a visitor does.
 func TestDemo(t *testing.T) {
-	daemon.SkipIfMissing(t)
 	t.Parallel()
 	home := newHomeOfNobody(t)
 	berthd := exec.Command("/proc/self/fd/3", "run", "--demo") // the directory of the program is only for root

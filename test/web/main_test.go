@@ -11,9 +11,11 @@ import (
 	"berth/api/client"
 	"berth/test/browser"
 	"berth/test/daemon"
+	"berth/test/tier"
 )
 
 func TestMain(m *testing.M) {
+	tier.Full(m, "page")
 	os.Exit(daemon.Main(m, "web"))
 }
 

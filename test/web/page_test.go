@@ -7,11 +7,13 @@ import (
 	"berth/model"
 	"berth/test/browser"
 	"berth/test/daemon"
+	"berth/test/tier"
 )
 
 // The first minutes of a researcher: the command line opens the page, and the page creates an
 // instance, shows its start, opens a terminal, and stops the instance.
 func TestFromCreateToStop(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()

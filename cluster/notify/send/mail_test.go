@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/test/tier"
 )
 
 // mailServers runs Debian's aiosmtpd on three ports, and prints the ports: with STARTTLS, with TLS from the start, and
@@ -54,6 +55,7 @@ func writeCertificate(t *testing.T, file string) *x509.CertPool {
 }
 
 func TestMailWithEncryptionAndLogin(t *testing.T) {
+	tier.Gate(t)
 	server := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", mailServers)
 	server.Dir, server.Stderr = t.TempDir(), os.Stderr
 	s := &Sender{Allowed: loopback, lookUp: resolveTo("127.0.0.1"), mailRoots: writeCertificate(t, filepath.Join(server.Dir, "server.pem"))}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/test/tier"
 )
 
 // TestBoundaries checks each threshold at the limit and one step beyond.
@@ -76,6 +77,7 @@ func TestBoundaries(t *testing.T) {
 
 // TestOldestContainerd checks the oldest version that berth accepts, and the version before.
 func TestOldestContainerd(t *testing.T) {
+	tier.Gate(t)
 	for version, want := range map[string]model.CheckStatus{"2.0.0": model.CheckOK, "1.7.99": model.CheckFail} {
 		m := healthy()
 		m.answers["containerd --version"] = "containerd " + version

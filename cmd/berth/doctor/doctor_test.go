@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"berth/model"
+	"berth/test/tier"
 )
 
 const debianTeam = "Debian Go Packaging Team <team+pkg-go@tracker.debian.org>"
@@ -34,6 +35,7 @@ func checksByName(t *testing.T, checks []model.Check) map[string]model.Check {
 }
 
 func TestHealthy(t *testing.T) {
+	tier.Gate(t)
 	m := healthy()
 	checks := checksByName(t, Check(t.Context(), m.host(t), m.options))
 	for _, c := range checks {
@@ -52,6 +54,7 @@ func TestHealthy(t *testing.T) {
 
 // TestJudgements: each case changes one thing of a healthy machine. All other checks stay ok.
 func TestJudgements(t *testing.T) {
+	tier.Gate(t)
 	const ok, warn, fail = model.CheckOK, model.CheckWarn, model.CheckFail
 	type want struct {
 		status model.CheckStatus
@@ -336,6 +339,7 @@ func moveLibraries(m *machine, dir string) {
 // TestWithoutRoot: a user other than root learns which checks were skipped, and gets no failure for
 // a check that needs root.
 func TestWithoutRoot(t *testing.T) {
+	tier.Gate(t)
 	m := healthy()
 	m.uid = 1000
 	m.hello[hostContainerd] = errors.New("permission denied")
@@ -356,6 +360,7 @@ func TestWithoutRoot(t *testing.T) {
 
 // TestDaemonOfAnotherUser: a daemon that this user can't reach isn't reported as down.
 func TestDaemonOfAnotherUser(t *testing.T) {
+	tier.Gate(t)
 	for name, change := range map[string]func(*machine){
 		"hidden": func(m *machine) { m.sockets = nil },
 		"denied": func(m *machine) {

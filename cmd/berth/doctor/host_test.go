@@ -13,6 +13,8 @@ import (
 	"go.uber.org/goleak"
 
 	"berth/model"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -20,6 +22,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // TestThisHost: the files and programs that the checks use exist on any host where the tests run as
 // root.
 func TestThisHost(t *testing.T) {
+	tier.Gate(t)
+	need.Containers(t)
 	o := healthy().options
 	o.DataDir, o.Programs = t.TempDir(), ""
 	checks := checksByName(t, Check(t.Context(), ThisHost(), o))

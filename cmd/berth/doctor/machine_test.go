@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"berth/test/need"
 )
 
 // machine is a simulated host of files and of programs with fixed output.
@@ -156,6 +158,7 @@ func (m *machine) host(t *testing.T) Host {
 		must(t, err)
 		t.Cleanup(func() { l.Close() })
 		must(t, os.Chmod(root+name, mode))
+		need.Root(t)
 		must(t, os.Chown(root+name, 0, m.group))
 	}
 	return Host{

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"berth/test/tier"
 )
 
 // makeFolders creates directories below a new one and returns its path without links.
@@ -138,6 +140,7 @@ func TestGrants(t *testing.T) {
 
 // TestUserBeforeSudo checks that only root trusts the files of the user in SUDO_UID.
 func TestUserBeforeSudo(t *testing.T) {
+	tier.Gate(t)
 	t.Setenv("SUDO_UID", "54321")
 	if own := ownUIDs(); slices.Contains(own, 54321) != (os.Geteuid() == 0) {
 		t.Errorf("uid %d trusts %v", os.Geteuid(), own)

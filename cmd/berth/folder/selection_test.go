@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"berth/runtime/archive"
+	"berth/test/need"
 )
 
 func writeFiles(t *testing.T, dir string, files map[string]string) {
@@ -46,6 +47,7 @@ func uploaded(dir string) (files []string) {
 // shell runs a script in a directory, with a configuration of git that allows commits.
 func shell(t *testing.T, dir, script string) string {
 	t.Helper()
+	need.Programs(t, "git")
 	sh := exec.Command("sh", "-ec", `git() { command git -c user.name=a -c user.email=a@b -c protocol.file.allow=always -c init.defaultBranch=main "$@"; }; `+script)
 	sh.Dir = dir
 	out, err := sh.CombinedOutput()

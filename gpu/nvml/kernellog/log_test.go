@@ -14,6 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/gpu/nvml/faults"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // testLog is a file in the format of /dev/kmsg.
@@ -198,11 +200,10 @@ func TestStorm(t *testing.T) {
 // TestLogOfThisMachine reads the real log, and writes an error there as an operator does to try the alerts. The error is
 // harmless for other readers: no GPU has the address, and Xid 106 is NVIDIA's test message.
 func TestLogOfThisMachine(t *testing.T) {
+	tier.Gate(t)
 	const path = "/dev/kmsg"
 	r, err := openReader(path)
-	if (errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist)) && os.Getenv("BERTH_REQUIRE_INTEGRATION") == "" {
-		t.Skip("this machine doesn't show its log: ", err)
-	}
+	need.That(t, !errors.Is(err, fs.ErrPermission) && !errors.Is(err, fs.ErrNotExist), "this machine doesn't show the log of its kernel")
 	l := &testLog{T: t, path: path}
 	l.must(err)
 	defer func() { l.must(unix.Close(r.fd)) }()

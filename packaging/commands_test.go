@@ -1,0 +1,86 @@
+package packaging_test
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"berth/test/need"
+	"berth/test/tier"
+)
+
+// These tests run the scripts behind "make demo", "make test" and the gate in a copy, beside stubs of programs.
+
+// newCheckout returns a folder with copies of some files of the module, and with shell scripts. Its folder bin comes
+// first in PATH.
+func newCheckout(t *testing.T, scripts map[string]string, copies ...string) string {
+	t.Helper()
+	dir, files := t.TempDir(), fstest.MapFS{}
+	for _, name := range copies {
+		text, err := os.ReadFile("../" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files[name] = &fstest.MapFile{Data: text}
+	}
+	for name, script := range scripts {
+		files[name] = &fstest.MapFile{Data: []byte("#!/bin/bash\n" + script), Mode: 0o755}
+	}
+	if err := os.CopyFS(dir, files); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+"/bin:/usr/bin:/bin")
+	return dir
+}
+
+func wantOutput(t *testing.T, cmd *exec.Cmd, ok bool, want string) {
+	t.Helper()
+	if out, err := cmd.CombinedOutput(); ok != (err == nil) || !strings.Contains(string(out), want) {
+		t.Errorf("%s: want ok = %v and %q, got %v:\n%s", cmd, ok, want, err, out)
+	}
+}
+
+func TestUnusableGo(t *testing.T) {
+	for script, want := range map[string]string{"exit 1": "go doesn't work", "echo": "go doesn't work", "echo go1.9.9": "Go is 1.9.9"} {
+		dir := newCheckout(t, map[string]string{"bin/go": script}, "packaging/prepare.sh")
+		wantOutput(t, exec.Command("bash", dir+"/packaging/prepare.sh", "build"), false, want)
+	}
+}
+
+func TestGoOfTheCallerOfSudo(t *testing.T) {
+	dir := newCheckout(t, map[string]string{"bin/go": "", "bin/sudo": `SUDO_USER=anna PATH=/usr/bin:/bin "$@"; exit`}, "packaging/toolpath.sh")
+	cmd := exec.Command("env", "-u", "SUDO_USER", "sudo", "sh", "-c", `PATH=$(bash "$0"); command -v go`, dir+"/packaging/toolpath.sh")
+	wantOutput(t, cmd, true, dir+"/bin/go")
+}
+
+func TestInterruptedDemoFails(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
+	for _, signal := range []string{"TERM", "HUP", "ALRM", "PIPE"} {
+		dir := newCheckout(t, map[string]string{
+			"bin/berthd": "[[ $1 != run ]] || exec sleep 60", "bin/berth": `echo '"ready": 1, "state": "free"'`, "bin/berth-helper": "",
+			"bin/go": "kill -" + signal + " $PPID",
+		}, "test/demo/demo.sh")
+		wantOutput(t, exec.Command("env", "--default-signal", "bash", dir+"/test/demo/demo.sh"), false, `demo: FAILED in the step "build and import`)
+	}
+}
+
+func TestGateScript(t *testing.T) {
+	for _, c := range []struct {
+		make, whyNoContainers string
+		ok                    bool
+		want                  string
+	}{
+		{"", "", true, "ci: passed"},
+		{"", "no root", false, "FAILED: no root"},
+		{"[[ $1 != demo ]]", "", false, "FAILED: make demo"},
+		{"[[ $1 != test ]]", "", false, "FAILED: make test"}, // an old result doesn't count
+		{"[[ $1 != test-gate ]]", "", false, "FAILED: see the lines above"},
+		{"echo {} >build/test-result.json; [[ $1 != test ]]", "", true, "make test-gate TEST_RESULT=build/test-result.json"},
+	} {
+		dir := newCheckout(t, map[string]string{"bin/make": c.make, "test/need/root.sh": "echo " + c.whyNoContainers, "build/test-result.json": ""}, ".ci/run", "README.md")
+		wantOutput(t, exec.Command("bash", dir+"/.ci/run"), c.ok, c.want)
+	}
+}

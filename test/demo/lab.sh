@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Ends "make demo" with the made-up lab, which needs no root. The argument says why the steps with real containers were
+# left out, and is empty if they have run.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+readonly why=${1:-}
+
+tell_left_out() { [[ -z $why ]] || printf '\ndemo: LEFT OUT: the steps with real containers\n    %s\n' "$why"; }
+
+# The lab runs until Ctrl-C for a person at a terminal.
+if [[ -t 0 && -t 1 && -z ${CI:-} ]]; then
+  tell_left_out
+  echo
+  exec bin/berthd run --demo
+fi
+
+exec {output}< <(exec bin/berthd run --demo 2>&1)
+lab=$!
+trap 'kill $lab 2>/dev/null || true' EXIT
+said=""
+while read -r -u $output line && [[ $line != "export BERTH_ADDR="* ]]; do said+=$line$'\n'; done
+[[ -n $line ]] || { printf '%sdemo: FAILED: the made-up lab has not started\n' "$said" >&2; exit 1; }
+eval "$line"
+printf '\n== a made-up lab with three simulated hosts\n   $ berth node ls; berth queue\n'
+{ bin/berth node ls && bin/berth queue; } | sed 's/^/   /'
+tell_left_out
+echo "demo: to see the web page of the made-up lab, run: bin/berthd run --demo"

@@ -1,0 +1,134 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io/fs"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// The values of test.tier, besides the names of the areas.
+const (
+	unit     = "unit"
+	mainPath = "main-path"
+	gate     = "gate"
+)
+
+// test is a test function, a fuzz target or an example.
+type test struct {
+	pkg      string // folder, such as test/e2e
+	name     string
+	tier     string
+	isRandom bool // its file draws random cases, or does more without the flag -short
+}
+
+var testName = regexp.MustCompile(`^(Test|Fuzz|Example)($|\P{Ll})`)
+
+// findTests reads all tests of a module and their marks (package tier) from the source. An invalid mark is an error.
+func findTests(module fs.FS) (all []test, err error) {
+	err = fs.WalkDir(module, ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && isWithoutPackages(name):
+			return fs.SkipDir
+		case !strings.HasSuffix(name, "_test.go"):
+			return nil
+		}
+		found, err := readTests(module, name)
+		all = append(all, found...)
+		return err
+	})
+	isMain, packageTiers := func(t test) bool { return t.name == "TestMain" }, map[string]string{}
+	for _, t := range all {
+		if isMain(t) {
+			packageTiers[t.pkg] = t.tier
+		}
+	}
+	for i, t := range all {
+		all[i].tier = cmp.Or(t.tier, packageTiers[t.pkg], unit)
+	}
+	return slices.DeleteFunc(all, isMain), err
+}
+
+func isWithoutPackages(dir string) bool {
+	base := path.Base(dir)
+	return dir == "build" || base == "testdata" || base == "node_modules" || base[0] == '_' || base[0] == '.' && dir != "."
+}
+
+// readTests returns the tests of a file, including TestMain. The tier of a test without a mark is empty.
+func readTests(module fs.FS, name string) (found []test, err error) {
+	source, err := fs.ReadFile(module, name)
+	if err != nil {
+		return nil, err
+	}
+	positions := token.NewFileSet()
+	file, err := parser.ParseFile(positions, name, source, parser.SkipObjectResolution)
+	if err != nil {
+		return nil, err
+	}
+	isRandom := bytes.Contains(source, []byte("rapid.")) || bytes.Contains(source, []byte("testing.Short()"))
+	for _, declaration := range file.Decls {
+		var body []ast.Stmt
+		function, ok := declaration.(*ast.FuncDecl)
+		isTest := ok && function.Recv == nil && function.Body != nil && testName.MatchString(function.Name.Name)
+		if isTest {
+			body = function.Body.List
+		}
+		tier, err := readMark(declaration, body)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", positions.Position(declaration.Pos()), err)
+		}
+		if isTest {
+			found = append(found, test{path.Dir(name), function.Name.Name, tier, isRandom})
+		}
+	}
+	return found, nil
+}
+
+// readMark returns the tier that a declaration names, if any. The mark must be one of the statements in body.
+func readMark(declaration ast.Decl, body []ast.Stmt) (tier string, err error) {
+	for node := range ast.Preorder(declaration) {
+		statement, ok := node.(*ast.ExprStmt)
+		if !ok {
+			continue
+		}
+		switch named, err := tierOfCall(statement.X); {
+		case err != nil:
+			return "", err
+		case named == "":
+		case tier != "" || !slices.Contains(body, ast.Stmt(statement)):
+			return "", errors.New("write one mark directly in the body of the test function, not in a helper, a subtest or a condition")
+		default:
+			tier = named
+		}
+	}
+	return tier, nil
+}
+
+// tierOfCall returns the empty string if an expression isn't a mark.
+func tierOfCall(expression ast.Expr) (string, error) {
+	call, ok := expression.(*ast.CallExpr)
+	if !ok || len(call.Args) == 0 {
+		return "", nil
+	}
+	switch types.ExprString(call.Fun) {
+	case "tier.MainPath":
+		return mainPath, nil
+	case "tier.Gate":
+		return gate, nil
+	case "tier.Full":
+		a, err := findArea(areas, strings.Trim(types.ExprString(call.Args[len(call.Args)-1]), `"`))
+		return a.name, err
+	}
+	return "", nil
+}

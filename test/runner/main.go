@@ -1,0 +1,71 @@
+// Runner runs the tests of a tier, and prints in its last lines what has failed and why. The Makefile calls it in the
+// root folder of the module. docs/testing.md describes the tiers.
+//
+//	runner unit            the unit tests
+//	runner test FILE       the unit tests and the main path; saves the result in FILE
+//	runner gate [FILE]     the tests of the gate; first judges the result of "runner test" in FILE
+//	runner full [AREA…]    these areas, or all
+//	runner torture [AREA…] the same with larger sizes and more areas
+//	runner list            prints each test with its tier or area
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	r, err := newRunner(ctx, ".", os.Stdout)
+	if err == nil {
+		err = r.execute(os.Args[1:])
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "tests:", err)
+		os.Exit(2)
+	}
+	if len(r.Failed) > 0 {
+		os.Exit(1)
+	}
+}
+
+var errUsage = errors.New("usage: runner unit | test FILE | gate [FILE] | full [AREA…] | torture [AREA…] | list")
+
+// execute runs a command line. A failed test is in the runner's result, and isn't an error.
+func (r *runner) execute(args []string) (err error) {
+	if len(args) == 0 {
+		return errUsage
+	}
+	switch command, args := args[0], args[1:]; {
+	case command == "list":
+		for _, t := range r.tests {
+			fmt.Fprintf(r.out, "%s\t%s\t%s\n", t.tier, t.pkg, t.name)
+		}
+		return nil
+	case command == "unit":
+		r.runUnitTests()
+	case command == "test" && len(args) == 1:
+		r.runUnitTests()
+		r.runBatch(gateBatch(mainPath))
+		err = r.save(args[0])
+	case command == "gate" && len(args) <= 1:
+		err = r.runGate(cmp.Or(args...))
+	case command == "full":
+		err = r.runAreas(areas, args)
+	case command == "torture":
+		r.env = append(r.env, "BERTH_TORTURE=1")
+		err = r.runAreas(tortureAreas, args)
+	default:
+		return errUsage
+	}
+	if err == nil {
+		r.printSummary()
+	}
+	return err
+}

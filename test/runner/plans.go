@@ -1,0 +1,160 @@
+package main
+
+import (
+	"fmt"
+	goruntime "runtime"
+	"slices"
+	"strings"
+	"time"
+)
+
+func inTiers(tiers ...string) func(test) bool {
+	return func(t test) bool { return slices.Contains(tiers, t.tier) }
+}
+
+// gateBatch returns the batch for tests of "make test" or the gate: small sizes and fixed seeds.
+func gateBatch(tier string) batch {
+	timeout := "-timeout=6m" // of one package; Go then prints where a test hangs
+	if tier == gate {
+		timeout = "-timeout=15m"
+	}
+	return batch{name: tier, selects: inTiers(tier), flags: []string{"-short", timeout}, env: []string{"RAPID_SEED=1"}, isRootless: tier == unit}
+}
+
+func (r *runner) runUnitTests() {
+	b := gateBatch(unit)
+	b.packagesAtOnce = goruntime.GOMAXPROCS(0) + 1 // some tests wait for sockets and processes
+	r.runBatch(b)
+	r.CPU += r.runScript("npm test --silent --prefix web")
+}
+
+var gateSteps = []step{
+	script(`files=$(gofmt -l $(go list -f '{{.Dir}}/*.go' ./...)) && [[ -z $files ]] || ! echo "run make fmt:" $files`),
+	script("GOGC=400 go vet ./..."),
+	tests(gateBatch(gate)),
+	script("make cluster-demo"),
+}
+
+// runGate stops after the first step that fails. testResult is the file of "runner test"; empty: there is none.
+func (r *runner) runGate(testResult string) error {
+	if testResult != "" {
+		if err := r.load(testResult); err != nil {
+			return err
+		}
+		r.checkBudget(r.measureReference())
+	}
+	for i := 0; r.passesGate() && i < len(gateSteps); i++ {
+		gateSteps[i](r)
+	}
+	return nil
+}
+
+// passesGate judges the result so far by the rules of the gate.
+func (r *runner) passesGate() bool {
+	r.refuseLeftOut()
+	r.repeatFailed()
+	return len(r.Failed) == 0
+}
+
+// area is a part of "make test-full". The tests whose mark names the area run between the steps before and after.
+type area struct {
+	name          string
+	before, after []step
+}
+
+type step func(*runner)
+
+func script(line string) step { return func(r *runner) { r.runScript(line) } }
+func tests(b batch) step      { return func(r *runner) { r.runBatch(b) } }
+
+// The image is built before the tests, because mmdebstrap has its own mount namespace, in which the volumes of running
+// tests would stay in use.
+var jupyterImage = script("make jupyter-image")
+
+var areas = []area{
+	{name: "hosts"},
+	{name: "gpus"},
+	{name: "page", before: []step{jupyterImage}},
+	{name: "training"},
+	{name: "clients", before: []step{jupyterImage}},
+	{name: "random", after: []step{
+		tests(batch{name: "new-seeds", selects: func(t test) bool { return t.isRandom && inTiers(unit, mainPath, gate)(t) }}),
+		(*runner).fuzz,
+	}},
+	{name: "busy", after: []step{
+		tests(batch{name: "overload", selects: inTiers(unit, mainPath, gate), flags: []string{"-short"}, packagesAtOnce: 7}),
+	}},
+	{name: "race", before: []step{script("make lint"), jupyterImage}, after: []step{
+		tests(batch{name: "race", selects: isForRaceDetector, flags: []string{"-short"}, isRace: true, packagesAtOnce: 2}),
+	}},
+	{name: "package", after: []step{script("make vm-test")}},
+	{name: "release", after: []step{
+		script("make prepare-emulation release"),
+		script("bash test/packages/chroot.sh bookworm"),
+		script("bash test/packages/chroot.sh trixie"),
+		script("bash test/packages/arm64.sh"),
+	}},
+}
+
+// isForRaceDetector leaves out those tests of "make test-full" in which the detector would see little code of berthd.
+func isForRaceDetector(t test) bool {
+	return inTiers(unit, mainPath, gate, "page", "clients")(t) || t.pkg == "cluster" || t.pkg == "test/e2e"
+}
+
+// tortureAreas has two more areas, each of which takes an hour.
+var tortureAreas = slices.Concat(areas, []area{
+	{name: "vm-cluster", after: []step{script("make prepare-vm deb jupyter-image && go run ./test/vm -cluster")}},
+	{name: "fleet", after: []step{
+		script(`mkdir -p build/fleet && go test ./test/faults -run '^TestFleet$' -count=1 -timeout 90m -v -hosts 50 -duration 1h -logs "$PWD/build/fleet"`),
+	}},
+})
+
+// fuzz gives each fuzz target 20,000 random inputs, and in "make torture" ten times as many.
+func (r *runner) fuzz() {
+	for _, t := range r.tests {
+		if strings.HasPrefix(t.name, "Fuzz") {
+			r.runScript(fmt.Sprintf(`go test ./%s -vet=off -run '^$' -fuzz '^%s$' -fuzztime 20000${BERTH_TORTURE:+0}x`, t.pkg, t.name))
+		}
+	}
+}
+
+func findArea(all []area, name string) (area, error) {
+	var names []string
+	for _, a := range all {
+		if a.name == name {
+			return a, nil
+		}
+		names = append(names, a.name)
+	}
+	return area{}, fmt.Errorf("there is no area %q: choose one of %s", name, strings.Join(names, ", "))
+}
+
+// runAreas runs the named areas, or all, and notes a line for each area.
+func (r *runner) runAreas(all []area, names []string) error {
+	for _, name := range names {
+		if _, err := findArea(all, name); err != nil {
+			return err
+		}
+	}
+	for _, a := range all {
+		if len(names) == 0 || slices.Contains(names, a.name) {
+			r.runArea(a)
+		}
+	}
+	return nil
+}
+
+func (r *runner) runArea(a area) {
+	began, passed, failed := time.Now(), r.Passed, len(r.Failed)
+	commit, _ := r.command("sh", "-c", "git describe --always --dirty || echo unknown").Output() // an archive has no commit
+	for _, step := range slices.Concat(a.before, []step{tests(batch{name: a.name, selects: inTiers(a.name)})}, a.after) {
+		step(r)
+	}
+	r.refuseLeftOut()
+	verdict := "ok"
+	if len(r.Failed) > failed || r.ctx.Err() != nil {
+		verdict = "FAILED"
+	}
+	r.addNote("area %-10s commit %s  %-6s %5d passed, %d failed in %s",
+		a.name, strings.TrimSpace(string(commit)), verdict, r.Passed-passed, len(r.Failed)-failed, time.Since(began).Round(time.Second))
+}

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// logDir has the whole output of each package and each script.
+const logDir = "build/test-logs"
+
+// runner runs tests and scripts, and collects their results.
+type runner struct {
+	ctx   context.Context
+	dir   string   // root folder of the module
+	env   []string // of all commands
+	tests []test
+	began time.Time
+
+	mu  sync.Mutex // guards the fields below while a batch runs
+	out io.Writer
+	result
+}
+
+func newRunner(ctx context.Context, dir string, out io.Writer) (*runner, error) {
+	tests, err := findTests(os.DirFS(dir))
+	if err != nil {
+		return nil, err
+	}
+	r := &runner{ctx: ctx, dir: dir, env: os.Environ(), tests: tests, began: time.Now(), out: out}
+	return r, os.MkdirAll(filepath.Join(dir, logDir), 0o755)
+}
+
+func (r *runner) command(args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(r.ctx, args[0], args[1:]...)
+	cmd.Dir, cmd.Env = r.dir, slices.Clone(r.env)
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets the command clean up
+	cmd.WaitDelay = 20 * time.Second
+	return cmd
+}
+
+// execution describes a command that has ended.
+type execution struct {
+	output    string
+	wall, cpu time.Duration // cpu includes the child processes that the command has waited for
+	err       error
+}
+
+var notInFileNames = regexp.MustCompile(`\W+`)
+
+// runLogged runs a command. Its output goes to a file in logDir, where people can follow it.
+func (r *runner) runLogged(name string, cmd *exec.Cmd) execution {
+	log, err := os.Create(filepath.Join(r.dir, logDir, strings.Trim(notInFileNames.ReplaceAllString(name, "-"), "-")+".log"))
+	if err != nil {
+		return execution{err: err}
+	}
+	defer log.Close()
+	cmd.Stdout, cmd.Stderr = log, log
+	began := time.Now()
+	e := execution{err: cmd.Run(), wall: time.Since(began)}
+	if cmd.ProcessState != nil {
+		e.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	}
+	output, err := os.ReadFile(log.Name())
+	e.output, e.err = string(output), errors.Join(e.err, err)
+	return e
+}
+
+func (r *runner) printStatus(status, name string, e execution) {
+	fmt.Fprintf(r.out, "%-8s %6.1f s %6.1f CPU-s  %s\n", status, e.wall.Seconds(), e.cpu.Seconds(), name)
+}
+
+// runScript runs a line of bash and returns its processor time. The output is printed only after a failure.
+func (r *runner) runScript(line string) time.Duration {
+	if r.ctx.Err() != nil {
+		return 0
+	}
+	fmt.Fprintln(r.out, "==", line)
+	e, status := r.runLogged(line, r.command("bash", "-c", line)), "ok"
+	if e.err != nil {
+		status = "FAIL"
+		fmt.Fprint(r.out, e.output)
+		r.Failed = append(r.Failed, problem{Where: line, Why: explainExit(e.output, e.err)})
+	}
+	r.printStatus(status, line, e)
+	return e.cpu
+}

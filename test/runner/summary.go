@@ -1,0 +1,76 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// maxSummaryLines leaves room for the messages of make and .ci/run in the last 40 lines, which may be all that a reader
+// of a CI log gets.
+const maxSummaryLines = 35
+
+func (r *runner) printSummary() {
+	if r.ctx.Err() != nil {
+		r.Failed = append(r.Failed, problem{Where: "interrupted", Why: []string{"the remaining tests didn't run"}})
+	}
+	end := slices.Concat(describeLeftOut(r.LeftOut), r.Notes, []string{
+		fmt.Sprintf("time: %s; the tests used %.0f CPU-s; all output is in %s", time.Since(r.began).Round(time.Second), r.CPU.Seconds(), logDir),
+		fmt.Sprintf("%d passed, %d failed, %d skipped", r.Passed, len(r.Failed), len(r.LeftOut)),
+	})
+	blocks := slices.Concat(describe("FAILED", r.Failed), describe("BY CHANCE", r.ByChance))
+	fmt.Fprintln(r.out)
+	for _, line := range append(shorten(blocks, maxSummaryLines-len(end)), end...) {
+		fmt.Fprintf(r.out, "%.500s\n", line)
+	}
+}
+
+// describe returns a block of lines for each problem: a title and the explanation.
+func describe(label string, problems []problem) (blocks [][]string) {
+	for _, p := range problems {
+		block := []string{strings.TrimSpace(label + " " + p.Where + " " + p.Test)}
+		for _, line := range p.Why {
+			block = append(block, "    "+strings.TrimSpace(line))
+		}
+		blocks = append(blocks, block)
+	}
+	return blocks
+}
+
+// shorten gives each block the same share of maxLines. The last line has the titles of the blocks that don't fit.
+func shorten(blocks [][]string, maxLines int) (lines []string) {
+	const minBlockLines = 3
+	shown := min(len(blocks), max((maxLines-1)/minBlockLines, 1))
+	for _, block := range blocks[:shown] {
+		lines = append(lines, block[:min(len(block), max((maxLines-1)/shown, minBlockLines))]...)
+	}
+	var titles []string
+	for _, block := range blocks[shown:] {
+		titles = append(titles, block[0])
+	}
+	if len(titles) > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more: %s", len(titles), strings.Join(titles, ", ")))
+	}
+	return lines
+}
+
+// describeLeftOut returns two lines for each reason.
+func describeLeftOut(problems []problem) (lines []string) {
+	counts := map[string]map[string]int{} // by reason and package
+	for _, p := range problems {
+		if counts[p.Why[0]] == nil {
+			counts[p.Why[0]] = map[string]int{}
+		}
+		counts[p.Why[0]][p.Where]++
+	}
+	for _, reason := range slices.Sorted(maps.Keys(counts)) {
+		var packages []string
+		for _, pkg := range slices.Sorted(maps.Keys(counts[reason])) {
+			packages = append(packages, fmt.Sprintf("%s (%d)", pkg, counts[reason][pkg]))
+		}
+		lines = append(lines, "LEFT OUT tests of "+strings.Join(packages, ", "), "    "+reason)
+	}
+	return lines
+}
