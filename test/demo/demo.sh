@@ -15,8 +15,13 @@ readonly BERTHD=$PWD/bin/berthd BERTH=$PWD/bin/berth
 readonly IMAGE=berth-demo:$$
 dir=""
 daemon=""
+has_finished=""
+step=""
 
-say() { printf '\n\033[1m== %s\033[0m\n' "$*"; }
+say() {
+  step=$*
+  printf '\n\033[1m== %s\033[0m\n' "$*"
+}
 ok() { printf '   ok: %s\n' "$*"; }
 die() {
   printf '\ndemo: FAILED: %s\n' "$*" >&2
@@ -39,8 +44,12 @@ up_ms() {
 }
 
 clean_up() {
-  local status=$?
-  trap - EXIT INT TERM
+  local status=$? last_step=$step
+  trap - EXIT INT
+  trap '' TERM HUP PIPE # timeout and make both send a signal, and the second one must not end the clean-up
+  set +e
+  # After a signal, the status can be that of the last command that succeeded.
+  [[ -n $has_finished ]] || ((status != 0)) || status=1
   [[ -n $dir ]] || exit "$status"
   say "clean up"
   # If the script was interrupted while berthd was dead, berthd must start again, because only
@@ -66,13 +75,15 @@ clean_up() {
   rm -rf --one-file-system "$dir"
   if ((status == 0)); then
     printf '   removed %s\n\ndemo: all steps passed (%s s)\n' "$dir" "$((($(up_ms) - began) / 1000))"
+  else
+    printf 'demo: FAILED in the step "%s"\n' "$last_step" >&2
   fi
   exit "$status"
 }
 began=$(up_ms)
 trap clean_up EXIT
 trap 'exit 130' INT
-trap 'exit 143' TERM
+trap 'exit 143' TERM HUP
 
 ((EUID == 0)) || { echo "demo: containers need root: sudo make demo" >&2; exit 1; }
 for b in "$BERTHD" "$BERTH" "$PWD/bin/berth-helper"; do
@@ -305,3 +316,4 @@ spent=$(field "$dir/usage.json" spent_micro_usd)
 equals "the sum of the ledger" "$spent" "$(sed -n 's/.*"amount_micro_usd": *\([0-9]*\).*/\1/p' "$dir/ledger.json" | awk '{s += $1} END {print s + 0}')"
 show "$BERTH" job rm second --yes
 show "$BERTH" events
+has_finished=yes
