@@ -7,10 +7,14 @@ import (
 	"testing"
 
 	"berth/test/fakecluster"
+	"berth/test/need"
+	"berth/test/tier"
 )
 
 // TestDoctorOnATerminal: statuses are coloured on a terminal, but not with NO_COLOR.
 func TestDoctorOnATerminal(t *testing.T) {
+	tier.Gate(t)
+	need.Containers(t)
 	dir := t.TempDir()
 	socket := filepath.Join(dir, "s")
 	server, err := fakecluster.Start(socket, filepath.Join(dir, "r"), fakecluster.Config{})
