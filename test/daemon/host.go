@@ -56,7 +56,7 @@ func Main(m *testing.M, suite string) int {
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
-	flag.Parse()
+	flag.Parse() // again, because the mark in TestMain has parsed the command line before this default was set
 	return m.Run()
 }
 

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"sync"
 
-	"berth/test/need"
-
 	"golang.org/x/sys/unix"
+
+	"berth/test/need"
 )
 
 // batch is a set of tests that run with the same settings.

@@ -52,7 +52,7 @@ func (r *runner) passesAgain(p problem) bool {
 	for _, names := range [][]string{{p.Test}, r.namesByPackage(b)[p.Where]} {
 		again := r.runPackage(b, p.Where, names)
 		if again.refuseLeftOut(); len(again.Failed) > 0 {
-			r.Failed = append(r.Failed, again.Failed...)
+			r.addNewFailures(again.Failed)
 			r.addNote("%s was repeated, and its package failed again", p.Test)
 			return false
 		}

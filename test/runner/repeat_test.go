@@ -26,6 +26,7 @@ func TestRepeat(t *testing.T) {
 		{"three by chance", "x", failOnce(slow, "A", "B", "C"), true, "BY CHANCE x TestC\n    x_test.go:4: too slow"},
 		{"four by chance", "x", failOnce(slow, "A", "B", "C", "D"), false, "more than 3"},
 		{"passes only the first repeat", "x", `func TestA(t *testing.T) { if !isRun(t, 2) { t.Fail() } }`, false, "failed again"},
+		{"fails always, and counts once", "x", `func TestA(t *testing.T) { t.Fail() }`, false, "0 passed, 1 failed"},
 		{"leak behind a failure", "x", failOnce(slow, "A") + `var leaks int; func TestB(*testing.T) { leaks++ }
 			func TestMain(m *testing.M) { if m.Run() == 0 && leaks > 0 { println("a leak"); os.Exit(1) } }`, false, "a leak"},
 		{"panic", "x", failOnce(`panic("rare")`, "A"), false, "not repeated"},

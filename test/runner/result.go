@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 )
 
@@ -30,6 +31,15 @@ func (r *result) add(other result) {
 	r.Failed = append(r.Failed, other.Failed...)
 	r.LeftOut = append(r.LeftOut, other.LeftOut...)
 	r.CPU += other.CPU
+}
+
+// addNewFailures leaves out the tests that are already listed as failed.
+func (r *result) addNewFailures(problems []problem) {
+	for _, p := range problems {
+		if !slices.ContainsFunc(r.Failed, func(listed problem) bool { return listed.Where == p.Where && listed.Test == p.Test }) {
+			r.Failed = append(r.Failed, p)
+		}
+	}
 }
 
 func (r *result) addNote(format string, args ...any) {

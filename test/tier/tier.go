@@ -15,7 +15,7 @@ import (
 // Subject is what a mark applies to: a test, or all tests of a package.
 type Subject interface{ *testing.T | *testing.M }
 
-// MainPath marks a test with real containers that "make test" runs.
+// MainPath marks a test with real containers or real servers that "make test" runs.
 func MainPath[S Subject](s S) { skipUnlessSelected(s, "make test") }
 
 // Gate marks a test that .ci/run runs after "make test".
