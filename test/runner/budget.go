@@ -2,27 +2,64 @@ package main
 
 import (
 	"fmt"
+	"go/format"
+	goruntime "runtime"
+	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // budgetRatio is the processor time that "make test" may use, as a multiple of the processor time of the reference
-// work. Unlike a limit in seconds, a ratio holds on a slow machine too. docs/testing.md has the figures.
-const budgetRatio = 9.0
+// work. Unlike a limit in seconds, a ratio holds on a slow machine too.
+const budgetRatio = 54_000
 
-// measureReference compiles a part of Go's standard library with an empty cache. This work depends neither on berth's
-// size nor on what the machine has built before.
-func (r *runner) measureReference() time.Duration {
-	return r.runScript(`cache=$(mktemp -d); trap 'rm -r "$cache"' EXIT; GOCACHE=$cache GOFLAGS= CGO_ENABLED=0 go build net/http`)
+// referenceSource is the input of the reference work, which is to format this Go code.
+var referenceSource = []byte("package p\n" + strings.Repeat("func f(a, b int) int { if a < b { return f(b, a) + 1 }; return a * b }\n", 300))
+
+// measureReferenceDuring does the reference work twice a second while run runs, and returns its mean processor time.
+// The speed of a virtual machine can change by a third within minutes, so a measurement before or after the tests
+// would say little about them.
+func measureReferenceDuring(run func()) time.Duration {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		run()
+	}()
+	var sum time.Duration
+	for count := time.Duration(1); ; count++ {
+		sum += measureReference()
+		select {
+		case <-done:
+			return sum / count
+		case <-time.After(500 * time.Millisecond):
+		}
+	}
 }
 
-// checkBudget judges the processor time in the result, which must be that of "make test".
-func (r *result) checkBudget(reference time.Duration) {
-	ratio := r.CPU.Seconds() / reference.Seconds()
-	line := fmt.Sprintf("make test used %.0f CPU-s, %.1f times the reference of %.1f CPU-s; the budget is %.1f times",
-		r.CPU.Seconds(), ratio, reference.Seconds(), budgetRatio)
-	if ratio > budgetRatio {
-		r.Failed = append(r.Failed, problem{Where: "budget", Why: []string{line, "make a test cheaper, or give it the mark tier.Gate"}})
-		return
+func measureReference() time.Duration {
+	goruntime.LockOSThread()
+	defer goruntime.UnlockOSThread()
+	before := threadTime()
+	_, _ = format.Source(referenceSource) // the code is valid
+	return threadTime() - before
+}
+
+func threadTime() time.Duration {
+	var t unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // Linux always has this clock
+	return time.Duration(t.Nano())
+}
+
+// describeBudget and checkBudget are for the result of "make test".
+func (r *result) describeBudget() string {
+	budget := budgetRatio * r.Reference
+	return fmt.Sprintf("make test used %.0f CPU-s, %.0f %% of its budget (%.0f CPU-s at the speed of this machine)",
+		r.CPU.Seconds(), 100*r.CPU.Seconds()/budget.Seconds(), budget.Seconds())
+}
+
+func (r *result) checkBudget() {
+	if r.CPU > budgetRatio*r.Reference {
+		r.Failed = append(r.Failed, problem{Where: "budget", Why: []string{r.describeBudget(), "make a test cheaper, or give it the mark tier.Gate"}})
 	}
-	r.addNote("%s", line)
 }

@@ -51,8 +51,9 @@ func (r *runner) execute(args []string) (err error) {
 	case command == "unit":
 		r.runUnitTests()
 	case command == "test" && len(args) == 1:
-		r.runUnitTests()
+		r.Reference = measureReferenceDuring(r.runUnitTests) // these use most of the processor time
 		r.runBatch(gateBatch(mainPath))
+		r.addNote("%s", r.describeBudget())
 		err = r.save(args[0])
 	case command == "gate" && len(args) <= 1:
 		err = r.runGate(cmp.Or(args...))

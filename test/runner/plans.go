@@ -41,7 +41,7 @@ func (r *runner) runGate(testResult string) error {
 		if err := r.load(testResult); err != nil {
 			return err
 		}
-		r.checkBudget(r.measureReference())
+		r.checkBudget()
 	}
 	for i := 0; r.passesGate() && i < len(gateSteps); i++ {
 		gateSteps[i](r)

@@ -83,10 +83,10 @@ func TestInterrupt(t *testing.T) {
 }
 
 func TestBudget(t *testing.T) {
-	for _, reference := range []time.Duration{10 * time.Second, 30 * time.Second} {
+	for _, reference := range []time.Duration{10 * time.Millisecond, 30 * time.Millisecond} {
 		for excess, wantFailed := range map[time.Duration]int{0: 0, time.Second: 1} {
-			r := result{CPU: time.Duration(budgetRatio*float64(reference)) + excess}
-			if r.checkBudget(reference); len(r.Failed) != wantFailed {
+			r := result{CPU: budgetRatio*reference + excess, Reference: reference}
+			if r.checkBudget(); len(r.Failed) != wantFailed {
 				t.Errorf("%s with a reference of %s: %v", r.CPU, reference, r.Failed)
 			}
 		}
