@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
@@ -43,9 +44,8 @@ Ctrl-C ends the demo.
 `
 
 // Run simulates the past of the lab, tells the visitor the address, and serves the lab until ctx ends. Then Run returns nil.
-// Run completes config, which needs only the settings that don't depend on the host. The visitor gets the address of the
-// first listener.
-func Run(ctx context.Context, listeners []net.Listener, config api.Config, out io.Writer) error {
+// The visitor gets the address of the first listener.
+func Run(ctx context.Context, listeners []net.Listener, version string, log *slog.Logger, out io.Writer) error {
 	address := listeners[0].Addr().String()
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -56,6 +56,7 @@ func Run(ctx context.Context, listeners []net.Listener, config api.Config, out i
 	if host == "127.0.0.1" || host == "::1" {
 		host = "localhost"
 	}
+	config := api.Config{Version: version, Log: log}
 	config.LocalURL = &url.URL{Scheme: "http", Host: net.JoinHostPort(host, port)}
 	l, err := newLab(ctx, config, time.Now)
 	if err == nil {

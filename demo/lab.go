@@ -14,9 +14,9 @@ import (
 	"berth/api/server"
 	"berth/cluster/gpuhistory"
 	"berth/cluster/leader"
+	"berth/daemon"
 	"berth/demo/simhost"
 	"berth/model"
-	"berth/packaging"
 	"berth/state"
 )
 
@@ -70,10 +70,9 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 	founding := l.opening.Add(-past)
 	l.setTime(founding)
 	l.history, l.recordedAt = gpuhistory.New(), founding.Truncate(time.Minute)
-	lead := leader.New(leader.Config{
-		Log: slog.New(slog.DiscardHandler), Templates: packaging.Templates(), History: leader.HistoryConfig{Retention: 40 * day},
-		NewCluster: state.InitCluster{Name: "demo", AutoAccept: model.AutoAcceptNever},
-		Now:        c.clock.now, Boottime: func() time.Duration { return c.clock.now().Sub(founding) },
+	lead := daemon.NewLeader("demo", leader.Config{
+		Log: slog.New(slog.DiscardHandler), History: leader.HistoryConfig{Retention: 40 * day},
+		Now: c.clock.now, Boottime: func() time.Duration { return c.clock.now().Sub(founding) },
 	})
 	c.prepare = lead.Prepare
 	if l.leader, err = lead.NewStepper(ctx, c, term); err != nil {
@@ -90,7 +89,7 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 		c.hosts = append(c.hosts, host)
 	}
 	config.Cluster, config.NodeID, config.Now, config.GPUHistory, config.IsDemo = c, c.hosts[0].ID, c.clock.now, l.history, true
-	if l.api, err = server.New(config); err != nil {
+	if l.api, err = daemon.NewAPI(config); err != nil {
 		return nil, err
 	}
 	l.planScript()

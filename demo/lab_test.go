@@ -11,8 +11,6 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/model/timeline"
-	"berth/scheduler"
-	"berth/state"
 	"berth/test/tier"
 )
 
@@ -33,10 +31,7 @@ func openLab(t *testing.T, at time.Time) *visit {
 	t.Helper()
 	v := &visit{t: t, wall: at}
 	var err error
-	v.lab, err = newLab(t.Context(), api.Config{Version: "test", Log: slog.New(slog.DiscardHandler), Forecaster: scheduler.NewPlanner(),
-		Explain: func(state.View, *model.Run) model.Placement { return model.Placement{} },
-		DryRun:  func(state.View, *model.Run, int, []string) []model.Placement { return nil },
-	}, func() time.Time { return v.wall })
+	v.lab, err = newLab(t.Context(), api.Config{Version: "test", Log: slog.New(slog.DiscardHandler)}, func() time.Time { return v.wall })
 	v.check(err)
 	server := httptest.NewServer(v.api.Handler())
 	t.Cleanup(server.Close)

@@ -14,6 +14,7 @@ import (
 
 	"berth/api/acme"
 	"berth/cluster/trust"
+	"berth/daemon"
 	"berth/model"
 )
 
@@ -94,7 +95,7 @@ func (a *ACMEConfig) load() (c acme.Config, err error) {
 // openACME reads the stored certificates of a server that uses ACME. A worker deletes the keys from its time as a server.
 func (p *components) openACME(ctx context.Context) error {
 	dir := filepath.Join(p.config.DataDir, "acme")
-	if p.cluster.server == nil {
+	if p.daemon.Server == nil {
 		if err := os.RemoveAll(dir); err != nil {
 			p.log.Warn("this worker can't delete the keys of the certificates from its time as a server", "error", err)
 		}
@@ -107,7 +108,7 @@ func (p *components) openACME(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.Dir, c.AccountSeed, c.Log = dir, p.cluster.server.DeriveKey("acme account"), componentLog(p.log, "acme")
+	c.Dir, c.AccountSeed, c.Log = dir, p.daemon.Server.DeriveKey("acme account"), daemon.ComponentLog(p.log, "acme")
 	manager, err := acme.New(ctx, c)
 	p.certificates.acme.Store(manager)
 	return err

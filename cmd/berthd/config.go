@@ -229,12 +229,8 @@ type RegistryConfig struct {
 
 const defaultConfigFile = "/etc/berth/berthd.toml"
 
-// Settings without a key, because their right values are known.
-const (
-	newClusterName = "berth" // berth cluster set changes the name
-	// Above imagesHighWater percent of their disk, unused pulled images are removed, down to imagesLowWater.
-	imagesHighWater, imagesLowWater = 85, 75
-)
+// Above imagesHighWater percent of their disk, unused pulled images are removed, down to imagesLowWater.
+const imagesHighWater, imagesLowWater = 85, 75
 
 func defaultConfig() Config {
 	return Config{

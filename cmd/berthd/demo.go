@@ -55,5 +55,5 @@ func runDemo(cmd *cobra.Command) (err error) {
 			listeners = append(listeners, other)
 		}
 	}
-	return demo.Run(cmd.Context(), listeners, newAPIConfig(log), cmd.OutOrStdout())
+	return demo.Run(cmd.Context(), listeners, version, log, cmd.OutOrStdout())
 }

@@ -10,7 +10,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/coreos/go-systemd/v22/daemon"
+	systemd "github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
 
 	"berth/cluster"
@@ -50,7 +50,7 @@ func checkServerConfig(c Config) error {
 // instead, so that the watchdog doesn't limit the time of the start, unless the next process would refuse the
 // configuration.
 func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) error {
-	defer context.AfterFunc(ctx, func() { sdNotify(log, daemon.SdNotifyStopping) })()
+	defer context.AfterFunc(ctx, func() { sdNotify(log, systemd.SdNotifyStopping) })()
 	for {
 		err := serve(ctx, live, log)
 		if !errors.Is(err, cluster.ErrRestart) {
@@ -95,10 +95,10 @@ func (p *components) watchAddress(ctx context.Context) error {
 			continue
 		}
 		present := findSourceAddress(hosts.destinations(), "")
-		if _, err := cluster.AdvertiseAddress(p.config.TLSAdvertise, &net.TCPAddr{}); present == "" || err != nil && p.cluster.server != nil {
+		if _, err := cluster.AdvertiseAddress(p.config.TLSAdvertise, &net.TCPAddr{}); present == "" || err != nil && p.daemon.Server != nil {
 			continue // a server can't start before it has a default route
 		}
-		if isAlone := p.cluster.server != nil && p.cluster.server.Address() == ""; present != last && !isAlone {
+		if isAlone := p.daemon.Server != nil && p.daemon.Server.Address() == ""; present != last && !isAlone {
 			return fmt.Errorf("%w: the address of this host has changed from %s to %s", cluster.ErrRestart, cmp.Or(last, "none"), present)
 		}
 		last = present

@@ -13,6 +13,7 @@ import (
 
 	"berth/agent/guard"
 	"berth/cluster"
+	"berth/daemon"
 	"berth/gpu"
 	"berth/gpu/nvml"
 	"berth/gpu/simulated"
@@ -29,7 +30,7 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 		return nvml.NewDriver(nvml.Config{
 			Command:   []string{"/proc/self/exe", nvmlChild},
 			KnownFile: filepath.Join(c.DataDir, "gpus.json"), Include: c.GPU.Include, Exclude: c.GPU.Exclude, MakeSlices: c.GPU.MIGOnDemand,
-			LogPositionFile: filepath.Join(c.DataDir, "kernel-log-position"), Graphics: c.GPU.Graphics, Log: componentLog(p.log, "gpu"),
+			LogPositionFile: filepath.Join(c.DataDir, "kernel-log-position"), Graphics: c.GPU.Graphics, Log: daemon.ComponentLog(p.log, "gpu"),
 		}), nil
 	}
 	if kernel := nvml.Detect("/"); kernel.Loaded {
@@ -40,7 +41,7 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 		return nil, fmt.Errorf("simulate_gpus: %w", err)
 	}
 	driver := simulated.New(p.node, sim)
-	driver.IsHeld = func(uuid string) bool { return p.agent.IsDeviceHeld(uuid) } // the agent is created later
+	driver.IsHeld = func(uuid string) bool { return p.daemon.Agent.IsDeviceHeld(uuid) } // the agent is created later
 	driver.Select(c.GPU.Include, c.GPU.Exclude)
 	if !c.SimulateSteady {
 		driver.EnableMishaps()
@@ -96,7 +97,7 @@ func networkConfig(c Config, log *slog.Logger) network.Config {
 // starts nevertheless; the log and the readiness of the node have the reason.
 func openNetworks(ctx context.Context, c Config, log *slog.Logger) (*network.Networks, error) {
 	config := networkConfig(c, log)
-	m, _ := cluster.LoadMembership(c.DataDir) // openClusterNode reports a damaged file
+	m, _ := cluster.LoadMembership(c.DataDir) // daemon.Open reports a damaged file
 	for _, server := range m.Servers {
 		if address, err := netip.ParseAddrPort(server.Address); err == nil {
 			config.Servers = append(config.Servers, address.Addr())

@@ -19,6 +19,7 @@ import (
 	"berth/cluster/eventlog"
 	"berth/cluster/trust"
 	"berth/cmd/berth/input"
+	"berth/daemon"
 	"berth/state"
 )
 
@@ -225,7 +226,7 @@ func checkOwnClusterEmpty(ctx context.Context, c Config, log *slog.Logger) error
 	if err != nil {
 		return err
 	}
-	own, err := cluster.Open(cluster.Config{Dir: c.DataDir, NodeID: node, Store: state.New(), Log: componentLog(log, "cluster")})
+	own, err := cluster.Open(cluster.Config{Dir: c.DataDir, NodeID: node, Store: state.New(), Log: daemon.ComponentLog(log, "cluster")})
 	if err != nil {
 		return err
 	}

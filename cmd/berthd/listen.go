@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"berth/api/access"
+	"berth/daemon"
 	"berth/metrics"
 	"berth/model"
 )
@@ -55,7 +56,7 @@ func listen(c Config, log *slog.Logger) (_ *listeners, err error) {
 			return nil, err
 		}
 	}
-	l.metrics, err = listenMetrics(c.Metrics, componentLog(log, "metrics"))
+	l.metrics, err = listenMetrics(c.Metrics, daemon.ComponentLog(log, "metrics"))
 	return l, err
 }
 

@@ -1,5 +1,5 @@
-// Command berthd is berth's daemon, one on each host. It reads the configuration, connects the
-// components (wire.go), runs them (serve.go), and stops them in order.
+// Command berthd is berth's daemon, one on each host. It reads the configuration, opens the parts of
+// the host and gives them to package daemon (wire.go), and runs them (serve.go).
 package main
 
 import (

@@ -16,8 +16,8 @@ import (
 	"berth/agent/gc"
 	"berth/api"
 	"berth/cluster"
-	"berth/cluster/notify/send"
 	"berth/cluster/trust"
+	"berth/daemon"
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/network"
 )
@@ -152,8 +152,8 @@ func (l *liveConfig) restartWarning() string {
 type preparedConfig struct {
 	images      imagestore.Policy
 	network     network.Policy
-	sender      send.Sender       // servers only
-	certificate *certificateFiles // servers only; nil: none
+	server      daemon.ServerSettings // servers only
+	certificate *certificateFiles     // servers only; nil: none
 }
 
 // prepareConfig reads the files that the reloaded keys name.
@@ -164,7 +164,8 @@ func prepareConfig(c Config, isServer bool) (out preparedConfig, err error) {
 	if out.network, err = network.ParsePolicy(networkConfig(c, nil)); err != nil || !isServer {
 		return out, err
 	}
-	if out.sender, err = c.Notify.sender(); err != nil {
+	out.server = daemon.ServerSettings{History: c.History.leaderConfig(), Snapshots: c.snapshotSchedule()}
+	if out.server.Sender, err = c.Notify.sender(); err != nil {
 		return out, err
 	}
 	out.certificate, err = loadAPICertificate(c.TLS)
@@ -196,7 +197,7 @@ func checkConfigFiles(c Config) error {
 
 // applyConfig gives the values of the keys with the tag reload to the components.
 func (p *components) applyConfig(ctx context.Context, c Config) error {
-	prepared, err := prepareConfig(c, p.cluster.server != nil)
+	prepared, err := prepareConfig(c, p.daemon.Server != nil)
 	if err != nil {
 		return err
 	}
@@ -205,13 +206,11 @@ func (p *components) applyConfig(ctx context.Context, c Config) error {
 	if _, err := p.network.Repair(ctx); err != nil {
 		p.log.Warn("the firewall of the containers can't be updated; it will be tried again", "error", err)
 	}
-	p.agent.Reconfigure(agentSettings(c))
-	p.api.Gate.SetRequestsPerSecond(int(c.Limits.RequestsPerSecond))
-	if p.cluster.server != nil {
-		p.sender.Store(&prepared.sender)
+	p.daemon.Agent.Reconfigure(agentSettings(c))
+	p.daemon.API.Gate.SetRequestsPerSecond(int(c.Limits.RequestsPerSecond))
+	if p.daemon.Server != nil {
+		p.daemon.SetServerSettings(prepared.server)
 		p.certificates.reload(prepared.certificate)
-		p.leader.SetHistory(c.History.leaderConfig())
-		p.snapshots.SetConfig(c.snapshotSchedule())
 	}
 	return nil
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"berth/daemon"
+
 	"github.com/spf13/cobra"
 )
 
@@ -140,7 +142,7 @@ func TestACMEAndRoles(t *testing.T) {
 		t.Errorf("the check before a promotion: %v", err)
 	}
 	dir := filepath.Join(c.DataDir, "acme")
-	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "keys"), 0o700), (&components{config: c}).openACME(t.Context())); err != nil {
+	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "keys"), 0o700), (&components{config: c, daemon: &daemon.Daemon{}}).openACME(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(dir); err == nil {

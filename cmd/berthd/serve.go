@@ -3,25 +3,15 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
-	"net/http"
 	"os"
-	"time"
+	"slices"
 
-	"github.com/coreos/go-systemd/v22/daemon"
-	"golang.org/x/sync/errgroup"
+	systemd "github.com/coreos/go-systemd/v22/daemon"
 
-	"berth/cluster"
 	"berth/cluster/connlimit"
-	"berth/cluster/gpuhistory"
-	"berth/cluster/uploadcopy"
-	"berth/state"
+	"berth/daemon"
 )
-
-// shutdownTimeout bounds the time that open requests get when the daemon stops.
-const shutdownTimeout = 5 * time.Second
 
 // serve runs the daemon until ctx ends or a component fails. The daemon stops in order:
 // no new requests, then the agent and the leader's work, then Raft, then the components
@@ -52,106 +42,49 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 	}
 	log.Info("berthd runs", "version", version, "node", p.node, "data_dir", c.DataDir, "socket", l.control.Addr().String(),
 		"pid", os.Getpid())
-	err = p.run(ctx, l)
+	err = p.daemon.Run(ctx, slices.Concat(p.hostServices(), p.listenerServices(l))...)
 	if detached := context.WithoutCancel(ctx); isHostShuttingDown(detached) {
 		stopContainers(detached, p.runtime, log)
 	}
 	return err
 }
 
-// run runs all components until ctx ends or one of them fails. The cluster ends last, so
-// that the agent's last reports and the answers to open requests still reach it.
-func (p *components) run(ctx context.Context, l *listeners) error {
-	group, ctx := errgroup.WithContext(ctx)
-	clusterCtx, stopCluster := context.WithCancel(context.WithoutCancel(ctx))
-	defer stopCluster()
-	var clusterErr error
-	group.Go(func() error {
-		clusterErr = p.cluster.Run(clusterCtx)
-		return clusterErr
-	})
-	group.Go(func() error {
-		defer stopCluster()
-		return p.runServices(ctx, l)
-	})
-	err := group.Wait()
-	if errors.Is(clusterErr, cluster.ErrRestart) {
-		return clusterErr // the cluster has closed its port before, so the API there may have failed first
+// hostServices returns the services that work with the host.
+func (p *components) hostServices() []daemon.Service {
+	return []daemon.Service{
+		p.runtime.Supervise, p.guard.Run, p.runHostChecks, p.runACME, p.watchAddress, p.notifySystemd,
+		func(ctx context.Context) error { return p.live.run(ctx, p.log, p.applyConfig) },
+		func(ctx context.Context) error { return runWatchdog(ctx, p.log, p.checkAlive) },
 	}
-	return err
 }
 
-// runServices runs all components except the cluster, which they use.
-func (p *components) runServices(ctx context.Context, l *listeners) error {
-	services, ctx := errgroup.WithContext(ctx)
-	run := func(service func(context.Context) error) { services.Go(func() error { return service(ctx) }) }
-
-	run(p.runtime.Supervise)
-	run(p.guard.Run)
-	run(p.whenReady(p.agent.Run))
-	run(p.whenReady(p.snapshots.Run))
-	run(p.metrics.Run)
-	run(p.runHostChecks)
-	run(p.runACME)
-	run(func(ctx context.Context) error { return p.live.run(ctx, p.log, p.applyConfig) })
-	run(p.watchAddress)
-	if p.cluster.server != nil {
-		run(p.api.Run)
-		recorder := &gpuhistory.Recorder{Store: p.gpuHistory, Cluster: p.cluster.server, NodeID: p.node, Now: wallClock, Log: componentLog(p.log, "gpu-history")}
-		run(p.whenReady(recorder.Run))
-		run(func(ctx context.Context) error { return p.eventLog.Run(ctx, p.cluster.server, p.node) })
-		copier := &uploadcopy.Copier{Cluster: p.cluster.server, NodeID: p.node, Log: componentLog(p.log, "uploads")}
-		run(p.whenReady(copier.Run))
-	}
-
-	control := p.api.Server(p.api.Handler())
+// listenerServices returns a service for each listener.
+func (p *components) listenerServices(l *listeners) []daemon.Service {
+	d := p.daemon
+	control := d.API.Server(d.API.Handler())
 	control.ConnContext = identifyCaller(p.log)
-	run(p.serveHTTP(l.control, control))
+	all := []daemon.Service{d.NewHTTPService(l.control, control)}
 	connections := 0
-	if p.cluster.server != nil { // a worker passes requests on to servers, which know the callers
+	if d.Server != nil { // a worker passes requests on to servers, which know the callers
 		connections = int(p.config.Limits.Connections)
-		if remote := p.cluster.server.WebListener(); remote != nil {
-			run(p.serveHTTP(remote, p.api.Server(p.api.RemoteHandler())))
-		}
 	}
 	for _, public := range l.public {
-		run(p.serveHTTP(connlimit.New(connections).Listen(public), p.api.Server(p.api.Handler())))
+		all = append(all, d.NewHTTPService(connlimit.New(connections).Listen(public), d.API.Server(d.API.Handler())))
 	}
 	if l.ssh != nil {
-		run(p.whenReady(p.serveSSH(l.ssh)))
+		all = append(all, d.WhenReady(p.serveSSH(l.ssh)))
 	}
 	if l.metrics != nil {
-		run(func(ctx context.Context) error { return l.metrics.Serve(ctx, p.metrics.Handler()) })
+		all = append(all, func(ctx context.Context) error { return l.metrics.Serve(ctx, d.Metrics.Handler()) })
 	}
-
-	run(func(ctx context.Context) error { return runWatchdog(ctx, p.log, p.checkAlive) })
-	run(p.notifySystemd)
-	return services.Wait()
-}
-
-// whenReady delays a service until this server has replayed its log, and the state has a cluster. On a worker there is
-// no delay.
-func (p *components) whenReady(service func(context.Context) error) func(context.Context) error {
-	return func(ctx context.Context) error {
-		select {
-		case <-p.cluster.ready:
-		case <-ctx.Done():
-			return nil
-		}
-		for view := p.cluster.view(); p.cluster.server != nil && view.Cluster() == nil; view = p.cluster.view() {
-			if view.Wait(ctx, state.TopicWorkspaces) != nil {
-				return nil // ctx has ended
-			}
-		}
-		return service(ctx)
-	}
+	return all
 }
 
 // notifySystemd reports to systemd when the daemon is ready, and logs when the daemon stops.
 func (p *components) notifySystemd(ctx context.Context) error {
 	select {
-	case <-p.cluster.ready:
-		sdNotify(p.log, daemon.SdNotifyReady)
+	case <-p.daemon.Ready:
+		sdNotify(p.log, systemd.SdNotifyReady)
 	case <-ctx.Done():
 	}
 	<-ctx.Done()
@@ -161,33 +94,8 @@ func (p *components) notifySystemd(ctx context.Context) error {
 
 // checkAlive returns an error if the daemon can't do its work any more.
 func (p *components) checkAlive(ctx context.Context) error {
-	if c := p.cluster.server; c != nil && c.Status().Role == "shutdown" {
+	if c := p.daemon.Server; c != nil && c.Status().Role == "shutdown" {
 		return errors.New("raft has stopped")
 	}
 	return ctx.Err()
-}
-
-// serveHTTP returns a service that answers requests until ctx ends. Open requests then get
-// shutdownTimeout.
-func (p *components) serveHTTP(l net.Listener, server *http.Server) func(context.Context) error {
-	return func(ctx context.Context) error {
-		stopped := make(chan error, 1)
-		stop := context.AfterFunc(ctx, func() {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
-			defer cancel()
-			err := server.Shutdown(ctx)
-			if err == nil {
-				err = p.api.Wait(ctx)
-			}
-			if errors.Is(err, context.DeadlineExceeded) {
-				err = server.Close()
-			}
-			stopped <- err
-		})
-		err := server.Serve(l)
-		if !stop() { // ctx has ended
-			return <-stopped
-		}
-		return fmt.Errorf("serve %s: %w", l.Addr(), err)
-	}
 }

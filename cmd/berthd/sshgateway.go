@@ -7,6 +7,7 @@ import (
 
 	"berth/api/sshgateway"
 	"berth/cluster"
+	"berth/daemon"
 	"berth/model"
 )
 
@@ -27,19 +28,19 @@ func (p *components) describeSSHGateway() (*model.SSHGateway, error) {
 	if err != nil {
 		address = listen.String() // a host without a network
 	}
-	return &model.SSHGateway{Address: address, HostKey: sshgateway.Fingerprint(p.cluster.server.SSHHostKey())}, nil
+	return &model.SSHGateway{Address: address, HostKey: sshgateway.Fingerprint(p.daemon.Server.SSHHostKey())}, nil
 }
 
 // serveSSH returns a service that runs the SSH gateway. A worker has no gateway, because it doesn't know the SSH
 // keys of users.
 func (p *components) serveSSH(listener net.Listener) func(context.Context) error {
 	return func(ctx context.Context) error {
-		if p.cluster.server == nil {
+		if p.daemon.Server == nil {
 			p.log.Warn("ssh_listen has no effect on a worker: only servers have an SSH gateway")
 			return listener.Close()
 		}
 		gateway, err := sshgateway.New(sshgateway.Config{
-			Instances: p.api, HostKey: p.cluster.server.SSHHostKey(), MaxConnections: int(p.config.Limits.Connections), Log: componentLog(p.log, "ssh"),
+			Instances: p.daemon.API, HostKey: p.daemon.Server.SSHHostKey(), MaxConnections: int(p.config.Limits.Connections), Log: daemon.ComponentLog(p.log, "ssh"),
 		})
 		if err != nil {
 			return err

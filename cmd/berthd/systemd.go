@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coreos/go-systemd/v22/daemon"
+	systemd "github.com/coreos/go-systemd/v22/daemon"
 	"golang.org/x/sync/errgroup"
 
 	"berth/runtime"
@@ -15,7 +15,7 @@ import (
 
 // sdNotify sends a state to systemd. Without systemd it does nothing.
 func sdNotify(log *slog.Logger, state string) {
-	if _, err := daemon.SdNotify(false, state); err != nil {
+	if _, err := systemd.SdNotify(false, state); err != nil {
 		log.Warn("systemd can't be notified", "state", state, "error", err)
 	}
 }
@@ -23,7 +23,7 @@ func sdNotify(log *slog.Logger, state string) {
 // runWatchdog resets systemd's watchdog at a third of its timeout for as long as check
 // returns no error. Without a watchdog it returns at once.
 func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Context) error) error {
-	timeout, err := daemon.SdWatchdogEnabled(false)
+	timeout, err := systemd.SdWatchdogEnabled(false)
 	if err != nil || timeout == 0 {
 		return nil //nolint:nilerr // an invalid WATCHDOG_USEC means no watchdog
 	}
@@ -32,7 +32,7 @@ func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Conte
 		err := check(bounded)
 		cancel()
 		if err == nil {
-			sdNotify(log, daemon.SdNotifyWatchdog)
+			sdNotify(log, systemd.SdNotifyWatchdog)
 		} else if ctx.Err() == nil {
 			log.Error("the daemon's self-check failed; systemd's watchdog isn't reset", "error", err)
 		}
@@ -50,7 +50,7 @@ const hostShutdownGrace = 45 * time.Second
 
 // isHostShuttingDown reports whether systemd is shutting down the host. The result is false without systemd.
 func isHostShuttingDown(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	// The error is ignored, because systemctl fails for every state except "running".
 	state, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output()

@@ -17,7 +17,7 @@ import (
 )
 
 // keptFolders have the code that writes files, labels containers, or talks to processes of other versions.
-var keptFolders = []string{"agent", "cluster", "cmd/berth/cli", "cmd/berth-helper", "cmd/berthd", "gpu", "model", "runtime", "state/backup"}
+var keptFolders = []string{"agent", "cluster", "cmd/berth/cli", "cmd/berth-helper", "cmd/berthd", "daemon", "gpu", "model", "runtime", "state/backup"}
 
 // TestKeptFiles requires that the JSON of files and protocols, the keys of berthd.toml, and the names of files, labels and
 // paths between nodes stay as in all releases. Most of these types aren't exported, so the test reads the source.

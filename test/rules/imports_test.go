@@ -140,8 +140,10 @@ var importMap = map[string][]string{
 	"cmd/berthd":            {everything},
 	"test":                  {everything},
 
-	"demo": {"api", "api/access", "api/native", "api/server", "cluster/gpuhistory", "cluster/leader", "cluster/notify", "cluster/notify/send", "demo/simhost", "gpu", "model", "packaging", "state",
-		"api/client", "model/timeline", "scheduler"}, // the last three only in tests
+	"daemon": {"agent", "api", "api/dialects", "api/health", "api/server", "cluster", "cluster/eventlog", "cluster/gpuhistory", "cluster/leader", "cluster/notify",
+		"cluster/notify/send", "cluster/trust", "cluster/uploadcopy", "gpu", "metrics", "model", "packaging", "scheduler", "state", "state/backup", "web"},
+	"demo": {"api", "api/access", "api/native", "api/server", "cluster/gpuhistory", "cluster/leader", "cluster/notify", "cluster/notify/send", "daemon", "demo/simhost", "gpu", "model", "state",
+		"api/client", "model/timeline"}, // the last two only in tests
 	"demo/simhost": {"cluster/gpuhistory", "gpu", "gpu/simulated", "model", "runtime", "runtime/jobmetrics", "runtime/listing", "runtime/oci", "runtime/process", "state"},
 }
 

@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"testing"
@@ -19,8 +19,8 @@ func TestIsOnlyHost(t *testing.T) {
 			node := []string{"n1", "n2"}[hosts-1]
 			s.MustPropose(t, &state.Report{Report: model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Facts: &model.NodeFacts{Name: node}}}, statetest.Node(node), now)
 		}
-		m := clusterNode{view: s.View}
-		if m.isOnlyHost() != want {
+		d := Daemon{view: s.View}
+		if d.isOnlyHost() != want {
 			t.Errorf("with %d hosts: %t", hosts, !want)
 		}
 	}

@@ -1,0 +1,77 @@
+package daemon
+
+import (
+	"berth/api"
+	"berth/api/dialects"
+	"berth/api/server"
+	"berth/cluster"
+	"berth/model"
+	"berth/scheduler"
+	"berth/state"
+	"berth/web"
+)
+
+// NewAPI returns the API with the published APIs, the web page, and the answers of the scheduler.
+func NewAPI(c api.Config) (*server.API, error) {
+	planner := scheduler.NewPlanner() // the leader has another planner, so that requests don't delay placements
+	c.Log, c.Dialects, c.Page = ComponentLog(c.Log, "api"), dialects.All(), web.Handler()
+	c.Explain, c.DryRun = explainRun, newDryRun(planner)
+	c.DescribeWait, c.Forecaster, c.CanMove = planner.DescribeWait, planner, planner.CanMove
+	return server.New(c)
+}
+
+func (d *Daemon) openAPI(c api.Config, addAddresses func(*api.ClusterStatus)) (err error) {
+	c.NodeID, c.Version, c.Log = d.config.NodeID, d.config.Version, d.config.Log
+	c.Metrics, c.Observe = d.Metrics.Handler(), d.Metrics.Observe
+	if d.Server == nil {
+		c.WorkerStatus, c.ServerTransport = d.workerOverview, d.worker.APITransport
+	} else {
+		c.Cluster, c.GPUHistory, c.Sender = apiCluster{d.Server, addAddresses}, d.gpuHistory, d.sender
+	}
+	if d.API, err = NewAPI(c); err == nil && d.Server != nil {
+		d.Server.SetAPI(d.API.ForwardedHandler())
+	}
+	return err
+}
+
+// apiCluster implements api.Cluster.
+type apiCluster struct {
+	*cluster.Cluster
+	addAddresses func(*api.ClusterStatus)
+}
+
+func (c apiCluster) Status() api.ClusterStatus {
+	s := c.Cluster.Status()
+	out := api.ClusterStatus{Leader: s.Leader, Term: s.Term, Age: s.SinceLeader}
+	if c.addAddresses != nil {
+		c.addAddresses(&out)
+	}
+	if s.Leader == "" {
+		out.LeaderProblem = c.ExplainNoLeader()
+	}
+	return out
+}
+
+func explainRun(view state.View, run *model.Run) model.Placement {
+	return toPlacement(view, scheduler.Explain(view, run))
+}
+
+func newDryRun(p *scheduler.Planner) func(state.View, *model.Run, int, []string) []model.Placement {
+	return func(view state.View, run *model.Run, count int, without []string) (out []model.Placement) {
+		for _, d := range p.DryRun(view, scheduler.RequestForRun(view, run), count, without) {
+			out = append(out, toPlacement(view, d))
+		}
+		return out
+	}
+}
+
+func toPlacement(view state.View, d scheduler.Decision) model.Placement {
+	if d.Reason != nil {
+		return model.Placement{Reason: string(d.Reason.Code), Message: d.Reason.Message, Impossible: d.Reason.Final(), Expected: d.Expected}
+	}
+	out := model.Placement{Fits: true, Node: d.Node, Devices: d.Devices, Message: "it fits now"}
+	if n := view.Node(d.Node); n != nil {
+		out.Message = "it fits now, on " + n.Name
+	}
+	return out
+}

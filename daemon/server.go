@@ -1,0 +1,91 @@
+package daemon
+
+import (
+	"context"
+
+	"berth/cluster"
+	"berth/cluster/eventlog"
+	"berth/cluster/gpuhistory"
+	"berth/cluster/leader"
+	"berth/cluster/notify/send"
+	"berth/cluster/uploadcopy"
+	"berth/model"
+	"berth/packaging"
+	"berth/state"
+	"berth/state/backup"
+)
+
+// newClusterName is the name of a cluster until berth cluster set changes the name.
+const newClusterName = "berth"
+
+// ServerSettings are the settings of a server that can change while the server runs.
+type ServerSettings struct {
+	History   leader.HistoryConfig
+	Snapshots backup.ScheduleConfig
+	Sender    send.Sender // of notifications
+}
+
+// NewLeader returns the leader's work, with the built-in templates and the settings of a new cluster.
+func NewLeader(clusterName string, c leader.Config) *leader.Leader {
+	c.Templates, c.NewCluster = packaging.Templates(), state.InitCluster{Name: clusterName, AutoAccept: model.AutoAcceptNever}
+	return leader.New(c)
+}
+
+func (d *Daemon) openServer() error {
+	settings, err := d.config.LoadServerSettings()
+	if err != nil {
+		return err
+	}
+	d.settings.Store(&settings)
+	d.notifier.Log, d.notifier.Send = d.logOf("notify"), d.sendNotification
+	d.leader = NewLeader(newClusterName, leader.Config{
+		Log: d.config.Log, History: settings.History, Now: d.config.Now, Boottime: d.config.Boottime,
+		Notify: func(ctx context.Context) { d.notifier.Run(ctx, d.Server) },
+	})
+	d.gpuHistory = gpuhistory.Open(d.config.Dir, d.logOf("gpu-history"))
+	d.eventLog = eventlog.New(d.config.EventsDir, d.logOf("events"))
+	if d.Server, err = cluster.Open(d.clusterConfig()); err != nil {
+		return err
+	}
+	d.node, d.view, d.Ready, d.agentClient = d.Server, d.Server.View, d.Server.Ready(), d.Server.AgentServer(d.config.NodeID)
+	d.snapshots = backup.NewSchedule(settings.Snapshots, d.logOf("snapshots"), d.view, func() uint64 { return d.Server.Status().Term })
+	return nil
+}
+
+func (d *Daemon) clusterConfig() cluster.Config {
+	c := d.config.Cluster
+	c.Dir, c.NodeID, c.Name, c.Version, c.Now = d.config.Dir, d.config.NodeID, d.config.Name, d.config.Version, d.config.Now
+	c.Store, c.Log, c.GPUHistory, c.EventLog = state.New(), d.logOf("cluster"), d.gpuHistory.Export, d.eventLog
+	c.Prepare, c.OnHeartbeat = d.leader.Prepare, d.leader.RecordHeartbeat
+	c.RunLeader = func(ctx context.Context, term uint64) error { return d.leader.Run(ctx, d.Server, term) }
+	return c
+}
+
+// serverServices returns the services that only a server runs.
+func (d *Daemon) serverServices() []Service {
+	node := d.config.NodeID
+	recorder := &gpuhistory.Recorder{Store: d.gpuHistory, Cluster: d.Server, NodeID: node, Now: d.config.Now, Log: d.logOf("gpu-history")}
+	copier := &uploadcopy.Copier{Cluster: d.Server, NodeID: node, Log: d.logOf("uploads")}
+	exportEvents := func(ctx context.Context) error { return d.eventLog.Run(ctx, d.Server, node) }
+	all := []Service{d.API.Run, d.WhenReady(recorder.Run), d.WhenReady(copier.Run), exportEvents}
+	if remote := d.Server.WebListener(); remote != nil {
+		all = append(all, d.NewHTTPService(remote, d.API.Server(d.API.RemoteHandler())))
+	}
+	return all
+}
+
+// SetServerSettings changes the settings of a running server. It must not be called on a worker.
+func (d *Daemon) SetServerSettings(s ServerSettings) {
+	d.settings.Store(&s)
+	d.leader.SetHistory(s.History)
+	d.snapshots.SetConfig(s.Snapshots)
+}
+
+func (d *Daemon) sender() *send.Sender { return &d.settings.Load().Sender }
+
+func (d *Daemon) sendNotification(ctx context.Context, url, signingSecret model.Secret, m send.Message) error {
+	if d.config.Send != nil {
+		return d.config.Send(ctx, url, signingSecret, m)
+	}
+	return d.sender().Send(ctx, url, signingSecret, m)
+}

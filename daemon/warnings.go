@@ -1,0 +1,84 @@
+package daemon
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state/backup"
+	"berth/words"
+)
+
+// warnings returns all problems that only this daemon knows, for berth status on any server and for the metrics.
+func (d *Daemon) warnings() []model.HostWarning {
+	all := slices.Concat(d.componentWarnings(), d.Metrics.Trends())
+	if d.hostWarnings != nil {
+		all = append(all, d.hostWarnings()...)
+	}
+	return all
+}
+
+// NewWarnings returns a warning for each message that isn't empty.
+func NewWarnings(code string, severity model.Severity, messages ...string) (all []model.HostWarning) {
+	for _, message := range messages {
+		if message != "" {
+			all = append(all, model.HostWarning{Severity: severity, Code: code, Message: message})
+		}
+	}
+	return all
+}
+
+// componentWarnings returns the problems that the components have in their memory.
+func (d *Daemon) componentWarnings() []model.HostWarning {
+	all := NewWarnings("snapshot_failed", model.SeverityError, d.snapshots.Warnings()...)
+	if d.Server == nil {
+		return all
+	}
+	return slices.Concat(all,
+		NewWarnings("server_without_leader", model.SeverityError, d.leaderWarning()),
+		NewWarnings("server_refused", model.SeverityError, d.Server.RefusedServers()...),
+		NewWarnings("history_kept", model.SeverityError, d.historyWarning()),
+		NewWarnings("event_export", model.SeverityError, d.eventLog.Problem(time.Now())))
+}
+
+// maxLeaderSilence is much longer than an election.
+const maxLeaderSilence = 10 * time.Second
+
+func (d *Daemon) leaderWarning() string {
+	if since := d.Server.Status().SinceLeader; since > maxLeaderSilence {
+		return "this server has had no contact to a leader for " + words.Duration(since) +
+			", so it falls behind: check its disk, its network and its log (journalctl -u berthd -e)"
+	}
+	return ""
+}
+
+func (d *Daemon) historyWarning() string {
+	if err := d.leader.HistoryError(); err != nil {
+		return fmt.Sprintf("old history isn't deleted, because its export failed: %v. The directory of history.export must exist, and its disk must have free space", err)
+	}
+	return ""
+}
+
+// CheckSnapshotPlace warns if this server's snapshots wouldn't help after the loss of its disk. With several servers
+// the finding is only a note, because the other servers have the state too. The call can hang with a disk.
+func (d *Daemon) CheckSnapshotPlace() []model.HostWarning {
+	if d.Server == nil {
+		return nil
+	}
+	w := model.HostWarning{Severity: model.SeverityWarning, Code: model.WarningSnapshotsUnsafe}
+	for n := range d.view().Nodes() {
+		if n.Role == model.NodeServer && n.ID != d.config.NodeID {
+			w.Severity = model.SeverityInfo
+		}
+	}
+	schedule := d.settings.Load().Snapshots
+	if schedule.Interval == 0 {
+		w.Code, w.Message = model.WarningSnapshotsOff, "it writes no snapshots, so the state has no backup here: set snapshots.every in berthd.toml"
+	} else if problem := backup.PlaceProblem(schedule.Dir, d.config.Dir); problem != "" {
+		w.Message = problem + ": set snapshots.dir in berthd.toml to another disk or to a mount of another machine, and keep a copy of secret.key"
+	} else {
+		return nil
+	}
+	return []model.HostWarning{w}
+}
