@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"berth/agent/devices"
+	"berth/agent/guard/guardtest"
 	"berth/gpu"
 	"berth/gpu/gputest"
 	"berth/model"
@@ -43,13 +44,13 @@ type host struct {
 	volumes  *runtimetest.FakeVolumes
 	networks *runtimetest.FakeNetworks
 	cluster  *fakeCluster
-	guard    *fakeGuard
+	guard    *guardtest.Fake
 	conf     func(*Config) // changes the configuration of the next daemon; may be nil
 
 	mu        sync.Mutex
 	specs     []runtime.Spec
 	processes map[int]devices.Process
-	terms     int             // number of SIGTERMs sent
+	terms     int             // number of SIGTERMs from the agent
 	taskless  bool            // containers without a task, lost before the start
 	up        context.Context // ends when the runtime goes down
 	goDown    context.CancelFunc
@@ -64,8 +65,8 @@ func newHost(t *testing.T) *host {
 	}
 	h.volumes, h.networks = runtimetest.NewFakeVolumes(t.TempDir()), runtimetest.NewFakeNetworks(t.TempDir())
 	h.cluster = newCluster(h)
-	h.guard = newFakeGuard(h)
-	t.Cleanup(h.guard.stop)
+	h.guard = guardtest.New(fake, "boot-1", h.boottime)
+	t.Cleanup(h.guard.ForgetAll)
 	h.AddImage(testImage)
 	h.startRuntime()
 	return h
@@ -128,7 +129,7 @@ func (h *host) startDaemon(crashAt string) *daemon {
 			GPU: h.gpus, ProcessOf: h.processOf,
 		},
 		Facts:    model.NodeFacts{Name: "alpha"},
-		Boottime: h.boottime, ProcessStart: h.processStart, CgroupsOf: h.cgroupsOf,
+		Boottime: h.boottime, ProcessStart: h.guard.ProcessStart, CgroupsOf: h.guard.CgroupsOf,
 		Guard: &daemonGuard{h.guard, d}, IsOnlyHost: func() bool { return false },
 		Log: slog.New(slog.NewTextHandler(h.log, nil)),
 		Crash: func(point string) {

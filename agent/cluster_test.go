@@ -396,7 +396,7 @@ func (c *fakeCluster) started(run string) {
 	defer c.mu.Unlock()
 	r := c.runs[run]
 	r.starts = append(r.starts, time.Now())
-	if limited := r.Lease != nil || r.Spec.MaxDuration != 0; limited && milliseconds(c.host.guard.end(run).Kill) <= c.host.boottime() {
+	if limited := r.Lease != nil || r.Spec.MaxDuration != 0; limited && milliseconds(c.host.guardedEnd(run).Kill) <= c.host.boottime() {
 		c.broken = append(c.broken, run+": started without a stored end")
 	}
 	if len(r.asked) == 0 || time.Since(r.asked[len(r.asked)-1]) > model.GoAheadWindow {

@@ -7,6 +7,7 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/agent/guard"
+	"berth/agent/guard/guardtest"
 	"berth/agent/retry"
 	"berth/model"
 	"berth/runtime"
@@ -44,7 +45,7 @@ func (c *fakeCluster) lastHeartbeat(run string) (model.RunLifetime, bool) {
 func (h *host) terminated() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.terms
+	return h.terms + h.guard.Terms()
 }
 
 func (c *fakeCluster) checkPhase(t *testing.T, run string, phase model.Phase, reason string) {
@@ -85,7 +86,7 @@ func TestNothingStartsBeforeItsLeaseIsGranted(t *testing.T) {
 		c.grant("run-1", h.boottime().Milliseconds())
 		waitIdle()
 		end := c.runState("run-1").Lease.End.BoottimeMS
-		if got := h.guard.end("run-1"); got != (checkpoint.Deadline{Term: end - 30_000, Kill: end}) {
+		if got := h.guardedEnd("run-1"); got != (checkpoint.Deadline{Term: end - 30_000, Kill: end}) {
 			t.Errorf("the guard holds %+v", got)
 		}
 		c.checkPhase(t, "run-1", model.PhaseRunning, "running")
@@ -109,7 +110,7 @@ func TestALeaseIsRenewedAndOnlyMovesLater(t *testing.T) {
 			t.Errorf("lived %s", milliseconds(heartbeat.LivedMS))
 		}
 		c.setGrants(false)
-		held := h.guard.end("run-1")
+		held := h.guardedEnd("run-1")
 		for name, change := range map[string]func(*model.Lease){
 			"earlier":      func(l *model.Lease) { l.End.BoottimeMS -= 60_000 },
 			"another boot": func(l *model.Lease) { l.End.BootID, l.End.BoottimeMS = "boot-0", held.Kill+60_000 },
@@ -121,7 +122,7 @@ func TestALeaseIsRenewedAndOnlyMovesLater(t *testing.T) {
 			change(&next)
 			c.edit("run-1", func(r *clusterRun) { r.Lease = &next })
 			advance(time.Second)
-			if got := h.guard.end("run-1"); got != held {
+			if got := h.guardedEnd("run-1"); got != held {
 				t.Errorf("%s: the guard holds %+v, not %+v", name, got, held)
 			}
 			c.edit("run-1", func(r *clusterRun) { r.Lease = &before })
@@ -161,7 +162,7 @@ func TestALeaseThatIsOverEndsItsRun(t *testing.T) {
 			if r.end.ExitCode == nil || h.terminated() != 1 || r.listed() {
 				t.Errorf("exit code %v, %d SIGTERMs, held %v", r.end.ExitCode, h.terminated(), r.held)
 			}
-			if got := h.guard.end("run-1"); got != (checkpoint.Deadline{}) {
+			if got := h.guardedEnd("run-1"); got != (checkpoint.Deadline{}) {
 				t.Errorf("the guard still holds %+v", got)
 			}
 			d.stop(t)
@@ -202,8 +203,8 @@ func TestALeaseEndsWithoutADaemon(t *testing.T) {
 				advance(time.Minute)
 				c.checkPhase(t, "run-1", test.phase, test.reason)
 				c.checkLifetime(t, "run-1", test.lives)
-				if r := c.runState("run-1"); r.listed() || h.guard.end("run-1") != (checkpoint.Deadline{}) {
-					t.Errorf("held %v; the guard holds %+v", r.held, h.guard.end("run-1"))
+				if r := c.runState("run-1"); r.listed() || h.guardedEnd("run-1") != (checkpoint.Deadline{}) {
+					t.Errorf("held %v; the guard holds %+v", r.held, h.guardedEnd("run-1"))
 				}
 				d.stop(t)
 				c.check(t)
@@ -246,14 +247,14 @@ func TestWithoutAGuardNothingLimitedStarts(t *testing.T) {
 			inSynctest(t, func(t *testing.T, h *host) {
 				c := h.cluster
 				c.setGrants(true)
-				h.guard.set(func() { h.guard.down = true })
+				h.guard.SetState(guardtest.Unreachable)
 				d := h.startRun(t, edit)
 				advance(time.Minute)
 				c.checkPhase(t, "run-1", model.PhaseStarting, "guard_unavailable")
-				h.guard.set(func() { h.guard.down = false })
+				h.guard.SetState(guardtest.Up)
 				advance(2 * retry.MaxBackoff)
 				c.checkPhase(t, "run-1", model.PhaseRunning, "running")
-				h.guard.set(func() { h.guard.down = true })
+				h.guard.SetState(guardtest.Unreachable)
 				c.place("run-2", edit, uuid(1))
 				advance(startTimeout + retry.MaxBackoff)
 				c.checkPhase(t, "run-2", model.PhaseFailed, "guard_unavailable")
@@ -272,7 +273,7 @@ func TestANodeWhoseGuardIsDeadSaysSo(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c := h.cluster
 		c.setGrants(true)
-		h.guard.dead = true
+		h.guard.SetState(guardtest.Dead)
 		d := h.startRun(t, withLease(time.Hour))
 		advance(startTimeout + time.Minute)
 		c.checkPhase(t, "run-1", model.PhaseFailed, "guard_unavailable")
@@ -296,10 +297,10 @@ func TestALaterEndCountsOnceItIsStored(t *testing.T) {
 				c := h.cluster
 				c.setGrants(true)
 				d := h.startRun(t, withLease(10*time.Minute))
-				h.guard.set(func() { h.guard.down = true })
+				h.guard.SetState(guardtest.Unreachable)
 				advance(9 * time.Minute)
 				if returns {
-					h.guard.set(func() { h.guard.down = false })
+					h.guard.SetState(guardtest.Up)
 				}
 				advance(2 * time.Minute)
 				if returns {
@@ -308,7 +309,7 @@ func TestALaterEndCountsOnceItIsStored(t *testing.T) {
 					c.checkPhase(t, "run-1", model.PhaseStopped, "lease_expired")
 					c.checkLifetime(t, "run-1", 9*time.Minute+30*time.Second)
 				}
-				h.guard.set(func() { h.guard.down = false })
+				h.guard.SetState(guardtest.Up)
 				d.stop(t)
 				c.check(t)
 			})
@@ -322,15 +323,15 @@ func TestALostDeadlineIsStoredAgain(t *testing.T) {
 		c := h.cluster
 		c.setGrants(true)
 		h.startRun(t, withLease(time.Hour)).stop(t)
-		held := h.guard.end("run-1")
-		h.guard.set(func() { h.guard.forget("run-1") })
+		held := h.guardedEnd("run-1")
+		h.guard.ForgetAll()
 		c.setGrants(false)
 		d := h.startDaemon("")
 		waitIdle()
-		if got := h.guard.end("run-1"); got != held {
+		if got := h.guardedEnd("run-1"); got != held {
 			t.Errorf("the guard holds %+v, not %+v", got, held)
 		}
-		h.guard.set(func() { h.guard.dead = true }) // the agent ends it without the guard
+		h.guard.SetState(guardtest.Dead) // the agent ends it without the guard
 		advance(time.Hour)
 		c.checkPhase(t, "run-1", model.PhaseStopped, "lease_expired")
 		d.stop(t)
@@ -345,14 +346,14 @@ func TestALeaseThatIsRemovedEndsNothing(t *testing.T) {
 		d := h.startRun(t, withLease(10*time.Minute))
 		c.edit("run-1", func(r *clusterRun) { r.Lease = nil })
 		waitIdle()
-		if got := h.guard.end("run-1"); got != (checkpoint.Deadline{}) {
+		if got := h.guardedEnd("run-1"); got != (checkpoint.Deadline{}) {
 			t.Errorf("the guard holds %+v", got)
 		}
 		advance(time.Hour)
 		c.checkPhase(t, "run-1", model.PhaseRunning, "running")
 		c.edit("run-1", func(r *clusterRun) { withLease(10 * time.Minute)(&r.Assignment) }) // and set again
 		advance(time.Minute)
-		if h.guard.end("run-1").Kill == 0 {
+		if h.guardedEnd("run-1").Kill == 0 {
 			t.Error("the guard holds no end")
 		}
 		c.setGrants(false)

@@ -102,7 +102,7 @@ func TestARestoredLeaseEndsNothing(t *testing.T) {
 		c.configure(func() { c.grants = true })
 		d := h.startRun(t, lease)
 		waitIdle()
-		pid, end := h.pid(t, "run-1"), h.guard.end("run-1").Kill
+		pid, end := h.pid(t, "run-1"), h.guardedEnd("run-1").Kill
 		if end == 0 {
 			t.Fatal("the guard holds no end")
 		}
@@ -111,8 +111,8 @@ func TestARestoredLeaseEndsNothing(t *testing.T) {
 			c.runs["run-1"].Lease = &model.Lease{IsDeadline: true, GrantNumber: 1, GrantedMS: 600_000} // not granted in this boot, like in the state
 		})
 		advance(20 * time.Minute)
-		if now := h.pid(t, "run-1"); now != pid || h.guard.end("run-1").Kill <= end {
-			t.Errorf("process %d after %d, the guard's end %d after %d", now, pid, h.guard.end("run-1").Kill, end)
+		if now := h.pid(t, "run-1"); now != pid || h.guardedEnd("run-1").Kill <= end {
+			t.Errorf("process %d after %d, the guard's end %d after %d", now, pid, h.guardedEnd("run-1").Kill, end)
 		}
 		d.stop(t)
 		c.check(t)

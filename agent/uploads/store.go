@@ -85,7 +85,7 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 	if !model.IsUploadID(id) {
 		return "", 0, model.InvalidField("uploader", "%.80q is invalid", uploader)
 	}
-	return id, size, storeError(os.Rename(name, filepath.Join(s.dir, id)))
+	return id, size, storeError(s.move(filepath.Base(name), id))
 }
 
 // storeError returns API errors unchanged, and converts errors of the host's disk to API errors.

@@ -1,11 +1,13 @@
-// Command berth is the command-line client of berthd. This package lists the commands; the
-// packages below implement them with the native API.
+// Command berth is the command-line client of berthd. Package commands lists its commands.
 package main
 
 import (
 	"os"
 
+	"github.com/spf13/cobra"
+
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/commands"
 )
 
 // version is the program's version, set by the linker.
@@ -19,3 +21,5 @@ func main() {
 func run(args []string, stdin, stdout, stderr *os.File) int {
 	return cli.Execute(newRootCommand, args, stdin, stdout, stderr)
 }
+
+func newRootCommand(a *cli.App) *cobra.Command { return commands.NewRoot(a, version) }

@@ -93,6 +93,24 @@ func (f *Fake) OOMKill(id string) {
 // Vanish ends a running container with an unknown exit code.
 func (f *Fake) Vanish(id string) { f.end(id, runtime.Exit{}) }
 
+// VanishAll ends all containers with an unknown exit code, as a reboot does.
+func (f *Fake) VanishAll() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, c := range f.containers {
+		if c.State != runtime.StateExited {
+			c.finish(runtime.Exit{})
+		}
+	}
+}
+
+// Running returns the sorted ids of the running containers. FailNext and Block have no effect on Running.
+func (f *Fake) Running() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.containers)), func(id string) bool { return f.containers[id].State != runtime.StateRunning })
+}
+
 // Stick sets whether a container is impossible to kill, like a process that hangs in a driver.
 func (f *Fake) Stick(id string, stuck bool) {
 	f.mu.Lock()
@@ -116,12 +134,15 @@ func (f *Fake) OfProcess(pid int) (c runtime.Container, stuck bool) {
 
 // KillProcess ends the container of a process, unless the container has already ended. FailNext
 // and Block have no effect on KillProcess.
-func (f *Fake) KillProcess(pid int) {
+func (f *Fake) KillProcess(pid int) { f.ExitProcess(pid, 128+int(unix.SIGKILL)) }
+
+// ExitProcess is KillProcess with another exit code.
+func (f *Fake) ExitProcess(pid, code int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.containers {
 		if c.Pid == pid && c.State != runtime.StateExited {
-			c.finish(runtime.Exit{Known: true, Code: 128 + int(unix.SIGKILL)})
+			c.finish(runtime.Exit{Known: true, Code: code})
 		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 const ClusterVersion = gate.Version + 1
 
 // addedFiles maps folders of the source to the file from testdata that each one gets.
-var addedFiles = map[string]string{"api/client": "client.go", "api/server": "server.go", "cmd/berth": "command.go", "state": "state.go"}
+var addedFiles = map[string]string{"api/client": "client.go", "api/server": "server.go", "cmd/berth/commands": "command.go", "state": "state.go"}
 
 // insertion adds text to a file, after an anchor that the file must have exactly once.
 type insertion struct{ file, anchor, text string }
@@ -35,7 +35,7 @@ var insertions = []insertion{
 	{"cmd/berth/tenancy/cluster.go", `ends the hold")`, `; f.StringVar(&change.Motto, "motto", "", "motto of the cluster")`},
 
 	{"api/server/server.go", "native.Register(r)", "; registerGreet(r)"},
-	{"cmd/berth/root.go", "admin.ClusterStatusCommand(a),", "greetCommand(a),"},
+	{"cmd/berth/commands/root.go", "admin.ClusterStatusCommand(a),", "greetCommand(a),"},
 
 	{"model/node.go", "type NodeFacts struct {", gatedField("Color")},
 	{"cmd/berthd/host.go", "ClusterVersion: gate.Version,", `Color: "green",`},

@@ -22,6 +22,9 @@ type App struct {
 	*output.Printer
 	input.Console
 
+	// FixedOptions names the daemon and the caller in place of flags, environment and logins. Only tests set the field.
+	FixedOptions *client.Options
+
 	Socket, Addr string
 	Yes          bool // flag --yes: don't ask for confirmation
 	context      string
@@ -35,6 +38,9 @@ type App struct {
 // login). Any of these flags overrides both BERTH_SOCKET and BERTH_ADDR. The API key of a context is sent only to the
 // address of that context.
 func (a *App) client() (*client.Client, error) {
+	if a.FixedOptions != nil {
+		return a.newClient(*a.FixedOptions)
+	}
 	o := client.Options{Socket: a.Socket, Addr: a.Addr}
 	if o.Socket == "" && o.Addr == "" && a.context == "" {
 		o.Socket, o.Addr = os.Getenv("BERTH_SOCKET"), os.Getenv("BERTH_ADDR")
@@ -54,7 +60,12 @@ func (a *App) client() (*client.Client, error) {
 		return nil, Usagef("--context can't be combined with --socket or --addr")
 	}
 	o.Token = cmp.Or(os.Getenv("BERTH_TOKEN"), o.Token)
-	o.Workspace = cmp.Or(a.workspace, os.Getenv("BERTH_WORKSPACE"), o.Workspace)
+	o.Workspace = cmp.Or(os.Getenv("BERTH_WORKSPACE"), o.Workspace)
+	return a.newClient(o)
+}
+
+func (a *App) newClient(o client.Options) (*client.Client, error) {
+	o.Workspace = cmp.Or(a.workspace, o.Workspace)
 	cl, err := client.New(o)
 	if err == nil {
 		cl.OnNotice = func(text string) { a.PrintNote("note: %s", text) }

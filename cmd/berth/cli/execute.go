@@ -24,6 +24,11 @@ import (
 func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
 	ctx, stop := signal.NotifyContext(context.Background(), endSignals()...)
 	defer stop()
+	return ExecuteContext(ctx, newRoot, args, stdin, stdout, stderr)
+}
+
+// ExecuteContext is Execute without signals: the end of ctx cancels the command.
+func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
 	out := &checkedFile{File: stdout}
 	a := &App{Printer: &output.Printer{Stdout: out}, Console: input.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()}}
 	root := newRoot(a)

@@ -1,4 +1,5 @@
-package main
+// Package commands lists the commands of berth. The packages beside it implement them with the native API.
+package commands
 
 import (
 	goruntime "runtime"
@@ -23,7 +24,8 @@ const (
 	groupOther   = "other"
 )
 
-func newRootCommand(a *cli.App) *cobra.Command {
+// NewRoot returns the command berth with all its subcommands.
+func NewRoot(a *cli.App, version string) *cobra.Command {
 	root := &cobra.Command{
 		Use:     "berth",
 		Version: version,
@@ -59,7 +61,7 @@ Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
 	addToGroup(root, groupCluster, admin.StatusCommand(a), admin.NodeCommand(a), admin.DeviceCommand(a), workload.PlacementCommand(a), clusterCommand(a), tenancy.PriceCommand(a), tenancy.UsageCommand(a), tenancy.LedgerCommand(a),
 		admin.RegistryCommand(a), tenancy.KeyCommand(a), admin.AuditCommand(a), admin.EventsCommand(a), admin.DoctorCommand(a))
 	addToGroup(root, groupCluster, admin.ReserveCommand(a), admin.ReservationCommand(a))
-	addToGroup(root, groupOther, cli.LoginCommand(a), cli.ContextCommand(a), tenancy.WhoamiCommand(a), versionCommand(a), completionCommand(), manCommand())
+	addToGroup(root, groupOther, cli.LoginCommand(a), cli.ContextCommand(a), tenancy.WhoamiCommand(a), versionCommand(a, version), completionCommand(), manCommand())
 	cli.SetScope(root, cli.ScopeHost, "login", "context", "doctor", "completion")
 	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "node", "device", "cluster", "price", "registry", "reserve", "reservation", "template", "user", "whoami", "version",
 		"workspace ls", "workspace create", "workspace set", "workspace kill-switch", "key ls", "key rotate", "key revoke", "notify")
@@ -86,7 +88,7 @@ type versionReport struct {
 	Daemon *model.VersionInfo `json:"daemon,omitempty"`
 }
 
-func versionCommand(a *cli.App) *cobra.Command {
+func versionCommand(a *cli.App, version string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Show the versions of berth and berthd",

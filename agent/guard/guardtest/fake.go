@@ -1,0 +1,212 @@
+// Package guardtest has a guard for simulated containers.
+package guardtest
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"berth/agent/guard"
+	"berth/runtime/runtimetest"
+)
+
+// State says what a Fake does.
+type State int
+
+// The states of a Fake.
+const (
+	Up          State = iota
+	Unreachable       // doesn't answer, but enforces its deadlines
+	Dead              // does nothing, and never catches up on a missed deadline
+)
+
+// Fake follows the rules of package guard for the containers of a host. A test that restarts a daemon passes the same
+// Fake to the new daemon, because the guard survives a restart. All methods may be called concurrently.
+type Fake struct {
+	containers *runtimetest.Fake
+	bootID     string
+	boottime   func() time.Duration
+
+	mu      sync.Mutex
+	entries map[string]*guard.Entry
+	timers  map[string]*time.Timer
+	state   State
+	terms   int
+}
+
+// New returns a guard without deadlines for one boot of a host.
+func New(containers *runtimetest.Fake, bootID string, boottime func() time.Duration) *Fake {
+	return &Fake{containers: containers, bootID: bootID, boottime: boottime, entries: map[string]*guard.Entry{}, timers: map[string]*time.Timer{}}
+}
+
+func (g *Fake) checkUp() error {
+	if g.state != Up {
+		return fmt.Errorf("guard: %w", guard.ErrUnavailable)
+	}
+	return nil
+}
+
+// Set implements agent.Guard.
+func (g *Fake) Set(_ context.Context, d guard.Deadline) error { return g.store(d, false) }
+
+// Stop implements agent.Guard.
+func (g *Fake) Stop(_ context.Context, d guard.Deadline) error { return g.store(d, true) }
+
+func (g *Fake) store(d guard.Deadline, stop bool) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if err := g.checkUp(); err != nil {
+		return err
+	}
+	held, now := g.entries[d.Run], g.boottime().Milliseconds()
+	next := guard.Entry{Deadline: d}
+	switch {
+	case d.BootID != g.bootID:
+		return guard.ErrOtherBoot
+	case d.Kill <= 0 || d.Term < 0 || d.Term > d.Kill || len(d.Cgroups) == 0 || len(d.NoticeText) > guard.MaxNotice:
+		return fmt.Errorf("%w: %+v", guard.ErrInvalid, d)
+	case held == nil:
+	case d.Kill < held.Kill && !stop:
+		return guard.ErrEarlier
+	case held.Killed != 0 && d.Kill > held.Kill && !stop:
+		return guard.ErrEnded
+	case held.Killed != 0:
+		return nil
+	default:
+		if next.Termed = held.Termed; d.Term > held.Termed {
+			next.Termed = 0
+		}
+	}
+	g.entries[d.Run] = &next
+	g.schedule(d.Run, now)
+	return nil
+}
+
+// schedule starts a timer for the next action of an entry. The caller holds mu.
+func (g *Fake) schedule(run string, now int64) {
+	e := g.entries[run]
+	if t := g.timers[run]; t != nil {
+		t.Stop()
+	}
+	due := e.Kill
+	if e.Term != 0 && e.Termed == 0 {
+		due = e.Term
+	}
+	g.timers[run] = time.AfterFunc(time.Duration(max(0, due-now))*time.Millisecond, func() { g.act(run) })
+}
+
+func (g *Fake) act(run string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	e, now := g.entries[run], g.boottime().Milliseconds()
+	switch {
+	case e == nil || g.state == Dead:
+	case now >= e.Kill:
+		if e.Killed == 0 {
+			e.Killed = now
+		}
+		c, stuck := g.containers.OfProcess(e.Pid)
+		if c.ID == run && stuck {
+			g.timers[run] = time.AfterFunc(time.Second, func() { g.act(run) })
+			return
+		}
+		if c.ID == run {
+			g.containers.KillProcess(e.Pid)
+		}
+		e.Emptied = now
+	case e.Term != 0 && e.Termed == 0 && now >= e.Term:
+		e.Termed = now
+		if e.Notice != "" {
+			_ = os.WriteFile(e.Notice, []byte(e.NoticeText), 0o644)
+		}
+		if c, _ := g.containers.OfProcess(e.Pid); c.ID == run {
+			g.terms++
+			_ = g.containers.Signal(context.Background(), run, int(unix.SIGTERM))
+		}
+		g.schedule(run, now)
+	}
+}
+
+// Clear implements agent.Guard.
+func (g *Fake) Clear(_ context.Context, run string) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if err := g.checkUp(); err != nil {
+		return err
+	}
+	g.forget(run)
+	return nil
+}
+
+func (g *Fake) forget(run string) {
+	if t := g.timers[run]; t != nil {
+		t.Stop()
+	}
+	delete(g.entries, run)
+	delete(g.timers, run)
+}
+
+// List implements agent.Guard.
+func (g *Fake) List(context.Context) ([]guard.Entry, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	var all []guard.Entry
+	for _, e := range g.entries {
+		all = append(all, *e)
+	}
+	return all, g.checkUp()
+}
+
+// SetState makes the guard fail, or work again.
+func (g *Fake) SetState(s State) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.state = s
+}
+
+// Deadline returns the deadline of a run in any state of the guard, or the zero value.
+func (g *Fake) Deadline(run string) guard.Deadline {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if e := g.entries[run]; e != nil {
+		return e.Deadline
+	}
+	return guard.Deadline{}
+}
+
+// Terms returns how often the guard has sent SIGTERM.
+func (g *Fake) Terms() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.terms
+}
+
+// ForgetAll drops all deadlines and their timers.
+func (g *Fake) ForgetAll() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for run := range g.entries {
+		g.forget(run)
+	}
+}
+
+// ProcessStart stands in for guard.ProcessStart.
+func (g *Fake) ProcessStart(pid int) (uint64, error) {
+	if c, _ := g.containers.OfProcess(pid); c.ID == "" {
+		return 0, fmt.Errorf("no process %d", pid)
+	}
+	return uint64(pid), nil
+}
+
+// CgroupsOf stands in for guard.CgroupsOf.
+func (g *Fake) CgroupsOf(pid int) ([]string, error) {
+	c, _ := g.containers.OfProcess(pid)
+	if c.ID == "" {
+		return nil, fmt.Errorf("no process %d", pid)
+	}
+	return []string{"/sys/fs/cgroup/berth/" + c.ID}, nil
+}
