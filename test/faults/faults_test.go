@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"berth/api/client"
 	"berth/model"
 	"berth/test/hosts"
 )
@@ -165,7 +164,7 @@ func (tr *faultTest) inject(f *fault, lasts time.Duration, o *recoveryTimes) err
 		return err
 	}
 	if !f.whole {
-		took, err := tr.waitWrite()
+		took, err := tr.traffic.WaitWrite()
 		if err != nil {
 			return err
 		}
@@ -183,14 +182,14 @@ func (tr *faultTest) inject(f *fault, lasts time.Duration, o *recoveryTimes) err
 	if err := tr.waitCluster(); err != nil {
 		return err
 	}
-	took, err := tr.waitWrite()
+	took, err := tr.traffic.WaitWrite()
 	if err != nil {
 		return err
 	}
 	if f.whole {
 		o.times[f.name] = append(o.times[f.name], took)
 	}
-	return tr.checkCluster()
+	return hosts.Eventually(tr.Context(), tr.traffic.ReadEverywhere)
 }
 
 // waitCluster waits until all servers run.
@@ -205,42 +204,6 @@ func (tr *faultTest) waitCluster() error {
 		}
 	}
 	return nil
-}
-
-// waitWrite returns how long it takes until any server acknowledges a new write.
-func (tr *faultTest) waitWrite() (time.Duration, error) {
-	began := time.Now()
-	ctx, cancel := context.WithTimeout(tr.Context(), retryTimeout)
-	defer cancel()
-	done := make(chan struct{}, servers)
-	for _, h := range tr.servers() {
-		go func() {
-			for text := began.String(); ctx.Err() == nil; time.Sleep(pause / 5) {
-				if _, err := h.Client().Workspaces.Update(ctx, "probe", model.UpdateWorkspaceRequest{Description: &text}, 0); err == nil {
-					done <- struct{}{}
-					return
-				}
-			}
-		}()
-	}
-	select {
-	case <-done:
-		return time.Since(began), nil
-	case <-ctx.Done():
-		return 0, fmt.Errorf("no server takes a write: %w", ctx.Err())
-	}
-}
-
-// checkCluster waits until each server gives a consistent answer.
-func (tr *faultTest) checkCluster() error {
-	return hosts.Eventually(tr.Context(), func(ctx context.Context) error {
-		for _, h := range tr.servers() {
-			if _, err := h.Client().Workspaces.List(ctx, client.ListOptions{Consistency: "consistent"}); err != nil {
-				return fmt.Errorf("%s: %w", h.Name, err)
-			}
-		}
-		return nil
-	})
 }
 
 // report logs the result, and fails the test if too few faults had an effect.

@@ -8,10 +8,10 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -22,6 +22,7 @@ import (
 	"berth/state"
 	"berth/test/hosts"
 	"berth/test/image/ociarchive"
+	"berth/test/traffic"
 )
 
 // The defaults make TestFleet small. "make torture AREA=fleet" runs fifty hosts for an hour.
@@ -98,36 +99,18 @@ func (tr *faultTest) formFleet() {
 		tr.awaitReady(h)
 	}
 	first := tr.rack.Hosts[0]
-	tr.must(first.Client().Workspaces.Create(tr.Context(), model.CreateWorkspaceRequest{Slug: "probe"}))
+	tr.traffic = traffic.New(tr, tr.servers(), *seed)
 	var image bytes.Buffer
 	tr.must(nil, ociarchive.Write(&image, ociarchive.Options{}))
 	tr.must(first.Client().ImportImage(tr.Context(), &image, client.ImportOptions{Node: tr.rack.Hosts[servers].Name}, nil))
 	tr.must(first.Berth(tr.Context(), "image", "prefetch", "demo:latest"))
-	tr.must(first.Client().PutTemplate(tr.Context(), model.Template{
-		Name: "demo", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindInteractive,
-	}))
-}
-
-// createSleeper creates an instance with one GPU that sleeps, and returns the instance's id.
-func (u *user) createSleeper(name string, kind model.RunKind, d time.Duration) (string, error) {
-	created, err := retry(u, func(ctx context.Context, h *hosts.Host) (*model.Instance, error) {
-		return h.Client().Instances.Create(ctx, model.CreateInstanceRequest{
-			Workspace: "default", Name: name, Template: model.TemplateChoice{Name: "demo"}, Kind: kind,
-			Spec:      model.Spec{Command: []string{"sleep", strconv.Itoa(int(d.Seconds()))}},
-			Resources: model.ResourceRequest{GPUCount: new(1), CPUMilli: new(int64(100)), MemoryMiB: new(int64(64)), StorageMiB: new(int64(16))},
-		})
-	})
-	if err != nil {
-		return "", fmt.Errorf("create %s: %w", name, err)
-	}
-	return created.ID, nil
 }
 
 // startNotebooks starts an interactive instance for each third host, and returns the runs by the instances' ids.
 func (tr *faultTest) startNotebooks() map[string]string {
-	runs, u := map[string]string{}, tr.user(0)
+	runs := map[string]string{}
 	for i := range len(tr.rack.Hosts) / 3 {
-		id, err := u.createSleeper(fmt.Sprint("notebook-", i), model.KindInteractive, 24*time.Hour)
+		id, err := tr.traffic.CreateSleeper(fmt.Sprint("notebook-", i), model.KindInteractive, 24*time.Hour)
 		tr.must(nil, err)
 		tr.must(nil, hosts.Eventually(tr.Context(), func(ctx context.Context) error {
 			run, _, err := tr.rack.RunOf(ctx, id)
@@ -145,10 +128,10 @@ func (tr *faultTest) startNotebooks() map[string]string {
 
 // submitJobs submits jobs until ctx ends, and returns the ids of the acknowledged jobs. The jobs use about half of the GPUs.
 func (tr *faultTest) submitJobs(ctx context.Context) (jobs []string) {
-	u := tr.user(1)
+	random := rand.New(rand.NewPCG(*seed, 1))
 	longest := 2 * submitInterval * time.Duration(len(tr.rack.Hosts)-servers)
 	for tick := time.Tick(submitInterval); ctx.Err() == nil; <-tick {
-		id, err := u.createSleeper(fmt.Sprint("job-", len(jobs)), model.KindJob, time.Duration(u.random.Int64N(int64(longest))))
+		id, err := tr.traffic.CreateSleeper(fmt.Sprint("job-", len(jobs)), model.KindJob, time.Duration(random.Int64N(int64(longest))))
 		if err != nil {
 			tr.Errorf("%v", err)
 			break

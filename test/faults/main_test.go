@@ -11,7 +11,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/signal"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -19,11 +18,11 @@ import (
 	"time"
 
 	"berth/api/client"
-	"berth/model"
 	"berth/test/hosts"
 	"berth/test/image/ociarchive"
 	"berth/test/need"
 	"berth/test/tier"
+	"berth/test/traffic"
 )
 
 var (
@@ -32,7 +31,10 @@ var (
 	only = flag.String("only", "", "inject only faults whose name contains this text")
 )
 
-const servers = 3
+const (
+	servers = 3
+	attempt = 2 * time.Second // timeout of a request to a server that may not answer
+)
 
 // faultTest is a cluster of three servers without containers and a worker with containers.
 type faultTest struct {
@@ -40,7 +42,7 @@ type faultTest struct {
 	rack    *hosts.Rack
 	worker  *hosts.Host
 	random  *rand.Rand // for the faults; each client has its own
-	history history
+	traffic *traffic.Traffic
 	gpuRuns int  // required number of runs with a GPU
 	cut     bool // the test kills servers, so a berthd that has ended is no error
 	mu      sync.Mutex
@@ -77,10 +79,9 @@ func TestFaults(t *testing.T) {
 	stop := tr.runUsers()
 	suffered := tr.injectMany(*many)
 	stop()
-	t.Logf("%d faults in %s; %s", *many, time.Since(began).Round(time.Second), &tr.history)
+	t.Logf("%d faults in %s", *many, time.Since(began).Round(time.Second))
 	suffered.report(t)
-	tr.history.check(t)
-	tr.checkNothingLost()
+	tr.traffic.Check()
 }
 
 // chooseSeed gives the faults a new random order, unless the flag -seed is set.
@@ -159,26 +160,13 @@ func (tr *faultTest) prepare() {
 	if err := tr.rack.FormCluster(ctx, servers); err != nil {
 		tr.Fatal(err)
 	}
-	money, few, many := int64(budget), slots, 1000
-	for _, w := range []model.CreateWorkspaceRequest{
-		{Slug: "probe"},
-		{Slug: "slots", WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(few))}}},
-		{Slug: "money", WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(many)), DailyBudget: model.Some(money)}}},
-	} {
-		tr.must(first.Workspaces.Create(ctx, w))
-	}
-	for _, r := range registers {
-		tr.must(first.Workspaces.Create(ctx, model.CreateWorkspaceRequest{Slug: r}))
-	}
+	tr.traffic = traffic.New(tr, tr.servers(), *seed)
 	tr.awaitReady(tr.worker)
 	var archive bytes.Buffer
 	if err := ociarchive.Write(&archive, ociarchive.Options{Name: "demo:latest"}); err != nil {
 		tr.Fatal(err)
 	}
 	tr.must(first.ImportImage(ctx, &archive, client.ImportOptions{Node: tr.worker.Name}, nil))
-	tr.must(first.PutTemplate(ctx, model.Template{
-		Name: "demo", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindInteractive,
-	}))
 }
 
 // awaitReady waits until a host takes runs.
@@ -192,27 +180,5 @@ func (tr *faultTest) awaitReady(h *hosts.Host) {
 		return err
 	}); err != nil {
 		tr.Fatal(err)
-	}
-}
-
-// checkNothingLost checks that every server knows every run of which a client was told.
-func (tr *faultTest) checkNothingLost() {
-	for _, h := range tr.rack.Hosts[:servers] {
-		known := map[string]bool{}
-		for run, err := range client.All(tr.Context(), h.Client().Runs, client.ListOptions{Workspace: "*", Limit: 500, Consistency: "consistent"}) {
-			if err != nil {
-				tr.Fatal(err)
-			}
-			known[run.ID] = true
-		}
-		var lost []string
-		for _, id := range tr.history.runs {
-			if !known[id] {
-				lost = append(lost, id)
-			}
-		}
-		if slices.Sort(lost); len(lost) > 0 {
-			tr.Errorf("%s lacks %d of %d acknowledged runs: %v", h.Name, len(lost), len(tr.history.runs), lost[:min(len(lost), 5)])
-		}
 	}
 }

@@ -48,9 +48,7 @@ func TestRollingUpgrade(t *testing.T) {
 	tr.berth(tr.leader(), "cluster", "snapshot", "save", snapshot)
 	tr.upgradeLeaderFirst()
 	stop()
-	t.Log(&tr.history)
-	tr.history.check(t)
-	tr.checkNothingLost()
+	tr.traffic.Check()
 	for _, h := range []*hosts.Host{tr.servers()[0], tr.worker} {
 		tr.checkRollbackRefused(h)
 	}

@@ -1,4 +1,4 @@
-package faults
+package traffic
 
 import (
 	"cmp"
@@ -14,6 +14,8 @@ import (
 
 // history is everything that the clients were told.
 type history struct {
+	began time.Time
+
 	mu         sync.Mutex
 	operations map[string][]porcupine.Operation // by object; each object must be linearizable
 	runs       []string                         // admitted external runs
@@ -21,13 +23,11 @@ type history struct {
 	retried    int                              // attempts after which another server was asked
 }
 
-var epoch = time.Now()
-
-func now() int64 { return int64(time.Since(epoch)) }
+func (h *history) now() int64 { return int64(time.Since(h.began)) }
 
 // add records an operation that began at called and ends now.
 func (h *history) add(object string, client int, called int64, in, out any) {
-	returned := now()
+	returned := h.now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.operations == nil {
@@ -110,7 +110,7 @@ func describe(input, output any) string { return fmt.Sprintf("%v: %v", input, ou
 // checkTimeout limits the search for a valid order of the operations.
 const checkTimeout = 2 * time.Minute
 
-func (h *history) check(t *testing.T) {
+func (h *history) check(t testing.TB) {
 	for _, object := range slices.Sorted(maps.Keys(h.operations)) {
 		model := register
 		if object == "slots" {
@@ -127,7 +127,7 @@ func (h *history) check(t *testing.T) {
 }
 
 // explain logs the first operations that don't fit into the longest valid order.
-func explain(t *testing.T, all []porcupine.Operation, found [][]int) {
+func explain(t testing.TB, all []porcupine.Operation, found [][]int) {
 	longest := slices.MaxFunc(found, func(a, b []int) int { return len(a) - len(b) })
 	placed := map[int]bool{}
 	for _, i := range longest {
