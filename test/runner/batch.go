@@ -120,7 +120,7 @@ func (r *runner) canGiveUpRoot() bool {
 func makeMemoryDir(pkg string) (dir string, ok bool) {
 	const memory, minFreeBytes = "/dev/shm", 2 << 30
 	var stat unix.Statfs_t
-	if top, _, _ := strings.Cut(pkg, "/"); top == "runtime" || top == "test" || unix.Statfs(memory, &stat) != nil ||
+	if top, _, _ := strings.Cut(pkg, "/"); top == "runtime" || top == "test" && pkg != simrack || unix.Statfs(memory, &stat) != nil ||
 		stat.Flags&unix.ST_NOEXEC != 0 || stat.Bavail*uint64(stat.Bsize) < minFreeBytes {
 		return "", false
 	}

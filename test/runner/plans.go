@@ -28,9 +28,15 @@ func (r *runner) runUnitTests() {
 	r.CPU += r.runScript("npm test --silent --prefix web")
 }
 
+// simrack is the package with whole clusters in simulated time.
+const simrack = "test/simrack"
+
+func isSmallRack(t test) bool { return t.pkg == simrack && t.tier == unit }
+
 var gateSteps = []step{
 	script(`files=$(gofmt -l $(go list -f '{{.Dir}}/*.go' ./...)) && [[ -z $files ]] || ! echo "run make fmt:" $files`),
 	script("GOGC=400 go vet ./..."),
+	tests(batch{name: "simrack-race", selects: isSmallRack, flags: gateBatch(gate).flags, isRace: true}),
 	tests(gateBatch(gate)),
 	script("make cluster-demo"),
 }
@@ -72,13 +78,16 @@ func tests(b batch) step      { return func(r *runner) { r.runBatch(b) } }
 var jupyterImage = script("make jupyter-image")
 
 var areas = []area{
-	{name: "hosts"},
+	{name: "hosts", after: []step{
+		tests(batch{name: "tcp", selects: func(t test) bool { return t.pkg == "cluster" && inTiers(unit, gate)(t) }, flags: []string{"-short", "-tcp"}}),
+	}},
 	{name: "gpus"},
 	{name: "page", before: []step{jupyterImage}},
 	{name: "training"},
 	{name: "clients", before: []step{jupyterImage}},
 	{name: "random", after: []step{
 		tests(batch{name: "new-seeds", selects: func(t test) bool { return t.isRandom && inTiers(unit, mainPath, gate)(t) }}),
+		tests(batch{name: "simrack", selects: func(t test) bool { return t.pkg == simrack }, flags: []string{"-count=20", "-failfast"}}),
 		(*runner).fuzz,
 	}},
 	{name: "busy", after: []step{

@@ -1,0 +1,61 @@
+package simrack
+
+import (
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"berth/runtime"
+	"berth/runtime/archive"
+	"berth/runtime/runtimetest"
+)
+
+// HostPath returns where a file of a container is on the host. It panics if the file is on no mount, because simulated
+// containers have no other files.
+func HostPath(spec runtime.Spec, path string) string {
+	for _, mount := range slices.Backward(spec.Mounts) {
+		if rest, err := filepath.Rel(mount.Target, path); err == nil && filepath.IsLocal(rest) {
+			return filepath.Join(mount.Source, rest)
+		}
+	}
+	panic(fmt.Sprintf("%q is on no mount of container %s: %+v", path, spec.ID, spec.Mounts))
+}
+
+// createMountSources creates the directories that the real runtime copies from the image.
+func createMountSources(spec runtime.Spec) (err error) {
+	for _, mount := range spec.Mounts {
+		if mount.FromImage {
+			err = errors.Join(err, os.MkdirAll(mount.Source, 0o700))
+		}
+	}
+	return err
+}
+
+// runHelper stands in for berth-helper in a container. It can only unpack uploads.
+func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int {
+	c.mu.Lock()
+	spec, args := c.specs[call.ID], call.Spec.Command[1:]
+	c.mu.Unlock()
+	err := fmt.Errorf("test/simrack doesn't simulate berth-helper %v", args)
+	if args[0] == "tar-in" {
+		err = unpackUpload(call.Stdin, HostPath(spec, args[1]))
+	}
+	if err != nil {
+		fmt.Fprintln(call.Stderr, err)
+		return 1
+	}
+	return 0
+}
+
+func unpackUpload(upload io.Reader, dir string) error {
+	plain, err := gzip.NewReader(upload)
+	if err == nil {
+		_, err = archive.Unpack(plain, dir, archive.Options{})
+	}
+	return err
+}

@@ -1,0 +1,59 @@
+package simrack
+
+import (
+	"testing"
+	"time"
+
+	"berth/runtime/runtimetest"
+	"berth/test/tier"
+)
+
+// No member of a gang starts or pays while the other host pulls the image, or while the hosts can't exchange the packets
+// of the gang.
+func TestGangStartsTogether(t *testing.T) {
+	tier.Invariant(t)
+	const image = "registry.example.org/lab/train:1"
+	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
+		first, second := r.Hosts[0], r.Hosts[1]
+		for _, h := range r.Hosts {
+			h.Containers.Offer(runtimetest.Remote{Reference: image})
+		}
+		first.Berth("price", "set", "gpu", "a100", "2")
+		submitGang := func(name string) { // each member needs all GPUs of a host
+			submit(first.User, name, "--image", image, "--members", "2", "--gpus", "2", "--", "sleep", "5")
+		}
+		wantStartAfter := func(name string, repair func()) {
+			t.Helper()
+			time.Sleep(10 * time.Second)
+			earliest := time.Now().Truncate(time.Second)
+			repair()
+			for _, member := range []string{name + "-0", name + "-1"} {
+				first.Berth("job", "wait", member)
+				inst, err := first.Client().Instances.Get(t.Context(), member)
+				r.Must(err)
+				run, err := first.LatestRun(t.Context(), member)
+				r.Must(err)
+				if run.Restarts != 0 || run.Cost == 0 || inst.Cost != run.Cost || run.Times.Starting.Before(earliest) || run.ChargedMS > time.Since(earliest).Milliseconds() {
+					t.Errorf("%s could start at %s, and has cost %d micro-USD: %+v", member, earliest, inst.Cost, run)
+				}
+			}
+		}
+
+		release := second.Containers.Block("Unpack")
+		submitGang("pull")
+		first.Await(`1 of 2 members is ready; pull-\d pulls its image`, "instance", "ls", "-o", "json")
+		r.Kill(first) // the leader, and the agent of the ready member
+		first.Start()
+		wantStartAfter("pull", release)
+
+		first.Networks.SetUnreachable(0, 1)
+		second.Networks.SetUnreachable(0, 1)
+		submitGang("blocked")
+		first.Await("gangs avoid this pair of nodes until ", "instance", "ls", "-o", "json")
+		wantStartAfter("blocked", func() {
+			first.Networks.SetUnreachable()
+			second.Networks.SetUnreachable()
+			first.Berth("node", "uncordon", second.Name)
+		})
+	})
+}

@@ -1,0 +1,116 @@
+package simrack
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"berth/gpu"
+	"berth/gpu/gputest"
+	"berth/runtime"
+)
+
+// breakGPU sends the error of a GPU whose firmware hangs, and waits until a server advises a repair.
+func breakGPU(h *Host, uuid string) {
+	h.rack.t.Helper()
+	h.Driver.Emit(gpu.Event{UUID: uuid, Kind: gpu.EventError, Code: 119, At: time.Now()})
+	h.rack.Hosts[0].Await("berth device repair "+h.Name, "device", "get", uuid)
+}
+
+// The driver loses the only GPU of a job's host. The job may leave its volume behind, and starts again on the other host.
+func TestJobLeavesLostGPU(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1, GPUs: 1}, func(t *testing.T, r *Rack) {
+		first := r.Hosts[0]
+		submit(first.User, "train", "--gpus", "1", "--retries", "1", "--failover-after", "1h", "--", "sleep", "3600")
+		_, from := first.AwaitRunning("train", 1)
+		inventory, err := from.Driver.Inventory(t.Context())
+		r.Must(err)
+		inventory.Faults = map[string]gpu.Fault{from.GPUs[0]: gputest.LostFault(0)}
+		from.Driver.Set(inventory)
+		if _, to := first.AwaitRunning("train", 2); to == from || len(from.Containers.Running()) > 0 {
+			t.Errorf("the job runs on %s, and %s has the containers %v", to.Name, from.Name, from.Containers.Running())
+		}
+	})
+}
+
+// One GPU is repaired with a reset while the other GPU has a run, and then with a reboot of the only server.
+func TestRepair(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		h := r.Hosts[0]
+		file := startLab(r, h)
+		free := h.GPUs[1-slices.Index(h.GPUs, h.Containers.Started()[0].Devices[0])]
+		breakGPU(h, free)
+		if out := h.Berth("device", "repair", free); !strings.Contains(out, "it has passed berth's test after the reset") {
+			t.Error(out)
+		}
+		checkLabUndisturbed(h, file)
+
+		breakGPU(h, free)
+		h.Driver.OnReset(func(context.Context, []gpu.Info) error { return errors.New("unknown error") })
+		_, err := h.TryBerth(t.Context(), "device", "repair", free)
+		wantError(t, err, "a reboot of the host may help")
+
+		repaired := make(chan string, 1)
+		go func() {
+			repaired <- fmt.Sprint(h.TryBerth(t.Context(), "device", "repair", free, "--reboot", "--now"))
+		}()
+		r.Within(2*time.Minute, func(context.Context) error {
+			if h.RequestedReboots() == 0 {
+				return errors.New("berthd hasn't asked for a reboot")
+			}
+			return nil
+		})
+		r.PowerOff(h)
+		h.Start()
+		if out := <-repaired; !strings.Contains(out, "it has passed berth's test after the reboot") || h.RequestedReboots() != 1 {
+			t.Errorf("after %d reboots: %s", h.RequestedReboots(), out)
+		}
+	})
+}
+
+// The jobs of several people fail on one GPU, for which the driver shows no fault. berth takes that GPU out, but no GPU for a
+// program that fails everywhere.
+func TestProgramsFailOnOneGPU(t *testing.T) {
+	var bad string
+	programs := map[string]Program{
+		"broken": func(context.Context, runtime.Spec) int { return 1 },
+		"good": func(ctx context.Context, spec runtime.Spec) int {
+			if slices.Contains(spec.Devices, bad) {
+				return 1
+			}
+			return sleep(ctx, spec)
+		},
+	}
+	Run(t, Config{Servers: 1, GPUs: 4, Programs: programs}, func(t *testing.T, r *Rack) {
+		h := r.Hosts[0]
+		bad = h.GPUs[0]
+		people := []*User{h.AddMember("anna"), h.AddMember("ben"), h.AddMember("carla"), h.AddMember("dora")}
+		const jobs, warning = 14, "several runs failed there soon after their start, and worked elsewhere"
+		countSuccesses := func(program string) (n int) {
+			for i := range jobs {
+				submit(people[i%len(people)], fmt.Sprint(program, i), "--gpus", "1", "--retries", "2", "--", program, "5")
+			}
+			for i := range jobs {
+				if _, err := h.TryBerth(t.Context(), "job", "wait", fmt.Sprint(program, i)); err == nil {
+					n++
+				}
+			}
+			return n
+		}
+		if n, all := countSuccesses("broken"), h.Berth("device", "ls", "-o", "json"); n != 0 || strings.Contains(all, gpu.ReasonRunsFail) {
+			t.Errorf("%d jobs with a broken program have succeeded:\n%s", n, all)
+		}
+		if n := countSuccesses("good"); n != jobs {
+			t.Errorf("%d of %d jobs have succeeded", n, jobs)
+		}
+		h.Await(warning, "status")
+		h.Await(warning, "device", "get", bad)
+		h.Berth("device", "clear", bad)
+		submit(h.User, "all", "--gpus", "4", "--", "sleep", "100")
+		h.AwaitRunning("all", 1)
+	})
+}

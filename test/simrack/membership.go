@@ -1,0 +1,83 @@
+package simrack
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/cluster"
+	"berth/model"
+)
+
+// Join adds stopped hosts to the cluster of a server, starts them, waits until they are ready, and accepts the hardware of
+// workers.
+func (r *Rack) Join(server *Host, role string, hosts ...*Host) {
+	r.t.Helper()
+	if len(hosts) == 0 {
+		return
+	}
+	token, err := server.Client().CreateJoinToken(r.t.Context(), model.CreateJoinTokenRequest{Role: role, Uses: len(hosts)})
+	r.Must(err)
+	for _, h := range hosts {
+		h.connect()
+		_, err := cluster.Join(r.t.Context(), h.joinConfig(token.Address, token.Token))
+		r.Must(err)
+		h.Start()
+	}
+	for _, h := range hosts {
+		r.Within(time.Minute, server.checkReady(h))
+		if role == model.NodeWorker {
+			server.Berth("node", "accept", h.Name)
+		}
+	}
+}
+
+func (h *Host) joinConfig(server, token string) cluster.JoinConfig {
+	return cluster.JoinConfig{Dir: h.Dir, Server: server, Token: token, Name: h.Name, Listen: h.Address()}
+}
+
+// Rejoin does what berthd rejoin does on a stopped host. The address of the server may be empty.
+func (h *Host) Rejoin(server string) error {
+	h.connect()
+	_, err := cluster.Rejoin(h.rack.t.Context(), h.joinConfig(server, ""))
+	return err
+}
+
+// Recover does what berthd recover does on a stopped server.
+func (h *Host) Recover() error {
+	h.connect()
+	recovery, err := cluster.OpenRecovery(h.Dir, "", h.log)
+	if err != nil {
+		return err
+	}
+	if err = recovery.CheckOthersStopped(h.rack.t.Context()); err == nil {
+		err = recovery.Recover(time.Now())
+	}
+	return errors.Join(err, recovery.Close())
+}
+
+// checkReady returns a check that asks this host whether a node is ready.
+func (h *Host) checkReady(node *Host) func(context.Context) error {
+	return func(ctx context.Context) error {
+		n, err := h.Client().Nodes.Get(ctx, node.Name)
+		if err == nil && !n.Ready {
+			err = fmt.Errorf("%s isn't ready: %s", node.Name, n.Message)
+		}
+		return err
+	}
+}
+
+// AwaitVoters waits until this host reports a number of healthy voters.
+func (h *Host) AwaitVoters(want int) {
+	h.rack.t.Helper()
+	h.rack.Within(time.Minute, func(ctx context.Context) error {
+		all, err := h.Client().Servers(ctx)
+		voters := slices.DeleteFunc(slices.Clone(all), func(s model.Server) bool { return !s.Voter || !s.Healthy })
+		if err == nil && len(voters) != want {
+			err = fmt.Errorf("want %d healthy voters: %+v", want, all)
+		}
+		return err
+	})
+}

@@ -1,0 +1,134 @@
+package simrack
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/commands"
+	"berth/model"
+	"berth/test/policyapi"
+)
+
+// User sends the requests of one person to one host.
+type User struct {
+	rack    *Rack
+	options client.Options
+	client  *client.Client
+}
+
+func (h *Host) newUser(port uint16, key string) *User {
+	options := client.Options{Token: key, DialSocket: func(ctx context.Context) (net.Conn, error) {
+		return h.rack.Net.Dial(ctx, "", h.addressOf(port))
+	}}
+	c, err := client.New(options)
+	h.rack.Must(err)
+	return &User{rack: h.rack, options: options, client: c}
+}
+
+// AddMember adds a person to the default workspace. The person has an API key, and uses this host.
+func (h *Host) AddMember(name string) *User {
+	h.rack.t.Helper()
+	_, err := h.client.Members("default").Create(h.rack.t.Context(), model.AddMemberRequest{User: name, Role: model.RoleMember})
+	h.rack.Must(err)
+	key, err := h.client.CreateKey(h.rack.t.Context(), model.CreateKeyRequest{Kind: model.KeyUser, User: name})
+	h.rack.Must(err)
+	return h.newUser(apiPort, key.Secret)
+}
+
+// Client returns the person's client of the native API.
+func (u *User) Client() *client.Client { return u.client }
+
+// PolicyClient returns root's client of the policy API.
+func (h *Host) PolicyClient() *policyapi.Client { return h.policy }
+
+// hideEnvironment keeps the commands of berth away from the settings and the files of the person who runs the test.
+func hideEnvironment(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	for _, name := range []string{"BERTH_CONTEXT", "BERTH_WORKSPACE", "SUDO_COMMAND", "SUDO_UID", "XDG_CONFIG_HOME", "XDG_STATE_HOME"} {
+		t.Setenv(name, "")
+	}
+}
+
+// TryBerth runs a command of berth without input. It returns standard output and standard error together, and an error with
+// the same text if the exit code isn't 0. The command is interrupted after five minutes.
+func (u *User) TryBerth(ctx context.Context, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	input, inputErr := os.Open(os.DevNull)
+	output, outputErr := os.CreateTemp(u.rack.t.TempDir(), "")
+	if err := errors.Join(inputErr, outputErr); err != nil {
+		return "", err
+	}
+	defer input.Close()
+	defer output.Close()
+	code := cli.ExecuteContext(ctx, func(a *cli.App) *cobra.Command {
+		a.FixedOptions = &u.options
+		return commands.NewRoot(a, version)
+	}, args, input, output, output)
+	text, err := os.ReadFile(output.Name())
+	if code != 0 {
+		err = fmt.Errorf("berth %s: exit code %d: %s", strings.Join(args, " "), code, text)
+	}
+	return strings.TrimSpace(string(text)), err
+}
+
+// Berth is TryBerth for a command that must succeed.
+func (u *User) Berth(args ...string) string {
+	u.rack.t.Helper()
+	text, err := u.TryBerth(u.rack.t.Context(), args...)
+	u.rack.Must(err)
+	return text
+}
+
+// Await repeats a command for at most a minute, until it succeeds and its output matches a regular expression. In the
+// output, each sequence of white space counts as one space.
+func (u *User) Await(pattern string, args ...string) {
+	u.rack.t.Helper()
+	wanted := regexp.MustCompile(pattern)
+	u.rack.Within(time.Minute, func(ctx context.Context) error {
+		text, err := u.TryBerth(ctx, args...)
+		if err == nil && !wanted.MatchString(strings.Join(strings.Fields(text), " ")) {
+			err = fmt.Errorf("berth %s doesn't print %q:\n%s", strings.Join(args, " "), pattern, text)
+		}
+		return err
+	})
+}
+
+// LatestRun returns the latest run of an instance.
+func (u *User) LatestRun(ctx context.Context, instance string) (*model.Run, error) {
+	inst, err := u.client.Instances.Get(ctx, instance)
+	if err != nil {
+		return nil, err
+	}
+	return u.client.Runs.Get(ctx, inst.Run)
+}
+
+// AwaitRunning waits for at most a minute until an instance is running with the given number of its run, which begins at 1.
+// It returns the run, and the host on which the container runs.
+func (u *User) AwaitRunning(instance string, attempt int) (run *model.Run, host *Host) {
+	u.rack.t.Helper()
+	u.rack.Within(time.Minute, func(ctx context.Context) (err error) {
+		if run, err = u.LatestRun(ctx, instance); err != nil {
+			return err
+		}
+		for _, host = range u.rack.Hosts {
+			if run.Attempt == attempt && run.Phase == model.PhaseRunning && slices.Contains(host.Containers.Running(), run.ID) {
+				return nil
+			}
+		}
+		return fmt.Errorf("want a container of run %d of %s; run %d is %s (%s): %s", attempt, instance, run.Attempt, run.Phase, run.Reason, run.Message)
+	})
+	return run, host
+}
