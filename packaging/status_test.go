@@ -50,13 +50,9 @@ func readAlerts(t *testing.T) map[string]rule {
 
 // Each alert names a warning of berth status, and one of the tests of the status provokes that warning.
 func TestEachAlertIsInStatus(t *testing.T) {
-	allTests := readAll(t, true, "api/server/status_test.go", "metrics/warnings_test.go", "cmd/berthd/warnings_test.go")
+	tests := readAll(t, true, "api/server/status_test.go", "*/warnings_test.go", "*/*/warnings_test.go")
 	for name, r := range readAlerts(t) {
 		code := r.Annotations["status"]
-		tests := allTests
-		if code == "history_kept" { // takes a leader and a run that is older than a day; cluster/leader tests the error
-			tests = readAll(t, false, "cmd/berthd/warnings.go")
-		}
 		if code == "" || !regexp.MustCompile(`"((error|warning|info) )?`+code+`( \d+)?"`).MatchString(tests) {
 			t.Errorf("%s: no test of berth status expects the warning %q in the annotation status", name, code)
 		}
