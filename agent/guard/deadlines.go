@@ -146,7 +146,7 @@ func (t *deadlineTable) commit(d *Deadline, stop bool, stored *Entry) error {
 // mu.
 func (t *deadlineTable) replaceEntry(d *Deadline, stop bool) (Entry, error) {
 	if r := t.timers[d.Run]; r != nil {
-		return replaceDeadline(&r.entry, d, stop, t.now())
+		return ReplaceDeadline(&r.entry, d, stop, t.now())
 	}
 	if len(t.timers) >= maxEntries {
 		return Entry{}, fmt.Errorf("run %s: the guard already has the maximum of %d deadlines", d.Run, maxEntries)

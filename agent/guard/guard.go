@@ -106,8 +106,8 @@ var runName = regexp.MustCompile(`^[A-Za-z0-9_-][A-Za-z0-9._-]*$`)
 
 func isRunName(run string) bool { return len(run) <= maxRun && runName.MatchString(run) }
 
-// check returns an ErrInvalid that names the broken rule.
-func (d *Deadline) check() error {
+// Check returns an ErrInvalid that names the broken rule.
+func (d *Deadline) Check() error {
 	switch {
 	case !isRunName(d.Run):
 		return fmt.Errorf("%w: run %.200q: want 1 to %d of A-Z a-z 0-9 . _ -, and no dot first", ErrInvalid, d.Run, maxRun)

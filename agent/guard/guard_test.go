@@ -12,7 +12,7 @@ func TestCheck(t *testing.T) {
 	good := func() *Deadline {
 		return &Deadline{Run: "r.1_a-B", BootID: "b", Term: 1, Kill: 2, Pid: 2, Cgroups: []string{"/sys/fs/cgroup/a"}, Notice: "/n"}
 	}
-	if err := good().check(); err != nil {
+	if err := good().Check(); err != nil {
 		t.Fatal(err)
 	}
 	for name, spoil := range map[string]func(*Deadline){
@@ -38,7 +38,7 @@ func TestCheck(t *testing.T) {
 	} {
 		d := good()
 		spoil(d)
-		if err := d.check(); !errors.Is(err, ErrInvalid) {
+		if err := d.Check(); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

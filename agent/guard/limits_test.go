@@ -22,11 +22,11 @@ func TestLimits(t *testing.T) {
 		Run: strings.Repeat("r", maxRun), BootID: "b", Term: 2, Kill: 2, Pid: 2, Cgroups: cgroups,
 		Notice: long, NoticeText: strings.Repeat("x", MaxNotice),
 	}
-	if err := d.check(); err != nil {
+	if err := d.Check(); err != nil {
 		t.Errorf("at the limits: %.200v", err)
 	}
 	d.Notice = long + "x"
-	if err := d.check(); !errors.Is(err, ErrInvalid) {
+	if err := d.Check(); !errors.Is(err, ErrInvalid) {
 		t.Errorf("a path of %d bytes: %.200v", len(d.Notice), err)
 	}
 }
@@ -57,7 +57,7 @@ func TestLengthOfTheSocket(t *testing.T) {
 func TestReplacedTerm(t *testing.T) {
 	held := Entry{Deadline: Deadline{Run: "r", Term: 100, Kill: 200}, Termed: 105}
 	for term, want := range map[int64]int64{105: 105, 106: 0} {
-		got, err := replaceDeadline(&held, &Deadline{Run: "r", Term: term, Kill: 300}, false, 110)
+		got, err := ReplaceDeadline(&held, &Deadline{Run: "r", Term: term, Kill: 300}, false, 110)
 		if err != nil || got.Termed != want {
 			t.Errorf("a new SIGTERM at %d ms after one at 105: sent at %d, want %d (%v)", term, got.Termed, want, err)
 		}
@@ -74,7 +74,7 @@ func TestLimitsOfTheSignal(t *testing.T) {
 	for signal, isValid := range map[int]bool{-1: false, 0: true, maxSignal: true, maxSignal + 1: false} {
 		d := later("r")
 		d.Signal = signal
-		if err := d.check(); (err == nil) != isValid {
+		if err := d.Check(); (err == nil) != isValid {
 			t.Errorf("signal %d: %v", signal, err)
 		}
 	}

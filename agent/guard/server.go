@@ -241,7 +241,7 @@ func (s *Server) handleRequest(line []byte) (replies []reply, quit bool) {
 	case err != nil:
 		err = fmt.Errorf("%w: malformed request: %w", ErrInvalid, err)
 	case r.Op == opSet, r.Op == opStop:
-		if err = r.Deadline.check(); err == nil {
+		if err = r.Deadline.Check(); err == nil {
 			err = s.deadlines.setDeadline(&r.Deadline, r.Op == opStop)
 		}
 	case r.Op == opClear:

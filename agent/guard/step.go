@@ -34,9 +34,9 @@ func step(e *Entry, now int64) (due action, wait int64) {
 
 func isEnded(e *Entry, now int64) bool { return e.Killed != 0 || now >= e.Kill }
 
-// replaceDeadline returns the entry of a run with a new deadline. stop allows an
+// ReplaceDeadline returns the entry of a run with a new deadline. stop allows an
 // earlier deadline. An entry whose deadline was reached doesn't change.
-func replaceDeadline(old *Entry, d *Deadline, stop bool, now int64) (Entry, error) {
+func ReplaceDeadline(old *Entry, d *Deadline, stop bool, now int64) (Entry, error) {
 	switch {
 	case d.Kill < old.Kill && !stop:
 		return *old, fmt.Errorf("%w for run %s: %d, not %d", ErrEarlier, d.Run, old.Kill, d.Kill)

@@ -60,7 +60,7 @@ func TestReplace(t *testing.T) {
 		"stop after the end":           {&killed, 220, 230, true, 210, nil, [3]int64{200, 105, 201}},
 	} {
 		d := &Deadline{Run: "r", Term: c.term, Kill: c.kill}
-		got, err := replaceDeadline(c.held, d, c.stop, c.now)
+		got, err := ReplaceDeadline(c.held, d, c.stop, c.now)
 		if !errors.Is(err, c.err) || (err != nil) != (c.err != nil) {
 			t.Errorf("%s: %v, want %v", name, err, c.err)
 		}

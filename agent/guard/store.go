@@ -85,7 +85,7 @@ func readEntry(path, run string) (e Entry, err error) {
 	if e.Run != run {
 		return e, fmt.Errorf("it belongs to run %.200q", e.Run)
 	}
-	return e, e.check()
+	return e, e.Check()
 }
 
 func checksum(text []byte) string { return fmt.Sprintf("%08x\n", crc32.ChecksumIEEE(text)) }

@@ -2,9 +2,11 @@
 package guardtest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,8 +26,9 @@ const (
 	Dead              // does nothing, and never catches up on a missed deadline
 )
 
-// Fake follows the rules of package guard for the containers of a host. A test that restarts a daemon passes the same
-// Fake to the new daemon, because the guard survives a restart. All methods may be called concurrently.
+// Fake is the guard of the containers of a host, and accepts deadlines with the functions of package guard. A test that
+// restarts a daemon passes the same Fake to the new daemon, because the guard survives a restart. All methods may be called
+// concurrently.
 type Fake struct {
 	containers *runtimetest.Fake
 	bootID     string
@@ -62,23 +65,17 @@ func (g *Fake) store(d guard.Deadline, stop bool) error {
 	if err := g.checkUp(); err != nil {
 		return err
 	}
-	held, now := g.entries[d.Run], g.boottime().Milliseconds()
-	next := guard.Entry{Deadline: d}
-	switch {
-	case d.BootID != g.bootID:
+	if err := d.Check(); err != nil {
+		return err
+	}
+	if d.BootID != g.bootID {
 		return guard.ErrOtherBoot
-	case d.Kill <= 0 || d.Term < 0 || d.Term > d.Kill || len(d.Cgroups) == 0 || len(d.NoticeText) > guard.MaxNotice:
-		return fmt.Errorf("%w: %+v", guard.ErrInvalid, d)
-	case held == nil:
-	case d.Kill < held.Kill && !stop:
-		return guard.ErrEarlier
-	case held.Killed != 0 && d.Kill > held.Kill && !stop:
-		return guard.ErrEnded
-	case held.Killed != 0:
-		return nil
-	default:
-		if next.Termed = held.Termed; d.Term > held.Termed {
-			next.Termed = 0
+	}
+	next, now := guard.Entry{Deadline: d}, g.boottime().Milliseconds()
+	if held := g.entries[d.Run]; held != nil {
+		var err error
+		if next, err = guard.ReplaceDeadline(held, &d, stop, now); err != nil {
+			return err
 		}
 	}
 	g.entries[d.Run] = &next
@@ -109,12 +106,12 @@ func (g *Fake) act(run string) {
 		if e.Killed == 0 {
 			e.Killed = now
 		}
-		c, stuck := g.containers.OfProcess(e.Pid)
-		if c.ID == run && stuck {
+		id, stuck := g.containerOf(e)
+		if stuck {
 			g.timers[run] = time.AfterFunc(time.Second, func() { g.act(run) })
 			return
 		}
-		if c.ID == run {
+		if id != "" {
 			g.containers.KillProcess(e.Pid)
 		}
 		e.Emptied = now
@@ -123,13 +120,27 @@ func (g *Fake) act(run string) {
 		if e.Notice != "" {
 			_ = os.WriteFile(e.Notice, []byte(e.NoticeText), 0o644)
 		}
-		if c, _ := g.containers.OfProcess(e.Pid); c.ID == run {
+		if id, _ := g.containerOf(e); id != "" && (e.Started == 0 || e.Started == startOf(e.Pid)) {
 			g.terms++
-			_ = g.containers.Signal(context.Background(), run, int(unix.SIGTERM))
+			_ = g.containers.Signal(context.Background(), id, cmp.Or(e.Signal, int(unix.SIGTERM)))
 		}
 		g.schedule(run, now)
 	}
 }
+
+// containerOf returns the container with the process of an entry. The id is empty if the process has ended, or isn't in the
+// cgroups of the entry.
+func (g *Fake) containerOf(e *guard.Entry) (id string, stuck bool) {
+	c, stuck := g.containers.OfProcess(e.Pid)
+	if !slices.Contains(e.Cgroups, cgroupOf(c.ID)) {
+		return "", false
+	}
+	return c.ID, stuck
+}
+
+func cgroupOf(container string) string { return "/sys/fs/cgroup/berth/" + container }
+
+func startOf(pid int) uint64 { return uint64(pid) }
 
 // Clear implements agent.Guard.
 func (g *Fake) Clear(_ context.Context, run string) error {
@@ -199,7 +210,7 @@ func (g *Fake) ProcessStart(pid int) (uint64, error) {
 	if c, _ := g.containers.OfProcess(pid); c.ID == "" {
 		return 0, fmt.Errorf("no process %d", pid)
 	}
-	return uint64(pid), nil
+	return startOf(pid), nil
 }
 
 // CgroupsOf stands in for guard.CgroupsOf.
@@ -208,5 +219,5 @@ func (g *Fake) CgroupsOf(pid int) ([]string, error) {
 	if c.ID == "" {
 		return nil, fmt.Errorf("no process %d", pid)
 	}
-	return []string{"/sys/fs/cgroup/berth/" + c.ID}, nil
+	return []string{cgroupOf(c.ID)}, nil
 }
