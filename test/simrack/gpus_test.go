@@ -37,6 +37,22 @@ func TestJobLeavesLostGPU(t *testing.T) {
 	})
 }
 
+// The process of a canceled job hangs in the driver. The next job gets the GPU only after the end of that process.
+func TestGPUWaitsForHangingProcess(t *testing.T) {
+	Run(t, Config{Servers: 1, GPUs: 1}, func(t *testing.T, r *Rack) {
+		h := r.Hosts[0]
+		submit(h.User, "hanging", "--gpus", "1", "--", "sleep", "3600")
+		run, _ := h.AwaitRunning("hanging", 1)
+		submit(h.User, "next", "--gpus", "1", "--", "sleep", "3600")
+		h.Containers.Stick(run.ID, true)
+		h.Berth("job", "cancel", "hanging")
+		time.Sleep(2 * time.Minute) // the rack notices a second holder
+		h.Containers.Stick(run.ID, false)
+		h.Containers.Exit(run.ID, 137)
+		h.AwaitRunning("next", 1)
+	})
+}
+
 // One GPU is repaired with a reset while the other GPU has a run, and then with a reboot of the only server.
 func TestRepair(t *testing.T) {
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {

@@ -23,8 +23,14 @@ func submit(u *User, name string, args ...string) {
 	u.Berth(slices.Concat([]string{"job", "submit", name, "--image", Image}, args)...)
 }
 
+func hasEnded(u *User, run *model.Run) bool {
+	run, err := u.client.Runs.Get(u.rack.t.Context(), run.ID)
+	u.rack.Must(err)
+	return run.Phase.IsTerminal()
+}
+
 // A job moves after its failover time if its host is cut off, or has no berthd, so that only the guard can end the job.
-// The job never runs on two hosts.
+// The job never runs on two hosts, and the cluster doesn't call its run ended while the container runs.
 func TestJobLeavesSilentHost(t *testing.T) {
 	tier.Invariant(t)
 	for name, silence := range map[string]func(*Rack, ...*Host){"cut off": (*Rack).CutOff, "killed": (*Rack).Kill} {
@@ -33,7 +39,7 @@ func TestJobLeavesSilentHost(t *testing.T) {
 				server := r.Hosts[0]
 				cordon(server, server)
 				submit(server.User, "train", "--gpus", "1", "--failover-after", failover.String(), "--", "/bin/workload", "ignore-term")
-				_, lost := server.AwaitRunning("train", 1)
+				first, lost := server.AwaitRunning("train", 1)
 				other := Without(r.Workers(), lost)[0]
 				end := time.Now().Add(failover)
 				silence(r, lost)
@@ -41,8 +47,8 @@ func TestJobLeavesSilentHost(t *testing.T) {
 				if len(lost.Containers.Running()) == 0 {
 					t.Error("the job has ended long before its failover time")
 				}
-				for time.Now().Before(end) && len(other.Containers.Started()) == 0 {
-					time.Sleep(10 * time.Millisecond)
+				for time.Now().Before(end) && len(other.Containers.Started()) == 0 && !hasEnded(server.User, first) {
+					time.Sleep(100 * time.Millisecond)
 				}
 				if len(lost.Containers.Running()) > 0 {
 					t.Errorf("the job still runs on %s; the containers of %s: %v", lost.Name, other.Name, other.Containers.Running())
