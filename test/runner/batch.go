@@ -85,6 +85,9 @@ func (r *runner) compile(b batch, packages []string) {
 // runPackage runs some tests of a package, and prints a line for the package and the output of what has failed.
 func (r *runner) runPackage(b batch, pkg string, names []string) result {
 	wrapper := "env -u GOGC"
+	if b.name == unit {
+		wrapper = "env" // saves a fifth of the processor time; in other batches, real daemons must run as they do on a host
+	}
 	if dir, ok := makeMemoryDir(pkg); ok {
 		defer os.RemoveAll(dir)
 		wrapper += " TMPDIR=" + dir
