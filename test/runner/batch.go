@@ -86,7 +86,7 @@ func (r *runner) compile(b batch, packages []string) {
 func (r *runner) runPackage(b batch, pkg string, names []string) result {
 	wrapper := "env -u GOGC"
 	if b.name == unit {
-		wrapper = "env" // saves a fifth of the processor time; in other batches, real daemons must run as they do on a host
+		wrapper = "env" // keeps GOGC, which saves processor time; in other batches, real daemons must run as they do on a host
 	}
 	if dir, ok := makeMemoryDir(pkg); ok {
 		defer os.RemoveAll(dir)

@@ -47,8 +47,11 @@ func TestJobLeavesSilentHost(t *testing.T) {
 				if len(lost.Containers.Running()) == 0 {
 					t.Error("the job has ended long before its failover time")
 				}
-				for time.Now().Before(end) && len(other.Containers.Started()) == 0 && !hasEnded(server.User, first) {
-					time.Sleep(100 * time.Millisecond)
+				for step := 0; time.Now().Before(end) && len(other.Containers.Started()) == 0; step++ {
+					if step%10 == 0 && hasEnded(server.User, first) { // a request in each step would cost seconds
+						break
+					}
+					time.Sleep(10 * time.Millisecond)
 				}
 				if len(lost.Containers.Running()) > 0 {
 					t.Errorf("the job still runs on %s; the containers of %s: %v", lost.Name, other.Name, other.Containers.Running())
