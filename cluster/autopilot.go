@@ -38,10 +38,12 @@ type autopilotLoop struct {
 
 	mu     sync.Mutex
 	health map[string]*serverHealth // by node id
+	// knownSince has, by node id, since when this leader has waited for the first answer of a server.
+	knownSince map[string]time.Time
 }
 
 func (c *Cluster) runAutopilot(ctx context.Context) {
-	a := &autopilotLoop{c: c, startedAt: time.Now(), health: map[string]*serverHealth{}}
+	a := &autopilotLoop{c: c, startedAt: time.Now(), health: map[string]*serverHealth{}, knownSince: map[string]time.Time{}}
 	c.autopilot.Store(a)
 	defer c.autopilot.Store(nil)
 	tick := time.Tick(c.cfg.Timers.AutopilotInterval)
@@ -121,7 +123,8 @@ func (a *autopilotLoop) servers() []autopilot.Server {
 		case h != nil:
 			h.describe(s, a.c.raft.LastIndex(), now)
 		default:
-			s.SilentFor = now.Sub(a.startedAt) + 1
+			a.knownSince[NodeOf(id)] = cmp.Or(a.knownSince[NodeOf(id)], now)
+			s.SilentFor = now.Sub(a.knownSince[NodeOf(id)]) + 1
 		}
 		out = append(out, *s)
 	}
@@ -282,7 +285,7 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 	case s.DivergedAt > 0:
 		out.Message = fmt.Sprintf("it has stopped, because its state at index %d differed from that of most servers: run berthd rejoin on its host", s.DivergedAt)
 	case s.IsLeaving:
-		out.Message = "it becomes a worker as soon as the other servers have a majority without it"
+		out.Message = "it becomes a worker as soon as the other servers have a majority without it, and a new server, if any, votes"
 	case s.SilentFor > 0:
 		out.Message = "it hasn't answered for " + s.SilentFor.Round(time.Second).String()
 	case offset.Abs() > autopilot.MaxClockSkew:

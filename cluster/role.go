@@ -111,6 +111,7 @@ func (a *autopilotLoop) finishDemotions(ctx context.Context) error {
 		}
 		a.mu.Lock()
 		delete(a.health, n.ID)
+		delete(a.knownSince, n.ID)
 		a.mu.Unlock()
 	}
 	return nil

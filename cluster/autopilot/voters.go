@@ -76,7 +76,9 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 	for _, s := range all {
 		switch address := uniqueAddress(all, &s); {
 		case (s.Address == "" || s.IsLeaving) && s.RaftAddress != "" && !s.IsLeader && (!s.IsVoter || hasQuorumWithout(all, s.ID)):
-			return Change{Remove, s.ID, s.RaftAddress}
+			if change := removeOrReplace(all, &s, stabilizationTime); change.Kind != NoChange {
+				return change
+			}
 		case s.Address != "" && s.RaftAddress == "" && s.SilentFor == 0 && !s.IsLeaving:
 			return Change{AddNonvoter, s.ID, address}
 		case s.Address != "" && s.RaftAddress != "" && address != s.RaftAddress:
@@ -84,6 +86,24 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 		}
 	}
 	return cmp.Or(replaceLeavingLeader(all, stabilizationTime), balanceVotes(all, stabilizationTime))
+}
+
+// removeOrReplace returns the next step for a server that leaves. A working voter stays until its successor votes, so
+// that the cluster tolerates as many failures as before at each moment. ranked is sorted by compareRank.
+func removeOrReplace(ranked []Server, s *Server, stabilizationTime time.Duration) Change {
+	i := slices.IndexFunc(ranked, mayVoteSoon)
+	switch {
+	case i < 0 || !s.IsVoter || s.Address == "" || s.SilentFor > 0 || countVoters(ranked)%2 == 0:
+		return Change{Remove, s.ID, s.RaftAddress}
+	case ranked[i].RaftAddress != "" && ranked[i].HealthyFor >= stabilizationTime:
+		return Change{Promote, ranked[i].ID, ranked[i].RaftAddress}
+	}
+	return Change{}
+}
+
+// mayVoteSoon reports whether a server without a vote stays in the cluster and isn't dead.
+func mayVoteSoon(s Server) bool {
+	return !s.IsVoter && !s.IsLeaving && s.Address != "" && s.SilentFor < deadAfter
 }
 
 // uniqueAddress returns the address of a server for Raft's configuration. Raft allows no duplicates, but servers can swap
@@ -127,6 +147,9 @@ func balanceVotes(all []Server, stabilizationTime time.Duration) Change {
 	// First silent voters lose their votes, then new servers get votes, then answering voters
 	// lose votes.
 	for _, silent := range []bool{true, false} {
+		if !silent && countVoters(all) == 2 && slices.ContainsFunc(all, mayVoteSoon) {
+			break // with one voter, new entries would have only one copy until the third server votes
+		}
 		for _, s := range all {
 			if s.IsVoter && !chosen[s.ID] && !s.IsLeader && (s.SilentFor > 0) == silent && hasQuorumWithout(all, s.ID) {
 				return Change{Demote, s.ID, s.RaftAddress}

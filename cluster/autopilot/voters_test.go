@@ -73,6 +73,14 @@ func TestNextChange(t *testing.T) {
 		"a* b!x":              "remove it b",
 		"a* b c<":             "remove it c",
 		"a* b< c-":            "", // c has to come back first
+		"a* b c< d+~":         "", // berthd of d starts again as a server
+		"a* b c< d+":          "add as a candidate d",
+		"a* b c< d?":          "",
+		"a* b c< d!":          "give it a vote d",
+		"a* b c< d":           "remove it c",
+		"a* b c< d!-":         "remove it c",
+		"a* b c<- d?":         "remove it c",
+		"a* b d!-":            "take its vote away b",
 		"a* b+<":              "",
 		"a*<":                 "",
 		"a*< b?":              "",
@@ -200,7 +208,7 @@ func TestVoterLimits(t *testing.T) {
 	}{
 		"a silent voter keeps its vote": {[]Server{leader, voter("b", 0), voter("c", deadAfter-1), candidate("d", time.Hour)}, Change{}},
 		"a dead voter loses its vote":   {[]Server{leader, voter("b", 0), voter("c", deadAfter), candidate("d", time.Hour)}, Change{Demote, "c", "c"}},
-		"a new server waits":            {[]Server{leader, voter("b", 0), candidate("c", stable-1)}, Change{Demote, "b", "b"}},
+		"a new server waits":            {[]Server{leader, voter("b", 0), candidate("c", stable-1)}, Change{}},
 		"a stable server gets a vote":   {[]Server{leader, voter("b", 0), candidate("c", stable)}, Change{Promote, "c", "c"}},
 	} {
 		if got := NextChange(c.all, stable); got != c.want {
