@@ -30,6 +30,7 @@ import (
 // work in each term in which this server leads. Close ends everything. The methods may be called by any goroutine.
 type Cluster struct {
 	*lifecycle
+	Panics   *PanicLog
 	cfg      Config
 	log      *slog.Logger
 	openedAt time.Time
@@ -75,6 +76,8 @@ func Open(cfg Config) (*Cluster, error) {
 	c := &Cluster{lifecycle: newLifecycle(), cfg: cfg, log: cfg.Log, openedAt: cfg.Now(), leaderCh: make(chan bool, 8)}
 	c.shutdown = sync.OnceValue(c.closeAll)
 	c.fsm = &fsm{store: cfg.Store, fatal: c.fatal, digests: digest.NewDigester(cfg.Timers.DigestInterval, c.log), events: cfg.EventLog}
+	c.Panics = newPanicLog(c.log)
+	cfg.Store.OnPanic(c.Panics.Record)
 	if cfg.EventLog != nil {
 		cfg.Store.OnEvents(cfg.EventLog.Add)
 	}
@@ -111,6 +114,7 @@ func Open(cfg Config) (*Cluster, error) {
 	c.tasks.Go(c.watchLeader)
 	c.tasks.Go(c.registerWhenReady)
 	c.tasks.Go(c.announceCommits)
+	c.tasks.Go(c.snapshotAfterPanics)
 	if cfg.Listen != "" {
 		c.tasks.Go(func() { c.network.mesh.renewIdentity(c.ctx, &c.network.identity, cfg.Now, c.network.renewIdentity) })
 		c.tasks.Go(c.network.disconnectRemovedNodes)
@@ -201,7 +205,7 @@ func (c *Cluster) startRaft() error {
 		return c.membership.withAdvice(raftstore.Untrusted(fmt.Errorf("start Raft from %s: %w", c.stores.Dir(), err)))
 	}
 	c.leader = &leaderClient{nodeID: c.cfg.NodeID, raft: c.raft, mesh: c.network.mesh}
-	c.proposer = &proposer{lifecycle: c.lifecycle, leader: c.leader, raft: c.raft, fsm: c.fsm, prepare: c.cfg.Prepare, queue: make(chan *proposal)}
+	c.proposer = &proposer{onPanic: c.Panics.Record, lifecycle: c.lifecycle, leader: c.leader, raft: c.raft, fsm: c.fsm, prepare: c.cfg.Prepare, queue: make(chan *proposal)}
 	c.reader = newReader(c)
 	return nil
 }

@@ -27,6 +27,7 @@ type proposer struct {
 	raft    *raft.Raft
 	fsm     *fsm
 	prepare Prepare
+	onPanic state.PanicHandler
 	queue   chan *proposal // received by serve while this server leads
 	pending atomic.Int64   // commands that serve has taken from queue and that have no outcome yet
 }
@@ -255,13 +256,15 @@ func (p *proposer) serve(ctx context.Context, clock termClock) {
 }
 
 func (p *proposer) enqueue(proposal *proposal, entryTime time.Time) {
-	p.prepare(p.fsm.view(), proposal.cmd)
-	entry, err := p.encode(proposal.cmd, proposal.caller, entryTime)
-	if err != nil {
-		proposal.err = err
-		return
+	var entry []byte
+	proposal.err = p.onPanic.Guard("the preparation of a request", func() (err error) {
+		p.prepare(p.fsm.view(), proposal.cmd)
+		entry, err = p.encode(proposal.cmd, proposal.caller, entryTime)
+		return err
+	})
+	if proposal.err == nil {
+		proposal.future = p.raft.Apply(entry, 0)
 	}
-	proposal.future = p.raft.Apply(entry, 0)
 }
 
 // encode returns an entry that all servers of the cluster can read, also the servers with an older berthd. The view of

@@ -62,6 +62,7 @@ func OpenRecovery(dir, nodeID string, log *slog.Logger) (_ *Recovery, err error)
 		return nil, err
 	}
 	r := &Recovery{NodeID: nodeID, RaftID: m.raftID(dir, nodeID), dir: dir, store: state.New(), log: log}
+	r.store.OnPanic(newPanicLog(log).Record)
 	if r.stores, err = raftstore.Open(raftDir, string(r.RaftID), raftLogger(log), newFatalError()); err != nil {
 		return nil, fmt.Errorf("%w: nothing was changed: recover on another server of the cluster, or %s", err, restoreAdvice)
 	}

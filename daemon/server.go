@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 
 	"berth/cluster"
@@ -40,7 +41,8 @@ func (d *Daemon) openServer() error {
 	d.notifier.Log, d.notifier.Send = d.logOf("notify"), d.sendNotification
 	d.leader = NewLeader(newClusterName, leader.Config{
 		Log: d.config.Log, History: settings.History, Now: d.config.Now, Boottime: d.config.Boottime,
-		Notify: func(ctx context.Context) { d.notifier.Run(ctx, d.Server) },
+		Notify:  func(ctx context.Context) { d.notifier.Run(ctx, d.Server) },
+		OnPanic: func(what string, value any) { d.Server.Panics.Record(what, value) },
 	})
 	d.gpuHistory = gpuhistory.Open(d.config.Dir, d.logOf("gpu-history"))
 	d.eventLog = eventlog.New(d.config.EventsDir, d.logOf("events"))
@@ -55,7 +57,7 @@ func (d *Daemon) openServer() error {
 func (d *Daemon) clusterConfig() cluster.Config {
 	c := d.config.Cluster
 	c.Dir, c.NodeID, c.Name, c.Version, c.Now = d.config.Dir, d.config.NodeID, d.config.Name, d.config.Version, d.config.Now
-	c.Store, c.Log, c.GPUHistory, c.EventLog = state.New(), d.logOf("cluster"), d.gpuHistory.Export, d.eventLog
+	c.Store, c.Log, c.GPUHistory, c.EventLog = cmp.Or(c.Store, state.New()), d.logOf("cluster"), d.gpuHistory.Export, d.eventLog
 	c.Prepare, c.OnHeartbeat = d.leader.Prepare, d.leader.RecordHeartbeat
 	c.RunLeader = func(ctx context.Context, term uint64) error { return d.leader.Run(ctx, d.Server, term) }
 	return c

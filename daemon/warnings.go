@@ -38,6 +38,7 @@ func (d *Daemon) componentWarnings() []model.HostWarning {
 	return slices.Concat(all,
 		NewWarnings("server_without_leader", model.SeverityError, d.leaderWarning()),
 		NewWarnings("server_refused", model.SeverityError, d.Server.RefusedServers()...),
+		NewWarnings("rule_failed", model.SeverityError, d.Server.Panics.Warning()),
 		NewWarnings("history_kept", model.SeverityError, d.historyWarning()),
 		NewWarnings("event_export", model.SeverityError, d.eventLog.Problem(time.Now())))
 }

@@ -27,6 +27,7 @@ const (
 	CodeVersionMismatch      Code = "version_mismatch"  // the condition in If-Match or If-None-Match is false
 	CodeTooManyRequests      Code = "too_many_requests" // the caller exceeds the request rate
 	CodeInternal             Code = "internal_error"
+	CodeRuleFailed           Code = "rule_failed"   // a bug in berthd has caused a panic; nothing was changed, and a retry fails too
 	CodeMissingPrice         Code = "unpriced"      // a budget applies, and a requested resource has no price
 	CodeCostTooHigh          Code = "cost_too_high" // an external run reports too high a cost for a step
 

@@ -167,6 +167,10 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	entries := make(chan []state.Placement, (len(waiting)+maxRoundReasons)/maxEntryPlacements+1) // large enough for all entries, so that Suggest never waits for the log
 	var proposing errgroup.Group
 	proposing.Go(func() error { return l.proposeEntries(ctx, entries) })
+	defer func() { // also after a panic of the planner
+		close(entries)
+		err = proposing.Wait()
+	}()
 	builder, hasPlaced := entryBuilder{entries: entries}, false
 	for run, s := range l.Planner.Suggest(view, now, waiting) {
 		switch {
@@ -188,8 +192,7 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	if len(builder.entry) > 0 {
 		entries <- builder.entry
 	}
-	close(entries)
-	return builder.all, proposing.Wait()
+	return builder.all, nil
 }
 
 // entryBuilder divides the proposals of a round into entries.

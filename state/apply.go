@@ -33,7 +33,7 @@ func (s *Store) ApplyInTerm(index, term uint64, entry []byte) (Result, error) {
 // applyOne applies one entry. offset is 0 for entries of the Raft log. Store.Recover applies an entry that isn't in the
 // log: it passes the index of the last log entry, and the offset 1.
 func (s *Store) applyOne(e Entry, offset uint64) (Result, error) {
-	b := batch{db: s.db.Load(), onEvents: s.onEvents}
+	b := batch{db: s.db.Load(), hooks: s.hooks}
 	b.txn = b.db.Begin()
 	res, err := b.apply(e, offset)
 	b.commit(s)
@@ -51,7 +51,7 @@ func (s *Store) applyOne(e Entry, offset uint64) (Result, error) {
 // An error means that this server can't apply the next entry, because the entry is damaged or
 // its command is unknown. The daemon must end then.
 func (s *Store) ApplyBatch(entries []Entry, stopAfter func(at time.Time) bool) (results []Result, err error) {
-	b := batch{db: s.db.Load(), onEvents: s.onEvents}
+	b := batch{db: s.db.Load(), hooks: s.hooks}
 	b.txn = b.db.Begin()
 	defer b.commit(s)
 	for _, e := range entries {
@@ -73,7 +73,7 @@ type batch struct {
 	txn         *memdb.Txn
 	at          time.Time // time of the latest entry
 	replacement *database // database that a restore puts in the place of db; txn belongs to it
-	onEvents    func([]EventRecord)
+	hooks
 }
 
 func (b *batch) commit(s *Store) {
@@ -98,31 +98,36 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 		return Result{Index: before.Index}, nil
 	}
 	ahead := before.LogOffset + offset
-	now := &position{Index: e.Index + ahead, At: max(before.At, env.At), OutcomeCursor: before.OutcomeCursor, LogOffset: ahead, ClockResets: before.ClockResets}
+	now := position{Index: e.Index + ahead, At: max(before.At, env.At), OutcomeCursor: before.OutcomeCursor, LogOffset: ahead, ClockResets: before.ClockResets}
 	b.txn.DiscardUndo()
-	tx := withRules(&entryTx{Txn: b.txn, env: env, index: now.Index, term: e.Term, at: time.UnixMicro(now.At).UTC(), position: now})
-	res := tx.applyOnce(cmd)
+	tx, res := b.applyOrRefuse(cmd, func() *entryTx {
+		b.txn.RollbackTo(0)
+		return withRules(&entryTx{Txn: b.txn, env: env, index: now.Index, term: e.Term, at: time.UnixMicro(now.At).UTC(), position: new(now)})
+	})
 	if tx.fatal != nil {
 		b.txn.RollbackTo(0)
 		return Result{}, fmt.Errorf("apply index %d: %w", e.Index, tx.fatal)
 	}
+	b.exportEvents(tx.storedEvents, announceState{tx.view(), tx.deletedRows})
+	meta.Put(tx, tx.position)
+	b.txn, b.replacement, b.at = tx.Txn, tx.replacement, time.UnixMicro(tx.position.At).UTC()
+	b.db.changes.add(tx.position.Index, tx.changedNodes)
+	return res, nil
+}
+
+// finish writes what follows from the result of a command.
+func (t *entryTx) finish(cmd Command, res Result) {
 	if res.Err != nil {
 		// The writes of a refused command are rolled back. Its result is still stored below, for retries.
-		tx.RollbackTo(0)
-		tx.events, tx.openBooks, tx.changedNodes = nil, nil, nil
-		tx.countDenial(tx.deniedWorkspace, res.Err.Code)
+		t.RollbackTo(0)
+		t.events, t.openBooks, t.changedNodes = nil, nil, nil
+		t.countDenial(t.deniedWorkspace, res.Err.Code)
 	}
-	tx.storeOutcome(res)
-	tx.flushBooks()
-	tx.addAuditRecord(cmd, res)
-	tx.queueNotifications()
-	if row := tx.storeEvents(); row != nil && b.onEvents != nil {
-		b.onEvents(row.records(announceState{tx.view(), tx.deletedRows}))
-	}
-	meta.Put(tx, now)
-	b.txn, b.replacement, b.at = tx.Txn, tx.replacement, time.UnixMicro(now.At).UTC()
-	b.db.changes.add(now.Index, tx.changedNodes)
-	return res, nil
+	t.storeOutcome(res)
+	t.flushBooks()
+	t.addAuditRecord(cmd, res)
+	t.queueNotifications()
+	t.storedEvents = t.storeEvents()
 }
 
 // entryTx is the transaction that applies one log entry.
@@ -158,6 +163,8 @@ type entryTx struct {
 	replacement     *database    // restored database that replaces the present one; nil: none
 	minEventSeq     uint64       // after a restore: number of all events of the replaced database
 	fatal           error        // why this server can't follow the log
+
+	storedEvents *eventRow // set by finish; nil: the entry has no events
 }
 
 // view returns the state with the writes of this entry so far.

@@ -21,8 +21,15 @@ const MaxEvents = 10_000
 // Store is the state on one server. One goroutine at a time may call Apply and Restore, any
 // number may call View and Snapshot.
 type Store struct {
-	db       atomic.Pointer[database]
-	onEvents func([]EventRecord) // may be nil
+	db atomic.Pointer[database]
+	hooks
+}
+
+// hooks are the functions that a Store calls. Each may be nil.
+type hooks struct {
+	onEvents   func([]EventRecord)
+	onPanic    PanicHandler
+	plantedBug func(View, Command)
 }
 
 // OnEvents sets a function that gets the events of each applied entry, and all stored events of a restored snapshot.
@@ -106,12 +113,18 @@ func (s *Store) Restore(r io.Reader) error {
 	rebuildDerived(txn)
 	db.Commit(txn)
 	s.db.Swap(db).Close()
-	if v := s.View(); s.onEvents != nil {
-		for row := range events.Scan(v.txn, "id") {
-			s.onEvents(row.records(announceState{View: v}))
-		}
+	v := s.View()
+	for row := range events.Scan(v.txn, "id") {
+		s.exportEvents(row, announceState{View: v})
 	}
 	return nil
+}
+
+// exportEvents passes a row, which may be nil, to onEvents. After a panic, only the export lacks the events.
+func (h *hooks) exportEvents(row *eventRow, s announceState) {
+	if row != nil && h.onEvents != nil {
+		_ = h.onPanic.Guard("the export of events", func() error { h.onEvents(row.records(s)); return nil })
+	}
 }
 
 // ReadRaftGroup returns the Raft group in a snapshot file. It reads only the beginning of the file.

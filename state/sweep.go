@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"berth/model"
@@ -12,17 +13,33 @@ import (
 // Sweep does what is due by now, such as deletions and warnings. The leader proposes it at the time of
 // View.NextSweepAt. An earlier Sweep changes nothing. A volume is deleted only after a warning, given at least
 // PurgeWarning before, even if there was no leader for a while.
-type Sweep struct{}
+type Sweep struct {
+	Part int `cbor:"1,keyasint,omitempty"` // the only kind of work to do, from 1 to SweepParts; 0: all kinds
+}
 
 // maxSweptPerEntry limits the work of one entry, so that other entries don't wait long. The
 // rest is done by the next Sweep.
 const maxSweptPerEntry = 1000
 
-func (*Sweep) apply(t *entryTx) error {
+// sweepParts returns the kinds of work of a Sweep. Each function does one step, and returns false if nothing is due.
+func (t *entryTx) sweepParts() []func() bool {
+	return []func() bool{
+		t.volumes.sweep, t.runs.sweep, t.runs.sweepWarning, t.instances.sweep, t.nodes.sweep, t.runs.sweepFailures,
+		t.calendar.sweep, t.runs.sweepReclaim, t.runs.sweepFailover, t.devices.sweepDrains, t.cards.sweep,
+	}
+}
+
+// SweepParts returns the highest value of Sweep.Part.
+func SweepParts() int { return len(new(entryTx).sweepParts()) }
+
+func (c *Sweep) apply(t *entryTx) error {
+	parts := t.sweepParts()
+	if c.Part > 0 && c.Part <= len(parts) {
+		parts = parts[c.Part-1 : c.Part]
+	}
 	for range maxSweptPerEntry {
-		if !t.volumes.sweep() && !t.runs.sweep() && !t.runs.sweepWarning() && !t.instances.sweep() && !t.nodes.sweep() && !t.runs.sweepFailures() &&
-			!t.calendar.sweep() && !t.runs.sweepReclaim() && !t.runs.sweepFailover() && !t.devices.sweepDrains() && !t.cards.sweep() {
-			return nil
+		if !slices.ContainsFunc(parts, func(step func() bool) bool { return step() }) {
+			break
 		}
 	}
 	return nil

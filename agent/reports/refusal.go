@@ -10,7 +10,7 @@ import (
 // IsRefusal reports whether the cluster would answer the same report with the same error again.
 func IsRefusal(err error) bool {
 	e, ok := errors.AsType[*model.Error](err)
-	return ok && e.Code == model.CodeInvalid
+	return ok && (e.Code == model.CodeInvalid || e.Code == model.CodeRuleFailed)
 }
 
 // refusals tracks which parts of the node's state the cluster has refused.

@@ -139,6 +139,7 @@ var enums = map[string][]string{
 		"version_mismatch",
 		"too_many_requests",
 		"internal_error",
+		"rule_failed",
 		"unpriced",
 		"cost_too_high",
 		"WORKSPACE_ARCHIVED",

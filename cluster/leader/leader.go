@@ -30,7 +30,7 @@ type Cluster interface {
 	ProposeAsync(ctx context.Context, cmd state.Command, by state.Caller) (applied func() error, err error)
 }
 
-// Config has the settings of a Leader. All fields except Templates and Notify are required.
+// Config has the settings of a Leader. All fields except Templates, Notify and OnPanic are required.
 type Config struct {
 	Log        *slog.Logger
 	NewCluster state.InitCluster // the first entry of a new cluster; empty ids are generated
@@ -40,6 +40,8 @@ type Config struct {
 	Boottime   func() time.Duration // CLOCK_BOOTTIME of this server
 	// Notify delivers notifications until its context ends; nil: none are delivered.
 	Notify func(context.Context)
+	// OnPanic gets the panics of the loops, which call rules of the state and of the scheduler.
+	OnPanic state.PanicHandler
 }
 
 // Leader does the work of the cluster's leader, in each term in which this server is the
@@ -102,7 +104,7 @@ func (l *Leader) Run(ctx context.Context, cluster Cluster, number uint64) error 
 }
 
 func (l *Leader) newTerm(cluster Cluster, number uint64) (*term, *scheduler.Loop) {
-	t := &term{cluster: cluster, now: monotonicClock(l.Now)}
+	t := &term{cluster: cluster, now: monotonicClock(l.Now), onPanic: l.OnPanic}
 	t.leases = newLeaseManager(t, l.heartbeats, number, l.leaseLog)
 	return t, &scheduler.Loop{Cluster: t, Planner: scheduler.NewPlanner(), Log: l.log, Now: t.now}
 }
@@ -113,11 +115,14 @@ func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) e
 		return err
 	}
 	loops, ctx := errgroup.WithContext(ctx)
-	loops.Go(func() error { return t.leases.Run(ctx) })
-	loops.Go(func() error { return loop.Run(ctx) })
-	loops.Go(func() error { return (&sweeper{t}).Run(ctx) })
-	loops.Go(func() error { return (&evictor{t, loop.Planner.CanMove}).Run(ctx) })
-	loops.Go(func() error { return l.history.Run(ctx, t) })
+	start := func(name string, run func(context.Context) error) {
+		loops.Go(func() error { return l.keepRunning(ctx, name, run) })
+	}
+	start("the renewal of leases", t.leases.Run)
+	start("the scheduler", loop.Run)
+	start("the sweep", (&sweeper{t}).Run)
+	start("the eviction of runs", (&evictor{t, loop.Planner.CanMove}).Run)
+	start("the deletion of old history", func(ctx context.Context) error { return l.history.Run(ctx, t) })
 	if l.Notify != nil {
 		loops.Go(func() error { l.Notify(ctx); return nil })
 	}
@@ -154,13 +159,13 @@ func (l *Leader) prepareState(ctx context.Context, t *term) error {
 			return fmt.Errorf("create the cluster: %w", err)
 		}
 	}
-	if err := installTemplates(ctx, t, l.Templates); err != nil {
+	if err := installTemplates(ctx, t, l.Templates); err != nil && !hasRuleFailed(err) {
 		return err
 	}
 	if !t.View().HasSnapshotParts() {
 		return nil
 	}
-	if err := t.Propose(ctx, &state.LoadSnapshot{}); err != nil {
+	if err := t.Propose(ctx, &state.LoadSnapshot{}); err != nil && !hasRuleFailed(err) {
 		return fmt.Errorf("remove the parts of an interrupted restore: %w", err)
 	}
 	return nil
@@ -202,6 +207,7 @@ type term struct {
 	cluster Cluster
 	now     func() time.Time
 	leases  *leaseManager
+	onPanic state.PanicHandler
 }
 
 func (t *term) View() state.View { return t.cluster.View() }
@@ -210,11 +216,18 @@ func (t *term) Now() time.Time { return t.now() }
 
 func (t *term) Propose(ctx context.Context, cmd state.Command) error {
 	_, err := t.cluster.Propose(ctx, cmd, state.Caller{Role: model.RoleSystem})
-	return err
+	return t.retryInParts(ctx, cmd, err)
 }
 
-func (t *term) RenewLeases(ctx context.Context) error { return t.leases.RenewRecent(ctx) }
+func (t *term) RenewLeases(ctx context.Context) error {
+	return t.onPanic.Guard("the renewal of leases", func() error { return t.leases.RenewRecent(ctx) })
+}
 
 func (t *term) ProposePlacements(ctx context.Context, placements []state.Placement) (applied func() error, err error) {
-	return t.cluster.ProposeAsync(ctx, &state.PlaceRuns{Placements: placements}, state.Caller{Role: model.RoleSystem})
+	cmd := &state.PlaceRuns{Placements: placements}
+	wait, err := t.cluster.ProposeAsync(ctx, cmd, state.Caller{Role: model.RoleSystem})
+	if err != nil {
+		return nil, err
+	}
+	return func() error { return t.retryInParts(ctx, cmd, wait()) }, nil
 }

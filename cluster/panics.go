@@ -1,0 +1,73 @@
+package cluster
+
+import (
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"berth/model"
+)
+
+const (
+	panicInterval    = time.Minute    // between two log lines about the same work, and between two snapshots
+	panicWarningTime = 24 * time.Hour // for which berth status shows a panic
+)
+
+// PanicLog records the panics in rules that this server has survived. The methods may be called by any goroutine.
+type PanicLog struct {
+	log      *slog.Logger
+	recorded chan struct{} // signals a panic
+
+	mu       sync.Mutex
+	loggedAt map[string]time.Time // by the work that has failed
+	latest   string               // key in loggedAt
+}
+
+func newPanicLog(log *slog.Logger) *PanicLog {
+	return &PanicLog{log: log, recorded: make(chan struct{}, 1), loggedAt: map[string]time.Time{}}
+}
+
+// Record is a state.PanicHandler.
+func (p *PanicLog) Record(what string, value any) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.loggedAt[what]) >= panicInterval {
+		p.latest, p.loggedAt[what] = what, time.Now()
+		p.log.Error("a rule has failed because of a bug in berthd", "in", what, "error", fmt.Sprint("panic: ", value),
+			"stack", string(debug.Stack()))
+	}
+	select {
+	case p.recorded <- struct{}{}:
+	default:
+	}
+}
+
+// Warning tells the operator about the latest panic; empty: there was none recently.
+func (p *PanicLog) Warning() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	at := p.loggedAt[p.latest]
+	if time.Since(at) > panicWarningTime {
+		return ""
+	}
+	return fmt.Sprintf("%s has failed at %s because of a bug in berthd; other work goes on. "+
+		"Report the bug with the stack from the log: journalctl -u berthd -g 'a rule has failed'", p.latest, at.UTC().Format(model.TimeLayout))
+}
+
+// snapshotAfterPanics keeps refused entries from being applied again at the next start. A berthd without the bug would
+// accept such an entry, although its caller was told that nothing was done.
+func (c *Cluster) snapshotAfterPanics() {
+	for {
+		select {
+		case <-c.ctx.Done():
+			return
+		case <-c.Panics.recorded:
+		}
+		if err := c.raft.Snapshot().Error(); err != nil && c.ctx.Err() == nil {
+			c.log.Warn("no snapshot was written after the failure of a rule", "error", err)
+		}
+		sleep(c.ctx, panicInterval)
+	}
+}
