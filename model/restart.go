@@ -95,7 +95,9 @@ func (p RestartPolicy) WithDefault(kind RunKind) RestartPolicy {
 }
 
 // GangFailoverAfter is the default failover time of a gang in seconds. The other members can't work without a lost member.
-const GangFailoverAfter = 120
+// A node can't tell a cluster without a leader from a cluster that gives its runs to other nodes. So the time is long
+// enough for an upgrade: a lease is renewed after a quarter, and the rest is more than ten minutes.
+const GangFailoverAfter = 15 * 60
 
 // MaxUncountedLosses is how many runs of a job in a row may be lost with their nodes without using up a restart. Further
 // losses count, because the program may be the cause of the failures of the hosts.

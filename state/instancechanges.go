@@ -323,6 +323,7 @@ func checkLimitsWithout(v View, run, replaced *model.Run) *model.Error {
 // changeActive writes an active run with new settings, and removes the warnings that followed from the old settings.
 // The sweep, the next renewal of the lease and the node warn again if the run still ends soon.
 func (t runRules) changeActive(old, n *model.Run) {
+	t.books().RaiseGrace(n.ID, n.Spec.StopGrace)
 	if n.Spec.MaxDuration != old.Spec.MaxDuration {
 		t.books().SetMaxDuration(n.ID, n.Spec.MaxDuration)
 		if w := n.Warning; w.IsOfBudget() || w != nil && w.Reason == model.ReasonMaxDuration {

@@ -1,7 +1,9 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"berth/model"
@@ -19,16 +21,30 @@ func grantsHold(before, after View, cmd Command) error {
 		if m == nil || m.Kind == model.KindExternal { // externalsHold
 			continue
 		}
-		if err := grantHolds(after, cmd, old, m); err != nil {
+		if err := cmp.Or(grantHolds(after, cmd, old, m), grantOutlastsOutage(after, old, m)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// grantOutlastsOutage: unless money or the max duration limits a new grant, SIGTERM comes no earlier than after the
+// failover time, or after 50 minutes, whatever the stop grace is.
+func grantOutlastsOutage(v View, old, m *billing.Meter) error {
+	isLimited := m.Rate > 0 && (v.Money(v.At()).HasBudget(m.Workspace, m.User) || hasArrayBudget(v, m.Array))
+	if old != nil && old.Lease.GrantNumber == m.Lease.GrantNumber || isLimited || leaseSlackOf(m) > 0 {
+		return nil
+	}
+	grace := m.Lease.End.BoottimeMS - m.Lease.GraceStartMS(v.Run(m.Run).Spec.StopGrace)
+	if left := m.Lease.GrantedMS - grace; left < min(m.FailoverMS, 50*60_000) {
+		return fmt.Errorf("I45: run %s gets SIGTERM %d ms after its grant, with a failover time of %d ms", m.Run, left, m.FailoverMS)
+	}
+	return nil
+}
+
 func grantHolds(after View, cmd Command, old, m *billing.Meter) error {
 	isLimited := m.Rate > 0 && (after.Money(after.At()).HasBudget(m.Workspace, m.User) || hasArrayBudget(after, m.Array))
-	deadline := m.FailoverMS > 0 || isLimited
+	deadline := m.FailoverMS > 0 && len(slices.Collect(after.Nodes())) > 1 || isLimited
 	if old == nil || old.Lease.GrantNumber != m.Lease.GrantNumber {
 		if m.Lease.IsDeadline != deadline {
 			return fmt.Errorf("lease: grant %d of run %s by %T is a deadline: %v, rate %d, limited: %v, failover after %d ms", m.Lease.GrantNumber, m.Run, cmd,
@@ -94,7 +110,7 @@ func reportedLived(c *RenewLeases, run string) (lived int64) {
 // maxGrantMS returns the longest time of one grant (docs/domain.md, leases).
 func maxGrantMS(m *billing.Meter) int64 {
 	if m.FailoverMS > 0 {
-		return min(m.FailoverMS, model.DefaultLeaseDuration.Milliseconds())
+		return min(m.FailoverMS+m.GraceMS, model.DefaultLeaseDuration.Milliseconds())
 	}
 	return model.DefaultLeaseDuration.Milliseconds()
 }

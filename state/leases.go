@@ -7,6 +7,7 @@ import (
 
 	"berth/model"
 	"berth/state/billing"
+	"berth/state/memdb"
 	"berth/words"
 )
 
@@ -159,6 +160,11 @@ func (c *SetReachable) apply(t *entryTx) error {
 	t.addEvent(e)
 	t.runs.advanceGangs(n.ID)
 	return nil
+}
+
+// HasSeveralNodes reports whether the cluster has another node to which a run could fail over.
+func (v View) HasSeveralNodes() bool {
+	return memdb.First(nodes.Scan(v.txn, "id")) != nodes.Last(v.txn)
 }
 
 // Meter returns the lease and the money of an active run, nil for other runs.

@@ -175,6 +175,7 @@ func (m *modelRun) create(t *rapid.T) {
 	}
 	c.Spec.OnFault = one(t, []model.FaultPolicy{"", "", model.FaultObserve, model.FaultEvict}, "on fault")
 	c.Spec.MaxDuration = one(t, []int64{0, 0, 0, 0, 45, 5400}, "max duration")
+	c.Spec.StopGrace = one(t, []int64{0, 0, 30, 600}, "stop grace")
 	if ids := m.projectIDs(c.Workspace); len(ids) > 0 && rapid.Bool().Draw(t, "in a project") {
 		c.Project = oneOf(t, ids)
 	}

@@ -33,6 +33,7 @@ var plantedBugs = []struct{ name, invariants string }{
 	{"evict_all", "I20"},             // the number of GPUs with evicted runs has no limit
 	{"count_gpu_failure", "I20|I21"}, // the failure of a GPU uses up a restart
 	{"reclaim_beyond", "I27|I28"},    // a run reclaims GPUs beyond the guarantee of its workspace
+	{"grace_in_lease", "I45"},        // the stop grace shortens the failover time
 }
 
 // plantedEdits has a text of a source file, and the text that replaces it while a bug is planted.
@@ -62,6 +63,7 @@ var plantedEdits = []struct{ file, old, new string }{
 	{"billing/meter.go", "b.addMoney(m, p.Day, p.Generation, -m.Cost(from, p.EndMS), 0)",
 		`if planted != "keep_reservation" { b.addMoney(m, p.Day, p.Generation, -m.Cost(from, p.EndMS), 0) }`},
 	{"billing/meter.go", "early > 0 {", `early > 0 && planted != "day_twice" {`},
+	{"billing/meter.go", "end := lifetime + grant", `if planted == "grace_in_lease" && m.FailoverMS > 0 { grant = min(grant, m.FailoverMS) }; end := lifetime + grant`},
 	{"billing/lease.go", "r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy",
 		`if planted == "renew_past" && m.GrantedMS > 0 { affordable, deniedBy = end, nil }; r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy`},
 	{"billing/steps.go", "; left <= 0 || estimate > left {", `; (left <= 0 || estimate > left) && planted != "step_past" {`},

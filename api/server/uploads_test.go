@@ -62,7 +62,7 @@ func TestFailoverOfJobs(t *testing.T) {
 	r := newRig(t)
 	r.putTemplate(model.Template{Name: "batch", Kind: model.KindJob, Spec: model.Spec{Image: "demo"}})
 	member := decode[model.Instance](t, r.request("POST", "instances", `{"name":"gang","template":{"name":"batch"},"members":2}`), 201)
-	if member.FailoverAfter != 120 || member.RestartPolicy.Mode != model.RestartOnLoss {
+	if member.FailoverAfter != 900 || member.RestartPolicy.Mode != model.RestartOnLoss {
 		t.Errorf("a gang has %+v", member.Policies)
 	}
 	decode[model.Instance](t, r.request("POST", "instances", `{"name":"single","template":{"name":"batch"}}`), 201)

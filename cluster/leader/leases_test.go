@@ -47,6 +47,12 @@ func (c *testCluster) addNode(n string) {
 	}}, state.Caller{Role: model.RoleNode, Principal: n})
 }
 
+// addSpareNode adds a node that needs no heartbeats. With only one node, a failover time causes no deadline.
+func (c *testCluster) addSpareNode() {
+	c.addNode("spare")
+	c.apply(&state.SetReachable{Node: "spare"}, state.Caller{Role: model.RoleSystem})
+}
+
 func (c *testCluster) apply(cmd state.Command, by state.Caller) {
 	c.t.Helper()
 	c.store.MustPropose(c.t, cmd, by, c.Now())
@@ -230,6 +236,7 @@ func TestRenewal(t *testing.T) {
 // passed since the term began or since the leader saw the grant. Other leases never expire.
 func TestExpiry(t *testing.T) {
 	c := newTestCluster(t, "n1")
+	c.addSpareNode()
 	k := c.newHeartbeats()
 	c.run("a", "n1", 10*time.Minute)
 	c.run("b", "n1", 10*time.Minute)
@@ -282,6 +289,7 @@ func TestExpiry(t *testing.T) {
 // A new grant starts a new wait. A refused expiry is proposed again after a pause.
 func TestExpiryOfARenewedLease(t *testing.T) {
 	c := newTestCluster(t, "n1")
+	c.addSpareNode()
 	k := c.newHeartbeats()
 	c.run("a", "n1", time.Minute)
 	term := newTestLeaseManager(c, k)
@@ -348,6 +356,7 @@ func TestRunWakes(t *testing.T) {
 // becomes unreachable.
 func TestExpiryCountsFromTheTerm(t *testing.T) {
 	c := newTestCluster(t, "n1")
+	c.addSpareNode()
 	c.run("r1", "n1", time.Minute)
 	term, due := newTestLeaseManager(c, c.newHeartbeats()), c.now+expiryWait(c.View().Meter("r1").Lease)
 	for _, c.now = range []time.Duration{c.now, c.now + unreachableAfter, due - 1, due} {

@@ -24,6 +24,7 @@ type State interface {
 	ActiveRuns(workspace string) iter.Seq[*model.Run]
 	// Gang returns the latest run of every member of a gang.
 	Gang(group string) []*model.Run
+	HasSeveralNodes() bool
 }
 
 // Books hold the budgets and the totals of one state at one time. Books of a log entry

@@ -27,6 +27,8 @@ func (s *fakeState) Run(string) *model.Run           { return nil }
 func (s *fakeState) Instance(string) *model.Instance { return nil }
 
 func (s *fakeState) Workspace(id string) *model.Workspace { return s.workspaces[id] }
+func (*fakeState) HasSeveralNodes() bool                  { return true }
+
 func (s *fakeState) Gang(string) (members []*model.Run) {
 	for _, run := range s.gangRuns {
 		members = append(members, &model.Run{ID: run})

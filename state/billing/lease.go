@@ -51,7 +51,8 @@ type renewal struct {
 func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	budgets := b.budgetsOf(m.Workspace, m.User, m.Array)
 	end := b.limitToShare(m, lifetime, m.nextGrantEnd(lifetime))
-	r := renewal{span: m.spanUntil(end, lifetime, b.at), isDeadline: m.FailoverMS > 0 || m.Rate > 0 && len(budgets) > 0}
+	mayFailOver := m.FailoverMS > 0 && b.state.HasSeveralNodes()
+	r := renewal{span: m.spanUntil(end, lifetime, b.at), isDeadline: mayFailOver || m.Rate > 0 && len(budgets) > 0}
 	minEnd := min(end, max(m.GrantedMS, lifetime)+m.MinGrantMS())
 	whole := r.span
 	switch {
@@ -87,7 +88,24 @@ func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *r
 	}
 	used := heartbeat.BoottimeMS - (l.End.BoottimeMS - l.GrantedMS)
 	endsLater := heartbeat.BoottimeMS+r.span.to-lifetime > l.End.BoottimeMS
-	return used > 0 && (r.isDeadline != l.IsDeadline || used >= l.GrantedMS/4 && (endsLater || r.deniedBy != nil))
+	return used > 0 && (r.isDeadline != l.IsDeadline || used >= m.renewalIntervalMS(lifetime) && (endsLater || r.deniedBy != nil))
+}
+
+// renewalIntervalMS returns after which time a lease is renewed: a quarter of the lease, or of a shorter failover time.
+func (m *Meter) renewalIntervalMS(lifetime int64) int64 {
+	if m.Lease.IsDeadline && m.leaseSlackMS() > 0 && lifetime > 0 && m.Unused.BrokenMS == 0 {
+		return 0 // the whole max duration is paid, but after a slow start the lease would end first
+	}
+	return min(m.Lease.GrantedMS, cmp.Or(m.FailoverMS, m.Lease.GrantedMS)) / 4
+}
+
+// RaiseGrace makes room for a longer stop grace, in seconds, in the next leases of an active run. A shorter grace changes
+// nothing, because the node keeps its time for SIGTERM until the lease gets a later end.
+func (b *Books) RaiseGrace(run string, seconds int64) {
+	if m := *Meters.Get(b.state, run); seconds*1000 > m.GraceMS {
+		m.GraceMS = seconds * 1000
+		Meters.Put(b.out, &m)
+	}
 }
 
 // confirmsDeadline reports whether a heartbeat shows that the node's guard enforces the end of

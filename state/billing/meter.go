@@ -22,9 +22,10 @@ type Meter struct {
 	GPUType              string           `cbor:"7,keyasint,omitempty"`
 	GPUMilli             int64            `cbor:"8,keyasint,omitempty"` // sum of all GPUs
 	Node                 string           `cbor:"9,keyasint,omitempty"`
-	Rate                 int64            `cbor:"10,keyasint,omitempty"` // micro-USD an hour
-	FailoverMS           int64            `cbor:"11,keyasint,omitempty"` // longest grant that failover_after allows
-	MaxDurationMS        int64            `cbor:"12,keyasint,omitempty"` // 0: unlimited
+	Rate                 int64            `cbor:"10,keyasint,omitempty"`  // micro-USD an hour
+	FailoverMS           int64            `cbor:"11,keyasint,omitempty"`  // failover_after; with GraceMS, the longest grant
+	GraceMS              int64            `cbor:"620,keyasint,omitempty"` // longest stop grace that the run has had
+	MaxDurationMS        int64            `cbor:"12,keyasint,omitempty"`  // 0: unlimited
 	Lease                model.Lease      `cbor:"13,keyasint"`
 	ChargedMS            int64            `cbor:"14,keyasint,omitempty"`
 	GrantedMS            int64            `cbor:"15,keyasint,omitempty"`
@@ -80,6 +81,7 @@ func NewMeter(run *model.Run, inst *model.Instance, q Quote) *Meter {
 	m := &Meter{
 		Run: run.ID, Instance: run.Instance, Workspace: run.Workspace, User: run.User, Kind: run.Kind, Gang: run.Group, Array: run.Array, Node: run.Node,
 		GPUType: q.gpuTypes, GPUMilli: q.gpuMilli, Rate: q.Rate, otherMembersRate: q.OtherMembersRate, MaxDurationMS: run.Spec.MaxDuration * 1000,
+		GraceMS: run.Spec.StopGrace * 1000,
 	}
 	if inst != nil {
 		m.Project, m.FailoverMS = inst.Project, int64(inst.FailoverAfter)*1000
@@ -123,7 +125,7 @@ func (m *Meter) MinGrantMS() int64 {
 func (m *Meter) nextGrantEnd(lifetime int64) int64 {
 	grant := model.DefaultLeaseDuration.Milliseconds()
 	if m.FailoverMS > 0 {
-		grant = min(grant, m.FailoverMS)
+		grant = min(grant, m.FailoverMS+m.GraceMS) // the grace time is the last part of a lease
 	}
 	end := lifetime + grant
 	if m.MaxDurationMS > 0 {

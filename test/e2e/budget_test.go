@@ -24,7 +24,7 @@ import (
 
 // One GPU costs 1 USD per second in these tests, so that a budget runs out during a test.
 // failover is the shortest allowed failover time of an instance, which also gives the shortest
-// leases.
+// leases: 31 s with the stop grace.
 const (
 	usdPerHour = "3600"
 	rate       = 3_600_000_000 // micro-USD per hour
@@ -46,11 +46,11 @@ func TestBudgetRunsOut(t *testing.T) {
 	}{
 		"with berthd running": {budget: "80", after: func(*daemon) {}, before: func(*daemon) {}},
 		"with berthd paused": {
-			budget: "60",
+			budget: "62",
 			after:  func(d *daemon) { _ = d.Cmd.Process.Signal(syscall.SIGSTOP) },
 			before: func(d *daemon) { _ = d.Cmd.Process.Signal(syscall.SIGCONT) },
 		},
-		"with berthd killed": {budget: "60", after: (*daemon).Kill, before: func(d *daemon) { d.Up() }},
+		"with berthd killed": {budget: "62", after: (*daemon).Kill, before: func(d *daemon) { d.Up() }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

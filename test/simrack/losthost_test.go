@@ -15,7 +15,10 @@ import (
 	"berth/test/tier"
 )
 
-const failover = model.GangFailoverAfter * time.Second
+const (
+	failover = 90 * time.Second
+	lease    = failover + model.DefaultStopGrace*time.Second
+)
 
 // submit submits a job. The arguments end with "--" and the command.
 func submit(u *User, name string, args ...string) {
@@ -41,9 +44,9 @@ func TestJobLeavesSilentHost(t *testing.T) {
 				submit(server.User, "train", "--gpus", "1", "--failover-after", failover.String(), "--", "/bin/workload", "ignore-term")
 				first, lost := server.AwaitRunning("train", 1)
 				other := Without(r.Workers(), lost)[0]
-				end := time.Now().Add(failover)
+				end := time.Now().Add(lease)
 				silence(r, lost)
-				time.Sleep(failover / 4)
+				time.Sleep(failover * 2 / 3)
 				if len(lost.Containers.Running()) == 0 {
 					t.Error("the job has ended long before its failover time")
 				}
@@ -95,7 +98,7 @@ func TestJobsSurviveLostHost(t *testing.T) {
 		lost.Berth("node", "uncordon", spare.Name)
 
 		r.PowerOff(lost)
-		time.Sleep(failover)
+		time.Sleep(lease)
 		awaitAll(2, "single", "sweep_0", "gang-0", "gang-1")
 		counts := map[string]int{}
 		for range len(found) {

@@ -47,7 +47,7 @@ func testLostHost(l *lab) {
 	want := l.lastLoss(l.waitForSuccess("alone"))
 
 	pipe := l.blockCheckpoint("train/epoch-3.partial")
-	l.submit("train", "--members 2 --gpus 2 --failover-after 30s --share scratch -- torchrun train.py")
+	l.submit("train", "--members 2 --gpus 2 --failover-after 30s --stop-grace 5s --share scratch -- torchrun train.py")
 	l.waitForOutput("train-0", "epoch 2 saved")
 	l.wantText(l.waitForOutput("train-1", "rank 3 of 4"), "rank 3 of 4 on train-1 begins with epoch 1")
 	l.waitForWriter(pipe)

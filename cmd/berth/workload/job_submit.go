@@ -64,7 +64,7 @@ an array, the failed and cancelled members run again.
 --failover-after moves the job when its host is lost: the job starts again elsewhere, with
 its upload but without the other files of its data directory, so keep checkpoints in a
 share. This needs no --retries, and uses up none; --retries 0 forbids every restart. Gangs
-have a failover time of 2 minutes; --failover-after 0 turns it off.
+have a failover time of 15 minutes; --failover-after 0 turns it off.
 
 With --wait or --logs, the exit code is the job's. Without a job's exit code it is 5
 if the job was denied, cancelled or never started, 6 if its node was lost or after

@@ -111,7 +111,7 @@ func joinWorker(ctx context.Context, s *show) error {
 	if err := at(ctx, first, "image", "import", archive, "--nodes", s.worker.Name); err != nil {
 		return err
 	}
-	if err := errors.Join(create(ctx, first, "stays", "--gpus", "1"), create(ctx, first, "moves", "--gpus", "1", "--failover-after", "30s")); err != nil {
+	if err := errors.Join(create(ctx, first, "stays", "--gpus", "1"), create(ctx, first, "moves", "--gpus", "1", "--failover-after", "30s", "--stop-grace", "1s")); err != nil {
 		return err
 	}
 	if s.stays, err = pid(ctx, s, "stays"); err != nil {
