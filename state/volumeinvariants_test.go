@@ -113,6 +113,10 @@ func restartsWait(before, after View, _ Command) error {
 		if inst != nil && inst.RestartPolicy.MaxRestarts > 0 && r.Restarts > inst.RestartPolicy.MaxRestarts {
 			return fmt.Errorf("I21: run %s is restart %d, the most is %d", r.ID, r.Restarts, inst.RestartPolicy.MaxRestarts)
 		}
+		if previous := after.Run(r.Replaces); old == nil && isPendingJobRestart(r) && previous != nil &&
+			(r.Restarts < previous.Restarts || r.Restarts == previous.Restarts && r.Group == "" && hasStarted(previous) && !r.NotBefore.IsZero()) {
+			return fmt.Errorf("I21: run %s of a job is restart %d, the run before was restart %d", r.ID, r.Restarts, previous.Restarts)
+		}
 		if old == nil && r.Restarts > 0 && inst != nil && inst.Desired != model.DesiredRunning {
 			return fmt.Errorf("I21: run %s is a restart of instance %s, wanted %s", r.ID, inst.ID, inst.Desired)
 		}

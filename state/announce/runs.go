@@ -113,13 +113,13 @@ func FindEndCause(runs []*model.Run) *model.Run {
 	return first
 }
 
-// runEnded announces the end of a run or of a whole gang. Of restarts in a row, only the first and the last end are
+// runEnded announces the end of a run or of a whole gang. Of quick restarts in a row, only the first and the last end are
 // announced.
 func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notification {
 	run := FindEndCause(in.gangRuns(inst, in.Run(e.Run)))
 	next := in.Run(inst.Run)
 	startsAgain := next != nil && next.ID != e.Run
-	if run == nil || startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts || isEndWanted(inst, run) {
+	if run == nil || startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts && wasShort(run) || isEndWanted(inst, run) {
 		return nil
 	}
 	n := &model.Notification{Kinds: append(causeKinds(cmp.Or(run.StopReason, run.Reason)), model.NotifyEnded)}
@@ -149,6 +149,10 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 		n.Text += " Details: berth explain " + name
 	}
 	return n
+}
+
+func wasShort(run *model.Run) bool {
+	return run.Times.Running.IsZero() || run.Times.Ended.Sub(run.Times.Running) < model.RestartCountResetAfter
 }
 
 // isEndWanted reports whether the owner has asked for the end of a run. The deletion of an instance has its own event.

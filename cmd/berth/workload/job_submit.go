@@ -104,7 +104,7 @@ func (s *submitFlags) addJobFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&s.file, "file", "", "read the request from this file (-: standard input)")
 	s.addSharedFlags(c)
-	f.IntVar(&s.retries, "retries", 0, "maximum number of restarts in a row after a failure (default: the template's)")
+	f.IntVar(&s.retries, "retries", 0, "maximum number of restarts after failures, in total (default: the template's)")
 	f.IntVar(&s.members, "members", 0, "create a gang of this many jobs (2 to 64), NAME-0, NAME-1, …, which start together")
 	f.BoolVar(&s.hasLauncher, "launcher", false, "with --members: run the command only in NAME-0, which reaches the other members by ssh")
 	s.array.addFlags(c)
