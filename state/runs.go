@@ -136,6 +136,7 @@ func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
 	n.Run, n.Desired, n.Attempts = run.ID, model.DesiredRunning, run.Attempt
 	n.Spec.FreshRoot = false // for this run only
 	t.instances.put(&n)
+	t.shrinkReplaced(run.Replaces)
 	t.addEventOf("run.pending", run, run.Reason, message)
 }
 

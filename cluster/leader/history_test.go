@@ -281,12 +281,12 @@ func TestExcessRuns(t *testing.T) {
 	for i := range 8 {
 		env = append(env, runprocess.EnvVar{Name: fmt.Sprint("A", i), Value: strings.Repeat("x", 31<<10)})
 	}
-	p.apply(model.RoleClusterAdmin, "alice", &state.CreateInstance{ID: "i", Workspace: "ws", Name: "i", Template: model.TemplateRef{Name: "none"},
-		Kind: model.KindJob, Resources: model.Resources{CPUMilli: 1000, MemoryMiB: 1024}, Spec: model.RunSpec{Image: "demo", Env: env, Stoppable: true}})
 	const runs = 600 // with 250 KiB each
 	for n := range runs {
+		p.apply(model.RoleClusterAdmin, "alice", &state.CreateInstance{ID: "i", Workspace: "ws", Name: "i", Template: model.TemplateRef{Name: "none"},
+			Kind: model.KindJob, Resources: model.Resources{CPUMilli: 1000, MemoryMiB: 1024}, Spec: model.RunSpec{Image: "demo", Env: env, Stoppable: true}})
 		p.apply(model.RoleClusterAdmin, "alice", &state.StartInstance{ID: "i", Run: fmt.Sprintf("r%03d", n)})
-		p.apply(model.RoleClusterAdmin, "alice", &state.StopInstance{ID: "i"})
+		p.apply(model.RoleClusterAdmin, "alice", &state.DeleteInstance{ID: "i"})
 	}
 	left := func() (n int) {
 		for range p.store.View().AllRuns() {
