@@ -134,7 +134,7 @@ type Device struct {
 	ReviewAt time.Time `json:"-" cbor:"470,keyasint,omitzero"`
 	// RepairOrder is the latest repair of the GPU. Its drains follow from the order (WithRepairDrains).
 	RepairOrder *RepairOrder `json:"repair_order,omitempty" cbor:"460,keyasint,omitempty" doc:"the latest repair; absent: none"`
-	// EvictedAt is the time at which runs were stopped the last time because the device was broken.
+	// EvictedAt is the time at which the device last lost a run because of a fault, or of a drain by a program.
 	EvictedAt time.Time `json:"-" cbor:"16,keyasint,omitzero"`
 	// MIGProfiles has the kinds of slices that the node makes on the GPU when runs ask for them; empty: the
 	// node makes none. SliceOrder is the latest order to make a slice, if that order is pending or has failed.

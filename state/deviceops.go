@@ -229,10 +229,12 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 			continue
 		}
 		if drain.IsRateLimited && len(active) > 0 {
-			if at := newEvictionLimit(t, t.at).allowedAt([]*gpu.Device{d}); !at.IsZero() {
+			emptied := emptiedGPUs(t, active...)
+			if at := newEvictionLimit(t, t.at).allowedAt(emptied); !at.IsZero() {
 				drain.Deadline = at
 				continue
 			}
+			t.markEmptied(emptied)
 			n.EvictedAt = t.at
 		}
 		drain.DeadlinePassed = true

@@ -60,7 +60,12 @@ func evictionsHold(before, after View, cmd Command) error {
 		if !evicts || len(faultyDevicesOf(before.txn, old)) == 0 {
 			return fmt.Errorf("I20: run %s was evicted by %T", r.ID, cmd)
 		}
-		emptied[cmp.Or(r.Group, r.ID)] = faultyGPUs(before.txn, old)
+		for _, a := range old.Devices {
+			if d := after.Device(a.UUID); d.Parent == "" && !d.EvictedAt.Equal(after.At()) {
+				return fmt.Errorf("I20: %s has lost run %s, and doesn't count as emptied", d.UUID, r.ID)
+			}
+		}
+		emptied[cmp.Or(r.Group, r.ID)] = emptiedGPUs(before.txn, old)
 	}
 	if len(emptied) == 0 {
 		return nil

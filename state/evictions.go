@@ -28,17 +28,13 @@ func (c *EvictRuns) apply(t *entryTx) error {
 		if run == nil || !wantsEviction(t, run) {
 			continue
 		}
-		gpus := faultyGPUs(t, run)
+		gpus := emptiedGPUs(t, run)
 		if !limit.allowedAt(gpus).IsZero() {
 			continue
 		}
 		limit.count(gpus, t.at)
-		for _, d := range gpus {
-			n := *d
-			n.EvictedAt = t.at
-			t.devices.put(&n)
-		}
-		t.runs.stop(run, model.ReasonGPUFailed, describeFault(t, gpus[0])+"; it starts again on another GPU")
+		t.devices.markEmptied(gpus)
+		t.runs.stop(run, model.ReasonGPUFailed, describeFault(t, faultyGPUs(t, run)[0])+"; it starts again on another GPU")
 	}
 	return nil
 }
@@ -184,7 +180,7 @@ func PlanEvictions(v View, now time.Time, canMove func(*model.Run) bool) (plan E
 		if limit == nil {
 			limit = newEvictionLimit(v.txn, now)
 		}
-		gpus := faultyGPUs(v.txn, run)
+		gpus := emptiedGPUs(v.txn, run)
 		if at := limit.allowedAt(gpus); !at.IsZero() {
 			plan.Waiting++
 			plan.Next = earliestKnown(plan.Next, at)
@@ -234,6 +230,35 @@ func (l *evictionLimit) allowedAt(gpus []*gpu.Device) time.Time {
 		return time.Time{}
 	}
 	return l.recent[min(excess, len(l.recent))-1].EvictedAt.Add(evictionWindow)
+}
+
+// emptiedGPUs returns all GPUs that lose a run if some runs are stopped, with the GPUs of the runs' gangs. For a MIG
+// slice it returns the GPU.
+func emptiedGPUs(in memdb.Reader, stopped ...*model.Run) (gpus []*gpu.Device) {
+	for _, run := range stopped {
+		for _, member := range gangMembers(in, instances.Get(in, "id", run.Instance)) {
+			r := runs.Get(in, "id", member.Run)
+			if !r.Phase.IsActive() {
+				continue
+			}
+			for _, a := range r.Devices {
+				d := devices.Get(in, "id", a.UUID)
+				if d = cmp.Or(devices.Get(in, "id", d.Parent), d); !slices.Contains(gpus, d) {
+					gpus = append(gpus, d)
+				}
+			}
+		}
+	}
+	return gpus
+}
+
+// markEmptied makes GPUs count for evictionLimit from now on.
+func (t deviceRules) markEmptied(gpus []*gpu.Device) {
+	for _, d := range gpus {
+		n := *d
+		n.EvictedAt = t.at
+		t.put(&n)
+	}
 }
 
 func isSameDevice(d *gpu.Device) func(*gpu.Device) bool {
@@ -313,7 +338,7 @@ func evictionOutlook(v View, inst *model.Instance, run *model.Run, faulty []*gpu
 	case !canMove(run):
 		return "the run goes on there, because no other place could hold it"
 	case wantsEviction(v.txn, run):
-		if at := newEvictionLimit(v.txn, now).allowedAt(faultyGPUs(v.txn, run)); !at.IsZero() {
+		if at := newEvictionLimit(v.txn, now).allowedAt(emptiedGPUs(v.txn, run)); !at.IsZero() {
 			return fmt.Sprintf("the run starts again on another GPU after %s, because %s", at.Format("15:04 UTC"), EvictionLimitMessage)
 		}
 		return "the run starts again on another GPU"
