@@ -160,6 +160,7 @@ var commandKinds = map[Type]commandKind{
 	502: forSystem(&DemoteNode{}),
 
 	530: forAdmins(&UpdateNode{}),
+	630: forSystem(&ChargeRuns{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.

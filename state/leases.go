@@ -203,7 +203,7 @@ func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
 }
 
 // estimateLifetime returns the time that a run would be charged for if its node reported now, in ms, and by how much
-// the cost grows, in micro-USD an hour. Nodes report the lifetime only every quarter of a lease.
+// the cost grows, in micro-USD an hour. Runs are charged only once a minute.
 func estimateLifetime(v View, m *billing.Meter, now time.Time) (lifetime, rate int64) {
 	run := v.Run(m.Run)
 	if run.Times.Running.IsZero() || run.Kind == model.KindExternal {

@@ -105,6 +105,8 @@ func (m *modelRun) beatOf(t *rapid.T, node string) {
 		stamp.BoottimeMS -= within(t, 0, 7200_000, "stale")
 	case 1:
 		stamp.BootID = "boot1"
+	case 2, 3, 4, 5:
+		m.do(t, &ChargeRuns{Runs: said}, m.caller(t, model.RoleSystem))
 	}
 	c := &RenewLeases{Node: node, Stamp: stamp}
 	for _, l := range m.view().Money(unixMicro(m.now + m.skew)).Leases(model.Heartbeat{Node: node, Stamp: stamp, Runs: said}) {

@@ -141,7 +141,7 @@ func may(v View, cmd Command, by Caller) bool {
 		return false
 	}
 	switch c := cmd.(type) {
-	case *InitCluster, *RaiseVersion, *Sweep, *FoldHistory, *PlaceRuns, *EvictRuns, *RenewLeases, *ExpireLeases, *SetReachable, *InstallTemplates,
+	case *InitCluster, *RaiseVersion, *Sweep, *FoldHistory, *PlaceRuns, *EvictRuns, *RenewLeases, *ChargeRuns, *ExpireLeases, *SetReachable, *InstallTemplates,
 		*AdmitNode, *IdentifyNode, *LoadSnapshot, *RaiseIncarnation, *NoteKeyUse:
 		return system
 	case *CreateKey:

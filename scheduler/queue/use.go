@@ -83,8 +83,8 @@ func (f *fairShare) readUse(now time.Time) {
 	}
 }
 
-// activeUse returns the resources of an active run, and the GPU time that the sums of the ledger don't have yet. Nodes
-// report the time of a run only every few minutes, so the time since the last report comes from the clock. A run with
+// activeUse returns the resources of an active run, and the GPU time that the sums of the ledger don't have yet. Runs
+// are charged only once a minute, so the time since the last charge comes from the clock. A run with
 // a broken GPU holds nothing, and its time stands still.
 func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Time) use {
 	gpuMilli := float64(meter.GPUMilli) * f.gpuFraction(meter.GPUType)

@@ -1,0 +1,39 @@
+package simrack
+
+import (
+	"testing"
+	"time"
+
+	"berth/model"
+	"berth/test/tier"
+)
+
+// A run on a host that loses its power is charged up to the last sign of life that any server knows.
+func TestLostRunIsCharged(t *testing.T) {
+	tier.Invariant(t)
+	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
+		server, worker := r.Hosts[0], r.Hosts[1]
+		server.Berth("price", "set", "gpu", "a100", "2")
+		runs := map[*Host]*model.Run{}
+		for _, name := range []string{"a", "b"} {
+			submit(server.User, name, "--gpus", "2", "--", "sleep", "infinity")
+			run, host := server.AwaitRunning(name, 1)
+			runs[host] = run
+		}
+		wantCharged := func(h *Host, unpaid time.Duration, end func()) {
+			t.Helper()
+			worked := time.Since(runs[h].Times.Running)
+			r.PowerOff(h)
+			end()
+			server.Await(`"phase": "lost"`, "run", "get", runs[h].ID, "-o", "json")
+			run, err := server.Client().Runs.Get(t.Context(), runs[h].ID)
+			r.Must(err)
+			if run.ChargedMS < (worked-unpaid).Milliseconds() || run.ChargedMS > (worked+time.Second).Milliseconds() {
+				t.Errorf("the run on %s has worked for %s, and is charged for %d ms", h.Name, worked, run.ChargedMS)
+			}
+		}
+		time.Sleep(80 * time.Second)
+		wantCharged(worker, 3*time.Second, func() { server.Await("", "node", "fence", worker.Name, "--yes") })
+		wantCharged(server, 65*time.Second, server.Start)
+	})
+}
