@@ -15,7 +15,7 @@ import (
 const pingTimeout = 15 * time.Second
 
 // stepAwaitGang handles a member of a gang whose container is created, and whose process must not start yet. The
-// guard has no deadline and the run holds none of the startTurns meanwhile, so the wait uses up no run time and delays no
+// guard has no deadline and the run holds none of the startTurns meanwhile, so the wait uses up no max duration and delays no
 // other run.
 func stepAwaitGang(in input) action {
 	p := &in.progress

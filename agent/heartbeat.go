@@ -30,7 +30,7 @@ type processInfo struct {
 // sendHeartbeats sends a heartbeat with the lifetimes of all runs at every interval until ctx ends. sendHeartbeats also
 // stores the lifetimes on disk, for runs that end while the agent isn't running.
 func (a *Agent) sendHeartbeats(ctx context.Context) {
-	var lastWarning, lastSaved time.Duration
+	var lastWarning, lastSaved, lastAnswered time.Duration
 	for ctx.Err() == nil {
 		b, now := a.newHeartbeat(), a.cfg.Boottime()
 		if lastSaved == 0 || now >= lastSaved+saveLifetimeInterval {
@@ -38,7 +38,8 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 			a.saveLifetimes(b.Runs)
 		}
 		if err := a.sendHeartbeat(ctx, b); err == nil {
-			lastWarning = 0
+			a.addStartupTime(min(now-lastAnswered, model.HeartbeatInterval))
+			lastWarning, lastAnswered = 0, now
 		} else if lastWarning == 0 || now >= lastWarning+heartbeatWarnInterval {
 			lastWarning = now
 			a.warn("the heartbeats of this node fail, so leases aren't renewed; it will be tried again", err)
@@ -65,7 +66,8 @@ func (a *Agent) newHeartbeat() model.Heartbeat {
 		}
 		w := a.workers[run]
 		lived := a.lifetimeAt(w, b.Stamp.BoottimeMS)
-		b.Runs = append(b.Runs, model.RunLifetime{Run: run, LivedMS: lived, EndMS: w.process.leaseEndMS, Unused: w.process.unused})
+		b.Runs = append(b.Runs, model.RunLifetime{Run: run, LivedMS: lived, EndMS: w.process.leaseEndMS, Unused: w.process.unused,
+			PulledMiB: w.startup.pulledMiB})
 	}
 	return b
 }

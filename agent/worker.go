@@ -32,6 +32,7 @@ type worker struct {
 	isStopping        bool                    // the cluster or this agent has decided to stop the run
 	secrets           map[string]model.Secret // kept here because the assignment drops them once the run is running
 	process           processInfo
+	startup           startup
 	programErrorAt    time.Duration // latest reported error of a program, on the boot clock; 0: none
 
 	// Used by the loop only.
@@ -112,6 +113,7 @@ func (w *worker) observe(ctx context.Context) input {
 	reportMovedAddress(w, &in)
 	a.mu.Lock()
 	w.isStopping = in.assignment != nil && in.mustStop()
+	w.startup.isCounting = in.isStartingUp()
 	a.mu.Unlock()
 	return in
 }

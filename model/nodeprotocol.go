@@ -172,8 +172,10 @@ type RunLifetime struct {
 	// milliseconds of the node's boot clock; 0: none. If the node becomes silent, the leader ends the run at a deadline
 	// only if the node has confirmed the deadline in this field.
 	EndMS int64 `json:"end_ms,omitempty" cbor:"3,keyasint,omitempty"`
-	// Unused has the parts of LivedMS in which GPUs of the run were broken or idle.
+	// Unused has the parts of LivedMS in which GPUs of the run were broken or idle, and the start-up before LivedMS.
 	Unused UnusedTime `json:"unused,omitzero" cbor:"4,keyasint,omitzero"`
+	// PulledMiB is the progress of the largest pull of an image for which the run has waited.
+	PulledMiB int64 `json:"pulled_mib,omitempty" cbor:"30,keyasint,omitempty"`
 }
 
 // Report is a batch of changes that an agent has observed since its last report. A nil field
@@ -251,7 +253,7 @@ type RunReport struct {
 	OOM      bool         `json:"oom_killed,omitempty" cbor:"7,keyasint,omitempty"`
 	Access   []AccessInfo `json:"access_information,omitempty" cbor:"8,keyasint,omitempty" max:"ports"`
 	LivedMS  int64        `json:"lived_ms,omitempty" cbor:"9,keyasint,omitempty"` // age of the process at the time of Report.Stamp, in milliseconds
-	// Unused has the parts of LivedMS in which GPUs of the run were broken or idle.
+	// Unused has the parts of LivedMS in which GPUs of the run were broken or idle, and the start-up before LivedMS.
 	Unused UnusedTime `json:"unused,omitzero" cbor:"15,keyasint,omitzero"`
 	// HasNoVolume reports that the run has ended before the node has created the run's new volume.
 	HasNoVolume bool `json:"has_no_volume,omitempty" cbor:"16,keyasint,omitempty"`

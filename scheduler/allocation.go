@@ -23,10 +23,6 @@ func (a *allocation) hasEnd() bool { return !a.endsBy.IsZero() }
 // heldDevice is the index of a device, and the thousandths of the device that a run holds.
 type heldDevice struct{ index, milli int }
 
-// maxStartupTime is the assumed time between the placement of a run and the start of its
-// process. Pulling a large image takes minutes, and the max duration counts from the start.
-const maxStartupTime = 10 * time.Minute
-
 // latestEnd returns the latest end of a run; zero: unknown. For a run that is stopping, or is
 // ended and not released yet, it returns a time in the past.
 func latestEnd(view state.View, r *model.Run) time.Time {
@@ -61,7 +57,7 @@ func timeLimit(s *model.RunSpec) time.Duration {
 	if s.MaxDuration == 0 {
 		return 0
 	}
-	return maxStartupTime + time.Duration(s.MaxDuration)*time.Second
+	return model.ExpectedStartupTime + time.Duration(s.MaxDuration)*time.Second
 }
 
 // earlierTime returns the earlier of two times. If one time is zero (unknown), it returns the other time.

@@ -34,7 +34,7 @@ func TestBackfillEndsBeforeTheReservation(t *testing.T) {
 }
 
 func TestTimeLimit(t *testing.T) {
-	for seconds, want := range map[int64]time.Duration{0: 0, 1: maxStartupTime + time.Second} {
+	for seconds, want := range map[int64]time.Duration{0: 0, 1: model.ExpectedStartupTime + time.Second} {
 		if got := timeLimit(&model.RunSpec{MaxDuration: seconds}); got != want {
 			t.Errorf("a max duration of %d s: %s, want %s", seconds, got, want)
 		}

@@ -1,8 +1,12 @@
 package state
 
 import (
+	"fmt"
+	"time"
+
 	"berth/model"
 	"berth/state/billing"
+	"berth/words"
 )
 
 // ChargeRuns charges active runs for the times in the latest heartbeats of their nodes, and renews no lease. Heartbeats
@@ -16,16 +20,38 @@ func (c *ChargeRuns) apply(t *entryTx) error {
 		if m := billing.Meters.Get(t, r.Run); m != nil && m.Node != "" {
 			lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, t.at)
 			t.books().Charge(r.Run, lifetime, unused)
+			t.runs.limitStartup(&r)
 		}
 	}
 	return nil
+}
+
+// limitStartup stops a run without a process if its start-up has used up the paid time, or is too long for its max
+// duration. No deadline on the node ends such a run.
+func (t runRules) limitStartup(r *model.RunLifetime) {
+	run, m := runs.Get(t, "id", r.Run), billing.Meters.Get(t, r.Run)
+	elapsed := model.FreeStartupTime + time.Duration(m.Unused.StartupMS)*time.Millisecond
+	switch {
+	case r.LivedMS > 0 || hasStarted(run):
+	case m.DenialCode != "" && m.Unused.StartupMS >= m.GrantedMS:
+		t.stop(run, string(m.DenialCode), "the paid time was over before its start: "+m.DenialMessage)
+	case run.Group != "" && readinessOf(t, run) != memberUnprepared: // the limit of the slowest member decides
+	case run.Spec.MaxDuration > 0 && elapsed > run.Spec.StartupLimit(r.PulledMiB):
+		t.stop(run, model.ReasonStartTooSlow, fmt.Sprintf("it hasn't started after %s, which is too long for a max duration of %s: "+
+			"raise --max-duration, or copy the image in advance: berth image prefetch IMAGE",
+			words.Duration(elapsed), words.Seconds(run.Spec.MaxDuration)))
+	}
 }
 
 // UnchargedRuns returns the runs of a heartbeat that are on its node, and have time that isn't charged yet.
 func UnchargedRuns(v View, beat model.Heartbeat) (all []model.RunLifetime) {
 	for _, r := range beat.Runs {
 		m := billing.Meters.Get(v, r.Run)
-		if m != nil && m.Node == beat.Node && r.LivedMS-r.Unused.BrokenMS-m.AgeAtAdoptionMS > m.ChargedMS {
+		if m == nil || m.Node != beat.Node {
+			continue
+		}
+		isStartingUp := r.LivedMS == 0 && r.Unused.StartupMS > 0 // limitStartup must see the run also just after a renewal
+		if isStartingUp || max(r.Unused.StartupMS, m.Unused.StartupMS)+r.LivedMS-r.Unused.BrokenMS-m.AgeAtAdoptionMS > m.ChargedMS {
 			all = append(all, r)
 		}
 	}

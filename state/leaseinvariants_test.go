@@ -83,7 +83,7 @@ func grantHolds(after View, cmd Command, old, m *billing.Meter) error {
 		return fmt.Errorf("lease: run %s was denied more time (%s) and given it: %+v, %+v", m.Run, m.DenialCode, old.Lease, m.Lease)
 	case m.Lease.GrantedMS > max(m.GrantedMS-m.ChargedMS+leaseSlackOf(m), old.Lease.End.BoottimeMS-m.Lease.End.BoottimeMS+m.Lease.GrantedMS):
 		return fmt.Errorf("lease: grant %d of run %s is of %d ms, %d are reserved", m.Lease.GrantNumber, m.Run, m.Lease.GrantedMS, m.GrantedMS-m.ChargedMS)
-	case renews && m.GrantedMS > max(old.GrantedMS, max(reportedLived(c, m.Run)-m.AgeAtAdoptionMS, m.ChargedMS)+maxGrantMS(m)):
+	case renews && m.GrantedMS > max(old.GrantedMS, max(reportedLived(c, m.Run)+m.Unused.StartupMS-m.AgeAtAdoptionMS, m.ChargedMS)+maxGrantMS(m)):
 		return fmt.Errorf("lease: grant %d of run %s goes to %d ms after %d, one is of %d at most", m.Lease.GrantNumber, m.Run, m.GrantedMS, old.GrantedMS, maxGrantMS(m))
 	case !renews:
 		return fmt.Errorf("lease: %T granted run %s more", cmd, m.Run)
@@ -165,6 +165,9 @@ func livesPaid(before, after View, cmd Command) error {
 		}
 		lived := min(said.LivedMS-m.AgeAtAdoptionMS, (after.At().Sub(now.Times.Assigned) + clockError).Milliseconds())
 		lived -= min(max(said.Unused.BrokenMS, 0), max(lived, 0))
+		if startup := max(m.Unused.StartupMS, said.Unused.StartupMS); startup > 0 {
+			lived = min(max(lived, 0)+startup, (after.At().Sub(now.Times.Assigned) + clockError).Milliseconds())
+		}
 		isLimited := m.Rate > 0 && (before.Money(before.At()).HasBudget(now.Workspace, now.User) || hasArrayBudget(before, now.Array))
 		if free := !m.Lease.IsDeadline && !isLimited; free && now.UnpaidMS > 0 {
 			return fmt.Errorf("I5: run %s isn't charged for %d ms, though no budget applies", now.ID, now.UnpaidMS)
@@ -194,4 +197,27 @@ func leaseSlackOf(m *billing.Meter) int64 {
 		return 10_000
 	}
 	return 0
+}
+
+// heldTimeCounts checks I50.
+func heldTimeCounts(before, after View, cmd Command) error {
+	c, ok := cmd.(*ChargeRuns)
+	if !ok || unchanged(before, after, billing.Meters.Name) { // refused
+		return nil
+	}
+	for _, said := range c.Runs {
+		m, run := billing.Meters.Get(after.txn, said.Run), after.Run(said.Run)
+		if m == nil || m.AgeAtAdoptionMS > 0 || said.Unused.BrokenMS != 0 {
+			continue
+		}
+		hours := func(ms int64) int64 { return min(max(ms, 0), 3*3600_000) } // the test sends any number
+		if held := hours(said.LivedMS) + hours(said.Unused.StartupMS); m.ChargedMS < min(held, m.GrantedMS) {
+			return fmt.Errorf("I50: run %s has held its place for %d ms, and is charged for %d", m.Run, held, m.ChargedMS)
+		}
+		isLate := run.Spec.MaxDuration > 0 && m.Unused.StartupMS > (9*60+run.Spec.MaxDuration)*1000+said.PulledMiB*500
+		if isLate && said.LivedMS == 0 && !hasStarted(run) && run.Group == "" && goesOn(run) {
+			return fmt.Errorf("I50: run %s goes on after a start-up of %d ms", m.Run, m.Unused.StartupMS)
+		}
+	}
+	return nil
 }

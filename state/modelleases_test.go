@@ -106,6 +106,7 @@ func (m *modelRun) beatOf(t *rapid.T, node string) {
 	case 1:
 		stamp.BootID = "boot1"
 	case 2, 3, 4, 5:
+		said[0].Unused.StartupMS = one(t, []int64{0, 30_000, 1200_000, 7200_000, -1, math.MaxInt64}, "start-up")
 		m.do(t, &ChargeRuns{Runs: said}, m.caller(t, model.RoleSystem))
 	}
 	c := &RenewLeases{Node: node, Stamp: stamp}

@@ -28,6 +28,8 @@ func (w *world) buildMoney(l *line) Command {
 		return l.price()
 	case "renew":
 		return w.buildRenew(l)
+	case "charge": // RUN startup=RUN:5m pulled=MIB
+		return &ChargeRuns{Runs: []model.RunLifetime{{Run: l.word(0), Unused: unusedOf(l, l.word(0)), PulledMiB: l.number("pulled", 0)}}}
 	case "expire":
 		c := &ExpireLeases{Term: uint64(l.number("term", 0))}
 		for _, word := range l.words[1:] {
@@ -154,9 +156,9 @@ func (w *world) buildRenew(l *line) Command {
 	return c
 }
 
-// unusedOf parses broken=RUN:5m and unused=RUN:5m (idle GPUs).
+// unusedOf parses broken=RUN:5m, startup=RUN:5m and unused=RUN:5m (idle GPUs).
 func unusedOf(l *line, run string) (u model.UnusedTime) {
-	for what, to := range map[string]*int64{"broken": &u.BrokenMS, "unused": &u.IdleMS} {
+	for what, to := range map[string]*int64{"broken": &u.BrokenMS, "unused": &u.IdleMS, "startup": &u.StartupMS} {
 		l.args[what] = slices.DeleteFunc(l.args[what], func(word string) bool {
 			of, time, _ := strings.Cut(word, ":")
 			if of == run {

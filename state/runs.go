@@ -219,7 +219,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 		n.Results, n.ResultsExpireAt = model.ResultsKept, t.at.Add(time.Duration(n.Spec.RetentionHours)*time.Hour)
 	}
 	t.setPhase(&n, phase, reason, message)
-	t.noteOutcome(&n, time.Duration(lived)*time.Millisecond)
+	t.noteOutcome(&n, time.Duration(lived-n.Unused.StartupMS)*time.Millisecond)
 	t.instances.afterRunEnded(n.Instance)
 }
 

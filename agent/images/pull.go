@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 
 	"golang.org/x/sync/semaphore"
 
@@ -42,6 +43,13 @@ func (s *Store) setProgress(run string, p *oci.PullProgress) {
 		return
 	}
 	s.pulls[run] = *p
+}
+
+// RunPulls returns the progress of the pulls by run.
+func (s *Store) RunPulls() map[string]oci.PullProgress {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.pulls)
 }
 
 // OwnerOf returns the workspace and the owner of a run's instance as an image scope.

@@ -179,8 +179,8 @@ func (m *Meter) leaseEndMS(heartbeat model.BootTimestamp, lifetime int64) int64 
 }
 
 // grant renews a lease, or notes which budget denies the renewal. After a denial the run keeps its present end, unless
-// time on a broken GPU, which is free, has postponed the end of the paid time. But a run whose process hasn't started
-// gets all its reserved time again from the heartbeat on, since the time before the start isn't part of the lifetime.
+// time on a broken GPU, which is free, has postponed the end of the paid time. But a run in its free start-up
+// gets all its reserved time again from the heartbeat on, since that time isn't part of the lifetime.
 func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lifetime int64) {
 	l := &m.Lease
 	if plan.deniedBy != nil {
@@ -232,7 +232,11 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 		if m == nil || m.Node != heartbeat.Node {
 			continue
 		}
-		lifetime, _ := m.ClampTimes(r.LivedMS, r.Unused, b.at)
+		lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, b.at)
+		if unused.StartupMS > m.Unused.StartupMS {
+			m = new(*m)
+			m.setStartup(unused.StartupMS)
+		}
 		lifetime = max(lifetime, m.ChargedMS)
 		plan := b.planRenewal(m, lifetime)
 		confirms := !m.DeadlineConfirmed && m.confirmsDeadline(heartbeat.Stamp, &r)

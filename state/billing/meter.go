@@ -8,7 +8,7 @@ import (
 )
 
 // Meter counts the time and the money of an active run, from the log entry that places the run to the entry that ends
-// the run. All times are milliseconds of the run's lifetime, which begins with the run's process and doesn't contain
+// the run. All times are milliseconds of the run's lifetime, which begins after the free start-up and doesn't contain
 // the time in which a GPU of the run was broken: the time up to ChargedMS is paid, the time from there to GrantedMS is
 // reserved in the budgets. A grant extends GrantedMS. Only reserved time is ever charged, so only a grant raises the
 // sum of spent and reserved money.
@@ -25,7 +25,7 @@ type Meter struct {
 	Rate                 int64            `cbor:"10,keyasint,omitempty"`  // micro-USD an hour
 	FailoverMS           int64            `cbor:"11,keyasint,omitempty"`  // failover_after; with GraceMS, the longest grant
 	GraceMS              int64            `cbor:"620,keyasint,omitempty"` // longest stop grace that the run has had
-	MaxDurationMS        int64            `cbor:"12,keyasint,omitempty"`  // 0: unlimited
+	MaxDurationMS        int64            `cbor:"12,keyasint,omitempty"`  // with the charged start-up; 0: unlimited
 	Lease                model.Lease      `cbor:"13,keyasint"`
 	ChargedMS            int64            `cbor:"14,keyasint,omitempty"`
 	GrantedMS            int64            `cbor:"15,keyasint,omitempty"`
@@ -248,6 +248,9 @@ func (b *Books) Close(run *model.Run, lifetime int64) {
 func (b *Books) SetMaxDuration(run string, seconds int64) {
 	m := *Meters.Get(b.state, run)
 	m.MaxDurationMS, m.DenialCode, m.DenialMessage = seconds*1000, "", ""
+	if seconds > 0 {
+		m.MaxDurationMS += m.Unused.StartupMS
+	}
 	Meters.Put(b.out, &m)
 }
 

@@ -7,8 +7,8 @@ import (
 	"berth/model"
 )
 
-// ClampTimes checks the times that a node reports for a run, all in ms. It returns the lifetime, which is the age of
-// the process without the time in which a GPU was broken, and the unused time (GPUs idle or broken). The age is at most
+// ClampTimes checks the times that a node reports for a run, all in ms. It returns the lifetime, which is the charged
+// start-up plus the age of the process without the time in which a GPU was broken, and the unused time. The sum is at most
 // the time since the placement plus maxClockError: without this limit, one wrong number would reserve money for years.
 func (m *Meter) ClampTimes(ageMS int64, unused model.UnusedTime, at time.Time) (lifetime int64, clamped model.UnusedTime) {
 	longest := at.Sub(m.AssignedAt) + maxClockError
@@ -16,12 +16,24 @@ func (m *Meter) ClampTimes(ageMS int64, unused model.UnusedTime, at time.Time) (
 	clamped.BrokenMS = min(max(unused.BrokenMS, 0), max(age, 0))
 	lifetime = age - clamped.BrokenMS
 	clamped.IdleMS = min(max(unused.IdleMS, 0), max(lifetime, 0))
-	return lifetime, clamped
+	clamped.StartupMS = m.Unused.StartupMS // an agent forgets the time at its restart
+	if m.AgeAtAdoptionMS == 0 {
+		clamped.StartupMS = max(clamped.StartupMS, min(unused.StartupMS, longest.Milliseconds()))
+	}
+	return min(lifetime+clamped.StartupMS, longest.Milliseconds()), clamped
+}
+
+// setStartup raises the charged start-up of a run. The process still gets its whole max duration.
+func (m *Meter) setStartup(ms int64) {
+	added := max(0, ms-m.Unused.StartupMS)
+	if m.Unused.StartupMS += added; m.MaxDurationMS > 0 {
+		m.MaxDurationMS += added
+	}
 }
 
 // UnusedTime returns the unused time that the ledger has of a run.
 func (m *Meter) UnusedTime() model.UnusedTime {
-	return model.UnusedTime{BrokenMS: m.Unused.BrokenMS, IdleMS: m.ChargedIdleMS}
+	return model.UnusedTime{BrokenMS: m.Unused.BrokenMS, IdleMS: m.ChargedIdleMS, StartupMS: min(m.Unused.StartupMS, m.ChargedMS)}
 }
 
 // ExplainBrokenTime returns which GPU of the run was broken; empty: all GPUs have worked.
@@ -38,6 +50,7 @@ func (b *Books) chargeTimes(m *Meter, lifetime int64, unused model.UnusedTime) {
 		m.ReportedAtMS = b.at.UnixMilli()
 	}
 	m.Unused.IdleMS = max(m.Unused.IdleMS, unused.IdleMS)
+	m.setStartup(unused.StartupMS)
 	b.chargeLifetime(m, lifetime)
 	b.addBroken(m, unused.BrokenMS)
 }

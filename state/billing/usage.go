@@ -1,6 +1,7 @@
 package billing
 
 import (
+	"cmp"
 	"iter"
 	"time"
 
@@ -132,7 +133,7 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 		// offset is the time at which the lifetime begins, in ms since 1970. The recorded start of a run is the
 		// time of a report of the node, a little later than the real start. So the computed time of the entry
 		// can be outside of its day, and is moved into that day.
-		offset := run.Times.Running.UnixMilli() + charged
+		offset := cmp.Or(run.Times.Running, run.Times.Ended, run.Times.Assigned).UnixMilli() - run.Unused.StartupMS + charged
 		offset = max(e.Day.StartMS(), min(offset, (e.Day+1).StartMS()-e.MS)) - charged
 		for left := e.Amount; charged < e.ChargedThrough; {
 			hour := (offset + charged) / msPerHour

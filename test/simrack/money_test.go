@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/runtime/runtimetest"
 	"berth/test/tier"
 )
 
@@ -35,5 +36,33 @@ func TestLostRunIsCharged(t *testing.T) {
 		time.Sleep(80 * time.Second)
 		wantCharged(worker, 3*time.Second, func() { server.Await("", "node", "fence", worker.Name, "--yes") })
 		wantCharged(server, 65*time.Second, server.Start)
+	})
+}
+
+// The registry of a member never finishes the image for one host. Her gang pays for all GPUs, and then gives them back.
+func TestStalledPullIsChargedAndEnds(t *testing.T) {
+	tier.Gate(t)
+	const image = "registry.example.org/mallory/slow:1"
+	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
+		server := r.Hosts[0]
+		for _, h := range r.Hosts {
+			h.Containers.Offer(runtimetest.Remote{Reference: image})
+		}
+		defer server.Containers.Block("Unpack")()
+		server.Berth("price", "set", "gpu", "a100", "2")
+		server.Berth("workspace", "set", "default", "--daily-budget", "100")
+		mallory := server.AddMember("mallory")
+		submit(mallory, "hog", "--image", image, "--members", "2", "--gpus", "2", "--max-duration", "30s", "--", "sleep", "1")
+		time.Sleep(11 * time.Minute)
+		submit(server.User, "next", "--members", "2", "--gpus", "2", "--", "sleep", "infinity")
+		server.AwaitRunning("next-0", 1)
+		mallory.Await("too long for a max duration of 30 s", "job", "get", "hog")
+		for _, name := range []string{"hog-0", "hog-1"} {
+			run, err := mallory.LatestRun(t.Context(), name)
+			r.Must(err)
+			if run.Attempt != 1 || run.Cost < model.Cost(run.Rate, 9*60_000) {
+				t.Errorf("run %d of %s is charged for %d ms", run.Attempt, name, run.ChargedMS)
+			}
+		}
 	})
 }

@@ -233,6 +233,10 @@ func unusedSections(r *model.Run) (sections []output.Section) {
 	if r.Unused.BrokenMS > 0 {
 		sections = append(sections, output.Section{Label: "Not charged", Text: quantity.FormatMillis(r.Unused.BrokenMS) + ": " + r.BrokenReason})
 	}
+	if r.Unused.StartupMS > 0 {
+		text := quantity.FormatMillis(r.Unused.StartupMS) + " before the start of the process are charged"
+		sections = append(sections, output.Section{Label: "Slow start", Text: text})
+	}
 	if r.Unused.IdleMS > 0 {
 		text := quantity.FormatMillis(r.Unused.IdleMS)
 		if r.Rate > 0 {

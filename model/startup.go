@@ -1,0 +1,24 @@
+package model
+
+import "time"
+
+// The start-up of a run is the time between its placement and the start of its process: the run holds its GPUs while it
+// pulls the image, unpacks the upload or waits for its gang. A user can stretch all of these.
+const (
+	// FreeStartupTime is the part of a start-up that isn't charged.
+	FreeStartupTime = time.Minute
+	// ExpectedStartupTime is the start-up with which the scheduler plans. The pull of a large image takes minutes.
+	ExpectedStartupTime = 10 * time.Minute
+	// startupTimePerMiB lets an image of any size arrive through a link of 2 MiB/s.
+	startupTimePerMiB = 500 * time.Millisecond
+	maxPulledMiB      = 1 << 20
+)
+
+// ReasonStartTooSlow is the stop reason of a run whose start-up has exceeded StartupLimit.
+const ReasonStartTooSlow = "start_too_slow"
+
+// StartupLimit returns the longest start-up of a run that has a max duration.
+func (s *RunSpec) StartupLimit(pulledMiB int64) time.Duration {
+	pull := time.Duration(min(max(pulledMiB, 0), maxPulledMiB)) * startupTimePerMiB
+	return ExpectedStartupTime + time.Duration(s.MaxDuration)*time.Second + pull
+}
