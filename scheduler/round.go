@@ -38,9 +38,9 @@ type round struct {
 	limitRooms     limitRooms
 
 	// Caches of refusals. A refused request stays refused during a round, since hosts only fill up.
-	unplaceable    map[Request]refusal  // by refusalKey: requests that fit on no host
-	deniedRequests map[Request]*Reason  // requests, with workspace and user, that fit but exceed a limit
-	limitReasons   map[limitKey]*Reason // for runs that exceed a limit together with placed; nil: no limit
+	unplaceable    map[Request]refusal   // by refusalKey: requests that fit on no host
+	deniedRequests map[denialKey]*Reason // requests, with workspace and user, that fit but exceed a limit
+	limitReasons   map[limitKey]*Reason  // for runs that exceed a limit together with placed; nil: no limit
 	gangFailures   map[gangShape]gangFailure
 
 	blockedRequests map[blockedKey]bool // requests for which the runs in the way are known
@@ -50,6 +50,13 @@ type round struct {
 type refusal struct {
 	reason *Reason
 	waited time.Duration
+}
+
+// denialKey has the properties of a run that decide whether admission denies the run at a place.
+type denialKey struct {
+	Request
+	kind  model.RunKind
+	array string
 }
 
 // limitKey has the properties of a run that decide whether the run exceeds a limit on concurrent runs or GPUs.
@@ -63,7 +70,7 @@ func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer
 		allocationsOn: func(h *host) []allocation { return allocationsOn(view, h, now) },
 		started:       map[string][]Decision{}, ownPlaces: map[string][]*reservedPlace{}, blockedRequests: map[blockedKey]bool{},
 		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
-		deniedRequests: map[Request]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
+		deniedRequests: map[denialKey]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
 	r.limitRooms = limitRooms{round: r, shortages: map[shortageKey]*state.GPUShortage{}}
 	r.openCalendar()
 	return r
@@ -93,7 +100,10 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	if reason := r.checkLimits(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
-	key := request.withoutOwner()
+	key := denialKey{Request: request.withoutOwner()}
+	if run := r.view.Run(request.Run); run != nil {
+		key.kind, key.array = run.Kind, run.Array
+	}
 	key.Workspace, key.User = request.Workspace, request.User
 	if reason := r.deniedRequests[key]; reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
@@ -103,8 +113,6 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	case decision.Node != "", decision.HasReservation:
 		r.countPlaced(request.Workspace, request.User, &request.Resources, 1)
 		r.useGuarantee(request, &decision)
-	case model.Code(decision.Reason.Code) == model.CodeArrayBudget, model.Code(decision.Reason.Code) == model.CodeMissingPrice:
-		// The budget of an array can cause these refusals, and the other runs of the user don't have that budget.
 	case model.Code(decision.Reason.Code).IsAdmission():
 		r.deniedRequests[key] = decision.Reason
 	}

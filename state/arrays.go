@@ -147,6 +147,9 @@ func (u *arrayUpdate) removeEndedMembers() {
 		if !run.Phase.IsTerminal() {
 			continue
 		}
+		if run.Phase == model.PhaseSucceeded || run.Reason == model.ReasonMaxDuration {
+			u.MemberMS = max(u.MemberMS, run.ChargedMS)
+		}
 		position, _ := u.layout.Position(m.ID)
 		switch {
 		case run.Phase == model.PhaseSucceeded:

@@ -145,7 +145,7 @@ func TestArrayEndsWithoutItsSecret(t *testing.T) {
 
 // A minute of a GPU costs 0.06 USD.
 func TestArrayBudget(t *testing.T) {
-	w := newArrayWorld(t, "\nprice gpu:A100=3.60", "array=0-3 budget=1.25")
+	w := newArrayWorld(t, "\nprice gpu:A100=3.60", "array=0-3 most=600 budget=1.25")
 	w.start(0, 0) // each member reserves 10 minutes
 	w.start(1, 1)
 	w.want("place <2>@n1/GPU-2", "the budget of array s can't pay for this run")
@@ -171,12 +171,14 @@ func TestArrayBudget(t *testing.T) {
 
 // The members share the budget, so the reserved money leaves no GPU idle. A minute of a GPU costs 0.06 USD.
 func TestArrayBudgetIsShared(t *testing.T) {
-	for array, minutes := range map[string]int64{"array=0-3 budget=4.80": 20, "array=0-99%4 budget=7.20": 30, "array=0-99 budget=4.80": 10, "array=0-3 budget=99": 60} {
+	for array, minutes := range map[string]int64{"array=0-4 budget=4.80": 20, "array=0-99%4 budget=7.20": 30, "array=0-99 budget=4.80": 10, "array=0-4 budget=99": 60} {
 		w := newArrayWorld(t, "\nprice gpu:A100=3.60", array)
-		for number := range 4 {
-			w.start(number, number)
+		w.start(0, 0)
+		w.end(0, "succeeded exit=0 lived=1ms") // members are short
+		for number := 1; number <= 4; number++ {
+			w.start(number, number-1)
 			v := w.store.View()
-			if got := billing.Meters.Get(v, v.Instance(model.MemberRef("s", number)).Run).GrantedMS; got/60_000 != minutes {
+			if got := billing.Meters.Get(v, v.Instance(model.MemberRef("s", number)).Run).GrantedMS; (got+1)/60_000 != minutes {
 				t.Errorf("%s: member %d has reserved %d ms, want %d minutes", array, number, got, minutes)
 			}
 		}
@@ -189,7 +191,7 @@ func TestArrayMemberWaitsForWholeShare(t *testing.T) {
 	w.start(0, 0)
 	w.want("place <1>@n1/GPU-1", "the run needs at least $0.60")
 	w.want("clock 10m")
-	w.end(0, "succeeded exit=0 lived=9m")
+	w.end(0, "succeeded exit=0 lived=5m")
 	w.start(1, 1)
 }
 

@@ -30,7 +30,7 @@ var invariantsAll = func() []invariant {
 		{plansHold, nil}, {admissionHolds, nil}, {monthsHold, nil}, {killSwitchStops, nil}, {timesKept, nil}, {waitsBounded, nil}, {preemptionsHold, []string{r}}, {evictionsHold, []string{r}}, {gpuFailuresFree, []string{r}}, {suspensionsHold, []string{d, n}}, {slicesKept, []string{d}}, {externalsHold, nil},
 		{membersKept, nil}, {ownersStay, []string{members.Name}}, {projectsHold, []string{projects.Name, i, r}}, {sshKeysHold, []string{authorizedKeys.Name, workspaces.Name}}, {secretsHold, []string{secrets.Name, i, workspaces.Name}}, {ordersHold, nil}, {placesOpen, nil}, {placesAllowed, nil}, {labelsStay, []string{nodesName}}, {tokensSpent, nil}, {keysKeep, []string{keys.Name}}, {auditGrows, []string{audits.Name}}, {readersDecided, []string{events.Name}},
 		{drainsHold, []string{d, r}}, {faultPoliciesInherited, []string{r, w}},
-		{heldTimeCounts, nil},
+		{heldTimeCounts, nil}, {jobsFunded, []string{billing.Meters.Name}},
 		{volumesReplacedOpenly, []string{v}}, {arraysHold, []string{i, r, v}}, {arrayBudgetsHold, []string{i, billing.Meters.Name, billing.ArrayAccounts.Name}},
 		{reservationsHold, []string{reservations.Name, r, w, members.Name}}, {calendarSwept, nil},
 		{guaranteesHold, []string{r, w}}, {guaranteesCovered, []string{w}}, {reclaimsHold, []string{r}},

@@ -55,6 +55,7 @@ func (m *modelRun) makeArray(t *rapid.T) {
 		JobArray:  &model.ArraySpec{Indexes: one(t, []string{"0", "0-1", "1-5:2%1", "0-3%2", "0-9", "3-1"}, "indexes")},
 		Budget:    drawArrayBudget(t),
 	}
+	c.Spec.MaxDuration = one(t, []int64{0, 1800, 100_000}, "max duration")
 	m.do(t, c, m.caller(t, model.RoleClusterAdmin))
 }
 

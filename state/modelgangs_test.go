@@ -57,6 +57,7 @@ func (m *modelRun) makeGang(t *rapid.T) {
 	if rapid.Bool().Draw(t, "volume") {
 		c.Job.Spec.VolumePath, c.Job.Spec.Upload, c.Job.FailoverAfter = "/home", sampleUpload, one(t, []int{0, model.GangFailoverAfter}, "failover")
 	}
+	c.Job.Spec.MaxDuration = one(t, []int64{0, 0, 5400}, "max duration")
 	c.HasLauncher = rapid.Bool().Draw(t, "launcher")
 	for range within(t, 1, 3, "members") {
 		c.Members = append(c.Members, GangMember{ID: m.newID(t, "i", m.instanceIDs()), Run: m.newID(t, "r", m.runIDs())})

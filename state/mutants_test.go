@@ -29,6 +29,7 @@ var plantedBugs = []struct{ name, invariants string }{
 	{"member_takes_all", "I24"},      // external runs of a member get all that a budget has left
 	{"charge_broken", "I5"},          // time on a broken GPU is charged
 	{"free_startup", "I50|I5"},       // the time before the start of the process isn't charged
+	{"overcommit", "I49"},            // a job starts although a budget can't pay for its whole length
 	{"idempotency", "I7"},            // snapshots lack the outcomes of requests
 	{"ignore_reservation", "I25"},    // runs are placed on the GPUs of any reservation
 	{"evict_all", "I20"},             // the number of GPUs with evicted runs has no limit
@@ -69,6 +70,7 @@ var plantedEdits = []struct{ file, old, new string }{
 		`if planted == "renew_past" && m.GrantedMS > 0 { affordable, deniedBy = end, nil }; r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy`},
 	{"billing/steps.go", "; left <= 0 || estimate > left {", `; (left <= 0 || estimate > left) && planted != "step_past" {`},
 	{"billing/claim.go", "	switch l.level {\n	case UserLevel:", `if planted == "member_takes_all" { return false }; switch l.level { case UserLevel:`},
+	{"billing/funding.go", "case l.canCommit(b, job):", `case l.canCommit(b, job) || planted == "overcommit":`},
 	{"billing/unused.go", "if m.AgeAtAdoptionMS == 0 {", `if m.AgeAtAdoptionMS == 0 && planted != "free_startup" {`},
 	{"billing/unused.go", "lifetime = age - clamped.BrokenMS", `lifetime = age; if planted != "charge_broken" { lifetime -= clamped.BrokenMS }`},
 }

@@ -79,6 +79,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	reservations,
 	targets, notificationQueue,
 	cards,
+	billing.CommittedSums,
 })
 
 // derivedTables are computed from savedTables after a restore.

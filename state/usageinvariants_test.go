@@ -212,6 +212,11 @@ func shownHolds(v View, w *model.Workspace) error {
 				want.Spent, want.Reserved = a.GenerationSpent, a.GenerationReserved
 			}
 		}
+		for s := range billing.CommittedSums.Scan(v.txn, "id", b.Budget) {
+			if of := s.Of; b.Limit != nil && (of.Workspace == "" || of.Workspace == w.ID) && of.Holder == b.User && of.FirstDay == b.Day {
+				want.Reserved += s.Amount
+			}
+		}
 		if b.Spent != want.Spent || b.Reserved != want.Reserved || b.Limit != nil && *b.Left != max(0, *b.Limit-b.Spent-b.Reserved) {
 			return fmt.Errorf("usage of %s shows %+v, the books have %+v", w.ID, b, want)
 		}

@@ -42,10 +42,11 @@ type Books struct {
 	forecasts map[budget]*Shortfall
 	months    map[totalsKey][]*DailyTotals // cache of sumTotals, by the first day of a month
 	// Rows that Flush writes:
-	totals   map[totalsKey]*DailyTotals
-	accounts map[string]*Account
-	usage    map[string]*Usage
-	arrays   map[string]*ArrayAccount
+	totals    map[totalsKey]*DailyTotals
+	accounts  map[string]*Account
+	usage     map[string]*Usage
+	arrays    map[string]*ArrayAccount
+	committed map[SumKey]*CommittedSum
 }
 
 // Read opens the books of a state for reading.
@@ -58,7 +59,8 @@ func Read(state State, at time.Time) *Books {
 // Open opens the books for the log entry with an index and a time.
 func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books {
 	return &Books{state: state, out: out, at: at, index: index, scopes: map[[2]string]*budgetScope{}, months: map[totalsKey][]*DailyTotals{},
-		totals: map[totalsKey]*DailyTotals{}, accounts: map[string]*Account{}, usage: map[string]*Usage{}, arrays: map[string]*ArrayAccount{}}
+		totals: map[totalsKey]*DailyTotals{}, accounts: map[string]*Account{}, usage: map[string]*Usage{}, arrays: map[string]*ArrayAccount{},
+		committed: map[SumKey]*CommittedSum{}}
 }
 
 // LimitsChanged must be called when the entry has written a workspace or the cluster.
@@ -208,6 +210,7 @@ func (b *Books) Flush() {
 		UsageSums.Put(b.out, b.usage[k])
 	}
 	b.flushArrayAccounts()
+	b.flushCommittedSums()
 }
 
 // totalsOfRun returns the totals of a day that the money of a run is part of: those of the

@@ -166,13 +166,17 @@ func (l *budget) used(b *Books, day model.Day) (spent, reserved int64) {
 // affordableUntil returns the end of the part of a span that the budget pays, in ms of the
 // run's lifetime.
 func (l *budget) affordableUntil(b *Books, s span) int64 {
-	periodFrom := s.from // where the part of the span begins that the same period pays
+	periodFrom := s.from     // where the part of the span begins that the same period pays
+	firstDay := model.Day(0) // of that period
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
-		if first, _ := l.period.around(day); first == day {
-			periodFrom = from
+		if first, _ := l.period.around(day); first > firstDay {
+			periodFrom, firstDay = from, first
 		}
 		left := l.left(b, day) - (model.Cost(s.rate, from) - model.Cost(s.rate, periodFrom))
+		if from < s.committedMS { // all commitments have fitted together, so the run needn't find its own part
+			left, end = left+l.openSum(b, day).Amount, min(end, s.committedMS)
+		}
 		if left < 0 {
 			return from
 		}
@@ -202,8 +206,8 @@ func (b *Books) affordableUntil(budgets []budget, s span, minEnd int64) (end int
 }
 
 // CheckBudgets is the part of admission that is about money. CheckBudgets returns why a run of a user can't start: a
-// budget is exhausted, a budget doesn't pay for minGrantMS (the shortest lease), or a GPU has no price although a
-// budget applies.
+// budget is exhausted, a budget doesn't pay for minGrantMS (the shortest lease) or for the whole job, or a GPU has no
+// price although a budget applies.
 func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) *model.Error {
 	scope, budgets := b.budgetScope(workspace, user), b.budgetsOf(workspace, user, q.Array)
 	rate := q.Rate + q.OtherMembersRate
@@ -215,7 +219,8 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 		}
 	}
 	if len(budgets) == 0 || q.UnpricedType == "" {
-		return nil
+		_, denial := b.planCommitment(q.Run, rate)
+		return denial
 	}
 	remedy := "ask a cluster admin to set a price: berth price set gpu " + model.ShellWord(q.UnpricedType) + " USD-PER-HOUR"
 	if array := budgets[0].array; array != nil { // no other budget applies
@@ -246,6 +251,7 @@ func (l *budget) stepDenial(b *Books, w *model.Workspace, estimate int64) *model
 func (l *budget) denialOf(b *Books, w *model.Workspace, what, needs string) *model.Error {
 	day := model.DayOf(b.at)
 	spent, reserved := l.used(b, day)
+	reserved += l.openSum(b, day).Amount
 	return model.Errorf(l.code, "%s can't pay for this %s: of %s, %s are spent and %s are reserved for active runs%s%s; %s", l.title(w), what,
 		words.ExactMoney(l.limit), words.Money(spent), words.Money(reserved), needs, l.explainHalf(b, day), l.remedy(w, day))
 }

@@ -17,10 +17,10 @@ type Claim struct {
 // SetClaim applies the limits of a claim to all later budget checks of this log entry.
 func (b *Books) SetClaim(c Claim) { b.claim = c }
 
-// left returns how much more money the budget can reserve on a day, in micro-USD.
+// left returns how much more money the budget can reserve on a day beside its commitments, in micro-USD.
 func (l *budget) left(b *Books, day model.Day) int64 {
 	spent, reserved := l.used(b, day)
-	left := l.limit - spent - reserved
+	left := l.limit - spent - reserved - l.openSum(b, day).Amount
 	if l.isHalved(b) {
 		return (left - l.claimed(b, day)) / 2
 	}

@@ -52,6 +52,9 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 		return nil
 	}
 	all := b.shortfalls(m.Workspace, m.User, m.Array, m.demandAt(b.at).LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
+		if m.MaxDurationMS > 0 && m.Commitment.EndMS >= m.MaxDurationMS-m.Unused.StartupMS && l.keepsCommitments(b) {
+			return nil
+		}
 		s, isKnown := b.forecasts[*l]
 		if !isKnown {
 			s = l.forecast(b, w, nil)
@@ -65,6 +68,12 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 		}
 	}
 	return all
+}
+
+// keepsCommitments is false if a budget was lowered below its commitments of today or tomorrow.
+func (l *budget) keepsCommitments(b *Books) bool {
+	today := model.DayOf(b.at)
+	return l.left(b, today) >= 0 && l.left(b, today+1) >= 0
 }
 
 // ShortfallsWith returns the budgets that would end a new run of a user, the earliest first.
@@ -94,7 +103,8 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	_, afterNext := l.period.around(next)
 	reset, nextReset := next.Start().Sub(b.at).Milliseconds(), afterNext.Start().Sub(b.at).Milliseconds()
 	spent, reserved := l.used(b, day)
-	used := spent + reserved // the loop subtracts the money that is reserved for the future
+	open, forOpen := slices.Clone(demands), l.left(b, day) // the runs without a commitment, and their money
+	used := spent + reserved                               // the loop subtracts the money that is reserved for the future
 	for m := range b.activeMeters(l.workspace) {
 		if m.Rate == 0 || l.user != "" && l.user != m.User || l.array != nil && l.array.ID != m.Array {
 			continue
@@ -105,9 +115,14 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 		}
 		used -= model.Cost(m.Rate, paid)
 		demands = append(demands, m.demandAt(b.at))
+		if m.Commitment.EndMS == 0 {
+			open, forOpen = append(open, m.demandAt(b.at)), forOpen+model.Cost(m.Rate, paid)
+		}
 	}
-	slices.SortFunc(demands, func(x, y Demand) int { return cmp.Compare(x.LeftMS, y.LeftMS) })
 	end := usedUpAfter(demands, 0, l.limit-used)
+	if l.openSum(b, day).Amount > 0 {
+		end = min(end, usedUpAfter(open, 0, forOpen))
+	}
 	s := &Shortfall{Kind: l.kind, Flag: l.flag, Level: l.level, Code: l.code, Title: l.title(w), Array: l.array, Limit: l.limit, Needed: used + costBetween(demands, 0, end+msPerDay)}
 	if l.period != forever {
 		s.Needed = max(used+costBetween(demands, 0, reset), costBetween(demands, reset, nextReset))
@@ -122,9 +137,10 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	return s
 }
 
-// usedUpAfter returns when demands, sorted by their ends, have used an amount of money that pays from a time on. Both
+// usedUpAfter returns when demands have used an amount of money that pays from a time on. Both
 // times are in ms from now. The result is maxForecastMS if the money is enough.
 func usedUpAfter(demands []Demand, from, money int64) int64 {
+	slices.SortFunc(demands, func(x, y Demand) int { return cmp.Compare(x.LeftMS, y.LeftMS) })
 	var rate int64
 	for _, d := range demands {
 		rate += d.Rate

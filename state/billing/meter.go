@@ -46,6 +46,7 @@ type Meter struct {
 	ChargedIdleMS int64            `cbor:"28,keyasint,omitempty"`
 	BrokenReason  string           `cbor:"29,keyasint,omitempty"` // which GPU was broken last
 	Array         string           `cbor:"180,keyasint,omitempty"`
+	Commitment    Commitment       `cbor:"630,keyasint,omitzero"`
 	// ReportedAtMS is the time of the log entry with the latest news about the lifetime, in ms since 1970; 0: there was none.
 	ReportedAtMS int64 `cbor:"270,keyasint,omitempty"`
 	// AssignedAt is when the run was placed. Snapshots have the time in the run only: see
@@ -139,13 +140,14 @@ type span struct {
 	rate        int64
 	from, to    int64 // ms of the lifetime
 	startedAtMS int64 // when the lifetime began, in ms since 1970
+	committedMS int64 // Commitment.EndMS of the run
 }
 
 // spanUntil returns the time from the end of the present grant to a new end. A span never
 // begins on an earlier day than the latest charge or reservation, so that a corrected clock
 // can't reopen a day.
 func (m *Meter) spanUntil(to, lifetime int64, at time.Time) span {
-	s := span{rate: m.Rate, from: m.GrantedMS, to: to, startedAtMS: at.UnixMilli() - lifetime}
+	s := span{rate: m.Rate, from: m.GrantedMS, to: to, startedAtMS: at.UnixMilli() - lifetime, committedMS: m.Commitment.EndMS}
 	latestDay := m.OpenEntry.Day
 	if n := len(m.Reservations); n > 0 {
 		latestDay = m.Reservations[n-1].Day
@@ -178,6 +180,7 @@ func (b *Books) reserve(m *Meter, s span) {
 		from = end
 	}
 	m.Reservations, m.GrantedMS = all, max(m.GrantedMS, s.to)
+	b.updateCommitment(m, s.startedAtMS)
 }
 
 // release returns the reserved but uncharged money to the budgets.
@@ -234,6 +237,7 @@ func (b *Books) Close(run *model.Run, lifetime int64) {
 	b.chargeLifetime(&m, lifetime)
 	run.UnpaidMS = max(0, lifetime-m.GrantedMS)
 	b.release(&m)
+	b.countCommitment(&m, -1)
 	for _, s := range m.Steps {
 		b.addMoney(&m, s.Day, s.Generation, -s.Reserved, 0)
 	}
@@ -251,6 +255,7 @@ func (b *Books) SetMaxDuration(run string, seconds int64) {
 	if seconds > 0 {
 		m.MaxDurationMS += m.Unused.StartupMS
 	}
+	b.updateCommitment(&m, m.Commitment.StartedAtMS)
 	Meters.Put(b.out, &m)
 }
 

@@ -26,7 +26,7 @@ func TestLostRunIsCharged(t *testing.T) {
 			worked := time.Since(runs[h].Times.Running)
 			r.PowerOff(h)
 			end()
-			server.Await(`"phase": "lost"`, "run", "get", runs[h].ID, "-o", "json")
+			server.Await(`"phase": "lost"`, "job", "get", runs[h].Instance, "-o", "json")
 			run, err := server.Client().Runs.Get(t.Context(), runs[h].ID)
 			r.Must(err)
 			if run.ChargedMS < (worked-unpaid).Milliseconds() || run.ChargedMS > (worked+time.Second).Milliseconds() {
@@ -64,5 +64,21 @@ func TestStalledPullIsChargedAndEnds(t *testing.T) {
 				t.Errorf("run %d of %s is charged for %d ms", run.Attempt, name, run.ChargedMS)
 			}
 		}
+	})
+}
+
+// With the prices and budgets of the README, a day pays for three members of two hours. Other work gets the rest.
+func TestSweepStartsWhatCanFinish(t *testing.T) {
+	Run(t, Config{Servers: 1, GPUs: 8}, func(t *testing.T, r *Rack) {
+		server := r.Hosts[0]
+		server.Berth("price", "set", "gpu", "a100", "2.50")
+		server.Berth("price", "set", "cpu", "0.01")
+		server.Berth("workspace", "set", "default", "--daily-budget", "100", "--user-daily-budget", "20", "--spending-limit", "1000")
+		anna := server.AddMember("anna")
+		submit(anna, "sweep", "--array", "0-7", "--gpus", "1", "--max-duration", "2h", "--", "sleep", "30")
+		submit(anna, "short", "--gpus", "1", "--max-duration", "1h", "--wait", "--", "sleep", "5")
+		anna.Await("3 running, 5 waiting", "job", "get", "sweep")
+		anna.Await(`can't pay for this job to its end: .* needs \$5.02 for 2 h`, "job", "get", "sweep_3")
+		anna.Berth("job", "wait", "sweep") // members that end early give their money back
 	})
 }

@@ -1,0 +1,115 @@
+package billing
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// Commitment is the time that the budgets keep for a job beyond its lease, so that the job can finish. Other runs can't
+// reserve the money for this time. funding.go decides about commitments.
+type Commitment struct {
+	EndMS int64 `cbor:"1,keyasint,omitempty"` // lifetime until which money is kept; 0: the run is open-ended
+	// IsUnfunded marks a job that is open-ended because a budget could never pay for its whole length.
+	IsUnfunded bool `cbor:"2,keyasint,omitempty"`
+	// CommittedSums have the time from FromMS on, for a lifetime that began at StartedAtMS; 0: the sums lack the run.
+	FromMS      int64 `cbor:"3,keyasint,omitempty"`
+	StartedAtMS int64 `cbor:"4,keyasint,omitempty"`
+}
+
+// CommittedSum is the sum of the commitments in one period of one budget. The row of day 0 also describes the active runs.
+type CommittedSum struct {
+	Of       SumKey `cbor:"1,keyasint"`
+	Amount   int64  `cbor:"2,keyasint,omitempty"` // micro-USD
+	OpenRate int64  `cbor:"3,keyasint,omitempty"` // of the open-ended runs, in micro-USD an hour
+	Funded   int64  `cbor:"4,keyasint,omitempty"` // number of runs
+	Unfunded int64  `cbor:"5,keyasint,omitempty"`
+}
+
+// SumKey names one period of one budget.
+type SumKey struct {
+	Kind      string    `cbor:"1,keyasint"`
+	Workspace string    `cbor:"2,keyasint,omitempty"`
+	Holder    string    `cbor:"3,keyasint,omitempty"` // a user or an array
+	FirstDay  model.Day `cbor:"4,keyasint,omitempty"`
+}
+
+func (k SumKey) compare(o SumKey) int {
+	return cmp.Or(cmp.Compare(k.Kind, o.Kind), cmp.Compare(k.Workspace, o.Workspace), cmp.Compare(k.Holder, o.Holder),
+		cmp.Compare(k.FirstDay, o.FirstDay))
+}
+
+// CommittedSums has the sums that aren't zero.
+var CommittedSums = memdb.NewTable("commitments", func(s *CommittedSum) []byte {
+	return memdb.Key(s.Of.Kind, s.Of.Workspace, s.Of.Holder, DayKey(s.Of.FirstDay))
+})
+
+// openSum returns the sum of the period that contains a day.
+func (l *budget) openSum(b *Books, day model.Day) *CommittedSum {
+	k := SumKey{Kind: l.kind, Workspace: l.workspace, Holder: l.user}
+	if k.FirstDay, _ = l.period.around(day); l.array != nil {
+		k.Holder = l.array.ID
+	}
+	return openRow(b, b.committed, k, CommittedSums, CommittedSum{Of: k})
+}
+
+func (b *Books) flushCommittedSums() {
+	for _, k := range slices.SortedFunc(maps.Keys(b.committed), SumKey.compare) {
+		s, empty := b.committed[k], &CommittedSum{Of: k}
+		switch old := cmp.Or(CommittedSums.Get(b.state, "id", CommittedSums.Indexes[0].Key(s)), empty); *s {
+		case *old:
+		case *empty:
+			CommittedSums.Delete(b.out, s)
+		default:
+			CommittedSums.Put(b.out, s)
+		}
+	}
+}
+
+// countCommitment adds a run to the sums (sign 1), or removes the run (sign -1). Budgets that aren't set have sums too,
+// because they may be set later.
+func (b *Books) countCommitment(m *Meter, sign int64) {
+	if m.Commitment.StartedAtMS == 0 {
+		return
+	}
+	for _, k := range budgetKinds {
+		l, _ := k.budgetOf(b.state, b.budgetScope(m.Workspace, m.User).workspace, m.User)
+		l.countCommitment(b, m, sign)
+	}
+	if m.Array != "" {
+		l := budget{budgetKind: arrayKind, workspace: m.Workspace, array: &model.Instance{ID: m.Array}}
+		l.countCommitment(b, m, sign)
+	}
+}
+
+func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
+	c, active := m.Commitment, l.openSum(b, 0)
+	if c.EndMS > 0 {
+		active.Funded += sign
+	} else {
+		active.OpenRate += sign * m.Rate
+	}
+	if c.IsUnfunded {
+		active.Unfunded += sign
+	}
+	s := span{to: c.EndMS, startedAtMS: c.StartedAtMS}
+	for from := c.FromMS; from < s.to; {
+		day, end := s.segment(from)
+		l.openSum(b, day).Amount += sign * m.Cost(from, end)
+		from = end
+	}
+}
+
+// updateCommitment limits the commitment of a run to the time between its grant and its max duration.
+func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
+	c := &m.Commitment
+	if c.EndMS == 0 && (c.StartedAtMS != 0 || !b.isLimited(m)) {
+		return
+	}
+	b.countCommitment(m, -1)
+	c.FromMS, c.EndMS, c.StartedAtMS = m.GrantedMS, min(c.EndMS, cmp.Or(m.MaxDurationMS, c.EndMS)), startedAtMS
+	b.countCommitment(m, 1)
+}
