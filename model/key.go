@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"iter"
@@ -37,9 +38,12 @@ type Key struct {
 	Service     bool      `json:"service,omitempty" cbor:"16,keyasint,omitempty" doc:"the key belongs to a program: its user is a member of the workspace for as long as the key is valid"`
 	Bounds
 
-	ReadContents bool `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"the read-only key also reads contents: logs, files, results, commands, variables and snapshots"`
-	MaxRole      Role `json:"max_role,omitempty" cbor:"19,keyasint,omitempty" enum:"admin" doc:"admin: an admin of the workspace has issued the key for another user, so the key never has the rights of an owner"`
+	ReadContents bool   `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"the read-only key also reads contents: logs, files, results, commands, variables and snapshots"`
+	RotatedBy    string `json:"rotated_by,omitempty" cbor:"20,keyasint,omitempty" doc:"latest other user who has rotated the key"`
 }
+
+// Issuer returns who may know the secret besides the user of the key.
+func (k *Key) Issuer() string { return cmp.Or(k.RotatedBy, k.CreatedBy) }
 
 // Status returns "valid", "expired" or "revoked".
 func (k *Key) Status(now time.Time) string {
@@ -75,7 +79,7 @@ func (k *Key) Family(all iter.Seq[*Key]) []*Key {
 type CreateKeyRequest struct {
 	Kind       KeyKind `json:"kind,omitempty" enum:"admin,workspace,user,metrics,drain" default:"workspace"`
 	Name       string  `json:"name,omitempty" doc:"purpose of the key"`
-	User       string  `json:"user,omitempty" doc:"user as whom the key acts; default: the caller"`
+	User       string  `json:"user,omitempty" doc:"user as whom the key acts; default: the caller. Only cluster admins name others"`
 	Workspace  string  `json:"workspace,omitempty" doc:"id or slug of the workspace of a workspace key; default: the caller's, or the default workspace"`
 	TTLSeconds int64   `json:"ttl_seconds,omitempty" minimum:"0" doc:"time until the key expires; 0: never. The key expires with the caller's credential at the latest"`
 

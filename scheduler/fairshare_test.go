@@ -298,6 +298,7 @@ func TestInventedMembersShareTheirTurns(t *testing.T) {
 	s := newTeam(t, 8, "ben")
 	s.addWorkspace("other", "eve")
 	for _, name := range []string{"x", "y", "z"} {
+		s.admin(&state.CreateKey{ID: name, Kind: model.KeyUser, User: name, Hash: "h"})
 		s.must(model.RoleMember, "eve", &state.SetMember{Workspace: "other", User: name, Role: model.RoleMember, New: true})
 	}
 	s.work("other/x", 1, time.Hour, 0)
@@ -318,6 +319,7 @@ func TestOwnWorkspacesCountForTheirCreator(t *testing.T) {
 	s.admin(&state.UpdateCluster{Creation: new(model.CreationByAnyone)})
 	for _, name := range []string{"x", "y"} {
 		s.must(model.RoleMember, "eve", &state.CreateWorkspace{ID: name, Slug: name})
+		s.admin(&state.CreateKey{ID: name, Kind: model.KeyUser, User: name, Hash: "h"})
 		s.must(model.RoleMember, "eve", &state.SetMember{Workspace: name, User: name, Role: model.RoleMember, New: true})
 	}
 	s.work("x/x", 1, time.Hour, 0)

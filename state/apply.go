@@ -353,7 +353,7 @@ type outcome struct {
 	Result Result `cbor:"4,keyasint"`
 	User   string `cbor:"5,keyasint,omitempty"` // whose storage quota the outcome uses; empty: no quota
 	// Workspace is set if the caller's API key is limited to a workspace, whose quota the outcome then uses. Otherwise
-	// an admin of the workspace could use up the quotas of other users, with keys in their names.
+	// an admin of the workspace would get a further quota with each service key.
 	Workspace string `cbor:"6,keyasint,omitempty"`
 }
 

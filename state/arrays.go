@@ -295,7 +295,7 @@ func (u *arrayUpdate) resume() error {
 	u.User, u.StopReason, u.StopMessage = cmp.Or(u.env.Principal, u.inst.Owner), "", ""
 	u.Count(u.Counts.Running)
 	u.instances.put(u.inst)
-	return cmp.Or(u.instances.checkSecrets(u.inst), checkSpaceOf(u, spaceUse{workspace: u.inst.Workspace, user: u.User, kind: spaceRuns}))
+	return cmp.Or(u.instances.checkStartable(u.inst), checkSpaceOf(u, spaceUse{workspace: u.inst.Workspace, user: u.User, kind: spaceRuns}))
 }
 
 // findUnstored returns the array and the position of a member without a row; nil: no such member has the id.
@@ -365,13 +365,12 @@ func (t arrayRules) checkBudgetChange(n *model.Instance) error {
 	return nil
 }
 
-// stopAllOf prevents the start of further members in the arrays that a user owns or has started. Active members go on, as the
-// other runs of a removed user do.
+// stopAllOf prevents the start of further members in the arrays that a user owns or has started. Active members go on.
 func (t arrayRules) stopAllOf(workspace, user string) {
 	for inst := range instances.Scan(t, "workspace", workspace) {
 		if a := inst.JobArray; a != nil && !a.HasEnded() && a.StopReason == "" && (inst.Owner == user || a.User == user) {
 			n := *inst
-			n.JobArray = a.WithStop("user_removed", "no further member starts, because "+user+" was removed from the workspace")
+			n.JobArray = a.WithStop(reasonUserRemoved, "no further member starts, because "+user+" was removed from the workspace")
 			t.instances.put(&n)
 		}
 	}

@@ -130,9 +130,9 @@ func TestArrayKeepsBoundsOfItsUser(t *testing.T) {
 	w.want("unblock w0 ann")
 	w.start(2, 0)
 	w.want("remove-member w0 ann")
-	w.wantStates("ccqc", model.StatusRunning, "running")
-	w.end(2, "succeeded exit=0")
-	w.wantStates("ccsc", model.StatusFailed, "user_removed")
+	w.wantStates("ccqc", model.StatusRunning, "stopping")
+	w.end(2, "stopped")
+	w.wantStates("cccc", model.StatusFailed, "user_removed")
 }
 
 func TestArrayEndsWithoutItsSecret(t *testing.T) {

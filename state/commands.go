@@ -161,6 +161,8 @@ var commandKinds = map[Type]commandKind{
 
 	530: forAdmins(&UpdateNode{}),
 	630: forSystem(&ChargeRuns{}),
+
+	640: forAdmins(&RemoveUser{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.

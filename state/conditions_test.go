@@ -60,9 +60,7 @@ func TestRightsOfKeys(t *testing.T) {
 	tx := newTx()
 	keys.Put(tx, &model.Key{ID: "k", Kind: model.KeyUser, User: "n1"})
 	expectEqual(t, "rotation without a secret", model.CodeOf((&RotateKey{ID: "k"}).apply(tx)), model.CodeInvalid)
-	members.Put(tx, &model.Member{Workspace: "w0", User: "blocked", Blocked: true})
 	tx.env.Caller = Caller{Principal: "anna", Role: model.RoleMember}
-	expectEqual(t, "key of a user who is only blocked", model.CodeOf(tx.keys.checkUser("w0", "blocked")), model.CodeInvalid)
 	expectEqual(t, "key of a former member", tx.keys.checkRank("w0", "gone"), nil)
 
 	tx.env.Caller = Caller{Principal: "n1", Role: model.RoleNode}

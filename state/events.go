@@ -200,6 +200,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByAdmins, "node", "adopted hardware_accepted hardware_waiting joined role_changed role_ordered reaped reaping"},
 		{readByAdmins, "registry", "removed set"},
 		{readByAdmins, "token", "created revoked"},
+		{readByAdmins, "user", "removed"},
 	} {
 		for event := range strings.FieldsSeq(row.events) {
 			all[row.object+"."+event] = row.readers

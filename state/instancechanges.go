@@ -50,6 +50,7 @@ func (c *UpdateInstance) changeMembers(t *entryTx, array *model.Instance) error 
 		position, _ := layout.Position(old.ID)
 		n, fresh := *old, array.Member(layout, position)
 		n.Name, n.Project, n.Resources, n.Policies = fresh.Name, fresh.Project, fresh.Resources, fresh.Policies
+		n.IsChangedByOwner = array.IsChangedByOwner
 		n.Spec.CopyChangeable(new(array.MemberSpec(layout.Values(position))), true)
 		if len(old.ChangedFields(&n)) > 0 {
 			t.instances.put(&n)
@@ -78,6 +79,7 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
 		n.Warning = nil
 	}
+	n.IsChangedByOwner = n.IsChangedByOwner || t.env.Principal == n.Owner
 	switch { // another user may have asked for the next runs, with the old settings
 	case t.env.Principal != n.Owner:
 	case n.NextRun != "":

@@ -118,7 +118,7 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 		t.result.Run = inst.NextRun
 		return nil
 	}
-	if err := cmp.Or(t.instances.checkSecrets(inst), t.runs.checkNewID(run), t.dependencies.checkStart(inst)); err != nil {
+	if err := cmp.Or(t.instances.checkStartable(inst), t.runs.checkNewID(run), t.dependencies.checkStart(inst)); err != nil {
 		return err
 	}
 	n := withDigest(inst, digest)

@@ -35,6 +35,7 @@ var invariantsAll = func() []invariant {
 		{reservationsHold, []string{reservations.Name, r, w, members.Name}}, {calendarSwept, nil},
 		{guaranteesHold, []string{r, w}}, {guaranteesCovered, []string{w}}, {reclaimsHold, []string{r}},
 		{cardsHold, []string{d, cards.Name}},
+		{removalsHold, []string{removedUsers.Name, members.Name}}, {formerUsersRunNothing, []string{i, r}},
 		{spaceHolds, []string{usedSpaces.Name}}, {grantsHold, nil}, {livesPaid, nil}, {usageFollows, nil}, {ratesFrozen, nil}, {ledgerForward, nil}, {usageTotals, nil},
 	}
 }()
@@ -315,6 +316,9 @@ func scopesOfRun(r *model.Run) map[string]RunScope {
 	scopes := map[string]RunScope{"cluster": {}, "workspace": {Workspace: r.Workspace}}
 	if r.User != "" {
 		scopes["user"], scopes["user in workspace"] = RunScope{User: r.User}, RunScope{r.Workspace, r.User}
+	}
+	if r.IsUserUnverified {
+		delete(scopes, "user")
 	}
 	return scopes
 }

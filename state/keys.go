@@ -54,14 +54,13 @@ func (c *CreateKey) apply(t *entryTx) error {
 	if err := cmp.Or(t.keys.checkGrant(n), t.keys.confine("the API key", &n.Bounds), checkNewID("API key", c.ID, keys.Get(t, "id", c.ID))); err != nil {
 		return err
 	}
-	n.MaxRole = t.keys.maxRoleOf(n)
 	t.keys.prune()
+	keys.Put(t, n)
 	if n.Service {
 		if err := (&SetMember{Workspace: n.Workspace, User: n.User, Role: model.RoleMember, New: true}).apply(t); err != nil {
 			return err
 		}
 	}
-	keys.Put(t, n)
 	t.result.Object = n.ID
 	t.keys.addKeyEvent(n, "created")
 	return nil
@@ -152,18 +151,6 @@ func describeNetworks(all []string) string {
 	return strings.Join(all, ", ")
 }
 
-// maxRoleOf returns the highest role of a key whose secret the caller gets; empty: no limit. Without the limit, an admin
-// of a workspace could keep the key of a member until the member becomes an owner.
-func (t keyRules) maxRoleOf(k *model.Key) model.Role {
-	if k.User != t.env.Principal && !k.Service && roleOf(t, t.env.Caller, k.Workspace) == model.RoleAdmin {
-		return model.RoleAdmin
-	}
-	if own := keys.Get(t, "id", t.env.Key); own != nil && !k.Service {
-		return own.MaxRole
-	}
-	return ""
-}
-
 // checkGrant refuses a key of a kind, a user or a workspace for which the caller may not have a key.
 func (t keyRules) checkGrant(n *model.Key) error {
 	switch n.Kind {
@@ -185,30 +172,18 @@ func (t keyRules) checkGrant(n *model.Key) error {
 	if n.User == t.env.Principal {
 		return nil
 	}
-	if _, err := t.requireWorkspaceAdmin(w.ID); err != nil || n.Service {
+	if _, err := t.requireWorkspaceAdmin(w.ID); err != nil || n.Service || t.env.isClusterAdmin() {
 		return err
 	}
-	return t.checkUser(w.ID, n.User)
+	return t.deniedError("only " + n.User + " and cluster admins may get a key that acts as " + n.User + "; a program gets a service key")
 }
 
-// checkUser checks that the caller may have a key in the name of another member. Such a key
-// permits all that the member may do, so an admin can't have the key of an owner.
-func (t keyRules) checkUser(workspaceID, user string) error {
-	if t.env.isClusterAdmin() {
-		return nil
-	}
-	if other := members.Get(t, "id", workspaceID, user); other == nil || !other.Role.IsMember() {
-		return model.InvalidField("user", "%.40q is no member of the workspace", user)
-	}
-	return t.checkRank(workspaceID, user)
-}
-
-// checkRank refuses admins of a workspace who create, rotate or revoke the key of an owner.
+// checkRank refuses admins of a workspace who change the key of an owner.
 func (t keyRules) checkRank(workspaceID, user string) error {
 	if m := members.Get(t, "id", workspaceID, user); m == nil || m.Role != model.RoleOwner {
 		return nil
 	}
-	_, err := t.requireRole(workspaceID, "only owners of the workspace may create, rotate and revoke the keys of an owner", model.RoleOwner)
+	_, err := t.requireRole(workspaceID, "only owners of the workspace may revoke the keys of an owner", model.RoleOwner)
 	return err
 }
 
@@ -237,7 +212,10 @@ func (c *RotateKey) apply(t *entryTx) error {
 		return model.InvalidField("hash", "is required: a key without a secret would let anyone in")
 	}
 	n := *old
-	n.Hash, n.RotatedAt, n.ModifyIndex, n.MaxRole = c.Hash, t.at, t.index, t.keys.maxRoleOf(old)
+	n.Hash, n.RotatedAt, n.ModifyIndex = c.Hash, t.at, t.index
+	if t.env.Principal != n.User { // with the old secret, the issuer could also act as the user
+		n.RotatedBy = t.env.Principal
+	}
 	if own := t.env.Key; own != "" && own != n.ID && !slices.Contains(n.IssuedWith, own) {
 		if len(n.IssuedWith) >= maxIssuers {
 			return model.Errorf(model.CodeConflict, "%d different API keys have issued the secrets of API key %s, and more aren't stored: revoke the key and create another", maxIssuers, n.ID)
@@ -271,21 +249,29 @@ func (c *RevokeKey) apply(t *entryTx) error {
 		return nil
 	}
 	family, endedKeys := t.keys.findRevocable(old), 0
-	isInFamily := map[string]bool{}
 	for _, k := range family {
 		if k != old && k.Status(t.at) == "valid" {
 			endedKeys++
 		}
-		isInFamily[k.ID] = true
 		t.keys.revoke(k)
 	}
-	isIssued := func(with []string) bool {
-		return slices.ContainsFunc(with, func(id string) bool { return isInFamily[id] })
-	}
-	sshKeys, joinTokens := t.keys.removeSSHKeys(isIssued)+t.instances.expireSSHKeys(family), t.nodes.revokeTokens(isIssued)
-	endedTargets := t.removeTargets(func(n *model.NotificationTarget) bool { return isIssued(n.IssuedWith) })
+	sshKeys, joinTokens, endedTargets := t.keys.endIssuedWith(family)
 	t.result.Notice = t.keys.describeRevocation(old, endedKeys, sshKeys, joinTokens, endedTargets)
 	return nil
+}
+
+// endIssuedWith ends the credentials other than API keys that were issued with some API keys, and returns their numbers.
+func (t keyRules) endIssuedWith(issuers []*model.Key) (sshKeys, joinTokens, endedTargets int) {
+	isIssuer := map[string]bool{}
+	for _, k := range issuers {
+		isIssuer[k.ID] = true
+	}
+	isIssued := func(with []string) bool {
+		return slices.ContainsFunc(with, func(id string) bool { return isIssuer[id] })
+	}
+	return t.removeSSHKeys(isIssued) + t.instances.expireSSHKeys(issuers),
+		t.nodes.revokeTokens(func(j *model.JoinToken) bool { return isIssued(j.IssuedWith) }),
+		t.removeTargets(func(n *model.NotificationTarget) bool { return isIssued(n.IssuedWith) })
 }
 
 // findRevocable returns the keys of first.Family that are revoked together with first. Two kinds of keys are left out,
@@ -364,10 +350,10 @@ func (t keyRules) revoke(old *model.Key) {
 	t.removeServiceUser(&n)
 }
 
-// removeServiceUser ends the membership of the user of a service key.
+// removeServiceUser ends the membership of the user of a service key. Its runs go on, as after the end of any key.
 func (t keyRules) removeServiceUser(k *model.Key) {
 	if m := members.Get(t, "id", k.Workspace, k.User); k.Service && m != nil && m.Role != "" {
-		t.workspaces.removeMember(t.workspace(k.Workspace), m)
+		newRemoval(t.entryTx).endMembership(t.workspace(k.Workspace), k.User)
 	}
 }
 
@@ -397,6 +383,7 @@ func (t keyRules) prune() {
 	for k := range keys.Scan(t, "id") {
 		if end := cmp.Or(k.RevokedAt, k.ExpiresAt); !end.IsZero() && end.Add(keyRetention).Before(t.at) && !isIssuer[k.ID] {
 			t.removeServiceUser(k)
+			removedUsers.DeleteAll(t, "id", serviceUser(k.ID))
 			keys.Delete(t, k)
 		}
 	}

@@ -280,6 +280,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 	}
 	run := &model.Run{ID: c.Run, Workspace: w.ID, User: cmp.Or(c.User, t.env.Principal), Kind: model.KindExternal, Attempt: 1,
 		Phase: model.PhasePending, Desired: model.RunDesiredRunning, Since: t.at, ExpiresAt: t.at.Add(model.ExternalLease)}
+	run.IsUserUnverified = run.User != t.env.Principal && !t.env.isClusterAdmin()
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
 	t.result.Object, t.result.Run = run.ID, run.ID
 	t.claimBooks(run)

@@ -46,11 +46,6 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 	if m == nil {
 		return ""
 	}
-	if m.Role == model.RoleOwner {
-		if k := keys.Get(in, "id", by.Key); k != nil && k.MaxRole != "" {
-			return k.MaxRole
-		}
-	}
 	return m.Role // empty for a user who is only blocked
 }
 
@@ -60,11 +55,18 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
 	o := x.Ownership()
 	role := roleOf(in, by, o.Workspace)
-	if role.IsManager() || role != "" && o.Owner == by.Principal {
+	if role.IsManager() || role != "" && o.Owner == by.Principal && !isOfFormerUser(in, x) {
 		return nil
 	}
 	return model.Errorf(model.CodeDenied, "%s belongs to %s: only this user, and owners and admins of the workspace, may change it and read its contents; you are %s",
 		o.Object, cmp.Or(o.Owner, "nobody"), by.Principal)
+}
+
+// isOfFormerUser reports whether an object is a run of a user who was removed since. A run keeps the name of its user
+// for the ledger, and another person may have this name now.
+func isOfFormerUser(in memdb.Reader, x model.Owned) bool {
+	run, isRun := x.(*model.Run)
+	return isRun && run.Phase.IsTerminal() && WasRemovedSince(in, Caller{Principal: run.User, Workspace: run.Workspace}, run.Times.Created)
 }
 
 // RoleOf returns the role of a caller in a workspace; empty: the caller isn't a member. Cluster
@@ -159,6 +161,11 @@ func (c *SetMember) apply(t *entryTx) error {
 	if err := t.workspaces.checkRoleChange(w, c.User, was, c.Role); err != nil {
 		return err
 	}
+	if c.New {
+		if err := t.workspaces.checkNewMember(w, c.User); err != nil {
+			return err
+		}
+	}
 	t.result.Object = c.User
 	if !m.IsConfirmed && t.env.isClusterAdmin() {
 		m.IsConfirmed = true
@@ -219,43 +226,6 @@ func colourFor(in memdb.Reader, user string) int {
 	return 1 + slices.Index(uses[1:], slices.Min(uses[1:]))
 }
 
-// RemoveMember ends the membership of a user. A blocked user stays blocked.
-type RemoveMember struct {
-	Workspace string `cbor:"1,keyasint"`
-	User      string `cbor:"2,keyasint"`
-}
-
-func (c *RemoveMember) apply(t *entryTx) error {
-	w, err := t.requireWorkspaceAdmin(c.Workspace)
-	if err != nil {
-		return err
-	}
-	old := members.Get(t, "id", w.ID, c.User)
-	if old == nil || old.Role == "" {
-		return notMemberError(w, c.User)
-	}
-	if err := t.workspaces.checkRoleChange(w, c.User, old.Role, ""); err != nil {
-		return err
-	}
-	t.workspaces.removeMember(w, old)
-	t.result.Object = c.User
-	return nil
-}
-
-func (t workspaceRules) removeMember(w *model.Workspace, old *model.Member) {
-	m := *old
-	m.Role, m.IsConfirmed = "", false
-	t.putMember(&m)
-	secrets.DeleteAll(t, "id", w.ID, old.User)
-	authorizedKeys.DeleteAll(t, "id", w.ID, old.User)
-	t.instances.removeVisitor(w.ID, old.User)
-	t.arrays.stopAllOf(w.ID, old.User)
-	t.calendar.deleteOf(w.ID, old.User, "the user has left the workspace")
-	t.removeTargets(func(n *model.NotificationTarget) bool { return n.Workspace == w.ID && n.User == old.User })
-	t.addEvent(model.Event{Type: "member.removed", Object: old.User, Workspace: w.ID,
-		Message: old.User + " was removed from workspace " + w.Slug + "; their runs go on"})
-}
-
 // checkVisitors refuses new visitors of an instance who aren't members of the workspace, and all visitors of an array.
 func (t instanceRules) checkVisitors(w *model.Workspace, old, n *model.Instance) error {
 	if n.JobArray != nil && len(n.Visitors) > 0 {
@@ -270,7 +240,7 @@ func (t instanceRules) checkVisitors(w *model.Workspace, old, n *model.Instance)
 }
 
 // removeVisitor closes all pages of a workspace to a former member, so that a later member with the same name can't open the pages.
-func (t instanceRules) removeVisitor(workspace, user string) {
+func (t instanceRules) removeVisitor(workspace, user string) (count int) {
 	isShared := func(inst *model.Instance) bool { return slices.Contains(inst.Visitors, user) }
 	for _, old := range slices.Collect(memdb.Filter(instances.Scan(t, "workspace", workspace), isShared)) {
 		n := *old
@@ -281,7 +251,9 @@ func (t instanceRules) removeVisitor(workspace, user string) {
 			}
 		}
 		t.put(&n)
+		count++
 	}
+	return count
 }
 
 func notMemberError(w *model.Workspace, user string) error {
@@ -301,11 +273,15 @@ func (t workspaceRules) checkRoleChange(w *model.Workspace, user string, was, ro
 	if role.IsManager() && isServiceUser(t, user) {
 		return model.InvalidField("role", "%s is a program, which can only be a member", user)
 	}
-	isOwner := func(m *model.Member) bool { return m.Role == model.RoleOwner }
-	if was == model.RoleOwner && role != model.RoleOwner && memdb.Count(members.Scan(t, "id", w.ID), isOwner) == 1 {
+	if role != model.RoleOwner && t.isLastOwner(w, was) {
 		return model.Errorf(model.CodeConflict, "%s is the last owner of workspace %s: make another one first", user, w.Slug)
 	}
 	return nil
+}
+
+// isLastOwner reports whether a member with this role is the only owner of a workspace.
+func (t workspaceRules) isLastOwner(w *model.Workspace, role model.Role) bool {
+	return role == model.RoleOwner && memdb.Count(members.Scan(t, "id", w.ID), func(m *model.Member) bool { return m.Role == role }) == 1
 }
 
 // Members returns the members of a workspace by name. Users without a role aren't members, but

@@ -24,6 +24,9 @@ func (m *modelRun) people(t *rapid.T) {
 			there = append(there, x.User)
 		}
 		cmd = &RemoveMember{Workspace: ws, User: oneOf(t, there)}
+		if upTo(t, 3, "everywhere") == 0 {
+			cmd = &RemoveUser{User: user}
+		}
 	default:
 		cmd = &BlockUser{Workspace: ws, User: user, Blocked: upTo(t, 5, "block") == 0}
 	}
@@ -115,9 +118,10 @@ func secretsHold(_, v View, _ Command) error {
 	return nil
 }
 
-// ownersStay: a workspace never loses its last owner.
+// ownersStay: a workspace never loses its last owner, unless the owner leaves the cluster.
 func ownersStay(before, after View, cmd Command) error {
-	if _, restores := cmd.(*RestoreSnapshot); restores || before.Cluster() == nil {
+	_, leaves := cmd.(*RemoveUser)
+	if _, restores := cmd.(*RestoreSnapshot); restores || leaves || before.Cluster() == nil {
 		return nil
 	}
 	owners := func(v View, ws string) (n int) {

@@ -504,11 +504,11 @@ func (t nodeRules) revokeToken(old *model.JoinToken) {
 	t.addEventOf("token.revoked", &n, "", "join token "+n.ID+" revoked by "+t.env.Principal)
 }
 
-// revokeTokens revokes each join token for which isIssued(token.IssuedWith) is true, and returns the number of revoked
+// revokeTokens revokes each join token for which isRevoked is true, and returns the number of revoked
 // tokens. Tokens that are used up are revoked too, because their hosts can repeat the join.
-func (t nodeRules) revokeTokens(isIssued func(with []string) bool) (count int) {
+func (t nodeRules) revokeTokens(isRevoked func(*model.JoinToken) bool) (count int) {
 	for j := range tokens.Scan(t, "id") {
-		if j.RevokedAt.IsZero() && j.ExpiresAt.After(t.at) && isIssued(j.IssuedWith) {
+		if j.RevokedAt.IsZero() && j.ExpiresAt.After(t.at) && isRevoked(j) {
 			t.revokeToken(j)
 			count++
 		}

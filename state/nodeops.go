@@ -422,6 +422,9 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+	if err := checkOwnerIsPresent(inst); err != nil {
+		return err
+	}
 	if c.Stamp == nil || c.Stamp.BootID != o.Started.BootID {
 		return model.Errorf(model.CodeUnavailable, "node %s has sent no heartbeat lately: try again when it is reachable", n.Name)
 	}

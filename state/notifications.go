@@ -111,7 +111,7 @@ func (t *entryTx) putTarget(n *model.NotificationTarget) {
 }
 
 // MaySeeTarget reports whether a caller may see, test and remove a target. A credential for one workspace doesn't reach
-// the user's other targets, because the admins of the workspace can create such credentials.
+// the user's other targets.
 func MaySeeTarget(by Caller, n *model.NotificationTarget) bool {
 	return by.isClusterAdmin() || by.Role.IsMember() && n.User == by.Principal && (by.Workspace == "" || by.Workspace == n.Workspace)
 }

@@ -147,7 +147,7 @@ func may(v View, cmd Command, by Caller) bool {
 	case *CreateKey:
 		return admin || mayIssue(v, c, by)
 	case *RotateKey:
-		return admin || looksAfter(v, c.ID, by)
+		return admin || looksAfter(v, c.ID, by) && (v.Key(c.ID).Service || v.Key(c.ID).User == by.Principal)
 	case *RevokeKey:
 		return admin || looksAfter(v, c.ID, by)
 	case *CreateInstance:
@@ -176,7 +176,7 @@ func may(v View, cmd Command, by Caller) bool {
 		return admin || owns(v, c.Workspace, by) && (m == nil || m.Role == "" || m.Role == model.RoleMember ||
 			m.Role == model.RoleAdmin && v.Member(c.Workspace, by.Principal).Role == model.RoleOwner)
 	case *SetMember:
-		return mayRole(v, c.Workspace, c.User, c.Role, by)
+		return mayRole(v, c.Workspace, c.User, c.Role, by) && (admin || isKnownUser(v, c.User))
 	case *RemoveMember:
 		return mayRole(v, c.Workspace, c.User, "", by)
 	case *StartExternal:
@@ -198,7 +198,7 @@ func isPerson(by Caller) bool {
 }
 
 // mayIssue reports whether a caller may create an API key: users for themselves, owners and
-// admins for members of their workspace with no higher role.
+// admins for programs.
 func mayIssue(v View, c *CreateKey, by Caller) bool {
 	own := c.User == "" || c.User == by.Principal
 	if c.Service {
@@ -208,9 +208,7 @@ func mayIssue(v View, c *CreateKey, by Caller) bool {
 	case model.KeyUser:
 		return own && isPerson(by) && by.Workspace == ""
 	case model.KeyWorkspace:
-		m := v.Member(c.Workspace, c.User)
-		return own && belongs(v, c.Workspace, by) ||
-			owns(v, c.Workspace, by) && m != nil && (m.Role != model.RoleOwner || v.Member(c.Workspace, by.Principal).Role == model.RoleOwner)
+		return own && belongs(v, c.Workspace, by)
 	}
 	return false
 }

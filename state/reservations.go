@@ -178,12 +178,14 @@ func (t calendarRules) delete(r *model.Reservation, event, message string) {
 }
 
 // deleteOf deletes the reservations of a user in a workspace. Without a user, it deletes all reservations there.
-func (t calendarRules) deleteOf(workspace, user, why string) {
+func (t calendarRules) deleteOf(workspace, user, why string) (count int) {
 	for r := range Reservations(t) {
 		if r.Workspace == workspace && (user == "" || r.User == user) {
 			t.delete(r, "deleted", "was deleted, because "+why)
+			count++
 		}
 	}
+	return count
 }
 
 // announce adds an event about a reservation. message follows the name and the holder.

@@ -195,6 +195,7 @@ func (t restorer) reconcile(present View) {
 	t.nodes.restore(present)
 	t.devices.restoreDrains(present)
 	t.endRunsEndedIn(present) // again, since nodes.restore may have created next runs
+	t.repeatRemovals(present)
 	for k := range present.Keys() {
 		keys.Put(t, k) // a key that was revoked since the snapshot stays revoked
 	}

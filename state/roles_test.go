@@ -26,7 +26,8 @@ var rolesActions = []rolesAction{
 	{"attach, keep and delete a detached volume", []string{"create new in=w1 home=/home volume=v-WHOSE", "keep-volume v-WHOSE policy=retain", "remove-volume v-WHOSE"}},
 	{"hand an instance or a detached volume over to another member", []string{"GiveInstance ID=i-WHOSE To=tom NewID=new", "GiveVolume ID=v-WHOSE To=tom"}},
 	{"renew and end an external run; start and end its steps", []string{"renew-external x-WHOSE", "end-external x-WHOSE succeeded", "step new of=x-WHOSE", "end-step s-WHOSE of=x-WHOSE"}},
-	{"create, rotate and revoke API keys for the workspace", []string{"issue new workspace workspace=w1 user=WHOSE", "rotate k-WHOSE", "revoke-key k-WHOSE"}},
+	{"create and rotate own API keys", []string{"issue new workspace workspace=w1"}},
+	{"revoke API keys for the workspace", []string{"revoke-key k-WHOSE"}},
 	{"create, change and delete projects", []string{"project new in=w1", "update-project p1 title=new", "delete-project p1"}},
 	{"set own secrets, and use them and those of the workspace", []string{"secret new in=w1", "create new in=w1 secret=OURS"}},
 	{"add and delete own SSH keys", []string{"ssh-key new in=w1", "remove-ssh-key own in=w1"}},
@@ -34,11 +35,13 @@ var rolesActions = []rolesAction{
 	{"get notifications about hosts; test and remove the notification targets of others", []string{"notify new kind=hosts", "TestTarget ID=ollys", "RemoveTarget ID=ollys"}},
 	{"set and delete secrets of the workspace", []string{"secret new in=w1 shared", "remove-secret OURS in=w1 shared"}},
 	{"import images for all instances of the workspace", []string{"name-image ubuntu workspace=w1 digest=sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"}},
-	{"add, remove, block and unblock members", []string{"member w1 new", "remove-member w1 carl", "block w1 carl", "unblock w1 carl"}},
+	{"add existing users as members; remove, block and unblock members", []string{"member w1 vera", "remove-member w1 carl", "block w1 carl", "unblock w1 carl"}},
 	{"change the name, settings, budgets, concurrency limit and kill switch", []string{"update w1 name=new slug=new daily=1 user-daily=1 max=2 keep-days=3", "kill-switch w1 on"}},
-	{"appoint and dismiss admins and owners; block admins; change the API keys of owners", []string{"role w1 carl admin", "role w1 carl owner", "role w1 tom member",
-		"remove-member w1 tom", "remove-member w1 olly", "block w1 tom", "unblock w1 tom", "issue new workspace workspace=w1 user=olly", "rotate k-olly", "revoke-key k-olly"}},
+	{"appoint and dismiss admins and owners; block admins; revoke the API keys of owners", []string{"role w1 carl admin", "role w1 carl owner", "role w1 tom member",
+		"remove-member w1 tom", "remove-member w1 olly", "block w1 tom", "unblock w1 tom", "revoke-key k-olly"}},
 	{"archive and delete the workspace", []string{"archive w1", "delete-workspace w1"}},
+	{"add new users; create and rotate the API keys of other people; remove users from the cluster", []string{"member w1 new",
+		"issue new workspace workspace=w1 user=carl", "rotate k-carl", "rotate k-olly", "RemoveUser User=carl"}},
 	{"change the plan, spending limit, monthly runs and ceilings; block owners", []string{"update w1 plan=enterprise", "update w1 spending=1", "update w1 month=1",
 		"update w1 most-daily=1", "update w1 default", "block w1 olly", "unblock w1 olly"}},
 	{"delete a reservation", []string{"DeleteReservation ID=res-WHOSE"}},
@@ -62,6 +65,7 @@ member w1 adam role=admin
 member w1 tom role=admin
 member w1 mary
 member w1 carl
+member w0 vera
 project p1 in=w1
 secret OURS in=w1 shared
 price cpu=0

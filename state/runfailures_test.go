@@ -183,7 +183,7 @@ func TestInventedPeople(t *testing.T) {
 			p.play("UpdateCluster Creation=anyone\nCreateWorkspace ID=w1 Slug=own by=anna")
 			workspace, users = "w1", []string{"x1", "x2", "x3", "x4"}
 			for _, user := range users {
-				p.play("SetMember Workspace=w1 User=" + user + " Role=member New=true by=anna")
+				p.play("member w0 " + user + "\nSetMember Workspace=w1 User=" + user + " Role=member New=true by=anna")
 			}
 		} else {
 			for _, key := range []string{"k1", "k2", "k3", "k4"} {

@@ -86,7 +86,7 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	default:
 		return denial
 	}
-	if err := cmp.Or(t.instances.checkSecrets(inst), t.checkNewID(id), t.dependencies.checkStart(inst)); err != nil {
+	if err := cmp.Or(t.instances.checkStartable(inst), t.checkNewID(id), t.dependencies.checkStart(inst)); err != nil {
 		return err
 	}
 	t.add(inst, run, fmt.Sprintf("run %d of instance %s was created", run.Attempt, inst.Name))

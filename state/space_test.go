@@ -22,9 +22,10 @@ var tableBounds = map[string]string{
 	"commitments": "for each active run, at most one row for each budget and day of a month",
 	"events":      "MaxEvents", "audits": "the leader deletes the oldest", "refusals": "one row for each user or workspace",
 	"templates": "only cluster admins", "registries": "only cluster admins", "prices": "only cluster admins", "model_prices": "only cluster admins", "tokens": "only cluster admins",
-	"cards":        "maxNodeCards for each node, and maxRemovedNodeCards",
-	"reservations": "only cluster admins, and MaxReservations",
-	"reaps":        "only cluster admins", "parts": "only cluster admins",
+	"cards":         "maxNodeCards for each node, and maxRemovedNodeCards",
+	"removed_users": "one row for each workspace and user; only cluster admins add users, and the rows of programs go with their keys",
+	"reservations":  "only cluster admins, and MaxReservations",
+	"reaps":         "only cluster admins", "parts": "only cluster admins",
 	"notification_targets": "space", "notification_queue": "MaxQueuedNotifications for each target, in the space of the target",
 	"image_names": "space; those of cluster admins: maxImageNames", "nodes": "only hosts with a join token", "devices": "reported by nodes", "departures": "only cluster admins",
 }

@@ -80,6 +80,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	targets, notificationQueue,
 	cards,
 	billing.CommittedSums,
+	removedUsers,
 })
 
 // derivedTables are computed from savedTables after a restore.

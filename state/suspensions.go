@@ -152,7 +152,7 @@ func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.R
 	return added
 }
 
-// personBehind returns who is responsible for a run. The creator of a workspace can invent users there, so all runs of
+// personBehind returns who is responsible for a run. The creator of a workspace can add service users there, so all runs of
 // the workspace count as runs of its creator. The user of a service key (a program) isn't a person, so its runs count
 // as runs of the workspace.
 func personBehind(in memdb.Reader, run *model.Run) string {

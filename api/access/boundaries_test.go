@@ -223,6 +223,7 @@ func TestRolesOfTokens(t *testing.T) {
 			t.Errorf("step %d: role %s, changed: %t", i, role, isChange)
 		}
 	}
+	c.As(model.RoleClusterAdmin, "root", &state.CreateKey{ID: "k", Kind: model.KeyUser, User: "cleo", Hash: "h"})
 	c.As(model.RoleMember, "ann", &state.SetMember{Workspace: w, User: "cleo", Role: model.RoleMember, New: true})
 	if _, err := g.callerOf(t.Context(), TokenClaims{User: "cleo", Workspace: w, Role: model.RoleMember}); err != nil || !c.View().Member(w, "cleo").IsConfirmed {
 		t.Errorf("the identity provider hasn't confirmed a member that an admin of the workspace had added: %v", err)

@@ -296,6 +296,7 @@ func TestPageRightsEnd(t *testing.T) {
 	if a := page.send("GET", "//evil.example/x", "", append(navigation, "Sec-Fetch-Site", "none")...); strings.Contains(string(a.Body), "url=//") {
 		t.Errorf("a page that waits for the instance leads to another site: %s", a.Body)
 	}
+	p.workspaceOf("ann", "second") // so that her key stays valid
 	p.As(model.RoleClusterAdmin, admin, &state.RemoveMember{Workspace: p.nb.Workspace, User: "ann"})
 	wantProblem(t, page.send("GET", "/", ""), 404, model.CodeNotFound)
 	stranger := &browser{rig: p.rig, url: "http://none.localhost:7180"}
@@ -417,6 +418,7 @@ func TestPageLoginChecksRights(t *testing.T) {
 	if inst := p.View().Instance(p.nb.ID); access.PageLabel(p.View(), inst, &inst.Spec.Ports[2]) != "6006--nb" {
 		t.Error("the second page doesn't have its number in its address")
 	}
+	p.workspaceOf("ann", "second") // so that her key stays valid
 	p.As(model.RoleClusterAdmin, admin, &state.RemoveMember{Workspace: p.nb.Workspace, User: "ann"})
 	wantProblem(t, (&browser{rig: p.rig, url: login}).send("GET", "", ""), 404, model.CodeNotFound)
 }

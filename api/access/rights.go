@@ -35,14 +35,16 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 	if key != nil {
 		g.cancelAt(ctx, key.ExpiresAt, cancel)
 	}
-	if login, ok := ctx.Value(sessionKey{}).(session); ok {
-		g.cancelAt(ctx, login.ExpiresAt, cancel)
+	login, hasCredential := ctx.Value(sessionKey{}).(session)
+	if !hasCredential {
+		login = session{Principal: caller, IssuedAt: g.api.Now()}
 	}
+	g.cancelAt(ctx, login.ExpiresAt, cancel)
 	go func() {
 		defer cancel()
 		// The first check is necessary because the rights may have ended after the authentication.
-		for (caller.Key == "" || isSameKey(key, v.Key(caller.Key))) && isAllowed(v, caller) {
-			if v.Wait(ctx, state.TopicMembers, state.TopicKeys) != nil {
+		for (caller.Key == "" || isSameKey(key, v.Key(caller.Key))) && login.checkRemoval(v) == nil && isAllowed(v, caller) {
+			if v.Wait(ctx, state.TopicMembers, state.TopicKeys, state.TopicRemovals) != nil {
 				return
 			}
 			v = g.api.Cluster.View()

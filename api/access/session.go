@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/state"
 )
 
 // maxSessionTime is the longest life of a browser's session.
@@ -20,6 +21,7 @@ type session struct {
 	Key       string    `json:"key,omitempty"`
 	Principal Principal `json:"principal,omitzero"` // caller without an API key
 	ExpiresAt time.Time `json:"expires_at"`         // zero: no limit (see limitTime)
+	IssuedAt  time.Time `json:"issued_at,omitzero"` // of the token or the sign-in
 }
 
 // sessionKey is the context key of the session that the caller's credential allows. Requests without a
@@ -97,14 +99,25 @@ func (g *Gate) authenticateSession(r *http.Request) (Principal, session, error) 
 // callerOfSession returns the caller with the present rights of the API key.
 func (g *Gate) callerOfSession(r *http.Request, s session) (Principal, error) {
 	if s.Key == "" {
-		return s.Principal, nil
+		return s.Principal, s.checkRemoval(g.api.Cluster.View())
 	}
 	caller, _, err := g.authenticateCredential(r, s.Key)
 	return caller, err
 }
 
-// limitTime returns s with an expiry time of at most maxSessionTime from now.
+// checkRemoval refuses a session without an API key, or a token, that is older than the removal of its user.
+func (s session) checkRemoval(v state.View) error {
+	if s.Key == "" && state.WasRemovedSince(v, s.Principal.StateCaller(), s.IssuedAt) {
+		return model.Errorf(model.CodeUnauthorized, "%s was removed after this sign-in: sign in again", s.Principal.User)
+	}
+	return nil
+}
+
+// limitTime returns s with a time of issue, and with an expiry time of at most maxSessionTime from now.
 func (s session) limitTime(now time.Time) session {
+	if s.IssuedAt.IsZero() {
+		s.IssuedAt = now
+	}
 	if latest := now.Add(maxSessionTime); s.ExpiresAt.IsZero() || s.ExpiresAt.After(latest) {
 		s.ExpiresAt = latest
 	}

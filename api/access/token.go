@@ -24,6 +24,7 @@ type TokenClaims struct {
 	Workspace string     // id or slug of the only workspace that the user may see; empty: all workspaces of the user
 	Role      model.Role // the user's role in Workspace; empty: keep the stored role
 	ExpiresAt time.Time  // of the token
+	IssuedAt  time.Time  // zero: unknown, which counts as earlier than each removal of the user
 }
 
 // authenticateToken returns the caller behind a token, and the session that a browser can get for
@@ -34,19 +35,19 @@ func (g *Gate) authenticateToken(ctx context.Context, token string) (Principal, 
 		return Principal{}, session{}, err
 	}
 	p, err := g.callerOf(ctx, claims)
-	return p, session{Principal: p, ExpiresAt: claims.ExpiresAt}, err
+	return p, session{Principal: p, ExpiresAt: claims.ExpiresAt, IssuedAt: claims.IssuedAt}, err
 }
 
 // callerOf returns the caller whom an identity provider has identified. When the provider names a
 // role, the provider decides the user's role, and callerOf updates the state.
 func (g *Gate) callerOf(ctx context.Context, claims TokenClaims) (Principal, error) {
 	p := Principal{User: claims.User, Role: model.RoleMember, GrantsUntil: claims.ExpiresAt.Add(g.config.KeyLifetime)}
-	switch {
-	case claims.Admin:
+	checkRemoval := func(v state.View) error { return session{Principal: p, IssuedAt: claims.IssuedAt}.checkRemoval(v) }
+	if claims.Admin {
 		p.Role = model.RoleClusterAdmin
-		return p, nil
-	case claims.Workspace == "":
-		return p, nil
+	}
+	if claims.Admin || claims.Workspace == "" {
+		return p, checkRemoval(g.api.Cluster.View())
 	}
 	view := g.api.Cluster.Current(ctx)
 	w := cmp.Or(view.Workspace(claims.Workspace), view.WorkspaceBySlug(claims.Workspace))
@@ -58,6 +59,9 @@ func (g *Gate) callerOf(ctx context.Context, claims TokenClaims) (Principal, err
 			"Ask a cluster admin to look at its owners, and then to give it another slug, or to run berth workspace set %s --confirm-slug", w.Slug, w.Slug)
 	}
 	p.Workspace = w.ID
+	if err := checkRemoval(view); err != nil {
+		return Principal{}, err
+	}
 	m := view.Member(w.ID, claims.User)
 	if claims.Role == "" || m != nil && m.Role == claims.Role && m.IsConfirmed {
 		return p, nil

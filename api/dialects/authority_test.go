@@ -313,7 +313,7 @@ var authorityBodies = map[string]string{
 	api.BasePath + "/placements:dry-run POST": `{"template":"demo","count":3}`, api.BasePath + "/prices PUT": `{"resource":"cpu","amount_micro_usd_per_hour":1}`,
 	api.BasePath + "/registries/{host} PUT": `{"username":"u","password":"p"}`, api.BasePath + "/templates POST": `{"name":"new","image":"demo"}`, api.BasePath + "/templates/{name} PUT": `{"name":"demo","image":"demo"}`,
 	api.BasePath + "/workspaces POST": `{"name":"New"}`, api.BasePath + "/workspaces/{id} PATCH": `{"description":"x"}`,
-	api.BasePath + "/workspaces/{id}/kill-switch POST": `{"active":true}`, api.BasePath + "/workspaces/{id}/members POST": `{"user":"carl","role":"member"}`,
+	api.BasePath + "/workspaces/{id}/kill-switch POST": `{"active":true}`, api.BasePath + "/workspaces/{id}/members POST": `{"user":"vera","role":"member"}`,
 	api.BasePath + "/workspaces/{id}/members/{user} PATCH": `{"role":"admin"}`, api.BasePath + "/workspaces/{id}/projects POST": `{"title":"New"}`,
 	api.BasePath + "/workspaces/{id}/ssh-keys POST":            `{"name":"new","public_key":"` + testPublicKey + `"}`,
 	api.BasePath + "/workspaces/{id}/projects/{project} PATCH": `{"title":"Other"}`, api.BasePath + "/workspaces/{id}/secrets/{name} PUT": `{"value":"v"}`,
@@ -331,7 +331,7 @@ var authorityBodies = map[string]string{
 	"/v1/model-pricing/{model} PUT": `{"input_cost_per_token":1e-06,"output_cost_per_token":1e-06}`,
 
 	"/api/v1/workspaces/ POST": `{"name":"New"}`, "/api/v1/workspaces/{workspace_id} PATCH": `{"description":"x"}`,
-	"/api/v1/workspaces/{workspace_id}/members POST": `{"user_id":"carl","role":"member"}`, "/api/v1/workspaces/{workspace_id}/members/{user_id} PATCH": `{"role":"admin"}`,
+	"/api/v1/workspaces/{workspace_id}/members POST": `{"user_id":"vera","role":"member"}`, "/api/v1/workspaces/{workspace_id}/members/{user_id} PATCH": `{"role":"admin"}`,
 	"/api/v1/workspaces/{workspace_id}/projects/ POST": `{"title":"New"}`, "/api/v1/workspaces/{workspace_id}/projects/{project_id} PATCH": `{"title":"Other"}`,
 
 	"/v1/management/ssh-keys POST": sshKeyBody(testPublicKey),

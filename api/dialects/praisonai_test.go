@@ -59,6 +59,7 @@ var praisonAIFields = map[string]struct{ required, nullable []string }{
 func TestPraisonAIClient(t *testing.T) {
 	r := newRig(t)
 	r.request("PATCH", "cluster", `{"workspace_creation":"anyone"}`)
+	r.request("POST", "keys", `{"kind":"user","user":"user-2"}`) // in place of the registration
 	ids := map[string]string{"Workspace": "WS", "Project": "PROJECT"}
 	for line := range strings.SplitSeq(strings.TrimSpace(praisonAIRequests), "\n") {
 		request, body, _ := strings.Cut(line, " {")

@@ -86,14 +86,18 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 // the scopes doesn't count, so that nobody can run another member's image by its digest.
 func hasImage(v *api.View, scopes []oci.Scope, digest string) bool {
 	for n := range v.Nodes() {
-		if slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Digest == digest && isInScope(scopes, has) }) {
+		if slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Digest == digest && isInScope(v, scopes, has) }) {
 			return true
 		}
 	}
 	return false
 }
 
-func isInScope(scopes []oci.Scope, image model.NodeImage) bool {
+// isInScope reports whether an image was imported for one of the scopes, and not by a removed user with the same name.
+func isInScope(v *api.View, scopes []oci.Scope, image model.NodeImage) bool {
+	if name := v.ImageName(image.Reference); name != nil && strings.HasPrefix(name.Owner, model.FormerUserPrefix) {
+		return false
+	}
 	return slices.ContainsFunc(scopes, func(s oci.Scope) bool { return s.Has(image.Reference) })
 }
 
@@ -156,7 +160,7 @@ func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) strin
 			_, name := oci.CutScope(has.Reference)
 			reference, err := oci.ParseReference(name)
 			switch {
-			case err != nil || reference.Name() != missing.Name() || reference.Digest() != "" || slices.Contains(names, name) || !isInScope(scopes, has):
+			case err != nil || reference.Name() != missing.Name() || reference.Digest() != "" || slices.Contains(names, name) || !isInScope(v, scopes, has):
 			case reference == missing:
 				return fmt.Sprintf(". Node %s has an image of this name, which counts only after berth image import FILE", n.Name)
 			default:

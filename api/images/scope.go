@@ -68,7 +68,7 @@ func removalScope(v *api.View, n *model.Node, reference, workspaceRef, owner str
 	if err != nil {
 		return oci.Scope{}, err
 	}
-	scopes := []oci.Scope{{Workspace: w.ID, Owner: owner}}
+	scopes := []oci.Scope{{Workspace: w.ID, Owner: strings.TrimPrefix(owner, model.FormerUserPrefix)}}
 	if owner == "" {
 		scopes = scopesOf(w.ID, v.Caller.User)[:2]
 	}
@@ -102,7 +102,7 @@ func Visible(v *api.View, n *model.Node) []*model.ImageOnNode {
 		_, row.Reference = oci.CutScope(image.Reference)
 		if row.Workspace != "" {
 			row.Owner = importerOf(v, row.Workspace, image.Reference)
-			if !v.CanManage(row.Workspace) && !isInScope(scopesOf(row.Workspace, v.Caller.User), image) {
+			if !v.CanManage(row.Workspace) && !isInScope(v, scopesOf(row.Workspace, v.Caller.User), image) {
 				row.Digest = ""
 				row.Reference, _, _ = strings.Cut(row.Reference, "@")
 			}

@@ -27,6 +27,11 @@ type userInput struct {
 	api.ReadOptions
 }
 
+type removeUserInput struct {
+	User       string `path:"user" doc:"name of the user"`
+	KeepIssued bool   `query:"keep_issued" doc:"the API keys that the user has issued for other users and for programs stay valid"`
+}
+
 type addMemberInput struct {
 	api.WorkspaceTarget
 	Body model.AddMemberRequest
@@ -41,11 +46,13 @@ func registerMembers(r *api.Router) {
 	api.AddObject(r, "GET /me", "get-me", "Get the caller's name, and the caller's role in each workspace", getIdentity)
 	api.AddRoute(r, "GET /users", "list-users", "List the users with memberships or API keys in the workspaces that you see, in order of name", listUsers)
 	api.AddObject(r, "GET /users/{user}", "get-user", "Get a user with the memberships in the workspaces that you see", getUser)
+	api.AddRoute(r, "DELETE /users/{user}", "remove-user",
+		"End all access and all runs of a user. Files are kept. The header X-Berth-Notice lists what has ended", removeUser)
 	api.AddRoute(r, "GET /workspaces/{id}/members", "list-members", "List the members of a workspace and blocked users, in order of name", api.WithTarget(listMembers))
 	api.AddObject(r, "POST /workspaces/{id}/members", "add-member", "Add a user to a workspace", api.WithTarget(addMember), api.ReturnCreated)
 	api.AddObject(r, "GET /workspaces/{id}/members/{user}", "get-member", "Get a member of a workspace, or a blocked user", api.WithTarget(getMember))
 	api.AddObject(r, "PATCH /workspaces/{id}/members/{user}", "update-member", "Change the role of a member", api.WithTarget(changeMember))
-	api.AddRoute(r, "DELETE /workspaces/{id}/members/{user}", "remove-member", "Remove a user from a workspace. Running instances of the user continue", api.WithTarget(removeMember))
+	api.AddRoute(r, "DELETE /workspaces/{id}/members/{user}", "remove-member", "End the access and the runs of a user in a workspace. The header X-Berth-Notice lists what has ended", api.WithTarget(removeMember))
 	api.AddObject(r, "POST /workspaces/{id}/members/{user}/block", "block-user", "Block a user in a workspace: the user can't start new runs. Running instances continue", setBlocked(true))
 	api.AddObject(r, "POST /workspaces/{id}/members/{user}/unblock", "unblock-user", "Allow a blocked user to start runs again", setBlocked(false))
 }
@@ -103,6 +110,11 @@ func getUser(_ context.Context, v *api.View, in *userInput) (*model.User, error)
 		}
 	}
 	return nil, model.Errorf(model.CodeNotFound, "there is no user %q: berth member ls shows the members of a workspace", in.User)
+}
+
+func removeUser(ctx context.Context, v *api.View, in *removeUserInput) (*struct{}, error) {
+	_, err := v.Propose(ctx, &state.RemoveUser{User: in.User, KeepIssued: in.KeepIssued})
+	return nil, err
 }
 
 func visibleUsers(v *api.View) []*model.User {

@@ -133,8 +133,9 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run, results
 	if err != nil {
 		return nil, err
 	}
+	owner := strings.TrimPrefix(volume.Owner, model.FormerUserPrefix) // nodes store private images under the original name
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID, disk: &model.StoredDisk{
-		Volume: volume.ID, SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, Owner: volume.Owner, LimitOwner: v.LimitOwner(volume.Workspace),
+		Volume: volume.ID, SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, Owner: owner, LimitOwner: v.LimitOwner(volume.Workspace),
 		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: resultsRunID,
 	}}, nil
 }

@@ -152,7 +152,7 @@ func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
 	if err != nil {
 		return access.TokenClaims{}, err
 	}
-	identity := access.TokenClaims{User: user, ExpiresAt: t.Expiry}
+	identity := access.TokenClaims{User: user, ExpiresAt: t.Expiry, IssuedAt: t.IssuedAt}
 	roles := claimStrings(claims[v.c.RoleClaim])
 	if v.c.AdminRole != "" && slices.Contains(roles, v.c.AdminRole) {
 		identity.Admin = true
@@ -198,7 +198,7 @@ func (v *Verifier) userOf(claims map[string]any) (string, error) {
 	}
 	// The JSON decoder turns all invalid characters into unicode.ReplacementChar, so two users could get the same name.
 	isHidden := func(c rune) bool { return !unicode.IsPrint(c) || c == unicode.ReplacementChar }
-	if len(user) > model.MaxName || strings.ContainsFunc(user, isHidden) || strings.TrimSpace(names[0]) != names[0] {
+	if model.ValidateUser(user) != nil || strings.ContainsFunc(user, isHidden) || strings.TrimSpace(names[0]) != names[0] {
 		return "", tokenError("%+.80q in the claim %s can't be the name of a user: it is too long, or has invisible characters", names[0], claim)
 	}
 	return user, nil

@@ -319,6 +319,7 @@ var enums = map[string][]string{
 	},
 	"berth/state.Topic": {
 		"notification_targets",
+		"removed_users",
 		"workspaces",
 		"instances",
 		"runs",

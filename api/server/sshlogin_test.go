@@ -102,15 +102,13 @@ func TestSSHEndsWithTheKey(t *testing.T) {
 		<-ctx.Done()
 		return 0, ctx.Err()
 	}
-	for what, end := range map[string]func(key string){
+	ends := map[string]func(key string){
 		"the deletion of the key": func(key string) { r.requestAs(eve, "DELETE", "workspaces/default/ssh-keys/"+key, "") },
 		"the end of the membership": func(string) {
 			r.As(model.RoleClusterAdmin, admin, &state.RemoveMember{Workspace: r.View().DefaultWorkspace().ID, User: "eve"})
 		},
-	} {
-		if r.View().RoleOf(eve.StateCaller(), r.View().DefaultWorkspace().ID) == "" {
-			r.As(model.RoleClusterAdmin, admin, &state.SetMember{Workspace: r.View().DefaultWorkspace().ID, User: "eve", Role: model.RoleMember, New: true})
-		}
+	}
+	for _, what := range []string{"the deletion of the key", "the end of the membership"} { // the latter stops the instance
 		key := sshKey("n")
 		stored := r.storeKey(eve, "default", key)
 		ended := make(chan error, 1)
@@ -125,7 +123,7 @@ func TestSSHEndsWithTheKey(t *testing.T) {
 		if ctx.Err() != nil {
 			t.Errorf("%s: the connection has ended after the change of another key", what)
 		}
-		end(stored.ID)
+		ends[what](stored.ID)
 		if err := <-ended; err == nil {
 			t.Errorf("%s: no error", what)
 		}

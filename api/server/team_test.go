@@ -36,6 +36,7 @@ func TestMembers(t *testing.T) {
 	if len(rest.Items) != 2 || rest.Items[1].User != admin || rest.NextCursor != "" {
 		t.Errorf("the second page: %+v", rest)
 	}
+	r.key(`{"kind":"user","user":"eve"}`)
 	if m := decode[model.Member](t, r.requestAs(memberPrincipal("admin"), "POST", members, `{"user":"eve"}`), 201); m.Role != model.RoleMember {
 		t.Errorf("without a role: %+v", m)
 	}

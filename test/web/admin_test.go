@@ -27,13 +27,13 @@ func field(label, text string) browser.Step {
 	return chromedp.Steps(browser.WaitFor(`!!`+input), browser.Script(input+`.focus(); `+input+`.select()`), browser.Type(text))
 }
 
-// An owner adds a person, who logs in with the line that the page shows.
+// A cluster admin adds a person, who logs in with the line that the page shows.
 func TestAddPerson(t *testing.T) {
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()
 	p := newPage(t, d)
-	p.signIn(d.As("olga", model.RoleOwner), "people")
+	p.signIn(d.As("olga", model.RoleClusterAdmin), "people")
 	p.do("the form", browser.ClickText("Add a person"), field("User", "paul"), browser.ClickText("Add paul"), browser.SeeText("BERTH_TOKEN="))
 	line, err := p.b.Text(`document.querySelector('dialog code').innerText`)
 	if err != nil {

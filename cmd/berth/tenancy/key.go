@@ -48,9 +48,6 @@ func keyLimits(k *model.Key) string {
 	case k.ReadOnly:
 		limits = append(limits, "read-only")
 	}
-	if k.MaxRole != "" {
-		limits = append(limits, "max-role-"+string(k.MaxRole))
-	}
 	return strings.Join(limits, ",")
 }
 

@@ -77,10 +77,12 @@ func memberAddCommand(a *cli.App) *cobra.Command {
 members and limits. An owner also appoints admins and owners. USER is a login name or
 the user of an API key. ROLE is the same as --role.
 
-With --key, the user also gets an API key, and the command prints the line with which the
-user logs in. This also works for a user who is a member already. A key from a
-cluster admin is valid for all workspaces of the user; a key from an admin or owner of
-the workspace is valid only for this workspace.`,
+Only cluster admins add new users. Owners and admins of the workspace add users whom
+the cluster has already.
+
+With --key, which is for cluster admins, the user also gets an API key for all workspaces
+of the user, and the command prints the line with which the user logs in. This also works
+for a user who is a member already.`,
 		Example: `  berth member add anna --key
   berth member add olga --role owner -w vision`,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -104,12 +106,12 @@ the workspace is valid only for this workspace.`,
 	return c
 }
 
-// createLogin creates an API key for a member of a workspace, and prints how to log in with it. Only
-// cluster admins can create keys for all workspaces of another user.
+// createLogin creates an API key for a member of a workspace, and prints how to log in with it.
 func createLogin(ctx context.Context, a *cli.App, cl *client.Client, workspace, user string) error {
 	made, err := cl.CreateKey(ctx, model.CreateKeyRequest{Kind: model.KeyUser, Name: "login", User: user})
 	if model.CodeOf(err) == model.CodeDenied {
-		made, err = cl.CreateKey(ctx, model.CreateKeyRequest{Kind: model.KeyWorkspace, Name: "login", User: user, Workspace: workspace})
+		return model.Errorf(model.CodeDenied, "%s is a member of workspace %s, but only a cluster admin may create a key for %[1]s",
+			user, workspace)
 	}
 	if err != nil || !a.IsForPeople() {
 		return showKey(ctx, a, cl, made, workspace, err)
@@ -144,8 +146,10 @@ func memberRemoveCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "rm USER...",
 		Short: "Remove users from a workspace",
-		Long: `Removes users from a workspace. Their instances keep running until somebody stops or
-deletes them.`,
+		Long: `Removes users from a workspace, and lists what has ended: their runs, keys, secrets and
+connections there, and the service keys that they have issued, with the runs of these keys.
+With the last workspace, their other keys and notification targets end too. Their instances
+and files are kept for berth instance give. berth user rm removes a user everywhere.`,
 		Example: `  berth member rm anna -w vision`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 			return a.ForEach(c.Context(), args, "%s removed from workspace "+ref, func(user string) error {
@@ -156,7 +160,34 @@ deletes them.`,
 }
 
 func UserCommand(a *cli.App) *cobra.Command {
-	return a.Group("user", "Show users and their workspaces", []string{"users"}, nil, userListCommand(a))
+	return a.Group("user", "List and remove the users of the cluster", []string{"users"}, userNames, userListCommand(a), userRemoveCommand(a))
+}
+
+var userNames = cli.Users.All().Names(func(u *model.User) string { return u.Name })
+
+func userRemoveCommand(a *cli.App) *cobra.Command {
+	keepIssued := false
+	c := &cobra.Command{
+		Use:   "rm USER...",
+		Short: "End all access of users, and keep their files",
+		Long: `Removes users from all workspaces, and lists what has ended: their runs, API keys, SSH keys,
+sessions, connections, secrets, notification targets, reservations and join tokens. The API
+keys that they have issued for others end too, because they have seen the secrets. Their
+instances and files are kept for berth instance give. A later user with the same name gets
+none of this.
+
+Also block the person at your identity provider, and take the person out of the group berth
+on the hosts.`,
+		Example: `  berth user rm anna
+  berth user rm olga --keep-issued`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			return a.ForEach(c.Context(), args, "%s removed from the cluster", func(user string) error {
+				return cl.Users.DeleteWith(c.Context(), user, map[string]any{"keep_issued": keepIssued})
+			})
+		}),
+	}
+	c.Flags().BoolVar(&keepIssued, "keep-issued", false, "the API keys that the users have issued for colleagues and programs stay valid")
+	return c
 }
 
 func userView(n *cli.NameResolver) output.View[model.User] {

@@ -16,14 +16,15 @@ interface AddPersonProps {
 export function AddPerson({ workspace, onClose }: AddPersonProps) {
   const user = useSignal("");
   const role = useSignal<Role>("member");
-  const needsKey = useSignal(true);
+  const mayIssueKey = Boolean(me.value?.cluster_admin);
+  const needsKey = useSignal(mayIssueKey);
   const issued = useSignal<IssuedKey | undefined>(undefined);
   const roles = Object.keys(roleHints).filter((choice) => choice === "member" || roleIn(workspace.id) !== "admin") as Role[];
   const name = user.value.trim();
   const add = async () => {
     await addMember(workspace.id, name, role.value, needsKey.value);
     if (!needsKey.value) return onClose();
-    issued.value = await createKey(workspace.id, name);
+    issued.value = await createKey(name);
   };
   if (issued.value) {
     return (
@@ -48,9 +49,11 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
             ))}
           </select>
         </Field>
-        <label class="check">
-          <input type="checkbox" checked={needsKey} onChange={(event) => (needsKey.value = event.currentTarget.checked)} /> Create an API key, and show how to log in with the key
-        </label>
+        {mayIssueKey && (
+          <label class="check">
+            <input type="checkbox" checked={needsKey} onChange={(event) => (needsKey.value = event.currentTarget.checked)} /> Create an API key, and show how to log in with the key
+          </label>
+        )}
         <footer>
           <Command text={["berth member add", quote(name || "NAME"), ...options].filter(Boolean).join(" ")} />
           <Action kind="primary" disabled={!name} run={add}>
@@ -71,11 +74,8 @@ async function addMember(id: string, user: string, role: Role, needsKey: boolean
   }
 }
 
-/**
- * Creates a key for all workspaces of a user. Only cluster administrators may do that; the keys of others
- * are valid for one workspace.
- */
-async function createKey(workspace: string, user: string): Promise<IssuedKey> {
-  const body = me.value?.cluster_admin ? { kind: "user" as const, name: "login", user } : { kind: "workspace" as const, name: "login", user, workspace };
+/** Creates a key for all workspaces of a user. */
+async function createKey(user: string): Promise<IssuedKey> {
+  const body = { kind: "user" as const, name: "login", user };
   return (await bodyOf(api.POST("/berth/v1/keys", { body }))) as IssuedKey;
 }

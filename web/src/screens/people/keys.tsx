@@ -84,7 +84,7 @@ const scopes: Partial<Record<Key["kind"], string>> = { admin: "the whole cluster
 
 function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys"> & { apiKey: Key }) {
   const params = { params: { path: { id: key.id } } };
-  const limits = [key.read_only && (key.read_contents ? "reads contents" : "read-only"), key.max_role && `at most ${key.max_role}`, ...(key.allowed_ips ?? [])].filter(Boolean).join(", ");
+  const limits = [key.read_only && (key.read_contents ? "reads contents" : "read-only"), ...(key.allowed_ips ?? [])].filter(Boolean).join(", ");
   const mayChange = !me.value?.read_only && (key.user === me.value?.user || me.value?.cluster_admin || (key.workspace !== undefined && mayManage(key.workspace)));
   const rotate = async () => onRotated((await bodyOf(api.POST("/berth/v1/keys/{id}/rotate", params))) as IssuedKey);
   const keepsIssued = useSignal(false);

@@ -140,7 +140,7 @@ function MemberActions({ member, refresh }: { member: Member; refresh: () => Pro
             <Action run={() => (member.blocked ? unblock() : block()).then(close)}>{member.blocked ? "Unblock" : "Block"}</Action>
             {member.role && (
               <Confirm text="Remove" title={`Remove ${user}?`} command={`berth member rm ${quote(user)} ${workspaceOption(workspace)}`.trim()} run={() => remove().then(close)}>
-                {user} no longer sees this workspace, and the secrets of {user} here are deleted. Instances of {user} keep running until somebody stops them.
+                All runs, keys and secrets of {user} in this workspace end, also the service keys that {user} has issued. The files are kept for a hand-over.
               </Confirm>
             )}
           </>

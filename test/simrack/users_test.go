@@ -1,0 +1,70 @@
+package simrack
+
+import (
+	"context"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"berth/cluster/notify/send"
+)
+
+func wantRefusal(t *testing.T, u *User, part string, args ...string) {
+	t.Helper()
+	if text, err := u.TryBerth(t.Context(), args...); err == nil || !strings.Contains(text, part) {
+		t.Errorf("berth %s: want a refusal with %q, got: %s", strings.Join(args, " "), part, text)
+	}
+}
+
+// No kind of work of a removed member goes on or starts, also not after the restore of an older snapshot. A new person
+// with the same name gets nothing, and the files can be handed over.
+func TestRemovedMemberIsGone(t *testing.T) {
+	var messages atomic.Int32
+	notify := func(context.Context, send.Message) error { messages.Add(1); return nil }
+	Run(t, Config{Servers: 1, Notify: notify}, func(t *testing.T, r *Rack) {
+		root, snapshot := r.Hosts[0], filepath.Join(t.TempDir(), "snapshot")
+		bob := root.AddMember("bob")
+		bob.Berth("notify", "add", "https://chat.example.org/bob")
+		submit(bob, "active", "--gpus", "2", "--retries", "3", "--", "sleep", "9999")
+		bob.AwaitRunning("active", 1)
+		for name, flag := range map[string]string{"single": "--retries=1", "sweep": "--array=1-20", "gang": "--members=2", "next": "--after=active"} {
+			submit(bob, name, flag, "--gpus", "1", "--", "sleep", "9999")
+		}
+		root.Berth("cluster", "snapshot", "save", snapshot)
+		started, sent := len(root.Containers.Started()), messages.Load()
+
+		list := root.Berth("member", "rm", "bob")
+		for _, part := range []string{"6 running or waiting instances", "1 API key", "1 notification target", "1 volume of former:bob"} {
+			if !strings.Contains(list, part) {
+				t.Errorf("the list lacks %q: %s", part, list)
+			}
+		}
+		wantGone := func() {
+			t.Helper()
+			time.Sleep(time.Minute)
+			if running := root.Containers.Running(); len(running) > 0 || len(root.Containers.Started()) > started {
+				t.Fatalf("containers run (%v), or have started:\n%s", running, root.Berth("job", "ls"))
+			}
+			wantRefusal(t, bob, "revoked", "whoami")
+			wantRefusal(t, root.User, "was removed", "start", "active")
+			wantRefusal(t, root.User, "was removed", "start", "sweep")
+		}
+		wantGone()
+		root.Berth("cluster", "snapshot", "restore", snapshot, "--yes")
+		wantGone()
+
+		newBob := root.AddMember("bob")
+		wantRefusal(t, bob, "revoked", "whoami")
+		wantRefusal(t, newBob, "belongs to former:bob", "logs", "active")
+		submit(newBob, "own", "--", "sleep", "1")
+		time.Sleep(3 * time.Minute)
+		if messages.Load() != sent {
+			t.Error("the webhook of the removed member has got a message")
+		}
+		root.Berth("instance", "give", "active", "--to", "bob")
+		newBob.Berth("start", "active")
+		newBob.AwaitRunning("active", 1)
+	})
+}
