@@ -113,11 +113,22 @@ func (v *View) propose(ctx context.Context, cmd state.Command, key *state.Idempo
 // Refresh replaces the view by the present state of this server.
 func (v *View) Refresh() { v.View, v.verify = v.Service.Cluster.View(), nil }
 
-// WithShutdown returns a context that also ends when the server shuts down, and when the caller
-// loses the right to read the instance or volume with the id objectID. An empty id means that the request
-// concerns no single object.
-func (s *Service) WithShutdown(ctx context.Context, objectID string) (context.Context, context.CancelFunc) {
-	return s.Gate.WithRights(ctx, func(v state.View, caller access.Principal) bool { return mayRead(v, caller, objectID) })
+// WithShutdown returns a context that also ends when the server shuts down, and when the caller's credential ends.
+func (s *Service) WithShutdown(ctx context.Context) (context.Context, context.CancelFunc) {
+	return s.Gate.WithRights(ctx, func(state.View, access.Principal) bool { return true })
+}
+
+// Enter is WithShutdown for a request that reaches into the instance or volume with the id objectID; empty: into none.
+// Enter writes the audit record if the object belongs to another user. The context also ends with the caller's right to
+// read the object.
+func (v *View) Enter(ctx context.Context, objectID string, entrance state.Entrance) (context.Context, context.CancelFunc, error) {
+	if objectID != "" {
+		if err := v.Gate.RecordEntering(ctx, v.Caller, objectID, entrance); err != nil {
+			return nil, nil, err
+		}
+	}
+	ctx, cancel := v.Gate.WithRights(ctx, func(now state.View, caller access.Principal) bool { return mayRead(now, caller, objectID) })
+	return ctx, cancel, nil
 }
 
 // ShutdownError replaces an error during shutdown, when the error is only a consequence of the

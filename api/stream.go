@@ -16,6 +16,7 @@ import (
 	"berth/api/access"
 	"berth/cluster/stream"
 	"berth/model"
+	"berth/state"
 )
 
 // Media types of streamed bodies.
@@ -55,26 +56,33 @@ const shutdownWriteTimeout = 2 * time.Second
 // whose contents are sent; empty: none. A slow client, such as a pager, has no deadline. The context of write ends when the
 // client disconnects or the server shuts down. With mayBeSilent, the header is sent after headerDelay
 // even without output.
-func (s *Service) Stream(ctx context.Context, raw *RawConnection, contentType, objectID string, mayBeSilent bool,
+func (v *View) Stream(ctx context.Context, raw *RawConnection, contentType, objectID string, mayBeSilent bool,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
 	response := &stream.Response{Writer: raw.w, ContentType: contentType}
-	ctx, cancel := s.WithShutdown(ctx, objectID)
+	entrance := state.EnterForLogs
+	if contentType == TarType || contentType == BinaryType {
+		entrance = state.EnterToRead
+	}
+	ctx, cancel, err := v.Enter(ctx, objectID, entrance)
+	if err != nil {
+		return nil, err
+	}
 	defer cancel()
-	defer context.AfterFunc(s.Shutdown, func() {
+	defer context.AfterFunc(v.Shutdown, func() {
 		// A client that doesn't read would delay the shutdown.
 		_ = http.NewResponseController(response.Writer).SetWriteDeadline(time.Now().Add(shutdownWriteTimeout))
 	})()
 	if mayBeSilent {
 		defer time.AfterFunc(headerDelay, response.Begin).Stop()
 	}
-	err := s.ShutdownError(write(ctx, response))
+	err = v.ShutdownError(write(ctx, response))
 	if !response.End(model.ErrorOf(err)) {
 		return nil, err
 	}
 	if err != nil && (RequestOf(ctx).IsFromBrowser || access.IsProxied(ctx)) {
 		// Browsers can't read trailers, and nginx drops them. Both report a broken connection as a failure.
 		if !errors.Is(err, context.Canceled) {
-			s.Log.Info("a response was interrupted by an error", "request_id", RequestOf(ctx).ID, "path", RequestOf(ctx).Path, "error", err)
+			v.Log.Info("a response was interrupted by an error", "request_id", RequestOf(ctx).ID, "path", RequestOf(ctx).Path, "error", err)
 		}
 		panic(http.ErrAbortHandler)
 	}

@@ -23,7 +23,7 @@ type AuditRecord struct {
 	Workspace string    `json:"workspace,omitempty" cbor:"9,keyasint,omitempty" doc:"id of the workspace"`
 	Result    string    `json:"result" cbor:"10,keyasint" doc:"ok, or the error code of a refused request"`
 	RequestID string    `json:"request_id,omitempty" cbor:"11,keyasint,omitempty"`
-	Refusals  uint64    `json:"refusals,omitempty" cbor:"13,keyasint,omitempty" doc:"number of refused requests of the actor in this hour, of which only some have a record"`
+	Count     uint64    `json:"count,omitempty" cbor:"13,keyasint,omitempty" doc:"number of similar requests of the actor on this UTC day, of which only some have a record"`
 	Hash      string    `json:"hash" cbor:"12,keyasint" doc:"SHA-256 of this record and the hash of the previous record"`
 }
 
@@ -32,8 +32,8 @@ func (r *AuditRecord) ChainHash(previousHash string) string {
 	text := make([]byte, 0, 512)
 	parts := []string{previousHash, strconv.FormatUint(r.Number, 10), strconv.FormatUint(r.Index, 10), strconv.FormatInt(r.At.UnixMicro(), 10),
 		r.Actor, r.Key, string(r.Role), r.Action, r.Target, r.Workspace, r.Result, r.RequestID}
-	if r.Refusals != 0 {
-		parts = append(parts, strconv.FormatUint(r.Refusals, 10))
+	if r.Count != 0 {
+		parts = append(parts, strconv.FormatUint(r.Count, 10))
 	}
 	for _, part := range parts {
 		text = append(strconv.AppendInt(text, int64(len(part)), 10), ':')

@@ -142,6 +142,8 @@ type entryTx struct {
 	at       time.Time
 	position *position // after this entry
 
+	auditClass auditClass // empty: the audit records of the caller have no limit
+
 	// Collected while the command is applied, and dropped if the command is refused:
 	result          Result
 	events          []model.Event
@@ -263,13 +265,16 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	if _, isFirst := cmd.(*InitCluster); t.cluster() == nil && !isFirst {
 		return errNotInitialised()
 	}
-	if err := cmp.Or(t.keys.checkCaller(), t.checkRequestSpace(), commandKinds[typeOf(cmd)].access(t)); err != nil {
+	if err := cmp.Or(t.keys.checkCaller(cmd), t.checkRequestSpace(), commandKinds[typeOf(cmd)].access(t)); err != nil {
 		return err
+	}
+	if !t.env.isClusterAdmin() && t.env.Role != model.RoleNode {
+		t.auditClass = t.classifyForAudit(cmd)
 	}
 	// The error of the command comes before that of the precondition, so that only a caller with the permission learns
 	// the version of the object. In both cases the writes of the command are rolled back.
 	mismatch := t.checkPrecondition(cmd)
-	if err := cmp.Or(cmd.apply(t), mismatch); err != nil {
+	if err := cmp.Or(cmd.apply(t), mismatch, t.checkAuditLimit()); err != nil {
 		return err
 	}
 	t.devices.advanceRepairs()

@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-// A member can't fill the audit log with refused commands, also not in the names of others.
+// A member can't fill the audit log with refused commands, also not with many service keys.
 func TestRefusalsAreCounted(t *testing.T) {
 	w, _ := newCrowdedWorld(t)
 	first := lastAudit(w.store.View())
@@ -30,8 +30,8 @@ func TestRefusalsAreCounted(t *testing.T) {
 		}
 	}
 	for r := range w.store.View().LatestAudits() {
-		if r.Refusals != 8*singleRefusals {
-			t.Errorf("the latest record stands for %d refusals", r.Refusals)
+		if r.Count != 8*singleRefusals {
+			t.Errorf("the latest record stands for %d refusals", r.Count)
 		}
 		break
 	}
@@ -40,14 +40,15 @@ func TestRefusalsAreCounted(t *testing.T) {
 	}
 	invented := uint64(0)
 	for n := range 3 * singleRefusals {
-		invented += refuse(fmt.Sprint("user", n), "w0", 1)
+		w.play(fmt.Sprintf("issue s%d workspace workspace=w0 service", n))
+		invented += refuse(fmt.Sprint("key-s", n), "w0", 1)
 	}
 	if want := uint64(singleRefusals + 1); invented != want {
 		t.Errorf("refusals in many names have %d records, want %d", invented, want)
 	}
-	w.clock = w.clock.Add(time.Hour)
+	w.clock = w.clock.Add(24 * time.Hour)
 	if n := refuse("eve", "", 1); n != 1 {
-		t.Error("an hour later a refusal has no record")
+		t.Error("a day later a refusal has no record")
 	}
 	verifier := model.AuditVerifier{}
 	for r := range w.store.View().Audits(first) {
@@ -55,4 +56,30 @@ func TestRefusalsAreCounted(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// A member can't fill the audit log with changes. The member's own work goes on, and no other change is without a record.
+func TestChangesAreCounted(t *testing.T) {
+	w := newWorld(t)
+	w.play("init\nmember w0 eve\ncreate i1 by=eve\nissue k1 user user=eve")
+	repeat := func(cmd Command, times, wantDone int, wantRecords uint64) {
+		t.Helper()
+		done, before := 0, lastAudit(w.store.View())
+		for range times {
+			if w.applyAt(w.clock, cmd, Caller{Principal: "eve", Role: model.RoleMember}).Err == nil {
+				done++
+			}
+		}
+		if records := lastAudit(w.store.View()) - before; done != wantDone || records != wantRecords {
+			t.Errorf("%d times %T: %d are done, with %d records; want %d and %d", times, cmd, done, records, wantDone, wantRecords)
+		}
+	}
+	stop, secret := &StopInstance{ID: "i1"}, &SetSecret{Name: "A", Workspace: "w0", Value: model.SealedSecret{Ciphertext: []byte{1}}}
+	repeat(stop, singleChanges, singleChanges, singleChanges-1) // the creation has the first record
+	repeat(stop, singleChanges, singleChanges, 1)
+	repeat(secret, singleChanges, singleChanges, singleChanges)
+	repeat(secret, singleRefusals+1, 0, singleRefusals)
+	repeat(&RevokeKey{ID: "k1"}, 2, 1, 1)
+	w.clock = w.clock.Add(24 * time.Hour)
+	repeat(secret, 1, 1, 1)
 }

@@ -163,6 +163,7 @@ var commandKinds = map[Type]commandKind{
 	630: forSystem(&ChargeRuns{}),
 
 	640: forAdmins(&RemoveUser{}),
+	641: forAll(&EnterInstance{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"iter"
 	"maps"
-	"math/bits"
 	"reflect"
 	"slices"
 	"strconv"
@@ -183,7 +182,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByAll, "price", "removed set"},
 		{readByAll, "template", "deleted installed kept updated"},
 		{readByMembers, "array", "ended"},
-		{readByMembers, "instance", "asked created deleted ends_soon extended given gone in_the_way never_starts updated"},
+		{readByMembers, "instance", "asked created deleted ends_soon entered extended given gone in_the_way never_starts updated"},
 		{readByMembers, "member", "added blocked changed removed unblocked"},
 		{readByMembers, "project", "created deleted updated"},
 		{readByMembers, "reservation", "created deleted ended incomplete moved started"},
@@ -228,32 +227,6 @@ func (v View) MayRead(by Caller, e *model.Event) bool {
 // events.
 var audits = memdb.NewTable("audits", func(r *model.AuditRecord) []byte { return memdb.Key(r.Number) })
 
-// refusalCount is how many commands of a caller were refused in the latest hour with a refusal.
-type refusalCount struct {
-	Owner string `cbor:"1,keyasint"` // from ownerOf; not the user, since an admin can create keys for many users
-	Hour  int64  `cbor:"2,keyasint"` // since 1970
-	Count uint64 `cbor:"3,keyasint"`
-}
-
-var refusals = memdb.NewTable("refusals", func(c *refusalCount) []byte { return memdb.Key(c.Owner) })
-
-// singleRefusals is how many refused commands of a caller get an audit record each, within one hour.
-const singleRefusals = 100
-
-// countRefusal counts a refused command. It returns how many of the caller's commands were refused in
-// this hour, and whether this one gets a record: after singleRefusals, only each time that the number
-// has doubled. So a member can't fill the audit log, which would delete the records of others.
-func (t *entryTx) countRefusal() (count uint64, isRecorded bool) {
-	n := refusalCount{Hour: t.at.Unix() / 3600, Owner: ownerOf(t, spaceUse{workspace: t.env.Workspace, user: t.env.Principal})}
-	if old := refusals.Get(t, "id", n.Owner); old != nil && old.Hour == n.Hour {
-		n.Count = old.Count
-	}
-	n.Count++
-	refusals.Put(t, &n)
-	doublings := n.Count / singleRefusals
-	return n.Count, n.Count <= singleRefusals || n.Count%singleRefusals == 0 && bits.OnesCount64(doublings) == 1
-}
-
 // addAuditRecord writes who asked for the command of this entry, and the result.
 func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	if res.Replay || t.env.Role == model.RoleSystem || t.env.Role == model.RoleNode || res.Err == nil && isStep(cmd) {
@@ -264,13 +237,13 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	if res.Err != nil {
 		n.Result = string(res.Err.Code)
 	}
-	if res.Err != nil && t.env.Role.IsMember() {
-		count, isRecorded := t.countRefusal()
-		if !isRecorded {
+	if c, ok := cmd.(*EnterInstance); ok && res.Err == nil {
+		n.Action = "enter_" + string(c.Entrance)
+	}
+	if !t.env.isClusterAdmin() {
+		var isRecorded bool
+		if n.Count, isRecorded = t.countForAudit(res); !isRecorded {
 			return
-		}
-		if count > singleRefusals {
-			n.Refusals = count
 		}
 	}
 	n.Workspace = t.targetWorkspace(n.Target)

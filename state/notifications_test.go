@@ -40,7 +40,7 @@ func showTargets(v View) (out string) {
 var unannounced = map[string]string{
 	"cluster": "clock_reset recovered restored updated", "image": "named unnamed", "price": "removed set", "registry": "removed set",
 	"device":   "cleared forgotten moved released repair_canceled repair_started replaced slice_failed slicing",
-	"instance": "created extended gone updated", "key": "created revoked rotated", "token": "created revoked", "user": "removed",
+	"instance": "created entered extended gone updated", "key": "created revoked rotated", "token": "created revoked", "user": "removed",
 	"kill_switch": "off on", // the ends of the runs are announced
 	"member":      "added blocked changed removed unblocked", "project": "created deleted updated", "secret": "removed set",
 	"node": "adopted drained draining fenced hardware_accepted identified reaped reaping removed role_ordered uncordoned undrained updated",

@@ -106,7 +106,7 @@ func nothingChanged(before, after View, res Result) error {
 	}
 	for _, x := range append(slices.Clip(savedTables), runCounts) {
 		name := x.TableName()
-		if name == meta.Name || (name == outcomes.Name || name == audits.Name || name == refusals.Name) && !res.Replay || name == denials.Name && !res.Replay && res.Err.Code.IsAdmission() ||
+		if name == meta.Name || (name == outcomes.Name || name == audits.Name || name == auditCounts.Name) && !res.Replay || name == denials.Name && !res.Replay && res.Err.Code.IsAdmission() ||
 			name == events.Name && !res.Replay && res.Err.Code == model.CodeCostTooHigh {
 			continue
 		}

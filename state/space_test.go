@@ -20,7 +20,7 @@ var tableBounds = map[string]string{
 	"days": "one row for each row in usage", "accounts": "one row for each workspace", "array_accounts": "one row for each array",
 	"months": "one row for each workspace and month, and for each member with external runs", "denials": "one row for each workspace, day and code",
 	"commitments": "for each active run, at most one row for each budget and day of a month",
-	"events":      "MaxEvents", "audits": "the leader deletes the oldest", "refusals": "one row for each user or workspace",
+	"events":      "MaxEvents", "audits": "the leader deletes the oldest", "audit_counts": "one row for each class, and user or workspace",
 	"templates": "only cluster admins", "registries": "only cluster admins", "prices": "only cluster admins", "model_prices": "only cluster admins", "tokens": "only cluster admins",
 	"cards":         "maxNodeCards for each node, and maxRemovedNodeCards",
 	"removed_users": "one row for each workspace and user; only cluster admins add users, and the rows of programs go with their keys",

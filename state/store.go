@@ -74,7 +74,7 @@ var meta = memdb.NewTable("meta", func(*position) []byte { return memdb.Key(meta
 var savedTables = slices.Concat([]memdb.AnyTable{
 	meta, clusters, workspaces, members, templates, instances, runs, nodes, devices, events, outcomes, volumes, registries,
 }, billing.Tables(), []memdb.AnyTable{
-	months, denials, parts, tokens, removedNodes, reapOrders, keys, projects, audits, imageNames, refusals, secrets, authorizedKeys, billing.ModelPrices,
+	months, denials, parts, tokens, removedNodes, reapOrders, keys, projects, audits, imageNames, auditCounts, secrets, authorizedKeys, billing.ModelPrices,
 	billing.ArrayAccounts,
 	reservations,
 	targets, notificationQueue,

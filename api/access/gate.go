@@ -86,6 +86,7 @@ type Gate struct {
 	codes         loginCodes
 	pageTransport *http.Transport // to the pages of instances
 	keyUsage      keyUsage
+	visits        recentVisits
 	rateLimiter   rateLimiter // of API keys, and of addresses without a valid key
 	userLimiter   rateLimiter // of all API keys of a user
 	// workspaceLimiter limits the sum of all API keys that are restricted to the same workspace.
@@ -96,6 +97,7 @@ type Gate struct {
 func New(c Config, api API) (*Gate, error) {
 	c.LocalURL, c.PublicURL = cmp.Or(c.LocalURL, &url.URL{}), cmp.Or(c.PublicURL, &url.URL{})
 	g := &Gate{config: c, api: api, codes: loginCodes{startedAt: api.Now(), used: map[string]time.Time{}}}
+	g.visits.at = map[visit]time.Time{}
 	g.SetRequestsPerSecond(c.RequestsPerSecond)
 	g.pageTransport = g.newPageTransport()
 	if api.Cluster == nil {

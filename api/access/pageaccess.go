@@ -93,6 +93,9 @@ func (g *Gate) admitVisitor(r *http.Request, n pageName, inst *model.Instance) (
 	if err := g.identifyCaller(r); err != nil {
 		return r, err
 	}
+	if err := g.RecordEntering(r.Context(), caller, inst.ID, state.EnterByPage); err != nil {
+		return r, err
+	}
 	// Each instance has a separate rate limit, so a page's scripts can't use up the visitor's limit for the API.
 	return r, g.CountRequest("user " + caller.User + " at instance " + inst.ID)
 }
@@ -153,6 +156,11 @@ func (g *Gate) finishPageLogin(w http.ResponseWriter, r *http.Request, n pageNam
 	inst, port := g.findPage(v, n)
 	if inst == nil || !mayVisit(v, caller, inst) {
 		return errNoPage
+	}
+	if mayUsePage(v, caller, inst) { // the redirect has the page's token
+		if err := g.RecordEntering(r.Context(), caller, inst.ID, state.EnterByPage); err != nil {
+			return err
+		}
 	}
 	setCookie(w, r, pageCookie, g.sealer.seal(pagePurpose(r, n), s), s.ExpiresAt.Sub(g.api.Now()))
 	to := localPath(r.URL.Query().Get("to"))

@@ -461,6 +461,9 @@ func TestVisitors(t *testing.T) {
 	if to := login.Header.Get("Location"); !strings.HasPrefix(to, "/lab?token=") || page.send("GET", "/", "").Status != 200 {
 		t.Fatalf("the visitor is led to %q: %s", to, login.Body)
 	}
+	if a := p.rig.request("GET", "audit?actor=bob", ""); strings.Count(string(a.Body), "enter_page") != 1 {
+		t.Errorf("want one audit record of the visit: %s", a.Body)
+	}
 	if got := decode[model.InstanceEndpoints](t, bob.send("GET", path+"/access", ""), 200); len(got.Secrets) > 0 {
 		t.Errorf("the visitor gets %+v", got)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"berth/api"
 	"berth/model"
+	"berth/state"
 )
 
 // accessResponse contains secrets in clear, so no cache may store the response.
@@ -27,7 +28,7 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instan
 	} else if err != nil {
 		return nil, err
 	}
-	secrets, err := openSecrets(v, inst)
+	secrets, err := revealSecrets(ctx, v, inst)
 	if err != nil {
 		return nil, err
 	}
@@ -73,9 +74,18 @@ func allEndpoints(inst *model.Instance, secrets map[string]string) (all []model.
 
 // InstanceEndpoints returns how to reach each port, first the ports of inst.Access in their order. The URLs contain the
 // secrets that they need, so callers check View.CheckOwner first.
-func InstanceEndpoints(v *api.View, inst *model.Instance) ([]model.Endpoint, error) {
-	secrets, err := openSecrets(v, inst)
+func InstanceEndpoints(ctx context.Context, v *api.View, inst *model.Instance) ([]model.Endpoint, error) {
+	secrets, err := revealSecrets(ctx, v, inst)
 	return allEndpoints(inst, secrets), err
+}
+
+// revealSecrets is openSecrets with an audit record, because a notebook's token opens a published port without berth.
+func revealSecrets(ctx context.Context, v *api.View, inst *model.Instance) (map[string]string, error) {
+	secrets, err := openSecrets(v, inst)
+	if err == nil && len(secrets) > 0 && !v.Caller.ReadOnly {
+		err = v.Gate.RecordEntering(ctx, v.Caller, inst.ID, state.EnterForTokens)
+	}
+	return secrets, err
 }
 
 // openSecrets decrypts the secrets that a user needs to reach an instance: those that berth has generated, and those

@@ -108,7 +108,7 @@ func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*hum
 		c.SetHeader("Content-Type", "text/event-stream")
 		c.SetHeader("Cache-Control", "no-store")
 		c.SetStatus(http.StatusOK)
-		ctx, cancel := v.WithShutdown(ctx, "")
+		ctx, cancel := v.WithShutdown(ctx)
 		defer cancel()
 		w := c.BodyWriter().(http.ResponseWriter) // humago's BodyWriter is the http.ResponseWriter
 		s := &eventStream{w: w, control: http.NewResponseController(w)}

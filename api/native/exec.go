@@ -14,6 +14,7 @@ import (
 	"berth/cluster/stream"
 	"berth/model"
 	"berth/runtime/process"
+	"berth/state"
 )
 
 // ContainerTarget is the instance whose container a request uses. The handlers read and write
@@ -91,7 +92,16 @@ func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to strea
 	if err != nil {
 		return nil, err
 	}
-	ctx, stop := v.WithShutdown(ctx, run.Instance)
+	entrance := state.EnterByExec
+	if to.Port != 0 {
+		entrance = state.EnterByPort
+	} else if to.Terminal != "" {
+		entrance = state.EnterByTerminal
+	}
+	ctx, stop, err := v.Enter(ctx, run.Instance, entrance)
+	if err != nil {
+		return nil, err
+	}
 	defer stop()
 	v.Streams.Add(1)
 	defer v.Streams.Done()

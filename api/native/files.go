@@ -16,6 +16,7 @@ import (
 	"berth/model"
 	"berth/runtime/archive"
 	"berth/runtime/listing"
+	"berth/state"
 )
 
 type filesInput struct {
@@ -76,7 +77,10 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := v.WithShutdown(ctx, files.objectID)
+	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToWrite)
+	if err != nil {
+		return nil, err
+	}
 	defer cancel()
 	body := in.Upload()
 	id, err := files.open(ctx)
@@ -94,7 +98,10 @@ func listFiles(ctx context.Context, v *api.View, in *filesInput) (*api.Response[
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := v.WithShutdown(ctx, files.objectID)
+	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToList)
+	if err != nil {
+		return nil, err
+	}
 	defer cancel()
 	id, err := files.open(ctx)
 	if err != nil {

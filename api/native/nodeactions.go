@@ -175,7 +175,7 @@ func verifyNode(ctx context.Context, v *api.View, in *verifyInput) (*model.NodeV
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := v.WithShutdown(ctx, "")
+	ctx, cancel := v.WithShutdown(ctx)
 	defer cancel()
 	results, err := agent.VerifyGPUs(ctx, in.Body)
 	return &model.NodeVerification{Node: n.ID, Name: n.Name, GPUs: results}, err
@@ -194,7 +194,7 @@ func verifyPath(ctx context.Context, v *api.View, in *verifyPathInput) (*model.P
 		}
 		nodes[rank] = n
 	}
-	ctx, cancel := v.WithShutdown(ctx, "")
+	ctx, cancel := v.WithShutdown(ctx)
 	defer cancel()
 	return pathverify.Run(ctx, nodes, v.Service.Cluster.Node)
 }

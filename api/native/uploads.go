@@ -36,7 +36,7 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := v.WithShutdown(ctx, "")
+	ctx, cancel := v.WithShutdown(ctx)
 	defer cancel()
 	body := in.Upload()
 	start := make([]byte, len(gzipMagic))

@@ -24,7 +24,7 @@ func limitWait(ctx context.Context, v *api.View, timeout string) (context.Contex
 	if err != nil || d < 0 || d > maxWait {
 		return nil, nil, model.InvalidField("timeout", "%q is not a time from 0s to %s, such as 60s", timeout, maxWait)
 	}
-	ctx, stop := v.WithShutdown(ctx, "")
+	ctx, stop := v.WithShutdown(ctx)
 	ctx, cancel := context.WithTimeout(ctx, d)
 	return ctx, func() { cancel(); stop() }, nil
 }

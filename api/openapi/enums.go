@@ -317,6 +317,18 @@ var enums = map[string][]string{
 		"link",
 		"other",
 	},
+	"berth/state.Entrance": {
+		"exec",
+		"terminal",
+		"ssh",
+		"port",
+		"page",
+		"list_files",
+		"read_files",
+		"write_files",
+		"logs",
+		"tokens",
+	},
 	"berth/state.Topic": {
 		"notification_targets",
 		"removed_users",

@@ -201,7 +201,7 @@ func TestRightsThatEndEarly(t *testing.T) {
 	r.request("DELETE", "keys/"+key.ID, "")
 	for _, id := range []string{key.ID, "deleted"} {
 		ctx := access.WithPrincipal(t.Context(), access.Principal{User: admin, Role: model.RoleClusterAdmin, Key: id})
-		ctx, cancel := r.api.WithShutdown(ctx, "")
+		ctx, cancel := r.api.WithShutdown(ctx)
 		<-ctx.Done()
 		cancel()
 	}

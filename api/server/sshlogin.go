@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"berth/api"
+	"berth/api/access"
 	"berth/api/native"
 	"berth/cluster/connlimit"
 	"berth/model"
@@ -89,6 +90,10 @@ func (a *API) ServeSSH(ctx context.Context, client, publicKey, loginName string,
 	}
 	run, agent, err := native.FindContainer(&api.View{View: v, Service: a.Service}, inst)
 	if err != nil {
+		return err
+	}
+	caller := access.Principal{User: login.user, Role: model.RoleMember, Workspace: login.workspace}
+	if err := a.Gate.RecordEntering(ctx, caller, inst.ID, state.EnterBySSH); err != nil {
 		return err
 	}
 	a.Streams.Add(1)

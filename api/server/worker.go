@@ -60,7 +60,7 @@ func (a *API) proxyToServer() http.Handler {
 	slots := make(chan struct{}, maxForwarded)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		req := a.earlyRequest(r)
-		ctx, stop := a.WithShutdown(api.WithRequest(r.Context(), req), "")
+		ctx, stop := a.WithShutdown(api.WithRequest(r.Context(), req))
 		defer stop()
 		select {
 		case slots <- struct{}{}:

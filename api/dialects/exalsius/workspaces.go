@@ -140,10 +140,10 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 	return out, nil
 }
 
-func getWorkspace(_ context.Context, v *api.View, inst *model.Instance, in *getInput) (_ *one, err error) {
+func getWorkspace(ctx context.Context, v *api.View, inst *model.Instance, in *getInput) (_ *one, err error) {
 	var endpoints []model.Endpoint
 	if v.CheckOwner(inst) == nil {
-		if endpoints, err = native.InstanceEndpoints(v, inst); err != nil {
+		if endpoints, err = native.InstanceEndpoints(ctx, v, inst); err != nil {
 			return nil, err
 		}
 	}

@@ -166,10 +166,10 @@ func auditView(n *cli.NameResolver) output.View[model.AuditRecord] {
 }
 
 func auditResult(r *model.AuditRecord) string {
-	if r.Refusals == 0 {
+	if r.Count == 0 {
 		return r.Result
 	}
-	return fmt.Sprintf("%s, the %dth refusal in this hour", r.Result, r.Refusals)
+	return fmt.Sprintf("%s, the %dth similar request of the day", r.Result, r.Count)
 }
 
 func AuditCommand(a *cli.App) *cobra.Command {

@@ -1,0 +1,58 @@
+package state
+
+import (
+	"cmp"
+
+	"berth/model"
+)
+
+// Entrance is a way into an instance.
+type Entrance string
+
+// The ways into an instance. The action of the audit record is "enter_" and the entrance.
+const (
+	EnterByExec     Entrance = "exec" // also berth shell and berth ssh
+	EnterByTerminal Entrance = "terminal"
+	EnterBySSH      Entrance = "ssh" // the SSH gateway
+	EnterByPort     Entrance = "port"
+	EnterByPage     Entrance = "page"
+	EnterToList     Entrance = "list_files"
+	EnterToRead     Entrance = "read_files"
+	EnterToWrite    Entrance = "write_files"
+	EnterForLogs    Entrance = "logs"
+	EnterForTokens  Entrance = "tokens" // the secrets with which a client logs in to a program of the instance
+)
+
+// EnterInstance writes the audit record and the event for a caller who enters the instance or volume of another user.
+// The server has checked the permission, and lets the caller in after the command.
+type EnterInstance struct {
+	ID       string   `cbor:"1,keyasint"` // of an instance or a volume
+	Entrance Entrance `cbor:"2,keyasint"`
+}
+
+func (c *EnterInstance) apply(t *entryTx) error {
+	id, o := EnteredObject(t.view(), c.ID)
+	if id == "" || roleOf(t, t.env.Caller, o.Workspace) == "" {
+		return model.Errorf(model.CodeNotFound, "there is no instance %.40q", c.ID)
+	}
+	if len(c.Entrance) > model.MaxName {
+		return model.InvalidField("entrance", "is longer than %d bytes", model.MaxName)
+	}
+	t.result.Object = id
+	t.addEvent(model.Event{Type: "instance.entered", Object: id, Workspace: o.Workspace, Reason: string(c.Entrance),
+		Message: t.env.Principal + " has entered " + o.Object + " of " + o.Owner})
+	return nil
+}
+
+// EnteredObject returns what the audit log names for an instance or a volume: the instance of an attached volume, and
+// the array of a member. The id is empty for an unknown object.
+func EnteredObject(v View, objectID string) (id string, o model.Ownership) {
+	if volume := v.Volume(objectID); volume != nil {
+		id, o, objectID = volume.ID, volume.Ownership(), volume.Instance
+	}
+	if inst := InstanceOrMember(v, objectID); inst != nil && (id == "" || inst.Owner == o.Owner) {
+		inst = cmp.Or(v.Instance(inst.Array), inst)
+		return inst.ID, inst.Ownership()
+	}
+	return id, o
+}
