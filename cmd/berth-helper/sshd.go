@@ -28,6 +28,8 @@ const (
 	// Limits for clients that haven't authenticated yet.
 	loginTimeout = 30 * time.Second
 	maxLogins    = 32
+
+	keyCheckInterval = time.Second // for open connections
 )
 
 // runSSHD serves SSH until SIGTERM or SIGINT. Every client becomes the user of this
@@ -103,7 +105,7 @@ func (s *sshServer) checkKey(client ssh.ConnMetadata, key ssh.PublicKey) (*ssh.P
 		}
 		why := known.explainRefusal(client.RemoteAddr())
 		if why == "" {
-			return &ssh.Permissions{ExtraData: map[any]any{expiryOption: known.expiresAt}}, nil
+			return &ssh.Permissions{ExtraData: map[any]any{loginKey{}: key}}, nil
 		}
 		banner += "berth: " + why + "\n"
 	}
@@ -162,9 +164,30 @@ func (s *sshServer) serveConn(ctx context.Context, conn net.Conn) {
 	if err != nil {
 		return
 	}
-	expiresAt, _ := client.Permissions.ExtraData[expiryOption].(time.Time)
-	_ = conn.SetDeadline(expiresAt) // the connection ends when its key expires; zero: never
+	_ = conn.SetDeadline(time.Time{})
+	go func() {
+		s.waitForEndOfKey(ctx, client)
+		cancel()
+	}()
 	s.serveClient(ctx, client, channels, requests)
+}
+
+// loginKey names the public key of a client in ssh.Permissions.ExtraData.
+type loginKey struct{}
+
+// waitForEndOfKey returns when the key of a client has expired or was deleted, or when ctx ends.
+func (s *sshServer) waitForEndOfKey(ctx context.Context, client *ssh.ServerConn) {
+	key, _ := client.Permissions.ExtraData[loginKey{}].(ssh.PublicKey)
+	for ticks := time.Tick(keyCheckInterval); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticks:
+		}
+		if _, err := s.checkKey(client, key); err != nil {
+			return
+		}
+	}
 }
 
 // serveClient serves the channels and requests of a client until the connection ends.

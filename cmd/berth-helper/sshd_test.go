@@ -196,6 +196,22 @@ func TestLimitedSSHKeys(t *testing.T) {
 	}
 }
 
+// A connection ends when its key is deleted. Connections with other keys go on.
+func TestSSHEndsWithADeletedKey(t *testing.T) {
+	t.Parallel()
+	deleted, other := newKey(t), newKey(t)
+	server := startSSHD(t, t.TempDir(), authorized(other))
+	noErrors(t, os.WriteFile(server.storedKeys(), []byte(authorized(deleted)), 0o600))
+	staying, err := server.dial(other)
+	noErrors(t, err)
+	defer staying.Close()
+	ending, err := server.dial(deleted)
+	noErrors(t, err, os.WriteFile(server.storedKeys(), nil, 0o600))
+	_ = ending.Wait()
+	_, err = staying.NewSession()
+	noErrors(t, err)
+}
+
 // A connection ends when its key expires, and the next login gets the reason.
 func TestSSHKeyExpires(t *testing.T) {
 	t.Parallel()
