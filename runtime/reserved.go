@@ -49,9 +49,29 @@ func ReservedNetworks() []netip.Prefix { return slices.Clone(reserved) }
 
 // IsReserved reports whether an address, or the IPv4 address that it contains, is in one of the
 // ReservedNetworks.
-func IsReserved(address netip.Addr) bool {
+func IsReserved(address netip.Addr) bool { return isIn(reserved, address) }
+
+// private lists the networks without public hosts that netip doesn't know: shared, site-local and tunnelled addresses.
+var private = parsePrefixes("100.64.0.0/10", "192.0.0.0/24", "198.18.0.0/15", "::/64", "64:ff9b:1::/48", "2001::/32", "fec0::/10")
+
+// IsPublic reports whether an address is on the internet, and isn't reserved.
+func IsPublic(address netip.Addr) bool {
 	address = PlainAddress(address)
-	return slices.ContainsFunc(reserved, func(p netip.Prefix) bool { return p.Contains(address) })
+	return address.IsGlobalUnicast() && !address.IsPrivate() && !IsReserved(address) && !isIn(private, address)
+}
+
+// DenyList has the networks that the operator has closed to users (network.deny), and the exceptions (network.allow).
+// The list holds for containers, and for the connections that berthd opens to addresses that users choose.
+type DenyList struct{ Deny, Allow []netip.Prefix }
+
+// Has reports whether an address is closed to users.
+func (l DenyList) Has(address netip.Addr) bool {
+	return isIn(l.Deny, address) && !isIn(l.Allow, address)
+}
+
+func isIn(networks []netip.Prefix, address netip.Addr) bool {
+	address = PlainAddress(address)
+	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(address) })
 }
 
 // PlainAddress returns the IPv4 address that an IPv6 address contains, or the address without its

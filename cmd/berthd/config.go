@@ -172,7 +172,7 @@ type NetworkConfig struct {
 	GangAddress    string   `toml:"gang_address" help:"IPv4 address of this host for the traffic between the members of gangs; default: the address from which this host reaches the servers"`
 	GangPort       int64    `toml:"gang_port" help:"UDP port for the traffic between the members of gangs, the same on all hosts"`
 	DNS            []string `toml:"dns" reload:"true" help:"DNS servers of the containers; used if the host's resolv.conf has only a local stub"`
-	Deny           []string `toml:"deny" reload:"true" help:"networks that containers can't reach, besides those that are always denied"`
+	Deny           []string `toml:"deny" reload:"true" help:"networks that containers, notifications and the image pulls of users can't reach, besides those that are always denied"`
 	Allow          []string `toml:"allow" reload:"true" help:"networks that containers can reach as exceptions: in deny, of other programs on this host (Docker, libvirt), or of a VPN"`
 }
 

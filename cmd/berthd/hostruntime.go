@@ -71,9 +71,10 @@ func openRuntime(ctx context.Context, c Config, log *slog.Logger) (*containerd.H
 
 // imageConfig returns the runtime's settings for images.
 func imageConfig(c Config) containerd.Config {
+	policy, _ := network.ParsePolicy(networkConfig(c, nil)) // prepareConfig reports the error
 	return containerd.Config{
 		MaxImport: c.Images.MaxGiB << 30, MaxWorkspaceBytes: c.Images.WorkspaceGiB << 30, MaxMemberBytes: c.Images.MemberGiB << 30,
-		Registries: c.registries(), Allowed: c.Images.AllowedRegistries,
+		Registries: c.registries(), Allowed: c.Images.AllowedRegistries, Denied: policy.DenyList(),
 	}
 }
 

@@ -168,6 +168,7 @@ func prepareConfig(c Config, isServer bool) (out preparedConfig, err error) {
 	if out.server.Sender, err = c.Notify.sender(); err != nil {
 		return out, err
 	}
+	out.server.Sender.Denied = out.network.DenyList()
 	out.certificate, err = loadAPICertificate(c.TLS)
 	return out, err
 }

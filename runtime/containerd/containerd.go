@@ -36,7 +36,8 @@ type Config struct {
 
 	MaxImport, MaxWorkspaceBytes, MaxMemberBytes int64 // as in imagestore.Policy
 	Registries                                   []registry.Config
-	Allowed                                      []string // registries from which images may be pulled, as in references; empty: all
+	Allowed                                      []string         // registries from which images may be pulled, as in references; empty: all
+	Denied                                       runtime.DenyList // networks in which users can't name registries
 	// UserNamespaces says whether containers get user namespaces; empty: UserNamespacesAuto.
 	UserNamespaces UserNamespaces
 	IDs            IDRange // host ids for containers with user namespaces; zero: DefaultIDRange
@@ -54,7 +55,7 @@ func (c Config) withDefaults() Config {
 
 // ImagePolicy checks the registries, reads their certificate authorities, and returns the argument of SetImagePolicy.
 func (c Config) ImagePolicy() (imagestore.Policy, error) {
-	registries, err := registry.New(c.Registries, c.Allowed)
+	registries, err := registry.New(c.Registries, c.Allowed, c.Denied)
 	return imagestore.Policy{Registries: registries, MaxImport: c.MaxImport, MaxWorkspaceBytes: c.MaxWorkspaceBytes, MaxMemberBytes: c.MaxMemberBytes}, err
 }
 

@@ -65,6 +65,9 @@ type Policy struct {
 	deny, allow []netip.Prefix
 }
 
+// DenyList returns the networks that the operator has closed to users.
+func (p Policy) DenyList() runtime.DenyList { return runtime.DenyList{Deny: p.deny, Allow: p.allow} }
+
 // ParsePolicy checks DNS, Deny and Allow of a configuration.
 func ParsePolicy(cfg Config) (p Policy, err error) {
 	for _, server := range cfg.DNS {

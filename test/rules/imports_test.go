@@ -98,7 +98,7 @@ var importMap = map[string][]string{
 	"cluster/link":          {"runtime/jobmetrics", "model", "runtime/process", "runtime/oci", "gpu", "runtime/listing", "cluster/stream", "cluster/connlimit", "cluster/trust"},
 	"cluster/nodeapi":       {"cluster/uploadcopy", "model", "runtime/process", "runtime/oci", "gpu", "state", "cluster/link"},
 	"cluster/notify":        {"model", "state", "cluster/notify/send"},
-	"cluster/notify/send":   {"model"},
+	"cluster/notify/send":   {"model", "runtime"},
 	"cluster/raftstore":     {"runtime/durablefile"},
 	"cluster/trust":         {"model", "runtime/durablefile"},
 	"state/backup":          {"state/gate", "runtime/durablefile", "model", "state"},

@@ -12,40 +12,25 @@ import (
 	"net/url"
 	"slices"
 	"time"
+
+	"berth/runtime"
 )
 
-// internalNetworks has the non-public networks that netip doesn't know: shared, reserved and site-local
-// addresses, and IPv6 addresses that tunnel to an IPv4 address.
-var internalNetworks = func() (all []netip.Prefix) {
-	for _, network := range []string{"0.0.0.0/8", "100.64.0.0/10", "192.0.0.0/24", "198.18.0.0/15", "240.0.0.0/4",
-		"::/64", "64:ff9b:1::/48", "2001::/32", "2002::/16", "fec0::/10"} {
-		all = append(all, netip.MustParsePrefix(network))
-	}
-	return all
-}()
-
-// nat64 has IPv6 addresses whose last four bytes are an IPv4 address.
-var nat64 = netip.MustParsePrefix("64:ff9b::/96")
-
-// checkAddress refuses an address that isn't on the internet, or is an address of this host, unless the operator allows
-// the address.
+// checkAddress refuses an address that isn't on the internet, is in the operator's deny list, or is an address of this
+// host, unless the operator allows the address for notifications.
 func (s *Sender) checkAddress(ip netip.Addr) error {
-	ip = ip.WithZone("").Unmap()
-	if nat64.Contains(ip) {
-		ip = netip.AddrFrom4([4]byte(ip.AsSlice()[12:]))
-	}
-	contains := func(network netip.Prefix) bool { return network.Contains(ip) }
-	if slices.ContainsFunc(s.Allowed, contains) {
+	ip = runtime.PlainAddress(ip)
+	if slices.ContainsFunc(s.Allowed, func(network netip.Prefix) bool { return network.Contains(ip) }) {
 		return nil
 	}
-	if !ip.IsGlobalUnicast() || ip.IsPrivate() || slices.ContainsFunc(internalNetworks, contains) || isOwnAddress(ip) {
+	if !runtime.IsPublic(ip) || s.Denied.Has(ip) || isOwnAddress(ip) {
 		return errInternalAddress
 	}
 	return nil
 }
 
 // errInternalAddress doesn't name the address, so that users can't look up internal names.
-const errInternalAddress = failure("the host has a private or local address: ask the operator to add its network to notify.allow in berthd.toml")
+const errInternalAddress = failure("the host has a private or local address, or one in network.deny: ask the operator to add its network to notify.allow in berthd.toml")
 
 // isOwnAddress reports whether an address belongs to this host; true if the addresses are unknown.
 func isOwnAddress(ip netip.Addr) bool {

@@ -19,12 +19,14 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/runtime"
 )
 
 // Sender has the settings of the operator. The zero value reaches only the internet, and has no mail server. All methods
 // are safe for concurrent use.
 type Sender struct {
 	Allowed []netip.Prefix                        // internal networks that users may reach
+	Denied  runtime.DenyList                      // public networks that users may not reach
 	Mail    *MailServer                           // for mailto: URLs; nil: none
 	Proxy   func(*http.Request) (*url.URL, error) // as in http.Transport; nil: none
 

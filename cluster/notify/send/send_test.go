@@ -65,7 +65,7 @@ func TestEveryChatUsesTheGuard(t *testing.T) {
 func TestInternalAddresses(t *testing.T) {
 	s := &Sender{Allowed: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}}
 	refused := strings.Fields(`127.0.0.1 127.9.9.9 ::1 0.0.0.0 0.1.2.3 :: 10.0.255.255 10.2.0.0 172.16.0.1 192.168.1.1 169.254.169.254 100.100.100.200
-		fe80::1%eth0 fd00:ec2::254 fec0::1 ::ffff:127.0.0.1 ::127.0.0.1 64:ff9b::a9fe:a9fe 2002:7f00:1:: 224.0.0.1 255.255.255.255`)
+		fe80::1%eth0 fd00:ec2::254 fec0::1 ::ffff:127.0.0.1 ::127.0.0.1 64:ff9b::a9fe:a9fe 2002:7f00:1:: 168.63.129.16 224.0.0.1 255.255.255.255`)
 	own, err := net.InterfaceAddrs()
 	if err != nil {
 		t.Fatal(err)

@@ -13,17 +13,11 @@ import (
 // the same message as for a failed DNS lookup, so that a user can't learn what exists in the networks of this host.
 var errForbidden = errors.New("an address that this pull may not reach")
 
-// privateNetworks are networks without public hosts, in addition to those of netip.Addr.IsPrivate.
-var privateNetworks = []netip.Prefix{
-	netip.MustParsePrefix("100.64.0.0/10"), netip.MustParsePrefix("192.0.0.0/24"), netip.MustParsePrefix("198.18.0.0/15"),
-	netip.MustParsePrefix("240.0.0.0/4"), netip.MustParsePrefix("64:ff9b:1::/48"), netip.MustParsePrefix("fec0::/10"),
-}
-
 // isPrivate reports whether an address isn't public, or belongs to a network of this host.
 func isPrivate(ip netip.Addr) bool {
 	ip = runtime.PlainAddress(ip)
 	contains := func(network netip.Prefix) bool { return network.Contains(ip) }
-	return ip.IsPrivate() || slices.ContainsFunc(privateNetworks, contains) || slices.ContainsFunc(hostNetworks(), contains)
+	return !runtime.IsPublic(ip) || slices.ContainsFunc(hostNetworks(), contains)
 }
 
 // hostNetworks returns the networks of this host's interfaces.

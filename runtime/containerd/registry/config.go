@@ -14,6 +14,7 @@ import (
 
 	"github.com/containerd/containerd/v2/core/remotes/docker"
 
+	"berth/runtime"
 	"berth/runtime/oci"
 )
 
@@ -28,6 +29,7 @@ type Config struct {
 // Client opens images in registries. Its configuration never changes.
 type Client struct {
 	allowed    []string                  // registries as in oci.Reference; empty: all
+	denied     runtime.DenyList          // for registries that only a user has named
 	mirrors    map[string][]address      // by registry
 	configured map[string]bool           // host:port of registries, mirrors and proxies; may have any IP address
 	plainHTTP  map[string]bool           // host:port that may be used without TLS
@@ -56,8 +58,9 @@ func hostPort(scheme, host string) string {
 }
 
 // New checks the configuration and reads the files of certificate authorities.
-func New(configured []Config, allowed []string) (*Client, error) {
+func New(configured []Config, allowed []string, denied runtime.DenyList) (*Client, error) {
 	c := &Client{
+		denied:     denied,
 		mirrors:    map[string][]address{},
 		configured: map[string]bool{},
 		plainHTTP:  map[string]bool{},

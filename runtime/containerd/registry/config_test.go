@@ -7,11 +7,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"berth/runtime"
 )
 
 // TestMayReach checks which addresses a pull may reach, depending on who has named the registry.
 func TestMayReach(t *testing.T) {
-	c, err := New([]Config{{Host: "registry.lab:5000"}}, nil)
+	c, err := New([]Config{{Host: "registry.lab:5000"}}, nil, runtime.DenyList{Deny: []netip.Prefix{netip.MustParsePrefix("9.9.9.0/24")}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,7 +27,7 @@ func TestMayReach(t *testing.T) {
 		"169.254.169.254": never, "fe80::1%eth0": never, "224.0.0.1": never, "100.100.100.200": never, "fd00:ec2::254": never,
 		"64:ff9b::7f00:1": never, "64:ff9b::a9fe:a9fe": never, "168.63.129.16": never, "2002:7f00:1::1": never,
 		"10.0.0.1": named, "172.31.0.1": named, "192.168.1.1": named, "100.64.0.1": named, "fd00::1": named, "64:ff9b::a00:1": named, "2002:a00:1::": named,
-		"8.8.8.8": always, "2a00:1450::1": always, "64:ff9b::808:808": always,
+		"9.9.9.9": named, "8.8.8.8": always, "2a00:1450::1": always, "64:ff9b::808:808": always,
 	} {
 		address := netip.MustParseAddr(text)
 		byUser, byOperator := c.connect("evil.io:443", false), c.connect("good.io:443", true)
@@ -64,12 +66,12 @@ func TestRegistryConfig(t *testing.T) {
 		"read its ca_file":      {{Host: "docker.io", CAFile: missing}},
 		"holds no certificate":  {{Host: "docker.io", CAFile: empty}},
 	} {
-		_, err := New(configured, nil)
+		_, err := New(configured, nil, runtime.DenyList{})
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%+v: %v, want %q", configured, err, want)
 		}
 	}
-	c, err := New([]Config{{Host: "Docker.IO", Mirrors: []string{"https://mirror.lab/v2/hub/", "http://10.0.0.7:5000"}}}, nil)
+	c, err := New([]Config{{Host: "Docker.IO", Mirrors: []string{"https://mirror.lab/v2/hub/", "http://10.0.0.7:5000"}}}, nil, runtime.DenyList{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +85,7 @@ func TestRegistryConfig(t *testing.T) {
 	if !c.configured["10.0.0.7:5000"] || !c.configured["mirror.lab:443"] || c.plainHTTP["mirror.lab:443"] {
 		t.Errorf("known: %v, plain: %v", c.configured, c.plainHTTP)
 	}
-	if c, err = New(nil, []string{"GHCR.io"}); err != nil || !c.allows("ghcr.io") || c.allows("docker.io") {
+	if c, err = New(nil, []string{"GHCR.io"}, runtime.DenyList{}); err != nil || !c.allows("ghcr.io") || c.allows("docker.io") {
 		t.Errorf("allowed registries: %+v, %v", c, err)
 	}
 }

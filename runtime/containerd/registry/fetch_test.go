@@ -27,7 +27,7 @@ func TestLayerWithURL(t *testing.T) {
 	}
 	var askedRegistry, askedOther atomic.Bool
 	host, other := serve(&askedRegistry).Listener.Addr().String(), serve(&askedOther)
-	client, err := New([]Config{{Host: host, PlainHTTP: true}}, nil)
+	client, err := New([]Config{{Host: host, PlainHTTP: true}}, nil, runtime.DenyList{})
 	if err != nil {
 		t.Fatal(err)
 	}

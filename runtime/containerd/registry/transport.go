@@ -100,7 +100,7 @@ func (c *connections) mayReach(target string, address netip.Addr) bool {
 	case runtime.IsReserved(address):
 		return false
 	}
-	return c.isNamed || !isPrivate(address)
+	return c.isNamed || !isPrivate(address) && !c.denied.Has(address)
 }
 
 // timeoutConn is a connection whose Read fails if no data comes for stallTimeout.

@@ -1,0 +1,23 @@
+package main
+
+import (
+	"testing"
+
+	"berth/model"
+)
+
+func TestWebhooksObeyTheDenyList(t *testing.T) {
+	c := defaultConfig()
+	c.Network.Deny, c.Network.Allow, c.Notify.Allow = []string{"9.9.9.0/24"}, []string{"9.9.9.1/32", "10.0.0.0/8"}, []string{"9.9.9.2"}
+	prepared, err := prepareConfig(c, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for host, isAllowed := range map[string]bool{
+		"9.9.9.9": false, "[64:ff9b::909:909]": false, "10.0.0.1": false, "9.9.9.1": true, "9.9.9.2": true, "9.9.10.0": true,
+	} {
+		if _, err := prepared.server.Sender.Parse(model.NewSecret("https://" + host + "/hook")); (err == nil) != isAllowed {
+			t.Errorf("a webhook at %s: %v", host, err)
+		}
+	}
+}
