@@ -33,6 +33,8 @@ type Cluster struct {
 	VNICounter uint64 `json:"-" cbor:"330,keyasint,omitempty"`
 
 	HoldsVersion bool `json:"hold_version,omitempty" cbor:"480,keyasint,omitempty" doc:"cluster_version doesn't rise after an upgrade of all nodes, so a rollback stays possible"`
+
+	RequiresLogin bool `json:"require_login,omitempty" cbor:"640,keyasint,omitempty" doc:"no port of an instance is published, not even for SSH, and no page is public"`
 }
 
 // CreationPolicy says which users may create workspaces.

@@ -75,6 +75,7 @@ type UpdateCluster struct {
 
 	ServerAddresses *[]string `cbor:"500,keyasint,omitempty"`
 	HoldsVersion    *bool     `cbor:"480,keyasint,omitempty"`
+	RequiresLogin   *bool     `cbor:"640,keyasint,omitempty"`
 }
 
 func (c *UpdateCluster) apply(t *entryTx) error {
@@ -91,6 +92,9 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 		if n.AutoAccept == model.AutoAcceptAlways && node.HasWaitingHardware() {
 			t.nodes.acceptOffers(node, "by "+t.env.Principal+", who has switched on the automatic acceptance")
 		}
+	}
+	if c.RequiresLogin != nil && n.RequiresLogin {
+		t.result.Notice = t.runs.describePublishedPorts()
 	}
 	killSwitchEvent(t, n.ID, "", "the cluster", old.KillSwitch, n.KillSwitch)
 	if n.KillSwitch && !old.KillSwitch {
@@ -110,6 +114,7 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 	}
 	n.KillSwitch = *cmp.Or(c.KillSwitch, &n.KillSwitch)
 	n.HoldsVersion = *cmp.Or(c.HoldsVersion, &n.HoldsVersion)
+	n.RequiresLogin = *cmp.Or(c.RequiresLogin, &n.RequiresLogin)
 	if c.Creation != nil {
 		if *c.Creation != model.CreationByAdmins && *c.Creation != model.CreationByAnyone {
 			return model.InvalidField("workspace_creation", "%.40q is neither admin nor anyone", *c.Creation)

@@ -200,7 +200,7 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
 		return shrinkError(v, n.Resources.StorageMiB)
 	}
-	problems := []error{t.arrays.checkBudgetChange(n), t.checkVisitors(w, old, n)}
+	problems := []error{t.arrays.checkBudgetChange(n), t.checkVisitors(w, old, n), t.checkLogin(&old.Spec, &n.Spec)}
 	if n.Project != old.Project {
 		problems = append(problems, t.checkProject(w, n.Project))
 	}

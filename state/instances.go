@@ -426,6 +426,9 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	if err != nil {
 		return err
 	}
+	if err := t.instances.checkLogin(&model.RunSpec{}, &inst.Spec); err != nil {
+		return err
+	}
 	if old := instanceOrGangByName(t, c.Workspace, c.Name); old != nil {
 		return t.instances.nameTakenError(w, old)
 	}

@@ -86,7 +86,7 @@ func (g *Gate) watchPageAccess(ctx context.Context, cancel context.CancelFunc, i
 		if current := v.Instance(inst.ID); current != nil && !mayVisit(v, visitor, current) {
 			cancel()
 		}
-		if ctx.Err() != nil || v.Wait(ctx, state.TopicInstances) != nil {
+		if ctx.Err() != nil || v.Wait(ctx, state.TopicInstances, state.TopicCluster) != nil {
 			return
 		}
 	}

@@ -444,6 +444,16 @@ func TestOpenResponsesEndWhenThePageCloses(t *testing.T) {
 	wantProblem(t, stranger.send("GET", "/", ""), 401, model.CodeUnauthorized)
 }
 
+func TestRequiredLoginClosesPublicPages(t *testing.T) {
+	p := newPageRig(t, `,"page":"public"`)
+	p.request = func(*http.Request) {
+		p.As(model.RoleClusterAdmin, admin, &state.UpdateCluster{RequiresLogin: new(true)})
+	}
+	stranger := &browser{rig: p.rig, url: "http://nb.localhost:7180"}
+	stranger.send("GET", "/events", "") // returns only if berth ends the request
+	wantProblem(t, stranger.send("GET", "/", ""), 401, model.CodeUnauthorized)
+}
+
 // A visitor opens the page with its token, and gets nothing else. The owner, or the end of the membership, takes that back.
 func TestVisitors(t *testing.T) {
 	p := newPageRig(t, "")

@@ -189,6 +189,9 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 			a.AuthorizedKeys = append(a.AuthorizedKeys, keys.Keys[i].AuthorizedLine(keys.Keys[i].PublicKey))
 		}
 	}
+	if run.RequiresLogin {
+		a.Spec.Ports = unpublishPorts(run.Spec.Ports)
+	}
 	if run.ServesLauncher() { // the probe is for the command, which runs only in the launcher
 		a.Spec.Probe = nil
 	}
@@ -215,6 +218,17 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	err := cmp.Or(s.openSecrets(&a, inst, view), s.openLogin(&a, view))
 	s.addGangSecret(&a, run)
 	return a, err
+}
+
+// unpublishPorts returns ports that no node publishes. SSH ports are no exception, because any program can listen there.
+func unpublishPorts(ports []model.Port) (closed []model.Port) {
+	for _, p := range ports {
+		if p.Publish = false; p.Protocol == "SSH" {
+			p.Protocol = "TCP"
+		}
+		closed = append(closed, p)
+	}
+	return closed
 }
 
 // assignedGang returns what the node of a run learns about the other members; nil: the run has no network of a gang.

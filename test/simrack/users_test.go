@@ -68,3 +68,33 @@ func TestRemovedMemberIsGone(t *testing.T) {
 		newBob.AwaitRunning("active", 1)
 	})
 }
+
+// An operator forbids ports and pages without a login, also for the instances that exist.
+func TestRequireLogin(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		bob := root.AddMember("bob")
+		create := func(name, flags string) []string {
+			return strings.Fields("instance create " + name + " --image " + Image + " " + flags + " -- sleep 9999")
+		}
+		wantPublished := func(attempt, want int) {
+			t.Helper()
+			bob.AwaitRunning("nb", attempt)
+			ids, err := root.Networks.List(t.Context())
+			r.Must(err)
+			if spec, _ := root.Networks.Attached(ids[0]); len(ids) != 1 || len(spec.Ports) != want {
+				t.Errorf("run %d has the networks %v and the ports %v, want %d ports", attempt, ids, spec.Ports, want)
+			}
+		}
+		bob.Berth(create("nb", "-p 8888/ssh --ports-without-login 6006")...)
+		wantPublished(1, 2)
+		if text := root.Berth("cluster", "set", "--require-login"); !strings.Contains(text, "default/nb") {
+			t.Errorf("the open ports aren't named: %s", text)
+		}
+		wantRefusal(t, bob, "forbids ports", create("second", "--ports-without-login 6006")...)
+		wantRefusal(t, bob, "forbids pages", create("second", "-p 8888 --page public")...)
+		wantRefusal(t, bob, "forbids pages", "set", "nb", "--page", "public")
+		bob.Berth("restart", "nb")
+		wantPublished(2, 0)
+	})
+}

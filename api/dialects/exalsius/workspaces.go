@@ -85,7 +85,9 @@ func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named,
 	if err := resolveAlias(v, &request.Template); err != nil {
 		return nil, err
 	}
-	request.Ports = pagesWithLogin(v.Template(request.Template.Name))
+	if !v.Cluster().RequiresLogin {
+		request.Ports = pagesWithLogin(v.Template(request.Template.Name))
+	}
 	return namedOf(native.CreateInstance(ctx, v, in.Workspace, request))
 }
 

@@ -27,6 +27,9 @@ func clusterDetail(c *model.Cluster) []output.Section {
 	}
 	sections := []output.Section{{Label: "Name", Text: c.Name}, {Label: "ID", Text: c.ID}, {Label: "Cluster version", Text: version}, {Label: "Kill switch", Text: killSwitch},
 		{Label: "Auto-accept", Text: string(c.AutoAccept)}, {Label: "Server addresses", Text: strings.Join(c.ServerAddresses, ", ")}}
+	if c.RequiresLogin {
+		sections = append(sections, output.Section{Label: "Login", Text: "required for all pages and ports"})
+	}
 	for _, l := range model.Limits {
 		if l.IsForCluster {
 			sections = append(sections, output.Section{Label: l.Title, Text: l.Format(*model.LimitIn(&c.Limits, l))})
@@ -69,7 +72,7 @@ func parseServerAddresses(text string) ([]string, error) {
 
 func ClusterSetCommand(a *cli.App) *cobra.Command {
 	var change model.UpdateClusterRequest
-	var holdsVersion bool
+	var holdsVersion, requiresLogin bool
 	c := &cobra.Command{
 		Use:   "set",
 		Short: "Change the cluster's settings, its limits or the defaults of new workspaces",
@@ -84,6 +87,9 @@ is higher, or a cluster admin changes the workspace.`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if c.Flags().Changed("hold-version") {
 				change.HoldsVersion = &holdsVersion
+			}
+			if c.Flags().Changed("require-login") {
+				change.RequiresLogin = &requiresLogin
 			}
 			if err := cli.RequireChange(c, change); err != nil {
 				return err
@@ -101,6 +107,8 @@ is higher, or a cluster admin changes the workspace.`,
 	f.Var(quantity.TextFlag(&change.Creation, "admin", "anyone"), "workspace-creation", "who may create workspaces: admin (cluster admins) or anyone")
 	f.Var(quantity.TextFlag(&change.AutoAccept, "joining", "always", "never"), "auto-accept",
 		"which hardware of workers gets runs without berth node accept: never (as in a new cluster), joining (what a worker has at its join) or always")
+	f.BoolVar(&requiresLogin, "require-login", false,
+		"forbid public pages and published ports, also for SSH; --require-login=false allows them again")
 	f.BoolVar(&holdsVersion, "hold-version", false,
 		"keep the cluster version after an upgrade of all nodes: new features stay off, and a rollback stays possible; --hold-version=false ends the hold")
 	f.Func("server-addresses", "DNS names or IP addresses at which hosts search for servers whose addresses have changed: `NAME[:PORT],...` or none", func(text string) error {

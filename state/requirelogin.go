@@ -1,0 +1,42 @@
+package state
+
+import (
+	"slices"
+
+	"berth/model"
+)
+
+// checkLogin refuses a new public page or a new port without a login, if the cluster requires a login. Older settings
+// stay, and have no effect (HasPublicPages, model.Run.RequiresLogin).
+func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
+	isPublished := func(p model.Port) bool { return p.Publish }
+	switch {
+	case !t.cluster().RequiresLogin:
+	case n.Page == model.PagePublic && old.Page != model.PagePublic:
+		return model.Errorf(model.CodeDenied, "the operator of this cluster forbids pages without a login: use --page members")
+	case slices.ContainsFunc(n.Ports, isPublished) && !slices.ContainsFunc(old.Ports, isPublished):
+		return model.Errorf(model.CodeDenied, "the operator of this cluster forbids ports without a login: "+
+			"publish no port, and use berth port-forward INSTANCE PORT")
+	}
+	return nil
+}
+
+// HasPublicPages reports whether the pages of an instance are open without a login.
+func HasPublicPages(v View, inst *model.Instance) bool {
+	return inst.Spec.Page == model.PagePublic && !v.Cluster().RequiresLogin
+}
+
+// describePublishedPorts names the instances whose active runs have published ports; empty: there are none.
+func (t runRules) describePublishedPorts() string {
+	var names []string
+	for run := range runs.Scan(t, "node") {
+		isOpen := !run.RequiresLogin && slices.ContainsFunc(run.Spec.Ports, func(p model.Port) bool { return p.IsPublished() })
+		if inst := instanceOfLatest(t, run); inst != nil && isOpen && run.Phase.IsActive() {
+			names = append(names, t.workspace(inst.Workspace).Slug+"/"+inst.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "these instances keep their published ports until they restart: " + shortList(names)
+}
