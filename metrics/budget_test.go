@@ -230,8 +230,8 @@ func (l *life) recomputed() map[string]float64 {
 			l.count(r)
 			continue
 		}
-		if r.Warning != nil {
-			want[`berth_run_warnings{reason="`+r.Warning.Reason+`"}`]++
+		for _, w := range r.Warnings {
+			want[`berth_run_warnings{reason="`+w.Reason+`"}`]++
 		}
 		if r.Kind == model.KindExternal {
 			continue

@@ -30,8 +30,8 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 		return r.Since
 	}
 	var displaced time.Time // the owner can't postpone this end
-	if r.ReservationWarning != nil {
-		displaced = r.ReservationWarning.EndsAt
+	if w := r.Warnings.Of(model.ReasonReserved); w != nil {
+		displaced = w.EndsAt
 	}
 	if r.IsEndPostponed {
 		return displaced
@@ -40,8 +40,8 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 	if limit := timeLimit(&r.Spec); end.IsZero() && limit > 0 {
 		end = r.Times.Assigned.Add(limit)
 	}
-	if r.Warning != nil {
-		end = earlierTime(end, r.Warning.EndsAt)
+	if w := r.Warnings.Of(model.ReasonAnyBudget); w != nil {
+		end = earlierTime(end, w.EndsAt)
 	}
 	if inst := view.Instance(r.Instance); inst != nil && !inst.ToBeDeletedAt.IsZero() {
 		end = earlierTime(end, inst.ToBeDeletedAt.Add(time.Duration(r.Spec.StopGrace)*time.Second))

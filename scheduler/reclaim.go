@@ -295,7 +295,7 @@ func costOf(victims ...*allocation) (c victimCost) {
 		c.interactive += boolToInt(run.Kind == model.KindInteractive)
 		c.priority += run.Priority
 		c.assigned = earlierTime(c.assigned, run.Times.Assigned)
-		if w := run.ReclaimWarning; w == nil {
+		if w := run.Warnings.Of(model.ReasonReclaimed); w == nil {
 			c.unwarned += size
 		} else if w.EndsAt.After(c.warnedUntil) {
 			c.warnedUntil = w.EndsAt

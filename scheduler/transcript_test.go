@@ -393,7 +393,7 @@ func (s *scene) describeChanges() string {
 			if state.IsLent(s.View(), r) {
 				text += ", lent"
 			}
-			if w := r.ReclaimWarning; w != nil {
+			if w := r.Warnings.Of(model.ReasonReclaimed); w != nil {
 				text += ", until " + w.EndsAt.Format(time.TimeOnly)
 			}
 		}

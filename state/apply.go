@@ -157,6 +157,7 @@ type entryTx struct {
 	staleArrays     []string       // arrays that the entry has touched, for arrayRules.updateAll
 	staleCards      []cardKey      // GPUs whose devices the entry has written, for cardRules.updateAll
 	staleGuarantees []string       // ids of the workspaces whose guaranteed runs may change, for applyGuarantees
+	staleWarnings   []string       // ids of nodes, for runRules.updatePlaceWarnings
 
 	// Set by the command, and read after the command has returned:
 	deniedWorkspace string       // in which admission has refused the command
@@ -241,6 +242,7 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 		t.cards.noteDevice(old, now)
 	}
 	t.noteGuaranteeChange(was, row)
+	t.noteWarningChange(was, row)
 	if row == nil && (to == instances || to == volumes || to == reservations) {
 		t.deletedRows = append(t.deletedRows, was)
 	}
@@ -287,6 +289,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		return err
 	}
 	t.runs.applyGuarantees()
+	t.runs.updatePlaceWarnings()
 	t.cards.updateAll()
 	return nil
 }

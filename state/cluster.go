@@ -221,8 +221,8 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 		billing.Meters.Put(t, &dated)
 	}
 	n.KeptUntil = earliest(n.KeptUntil, t.at.Add(model.MaxIdleTimeout*time.Second))
-	n.IdleWarning = nil    // the node reports the idle run again
-	n.ReclaimWarning = nil // the scheduler reclaims the GPUs again
+	n.Warnings = n.Warnings.Without(model.ReasonIdle)      // the node reports the idle run again
+	n.Warnings = n.Warnings.Without(model.ReasonReclaimed) // the scheduler reclaims the GPUs again
 	if e := old.ProgramError; e != nil && e.At.After(t.at) {
 		dated := *e
 		dated.At = e.At.Add(-ahead)

@@ -140,17 +140,7 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 	if isNews {
 		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+" is drained "+drain.Describe())
 	}
-	t.announceDeadline(d, &n)
 	t.enforceDeadlines(&n)
-}
-
-// announceDeadline tells the runs of a GPU about a new deadline of its drains.
-func (t deviceRules) announceDeadline(old, d *gpu.Device) {
-	if deadline := d.DrainDeadline(); deadline.After(t.at) && !deadline.Equal(old.DrainDeadline()) {
-		for _, run := range runsOnGPU(t, d) {
-			t.addEventOf("run.gpu_drained", run, model.ReasonGPUDrained, describeDrain(t, d))
-		}
-	}
 }
 
 // putDrained writes a GPU whose drains have changed, and its slices, which have copies of the drains.
@@ -569,7 +559,6 @@ func (t deviceRules) updateRepairDrains(own []*gpu.Device) {
 		n := *d
 		if n.Drains = gpu.WithRepairDrains(d, own, t.at); d.Parent == "" && !slices.Equal(n.Drains, d.Drains) {
 			t.putDrained(&n)
-			t.announceDeadline(d, &n)
 			t.enforceDeadlines(&n)
 		}
 	}

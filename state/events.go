@@ -186,7 +186,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByMembers, "member", "added blocked changed removed unblocked"},
 		{readByMembers, "project", "created deleted updated"},
 		{readByMembers, "reservation", "created deleted ended incomplete moved started"},
-		{readByMembers, "run", "assigned ends_soon failed gpu_drained gpu_faulty lost pending program_error pulling renewed"},
+		{readByMembers, "run", "assigned ends_soon failed gpu_faulty lost pending program_error pulling renewed"},
 		{readByMembers, "run", "restarts_exhausted results_deleted running starting stop_requested stopped stopping"},
 		{readByMembers, "run", "shortage shortage_ended succeeded volume_replaced waiting"},
 		{readByMembers, "secret", "removed set"},

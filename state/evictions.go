@@ -413,11 +413,12 @@ func (t placer) reclaim(members []Placement) {
 // victims are stopped together, so that no run is stopped in vain.
 func ReclaimEnd(victims []*model.Run, now time.Time) (end time.Time, areWarned bool) {
 	for _, v := range victims {
-		if v.ReclaimWarning == nil {
+		w := v.Warnings.Of(model.ReasonReclaimed)
+		if w == nil {
 			return now.Add(model.ReclaimWarningTime), false
 		}
-		if v.ReclaimWarning.EndsAt.After(end) {
-			end = v.ReclaimWarning.EndsAt
+		if w.EndsAt.After(end) {
+			end = w.EndsAt
 		}
 	}
 	return end, true
@@ -499,7 +500,8 @@ func (t placer) fitsWithout(run *model.Run, victims, planned []*model.Run) bool 
 	}
 	cpu, memory, held := node.Facts.CPUMilli, node.Facts.MemoryMiB, map[string]int{}
 	for _, r := range slices.Concat(slices.Collect(runs.Scan(t, "node", node.ID)), planned, []*model.Run{run}) {
-		if r.Node != node.ID || r.Desired == model.RunDesiredStopped || r.Phase.IsTerminal() || r.ReclaimWarning != nil || slices.Contains(victims, r) {
+		if r.Node != node.ID || r.Desired == model.RunDesiredStopped || r.Phase.IsTerminal() ||
+			r.Warnings.Of(model.ReasonReclaimed) != nil || slices.Contains(victims, r) {
 			continue
 		}
 		cpu, memory = cpu-r.Resources.CPUMilli, memory-r.Resources.MemoryMiB
@@ -529,13 +531,11 @@ func reclaimOutlook(inst *model.Instance) (text string, returnsToQueue bool) {
 }
 
 func (t runRules) warnReclaimed(run *model.Run, end time.Time) {
-	if run.ReclaimWarning != nil && run.ReclaimWarning.EndsAt.Equal(end) {
+	if w := run.Warnings.Of(model.ReasonReclaimed); w != nil && w.EndsAt.Equal(end) {
 		return
 	}
 	outlook, _ := reclaimOutlook(instances.Get(t, "id", run.Instance))
-	n := *run
-	n.ReclaimWarning = &model.Warning{Reason: model.ReasonReclaimed, EndsAt: end, Message: reclaimCause + outlook}
-	t.putWarned(&n, n.ReclaimWarning, "")
+	t.warn(run, model.Warning{Reason: model.ReasonReclaimed, EndsAt: end, Message: reclaimCause + outlook})
 }
 
 func (t runRules) stopReclaimed(run *model.Run) {
@@ -552,10 +552,10 @@ const reclaimSlack = 30 * time.Second
 
 // reclaimExpiresAt returns when a Sweep removes the warning of a victim that wasn't stopped; zero: never.
 func reclaimExpiresAt(r *model.Run) time.Time {
-	if r.ReclaimWarning == nil || !r.Phase.IsActive() || r.Desired == model.RunDesiredStopped {
+	if r.Warnings.Of(model.ReasonReclaimed) == nil || !r.Phase.IsActive() || r.Desired == model.RunDesiredStopped {
 		return time.Time{}
 	}
-	return r.ReclaimWarning.EndsAt.Add(reclaimSlack)
+	return r.Warnings.Of(model.ReasonReclaimed).EndsAt.Add(reclaimSlack)
 }
 
 func (t runRules) sweepReclaim() bool {
@@ -563,17 +563,15 @@ func (t runRules) sweepReclaim() bool {
 	if r == nil || reclaimExpiresAt(r).After(t.at) {
 		return false
 	}
-	n := *r
-	n.ReclaimWarning = nil
-	t.putWarned(&n, nil, "its lent GPUs aren't needed any more, so it goes on")
+	t.withdrawWarning(r, model.ReasonReclaimed, "its lent GPUs aren't needed any more, so it goes on")
 	return true
 }
 
 // NextReclaimEnd returns the first end of a warning about lent GPUs after a time; zero: there is none.
 func NextReclaimEnd(in memdb.Reader, after time.Time) time.Time {
 	for r := range runs.Scan(in, "reclaimed") {
-		if r.ReclaimWarning.EndsAt.After(after) {
-			return r.ReclaimWarning.EndsAt
+		if end := r.Warnings.Of(model.ReasonReclaimed).EndsAt; end.After(after) {
+			return end
 		}
 	}
 	return time.Time{}

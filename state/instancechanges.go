@@ -328,12 +328,10 @@ func (t runRules) changeActive(old, n *model.Run) {
 	t.books().RaiseGrace(n.ID, n.Spec.StopGrace)
 	if n.Spec.MaxDuration != old.Spec.MaxDuration {
 		t.books().SetMaxDuration(n.ID, n.Spec.MaxDuration)
-		if w := n.Warning; w.IsOfBudget() || w != nil && w.Reason == model.ReasonMaxDuration {
-			n.Warning = nil
-		}
+		n.Warnings = n.Warnings.Without(model.ReasonAnyBudget).Without(model.ReasonMaxDuration)
 	}
 	if n.Spec.IdleTimeout != old.Spec.IdleTimeout {
-		n.IdleWarning = nil
+		n.Warnings = n.Warnings.Without(model.ReasonIdle)
 	}
 	t.put(n)
 	if node := nodes.Get(t, "id", n.Node); !node.Reachable && !reflect.DeepEqual(n.Spec, old.Spec) {

@@ -29,6 +29,7 @@ var invariantsAll = func() []invariant {
 		{moneyBalances, append(money, r)}, {metersComplete, []string{r, billing.Meters.Name, runCounts.Name}}, {budgetsHold, money}, {leasesForward, []string{billing.Meters.Name}},
 		{plansHold, nil}, {admissionHolds, nil}, {monthsHold, nil}, {killSwitchStops, nil}, {timesKept, nil}, {waitsBounded, nil}, {preemptionsHold, []string{r}}, {evictionsHold, []string{r}}, {gpuFailuresFree, []string{r}}, {suspensionsHold, []string{d, n}}, {slicesKept, []string{d}}, {externalsHold, nil},
 		{membersKept, nil}, {ownersStay, []string{members.Name}}, {projectsHold, []string{projects.Name, i, r}}, {sshKeysHold, []string{authorizedKeys.Name, workspaces.Name}}, {secretsHold, []string{secrets.Name, i, workspaces.Name}}, {ordersHold, nil}, {placesOpen, nil}, {placesAllowed, nil}, {labelsStay, []string{nodesName}}, {tokensSpent, nil}, {keysKeep, []string{keys.Name}}, {auditGrows, []string{audits.Name}}, {readersDecided, []string{events.Name}},
+		{drainsAnnounced, []string{d, n, r}}, {stopsAnnounced, []string{r}},
 		{drainsHold, []string{d, r}}, {faultPoliciesInherited, []string{r, w}},
 		{heldTimeCounts, nil}, {jobsFunded, []string{billing.Meters.Name}},
 		{volumesReplacedOpenly, []string{v}}, {arraysHold, []string{i, r, v}}, {arrayBudgetsHold, []string{i, billing.Meters.Name, billing.ArrayAccounts.Name}},

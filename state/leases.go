@@ -46,11 +46,12 @@ func (t runRules) warnOfBudgets(money Money, before, after *billing.Meter) {
 	case before.DenialCode:
 		t.moveWarning(after.Run, after.Lease.PaidUntil)
 	case "":
-		t.setWarning(after.Run, nil)
+		t.withdrawWarning(runs.Get(t, "id", after.Run), model.ReasonAnyBudget, "its lease is renewed again")
 	default:
 		n := *runs.Get(t, "id", after.Run)
-		n.Warning, n.IsBudgetEndAnnounced = &model.Warning{Reason: string(after.DenialCode), EndsAt: after.Lease.PaidUntil, Message: after.DenialMessage}, true
-		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)), "")
+		n.Warnings = n.Warnings.With(model.Warning{Reason: string(after.DenialCode), EndsAt: after.Lease.PaidUntil, Message: after.DenialMessage})
+		n.IsBudgetEndAnnounced = true
+		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)))
 	}
 	if after.DenialCode != "" {
 		return
@@ -62,7 +63,7 @@ func (t runRules) warnOfBudgets(money Money, before, after *billing.Meter) {
 	switch n := *runs.Get(t, "id", after.Run); {
 	case !n.IsBudgetEndAnnounced && left <= model.BudgetWarningTime:
 		n.IsBudgetEndAnnounced = true
-		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)), "")
+		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)))
 	case n.IsBudgetEndAnnounced && left > 2*model.BudgetWarningTime: // a forecast that moves a little causes no second event
 		n.IsBudgetEndAnnounced = false
 		t.put(&n)
@@ -72,38 +73,14 @@ func (t runRules) warnOfBudgets(money Money, before, after *billing.Meter) {
 // callerOf returns the user of a run as a caller with the role that the user has as a member of the workspace.
 func callerOf(run *model.Run) Caller { return Caller{Principal: run.User, Role: model.RoleMember} }
 
-// setWarning sets the warning of a run, or removes the warning with nil.
-func (t runRules) setWarning(run string, w *model.Warning) {
-	n := *runs.Get(t, "id", run)
-	n.Warning = w
-	t.putWarned(&n, w, "its lease is renewed again")
-}
-
-// putWarned writes a run with a changed warning, and tells the users. w is nil if the warning was removed, for the
-// reason in why.
-func (t runRules) putWarned(n *model.Run, w *model.Warning, why string) {
-	t.put(n)
-	if w == nil {
-		t.addEventOf("run.renewed", n, "", why)
-		return
-	}
-	message := "it ends at " + w.EndsAt.Format("2006-01-02 15:04:05 UTC") + ": " + w.Message
-	if w.Fix != "" {
-		message += "; to keep it running: " + w.Fix
-	}
-	t.addEventOf("run.ends_soon", n, w.Reason, message)
-}
-
 // moveWarning changes the end that the warning of a budget announces. Without such a warning, moveWarning does nothing.
 func (t runRules) moveWarning(run string, end time.Time) {
 	old := runs.Get(t, "id", run)
-	if !old.Warning.IsOfBudget() || !end.After(old.Warning.EndsAt) {
-		return
+	if w := old.Warnings.Of(model.ReasonAnyBudget); w != nil && end.After(w.EndsAt) {
+		n := *old
+		n.Warnings = n.Warnings.With(model.Warning{Reason: w.Reason, Message: w.Message, EndsAt: end})
+		t.put(&n)
 	}
-	n, w := *old, *old.Warning
-	w.EndsAt = end
-	n.Warning = &w
-	t.put(&n)
 }
 
 // ExpireLeases ends runs on unreachable nodes after their leases have ended by the clock of

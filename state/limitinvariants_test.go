@@ -289,8 +289,8 @@ func timesKept(before, after View, cmd Command) error {
 			return fmt.Errorf("retention: the results of %s went without an order", r.ID)
 		case swept && old.Phase == model.PhasePending && r.Phase.IsTerminal() && r.Reason != "start_timeout" && r.Reason != "deleted":
 			return fmt.Errorf("sweep: run %s waited and is %s (%s)", r.ID, r.Phase, r.Reason)
-		case r.Phase.IsTerminal() && r.Warning != nil:
-			return fmt.Errorf("run %s is %s and warned: %+v", r.ID, r.Phase, r.Warning)
+		case r.Phase.IsTerminal() && r.Warnings != nil:
+			return fmt.Errorf("run %s is %s and warned: %+v", r.ID, r.Phase, r.Warnings)
 		case r.Node == "" && r.Results != "":
 			return fmt.Errorf("retention: run %s was nowhere and has results: %s", r.ID, r.Results)
 		case r.Phase.IsTerminal() && !old.Phase.IsTerminal() && r.Node != "":

@@ -61,8 +61,8 @@ func (p paths) noteGuarantee(before View, old, r *model.Run) {
 		return
 	}
 	p.count(r.Guaranteed && !old.Guaranteed && old.Phase.IsActive(), "became guaranteed")
-	p.count(r.ReclaimWarning != nil && old.ReclaimWarning == nil, "warned about lent GPUs")
-	p.count(r.ReclaimWarning == nil && old.ReclaimWarning != nil, "keeps lent GPUs after a warning")
+	p.count(r.Warnings.Of(model.ReasonReclaimed) != nil && old.Warnings.Of(model.ReasonReclaimed) == nil, "warned about lent GPUs")
+	p.count(r.Warnings.Of(model.ReasonReclaimed) == nil && old.Warnings.Of(model.ReasonReclaimed) != nil, "keeps lent GPUs after a warning")
 	p.count(r.StopReason == model.ReasonReclaimed && old.StopReason == "", "gave GPUs back")
 }
 
@@ -80,8 +80,8 @@ func guaranteesHold(before, after View, _ Command) error {
 		switch {
 		case r.Phase.IsTerminal():
 		case r.Guaranteed:
-			if left[r.Workspace] -= gpuMilliOf(r); left[r.Workspace] < 0 || r.ReclaimWarning != nil {
-				return fmt.Errorf("I27: run %s is guaranteed with %d thousandths of GPUs left, and the warning %+v", r.ID, left[r.Workspace], r.ReclaimWarning)
+			if left[r.Workspace] -= gpuMilliOf(r); left[r.Workspace] < 0 || r.Warnings.Of(model.ReasonReclaimed) != nil {
+				return fmt.Errorf("I27: run %s is guaranteed with %d thousandths of GPUs left, and the warning %+v", r.ID, left[r.Workspace], r.Warnings.Of(model.ReasonReclaimed))
 			}
 		case old != nil && old.Guaranteed && old.Phase.IsActive() && after.Workspace(r.Workspace).GuaranteedMilli() >= before.Workspace(r.Workspace).GuaranteedMilli():
 			return fmt.Errorf("I27: run %s isn't guaranteed any more", r.ID)
@@ -134,13 +134,13 @@ func reclaimsHold(before, after View, cmd Command) error {
 			continue
 		}
 		isStopped := r.StopReason == model.ReasonReclaimed && old.StopReason != r.StopReason
-		isWarned := r.ReclaimWarning != nil && (old.ReclaimWarning == nil || !old.ReclaimWarning.EndsAt.Equal(r.ReclaimWarning.EndsAt))
+		isWarned := r.Warnings.Of(model.ReasonReclaimed) != nil && (old.Warnings.Of(model.ReasonReclaimed) == nil || !old.Warnings.Of(model.ReasonReclaimed).EndsAt.Equal(r.Warnings.Of(model.ReasonReclaimed).EndsAt))
 		switch {
 		case !isStopped && !isWarned:
 		case c == nil || old.Guaranteed || gpuMilliOf(old) == 0 || !slices.ContainsFunc(c.Placements, func(p Placement) bool { return isEntitled(before, &p, old) }):
 			return fmt.Errorf("I28: run %s (guaranteed: %v) loses its GPUs by %T", r.ID, old.Guaranteed, cmd)
-		case isWarned && r.ReclaimWarning.EndsAt.Sub(after.At()) < time.Minute, isStopped && (old.ReclaimWarning == nil || old.ReclaimWarning.EndsAt.After(after.At())):
-			return fmt.Errorf("I28: run %s loses its GPUs at %s without a full warning: %+v, %+v", r.ID, after.At(), old.ReclaimWarning, r.ReclaimWarning)
+		case isWarned && r.Warnings.Of(model.ReasonReclaimed).EndsAt.Sub(after.At()) < time.Minute, isStopped && (old.Warnings.Of(model.ReasonReclaimed) == nil || old.Warnings.Of(model.ReasonReclaimed).EndsAt.After(after.At())):
+			return fmt.Errorf("I28: run %s loses its GPUs at %s without a full warning: %+v, %+v", r.ID, after.At(), old.Warnings.Of(model.ReasonReclaimed), r.Warnings.Of(model.ReasonReclaimed))
 		}
 	}
 	return nil

@@ -118,7 +118,7 @@ func reservationsHold(before, after View, cmd Command) error {
 			}
 		case run.StopReason == model.ReasonReserved && old.StopReason == "":
 			r := FindReservation(after, run.InTheWayOf)
-			if r == nil || isHolder(r, run) || run.ReservationWarning == nil || after.At().Add(stopGrace(run)).Before(r.From) {
+			if r == nil || isHolder(r, run) || run.Warnings.Of(model.ReasonReserved) == nil || after.At().Add(stopGrace(run)).Before(r.From) {
 				return fmt.Errorf("I25: run %s of %s was stopped for reservation %+v", run.ID, run.User, r)
 			}
 		}
@@ -157,7 +157,7 @@ func calendarSwept(_, v View, _ Command) error {
 					continue
 				}
 				cores += run.Resources.CPUMilli
-				isWarned := run.ReservationWarning != nil && !run.ReservationWarning.EndsAt.After(r.From)
+				isWarned := run.Warnings.Of(model.ReasonReserved) != nil && !run.Warnings.Of(model.ReasonReserved).EndsAt.After(r.From)
 				began := earliestKnown(run.Times.Assigned, run.Times.Starting, run.Times.Running) // the clock may have been reset
 				if usesGPUOf(r, run, false) && (r.IsActive || !isWarned && !endsBy(v, run, began, r.From)) {
 					return fmt.Errorf("I26: run %s of %s stays on a GPU of reservation %+v", run.ID, run.User, r)

@@ -105,17 +105,17 @@ func (m Money) priceOf(workspace string, rate int64, short []billing.Shortfall, 
 // BudgetWarning returns when a budget ends an active run, and what a caller can do about the end; nil: the budgets pay.
 // The time is a forecast until the renewal of the lease is denied.
 func (m Money) BudgetWarning(run *model.Run, by Caller) *model.Warning {
-	short, isDenied := m.ShortfallsOf(run.ID), run.Warning.IsOfBudget()
+	short, denial := m.ShortfallsOf(run.ID), run.Warnings.Of(model.ReasonAnyBudget)
 	switch {
-	case len(short) == 0 && isDenied:
-		return new(*run.Warning)
+	case len(short) == 0 && denial != nil:
+		return new(*denial)
 	case len(short) == 0:
 		return nil
 	}
 	w := &model.Warning{Reason: string(short[0].Code), EndsAt: short[0].EndsAt, Message: short[0].Title + " is used up at about that time",
 		Fix: m.adviseRaise(m.Workspace(run.Workspace), run.Rate, short, by)}
-	if isDenied {
-		w.EndsAt, w.Message = run.Warning.EndsAt, short[0].Title+" is used up then"
+	if denial != nil {
+		w.EndsAt, w.Message = denial.EndsAt, short[0].Title+" is used up then"
 	}
 	return w
 }
@@ -330,9 +330,7 @@ func (m Money) expenseOf(run *model.Run, rate int64, from time.Time) billing.Exp
 	if n.Times.Running.IsZero() {
 		n.Times, n.ExpiresAt = model.RunTimes{Running: from}, time.Time{}
 	}
-	if n.Warning.IsOfBudget() { // the forecast finds the end of a budget by itself
-		n.Warning = nil
-	}
+	n.Warnings = n.Warnings.Without(model.ReasonAnyBudget) // the forecast finds the end of a budget by itself
 	if inst := m.Instance(run.Instance); inst != nil && run.Desired == model.RunDesiredRunning {
 		e.Until, _ = inst.EarliestEnd(&n)
 	}
@@ -353,7 +351,7 @@ type LeaseGauges struct {
 func (m Money) LeaseGauges() (g LeaseGauges) {
 	g.Warnings = map[string]int{}
 	for meter := range billing.Meters.All(m) {
-		for _, w := range m.Run(meter.Run).Warnings() {
+		for _, w := range m.Run(meter.Run).Warnings {
 			g.Warnings[w.Reason]++
 		}
 		left := meter.Lease.PaidUntil.Sub(m.at)

@@ -311,8 +311,8 @@ func showMoney(v View, r *model.Run) string {
 		model.FormatUSD(r.Rate), model.FormatUSD(m.Cost), ms(m.ChargedMS), model.FormatUSD(m.Reserved), ms(m.GrantedMS),
 		kind, m.Lease.GrantNumber, ms(m.Lease.GrantedMS), end)
 	out += unused
-	if r.Warning != nil {
-		out += fmt.Sprintf("; warned: %s (%s)", r.Warning.Message, r.Warning.Reason)
+	for _, w := range r.Warnings {
+		out += fmt.Sprintf("; warned: %s (%s)", w.Message, w.Reason)
 	}
 	return out + "\n"
 }

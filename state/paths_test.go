@@ -194,7 +194,7 @@ func (p paths) noteRun(before, after View, old, r *model.Run, cmd Command) {
 	p.count(ended && r.Phase == model.PhaseStopped && model.Code(r.Reason).IsAdmission(), "ended by its lease")
 	p.count(ended && r.Reason == "start_timeout", "start given up")
 	p.count(ended && r.UnpaidMS > 0, "unpaid time")
-	p.count(r.Warning != nil && r.Warning.Reason == model.ReasonMaxDuration && old.Warning == nil, "max duration warned")
+	p.count(r.Warnings.Of(model.ReasonMaxDuration) != nil && old.Warnings.Of(model.ReasonMaxDuration) == nil, "max duration warned")
 	if r.Kind == model.KindExternal {
 		p.count(ended && r.Phase == model.PhaseLost, "external lost")
 		p.count(ended && r.Phase != model.PhaseLost, "external ended")

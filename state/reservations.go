@@ -292,8 +292,8 @@ func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant 
 	if end := run.LatestEnd(); !end.IsZero() {
 		o.End = earliestKnown(end, term.Deadline)
 	}
-	if run.ReservationWarning != nil {
-		o.StopsAt = run.ReservationWarning.EndsAt
+	if w := run.Warnings.Of(model.ReasonReserved); w != nil {
+		o.StopsAt = w.EndsAt
 	}
 	for _, a := range run.Devices {
 		o.GPUs = append(o.GPUs, a.UUID)
@@ -526,8 +526,8 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 	for run := range runs.Scan(t, "displaced") {
 		if !isInTheWay[run.ID] {
 			n := *run
-			n.ReservationWarning, n.InTheWayOf, hasChanged = nil, "", true
-			t.runs.putWarned(&n, nil, "it is in the way of no reservation any more")
+			n.InTheWayOf, hasChanged = "", true
+			t.runs.withdrawWarning(&n, model.ReasonReserved, "it is in the way of no reservation any more")
 		}
 	}
 	return hasChanged
@@ -545,10 +545,10 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 		w.EndsAt = t.at.Add(stopGrace(run))
 	}
 	n := *run
-	n.ReservationWarning, n.InTheWayOf = &w, d.For.ID
-	switch old := run.ReservationWarning; {
+	n.Warnings, n.InTheWayOf = n.Warnings.With(w), d.For.ID
+	switch old := run.Warnings.Of(model.ReasonReserved); {
 	case old == nil || old.Message != w.Message || !isDue && !old.EndsAt.Equal(w.EndsAt) || run.InTheWayOf != d.For.ID:
-		t.runs.putWarned(&n, &w, "")
+		t.runs.warn(&n, w)
 	case !isDue:
 		return false
 	}
@@ -560,10 +560,10 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 
 // displacedAt returns when a Sweep stops a run for a reservation; zero: never.
 func displacedAt(run *model.Run) time.Time {
-	if run.ReservationWarning == nil || !goesOn(run) {
+	if run.Warnings.Of(model.ReasonReserved) == nil || !goesOn(run) {
 		return time.Time{}
 	}
-	return run.ReservationWarning.EndsAt.Add(-stopGrace(run))
+	return run.Warnings.Of(model.ReasonReserved).EndsAt.Add(-stopGrace(run))
 }
 
 // calendarDueAt returns when a Sweep has something to do for reservations; zero: never.

@@ -262,11 +262,11 @@ func (t runRules) applyIdle(node string, r *model.RunIdle) {
 	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Phase != model.PhaseRunning || run.Spec.IdleTimeout == 0 {
 		return
 	}
-	if isWarned := run.IdleWarning != nil; isWarned == r.IsIdle {
+	if isWarned := run.Warnings.Of(model.ReasonIdle) != nil; isWarned == r.IsIdle {
 		return
 	}
 	if !r.IsIdle {
-		t.setIdleWarning(run, time.Time{}, "its GPUs are used again")
+		t.withdrawWarning(run, model.ReasonIdle, "its GPUs are used again")
 		return
 	}
 	t.warnIdle(run)
@@ -278,18 +278,10 @@ func (t runRules) warnIdle(run *model.Run) {
 	if run.KeptUntil.After(end) {
 		end = run.KeptUntil
 	}
-	t.setIdleWarning(run, end, "")
-}
-
-// setIdleWarning sets the time at which an idle run is stopped. A zero end removes the warning, for the reason in why.
-func (t runRules) setIdleWarning(run *model.Run, end time.Time, why string) {
 	n := *run
-	n.IdleWarning = nil
-	if !end.IsZero() {
-		n.IdleWarning = &model.Warning{Reason: model.ReasonIdle, EndsAt: end,
-			Message: fmt.Sprintf("its GPUs are idle; berth instance keep %s --for 4h keeps it running", instanceName(t, &n))}
-	}
-	t.putWarned(&n, n.IdleWarning, why)
+	n.IdleWarningTerm = t.term
+	t.warn(&n, model.Warning{Reason: model.ReasonIdle, EndsAt: end,
+		Message: fmt.Sprintf("its GPUs are idle; berth instance keep %s --for 4h keeps it running", instanceName(t, run))})
 }
 
 func instanceName(in memdb.Reader, run *model.Run) string {
@@ -301,10 +293,10 @@ func instanceName(in memdb.Reader, run *model.Run) string {
 
 // idleStopAt returns when a Sweep stops an idle run; zero: never.
 func idleStopAt(r *model.Run) time.Time {
-	if r.IdleWarning == nil || r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped {
+	if r.Warnings.Of(model.ReasonIdle) == nil || r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped {
 		return time.Time{}
 	}
-	return r.IdleWarning.EndsAt
+	return r.Warnings.Of(model.ReasonIdle).EndsAt
 }
 
 // stopIdle stops the instance of an idle run. If the node is unreachable, the run may be in use, so the
@@ -312,7 +304,11 @@ func idleStopAt(r *model.Run) time.Time {
 func (t runRules) stopIdle(run *model.Run) {
 	inst := instances.Get(t, "id", run.Instance)
 	if !nodes.Get(t, "id", run.Node).Reachable || inst == nil {
-		t.setIdleWarning(run, time.Time{}, "its node is unreachable, so the use of its GPUs is unknown")
+		t.withdrawWarning(run, model.ReasonIdle, "its node is unreachable, so the use of its GPUs is unknown")
+		return
+	}
+	if run.IdleWarningTerm != t.term { // without a leader, the node couldn't report a new use, and the owner couldn't keep the run
+		t.warnIdle(run)
 		return
 	}
 	t.instances.stop(inst, model.ReasonIdle, fmt.Sprintf("its GPUs were idle for %s: berth start %s starts it again",
@@ -348,7 +344,7 @@ func (c *KeepInstance) apply(t *entryTx) error {
 		n.KeptUntil = c.Until.UTC()
 		switch {
 		case n.Phase.IsTerminal():
-		case n.IdleWarning != nil:
+		case n.Warnings.Of(model.ReasonIdle) != nil:
 			t.runs.warnIdle(&n)
 		default:
 			t.runs.put(&n)

@@ -155,10 +155,11 @@ const endWarning = time.Hour
 
 // runWarningDueAt returns when a Sweep warns that a run will reach its max duration: endWarning
 // before, or when a tenth of a shorter duration is left, so that runs which end in time aren't
-// listed as ending soon. A run with another warning gets none, since a budget ends it earlier.
+// listed as ending soon. A run that a budget ends earlier gets no such warning.
 func runWarningDueAt(r *model.Run) time.Time {
 	end := r.LatestEnd()
-	if end.IsZero() || r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped || r.Warning != nil {
+	if end.IsZero() || r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped ||
+		r.Warnings.Of(model.ReasonMaxDuration) != nil || r.Warnings.Of(model.ReasonAnyBudget) != nil {
 		return time.Time{}
 	}
 	return end.Add(-r.Spec.MaxDurationGrace() - min(endWarning, maxDuration(r)/10))
@@ -173,11 +174,8 @@ func (t runRules) sweepWarning() bool {
 	if r == nil || runWarningDueAt(r).After(t.at) {
 		return false
 	}
-	n := *r
-	n.Warning = &model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(), Message: fmt.Sprintf("its max duration of %s ends then", words.Seconds(r.Spec.MaxDuration))}
-	announced := *n.Warning
-	announced.Fix = ExtensionCommand(t.view(), r, callerOf(r), t.at)
-	t.putWarned(&n, &announced, "")
+	t.warn(r, model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(), Fix: ExtensionCommand(t.view(), r, callerOf(r), t.at),
+		Message: fmt.Sprintf("its max duration of %s ends then", words.Seconds(r.Spec.MaxDuration))})
 	return true
 }
 

@@ -176,7 +176,7 @@ func budgetWarning(v *api.View, run *model.Run) *model.Warning {
 
 // runWarnings returns the warnings of a run with their fixes, and the expected end of a budget if the end is near.
 func runWarnings(v *api.View, run *model.Run) []model.Warning {
-	all := slices.DeleteFunc(run.Warnings(), func(w model.Warning) bool { return w.IsOfBudget() })
+	all := slices.Clone(run.Warnings.Without(model.ReasonAnyBudget))
 	for i := range all {
 		switch w, inst := &all[i], v.Instance(run.Instance); {
 		case inst == nil:
@@ -186,7 +186,8 @@ func runWarnings(v *api.View, run *model.Run) []model.Warning {
 			w.Fix = state.ExtensionCommand(v.View, run, v.Caller.StateCaller(), v.Now())
 		}
 	}
-	if w := budgetWarning(v, run); w != nil && (run.Warning.IsOfBudget() || w.EndsAt.Sub(v.Now()) <= model.BudgetWarningTime) {
+	isDenied := run.Warnings.Of(model.ReasonAnyBudget) != nil
+	if w := budgetWarning(v, run); w != nil && (isDenied || w.EndsAt.Sub(v.Now()) <= model.BudgetWarningTime) {
 		all = append(all, *w)
 	}
 	return all

@@ -66,7 +66,8 @@ func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 		for run := range v.NodeRuns(h.Node) {
 			if name, owner := nameOfRun(v, run); run.InTheWayOf == r.ID && run.Phase.IsActive() && name != "" {
 				out.InTheWay = append(out.InTheWay, model.RunInTheWay{
-					Run: run.ID, Instance: run.Instance, Name: name, Workspace: run.Workspace, User: owner, Kind: run.Kind, EndsAt: run.ReservationWarning.EndsAt})
+					Run: run.ID, Instance: run.Instance, Name: name, Workspace: run.Workspace, User: owner, Kind: run.Kind,
+					EndsAt: run.Warnings.Of(model.ReasonReserved).EndsAt})
 			}
 		}
 	}

@@ -124,7 +124,7 @@ func TestChangeOfAnActiveRun(t *testing.T) {
 	got := decode[model.Instance](t, patch(`{"max_duration_seconds":7200,"idle_timeout_seconds":0,"priority":-1,"preemptible":true,
 		"resources":{"memory_mib":1024},"env":[{"name":"PRIVATE","value":"1"}]}`), 200)
 	run := r.View().Run(id)
-	if run.Spec.MaxDuration != 7200 || run.Spec.IdleTimeout != 0 || run.Priority != -1 || run.Warnings() != nil || state.CountRuns(r.View(), state.RunScope{}, state.RunsActive).Preemptible != 1 {
+	if run.Spec.MaxDuration != 7200 || run.Spec.IdleTimeout != 0 || run.Priority != -1 || run.Warnings != nil || state.CountRuns(r.View(), state.RunScope{}, state.RunsActive).Preemptible != 1 {
 		t.Errorf("at once: %+v", run)
 	}
 	if fmt.Sprint(got.NextStart) != "[{memory  512 1024} {env PRIVATE <nil> <nil>}]" || got.ResourcesInUse().MemoryMiB != 512 || len(run.Spec.Env) > 0 {
@@ -381,7 +381,7 @@ func TestBudgetEndIsAnnounced(t *testing.T) {
 		if len(events) != 1 || !strings.Contains(events[0], c.ofMember+c.command) || len(ofAnna) != 1 || !strings.HasPrefix(ofAnna[0].Fix, c.ofMember+c.command) {
 			t.Fatalf("%s, 100 minutes before the end: events %q, warnings %v", c.command, events, ofAnna)
 		}
-		if events := runUntil(125 * time.Minute); len(events) != 2 || r.View().Run(id).Warning == nil {
+		if events := runUntil(125 * time.Minute); len(events) != 2 || r.View().Run(id).Warnings.Of(model.ReasonAnyBudget) == nil {
 			t.Fatalf("%s, at the denied renewal: events %q", c.command, events)
 		}
 		helper := adminPrincipal

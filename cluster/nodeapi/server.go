@@ -195,8 +195,8 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	if run.ServesLauncher() { // the probe is for the command, which runs only in the launcher
 		a.Spec.Probe = nil
 	}
-	a.IsIdle, a.Shortage = run.IdleWarning != nil, run.Shortage()
-	a.Warnings, a.User = run.Warnings(), run.User
+	a.IsIdle, a.Shortage = run.Warnings.Of(model.ReasonIdle) != nil, run.Shortage()
+	a.Warnings, a.User = slices.Clone(run.Warnings), run.User
 	if w := view.Workspace(run.Workspace); w != nil {
 		a.WorkspaceName = w.Slug
 	}

@@ -150,7 +150,7 @@ func (h *Host) Step(ctx context.Context) error {
 			lifetime.EndMS = lease.End.BoottimeMS
 		}
 		beat.Runs = append(beat.Runs, lifetime)
-		if isIdle := c.needsIdleWarning(run, age); isIdle != (run.IdleWarning != nil) && len(idle) < model.MaxReportChanges {
+		if isIdle := c.needsIdleWarning(run, age); isIdle != (run.Warnings.Of(model.ReasonIdle) != nil) && len(idle) < model.MaxReportChanges {
 			idle = append(idle, model.RunIdle{Run: run.ID, Epoch: run.Epoch, IsIdle: isIdle})
 			r.Idle = &idle
 		}

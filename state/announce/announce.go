@@ -47,7 +47,7 @@ var rules = map[string]rule{
 
 	"run.gpu_faulty":        ofInstance(withMessage("has a faulty GPU", model.NotifyProblem)),
 	"run.volume_replaced":   ofInstance(withMessage("has a new volume", model.NotifyProblem)),
-	"run.gpu_drained":       ofInstance(withMessage("will be stopped", model.NotifyEndsSoon)),
+	"run.stop_requested":    ofInstance(runIsStopped),
 	"run.shortage":          ofInstance(withMessage("lacks resources", model.NotifyProblem)),
 	"instance.ends_soon":    ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
 	"instance.deleted":      ofInstance(instanceDeleted),
@@ -177,7 +177,7 @@ func ofInstance(describe instanceRule) rule {
 		if inst.Array == "" {
 			n = describe(in, e, inst)
 		} else {
-			n = describeMember(e, inst)
+			n = describeMember(in, e, inst)
 		}
 		if n != nil {
 			n.User, n.Title = inst.Owner, subjectOf(inst)+" "+n.Title

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"berth/model"
@@ -49,11 +50,14 @@ func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 }
 
 // describeMember announces only the events of an array's member on which the owner must act before the array ends.
-func describeMember(e *model.Event, member *model.Instance) *model.Notification {
+func describeMember(in entry, e *model.Event, member *model.Instance) *model.Notification {
 	switch {
 	case e.Type == "run.ends_soon" && isOfBudget(e.Reason):
 		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon}, Title: "runs out of budget",
 			Text: "member " + member.Name + ": " + e.Message}
+	case e.Type == "run.ends_soon", e.Type == "run.stop_requested" && runIsStopped(in, e, member) != nil:
+		return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
+			Title: "has members that end soon (" + words.Reason(e.Reason) + ")", Text: "member " + member.Name + ": " + e.Message}
 	case e.Type == "instance.asked":
 		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyInTheWay}, Title: askedTitle, Text: e.Message}
 	case e.Type == "instance.in_the_way" && e.Reason == string(model.WaitAsk):
@@ -66,14 +70,26 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 	if e.Reason == model.ReasonIdle && e.Principal == inst.Owner { // the owner has just moved the end
 		return nil
 	}
-	isForecast := isOfBudget(e.Reason) && !in.Run(e.Run).Warning.IsOfBudget()
+	isForecast := isOfBudget(e.Reason) && in.Run(e.Run).Warnings.Of(e.Reason) == nil
 	for _, other := range in.gangRuns(inst, in.Run(e.Run)) {
-		isWarned := slices.ContainsFunc(other.Warnings(), func(w model.Warning) bool { return w.Reason == e.Reason })
+		isWarned := slices.ContainsFunc(other.Warnings, func(w model.Warning) bool { return w.Reason == e.Reason })
 		if (isWarned || isForecast && other.IsBudgetEndAnnounced) && !in.hasEvent(e.Type, other.ID) {
 			return nil // an earlier entry has announced the end of the gang
 		}
 	}
 	return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon), Title: "ends soon", Text: e.Message}
+}
+
+// runIsStopped tells the owner, at the beginning of the grace time, of a stop that no warning has announced for this time.
+func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notification {
+	run := in.Run(e.Run)
+	w, killAt := run.Warnings.Of(e.Reason), e.At.Add(time.Duration(run.Spec.StopGrace)*time.Second)
+	followsOtherEnd := e.Reason == model.ReasonGangMemberEnded || e.Reason == model.ReasonLauncherEnded || e.Reason == "deleted"
+	if followsOtherEnd || isEndWanted(inst, run) || w != nil && !w.EndsAt.After(killAt) {
+		return nil
+	}
+	return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon), Title: "is being stopped",
+		Text: "it ends by " + killAt.Format("2006-01-02 15:04:05 UTC") + ": " + e.Message}
 }
 
 // gangRuns returns the runs that were started together with a run, including the run.
@@ -157,7 +173,7 @@ func wasShort(run *model.Run) bool {
 
 // isEndWanted reports whether the owner has asked for the end of a run. The deletion of an instance has its own event.
 func isEndWanted(inst *model.Instance, run *model.Run) bool {
-	stop := cmp.Or(run.StopMessage, run.Message)
+	stop := strings.TrimPrefix(cmp.Or(run.StopMessage, run.Message), "its array has ended: ")
 	return inst.Desired == model.DesiredDeleted || stop == "stopped by "+inst.Owner || stop == "restarted by "+inst.Owner
 }
 

@@ -243,7 +243,7 @@ func (b *Books) Close(run *model.Run, lifetime int64) {
 	}
 	run.Cost, run.ChargedMS = b.closeEntries(&m), m.ChargedMS
 	run.Unused, run.BrokenReason = m.UnusedTime(), m.ExplainBrokenTime()
-	run.Warning = nil
+	run.Warnings = nil
 	Meters.Delete(b.out, run.ID)
 }
 

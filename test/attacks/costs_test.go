@@ -100,8 +100,8 @@ func checkJobs(d *daemon.Daemon, running, next string) {
 		switch {
 		case err != nil:
 			return err
-		case r.Warning != nil || r.Phase != model.PhaseRunning:
-			d.T.Fatalf("the run is %s, with the warning %+v", r.Phase, r.Warning)
+		case r.Warnings != nil || r.Phase != model.PhaseRunning:
+			d.T.Fatalf("the run is %s, with the warning %+v", r.Phase, r.Warnings)
 		case first == 0:
 			first = r.Lease.GrantNumber
 		}

@@ -103,12 +103,12 @@ func (d *daemon) waitForWarning(run string) (soon *model.Warning) {
 		switch {
 		case err != nil:
 			return err
-		case r.Warning == nil:
+		case r.Warnings == nil:
 			return fmt.Errorf("the run is %s and has no warning: lease %+v", r.Phase, r.Lease)
-		case r.Warning.Reason != string(model.CodeWorkspaceBudget):
-			d.T.Fatalf("the warning is %+v", r.Warning)
+		case r.Warnings[0].Reason != string(model.CodeWorkspaceBudget):
+			d.T.Fatalf("the warning is %+v", r.Warnings)
 		}
-		soon = r.Warning
+		soon = &r.Warnings[0]
 		return nil
 	})
 	return soon

@@ -287,7 +287,7 @@ func endText(i *model.Instance) string {
 // runEndText returns when a run ends by itself, and why.
 func runEndText(r *model.Run) string {
 	end, reason := r.LatestEnd(), model.ReasonMaxDuration
-	for _, w := range r.Warnings() {
+	for _, w := range r.Warnings {
 		if end.IsZero() || w.EndsAt.Before(end) {
 			end, reason = w.EndsAt, w.Reason
 		}

@@ -75,7 +75,7 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		{Label: "Exit code", Text: exitText(r.Summary())},
 		{Label: "Replaces", Text: r.Replaces},
 	}
-	return slices.Concat(about, warningSections(n, r.Warnings(), r.Workspace), moneySections(r), resultSections(r),
+	return slices.Concat(about, warningSections(n, r.Warnings, r.Workspace), moneySections(r), resultSections(r),
 		[]output.Section{{Label: "Times", Rows: timeRows(&r.Times)}})
 }
 

@@ -4,11 +4,12 @@ import type { Instance, Run } from "../../model";
 export interface End {
   /** In ms. */
   at: number;
-  cause: "idle" | "time limit" | "deletion" | "budget" | "start" | "other work";
+  cause: "idle" | "time limit" | "deletion" | "budget" | "start" | "other work" | "drain" | "lost host";
   isForecast?: boolean;
 }
 
-const causes: Record<string, End["cause"]> = { idle_timeout: "idle", max_duration: "time limit", lifetime: "deletion", start_timeout: "start", reservation: "other work", gpus_reclaimed: "other work" };
+const causes: Record<string, End["cause"]> = { idle_timeout: "idle", max_duration: "time limit", lifetime: "deletion", start_timeout: "start", reservation: "other work", gpus_reclaimed: "other work",
+  node_drained: "drain", gpu_drained: "drain", node_unreachable: "lost host" };
 
 /** Returns the earliest end that is known or expected. idleSince is the time since which all GPUs of the run are idle. */
 export function findEnd(instance: Instance, run: Run | undefined, idleSince: number | undefined, now: number): End | undefined {
@@ -17,7 +18,7 @@ export function findEnd(instance: Instance, run: Run | undefined, idleSince: num
   if (instance.ends_at) ends.push({ at: Date.parse(instance.ends_at), cause, isForecast: cause === "budget" });
   if (instance.price?.paid_until) ends.push({ at: Date.parse(instance.price.paid_until), cause: "budget", isForecast: true });
   const timeout = (run?.spec?.idle_timeout_seconds ?? 0) * 1000;
-  if (idleSince && timeout && !run?.idle_warning) {
+  if (idleSince && timeout && !run?.warnings?.some((warning) => warning.reason === "idle_timeout")) {
     // A connected user keeps an idle run alive. So an overdue warning means that no stop is in sight.
     const warnedBefore = (run?.spec?.idle_warn_seconds ?? 0) * 1000 || Math.min(600_000, timeout / 2);
     const isOverdue = now > idleSince + timeout - warnedBefore + 60_000;

@@ -50,6 +50,8 @@ const conditions: Record<End["cause"], string> = {
   budget: "when the budget is used up",
   start: "if it hasn't started",
   "other work": "for other work",
+  drain: "for maintenance",
+  "lost host": "if its host stays unreachable",
 };
 
 const distance = (at: number) => (at - now.value < 1000 ? "any moment now" : `in ${span(at - now.value)}`);

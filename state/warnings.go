@@ -1,0 +1,130 @@
+package state
+
+import (
+	"slices"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state/billing"
+	"berth/state/memdb"
+)
+
+// Each stop that the cluster can foresee is a warning in Run.Warnings. From there it reaches the owner's notifications,
+// the API and the notice file in the container. For any other stop, the event of runRules.stop is the notification.
+
+// warn writes a run with a new or changed warning, and tells the owner.
+func (t runRules) warn(run *model.Run, w model.Warning) {
+	n, stored := *run, w
+	stored.Fix = "" // depends on the reader
+	n.Warnings = n.Warnings.With(stored)
+	t.putWarned(&n, &w)
+}
+
+// putWarned writes a run, and adds the event about a warning.
+func (t runRules) putWarned(n *model.Run, w *model.Warning) {
+	t.put(n)
+	message := "it ends at " + w.EndsAt.Format("2006-01-02 15:04:05 UTC") + ": " + w.Message
+	if w.Fix != "" {
+		message += "; to keep it running: " + w.Fix
+	}
+	t.addEventOf("run.ends_soon", n, w.Reason, message)
+}
+
+// withdrawWarning writes a run without the warning with a reason. why is the message of the event.
+func (t runRules) withdrawWarning(run *model.Run, reason, why string) {
+	n := *run
+	n.Warnings = n.Warnings.Without(reason)
+	t.put(&n)
+	t.addEventOf("run.renewed", &n, "", why)
+}
+
+// placeWarnings are the warnings that follow from the node and the GPUs of a run. No command writes these warnings.
+var placeWarnings = []struct {
+	reason    string
+	find      func(memdb.Reader, *model.Run) model.Warning // a zero EndsAt: no warning
+	withdrawn string
+}{
+	{model.ReasonNodeDrained, findNodeDrain, "the drain of a node doesn't stop it any more"},
+	{model.ReasonGPUDrained, findGPUDrain, "the drain of a GPU doesn't stop it any more"},
+	{model.ReasonNodeUnreachable, findLeaseEnd, "its lease can be renewed again"},
+}
+
+func findNodeDrain(in memdb.Reader, run *model.Run) model.Warning {
+	node := nodes.Get(in, "id", run.Node)
+	end := nodeDueAt(node)
+	for d := range devices.Scan(in, "repair", node.ID) {
+		if o := d.RepairOrder; o.IsActive() && o.DrainsHost { // the drain of an operator may have a later deadline
+			end = earliestKnown(end, o.Deadline)
+		}
+	}
+	return model.Warning{EndsAt: end, Message: "node " + node.Name + " is drained"}
+}
+
+func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
+	d := drainedGPUOf(in, run)
+	if d == nil {
+		return model.Warning{}
+	}
+	return model.Warning{EndsAt: d.DrainDeadline(), Message: d.NameOn(nodeName(in, d.Node)) + " is " + d.DescribeDrains()}
+}
+
+func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
+	node, m := nodes.Get(in, "id", run.Node), billing.Meters.Get(in, run.ID)
+	if node.Reachable || !m.Lease.IsDeadline {
+		return model.Warning{}
+	}
+	return model.Warning{EndsAt: m.Lease.PaidUntil,
+		Message: "node " + node.Name + " is unreachable, so the lease isn't renewed; the run goes on if the node is back in time"}
+}
+
+// noteWarningChange notes the nodes whose runs may need other placeWarnings after a write. was and row may be nil.
+func (t *entryTx) noteWarningChange(was, row any) {
+	switch now := row.(type) {
+	case *model.Node:
+		if old, _ := was.(*model.Node); old != nil && (old.Reachable != now.Reachable || !nodeDueAt(old).Equal(nodeDueAt(now))) {
+			t.staleWarnings = append(t.staleWarnings, now.ID)
+		}
+	case *gpu.Device:
+		if old, _ := was.(*gpu.Device); old != nil && (old.RepairOrder != now.RepairOrder || !old.DrainDeadline().Equal(now.DrainDeadline())) {
+			t.staleWarnings = append(t.staleWarnings, now.Node)
+		}
+	case *model.Run: // a member of a gang that has succeeded can't end the other members any more
+		if old, _ := was.(*model.Run); old != nil && len(old.Warnings) > 0 && now.Phase == model.PhaseSucceeded {
+			for i := range old.Members {
+				t.staleWarnings = append(t.staleWarnings, old.Members[i].Node)
+			}
+		}
+	}
+}
+
+// updatePlaceWarnings is called after each command.
+func (t runRules) updatePlaceWarnings() {
+	slices.Sort(t.staleWarnings)
+	for _, node := range slices.Compact(t.staleWarnings) {
+		for run := range memdb.Filter(runs.Scan(t, "node", node), goesOn) {
+			t.warnOfPlaces(WithGangs(t, []*model.Run{run}))
+		}
+	}
+}
+
+// warnOfPlaces updates the placeWarnings of a run, or of the runs of a gang, which all end with the first.
+func (t runRules) warnOfPlaces(gang []*model.Run) {
+	for _, kind := range placeWarnings {
+		var first model.Warning
+		for _, member := range gang {
+			if w := kind.find(t, member); !earliestKnown(first.EndsAt, w.EndsAt).Equal(first.EndsAt) {
+				first = w
+			}
+		}
+		first.Reason = kind.reason
+		for _, member := range gang {
+			run := runs.Get(t, "id", member.ID)
+			switch old := run.Warnings.Of(kind.reason); {
+			case first.EndsAt.IsZero() && old != nil:
+				t.withdrawWarning(run, kind.reason, kind.withdrawn)
+			case !first.EndsAt.IsZero() && (old == nil || !old.EndsAt.Equal(first.EndsAt)):
+				t.warn(run, first)
+			}
+		}
+	}
+}
