@@ -75,6 +75,12 @@ const ReasonLifetime = "lifetime"
 // ReasonWaitingForPlacement is the reason of a pending run that the scheduler hasn't tried to place yet.
 const ReasonWaitingForPlacement = "waiting_for_placement"
 
+// ReasonRestartRequested is the stop reason of a run that a user has restarted.
+const ReasonRestartRequested = "restart_requested"
+
+// ReasonWaitingForKeptPlace is the reason of a restart that waits until the node has released the GPUs of the run before.
+const ReasonWaitingForKeptPlace = "restarting"
+
 // Reasons for the end of a run that agent, state and APIs share.
 const (
 	ReasonLeaseExpired = "lease_expired"

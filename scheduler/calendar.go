@@ -237,6 +237,9 @@ func (r *round) place(request *Request) Decision {
 	if decision, ok := r.calendar.holders[request.Run]; ok {
 		return decision
 	}
+	if decision, ok := r.placeOnKept(request); ok {
+		return decision
+	}
 	decision := r.findPlace(request)
 	if len(r.calendar.hosts) == 0 || request.Gang != "" || decision.Reason == nil || decision.Preparation.Node != "" {
 		return decision

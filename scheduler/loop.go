@@ -144,7 +144,8 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 			}
 		case r.Reason == string(CodeWaitingForSlice):
 			consider(sliceTimeout)
-		case slices.Contains(resourceWaits, Code(r.Reason)), r.Reason == string(CodeGangUnreachable):
+		case slices.Contains(resourceWaits, Code(r.Reason)), r.Reason == string(CodeGangUnreachable),
+			r.Reason == model.ReasonWaitingForKeptPlace:
 			consider(recheckInterval)
 		case model.Code(r.Reason).IsAdmission():
 			consider((model.DayOf(now) + 1).Start().Sub(now))

@@ -44,6 +44,7 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 		p.updateMix(view)
 		r := newRound(view, now, p.cache.hosts, &p.scores)
 		defer p.resetHosts(r)
+		r.holdKeptPlaces()
 		r.placeHolders(waiting)
 		placed := 0
 		for i, run := range waiting {
@@ -148,6 +149,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int, without []
 	}
 	r := newRound(view, view.At(), hosts, scores)
 	defer p.resetHosts(r)
+	r.holdKeptPlaces()
 	run := &model.Run{ID: request.Run, Workspace: request.Workspace, User: request.User, Priority: request.Priority, Resources: request.Resources}
 	r.placeRunsAhead(queue.Eligible(view, view.At(), nil), run)
 	for range count {
@@ -190,6 +192,7 @@ func Explain(view state.View, run *model.Run) Decision {
 	cache, scores := hostCache{}, &score.Scorer{Mix: countRequests(view)}
 	cache.update(view, scores)
 	r := newRound(view, view.At(), cache.hosts, scores)
+	r.holdKeptPlaces()
 	r.placeRunsAhead(eligible, run)
 	request := RequestForRun(view, run)
 	d := r.place(&request)

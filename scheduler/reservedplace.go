@@ -95,6 +95,11 @@ func (r *round) forecastOf(h *host) *releaseForecast {
 		return f
 	}
 	allocations := r.allocationsOn(h)
+	for _, k := range r.keptPlaces {
+		if k.hostIndex == h.index {
+			allocations = append(allocations, k.allocation)
+		}
+	}
 	for _, d := range r.started[h.node.ID] { // without these runs, the next large run would get no place, and later runs would pass
 		if run := r.view.Run(d.Run); run != nil {
 			a := newAllocation(r.view, h, run, d.Devices, r.now)

@@ -22,7 +22,9 @@ type round struct {
 	allocationsOn func(*host) []allocation
 	isSimulated   bool // the hosts are in a future state, so the state can't check a place
 
-	calendar roundCalendar
+	calendar         roundCalendar
+	keptPlaces       []*keptPlace
+	restartDecisions map[string]Decision // by run: the decisions of placeOnKept
 
 	// The placements and reserved places of the round so far.
 	reservedPlaces []*reservedPlace
@@ -66,7 +68,7 @@ type limitKey struct {
 }
 
 func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer) *round {
-	r := &round{view: view, now: now, hosts: hosts, scores: scores, reclaims: newReclaims(),
+	r := &round{view: view, now: now, hosts: hosts, scores: scores, reclaims: newReclaims(), restartDecisions: map[string]Decision{},
 		allocationsOn: func(h *host) []allocation { return allocationsOn(view, h, now) },
 		started:       map[string][]Decision{}, ownPlaces: map[string][]*reservedPlace{}, blockedRequests: map[blockedKey]bool{},
 		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
@@ -80,6 +82,9 @@ func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer
 // earlier runs have started gets neither a place nor a reserved place.
 func (r *round) placeNext(request *Request) Decision {
 	if decision, ok := r.calendar.holders[request.Run]; ok {
+		return decision
+	}
+	if decision, ok := r.placeOnKept(request); ok {
 		return decision
 	}
 	decision := r.placeWithinLimits(request)

@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -45,6 +44,7 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 		}
 		return memdb.Key(i.SSHKeyBounds.IssuedWith[0], i.ID)
 	}},
+	{Name: "keptplace", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.KeptPlace != "", i.ID) }},
 	// awaiting: instances that wait for dependencies, by owner
 	{Name: "awaiting", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.AwaitsDependencies(), i.Workspace, i.Owner, i.ID) }},
 	// due: by the time at which a Sweep has something to do
@@ -157,7 +157,7 @@ func (c *StopInstance) apply(t *entryTx) error {
 	return nil
 }
 
-// RestartInstance stops the present run and starts a new run after its end.
+// RestartInstance stops the present run, or the runs of a gang, and starts again after their end.
 type RestartInstance struct {
 	ID          string `cbor:"1,keyasint"`
 	Run         string `cbor:"2,keyasint"`
@@ -175,28 +175,22 @@ func (c *RestartInstance) apply(t *entryTx) error {
 	t.result.Object = c.ID
 	run := t.latestRun(inst)
 	hasEnded := run == nil || run.Phase.IsTerminal()
-	if gang := findGang(t, c.ID); gang != nil && !runs.Get(t, "id", gang.Run).Phase.IsTerminal() {
-		return model.Errorf(model.CodeConflict, "gang %s starts again only after all members have ended: berth stop %[1]s --wait && berth start %[1]s", gang.Name)
+	if gang := findGang(t, c.ID); gang != nil {
+		hasEnded = runs.Get(t, "id", gang.Run).Phase.IsTerminal()
+	} else if inst.Group != "" && !hasEnded {
+		return model.Errorf(model.CodeConflict, "instance %s is a member of a gang, whose members start together: berth restart %s",
+			inst.Name, inst.JobName())
 	}
-	if inst.Group != "" && !hasEnded {
-		return model.Errorf(model.CodeConflict,
-			"instance %s is a member of a gang, which starts again only after all members have ended: stop the instance, then start it", inst.Name)
-	}
-	if inst.Group != "" {
+	switch {
+	case hasEnded && inst.Group != "":
 		return t.instances.startGang(inst, c.Run, c.ImageDigest)
-	}
-	if hasEnded {
+	case hasEnded:
 		return t.runs.start(withDigest(inst, c.ImageDigest), c.Run)
-	}
-	if !inst.Spec.Stoppable {
+	case !inst.Spec.Stoppable:
 		return model.Errorf(model.CodeConflict,
 			"instance %s can't be restarted, because its template doesn't allow it (stoppable = false)", inst.Name)
 	}
-	if err := t.instances.promiseNextRun(inst, c.Run, c.ImageDigest); err != nil {
-		return err
-	}
-	t.runs.stop(run, "restart_requested", "restarted by "+t.env.Principal)
-	return nil
+	return t.instances.restartInPlace(inst, c.Run, c.ImageDigest)
 }
 
 // DeleteInstance deletes an instance. The row is deleted when the container is gone.
@@ -325,20 +319,11 @@ func (t instanceRules) afterRunEnded(id string) {
 		instances.Delete(t, inst)
 		t.dependencies.keepResult(inst)
 		t.addEventOf("instance.gone", inst, "", "instance "+inst.Name+" is gone")
-	case ended && inst.NextRun != "":
-		next := *inst
-		next.NextRun, next.NextUser = "", ""
-		if t.runs.checkNewID(inst.NextRun) != nil { // another run has got the promised id
-			t.put(&next)
-			return
-		}
-		run := t.runs.next(&next, inst.NextRun)
-		run.User = cmp.Or(inst.NextUser, run.User)
-		t.dependencies.hold(&next, run)
-		t.runs.add(&next, run, fmt.Sprintf("run %d of instance %s was created", run.Attempt, next.Name))
+	case ended && inst.NextRun != "": // the promised run takes the place of a restart by the policy
 	case ended && run != nil && inst.Desired == model.DesiredRunning:
 		t.restarter.restart(inst, run)
 	}
+	t.startPromisedRuns(gangMembers(t, inst))
 }
 
 // addPastCost adds the cost of a run that has ended, in micro-USD. The sum stays when FoldHistory deletes the run.
@@ -358,6 +343,9 @@ func (t instanceRules) put(inst *model.Instance) {
 	if run != nil {
 		t.noteNodeChange(run) // the instance's lifetime is part of what the scheduler knows of the run
 		t.runs.notePostponedEnd(instances.Get(t, "id", n.ID), &n, run)
+	}
+	if n.KeptPlace != "" && !t.needsKeptPlace(&n, run) {
+		n.KeptPlace = ""
 	}
 	n.Status, n.Reason, n.Message = deriveStatus(&n, run)
 	if n.Status != old {

@@ -29,7 +29,7 @@ var invariantsAll = func() []invariant {
 		{moneyBalances, append(money, r)}, {metersComplete, []string{r, billing.Meters.Name, runCounts.Name}}, {budgetsHold, money}, {leasesForward, []string{billing.Meters.Name}},
 		{plansHold, nil}, {admissionHolds, nil}, {monthsHold, nil}, {killSwitchStops, nil}, {timesKept, nil}, {waitsBounded, nil}, {preemptionsHold, []string{r}}, {evictionsHold, []string{r}}, {gpuFailuresFree, []string{r}}, {suspensionsHold, []string{d, n}}, {slicesKept, []string{d}}, {externalsHold, nil},
 		{membersKept, nil}, {ownersStay, []string{members.Name}}, {projectsHold, []string{projects.Name, i, r}}, {sshKeysHold, []string{authorizedKeys.Name, workspaces.Name}}, {secretsHold, []string{secrets.Name, i, workspaces.Name}}, {ordersHold, nil}, {placesOpen, nil}, {placesAllowed, nil}, {labelsStay, []string{nodesName}}, {tokensSpent, nil}, {keysKeep, []string{keys.Name}}, {auditGrows, []string{audits.Name}}, {readersDecided, []string{events.Name}},
-		{drainsAnnounced, []string{d, n, r}}, {stopsAnnounced, []string{r}},
+		{drainsAnnounced, []string{d, n, r}}, {stopsAnnounced, []string{r}}, {placesKept, []string{i, r}},
 		{drainsHold, []string{d, r}}, {faultPoliciesInherited, []string{r, w}},
 		{heldTimeCounts, nil}, {jobsFunded, []string{billing.Meters.Name}},
 		{volumesReplacedOpenly, []string{v}}, {arraysHold, []string{i, r, v}}, {arrayBudgetsHold, []string{i, billing.Meters.Name, billing.ArrayAccounts.Name}},
@@ -252,7 +252,8 @@ func runsOfInstance(v View, i *model.Instance) error {
 		return fmt.Errorf("instance %s shows %s (%s), its run says %s (%s)", i.ID, i.Status, i.Reason, status, reason)
 	case (run == nil) != (i.Attempts == 0) || run != nil && (run.Instance != i.ID || run.Attempt != i.Attempts):
 		return fmt.Errorf("instance %s has run %q after %d attempts: %+v", i.ID, i.Run, i.Attempts, run)
-	case i.NextRun != "" && (run == nil || run.Phase.IsTerminal() || i.Desired != model.DesiredRunning):
+	case i.NextRun != "" && (run == nil || i.Desired != model.DesiredRunning ||
+		!slices.ContainsFunc(gangMembers(v, i), func(m *model.Instance) bool { return !v.Run(m.Run).Phase.IsTerminal() })):
 		return fmt.Errorf("instance %s waits for nothing to make run %s", i.ID, i.NextRun)
 	case i.Desired != model.DesiredRunning && run != nil && run.Desired == model.RunDesiredRunning:
 		return fmt.Errorf("instance %s is wanted %s, its run %s wanted on", i.ID, i.Desired, run.ID)

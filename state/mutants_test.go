@@ -38,6 +38,7 @@ var plantedBugs = []struct{ name, invariants string }{
 	{"reclaim_beyond", "I27|I28"},    // a run reclaims GPUs beyond the guarantee of its workspace
 	{"grace_in_lease", "I45"},        // the stop grace shortens the failover time
 	{"silent_drain", "I46"},          // a drain causes no warning
+	{"keep_place", "I47"},            // the place of a restart is never given up
 }
 
 // plantedEdits has a text of a source file, and the text that replaces it while a bug is planted.
@@ -70,6 +71,7 @@ var plantedEdits = []struct{ file, old, new string }{
 	{"billing/meter.go", "early > 0 {", `early > 0 && planted != "day_twice" {`},
 	{"billing/meter.go", "end := lifetime + grant", `if planted == "grace_in_lease" && m.FailoverMS > 0 { grant = min(grant, m.FailoverMS) }; end := lifetime + grant`},
 	{"apply.go", "t.runs.updatePlaceWarnings()", `if planted != "silent_drain" { t.runs.updatePlaceWarnings() }`},
+	{"instances.go", "!t.needsKeptPlace(&n, run)", `!t.needsKeptPlace(&n, run) && planted != "keep_place"`},
 	{"billing/lease.go", "r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy",
 		`if planted == "renew_past" && m.GrantedMS > 0 { affordable, deniedBy = end, nil }; r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy`},
 	{"billing/steps.go", "; left <= 0 || estimate > left {", `; (left <= 0 || estimate > left) && planted != "step_past" {`},

@@ -451,6 +451,8 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 	switch isStopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
 	case isStopping && inst.NextRun != "":
 		return model.StatusPending, "restarting", "it starts again when its container has ended"
+	case inst.NextRun != "":
+		return model.StatusPending, "restarting", "it starts again when the other members of its gang have ended"
 	case isStopping:
 		reason = "stopping"
 	case hasProcess(run) && run.ProgramError != nil:

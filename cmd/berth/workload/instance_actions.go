@@ -189,9 +189,10 @@ SIGKILL. Volumes are kept for the next start.`,
 
 func instanceRestartCommand(a *cli.App) *cobra.Command {
 	return instanceActionCommand(a, cobra.Command{
-		Use:     "restart NAME...",
-		Short:   "Restart instances",
-		Long:    `Stops instances, and starts a new run of each when its container has ended.`,
+		Use:   "restart NAME...",
+		Short: "Restart instances",
+		Long: `Stops instances, and starts a new run of each when its container has ended. The new run
+keeps the host and the GPUs, unless it needs more GPUs or doesn't fit there.`,
 		Example: `  berth instance restart demo --wait`,
 	}, instanceAction{apply: (*client.Client).RestartInstance, targetPhase: "running", confirmVerb: "Restart"})
 }

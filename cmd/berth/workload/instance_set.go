@@ -139,10 +139,7 @@ func nextStartText(i *model.Instance) string {
 	if len(i.NextStart) == 0 {
 		return ""
 	}
-	restart := "berth restart " + i.Name
-	if i.Size > 0 {
-		restart = fmt.Sprintf("berth stop %s --wait && berth start %[1]s", i.JobName())
-	}
+	restart := "berth restart " + i.JobName()
 	return strings.Join(output.Map(i.NextStart, changeText), ", ") + "; to end its programs and start it again with its files: " + restart
 }
 

@@ -191,7 +191,7 @@ function NextStart({ instance }: { instance: Instance }) {
   });
   return (
     <p role="status">
-      At the next start: {changes.join(", ")}. {mayChange(instance) && (instance.group ? "Stop and Start apply the changes." : "Restart applies the changes, and keeps the files.")}
+      At the next start: {changes.join(", ")}. {mayChange(instance) && (instance.group ? "A restart of the whole gang applies the changes." : "Restart applies the changes, and keeps the files.")}
     </p>
   );
 }

@@ -1,0 +1,107 @@
+package scheduler
+
+import (
+	"slices"
+
+	"berth/model"
+	"berth/state"
+	"berth/state/fit"
+)
+
+// keptPlace is the place of an ended run that waits for the restart of its instance (state.KeptPlaces). For all other
+// runs, the ended run is still there.
+type keptPlace struct {
+	allocation
+	hostIndex int
+}
+
+// holdKeptPlaces takes the kept places from the hosts and from the limits. It is called at the beginning of a round.
+func (r *round) holdKeptPlaces() {
+	for _, ended := range state.KeptPlaces(r.view, r.now) {
+		i, isKnown := findHost(r.hosts, ended.Node)
+		if !isKnown {
+			continue
+		}
+		a := newAllocation(r.view, &r.hosts[i], ended, ended.Devices, r.now)
+		if slices.ContainsFunc(a.devices, func(d heldDevice) bool { return d.index < 0 }) {
+			continue
+		}
+		a.run.Desired, a.run.Preemptible = model.RunDesiredRunning, false // the state can stop only active runs
+		a.run.Times.Starting = r.now
+		a.endsBy = latestEnd(r.view, a.run)
+		if v := r.view.Volume(ended.Volume); v != nil {
+			a.usage.StorageMiB = v.SizeMiB - v.PromisedMiB()
+		}
+		r.changeHost(i, func(h *host) { h.occupy(&a) })
+		r.countPlaced(ended.Workspace, ended.User, &ended.Resources, 1)
+		r.keptPlaces = append(r.keptPlaces, &keptPlace{a, i})
+	}
+}
+
+func (r *round) keptPlaceOf(run *model.Run) *keptPlace {
+	if i := slices.IndexFunc(r.keptPlaces, func(k *keptPlace) bool { return k.run.Instance == run.Instance }); i >= 0 {
+		return r.keptPlaces[i]
+	}
+	return nil
+}
+
+// placeOnKept decides about a restart and the other members of its gang. ok is false unless all have kept places. With
+// any reason but ReasonWaitingForKeptPlace the state gives the places up, and the next round treats the runs like others.
+func (r *round) placeOnKept(request *Request) (decision Decision, ok bool) {
+	if len(r.keptPlaces) == 0 || r.view.Run(request.Run) == nil {
+		return decision, false
+	}
+	if decision, ok = r.restartDecisions[request.Run]; ok {
+		return decision, true
+	}
+	members := []*model.Run{r.view.Run(request.Run)}
+	if request.Gang != "" {
+		members = r.view.Gang(request.Gang)
+	}
+	if slices.ContainsFunc(members, func(m *model.Run) bool { return r.keptPlaceOf(m) == nil }) {
+		return decision, false
+	}
+	for _, m := range members {
+		d := r.fillKeptPlace(r.keptPlaceOf(m), newDemand(new(RequestForRun(r.view, m))))
+		if r.restartDecisions[m.ID] = d; d.Reason != nil {
+			for _, m := range members {
+				r.restartDecisions[m.ID] = Decision{Run: m.ID, Reason: d.Reason}
+			}
+			break
+		}
+	}
+	return r.restartDecisions[request.Run], true
+}
+
+// fillKeptPlace gives a kept place to a run. The run gets more cores, memory or storage than before only from what the
+// runs before it in the queue have left, except for a run that has to wait for its end anyway.
+func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
+	h := &r.hosts[k.hostIndex]
+	trial, isKept := h.clone(), func(a *allocation) bool { return a.run == k.run }
+	if res := r.reservationOn(h); res != nil {
+		if trial = res.unreserved.clone(); !slices.ContainsFunc(res.earliest.blockers, isKept) {
+			trial.free = h.free
+		}
+	}
+	trial.free = positivePart(trial.free)
+	trial.release(&k.allocation)
+	free, chosen := d.candidateOn(&trial).freeDevices, []int(nil)
+	for _, held := range k.devices {
+		if h.devices[held.index].status == fit.DeviceReleasing {
+			return Decision{Reason: &Reason{Code: model.ReasonWaitingForKeptPlace, Message: "it starts again when its GPUs are released"}}
+		}
+		if len(chosen) < d.count && slices.Contains(free, held.index) {
+			chosen = append(chosen, held.index)
+		}
+	}
+	if len(chosen) < d.count || !d.fitsOn(&trial) {
+		return Decision{Reason: &Reason{Code: CodeWaitingForTurn, Message: "it doesn't fit into its old place, so it needs another place"}}
+	}
+	added := positivePart(d.addsTo(h).Minus(k.usage))
+	r.changeHost(k.hostIndex, func(h *host) { h.free = h.free.Minus(added) })
+	return newDecision(d, h, chosen)
+}
+
+func positivePart(c fit.Capacity) fit.Capacity {
+	return fit.Capacity{CPUMilli: max(0, c.CPUMilli), MemoryMiB: max(0, c.MemoryMiB), StorageMiB: max(0, c.StorageMiB)}
+}

@@ -1,0 +1,132 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state/fit"
+	"berth/state/memdb"
+)
+
+// A restart by a user keeps the place of the run: its node, GPUs, cores and memory, and its share of the limits. The
+// state decides who has this right (Instance.KeptPlace), and the scheduler gives the place to nobody else.
+
+// keptPlaceSlack is the time that a node has to release and test the GPUs of a restart.
+const keptPlaceSlack = 3 * time.Minute
+
+// restartInPlace stops the run of an instance, or the runs of its gang, and promises the next runs. The next run of the
+// named instance gets the given id.
+func (t instanceRules) restartInPlace(named *model.Instance, run, digest string) error {
+	members, obstacle := gangMembers(t, named), ""
+	if len(members) < named.Size || slices.ContainsFunc(members, func(m *model.Instance) bool { return m.Desired == model.DesiredDeleted }) {
+		return model.Errorf(model.CodeConflict, "a member of gang %s was deleted: submit the gang again", named.JobName())
+	}
+	for _, m := range members {
+		id := run
+		if m.ID != named.ID {
+			id = t.derivedID()
+		}
+		if err := t.promiseNextRun(m, id, digest); err != nil {
+			return err
+		}
+		obstacle = cmp.Or(obstacle, t.whyPlaceIsLost(m, t.latestRun(m)))
+	}
+	t.result.Run = instances.Get(t, "id", named.ID).NextRun
+	if obstacle != "" && goesOn(t.latestRun(named)) {
+		t.result.Notice = named.JobName() + " doesn't keep its place and may have to wait, because " + obstacle
+	}
+	for _, m := range members {
+		if obstacle == "" {
+			n := *instances.Get(t, "id", m.ID)
+			n.KeptPlace = m.Run
+			t.put(&n)
+		}
+		t.runs.stop(t.latestRun(m), model.ReasonRestartRequested, "restarted by "+t.env.Principal)
+	}
+	return nil
+}
+
+// whyPlaceIsLost returns why the next run of an instance has no right to the place of a run; empty: it has the right. The
+// max duration begins again, so the caller must be allowed to give more time to the present run.
+func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) string {
+	if !goesOn(run) {
+		return "not all of it is running"
+	}
+	node, used := nodes.Get(t, "id", run.Node), UsedCapacity(t, run.Node)
+	switch old, next := &run.Resources, &inst.Resources; {
+	case needsMoreGPUs(inst, run):
+		return "it needs more GPUs than it has"
+	case used.CPUMilli+next.CPUMilli-old.CPUMilli > node.Facts.CPUMilli, used.MemoryMiB+next.MemoryMiB-old.MemoryMiB > node.Facts.MemoryMiB:
+		return "node " + node.Name + " lacks free cores or memory for its new settings"
+	case fit.NodeStatus(node) != 0 || drainedGPUOf(t, run) != nil || len(faultyDevicesOf(t, run)) > 0:
+		return "its node or its GPU takes no new runs"
+	case run.Warnings.Of(model.ReasonReclaimed) != nil:
+		return "another workspace needs its lent GPUs"
+	case run.Spec.MaxDuration == 0:
+		return ""
+	case inst.Spec.MaxDuration == 0:
+		return MaxDurationBlocker(t.view(), run, 0, t.env.Caller, t.at)
+	}
+	total := int64(t.at.Sub(run.Times.Assigned)/time.Second) + inst.Spec.MaxDuration
+	return MaxDurationBlocker(t.view(), run, max(total, run.Spec.MaxDuration+1), t.env.Caller, t.at)
+}
+
+func needsMoreGPUs(inst *model.Instance, run *model.Run) bool {
+	old, next := &run.Resources, &inst.Resources
+	return next.GPUCount > old.GPUCount || next.GPUCount > 0 && next.MilliPerGPU() > old.MilliPerGPU()
+}
+
+// needsKeptPlace reports whether a changed instance still has the right to its kept place. The right ends when the next
+// run is placed, is canceled, or waits for more than the release of its GPUs and its volume. The right also ends with
+// settings that whyPlaceIsLost hasn't checked.
+func (t instanceRules) needsKeptPlace(inst *model.Instance, latest *model.Run) bool {
+	kept, stored := runs.Get(t, "id", inst.KeptPlace), instances.Get(t, "id", inst.ID)
+	if kept == nil || stored == nil || needsMoreGPUs(inst, kept) || inst.Spec.MaxDuration != stored.Spec.MaxDuration {
+		return false
+	}
+	return inst.NextRun != "" || latest.Phase == model.PhasePending &&
+		slices.Contains([]string{model.ReasonWaitingForPlacement, model.ReasonWaitingForKeptPlace, reasonVolume}, latest.Reason)
+}
+
+// startPromisedRuns creates the promised run of an instance, or the promised runs of a gang, once all members have ended.
+// If one member has lost its promise, no member starts.
+func (t instanceRules) startPromisedRuns(members []*model.Instance) {
+	if !slices.ContainsFunc(members, func(m *model.Instance) bool { return m.NextRun != "" }) ||
+		slices.ContainsFunc(members, func(m *model.Instance) bool { return !t.latestRun(m).Phase.IsTerminal() }) {
+		return
+	}
+	isCanceled := slices.ContainsFunc(members, func(m *model.Instance) bool {
+		return len(members) < m.Size || m.NextRun == "" || t.runs.checkNewID(m.NextRun) != nil // another run may have got the id
+	})
+	for _, m := range members {
+		next := *m
+		if next.NextRun, next.NextUser = "", ""; isCanceled {
+			t.put(&next)
+			continue
+		}
+		run := t.runs.next(&next, m.NextRun)
+		run.User = cmp.Or(m.NextUser, run.User)
+		old := t.latestRun(m)
+		run.IsEndPostponed = m.KeptPlace != "" && (old.IsEndPostponed || old.Spec.MaxDuration > 0)
+		if old.Node == "" { // the restart of a waiting run keeps its age in the queue
+			run.QueueKey = cmp.Or(old.QueueKey, old.ID)
+		}
+		t.dependencies.hold(&next, run)
+		t.runs.add(&next, run, fmt.Sprintf("run %d of instance %s was created", run.Attempt, next.Name))
+	}
+}
+
+// KeptPlaces returns the ended runs whose places are kept for the next runs of their instances. The other members of a gang
+// may need their whole grace time to end.
+func KeptPlaces(in memdb.Reader, now time.Time) (ended []*model.Run) {
+	for inst := range instances.Scan(in, "keptplace") {
+		run := runs.Get(in, "id", inst.KeptPlace)
+		if run != nil && run.Phase.IsTerminal() && now.Sub(run.Times.Ended).Abs() < stopGrace(run)+keptPlaceSlack {
+			ended = append(ended, run)
+		}
+	}
+	return ended
+}
