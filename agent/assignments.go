@@ -21,8 +21,8 @@ type clusterView struct {
 	clusterID       string
 	assignments     map[string]*model.Assignment // by run
 	volumesToDelete []string
-	volumesToTrim   []string
-	resultsToDelete []model.RunResults
+	volumesToTrim   []model.TrimOrder
+	logsToDelete    []string
 	imagesToDelete  []string
 	orphansToKill   []string
 	neededUploads   []string
@@ -102,8 +102,8 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		a.view.volumesToTrim = view.TrimVolumes
 		a.collector.Wake()
 	}
-	if !slices.Equal(a.view.resultsToDelete, view.DeleteResults) || !slices.Equal(a.view.imagesToDelete, view.DeleteImages) {
-		a.view.resultsToDelete, a.view.imagesToDelete = view.DeleteResults, view.DeleteImages
+	if !slices.Equal(a.view.logsToDelete, view.DeleteLogs) || !slices.Equal(a.view.imagesToDelete, view.DeleteImages) {
+		a.view.logsToDelete, a.view.imagesToDelete = view.DeleteLogs, view.DeleteImages
 		a.collector.Wake()
 	}
 	if slices.ContainsFunc(view.Upsert, func(as model.Assignment) bool { return as.Lease != nil && as.Lease.End.BootID != a.cfg.BootID }) {

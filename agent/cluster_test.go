@@ -38,7 +38,7 @@ type fakeCluster struct {
 	reaps      []string // orphans to kill
 	testOrders map[string]gpu.TestOrder
 	cleared    map[string]gpu.Epoch // devices whose faults an operator has cleared
-	expiries   []model.RunResults   // results to delete
+	expiries   []string             // runs whose logs are to be deleted
 	expired    []string             // reported as deleted
 	heartbeats []model.Heartbeat
 	errors     []model.RunProgramError
@@ -159,7 +159,7 @@ func (c *fakeCluster) assignments(ctx context.Context, after gpu.Epoch) (model.A
 			return model.AssignmentView{}, errNoLeader
 		}
 		view := model.AssignmentView{Cluster: "cluster-1", At: c.at, Snapshot: after.Incarnation != c.at.Incarnation, NodeOrders: model.NodeOrders{
-			PurgeVolumes: slices.Clone(c.purges), DeleteResults: slices.Clone(c.expiries), KillOrphans: slices.Clone(c.reaps), ClearedDevices: maps.Clone(c.cleared), TestOrders: c.testOrders, SliceOrders: maps.Clone(c.sliceOrders)}}
+			PurgeVolumes: slices.Clone(c.purges), DeleteLogs: slices.Clone(c.expiries), KillOrphans: slices.Clone(c.reaps), ClearedDevices: maps.Clone(c.cleared), TestOrders: c.testOrders, SliceOrders: maps.Clone(c.sliceOrders)}}
 		view.RepairOrders = c.repairs
 		for run, r := range c.runs {
 			switch {
@@ -218,7 +218,7 @@ func (c *fakeCluster) report(report model.Report) error {
 		c.volumes = append(c.volumes, report.Volumes...)
 		for _, run := range report.Expired {
 			c.expired = append(c.expired, run)
-			c.expiries = slices.DeleteFunc(c.expiries, func(claim model.RunResults) bool { return claim.Run == run })
+			c.expiries = slices.DeleteFunc(c.expiries, func(id string) bool { return id == run })
 		}
 		for _, v := range report.Volumes {
 			c.volume(v)

@@ -130,4 +130,4 @@ func (c *fakeCluster) volumeMade() bool {
 }
 
 // limitedRunCrashPoints lists the crash points of runs with a time limit and of the deletion of results.
-var limitedRunCrashPoints = []string{crashAfterDeadlineSet, crashAfterDeadlineSaved, crashBeforeExpiry, gc.CrashDuringResults, gc.CrashAfterResults}
+var limitedRunCrashPoints = []string{crashAfterDeadlineSet, crashAfterDeadlineSaved, crashBeforeExpiry, gc.CrashAfterLogs}

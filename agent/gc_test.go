@@ -176,8 +176,8 @@ func TestNetworksAreRepaired(t *testing.T) {
 	})
 }
 
-// The log of a run is as old as the end of the run, not as its last output.
-func TestOldLogsAreRemoved(t *testing.T) {
+// The node has no clock of its own for logs, since a job may be kept without a limit.
+func TestOldLogsStay(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		d := h.startRun(t, nil)
 		long := time.Now().Add(-100 * 24 * time.Hour)
@@ -191,7 +191,7 @@ func TestOldLogsAreRemoved(t *testing.T) {
 		check := func(when string) {
 			t.Helper()
 			advance(gc.Interval)
-			if got := strings.Join(filesIn(t, h.dir+"/logs"), " "); got != "run-1.log run-1.log.1" {
+			if got := strings.Join(filesIn(t, h.dir+"/logs"), " "); got != "old.log old.log.1 run-1.log run-1.log.1" {
 				t.Errorf("%s the logs are %s", when, got)
 			}
 		}

@@ -36,7 +36,7 @@ func lockNames(run, instance, disk string) []string {
 func (a *Agent) unlock(run string) {
 	a.locks.Unlock(run)
 	a.mu.Lock()
-	hasOrders := len(a.view.volumesToDelete)+len(a.view.volumesToTrim)+len(a.view.resultsToDelete) > 0
+	hasOrders := len(a.view.volumesToDelete)+len(a.view.volumesToTrim)+len(a.view.logsToDelete) > 0
 	a.mu.Unlock()
 	if hasOrders {
 		a.collector.Wake()

@@ -33,14 +33,14 @@ func (a *Agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]j
 		}
 		for _, v := range list {
 			if run := runOn[v.ID]; run != "" && v.Mounted {
-				dirs[run] = resultsDir(v.Path, run)
+				dirs[run] = resultsDir(v.Path)
 			}
 		}
 	}
 	return a.results.Get(ctx, request, dirs), nil
 }
 
-func resultsDir(volume, run string) string { return filepath.Join(volume, runtime.DiskResults, run) }
+func resultsDir(volume string) string { return filepath.Join(volume, runtime.DiskResults) }
 
 // saveMetrics stores the summary of the results of a job whose processes have ended. A failure doesn't delay the end of
 // the run. After a restart of the host, job is nil for a lost run, so the kind of the run is unknown.
@@ -56,7 +56,7 @@ func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
 			dir, err = a.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: list[at].SizeMiB})
 		}
 		if err == nil {
-			err = a.results.Save(w.run, resultsDir(dir, w.run))
+			err = a.results.Save(w.run, resultsDir(dir))
 		}
 	}
 	if err != nil {

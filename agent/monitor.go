@@ -167,6 +167,7 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 	if a.cfg.DiskProblem != nil {
 		facts.DiskProblem = a.cfg.DiskProblem()
 	}
+	facts.LogProblem = a.collector.LogProblem()
 	facts.RefusesMemberImages = a.refusesMemberImages.Load()
 	a.addInterfaces(&facts)
 	facts.RDMA = a.cfg.RDMA.Facts()

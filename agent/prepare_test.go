@@ -42,7 +42,7 @@ func TestARunGetsItsVolumeAndItsNetwork(t *testing.T) {
 		spec := h.createdSpecs()[0]
 		disk := h.volumeDir(t, "volume-1")
 		data := runtime.Mount{Source: filepath.Join(disk, "data"), Target: "/home/user", FromImage: true}
-		results := runtime.Mount{Source: filepath.Join(disk, "results", "run-1"), Target: "/.berth/results"}
+		results := runtime.Mount{Source: filepath.Join(disk, "results"), Target: "/.berth/results"}
 		if spec.Disk != disk || spec.HomeDir != "/home/user" || len(spec.Mounts) != 5 || spec.Mounts[0] != data || spec.Mounts[1] != results {
 			t.Errorf("disk %s, home %s, mounts %v", spec.Disk, spec.HomeDir, spec.Mounts)
 		}
@@ -109,11 +109,11 @@ func TestResultsDir(t *testing.T) {
 	need.Root(t)
 	volume, user := t.TempDir(), runtime.User{UID: 12, GID: 34}
 	for range 2 {
-		if dir, err := makeResultsDir(volume, "run-1", user); err != nil || dir != filepath.Join(volume, "results", "run-1") {
+		if dir, err := makeResultsDir(volume, user); err != nil || dir != filepath.Join(volume, "results") {
 			t.Fatalf("%s, %v", dir, err)
 		}
 	}
-	for name, want := range map[string]runtime.User{"": {}, "results": {}, "results/run-1": user} {
+	for name, want := range map[string]runtime.User{"": {}, "results": user} {
 		var stat unix.Stat_t
 		if err := unix.Stat(filepath.Join(volume, name), &stat); err != nil || stat.Uid != want.UID || stat.Gid != want.GID {
 			t.Errorf("%q is of %d:%d, %v", name, stat.Uid, stat.Gid, err)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"berth/agent/containerspec"
@@ -103,7 +102,7 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 	}
 	p.agent.reportNewVolume(a)
 	resources.Disk = dir
-	results, err := makeResultsDir(dir, p.run, user)
+	results, err := makeResultsDir(dir, user)
 	if err != nil { // the run starts all the same, so that its user can free space or remove a file in the way
 		p.agent.warn("the directory for a run's results can't be created", err, "run", p.run, "volume", a.Volume.ID)
 	}
@@ -119,21 +118,17 @@ func (a *Agent) reportNewVolume(run *model.Assignment) {
 	}
 }
 
-// makeResultsDir creates the directory for a run's output files ($BERTH_RESULTS), owned by the image's user.
-func makeResultsDir(volume, run string, user runtime.User) (string, error) {
-	root, err := os.OpenRoot(volume)
-	if err != nil {
+// makeResultsDir creates the directory $BERTH_RESULTS of a volume, unless an earlier run has created it, and gives it to
+// the image's user. Containers can't replace the directory, because they don't see its parent.
+func makeResultsDir(volume string, user runtime.User) (string, error) {
+	dir := resultsDir(volume)
+	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) { // #nosec G301 -- for all users of the container
 		return "", err
 	}
-	defer func() { _ = root.Close() }()
-	if err := root.Mkdir(runtime.DiskResults, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-		return "", err
+	if info, err := os.Lstat(dir); err != nil || !info.IsDir() {
+		return "", errors.Join(fmt.Errorf("%s isn't a directory", dir), err)
 	}
-	dir := filepath.Join(runtime.DiskResults, run)
-	if err := root.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-		return "", err
-	}
-	return filepath.Join(volume, dir), root.Lchown(dir, int(user.UID), int(user.GID))
+	return dir, os.Lchown(dir, int(user.UID), int(user.GID))
 }
 
 // findShares appends the mounts of the run's shared directories to mounts. findShares fails if a directory can't be

@@ -41,7 +41,7 @@ func TestLimitsOfValidation(t *testing.T) {
 		"port":      {1, 65535, func(n int64) error { return validatePort("port", fmt.Sprint(n)) }},
 		"probe":     {0, MaxProbeTimeout, func(n int64) error { return (&Probe{Timeout: int(n)}).validate() }},
 		"upload":    {0, MaxUploadBytes, func(n int64) error { return (&Upload{ID: upload, Size: n}).Validate() }},
-		"retention": {1, 336, func(n int64) error { return Retention{Unit: "hours", Value: int(n)}.Validate() }},
+		"retention": {1, 336, func(n int64) error { return Retention{Unit: "hours", Value: int(n)}.Validate(14) }},
 		"days":      {1, MaxRetentionDays, func(n int64) error { return validateStoragePolicy(fmt.Sprint("retain:", n)) }},
 		"processes": {64, MaxPidsLimit, func(n int64) error { return checkOptions(&RunSpec{PidsLimit: n}) }},
 		"settings":  {noLeast, MaxSettings, func(n int64) error { return validateSettings([]byte(`{"":"` + letters(n-7) + `"}`)) }},

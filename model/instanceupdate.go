@@ -17,6 +17,7 @@ type UpdateInstanceRequest struct {
 	Description   Optional[string]    `json:"description,omitzero" change:"always" doc:"null removes the description"`
 	Project       Optional[string]    `json:"project,omitzero" change:"start" doc:"id or title; null: none"`
 	ToBeDeletedAt Optional[time.Time] `json:"to_be_deleted_at,omitzero" change:"always" doc:"such as 2026-01-31T12:00:00Z, with any offset; null: never"`
+	Keep          *bool               `json:"keep,omitempty" change:"always" doc:"the job isn't deleted at the end of the workspace's retention"`
 	Resources     ResourceRequest     `json:"resources,omitzero" change:"start" doc:"absent fields stay; the storage can't be smaller than the volume"`
 	After         *[]Dependency       `json:"after,omitempty" change:"always" doc:"replaces the jobs to wait for, also for a pending run; an empty list removes all"`
 	Budget        Optional[int64]     `json:"budget_micro_usd,omitzero" change:"always" doc:"of an array: the most that all members together may cost; null: no budget"`
@@ -70,7 +71,7 @@ var InstanceFields = func() (fields []InstanceField) {
 func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 	differs := map[string]bool{
 		"name": i.Name != next.Name, "description": i.Description != next.Description, "project": i.Project != next.Project,
-		"to_be_deleted_at": !i.ToBeDeletedAt.Equal(next.ToBeDeletedAt), "resources": i.Resources != next.Resources,
+		"to_be_deleted_at": !i.ToBeDeletedAt.Equal(next.ToBeDeletedAt), "resources": i.Resources != next.Resources, "keep": i.Keep != next.Keep,
 		"budget_micro_usd": !reflect.DeepEqual(i.Budget, next.Budget), "visitors": !slices.Equal(i.Visitors, next.Visitors),
 	}
 	for _, pair := range [][2]any{{i.Spec, next.Spec}, {i.Policies, next.Policies}} {

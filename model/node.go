@@ -223,6 +223,7 @@ type NodeFacts struct {
 	Sharing        string `json:"gpu_sharing,omitempty" cbor:"16,keyasint,omitempty" enum:"timeslice" doc:"how runs share a GPU; absent: sharing is off"`
 	Weakness       string `json:"weakness,omitempty" cbor:"17,keyasint,omitempty" doc:"why the containers of the node are isolated less than possible; absent: nothing" max:"message"`
 	DNSProblem     string `json:"dns_problem,omitempty" cbor:"30,keyasint,omitempty" doc:"why the containers of the node can't resolve names; absent: they can" max:"message"`
+	LogProblem     string `json:"log_problem,omitempty" cbor:"600,keyasint,omitempty" doc:"the space for the logs of ended runs is nearly used up" max:"message"`
 	DiskProblem    string `json:"disk_problem,omitempty" cbor:"220,keyasint,omitempty" doc:"the disk of the data directory is nearly full; absent: it has space" max:"message"`
 	// OnFault is the fault policy for runs without their own policy.
 	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"what a fault of a GPU means for runs without an own on_fault; absent: only jobs with retries leave a lost GPU"`

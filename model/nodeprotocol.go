@@ -128,9 +128,9 @@ type NodeOrders struct {
 	// ClusterVersion is Cluster.Version. A node whose berthd lacks the version must end.
 	ClusterVersion uint64 `json:"cluster_version,omitempty"`
 
-	PurgeVolumes  []string     `json:"purge_volumes,omitempty"` // ids of the volumes to delete
-	TrimVolumes   []string     `json:"trim_volumes,omitempty"`  // ids of the volumes from which to delete all files but the results
-	DeleteResults []RunResults `json:"delete_results,omitempty"`
+	PurgeVolumes []string    `json:"purge_volumes,omitempty"` // ids of the volumes to delete
+	TrimVolumes  []TrimOrder `json:"trim_volumes,omitempty"`
+	DeleteLogs   []string    `json:"delete_logs,omitempty"` // ids of ended runs
 	// Uploads are the ids of the uploads that an instance needs. The node deletes all others.
 	Uploads      []string `json:"uploads,omitempty"`
 	DeleteImages []string `json:"delete_images,omitempty"` // names of images of deleted workspaces
@@ -147,11 +147,11 @@ type NodeOrders struct {
 	AcceptCommand string `json:"accept_command,omitempty"`
 }
 
-// RunResults locates the results of an ended run: its log files, and the directory results/<id> on
-// Volume. An empty Volume means that the run had no volume.
-type RunResults struct {
-	Run    string `json:"run"`
-	Volume string `json:"volume,omitempty"`
+// TrimOrder frees space on the volume of an array's ended member. The node deletes the changes to the files of the image,
+// which no later attempt of a job gets.
+type TrimOrder struct {
+	Volume      string `json:"volume"`
+	DeletesData bool   `json:"deletes_data,omitempty"` // also delete the data directory, so that only the results stay
 }
 
 // Heartbeat is the periodic message of a node to the leader, with the ages of the node's
@@ -192,7 +192,7 @@ type Report struct {
 	Orphans  *[]Orphan       `json:"orphans,omitempty" cbor:"9,keyasint,omitempty" max:"orphans"` // the complete list
 	Health   []DeviceHealth  `json:"health,omitempty" cbor:"10,keyasint,omitempty"`
 	Volumes  []VolumeReport  `json:"volumes,omitempty" cbor:"11,keyasint,omitempty"`
-	Expired  []string        `json:"expired,omitempty" cbor:"12,keyasint,omitempty"`             // ids of the runs whose results were deleted as ordered
+	Expired  []string        `json:"expired,omitempty" cbor:"12,keyasint,omitempty"`             // ids of the runs whose logs were deleted as ordered
 	Shares   *[]Share        `json:"shares,omitempty" cbor:"20,keyasint,omitempty" max:"shares"` // the complete list
 	// RDMAWorkspaces is the value for Node.RDMAWorkspaces. The field belongs to Facts: with Facts, nil means none.
 	RDMAWorkspaces []string `json:"rdma_workspaces,omitempty" cbor:"380,keyasint,omitempty" max:"workspaces"`
@@ -229,7 +229,7 @@ type VolumeReport struct {
 	Deleted bool   `json:"deleted,omitempty" cbor:"3,keyasint,omitempty"`                 // the volume is gone: as ordered by PurgeVolumes, otherwise lost
 	Message string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"`   // why the volume can't be deleted yet
 	IdleMiB int64  `json:"idle_mib,omitempty" cbor:"5,keyasint,omitempty" max:"capacity"` // space on the disk after the volume was unmounted; 0: unchanged
-	// IsTrimmed answers TrimVolumes. IsEmpty adds that the volume has no results.
+	// IsTrimmed answers TrimVolumes. IsEmpty adds that the volume has no files left.
 	IsTrimmed bool `json:"is_trimmed,omitempty" cbor:"180,keyasint,omitempty"`
 	IsEmpty   bool `json:"is_empty,omitempty" cbor:"181,keyasint,omitempty"`
 }

@@ -123,7 +123,7 @@ type StoredDisk struct {
 	Name       string      `json:"name"` // name of the instance, for messages
 	Image      ImageSource `json:"-"`    // of the last run that has used the disk
 	VolumePath string      `json:"volume_path"`
-	Run        string      `json:"run"` // id of the run whose results are in $BERTH_RESULTS
+	Run        string      `json:"run"` // id of the last run that has used the disk; empty: unknown
 }
 
 // ImageSource describes an image in a registry.

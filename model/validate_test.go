@@ -42,9 +42,9 @@ func TestValidateWorkspace(t *testing.T) {
 		"settings large":   {func(w *Workspace) { w.Settings = json.RawMessage(`{"a":"` + strings.Repeat("a", MaxSettings) + `"}`) }, "settings"},
 		"retention unit":   {func(w *Workspace) { w.Retention.Unit = "weeks" }, "data_retention.unit"},
 		"retention none":   {func(w *Workspace) { w.Retention.Value = 0 }, "data_retention.value"},
-		"retention days":   {func(w *Workspace) { w.Retention.Value = 15 }, "data_retention.value"},
-		"retention hours":  {func(w *Workspace) { w.Retention = Retention{"hours", 336} }, ""},
-		"retention hours+": {func(w *Workspace) { w.Retention = Retention{"hours", 337} }, "data_retention.value"},
+		"retention days":   {func(w *Workspace) { w.Retention.Value = 3651 }, "data_retention.value"},
+		"retention hours":  {func(w *Workspace) { w.Retention = Retention{"hours", 87600} }, ""},
+		"retention hours+": {func(w *Workspace) { w.Retention = Retention{"hours", 87601} }, "data_retention.value"},
 	} {
 		name := "Team"
 		w := &Workspace{Slug: "team", Name: &name, Plan: PlanPro, Retention: Retention{"days", 7}}

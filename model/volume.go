@@ -19,7 +19,7 @@ type Volume struct {
 	Name           string    `json:"instance_name" cbor:"4,keyasint" doc:"name of the current or last instance"`
 	Node           string    `json:"node" cbor:"5,keyasint"`
 	SizeMiB        int64     `json:"size_mib" cbor:"6,keyasint"`
-	Policy         string    `json:"storage_policy" cbor:"7,keyasint" doc:"retain, delete or retain:DAYS"`
+	Policy         string    `json:"storage_policy" cbor:"7,keyasint" doc:"retain, delete or retain:DAYS; with-job: kept until its job is deleted"`
 	OnDisk         bool      `json:"on_disk" cbor:"8,keyasint" doc:"exists on the disk of its node"`
 	Detached       bool      `json:"detached" cbor:"9,keyasint" doc:"the instance was deleted or got another volume"`
 	Purging        bool      `json:"purging" cbor:"10,keyasint" doc:"the node was ordered to delete the volume and has not confirmed so yet"`
@@ -36,9 +36,13 @@ type Volume struct {
 	IdleMiB int64 `json:"idle_mib,omitempty" cbor:"18,keyasint,omitempty" doc:"space on the disk of the node while no run uses the volume; absent: a run may use the volume"`
 	// Owner is the owner of the current or last instance.
 	Owner string `json:"owner,omitempty" cbor:"19,keyasint,omitempty" doc:"user who may attach, keep and delete the volume, beside owners and admins of the workspace"`
-	// Array is set in the volumes of members. After the end of a member, its volume has only the results.
+	// Job is the id of the job or array that the volume was created for, and with which the volume expires. It is empty
+	// for the volume of an interactive instance, and after a user has attached, kept or handed over the volume.
+	Job       string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"id of the job or array with which the volume is deleted"`
 	Array     string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"id of the array of which the instance is a member; lists leave such volumes out"`
-	NeedsTrim bool   `json:"-" cbor:"181,keyasint,omitempty"` // the node has to delete all files but the results
+	NeedsTrim bool   `json:"-" cbor:"181,keyasint,omitempty"` // the node has to carry out a TrimOrder
+	// AwaitsMember reports that the next start of the ended member of an array gets this volume.
+	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
 }
 
 // PromisedMiB returns how much of the node's storage counts as used by the volume: the full size while a run may use
@@ -52,6 +56,9 @@ func (v *Volume) PromisedMiB() int64 {
 
 // DefaultStoragePolicy keeps a volume for 45 days after its instance was deleted, which is longer than a holiday.
 const DefaultStoragePolicy = "retain:45"
+
+// PolicyWithJob is the policy of a detached volume that stays until its job is deleted. Users can't choose this policy.
+const PolicyWithJob = "with-job"
 
 // PurgeWarning is the time between the announcement and the deletion of a volume.
 const PurgeWarning = 24 * time.Hour

@@ -155,6 +155,7 @@ type entryTx struct {
 	staleDependents idQueue        // instances whose dependencies may have another state now, for dependencyRules.updateAll
 	gangEndingRuns  []string       // runs whose end also ends their gangs, for stopGangs
 	staleArrays     []string       // arrays that the entry has touched, for arrayRules.updateAll
+	staleJobs       idQueue        // jobs and whole gangs that may have ended or started again, for retentionRules.updateAll
 	staleCards      []cardKey      // GPUs whose devices the entry has written, for cardRules.updateAll
 	staleGuarantees []string       // ids of the workspaces whose guaranteed runs may change, for applyGuarantees
 	staleWarnings   []string       // ids of nodes, for runRules.updatePlaceWarnings
@@ -235,6 +236,7 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 		now, _ := row.(*model.Instance)
 		t.dependencies.noteInstance(old, now)
 		t.arrays.noteInstance(cmp.Or(now, old))
+		t.retention.noteInstance(cmp.Or(now, old))
 	}
 	if to == devices {
 		old, _ := was.(*gpu.Device)
@@ -285,6 +287,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		t.arrays.updateAll()
 		t.dependencies.updateAll()
 	}
+	t.retention.updateAll()
 	if err := t.checkSpace(); err != nil {
 		return err
 	}
@@ -312,6 +315,7 @@ type (
 	arrayRules      struct{ *entryTx }
 	calendarRules   struct{ *entryTx } // reservations
 	cardRules       struct{ *entryTx } // histories of GPUs
+	retentionRules  struct{ *entryTx } // the deletion of ended jobs
 )
 
 // rules has the rules for all kinds of objects.
@@ -331,6 +335,7 @@ type rules struct {
 	arrays       arrayRules
 	calendar     calendarRules
 	cards        cardRules
+	retention    retentionRules
 }
 
 // withRules gives a transaction its rules.
@@ -338,7 +343,7 @@ func withRules(t *entryTx) *entryTx {
 	t.rules = rules{
 		runRules{t}, placer{t}, restarter{t}, instanceRules{t}, dependencyRules{t}, deviceRules{t}, volumeRules{t},
 		nodeRules{t}, orphanRules{t}, keyRules{t}, workspaceRules{t}, restorer{t}, arrayRules{t}, calendarRules{t},
-		cardRules{t},
+		cardRules{t}, retentionRules{t},
 	}
 	return t
 }

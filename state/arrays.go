@@ -160,7 +160,7 @@ func (u *arrayUpdate) removeEndedMembers() {
 			u.States[position], u.ExitCode = model.MemberFailed, max(u.ExitCode, *cmp.Or(run.ExitCode, new(0)))
 		}
 		u.isOutOfMoney = u.isOutOfMoney || run.Reason == string(model.CodeArrayBudget)
-		u.volumes.keepOnlyResults(m, &run)
+		u.volumes.keepForMember(u.inst, m, run.Phase == model.PhaseSucceeded)
 		instances.Delete(u, m)
 		run.Spec.Env, run.Spec.Upload = nil, nil // the array has both
 		u.runs.put(&run)
@@ -221,6 +221,7 @@ func (u *arrayUpdate) addMember(position int) error {
 		return err
 	}
 	u.States[position] = model.MemberStored
+	u.volumes.returnToMember(m, run)
 	u.runs.add(m, run, fmt.Sprintf("run %d of instance %s was created", run.Attempt, m.Name))
 	return nil
 }
@@ -255,7 +256,7 @@ func (t arrayRules) deleteMembers(inst *model.Instance) {
 
 // deleteResults deletes the volumes of the members and the account of an array that is gone.
 func (t arrayRules) deleteResults(array string) {
-	for v := range volumes.Scan(t, "array", array) {
+	for v := range volumes.Scan(t, "job", array) {
 		if v.Detached && !v.Purging {
 			t.volumes.purge(v, "its array was deleted")
 		}
@@ -376,34 +377,6 @@ func (t arrayRules) stopAllOf(workspace, user string) {
 	}
 }
 
-// keepOnlyResults detaches the volume of an ended member, and orders the node to delete all files but the results. The
-// volume is deleted when the results expire, or as soon as the node reports that there are no results.
-func (t volumeRules) keepOnlyResults(m *model.Instance, run *model.Run) {
-	v := volumes.Get(t, "id", m.Volume)
-	if v == nil || removedNodes.Get(t, "id", v.Node) != nil {
-		t.detach(new(*m))
-		return
-	}
-	n := *v
-	n.Detached, n.NeedsTrim, n.PurgeAnnounced, n.Policy = true, true, true, "retain"
-	if hours := run.Spec.RetentionHours; hours > 0 {
-		n.PurgeAt = t.at.Add(time.Duration(hours) * time.Hour)
-	}
-	t.put(&n)
-}
-
-// applyTrim applies the report that a node has deleted all files of a volume but the results.
-func (t volumeRules) applyTrim(v *model.Volume, r *model.VolumeReport) {
-	if !v.NeedsTrim || v.Purging {
-		return
-	}
-	n := *v
-	n.NeedsTrim, n.IdleMiB = false, cmp.Or(r.IdleMiB, n.IdleMiB)
-	if t.put(&n); r.IsEmpty {
-		t.purge(&n, "the member has no results")
-	}
-}
-
 // InstanceOrMember returns the instance with an id; nil: there is none. The instance may have no row: a member of
 // an array, or a whole gang.
 func InstanceOrMember(in memdb.Reader, id string) *model.Instance {
@@ -420,6 +393,9 @@ func describeMember(in memdb.Reader, array *model.Instance, l *model.ArrayLayout
 	run := addEarlierRuns(in, m)
 	if run != nil {
 		m.Resources, m.Since = run.Resources, run.Since
+	}
+	if v := awaitingVolume(in, m); v != nil {
+		m.Volume = v.ID
 	}
 	switch {
 	case state == model.MemberWaiting:

@@ -141,6 +141,7 @@ var commandKinds = map[Type]commandKind{
 
 	210: forAll(&GiveInstance{}),
 	211: forAll(&GiveVolume{}),
+	215: forAll(&PruneJobs{}),
 
 	220: forAll(&AddTarget{}),
 	221: forAll(&RemoveTarget{}),

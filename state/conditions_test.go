@@ -143,13 +143,13 @@ func TestExcessRunsAtTheLimit(t *testing.T) {
 	members.Put(tx, &model.Member{Workspace: "w0", User: "anna", Role: model.RoleMember})
 	ended := tx.at.Add(-minHistory - time.Second)
 	runs.Put(tx, &model.Run{ID: "old", Workspace: "w0", User: "anna", Phase: model.PhaseFailed, Times: model.RunTimes{Ended: ended}})
-	half := spaceLimits[spaceRuns].bytes / 2
+	half := spaceLimits[spaceHistory].bytes / 2
 	for _, c := range []struct {
 		all, own int64
 		want     int
 	}{{half, half / memberDivisor, 0}, {half + 1, 0, 1}, {half, half/memberDivisor + 1, 1}} {
-		usedSpaces.Put(tx, &usedSpace{Owner: "w0", Kind: spaceRuns, Bytes: c.all})
-		usedSpaces.Put(tx, &usedSpace{Owner: "w0", User: "anna", Kind: spaceRuns, Bytes: c.own})
+		usedSpaces.Put(tx, &usedSpace{Owner: "w0", Kind: spaceHistory, Bytes: c.all})
+		usedSpaces.Put(tx, &usedSpace{Owner: "w0", User: "anna", Kind: spaceHistory, Bytes: c.own})
 		expectEqual(t, c, countRows(tx.view().ExcessRuns()), c.want)
 	}
 	for _, later := range []int64{0, 1} {

@@ -182,12 +182,12 @@ var readersOf = func() map[string]eventReaders {
 		{readByAll, "price", "removed set"},
 		{readByAll, "template", "deleted installed kept updated"},
 		{readByMembers, "array", "ended"},
-		{readByMembers, "instance", "asked created deleted ends_soon entered extended given gone in_the_way never_starts updated"},
+		{readByMembers, "instance", "asked created deleted ends_soon entered expires_soon extended given gone in_the_way never_starts updated"},
 		{readByMembers, "member", "added blocked changed removed unblocked"},
 		{readByMembers, "project", "created deleted updated"},
 		{readByMembers, "reservation", "created deleted ended incomplete moved started"},
 		{readByMembers, "run", "assigned ends_soon failed gpu_faulty lost pending program_error pulling renewed"},
-		{readByMembers, "run", "restarts_exhausted results_deleted running starting stop_requested stopped stopping"},
+		{readByMembers, "run", "restarts_exhausted running starting stop_requested stopped stopping"},
 		{readByMembers, "run", "shortage shortage_ended succeeded volume_replaced waiting"},
 		{readByMembers, "secret", "removed set"},
 		{readByMembers, "volume", "attached created detached given lost purge_soon purge_waits purged purging retained"},
@@ -355,10 +355,10 @@ func (v View) Audits(from uint64) iter.Seq[*model.AuditRecord] {
 }
 
 // isFoldable reports whether FoldHistory may delete a run: the run has ended, its node has released the devices and
-// deleted the result data, and no Sweep will delete the run.
+// deleted the log, and no Sweep will delete the run.
 func isFoldable(r *model.Run) bool {
 	return r.Phase.IsTerminal() && !r.Unreleased && r.ExpiresAt.IsZero() &&
-		(r.Results == "" || r.Results == model.ResultsDeleted)
+		(r.Log == "" || r.Log == model.LogDeleted)
 }
 
 // FoldHistory deletes ended runs with their ledger entries, and old audit records. The leader

@@ -137,6 +137,7 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	if c.ToBeDeletedAt.Set {
 		n.ToBeDeletedAt = cmp.Or(c.ToBeDeletedAt.Value, &time.Time{}).UTC()
 	}
+	n.Keep = *cmp.Or(c.Keep, &n.Keep)
 	if c.Budget.Set {
 		n.Budget = c.Budget.Value
 	}
@@ -180,6 +181,8 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 			return model.InvalidField(field.Name, "can't be changed: delete the instance, and create a new instance with the volume of the old instance (berth up --recreate does both)")
 		case old.Group != "" && (field.Name == "name" || field.Name == "preemptible"):
 			return model.InvalidField(field.Name, "can't be changed, because instance %s is a member of a gang: submit a new gang", old.Name)
+		case field.Name == "keep" && old.Kind != model.KindJob:
+			return model.InvalidField(field.Name, "only jobs are deleted after their end, and %s is an interactive instance", old.Name)
 		case field.Name == "secrets" && t.env.Principal != old.Owner:
 			return t.deniedError("only " + old.Owner + " may choose the secrets of instance " + old.Name)
 		case field.Name == "secrets":
@@ -460,7 +463,7 @@ func (c *GiveInstance) apply(t *entryTx) error {
 	t.instances.delete(&withoutVolume, "handed over to "+c.To+" by "+t.env.Principal)
 	if v := volumes.Get(t, "id", n.Volume); v != nil {
 		given := *v
-		given.Instance, given.Owner = n.ID, c.To
+		given.Instance, given.Owner, given.Job = n.ID, c.To, ""
 		t.volumes.put(&given)
 	}
 	t.instances.put(n)
@@ -523,7 +526,7 @@ func (t instanceRules) checkGivable(inst *model.Instance, to string) error {
 	isPrivate := ImportScope(t.view(), digest, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}).Owner != ""
 	switch run := t.latestRun(inst); {
 	case inst.JobArray != nil:
-		return model.Errorf(model.CodeConflict, "%s is an array, which has no files but results, and can't be handed over: berth job results %[1]s copies the results", inst.Name)
+		return model.Errorf(model.CodeConflict, "%s is an array, which can't be handed over: berth job results %[1]s copies the results", inst.Name)
 	case inst.Group != "":
 		return model.Errorf(model.CodeConflict, "instance %s is a member of a gang, which has one owner; to hand over only its files: %s", inst.Name, onlyFiles)
 	case run != nil && !run.Phase.IsTerminal():
@@ -557,7 +560,10 @@ func (c *GiveVolume) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
 	}
 	n := *v
-	n.Owner = c.To
+	n.Owner, n.Job = c.To, ""
+	if n.Policy == model.PolicyWithJob {
+		n.Policy = model.DefaultStoragePolicy
+	}
 	fate := t.volumes.setPurgeTime(&n)
 	t.result.Object = n.ID
 	t.addEventOf("volume.given", &n, "", fmt.Sprintf("%s has handed the files of instance %s of %s over to %s; the volume %s: berth instance create NAME --volume %s uses it",

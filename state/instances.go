@@ -49,6 +49,8 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 	{Name: "awaiting", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.AwaitsDependencies(), i.Workspace, i.Owner, i.ID) }},
 	// due: by the time at which a Sweep has something to do
 	{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
+	// expiring: ended jobs by the time of their warning or their deletion
+	{Name: "expiring", Key: func(i *model.Instance) []byte { return dueKey(jobDueAt(i), i.ID) }},
 }}
 
 // StartInstance starts a stopped or failed instance. For a running instance nothing changes. A
@@ -62,6 +64,17 @@ type StartInstance struct {
 }
 
 func (c *StartInstance) apply(t *entryTx) error {
+	if err := c.start(t); err != nil || !c.FreshVolume {
+		return err
+	}
+	inst := InstanceOrMember(t, c.ID)
+	if array := instances.Get(t, "id", cmp.Or(inst.Array, inst.ID)); array != nil && array.JobArray != nil {
+		t.volumes.giveFreshVolumes(array, c.ID)
+	}
+	return nil
+}
+
+func (c *StartInstance) start(t *entryTx) error {
 	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning); isHandled {
 		return err
 	}
@@ -69,7 +82,7 @@ func (c *StartInstance) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	if c.FreshVolume {
+	if c.FreshVolume && (inst.Array == "" || t.latestRun(inst).Phase.IsActive()) {
 		for named := range namedInstances(t, c.ID) {
 			if _, err = t.volumes.detachForEmptyVolume(named); err != nil {
 				return err
@@ -211,15 +224,19 @@ func (c *DeleteInstance) apply(t *entryTx) error {
 }
 
 // delete marks an instance as deleted, detaches its volume and stops its run.
-func (t instanceRules) delete(inst *model.Instance, why string) {
+func (t instanceRules) delete(inst *model.Instance, why string) { t.deleteFor(inst, "", why) }
+
+// deleteFor is delete with a reason for the event.
+func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	n := *inst
 	n.Desired, n.NextRun, n.NextUser, n.DeletedAt, n.Warning = model.DesiredDeleted, "", "", t.at, nil
 	message := "instance " + n.Name + " " + why
+	t.retention.releaseFiles(&n)
 	if fate := t.volumes.detach(&n); fate != "" {
 		message += "; its volume " + fate
 	}
 	t.put(&n)
-	t.addEventOf("instance.deleted", &n, "", message)
+	t.addEventOf("instance.deleted", &n, reason, message)
 	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
 		t.runs.stop(run, "deleted", "its instance was deleted")
 		return
@@ -242,6 +259,7 @@ type UpdateInstance struct {
 	Budget        model.Optional[int64]     `cbor:"180,keyasint,omitzero"`
 	Impossible    *model.Error              `cbor:"210,keyasint,omitempty"` // why no node could ever run the new resources; nil: one could
 	Visitors      *[]string                 `cbor:"310,keyasint,omitempty"`
+	Keep          *bool                     `cbor:"600,keyasint,omitempty"`
 }
 
 func (c *UpdateInstance) apply(t *entryTx) error {

@@ -35,6 +35,7 @@ var invariantsAll = func() []invariant {
 		{volumesReplacedOpenly, []string{v}}, {arraysHold, []string{i, r, v}}, {arrayBudgetsHold, []string{i, billing.Meters.Name, billing.ArrayAccounts.Name}},
 		{reservationsHold, []string{reservations.Name, r, w, members.Name}}, {calendarSwept, nil},
 		{guaranteesHold, []string{r, w}}, {guaranteesCovered, []string{w}}, {reclaimsHold, []string{r}},
+		{savedFilesReturn, []string{r}}, {deletionsAnnounced, []string{v, i}}, {oneClockHolds, []string{i, r, w}},
 		{cardsHold, []string{d, cards.Name}},
 		{removalsHold, []string{removedUsers.Name, members.Name}}, {formerUsersRunNothing, []string{i, r}},
 		{spaceHolds, []string{usedSpaces.Name}}, {grantsHold, nil}, {livesPaid, nil}, {usageFollows, nil}, {ratesFrozen, nil}, {ledgerForward, nil}, {usageTotals, nil},
@@ -204,7 +205,7 @@ func mayForget(before, after View, r *model.Run, cmd Command) bool {
 		inst := before.Instance(r.Instance)
 		ended := min(c.Before, after.At().Add(-24*time.Hour).UnixMicro())
 		return r.Phase.IsTerminal() && r.Times.Ended.UnixMicro() < ended && (inst == nil || inst.Run != r.ID) &&
-			!r.Unreleased && r.ExpiresAt.IsZero() && r.Results != model.ResultsKept && r.Results != model.ResultsDeleting
+			!r.Unreleased && r.ExpiresAt.IsZero() && r.Log != model.LogKept && r.Log != model.LogDeleting
 	case *Sweep:
 		return r.Kind == model.KindExternal && r.Phase == model.PhaseFailed && !r.ExpiresAt.IsZero() && !r.ExpiresAt.After(after.At())
 	}

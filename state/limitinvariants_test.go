@@ -3,7 +3,6 @@ package state
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"berth/model"
 	"berth/state/billing"
@@ -283,20 +282,16 @@ func timesKept(before, after View, cmd Command) error {
 			return fmt.Errorf("sweep: run %s was given up at %s, its time was %s", r.ID, after.At(), old.ExpiresAt)
 		case r.Kind == model.KindExternal && r.Phase == model.PhaseLost && old.Phase != r.Phase && old.ExpiresAt.After(after.At()):
 			return fmt.Errorf("sweep: external run %s was lost at %s, its time was %s", r.ID, after.At(), old.ExpiresAt)
-		case (r.Results == model.ResultsDeleting || r.Results == model.ResultsDeleted) && old.Results == model.ResultsKept && old.ResultsExpireAt.After(after.At()):
-			return fmt.Errorf("retention: the results of %s went at %s, their time was %s", r.ID, after.At(), old.ResultsExpireAt)
-		case r.Results == model.ResultsDeleted && old.Results != r.Results && removedNodes.Get(after, "id", r.Node) == nil && (old.Results != model.ResultsDeleting || report == nil || report.Node != r.Node):
+		case (r.Log == model.LogDeleting || r.Log == model.LogDeleted) && old.Log == model.LogKept && r.LogExpiresAt.After(after.At()):
+			return fmt.Errorf("retention: the results of %s went at %s, their time was %s", r.ID, after.At(), old.LogExpiresAt)
+		case r.Log == model.LogDeleted && old.Log != r.Log && removedNodes.Get(after, "id", r.Node) == nil && (old.Log != model.LogDeleting || report == nil || report.Node != r.Node):
 			return fmt.Errorf("retention: the results of %s went without an order", r.ID)
 		case swept && old.Phase == model.PhasePending && r.Phase.IsTerminal() && r.Reason != "start_timeout" && r.Reason != "deleted":
 			return fmt.Errorf("sweep: run %s waited and is %s (%s)", r.ID, r.Phase, r.Reason)
 		case r.Phase.IsTerminal() && r.Warnings != nil:
 			return fmt.Errorf("run %s is %s and warned: %+v", r.ID, r.Phase, r.Warnings)
-		case r.Node == "" && r.Results != "":
-			return fmt.Errorf("retention: run %s was nowhere and has results: %s", r.ID, r.Results)
-		case r.Phase.IsTerminal() && !old.Phase.IsTerminal() && r.Node != "":
-			if kept := r.ResultsExpireAt.Sub(after.At()); kept != time.Duration(r.Spec.RetentionHours)*time.Hour {
-				return fmt.Errorf("retention: the results of %s are kept for %s, not for %d h", r.ID, kept, r.Spec.RetentionHours)
-			}
+		case r.Node == "" && r.Log != "":
+			return fmt.Errorf("retention: run %s was nowhere and has results: %s", r.ID, r.Log)
 		}
 	}
 	for i, now := range changes(before, after, instances) {
@@ -304,10 +299,10 @@ func timesKept(before, after View, cmd Command) error {
 		if i != nil && i.Array != "" { // a member has no lifetime: its row goes with its end or its array (arraysHold)
 			continue
 		}
-		if swept && deleted && (i.ToBeDeletedAt.IsZero() || i.ToBeDeletedAt.After(after.At())) {
-			return fmt.Errorf("sweep: instance %s was deleted at %s, its time is %s", i.ID, after.At(), i.ToBeDeletedAt)
+		if swept && deleted && (i.DeletionTime().IsZero() || i.DeletionTime().After(after.At())) {
+			return fmt.Errorf("sweep: instance %s was deleted at %s, its time is %s", i.ID, after.At(), i.DeletionTime())
 		}
-		if deleted && swept && i.Warning == nil {
+		if deleted && swept && i.Warning == nil && !i.ExpiresSoon() {
 			return fmt.Errorf("sweep: instance %s was deleted at %s without a warning", i.ID, after.At())
 		}
 	}

@@ -28,11 +28,12 @@ func (m *modelRun) arrays(t *rapid.T) {
 	case 1:
 		cmd = &StopInstance{ID: one(t, []string{id, member, member}, "target")}
 	case 2:
-		cmd = &StartInstance{ID: one(t, []string{id, member}, "target"), Run: m.newID(t, "r", nil)}
+		cmd = &StartInstance{ID: one(t, []string{id, member}, "target"), Run: m.newID(t, "r", nil), FreshVolume: rarely(t, "fresh volume")}
 	case 3:
 		node := one(t, m.nodes, "node")
 		m.report(t, node, func(r *model.Report) {
-			r.Volumes = []model.VolumeReport{{ID: oneOf(t, m.view().NodeOrders(node).TrimVolumes), IsTrimmed: true, IsEmpty: rapid.Bool().Draw(t, "empty"), IdleMiB: 2}}
+			order := one(t, append(m.view().NodeOrders(node).TrimVolumes, model.TrimOrder{Volume: "none"}), "volume")
+			r.Volumes = []model.VolumeReport{{ID: order.Volume, IsTrimmed: true, IsEmpty: rapid.Bool().Draw(t, "empty"), IdleMiB: 2}}
 		})
 		return
 	default:
@@ -77,8 +78,8 @@ func arraysHold(before, after View, _ Command) error {
 			}
 		}
 	}
-	for v := range volumes.Scan(after.txn, "array") {
-		if after.Instance(v.Array) == nil && !v.Purging {
+	for v := range volumes.Scan(after.txn, "job") {
+		if v.Array != "" && after.Instance(v.Array) == nil && !v.Purging {
 			return fmt.Errorf("I30: array %s is gone, and its volume %s stays", v.Array, v.ID)
 		}
 	}

@@ -21,7 +21,7 @@ func (m *modelRun) actions() map[string]func(*rapid.T) {
 	for often, some := range [][]func(*rapid.T){
 		1: {m.cluster, m.restore, m.changePrice, m.changeClusterLimits, m.people, m.projects, m.secrets, m.sshKeys, m.fold, m.workspaces, m.recovery, m.join, m.issue, m.claimMoney, m.repairGPU, m.drainGPU},
 		2: {m.host, m.volumes, m.changeExternal, m.changeReachability, m.again, m.sweep, m.operate, m.faults},
-		3: {m.dependents, m.change, m.changeLimits, m.arrays, m.guarantees},
+		3: {m.dependents, m.change, m.changeLimits, m.arrays, m.guarantees, m.keepOrPrune},
 		5: {m.create, m.place, m.runs, m.gangs},
 		4: {m.reserve},
 		9: {m.beat},
@@ -386,9 +386,9 @@ func (m *modelRun) runs(t *rapid.T) {
 				Stuck: rarely(t, "stuck")})
 		}
 		for _, of := range m.nodes {
-			for _, claim := range m.view().NodeOrders(of).DeleteResults {
+			for _, run := range m.view().NodeOrders(of).DeleteLogs {
 				if of == node || rarely(t, "another's") {
-					report.Expired = append(report.Expired, claim.Run)
+					report.Expired = append(report.Expired, run)
 				}
 			}
 		}

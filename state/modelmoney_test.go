@@ -144,7 +144,7 @@ func (m *modelRun) drawLimit(t *rapid.T, c *UpdateWorkspace) {
 	case 12:
 		c.IsDefault = ptr(!rarely(t, "not"))
 	case 13:
-		c.Retention = &model.Retention{Unit: "hours", Value: one(t, []int{1, 1, 24, 337}, "retention")}
+		c.Retention = &model.Retention{Unit: "hours", Value: one(t, []int{1, 1, 24, 24*model.MaxRetentionDays + 1}, "retention")}
 	default:
 		m.drawHeldLimit(t, &c.Limits)
 	}

@@ -274,8 +274,8 @@ func (w *world) showMoney(l *line) (string, bool) {
 			fmt.Fprintf(&out, "%s: due %v, renewable %v, learns %v\n", x.Run, x.IsDue, x.IsRenewable, x.ChangesState)
 		}
 	case "expiring":
-		for _, c := range v.NodeOrders(id).DeleteResults {
-			fmt.Fprintf(&out, "%s %s\n", c.Run, c.Volume)
+		for _, run := range v.NodeOrders(id).DeleteLogs {
+			fmt.Fprintln(&out, run)
 		}
 	default:
 		return "", false

@@ -216,7 +216,7 @@ func (t nodeRules) drop(n *model.Node) {
 	reapOrders.DeleteAll(t, "id", n.ID)
 	for r := range runs.Scan(t, "expiring", n.ID) {
 		updated := *r
-		updated.Results = model.ResultsDeleted
+		updated.Log = model.LogDeleted
 		t.runs.put(&updated)
 	}
 	nodes.Delete(t, n)

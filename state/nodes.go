@@ -75,23 +75,10 @@ func (c *Report) apply(t *entryTx) error {
 		t.volumes.applyReport(c.Node, &c.Volumes[i], late)
 	}
 	for _, id := range c.Expired {
-		t.runs.markResultsDeleted(c.Node, id)
+		t.runs.markLogDeleted(c.Node, id)
 	}
 	t.result.Object = c.Node
 	return nil
-}
-
-// markResultsDeleted stores that the node has deleted the result data of an ended run.
-func (t runRules) markResultsDeleted(node, id string) {
-	run := runs.Get(t, "id", id)
-	if run == nil || run.Node != node || run.Results != model.ResultsDeleting {
-		return
-	}
-	n := *run
-	n.Results = model.ResultsDeleted
-	t.put(&n)
-	t.addEventOf("run.results_deleted", &n, "",
-		"the output and results of the run are deleted, because the retention time is over")
 }
 
 // applyHostReport applies the parts of a report about the node and its devices.
@@ -289,12 +276,10 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 		if x.Purging && volumeUser(v, x) == nil {
 			orders.PurgeVolumes = append(orders.PurgeVolumes, x.ID)
 		} else if x.NeedsTrim && volumeUser(v, x) == nil {
-			orders.TrimVolumes = append(orders.TrimVolumes, x.ID)
+			orders.TrimVolumes = append(orders.TrimVolumes, model.TrimOrder{Volume: x.ID, DeletesData: x.Policy == "delete"})
 		}
 	}
-	for r := range runs.Scan(v, "expiring", node) {
-		orders.DeleteResults = append(orders.DeleteResults, model.RunResults{Run: r.ID, Volume: r.Volume})
-	}
+	orders.DeleteLogs = logOrders(v, node)
 	for r := range reapOrders.Scan(v, "id", node) {
 		orders.KillOrphans = append(orders.KillOrphans, r.Container)
 	}

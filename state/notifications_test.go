@@ -44,7 +44,7 @@ var unannounced = map[string]string{
 	"kill_switch": "off on", // the ends of the runs are announced
 	"member":      "added blocked changed removed unblocked", "project": "created deleted updated", "secret": "removed set",
 	"node": "adopted drained draining fenced hardware_accepted identified reaped reaping removed role_ordered uncordoned undrained updated",
-	"run": "assigned cost_refused pending program_error pulling renewed restarts_exhausted results_deleted shortage_ended " +
+	"run": "assigned cost_refused pending program_error pulling renewed restarts_exhausted shortage_ended " +
 		"starting stopping",
 	"template": "deleted installed kept updated", "volume": "attached created detached purge_waits purged purging retained",
 	"workspace": "archived created deleted updated", "reservation": "ended",

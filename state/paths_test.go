@@ -205,8 +205,8 @@ func (p paths) noteRun(before, after View, old, r *model.Run, cmd Command) {
 	p.count(stopping && r.StopReason == "workspace_archived", "archived with runs")
 	p.count(stopping && r.StopReason == model.ReasonPreempted, "preempted")
 	p.count(stopping && r.StopReason == model.ReasonGPUFailed, "evicted from a GPU")
-	p.count(r.Results == model.ResultsDeleting && old.Results != r.Results, "results expired")
-	p.count(r.Results == model.ResultsDeleted && old.Results != r.Results, "results deleted")
+	p.count(r.Log == model.LogDeleting && old.Log != r.Log, "results expired")
+	p.count(r.Log == model.LogDeleted && old.Log != r.Log, "results deleted")
 }
 
 func (p paths) noteWorkspace(before, after View, old, w *model.Workspace) {

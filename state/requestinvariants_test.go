@@ -153,6 +153,11 @@ func may(v View, cmd Command, by Caller) bool {
 	case *CreateInstance:
 		volume := v.Volume(c.Volume)
 		return admin || belongs(v, c.Workspace, by) && c.Priority <= 0 && (volume == nil || decides(v, volume.Workspace, volume.Owner, by))
+	case *PruneJobs:
+		return admin || belongs(v, c.Workspace, by) && !slices.ContainsFunc(c.Jobs, func(id string) bool {
+			job := v.Instance(id)
+			return job != nil && job.Workspace == c.Workspace && job.Desired != model.DesiredDeleted && !decides(v, job.Workspace, job.Owner, by)
+		})
 	case *AskOwner:
 		return admin || belongs(v, v.Instance(c.ID).Workspace, by)
 	case *DrainDevice:

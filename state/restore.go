@@ -175,6 +175,7 @@ func (t restorer) beginIncarnation(number uint64) {
 		nodes.Put(t, &n)
 	}
 	t.books().ResetDeadlines()
+	t.retention.repeatWarnings()
 	for old := range runs.Scan(t, "connected") { // the gang may have started; otherwise the next report sets a new deadline
 		n := *old
 		n.GangDeadline, n.ModifyIndex = time.Time{}, t.index

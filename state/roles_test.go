@@ -21,7 +21,7 @@ var rolesActions = []rolesAction{
 	{"create instances, jobs and gangs; start external runs", []string{"create new in=w1 run=new", "gang g in=w1 members=2 kind=job", "external new in=w1"}},
 	{"enter an instance, copy its files, read its output and secrets", []string{"read i-WHOSE"}},
 	{"start, stop, restart, change, extend, keep and delete an instance", []string{"start i-WHOSE run=new", "start i-WHOSE fresh run=new", "stop i-WHOSE",
-		"restart i-WHOSE run=new", "extend i-WHOSE", "KeepInstance ID=i-WHOSE", "delete i-WHOSE"}},
+		"restart i-WHOSE run=new", "extend i-WHOSE", "KeepInstance ID=i-WHOSE", "delete i-WHOSE", "PruneJobs Workspace=w1 Jobs=i-WHOSE"}},
 	{"open the shared pages of others, with an audit record", []string{"EnterInstance ID=i-WHOSE Entrance=page"}},
 	{"ask the owner of an instance whether it is still needed", []string{"AskOwner ID=i-WHOSE"}},
 	{"attach, keep and delete a detached volume", []string{"create new in=w1 home=/home volume=v-WHOSE", "keep-volume v-WHOSE policy=retain", "remove-volume v-WHOSE"}},

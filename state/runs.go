@@ -44,9 +44,11 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 	}},
 	// reclaimed: by the time at which a Sweep removes the warning about lent GPUs
 	{Name: "reclaimed", Key: func(r *model.Run) []byte { return dueKey(reclaimExpiresAt(r), r.ID) }},
-	// expiring: ended runs whose node has to delete the result data
+	// held: by job, the ended runs whose logs are deleted with the job
+	{Name: "held", Key: heldKey},
+	// expiring: ended runs whose node has to delete the log
 	{Name: "expiring", Key: func(r *model.Run) []byte {
-		return memdb.KeyIf(r.Results == model.ResultsDeleting, r.Node, r.ID)
+		return memdb.KeyIf(r.Log == model.LogDeleting, r.Node, r.ID)
 	}},
 	// ended: by the time of their end, the runs that FoldHistory may delete
 	{Name: "ended", Key: func(r *model.Run) []byte {
@@ -116,7 +118,6 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 		Array: inst.Array, Since: t.at, ModifyIndex: t.index,
 	}
 	if w := t.workspace(inst.Workspace); w != nil {
-		run.Spec.RetentionHours = int(w.Retention.Duration().Hours())
 		run.InheritOnFault(w)
 	}
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
@@ -215,9 +216,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	t.books().Close(&n, lived)
 	t.instances.addPastCost(n.Instance, n.Cost)
 	t.devices.markReleasing(&n)
-	if n.Node != "" && n.Spec.RetentionHours != 0 {
-		n.Results, n.ResultsExpireAt = model.ResultsKept, t.at.Add(time.Duration(n.Spec.RetentionHours)*time.Hour)
-	}
+	t.keepLog(&n)
 	t.setPhase(&n, phase, reason, message)
 	t.noteOutcome(&n, time.Duration(lived-n.Unused.StartupMS)*time.Millisecond)
 	t.instances.afterRunEnded(n.Instance)

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"cmp"
+	"fmt"
 	"iter"
 
 	"berth/model"
@@ -32,7 +34,8 @@ type spaceKind string
 const (
 	spaceObjects  spaceKind = "objects"  // instances, volumes, names of images, members, keys, secrets
 	spaceProjects spaceKind = "projects" // separate limit, because projects have no quota per member
-	spaceRuns     spaceKind = "runs"     // with their usage
+	spaceRuns     spaceKind = "runs"     // that haven't ended
+	spaceHistory  spaceKind = "history"  // ended jobs and runs, volumes of jobs, usage; see historyOf
 	spaceRequests spaceKind = "requests" // with an Idempotency-Key
 )
 
@@ -46,8 +49,8 @@ var spaceLimits = map[spaceKind]spaceLimit{
 	spaceObjects: {64 << 20, "instances, volumes, images, members, API keys and secrets",
 		"delete some, or ask a cluster admin for the plan enterprise"},
 	spaceProjects: {16 << 20, "projects", "delete some, or ask a cluster admin for the plan enterprise"},
-	spaceRuns: {256 << 20, "runs",
-		"wait until the oldest are a day old and deleted, or ask a cluster admin for the plan enterprise"},
+	spaceRuns:     {256 << 20, "waiting and active runs", "wait until some have ended, or ask a cluster admin for the plan enterprise"},
+	spaceHistory:  {1 << 30, "ended jobs and runs", "delete old jobs (berth job prune --older-than 30d), whose runs follow within a day"},
 	spaceRequests: {128 << 20, "requests with an Idempotency-Key in the last 24 hours",
 		"send fewer requests, or send them without that header"},
 }
@@ -82,6 +85,9 @@ func spaceUseOf(row any) spaceUse {
 		if r.Array != "" { // the row comes and goes with the run, and arrayUpdate.addMember checks only the space for runs
 			return spaceUse{r.Workspace, r.Owner, spaceRuns, size}
 		}
+		if !r.EndedAt.IsZero() {
+			return spaceUse{r.Workspace, r.Owner, spaceHistory, size}
+		}
 		return spaceUse{r.Workspace, r.Owner, spaceObjects, size}
 	case *model.NamedSecret:
 		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace + len(r.Value.Ciphertext)}
@@ -92,8 +98,8 @@ func spaceUseOf(row any) spaceUse {
 	case *model.Project:
 		return spaceUse{r.Workspace, "", spaceProjects, rowSpace + len(model.TextOf(r.Description)) + len(r.Settings)}
 	case *model.Volume:
-		if r.Array != "" { // the volume expires with the run
-			return spaceUse{r.Workspace, r.Owner, spaceRuns, outcomeSpace}
+		if r.Job != "" {
+			return spaceUse{r.Workspace, r.Owner, spaceHistory, outcomeSpace}
 		}
 		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace}
 	case *model.ImageName:
@@ -111,12 +117,15 @@ func spaceUseOf(row any) spaceUse {
 	case *model.Key:
 		return spaceUse{r.Workspace, r.User, spaceObjects, rowSpace + len(r.Name) + len(r.AllowedIPs)*networkSpace}
 	case *model.Run:
+		if r.Phase.IsTerminal() {
+			return spaceUse{r.Workspace, r.User, spaceHistory, rowSpace + r.Spec.TextSize()}
+		}
 		return spaceUse{r.Workspace, r.User, spaceRuns, rowSpace + r.Spec.TextSize()}
 	case *billing.Usage:
-		return spaceUse{r.Workspace, r.User, spaceRuns, outcomeSpace}
+		return spaceUse{r.Workspace, r.User, spaceHistory, outcomeSpace}
 	case *model.LedgerEntry:
 		if r.Model != "" { // the callers choose the names of models
-			return spaceUse{r.Workspace, r.User, spaceRuns, outcomeSpace}
+			return spaceUse{r.Workspace, r.User, spaceHistory, outcomeSpace}
 		}
 	case *outcome:
 		if r.User != "" {
@@ -151,7 +160,7 @@ func ownerName(in memdb.Reader, owner string) string {
 }
 
 // updateSpace updates the sums after a write; nil stands for no row. It returns the space of the
-// row if the row has become larger.
+// row if the row has become larger, or has left the history.
 func updateSpace(txn *memdb.Txn, before, after any) (grown spaceUse) {
 	from, to := spaceUseOf(before), spaceUseOf(after)
 	if from == to {
@@ -159,7 +168,7 @@ func updateSpace(txn *memdb.Txn, before, after any) (grown spaceUse) {
 	}
 	addSpace(txn, from, -1)
 	addSpace(txn, to, 1)
-	if to.bytes > from.bytes {
+	if to.bytes > from.bytes || from.kind == spaceHistory && to.kind != spaceHistory {
 		return to
 	}
 	return spaceUse{}
@@ -238,6 +247,11 @@ func limitedMember(in memdb.Reader, s spaceUse) string {
 }
 
 func checkSpaceOf(in memdb.Reader, s spaceUse) error {
+	if s.kind == spaceHistory || s.kind == spaceRuns { // each run becomes history
+		if err := checkHistory(in, s); err != nil || s.kind == spaceHistory {
+			return err
+		}
+	}
 	if user := limitedMember(in, s); user != "" {
 		if sum, limit := spaceOf(in, s, user); sum.Bytes > limit.bytes {
 			return spaceError("user "+user, sum, limit)
@@ -263,12 +277,56 @@ func (t *entryTx) checkRequestSpace() error {
 	return checkSpaceOf(t, spaceUse{workspace: t.env.Workspace, user: t.env.Principal, kind: spaceRequests})
 }
 
-// ExcessRuns returns runs that FoldHistory may delete early, the oldest first: as many as are needed
-// until each owner, and each user with a limit, uses only half of the space for runs.
+// historyOf returns the space that the history of a row's user takes, and the limit. Each user has a limit of their own, so
+// nobody is refused for the history of others. Only while all histories of the workspace together exceed its space, the
+// limit is an equal part of this space: otherwise many users could fill the memory of the servers.
+func historyOf(in memdb.Reader, s spaceUse) (sum usedSpace, limit spaceLimit) {
+	s.kind = spaceHistory
+	sum, limit = spaceOf(in, s, s.user)
+	if all, ofAll := spaceOf(in, s, ""); all.Bytes > ofAll.bytes {
+		users := memdb.Count(usedSpaces.Scan(in, "id", all.Owner), func(u *usedSpace) bool { return u.Kind == spaceHistory && u.User != "" })
+		limit.bytes = ofAll.bytes / int64(max(users, memberDivisor))
+	}
+	return sum, limit
+}
+
+func checkHistory(in memdb.Reader, s spaceUse) error {
+	if sum, limit := historyOf(in, s); sum.Bytes > limit.bytes {
+		return spaceError("user "+s.user, sum, limit)
+	}
+	return nil
+}
+
+func isNearlyFull(sum usedSpace, limit spaceLimit) bool {
+	return model.IsNearlyFull(sum.Bytes, limit.bytes)
+}
+
+// NearlyFullSpaces returns a message for each limit of space of a workspace that is nearly reached, with the user whose
+// limit it is; an empty user: the limit is that of the whole workspace.
+func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
+	return func(yield func(user, message string) bool) {
+		for row := range usedSpaces.Scan(v, "id", ownerOf(v, spaceUse{workspace: workspace})) {
+			s := spaceUse{workspace: workspace, user: row.User, kind: row.Kind}
+			sum, limit := spaceOf(v, s, row.User)
+			if row.User != "" && row.Kind == spaceHistory {
+				sum, limit = historyOf(v, s)
+			} else if row.User != limitedMember(v, s) {
+				continue
+			}
+			if isNearlyFull(sum, limit) && !yield(row.User, fmt.Sprintf("the %s of %s take %d %% of the %s that the cluster stores of them: %s",
+				limit.what, cmp.Or(row.User, "all members"), 100*sum.Bytes/limit.bytes, words.Bytes(limit.bytes), limit.advice)) {
+				return
+			}
+		}
+	}
+}
+
+// ExcessRuns returns runs that FoldHistory may delete early, the oldest first: as many as are needed until the history
+// of each owner, and of each user, takes only half of its space.
 func (v View) ExcessRuns() iter.Seq[*model.Run] {
 	return func(yield func(*model.Run) bool) {
 		isLarge := func(sum *usedSpace) bool {
-			return sum.Kind == spaceRuns && sum.Bytes > spaceLimits[spaceRuns].bytes/2/memberDivisor
+			return sum.Kind == spaceHistory && sum.Bytes > spaceLimits[spaceHistory].bytes/2/memberDivisor
 		}
 		if memdb.Count(usedSpaces.Scan(v.txn, "id"), isLarge) == 0 {
 			return
@@ -277,10 +335,7 @@ func (v View) ExcessRuns() iter.Seq[*model.Run] {
 		for r := range v.FoldableRuns(v.At().Add(-minHistory)) {
 			s := spaceUseOf(r)
 			all, limit := spaceOf(v.txn, s, "")
-			own, ownLimit := usedSpace{}, spaceLimit{}
-			if user := limitedMember(v.txn, s); user != "" {
-				own, ownLimit = spaceOf(v.txn, s, user)
-			}
+			own, ownLimit := spaceOf(v.txn, s, s.user)
 			if all.Bytes-freed[all] <= limit.bytes/2 && own.Bytes-freed[own] <= ownLimit.bytes/2 {
 				continue
 			}

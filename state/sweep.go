@@ -25,7 +25,7 @@ const maxSweptPerEntry = 1000
 func (t *entryTx) sweepParts() []func() bool {
 	return []func() bool{
 		t.volumes.sweep, t.runs.sweep, t.runs.sweepWarning, t.instances.sweep, t.nodes.sweep, t.runs.sweepFailures,
-		t.calendar.sweep, t.runs.sweepReclaim, t.runs.sweepFailover, t.devices.sweepDrains, t.cards.sweep,
+		t.calendar.sweep, t.runs.sweepReclaim, t.runs.sweepFailover, t.devices.sweepDrains, t.cards.sweep, t.retention.sweep,
 	}
 }
 
@@ -58,7 +58,8 @@ func (v View) NextSweepAt() time.Time {
 	_, failover := nextFailover(v.txn)
 	return earliestKnown(proof, failover, calendarDueAt(v), nextDueAt(v, volumes, "due", volumeDueAt), nextDueAt(v, runs, "due", runDueAt), nextDueAt(v, runs, "reclaimed", reclaimExpiresAt),
 		nextDueAt(v, runs, "ending", runWarningDueAt), nextDueAt(v, instances, "due", instanceDueAt), nextDueAt(v, nodes, "due", nodeDueAt),
-		nextDueAt(v, devices, "drain_due", drainDueAt), nextDueAt(v, devices, "review", deviceReviewAt))
+		nextDueAt(v, devices, "drain_due", drainDueAt), nextDueAt(v, devices, "review", deviceReviewAt),
+		nextDueAt(v, instances, "expiring", jobDueAt))
 }
 
 // nextDueAt returns the time of the first row of an index by time; zero: the index is empty.
@@ -87,7 +88,7 @@ func (t volumeRules) sweep() bool {
 		return false
 	}
 	if v.PurgeAnnounced {
-		t.purge(v, "its time is over (storage policy "+v.Policy+")")
+		t.purge(v, "its time is over")
 		return true
 	}
 	n := *v
@@ -104,10 +105,10 @@ func (t volumeRules) sweep() bool {
 
 // runDueAt returns when a Sweep has something to do for a run: a start timeout, the end of an external run without
 // renewal, the release of the money reserved for a step (see StartStep), the removal of a denied external run, the
-// deletion of result data, the stop of an idle run, or the end of the wait for the members of a gang.
+// deletion of a log, the stop of an idle run, or the end of the wait for the members of a gang.
 func runDueAt(r *model.Run) time.Time {
-	if r.Results == model.ResultsKept && r.Phase.IsTerminal() {
-		return r.ResultsExpireAt
+	if r.Log == model.LogKept && r.Phase.IsTerminal() {
+		return r.LogExpiresAt
 	}
 	if at := idleStopAt(r); !at.IsZero() {
 		return at
@@ -140,12 +141,7 @@ func (t runRules) sweep() bool {
 	case r.Kind == model.KindExternal:
 		runs.Delete(t, r) // a denied run is part of no count and no total
 	default:
-		n := *r
-		n.Results = model.ResultsDeleting
-		if removedNodes.Get(t, "id", n.Node) != nil { // no node can confirm the deletion
-			n.Results = model.ResultsDeleted
-		}
-		t.put(&n)
+		t.expireLog(r)
 	}
 	return true
 }

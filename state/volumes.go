@@ -17,7 +17,7 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", Indexes: []memdb.Index
 	{Name: "id", Key: func(v *model.Volume) []byte { return memdb.Key(v.ID) }},
 	{Name: "workspace", Key: func(v *model.Volume) []byte { return memdb.Key(v.Workspace, v.ID) }},
 	{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
-	{Name: "array", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Array != "", v.Array, v.ID) }},
+	{Name: "job", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job != "", v.Job, v.Instance, v.ID) }},
 	// due: by the time at which a Sweep has something to do
 	{Name: "due", Key: func(v *model.Volume) []byte { return dueKey(volumeDueAt(v), v.ID) }},
 }}
@@ -100,6 +100,9 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	}
 	n := model.Volume{ID: cmp.Or(run.Volume, run.ID), Workspace: run.Workspace, Instance: inst.ID, Name: inst.Name, Node: node.ID,
 		Owner: inst.Owner, Policy: storagePolicy(inst), CreatedAt: t.at, OnDisk: run.Volume != "", Array: inst.Array}
+	if inst.Kind == model.KindJob {
+		n.Job = cmp.Or(inst.Array, inst.ID)
+	}
 	switch old := instanceVolume(t, run); {
 	case old == nil:
 	case (old.Node != node.ID || old.IsLost()) && (whyVolumeIsLeft(t, run) != "" || MayFollowGang(t, run)):
@@ -141,7 +144,7 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 }
 
 // replace detaches the volume that a job leaves behind, and tells the users. run is being placed on another node, and
-// is written by the caller. The storage policy delete doesn't apply: nobody has deleted the job.
+// is written by the caller.
 func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	inst := *instances.Get(t, "id", run.Instance)
 	why := cmp.Or(whyVolumeIsLeft(t, run), "has no room for it while its gang moves")
@@ -150,21 +153,29 @@ func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 		message += "Its upload is unpacked again. "
 	}
 	message += fmt.Sprintf("It lacks all files that earlier runs wrote to its disk (%s): volume %s ", run.Spec.VolumePath, old.ID)
-	if storagePolicy(&inst) == "delete" {
-		inst.StoragePolicy = model.DefaultStoragePolicy
-	}
-	switch {
-	case removedNodes.Get(t, "id", old.Node) != nil:
-		t.detach(&inst)
+	t.keepWithJob(old)
+	if removedNodes.Get(t, "id", old.Node) != nil {
 		message += "was lost with the node"
-	case old.Array != "":
-		t.keepOnlyResults(&inst, run)
-		message += "keeps only their results"
-	default:
-		message += t.detach(&inst) + "; when the node is available, berth instance create NAME --volume " + old.ID + " opens it"
+	} else {
+		message += "is kept as long as the job; when the node is available, berth job results " + inst.Name + " also gets its results"
+		if old.Array == "" {
+			message += ", and berth instance create NAME --volume " + old.ID + " opens it"
+		}
 	}
 	run.ReplacedVolume = old.ID
 	t.addEventOf("run.volume_replaced", run, model.ReasonVolumeLost, message)
+}
+
+// keepWithJob detaches a volume that a job leaves behind. The volume stays until the job is deleted.
+func (t volumeRules) keepWithJob(v *model.Volume) {
+	if removedNodes.Get(t, "id", v.Node) != nil { // no node can delete the volume
+		volumes.Delete(t, v)
+		return
+	}
+	n := *v
+	n.Detached, n.AwaitsMember, n.Policy = true, false, model.PolicyWithJob
+	t.put(&n)
+	t.addDetachedEvent(&n, "is kept as long as the job")
 }
 
 // attachDetached gives a new instance a detached volume of its workspace. The instance's owner
@@ -179,7 +190,7 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	}
 	switch {
 	case v.Array != "" || inst.JobArray != nil:
-		return model.InvalidField("volume", "each member of an array gets a new volume, which keeps only the member's results: berth job results NAME gets them")
+		return model.InvalidField("volume", "each member of an array has a volume of its own, which stays with the array: berth job results NAME gets the results")
 	case !v.Detached:
 		return model.Errorf(model.CodeConflict, "volume %s belongs to instance %s: only a detached volume can be attached", v.ID, v.Name)
 	case v.Purging:
@@ -193,7 +204,7 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	}
 	n := *v
 	n.Instance, n.Name, n.Owner, n.Policy = inst.ID, inst.Name, inst.Owner, storagePolicy(inst)
-	n.Detached, n.PurgeAnnounced, n.PurgeAt = false, false, time.Time{}
+	n.Detached, n.PurgeAnnounced, n.PurgeAt, n.Job = false, false, time.Time{}, ""
 	t.put(&n)
 	t.addEventOf("volume.attached", &n, "", fmt.Sprintf("the volume of instance %s was attached to instance %s", v.Name, inst.Name))
 	inst.Volume = v.ID
@@ -273,14 +284,43 @@ func (t volumeRules) detach(inst *model.Instance) (fate string) {
 		volumes.Delete(t, v)
 		return "was lost before, with node " + nodeName(t, v.Node)
 	}
+	return t.release(v, inst)
+}
+
+// release gives the volume of an instance a time of deletion by the storage policy, and returns that time in words. Unless
+// a user has chosen the policy, a volume that was created for a job doesn't outlast the retention of the job.
+func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string) {
 	n := *v
 	n.Detached, n.Policy = true, storagePolicy(inst)
-	fate = t.setPurgeTime(&n)
+	if inst.Desired != model.DesiredDeleted && v.Array == "" { // the job goes on without the volume
+		n.Job = ""
+	}
+	end := t.retention.filesExpireAt(inst)
+	if byPolicy, _ := model.PurgeTime(n.Policy, t.at); n.Job == "" || inst.StoragePolicy != "" || !end.Before(byPolicy) {
+		fate = t.setPurgeTime(&n)
+	} else {
+		fate = t.expireWithJob(&n, end)
+	}
 	if n.IsLost() {
 		fate = "which is missing on its node, " + fate
 	}
-	t.addEventOf("volume.detached", &n, "", fmt.Sprintf("the volume of instance %s on node %s, %s, %s", n.Name, nodeName(t, n.Node), words.Size(n.SizeMiB), fate))
+	t.addDetachedEvent(&n, fate)
 	return fate
+}
+
+// expireWithJob deletes the volume of a deleted job at the end of the job's retention, and returns that time in words.
+func (t volumeRules) expireWithJob(v *model.Volume, end time.Time) (fate string) {
+	v.PurgeAt, v.Purging = end, !end.After(t.at)
+	v.PurgeAnnounced = end.Sub(t.at) < model.PurgeWarning // by the event about the deletion of the job
+	if t.put(v); v.Purging {
+		return "is deleted now"
+	}
+	return fmt.Sprintf("is kept until %s (retention of the job)", end.Format(model.TimeLayout))
+}
+
+func (t volumeRules) addDetachedEvent(v *model.Volume, fate string) {
+	t.addEventOf("volume.detached", v, "",
+		fmt.Sprintf("the volume of instance %s on node %s, %s, %s", v.Name, nodeName(t, v.Node), words.Size(v.SizeMiB), fate))
 }
 
 // setPurgeTime sets when a detached volume is deleted by its storage policy, and returns that
@@ -329,7 +369,7 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 			t.addEventOf("volume.purged", v, "", fmt.Sprintf("the volume of instance %s is deleted from node %s", v.Name, nodeName(t, node)))
 		}
 	case r.IsTrimmed:
-		t.applyTrim(v, r)
+		t.applyTrim(v, r, late)
 	case late:
 	case r.Deleted:
 		t.markLost(&n, r.Message)
@@ -413,9 +453,13 @@ func (c *KeepVolume) apply(t *entryTx) error {
 		return err
 	}
 	n := *v
-	n.Policy = c.Policy
+	n.Policy, n.Job = c.Policy, ""
 	if err := n.Validate(); err != nil {
 		return err
+	}
+	if v.Array != "" {
+		array, _, _ := model.SplitMemberRef(v.Name)
+		return model.Errorf(model.CodeConflict, "volume %s is deleted with its array. To keep the array: berth job keep %s", v.ID, array)
 	}
 	if v.Purging {
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted: its policy can't be changed any more", v.ID)

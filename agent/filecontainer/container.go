@@ -36,7 +36,7 @@ func (s *Server) start(c *container) error {
 	if err != nil {
 		return s.explain(c, err)
 	}
-	spec := containerspec.New(s.cfg.ClusterID(), image, "", c.assignment(), &containerspec.Resources{Disk: dir, Results: resultsDir(dir, c.disk.Run)})
+	spec := containerspec.New(s.cfg.ClusterID(), image, "", c.assignment(), &containerspec.Resources{Disk: dir, Results: resultsDir(dir)})
 	if _, err := s.cfg.Runtime.Create(c.ctx, spec); err != nil {
 		return s.explain(c, err)
 	}
@@ -68,19 +68,14 @@ func (c *container) assignment() *model.Assignment {
 	}
 }
 
-// resultsDir returns the directory with the output files of a run ($BERTH_RESULTS), or "" if there is none. Containers
-// can't replace the directory, because its parent belongs to root of the host.
-func resultsDir(disk, run string) string {
-	root, err := os.OpenRoot(disk)
-	if err != nil {
+// resultsDir returns the directory $BERTH_RESULTS of a disk, or "" if there is none. Containers can't replace the
+// directory, because its parent belongs to root of the host.
+func resultsDir(disk string) string {
+	results := filepath.Join(disk, runtime.DiskResults)
+	if info, err := os.Lstat(results); err != nil || !info.IsDir() {
 		return ""
 	}
-	defer func() { _ = root.Close() }() // only a handle: no data is lost
-	results := filepath.Join(runtime.DiskResults, filepath.Base(run))
-	if info, err := root.Lstat(results); err != nil || !info.IsDir() {
-		return ""
-	}
-	return filepath.Join(disk, results)
+	return results
 }
 
 // explain turns an error of the runtime or of the volumes into an API error.

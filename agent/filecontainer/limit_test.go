@@ -53,30 +53,26 @@ func TestLimitOfTheNode(t *testing.T) {
 	}
 }
 
-// A container has the results of one run, so a request for another run ends the container.
+// All runs of a disk have the same results, so their requests share a container.
 func TestRequestForAnotherRun(t *testing.T) {
 	s := New(Config{})
 	c := &container{id: ID("v"), disk: model.StoredDisk{Volume: "v", Run: "r1"}, gone: make(chan struct{})}
 	c.ctx, c.end = context.WithCancelCause(t.Context())
 	s.containers[c.id] = c
-	if found, _, _ := s.findOrStart(c.disk); found != c || !s.IsOpen(c.id) {
-		t.Error("the container isn't used for its own run")
-	}
-	found, again, _ := s.findOrStart(model.StoredDisk{Volume: "v", Run: "r2"})
-	if found != nil || again != c.gone || s.IsOpen(c.id) || !errors.Is(context.Cause(c.ctx), errOtherResults) {
-		t.Errorf("for another run: %+v, %v", found, context.Cause(c.ctx))
+	if found, _, _ := s.findOrStart(model.StoredDisk{Volume: "v", Run: "r2"}); found != c || !s.IsOpen(c.id) {
+		t.Error("the container isn't used for another run")
 	}
 }
 
 func TestResultsMustBeADirectory(t *testing.T) {
-	disk := t.TempDir()
-	results := filepath.Join(disk, runtime.DiskResults)
-	if err := errors.Join(os.MkdirAll(results+"/dir", 0o700), os.Symlink("/etc", results+"/link")); err != nil {
+	withDir, withLink := t.TempDir(), t.TempDir()
+	results := filepath.Join(withDir, runtime.DiskResults)
+	if err := errors.Join(os.Mkdir(results, 0o700), os.Symlink("/etc", filepath.Join(withLink, runtime.DiskResults))); err != nil {
 		t.Fatal(err)
 	}
-	for run, want := range map[string]string{"dir": results + "/dir", "link": "", "missing": ""} {
-		if got := resultsDir(disk, run); got != want {
-			t.Errorf("%s: %q, want %q", run, got, want)
+	for disk, want := range map[string]string{withDir: results, withLink: "", t.TempDir(): ""} {
+		if got := resultsDir(disk); got != want {
+			t.Errorf("%s: %q, want %q", disk, got, want)
 		}
 	}
 }

@@ -45,9 +45,8 @@ const idPrefix = "files-"
 
 // Errors for the users of a container that must end.
 var (
-	errOtherResults = model.Errorf(model.CodeConflict, "the copy was ended, because somebody gets the results of another run from the same disk: repeat the copy")
-	errClosed       = model.Errorf(model.CodeConflict, "the disk was closed before the copy began: repeat the copy")
-	errMadeRoom     = model.Errorf(model.CodeTooManyRequests, "the files of too many stopped instances are in use: repeat the copy")
+	errClosed   = model.Errorf(model.CodeConflict, "the disk was closed before the copy began: repeat the copy")
+	errMadeRoom = model.Errorf(model.CodeTooManyRequests, "the files of too many stopped instances are in use: repeat the copy")
 )
 
 // ID returns the id of the file container of a volume.
@@ -165,9 +164,6 @@ func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.containers[ID(disk.Volume)]; c != nil {
-		if c.disk.Run != disk.Run {
-			c.end(errOtherResults)
-		}
 		if c.ctx.Err() != nil {
 			return nil, c.gone, nil
 		}

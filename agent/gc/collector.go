@@ -1,6 +1,6 @@
 // Package gc removes what no run needs any more: networks, mounts, deadlines and notice files (which tell a container
-// about its stop) that a crash or a reboot has left, volumes and results (the log and the output files of a run) that
-// the cluster orders to delete, old logs, and unused images when their disk gets full.
+// about its stop) that a crash or a reboot has left, volumes and logs that the cluster orders to delete, logs
+// beyond their space, and unused images when their disk gets full.
 package gc
 
 import (
@@ -29,14 +29,10 @@ const (
 	leftoverTask = "the removal of leftovers"
 	volumeTask   = "the deletion of a volume"
 	trimTask     = "the deletion of the files of an ended member"
-	resultTask   = "the deletion of old results"
 )
 
-// Crash points of the deletion of results.
-const (
-	CrashDuringResults = "in-results"    // the results on the volume are deleted, the log isn't
-	CrashAfterResults  = "after-results" // all results are deleted, but the cluster doesn't know yet
-)
+// CrashAfterLogs is the crash point at which logs are deleted, but the cluster doesn't know yet.
+const CrashAfterLogs = "after-logs"
 
 // Runs tells what the runs of this host still need.
 type Runs interface {
@@ -51,8 +47,8 @@ type Runs interface {
 // Orders has what the cluster orders to delete.
 type Orders struct {
 	Volumes []string
-	Trims   []string // volumes that keep only their results
-	Results []model.RunResults
+	Trims   []model.TrimOrder
+	Logs    []string // ids of runs
 	Images  []string // names
 }
 
@@ -88,18 +84,19 @@ type Config struct {
 	ImagesChanged func(ctx context.Context) // is called after images were removed
 	RemoveUploads func()                    // deletes the uploads that no instance needs
 	IsOnlyHost    func() bool               // reports whether no other host needs the layers of images
-	Crash         func(point string)        // see CrashDuringResults
+	Crash         func(point string)        // see CrashAfterLogs
 }
 
 // Collector is the garbage collector of one host.
 type Collector struct {
 	Config
-	images      imageCollector
-	wake        chan struct{}
-	imagesDue   atomic.Bool
-	layersDue   atomic.Bool
-	newLogBytes atomic.Int64 // size of the logs that were added since the last collection
-	limits      atomic.Pointer[limits]
+	images            imageCollector
+	wake              chan struct{}
+	imagesDue         atomic.Bool
+	layersDue         atomic.Bool
+	newLogBytes       atomic.Int64 // size of the logs that were added since the last collection
+	areLogsNearlyFull atomic.Bool
+	limits            atomic.Pointer[limits]
 }
 
 // limits are the current values of Config.Images and Config.MaxLogBytes.
@@ -144,7 +141,7 @@ func (c *Collector) DiscardLayers() {
 func (c *Collector) Run(ctx context.Context) {
 	var lastImages time.Duration
 	volumes := map[string]string{} // volume → last reported outcome
-	results := map[string]string{} // run → last error; "": deleted
+	logs := map[string]bool{}      // runs whose deleted logs were reported
 	trims := map[string]string{}   // volume → last error; "": trimmed
 	for ctx.Err() == nil {
 		if orders, ok := c.Orders(); ok {
@@ -154,7 +151,7 @@ func (c *Collector) Run(ctx context.Context) {
 			c.repairNetworks(ctx)
 			c.deleteVolumes(ctx, orders.Volumes, volumes)
 			c.trimVolumes(ctx, orders.Trims, trims)
-			c.deleteResults(ctx, orders.Results, results)
+			c.deleteOrderedLogs(orders.Logs, logs)
 			c.deleteImages(ctx, orders.Images)
 			c.removeLogs()
 			c.RemoveUploads()

@@ -2,22 +2,26 @@ package gc
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
+	"testing/fstest"
 	"time"
 
-	"berth/model"
 	"berth/runtime"
 	"berth/runtime/runtimetest"
 )
 
-// An id from the cluster must not name other files than the results of one run.
-func TestIDsOfResults(t *testing.T) {
-	c := New(Config{LogDir: t.TempDir(), Runs: noRuns{}})
-	for run, isValid := range map[string]bool{"run-1": true, "": false, ".": false, "..": false, "a/b": false} {
-		if err := c.deleteRun(t.Context(), model.RunResults{Run: run}); (err == nil) != isValid {
-			t.Errorf("%q: %v", run, err)
-		}
+// An id from the cluster must not name other files than the logs of one run.
+func TestIDsOfLogs(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, fstest.MapFS{"other.log": {}, "logs/run-1.log": {}}); err != nil {
+		t.Fatal(err)
+	}
+	New(Config{LogDir: filepath.Join(dir, "logs")}).deleteLogs([]string{"", ".", "..", "*", "run", "../other"})
+	if err := fstest.TestFS(os.DirFS(dir), "other.log", "logs/run-1.log"); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -28,17 +32,6 @@ type listedVolumes struct {
 }
 
 func (v listedVolumes) List(context.Context) ([]runtime.Volume, error) { return v.list, nil }
-
-// Results don't count as deleted if their volume was unmounted meanwhile.
-func TestResultsOnAnUnmountedVolume(t *testing.T) {
-	for _, list := range [][]runtime.Volume{{{ID: "v", Mounted: true}}, {{ID: "v"}}, nil} {
-		c := New(Config{Volumes: listedVolumes{list: list}})
-		err := c.deleteMounted(t.Context(), model.RunResults{Run: "run-1", Volume: "v"}, t.TempDir())
-		if (err == nil) != (len(list) > 0 && list[0].Mounted) {
-			t.Errorf("%+v: %v", list, err)
-		}
-	}
-}
 
 func TestKeepListHasCompleteReferences(t *testing.T) {
 	if !isOnKeepList([]string{"docker.io/library/*"}, "busybox:1") {

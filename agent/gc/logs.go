@@ -2,6 +2,8 @@ package gc
 
 import (
 	"cmp"
+	"errors"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -11,13 +13,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/model"
 	"berth/runtime/oci"
 )
 
 const (
-	// logRetention is longer than the longest data retention of a workspace, 14 days. So it only
-	// matters for runs that the cluster has forgotten.
-	logRetention = 15 * 24 * time.Hour
 	// minLogSize is the minimum size in bytes with which a file is counted, because many small files use up the inodes
 	// of a disk.
 	minLogSize = 16 << 10
@@ -49,8 +49,45 @@ type endedLog struct {
 	ended                 time.Time
 }
 
-// removeLogs deletes the logs of ended runs that are older than logRetention or exceed the space
-// for logs.
+// deleteOrderedLogs deletes the logs of runs, and reports that. A missing log counts as deleted.
+func (c *Collector) deleteOrderedLogs(runs []string, isReported map[string]bool) {
+	maps.DeleteFunc(isReported, func(run string, _ bool) bool { return !slices.Contains(runs, run) })
+	due := slices.DeleteFunc(slices.Clone(runs), func(run string) bool { return isReported[run] || c.Runs.HasContainer(run) })
+	if deleted := c.deleteLogs(due); len(deleted) > 0 {
+		c.Crash(CrashAfterLogs)
+		for _, run := range deleted {
+			isReported[run] = true
+		}
+		c.Report(model.Report{Expired: deleted})
+	}
+}
+
+// deleteLogs deletes the current and the rotated logs of runs, and returns the runs of which no file is left.
+func (c *Collector) deleteLogs(runs []string) (deleted []string) {
+	if len(runs) == 0 {
+		return nil
+	}
+	entries, err := os.ReadDir(c.LogDir)
+	if err != nil {
+		c.warn("the logs of runs can't be listed", err)
+		return nil
+	}
+	isDeleted := map[string]bool{}
+	for _, run := range runs {
+		isDeleted[run] = true
+	}
+	for _, entry := range entries {
+		if run, _, isLog := strings.Cut(entry.Name()+".", ".log."); isLog && isDeleted[run] {
+			if err := os.Remove(filepath.Join(c.LogDir, entry.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				c.warn("a log can't be deleted; it will be tried again", err, "run", run)
+				delete(isDeleted, run)
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(isDeleted))
+}
+
+// removeLogs deletes the logs of ended runs that exceed the space for logs.
 func (c *Collector) removeLogs() {
 	c.newLogBytes.Store(0)
 	logs, err := c.endedLogs()
@@ -58,11 +95,25 @@ func (c *Collector) removeLogs() {
 		c.warn("the logs of runs can't be listed", err)
 		return
 	}
-	for _, run := range logsToRemove(logs, time.Now(), c.logSpace(logs)) {
-		if err := c.deleteLogs(run); err != nil {
-			c.warn("an old log can't be removed", err, "run", run)
-		}
+	space := c.logSpace(logs)
+	c.areLogsNearlyFull.Store(model.IsNearlyFull(sizeOf(logs), space))
+	c.deleteLogs(logsToRemove(logs, space))
+}
+
+// LogProblem returns a warning if the space for the logs of ended runs was nearly used up at the last collection, or "".
+func (c *Collector) LogProblem() string {
+	if !c.areLogsNearlyFull.Load() {
+		return ""
 	}
+	return "the space for the logs of ended runs is nearly used up; beyond it, old logs are deleted before their jobs. " +
+		"Raise logs.max_mib, make room on the disk, or delete old jobs: berth job prune --older-than 30d"
+}
+
+func sizeOf(logs []endedLog) (bytes int64) {
+	for _, log := range logs {
+		bytes += log.size
+	}
+	return bytes
 }
 
 // logSpace returns the space for the logs of ended runs in bytes: MaxLogBytes, but at most half of
@@ -73,10 +124,7 @@ func (c *Collector) logSpace(logs []endedLog) int64 {
 		return c.limits.Load().maxLogBytes
 	}
 	free := int64(disk.Bavail) * disk.Bsize // #nosec G115 -- the size of a disk
-	for _, log := range logs {
-		free += log.size
-	}
-	return min(c.limits.Load().maxLogBytes, free/2)
+	return min(c.limits.Load().maxLogBytes, (free+sizeOf(logs))/2)
 }
 
 // endedLogs returns the logs of all runs that the agent doesn't manage any more.
@@ -108,10 +156,10 @@ func (c *Collector) endedLogs() ([]endedLog, error) {
 	return slices.Collect(maps.Values(byRun)), nil
 }
 
-// logsToRemove returns the runs whose logs are older than logRetention, and further runs until the other logs fit into
+// logsToRemove returns the runs whose logs must be deleted so that the other logs fit into
 // space bytes. The next log to go is the oldest log of the person with the largest logs, in the workspace with the largest
 // logs. So nobody displaces the logs of a colleague or of another workspace.
-func logsToRemove(logs []endedLog, now time.Time, space int64) (runs []string) {
+func logsToRemove(logs []endedLog, space int64) (runs []string) {
 	slices.SortFunc(logs, func(a, b endedLog) int {
 		return cmp.Or(a.ended.Compare(b.ended), strings.Compare(a.run, b.run))
 	})
@@ -124,10 +172,6 @@ func logsToRemove(logs []endedLog, now time.Time, space int64) (runs []string) {
 		total += size
 	}
 	for _, log := range logs {
-		if now.Sub(log.ended) >= logRetention {
-			runs = append(runs, log.run)
-			continue
-		}
 		p := person{log.workspace, log.owner}
 		if queues[p] == nil {
 			people = append(people, p)

@@ -30,9 +30,9 @@ func TestLogsToRemove(t *testing.T) {
 			logOf("quiet", "old", 8, time.Hour), logOf("loud", "1", 5, 4), logOf("loud", "2", 5, 3), logOf("loud", "3", 5, 2), logOf("loud", "4", 5, 1),
 		}, 20, "1 2"},
 		{"equal shares at last", []endedLog{logOf("a", "1", 5, 4), logOf("a", "2", 5, 3), logOf("b", "3", 5, 2), logOf("b", "4", 5, 1)}, 10, "1 3"},
-		{"after the retention", []endedLog{logOf("a", "1", 5, logRetention), logOf("a", "2", 5, logRetention-1)}, 100, "1"},
+		{"the cluster decides about old logs", []endedLog{logOf("a", "1", 5, 1000*24*time.Hour)}, 100, ""},
 	} {
-		if got := strings.Join(logsToRemove(test.logs, now, test.space), " "); got != test.want {
+		if got := strings.Join(logsToRemove(test.logs, test.space), " "); got != test.want {
 			t.Errorf("%s: removed %q, want %q", test.name, got, test.want)
 		}
 	}
@@ -62,6 +62,9 @@ func testRemoveLogs(t *testing.T, ownerOf func(name string) oci.Scope) {
 		c.AddEndedLog(log.run, ownerOf(log.owner))
 	}
 	c.removeLogs()
+	if c.LogProblem() == "" {
+		t.Error("logs are deleted early without a warning")
+	}
 	entries, err := os.ReadDir(dir)
 	var names []string
 	for _, entry := range entries {

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"path"
 	"slices"
 
 	"berth/agent/locks"
@@ -19,16 +18,19 @@ import (
 // errVolumeInUse reports that a run or a copy still has a volume. The release of the volume wakes the collector.
 var errVolumeInUse = errors.New("the volume is in use")
 
-// trimVolumes deletes all files but the results from volumes, and reports that. reported has the last error of each
+// trimVolumes carries out the orders, and reports that. reported has the last error of each
 // volume; "" means trimmed.
-func (c *Collector) trimVolumes(ctx context.Context, volumes []string, reported map[string]string) {
-	maps.DeleteFunc(reported, func(id, _ string) bool { return !slices.Contains(volumes, id) })
-	for _, id := range volumes {
+func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, reported map[string]string) {
+	maps.DeleteFunc(reported, func(id, _ string) bool {
+		return !slices.ContainsFunc(orders, func(o model.TrimOrder) bool { return o.Volume == id })
+	})
+	for _, order := range orders {
+		id := order.Volume
 		before, known := reported[id]
 		if known && before == "" || ctx.Err() != nil {
 			continue
 		}
-		switch report, err := c.trimVolume(ctx, id); {
+		switch report, err := c.trimVolume(ctx, order); {
 		case err == nil:
 			reported[id] = ""
 			c.Report(model.Report{Volumes: []model.VolumeReport{report}})
@@ -42,7 +44,8 @@ func (c *Collector) trimVolumes(ctx context.Context, volumes []string, reported 
 	}
 }
 
-func (c *Collector) trimVolume(ctx context.Context, id string) (model.VolumeReport, error) {
+func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (model.VolumeReport, error) {
+	id := order.Volume
 	report := model.VolumeReport{ID: id, IsTrimmed: true, IsEmpty: true}
 	if c.Locks.TryLock(trimTask, locks.Volume(id)) != "" {
 		return report, errVolumeInUse
@@ -58,7 +61,7 @@ func (c *Collector) trimVolume(ctx context.Context, id string) (model.VolumeRepo
 	if err != nil {
 		return report, err
 	}
-	report.IsEmpty, err = c.trimMounted(ctx, id, dir)
+	report.IsEmpty, err = c.trimMounted(ctx, order, dir)
 	if err := errors.Join(err, c.Volumes.Unmount(ctx, id)); err != nil {
 		return report, err
 	}
@@ -68,15 +71,15 @@ func (c *Collector) trimVolume(ctx context.Context, id string) (model.VolumeRepo
 	return report, err
 }
 
-// trimMounted deletes all files but the results from the volume that is mounted at dir. The cluster deletes a volume
+// trimMounted carries out an order for the volume that is mounted at dir. The cluster deletes a volume
 // that is reported as empty.
-func (c *Collector) trimMounted(ctx context.Context, id, dir string) (isEmpty bool, err error) {
+func (c *Collector) trimMounted(ctx context.Context, order model.TrimOrder, dir string) (isEmpty bool, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = root.Close() }() // only a handle: no data is lost
-	if err := c.checkMounted(ctx, id, dir, root); err != nil {
+	if err := c.checkMounted(ctx, order.Volume, dir, root); err != nil {
 		return false, err
 	}
 	top, err := root.Open(".")
@@ -84,25 +87,56 @@ func (c *Collector) trimMounted(ctx context.Context, id, dir string) (isEmpty bo
 		return false, err
 	}
 	defer top.Close()
-	for _, name := range []string{runtime.DiskData, runtime.DiskRoot, runtime.DiskPreviousRoot} {
+	names := []string{runtime.DiskRoot, runtime.DiskPreviousRoot}
+	if order.DeletesData {
+		names = append(names, runtime.DiskData)
+	}
+	for _, name := range names {
 		if err := tenantfiles.RemoveAll(ctx, top, name); err != nil {
 			return false, err
 		}
 	}
-	runs, err := fs.ReadDir(root.FS(), runtime.DiskResults) // containers can't add entries to this directory
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, err
-	}
-	return !slices.ContainsFunc(runs, func(run fs.DirEntry) bool { return !isEmptyDir(root, path.Join(runtime.DiskResults, run.Name())) }), nil
+	return isEmptyDir(root, runtime.DiskData) && isEmptyDir(root, runtime.DiskResults), nil
 }
 
-// isEmptyDir reports whether a directory is known to be empty.
+// isEmptyDir reports whether a directory is known to be empty or missing.
 func isEmptyDir(root *os.Root, name string) bool {
 	dir, err := root.Open(name)
 	if err != nil {
-		return false
+		return errors.Is(err, fs.ErrNotExist)
 	}
 	defer dir.Close()
 	_, err = dir.Readdirnames(1)
 	return errors.Is(err, io.EOF)
+}
+
+// findVolume returns a volume of this host, or nil.
+func (c *Collector) findVolume(ctx context.Context, id string) (*runtime.Volume, error) {
+	list, err := c.Volumes.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for i := range list {
+		if list[i].ID == id {
+			return &list[i], nil
+		}
+	}
+	return nil, nil
+}
+
+// checkMounted makes sure that the open directory dir is a volume, and not the empty directory below the mount. The
+// open root keeps the volume mounted.
+func (c *Collector) checkMounted(ctx context.Context, id, dir string, root *os.Root) error {
+	volume, err := c.findVolume(ctx, id)
+	if err != nil {
+		return err
+	}
+	opened, err := root.Stat(".")
+	if err != nil {
+		return err
+	}
+	if current, err := os.Stat(dir); err != nil || volume == nil || !volume.Mounted || !os.SameFile(opened, current) {
+		return errors.Join(errors.New("it was unmounted meanwhile"), err)
+	}
+	return nil
 }

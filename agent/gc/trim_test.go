@@ -8,10 +8,11 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"berth/model"
 	"berth/runtime"
 )
 
-// A trim follows no link of a member, keeps the results of all attempts, and can be repeated after a crash.
+// A trim follows no link of a member, keeps the results, deletes the data directory only as ordered, and can be repeated after a crash.
 func TestTrimKeepsOnlyResults(t *testing.T) {
 	host := t.TempDir()
 	link := func(target string) *fstest.MapFile {
@@ -19,23 +20,28 @@ func TestTrimKeepsOnlyResults(t *testing.T) {
 	}
 	if err := os.CopyFS(host, fstest.MapFS{
 		"other/file": {}, "v/data/deep/checkpoint": {}, "v/data/out": link("../../other"), "v/root/results": link("../results"), "v/previous": link("../other"),
-		"v/results/run-1/model": {}, "v/results/run-2": {Mode: fs.ModeDir},
+		"v/results/model": {},
 	}); err != nil {
 		t.Fatal(err)
 	}
 	c, dir := New(Config{Volumes: listedVolumes{list: []runtime.Volume{{ID: "v", Mounted: true}}}}), filepath.Join(host, "v")
+	_, err := c.trimMounted(t.Context(), model.TrimOrder{Volume: "v"}, dir)
+	if left, _ := os.ReadDir(dir); err != nil || len(left) != 2 || left[0].Name() != "data" {
+		t.Errorf("the volume has %v (%v)", left, err)
+	}
+	order := model.TrimOrder{Volume: "v", DeletesData: true}
 	for range 2 {
-		if isEmpty, err := c.trimMounted(t.Context(), "v", dir); isEmpty || err != nil {
+		if isEmpty, err := c.trimMounted(t.Context(), order, dir); isEmpty || err != nil {
 			t.Fatalf("a volume with results is empty: %v, %v", isEmpty, err)
 		}
 	}
 	if left, err := os.ReadDir(dir); len(left) != 1 {
 		t.Errorf("the volume has %v (%v)", left, err)
 	}
-	if err := errors.Join(os.Remove(filepath.Join(host, "other/file")), os.Remove(filepath.Join(dir, "results/run-1/model"))); err != nil {
+	if err := errors.Join(os.Remove(filepath.Join(host, "other/file")), os.Remove(filepath.Join(dir, "results/model"))); err != nil {
 		t.Fatalf("the trim has deleted too much: %v", err)
 	}
-	if isEmpty, err := c.trimMounted(t.Context(), "v", dir); !isEmpty || err != nil {
+	if isEmpty, err := c.trimMounted(t.Context(), order, dir); !isEmpty || err != nil {
 		t.Errorf("a volume without results is empty: %v, %v", isEmpty, err)
 	}
 }
@@ -43,7 +49,7 @@ func TestTrimKeepsOnlyResults(t *testing.T) {
 // The empty directory below a mount doesn't count as a volume without results.
 func TestTrimOfUnmountedVolume(t *testing.T) {
 	c := New(Config{Volumes: listedVolumes{list: []runtime.Volume{{ID: "v"}}}})
-	if isEmpty, err := c.trimMounted(t.Context(), "v", t.TempDir()); isEmpty || err == nil {
+	if isEmpty, err := c.trimMounted(t.Context(), model.TrimOrder{Volume: "v"}, t.TempDir()); isEmpty || err == nil {
 		t.Errorf("the volume is empty: %v, %v", isEmpty, err)
 	}
 }

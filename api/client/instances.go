@@ -155,3 +155,8 @@ func (c *Client) ReadingHistory(ctx context.Context, id string) (*model.ReadingH
 func (c *Client) RunReadings(ctx context.Context, workspace string) (*model.RunReadings, error) {
 	return requestObject[model.RunReadings](ctx, c, request{method: http.MethodGet, path: "/runs/readings", query: ListOptions{Workspace: workspace}.query()})
 }
+
+// PruneJobs deletes up to model.MaxPrunedJobs ended jobs of a workspace, by id, with all their files.
+func (c *Client) PruneJobs(ctx context.Context, workspace string, jobs []string) error {
+	return c.do(ctx, request{method: http.MethodPost, path: path("workspaces", workspace, "prune"), body: model.PruneRequest{Jobs: jobs}})
+}

@@ -48,10 +48,13 @@ func memberKey(name string) string {
 }
 
 // addArrayProgress adds a summary of the members to an array: the cost, the earliest warning, whether any GPUs are
-// lent, and why the next member waits. If inst is a member, inst gets the values of its placeholders.
+// lent, and why the next member waits. If inst is a member, inst gets its values and the expiry of its array.
 func addArrayProgress(v *api.View, inst *model.Instance) {
-	if array := v.View.Instance(inst.Array); array != nil && v.CheckOwner(array) == nil {
-		inst.Values = array.JobArray.ValuesOf(inst.ID)
+	if array := v.View.Instance(inst.Array); array != nil {
+		inst.Expiry, inst.Keep = array.Expiry, array.Keep
+		if v.CheckOwner(array) == nil {
+			inst.Values = array.JobArray.ValuesOf(inst.ID)
+		}
 	}
 	if inst.JobArray == nil {
 		return

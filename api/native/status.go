@@ -46,6 +46,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 		shown := v.DescribeNode(n)
 		countNode(s, shown)
 		warnAboutNode(s, shown)
+		warnAboutStorage(v, s, shown)
 		warnAboutNewServer(v, s, n)
 		warnAboutDevices(s, n, v.NodeDevices(n.ID))
 		warnAboutDrains(s, n, v.NodeDevices(n.ID))

@@ -47,7 +47,7 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 	}
 	for _, fact := range [][2]string{
 		{"overcommitted", n.Facts.CapacityNote}, {"weak_isolation", n.Facts.Weakness}, {"dns", n.Facts.DNSProblem},
-		{"disk_full", n.Facts.DiskProblem}, {"rdma", n.Facts.RDMA.Problem},
+		{"disk_full", n.Facts.DiskProblem}, {"logs_nearly_full", n.Facts.LogProblem}, {"rdma", n.Facts.RDMA.Problem},
 	} {
 		if code, problem := fact[0], fact[1]; problem != "" {
 			warn(s, about(model.SeverityWarning, code, ""), "node %s: %s", n.Name, problem)
@@ -193,6 +193,8 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 		refused.Code, refused.Command = "costs_refused", "berth events"
 		warn(s, refused, "workspace %s: costs of external runs that were refused today, because they were too high: %d. To see who has reported them: %s", w.Slug, n, refused.Command)
 	}
+	warnAboutExpiry(v, s, w)
+	warnAboutSpace(v, s, w)
 	for _, gap := range v.Money(v.Now()).LimitGaps(w.ID) {
 		warn(s, about, "workspace %s: %s", w.Slug, gap)
 	}

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"path"
@@ -16,7 +17,6 @@ import (
 	"berth/model"
 	"berth/runtime/jobmetrics"
 	"berth/state"
-	"berth/words"
 )
 
 // instanceFiles says where the files of an instance are: in its running container, or on its disk. The disk, also
@@ -82,25 +82,21 @@ func isStopping(v *api.View, inst *model.Instance) bool {
 	return run != nil && run.Phase.IsActive() && run.Desired == model.RunDesiredStopped && volume != nil && volume.OnDisk
 }
 
-// findFilesOnDisk finds the files of an instance without an active run.
+// findFilesOnDisk finds the files of an instance without an active run. The instance may wait for its next run.
 func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) {
-	if inst.JobArray != nil || inst.Array != "" && inst.Status != model.StatusPending {
-		return nil, model.Errorf(model.CodeConflict, "an array keeps only the results of its members: berth job results %s gets them", inst.Name)
+	switch volume := v.Volume(inst.Volume); {
+	case volume != nil && volume.MayHaveData():
+		return findStoredFiles(v, volume, cmp.Or(lastRunOn(v, volume), &model.Run{Spec: inst.Spec}))
+	case inst.JobArray != nil:
+		return nil, inst.NoContainerError("berth ls %s:")
+	case inst.Status == model.StatusPending:
+		return nil, model.Errorf(model.CodeConflict, "instance %s has no files yet, since it waits: berth explain %[1]s says for what", inst.Name)
+	case inst.Array != "":
+		return nil, model.Errorf(model.CodeConflict, "%s has kept no files except for its results, if any: berth job results %[1]s gets them", inst.Name)
 	}
-	if inst.Status == model.StatusPending {
-		return nil, model.Errorf(model.CodeConflict, "instance %s has no files yet, since it waits: berth explain %s says for what", inst.Name, inst.Name)
-	}
-	volume := v.Volume(inst.Volume)
-	if volume == nil || !volume.MayHaveData() {
-		return nil, model.Errorf(model.CodeConflict,
-			"instance %s has no files, it is %s: only the disk of a template with a data directory is kept when a run ends. berth instance start %s starts it",
-			inst.Name, strings.ToLower(string(inst.Status)), inst.Name)
-	}
-	last := lastRunOn(v, volume)
-	if last == nil {
-		return nil, model.Errorf(model.CodeConflict, "instance %s was never started with its disk: berth instance start %s starts it", inst.Name, inst.Name)
-	}
-	return findStoredFiles(v, volume, last, last.ID)
+	return nil, model.Errorf(model.CodeConflict,
+		"instance %s has no files, it is %s: only the disk of a template with a data directory is kept when a run ends. berth instance start %s starts it",
+		inst.Name, strings.ToLower(string(inst.Status)), inst.Name)
 }
 
 // lastRunOn returns the latest run that has used a volume, or nil. The instance of the volume may be
@@ -116,8 +112,7 @@ func lastRunOn(v *api.View, volume *model.Volume) (last *model.Run) {
 }
 
 // findStoredFiles returns the files on a volume that no run uses. last is the latest run that has used the volume.
-// resultsRunID selects the run whose output files appear in the directory $BERTH_RESULTS.
-func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run, resultsRunID string) (*instanceFiles, error) {
+func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*instanceFiles, error) {
 	switch {
 	case volume.IsLost():
 		return nil, model.Errorf(model.CodeConflict, "the disk of instance %s is lost: %s", volume.Name, volume.Message)
@@ -136,7 +131,7 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run, results
 	owner := strings.TrimPrefix(volume.Owner, model.FormerUserPrefix) // nodes store private images under the original name
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID, disk: &model.StoredDisk{
 		Volume: volume.ID, SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, Owner: owner, LimitOwner: v.LimitOwner(volume.Workspace),
-		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: resultsRunID,
+		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: last.ID,
 	}}, nil
 }
 
@@ -153,7 +148,7 @@ func getResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma.St
 	return streamFiles(ctx, v, &in.RawConnection, files, "")
 }
 
-// findResults finds the results of a run: the files that the run has written to $BERTH_RESULTS. The permission is
+// findResults finds the directory $BERTH_RESULTS on the volume of a run, which all attempts share. The permission is
 // checked against the volume and not the instance, because the instance may be deleted.
 func findResults(v *api.View, id string) (*instanceFiles, error) {
 	run, err := v.FindRun(id)
@@ -170,29 +165,23 @@ func findResults(v *api.View, id string) (*instanceFiles, error) {
 	if err := v.CheckOwner(volume); err != nil {
 		return nil, err
 	}
-	if err := checkOutputRetained(run); err != nil {
-		return nil, err
-	}
 	last := lastRunOn(v, volume)
 	switch {
 	case !last.Phase.IsActive():
-		return findStoredFiles(v, volume, last, run.ID)
-	case last.ID != run.ID:
-		return nil, model.Errorf(model.CodeConflict, "run %d uses the disk with the results of run %d: get them when it has ended", last.Attempt, run.Attempt)
-	case run.Phase.CanBecome(model.PhaseRunning):
-		return nil, model.Errorf(model.CodeConflict, "the run has no results yet, it is %s", run.Phase)
+		return findStoredFiles(v, volume, last)
+	case last.Phase.CanBecome(model.PhaseRunning):
+		return nil, model.Errorf(model.CodeConflict, "attempt %d is %s, and has the disk with the results: try again when it runs", last.Attempt, last.Phase)
 	}
-	agent, err := v.Service.Cluster.Node(run.Node)
-	return &instanceFiles{objectID: volume.ID, agent: agent, run: run.ID}, err
+	agent, err := v.Service.Cluster.Node(last.Node)
+	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID}, err
 }
 
 // checkOutputRetained fails when the output of a run was deleted after its retention time.
 func checkOutputRetained(run *model.Run) error {
-	if run.Results != model.ResultsDeleting && run.Results != model.ResultsDeleted {
+	if run.Log != model.LogDeleting && run.Log != model.LogDeleted {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "the output of the run was deleted on %s, after the retention time of %s: what is kept elsewhere, such as on its volume, stays",
-		run.ResultsExpireAt.UTC().Format("2006-01-02 15:04 UTC"), words.Seconds(int64(run.Spec.RetentionHours)*3600))
+	return model.Errorf(model.CodeConflict, "the output of the run was deleted on %s, at the end of its retention", run.LogExpiresAt.UTC().Format(model.TimeLayout))
 }
 
 type metricsInput struct {
@@ -227,11 +216,11 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 	return page, err
 }
 
-// newReport returns a report with only the names; nil: the job has no run on a node. If the latest run has ended
-// without a start, the report is about the run before.
+// newReport returns a report with only the names; nil: the job has no run on a node. If the latest run waits, or has
+// ended without a start, the report is about the run before.
 func newReport(v *api.View, job *model.Instance) *jobmetrics.Report {
 	run := v.Run(job.Run)
-	for run != nil && run.Phase.IsTerminal() && run.Times.Starting.IsZero() && run.ExitCode == nil {
+	for run != nil && !run.Phase.IsActive() && run.Times.Starting.IsZero() && run.ExitCode == nil {
 		run = v.Run(run.Replaces)
 	}
 	if run == nil || run.Node == "" {
@@ -251,7 +240,7 @@ func fillReports(ctx context.Context, v *api.View, reports []*jobmetrics.Report,
 	for _, report := range reports {
 		run := v.Run(report.Run)
 		if checkOutputRetained(run) != nil {
-			report.Problem = "the results were deleted after " + words.Seconds(int64(run.Spec.RetentionHours)*3600) + ", as the workspace demands"
+			report.Problem = "the metrics were deleted with the log, at the end of the retention"
 			continue
 		}
 		if byNode[run.Node] == nil {

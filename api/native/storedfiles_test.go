@@ -8,14 +8,13 @@ import (
 )
 
 func TestKeptOutput(t *testing.T) {
-	run := &model.Run{ID: "r", Results: model.ResultsKept, ResultsExpireAt: time.Date(2026, 1, 9, 3, 0, 0, 0, time.UTC),
-		Spec: model.RunSpec{RetentionHours: 168}}
+	run := &model.Run{ID: "r", Log: model.LogKept, LogExpiresAt: time.Date(2026, 1, 9, 3, 0, 0, 0, time.UTC)}
 	if err := checkOutputRetained(run); err != nil {
 		t.Error(err)
 	}
-	run.Results = model.ResultsDeleted
+	run.Log = model.LogDeleted
 	err := checkOutputRetained(run)
-	if model.CodeOf(err) != model.CodeConflict || err.Error() != "conflict: the output of the run was deleted on 2026-01-09 03:00 UTC, after the retention time of 7 days: what is kept elsewhere, such as on its volume, stays" {
+	if model.CodeOf(err) != model.CodeConflict || err.Error() != "conflict: the output of the run was deleted on 2026-01-09 03:00 UTC, at the end of its retention" {
 		t.Error(err)
 	}
 }

@@ -193,6 +193,11 @@ var enums = map[string][]string{
 		"metrics",
 		"drain",
 	},
+	"berth/model.LogState": {
+		"kept",
+		"deleting",
+		"deleted",
+	},
 	"berth/model.NotificationKind": {
 		"ended",
 		"failed",
@@ -256,11 +261,6 @@ var enums = map[string][]string{
 		"on-loss",
 		"on-failure",
 		"always",
-	},
-	"berth/model.ResultsState": {
-		"kept",
-		"deleting",
-		"deleted",
 	},
 	"berth/model.RetentionUnit": {
 		"hours",

@@ -153,16 +153,16 @@ func TestOutputAfterRetention(t *testing.T) {
 	r.SetPhase(inst.Run, model.PhaseRunning, "started")
 	r.SetPhase(inst.Run, model.PhaseFailed, "exited")
 	run := decode[model.Run](t, r.request("GET", "runs/"+inst.Run, ""), 200)
-	if run.Results != model.ResultsKept || run.ResultsExpireAt.Sub(run.Times.Ended) != 7*24*time.Hour {
-		t.Fatalf("results %s until %s", run.Results, run.ResultsExpireAt)
+	if run.Log != model.LogKept || run.LogExpiresAt.Sub(run.Times.Ended) != 90*24*time.Hour {
+		t.Fatalf("results %s until %s", run.Log, run.LogExpiresAt)
 	}
-	r.At = r.At.Add(8 * 24 * time.Hour)
+	r.At = r.At.Add(91 * 24 * time.Hour)
 	r.As(model.RoleSystem, "leader", &state.Sweep{})
-	for _, want := range []model.ResultsState{model.ResultsDeleting, model.ResultsDeleted} {
-		if got := decode[model.Run](t, r.request("GET", "runs/"+inst.Run, ""), 200).Results; got != want {
+	for _, want := range []model.LogState{model.LogDeleting, model.LogDeleted} {
+		if got := decode[model.Run](t, r.request("GET", "runs/"+inst.Run, ""), 200).Log; got != want {
 			t.Errorf("results %s, want %s", got, want)
 		}
-		wantProblem(t, r.request("GET", "instances/one/logs", ""), 409, model.CodeConflict, "was deleted on 2026-01-09 03:04 UTC, after the retention time of 7 days")
+		wantProblem(t, r.request("GET", "instances/one/logs", ""), 409, model.CodeConflict, "was deleted on 2026-04-02 03:04 UTC, at the end of its retention")
 		r.Report(model.Report{Expired: []string{inst.Run}})
 	}
 }

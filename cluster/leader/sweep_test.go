@@ -12,7 +12,7 @@ import (
 )
 
 // A detached volume is announced a day before its deletion and then deleted, and the results
-// of its run are deleted after seven days. Each happens at its time, with one entry, and
+// of its run are deleted after 90 days. Each happens at its time, with one entry, and
 // without other changes of the state. If the log's clock is behind, one more entry is needed.
 func TestSweeper(t *testing.T) {
 	for name, behind := range map[string]time.Duration{"in step": 0, "behind": 500 * time.Millisecond} {
@@ -45,7 +45,7 @@ func TestSweeper(t *testing.T) {
 				{48*time.Hour + 2*time.Second, 1 + extra, func() bool { return volume().PurgeAnnounced && !volume().Purging }},
 				{72*time.Hour - time.Second, 1 + extra, func() bool { return !volume().Purging }},
 				{72*time.Hour + 2*time.Second, 2 + 2*extra, func() bool { return volume().Purging }},
-				{1000 * time.Hour, 3 + 3*extra, func() bool { return volume().Purging && l.store.View().Run("r").Results == model.ResultsDeleting }},
+				{3000 * time.Hour, 3 + 3*extra, func() bool { return volume().Purging && l.store.View().Run("r").Log == model.LogDeleting }},
 			} {
 				time.Sleep(time.Until(began.Add(step.at)))
 				synctest.Wait()

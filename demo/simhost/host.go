@@ -162,18 +162,16 @@ func (h *Host) Step(ctx context.Context) error {
 	return h.report(ctx, r)
 }
 
-// followOrders returns a report with the answers to the orders about volumes, results and faults.
+// followOrders returns a report with the answers to the orders about volumes, logs and faults.
 func (h *Host) followOrders(view state.View) *model.Report {
 	r, orders := &model.Report{}, view.NodeOrders(h.ID)
 	for _, id := range orders.PurgeVolumes {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: id, Deleted: true})
 	}
-	for _, id := range orders.TrimVolumes {
-		r.Volumes = append(r.Volumes, model.VolumeReport{ID: id, IsTrimmed: true, IdleMiB: 1})
+	for _, trim := range orders.TrimVolumes {
+		r.Volumes = append(r.Volumes, model.VolumeReport{ID: trim.Volume, IsTrimmed: true, IdleMiB: 1})
 	}
-	for _, results := range orders.DeleteResults {
-		r.Expired = append(r.Expired, results.Run)
-	}
+	r.Expired = orders.DeleteLogs
 	for uuid, epoch := range orders.ClearedDevices {
 		if h.cleared[uuid] != epoch {
 			h.cleared[uuid] = epoch

@@ -50,6 +50,7 @@ var rules = map[string]rule{
 	"run.stop_requested":    ofInstance(runIsStopped),
 	"run.shortage":          ofInstance(withMessage("lacks resources", model.NotifyProblem)),
 	"instance.ends_soon":    ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
+	"instance.expires_soon": ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
 	"instance.deleted":      ofInstance(instanceDeleted),
 	"instance.in_the_way":   ofInstance(withMessage("is in the way", model.NotifyInTheWay)),
 	"instance.asked":        ofInstance(withMessage(askedTitle, model.NotifyInTheWay)),
@@ -210,7 +211,7 @@ func withMessage(title string, kinds ...model.NotificationKind) instanceRule {
 }
 
 func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Notification {
-	if e.Principal == inst.Owner {
+	if e.Principal == inst.Owner || e.Reason == model.ReasonExpired { // one warning has announced the expiry of many jobs
 		return nil
 	}
 	return withMessage("was deleted", model.NotifyEnded)(in, e, inst)

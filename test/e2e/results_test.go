@@ -2,11 +2,10 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,31 +14,9 @@ import (
 	testdaemon "berth/test/daemon"
 )
 
-// keeps is a shell script that prints the files in the data directory and in the root file system,
+// keeps is a shell script that prints the files in the data directory, the root file system and the results,
 // and then writes one file there, one in the data directory, and one in the results directory.
-const keeps = `cd /workspace; grep -r . . ; cat /etc/written 2>&1; echo weights >$BERTH_RESULTS/model; echo precious >kept; echo root >/etc/written`
-
-// resultDirs returns the runs whose results are on the only volume of the host, which must not be
-// mounted.
-func (d *daemon) resultDirs() []string {
-	d.T.Helper()
-	images := testdaemon.Paths(d.T, filepath.Join(d.Data(), "volumes", "images", "*.img"))
-	if len(images) != 1 {
-		d.T.Fatalf("the volumes are %v", images)
-	}
-	out, err := exec.Command("/usr/sbin/debugfs", "-R", "ls -p /results", images[0]).Output()
-	if err != nil {
-		d.T.Fatal(err)
-	}
-	var runs []string
-	for line := range strings.Lines(string(out)) { // /inode/mode/uid/gid/name/size/
-		if fields := strings.Split(line, "/"); len(fields) > 5 && !strings.HasPrefix(fields[5], ".") {
-			runs = append(runs, fields[5])
-		}
-	}
-	slices.Sort(runs)
-	return runs
-}
+const keeps = `cd /workspace; grep -r . . ; cat /etc/written 2>&1; grep -rh . $BERTH_RESULTS; echo weights >$BERTH_RESULTS/model; echo precious >kept; echo root >/etc/written`
 
 // startDelayed starts the daemon with a clock that is ahead by the given duration, as if the
 // host had been down for that time.
@@ -57,9 +34,8 @@ func (d *daemon) restart(name string) (run, said string) {
 	return testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", name).Run, d.Run("logs", name)
 }
 
-// TestResultsAreDeleted checks that the results and the output of a run are deleted after the
-// data retention period of the workspace. The leader orders the deletion and the agent confirms
-// the deletion. Other files of the run on the volume and the results of a later run stay.
+// TestResultsAreDeleted checks that the attempts of a job share the results, and that the job, its disk and all its logs
+// are deleted together, after the retention has passed since the last attempt.
 func TestResultsAreDeleted(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)
@@ -71,28 +47,30 @@ func TestResultsAreDeleted(t *testing.T) {
 	first := testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "train").Run
 	const missing = "cat: can't open '/etc/written': No such file or directory\n"
 	equal(t, "what it found", r.Stdout, missing)
-	wantText(t, d.Run("runs", "get", first), "kept until")
+	wantText(t, d.Run("runs", "get", first), "kept as long as its job")
 
 	d.startDelayed("40m")
 	second, said := d.restart("train")
-	equal(t, "what the second run found", said, "./kept:precious\n"+missing)
-	equal(t, "results", strings.Join(d.resultDirs(), " "), first+" "+second)
+	equal(t, "what the second run found", said, "./kept:precious\n"+missing+"weights\n")
+
+	d.startDelayed("90m")
+	d.Eventually("the owner is warned", func(context.Context) error {
+		if out := d.RunWithInput("", "status").Stdout; !strings.Contains(out, "berth job keep train") {
+			return errors.New(out)
+		}
+		return nil
+	})
+	equal(t, "the first log exists", d.hasOutput(first), true)
 
 	// If the daemon stops during the deletion, the restarted daemon completes the deletion.
 	d.Signal(syscall.SIGTERM)
-	d.Start("BERTH_CLOCK_AHEAD=70m", "BERTH_CRASH_AT=in-results")
+	d.Start("BERTH_CLOCK_AHEAD=120m", "BERTH_CRASH_AT=after-logs")
 	d.Wait()
-	if !d.hasOutput(first) {
-		t.Error("the output was deleted before the results on the volume")
-	}
-	d.Up("BERTH_CLOCK_AHEAD=70m")
-	d.resultsGone("train", first)
-	if kept := testdaemon.RunJSON[model.Run](d.Daemon, "runs", "get", second); kept.Results != model.ResultsKept || !d.hasOutput(second) {
-		t.Errorf("the results of the second run are kept until %s and are %s; output: %v", kept.ResultsExpireAt, kept.Results, d.hasOutput(second))
-	}
-	equal(t, "results after the deletion", strings.Join(d.resultDirs(), " "), second)
-	_, said = d.restart("train")
-	equal(t, "what the third run found", said, "./kept:precious\n"+missing)
+	d.Up("BERTH_CLOCK_AHEAD=120m")
+	d.resultsGone(first)
+	d.resultsGone(second)
+	equal(t, "exit code of berth job get", d.RunWithInput("", "job", "get", "train").Code, 3)
+	equal(t, "disks", len(testdaemon.Paths(t, filepath.Join(d.Data(), "volumes", "images", "*.img"))), 0)
 }
 
 func (d *daemon) hasOutput(run string) bool {
@@ -104,25 +82,21 @@ func (d *daemon) hasOutput(run string) bool {
 	return len(all) > 0
 }
 
-// resultsGone waits until the agent has confirmed the deletion of a run's results, and checks
+// resultsGone waits until the agent has confirmed the deletion of a run's log, and checks
 // the messages for users.
-func (d *daemon) resultsGone(name, run string) {
+func (d *daemon) resultsGone(run string) {
 	d.T.Helper()
 	d.Eventually("the results of run "+run+" are deleted", func(ctx context.Context) error {
 		r, err := d.Client.Runs.Get(ctx, run)
-		if err == nil && r.Results != model.ResultsDeleted {
-			err = fmt.Errorf("the results are %s, until %s", r.Results, r.ResultsExpireAt)
+		if err == nil && r.Log != model.LogDeleted {
+			err = fmt.Errorf("the results are %s, until %s", r.Log, r.LogExpiresAt)
 		}
 		return err
 	})
 	if d.hasOutput(run) {
 		d.T.Errorf("the output of run %s is still there", run)
 	}
-	wantText(d.T, d.Run("runs", "get", run), "deleted: the workspace's data retention ended at")
-	r := d.RunWithInput("", "logs", name, "--run", run)
-	equal(d.T, "exit code of berth logs", r.Code, 5)
-	wantText(d.T, r.Stderr, "was deleted on", "retention time of 1 h")
-	wantText(d.T, d.Run("events", "--last", "0", "-o", "json"), "the output and results of the run are deleted", run)
+	wantText(d.T, d.Run("runs", "get", run), "deleted: its retention ended at")
 }
 
 // TestJobResults checks that a user gets what a job has left in $BERTH_RESULTS: while the job runs, after

@@ -36,14 +36,19 @@ func createMountSources(spec runtime.Spec) (err error) {
 	return err
 }
 
-// runHelper stands in for berth-helper in a container. It can only unpack uploads.
+// runHelper stands in for berth-helper in a container. It can only unpack uploads, and read files.
 func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int {
 	c.mu.Lock()
 	spec, args := c.specs[call.ID], call.Spec.Command[1:]
 	c.mu.Unlock()
 	err := fmt.Errorf("test/simrack doesn't simulate berth-helper %v", args)
-	if args[0] == "tar-in" {
+	switch args[0] {
+	case "tar-in":
 		err = unpackUpload(call.Stdin, HostPath(spec, args[1]))
+	case "tar-out":
+		var readErr error
+		_, err = archive.Pack(call.Stdout, func(err error) { readErr = err }, archive.Source{Path: HostPath(spec, args[1]), Name: filepath.Base(args[1])})
+		err = errors.Join(err, readErr)
 	}
 	if err != nil {
 		fmt.Fprintln(call.Stderr, err)

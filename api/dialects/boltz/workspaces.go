@@ -1,6 +1,7 @@
 package boltz
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -42,6 +43,18 @@ type updateBoltzInput struct {
 	}
 }
 
+// The published rule for retentions. Answers have the true retention, which the native API may have made longer.
+const maxRetentionDays = 14
+
+var defaultRetention = model.Retention{Unit: model.RetentionDays, Value: 7}
+
+func checkRetention(r *model.Retention) error {
+	if r == nil {
+		return nil
+	}
+	return r.Validate(maxRetentionDays)
+}
+
 func workspaceOf(w *model.Workspace) *Workspace {
 	return &Workspace{ID: w.ID, Name: w.Name, IsDefault: w.IsDefault, Retention: w.Retention,
 		CreatedAt: w.CreatedAt, UpdatedAt: w.UpdatedAt, ArchivedAt: api.NilIfZero(w.ArchivedAt)}
@@ -49,7 +62,10 @@ func workspaceOf(w *model.Workspace) *Workspace {
 
 func createWorkspace(ctx context.Context, v *api.View, in *createBoltzInput) (*workspaceResponse, error) {
 	b := &in.Body
-	create := &state.CreateWorkspace{Name: b.Name, Retention: b.Retention}
+	if err := checkRetention(b.Retention); err != nil {
+		return nil, err
+	}
+	create := &state.CreateWorkspace{Name: b.Name, Retention: cmp.Or(b.Retention, &defaultRetention)}
 	if b.SpendingLimit != nil {
 		create.With = b.SpendingLimit.command("")
 	}
@@ -61,6 +77,11 @@ func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *api.Wor
 }
 
 func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updateBoltzInput) (*workspaceResponse, error) {
+	if r := in.Body.Retention; r != nil && *r != w.Retention { // a client may send back what it has read
+		if err := checkRetention(r); err != nil {
+			return nil, err
+		}
+	}
 	name := in.Body.Name
 	return changeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID: w.ID, Name: name.Value, ClearName: name.Set && name.Value == nil, Retention: in.Body.Retention,

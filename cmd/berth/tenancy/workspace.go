@@ -173,7 +173,7 @@ the API; flags override the file.`,
 // addWorkspaceFlags adds the flags that workspace create and workspace set share.
 func addWorkspaceFlags(c *cobra.Command, limits *model.WorkspaceLimitsChange, retention **model.Retention, isDefault **bool) {
 	f := c.Flags()
-	f.Func("retention", "how `long` the results of ended runs are kept, such as 7d or 36h", func(text string) (err error) {
+	f.Func("retention", "how `long` ended jobs are kept with their files, logs and results, such as 90d or 36h", func(text string) (err error) {
 		*retention, err = parseRetention(text)
 		return err
 	})

@@ -6,7 +6,6 @@ import (
 	"encoding/csv"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -198,6 +197,7 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 		}
 	}
 	a.PrintNote("%s has the results of %d of %d members, and %s with the status and the values of each member", to, copied, len(members), model.MemberTableName)
+	a.PrintNote("berth keeps the results %s", keptText(array))
 	if failed > 0 {
 		return fmt.Errorf("the results of %s weren't copied: see above", quantity.Pluralize(failed, "member"))
 	}
@@ -206,23 +206,19 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 
 func fetchMemberResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string) (hasResults bool, err error) {
 	run := m.LatestRun
-	if run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && m.Attempts == 1 {
+	if m.Attempts == 0 || run != nil && run.ExitCode == nil && run.StartedAt.IsZero() && m.Attempts == 1 {
 		return false, nil
 	}
-	id := run.ID
-	if run.ExitCode == nil && run.StartedAt.IsZero() { // an earlier attempt may have started
-		earlier, err := findRunWithResults(ctx, cl, m.ID, "")
-		if model.CodeOf(err) == model.CodeConflict {
+	runs := []model.Run{{ID: m.Run}}
+	if m.Attempts > 1 || m.Run == "" {
+		if runs, err = findRunsWithResults(ctx, cl, m.ID, ""); model.CodeOf(err) == model.CodeConflict { // no attempt has started
 			return false, nil
 		} else if err != nil {
 			return false, err
 		}
-		id = earlier.ID
 	}
-	copyResults := func() error {
-		return unpackHere(a, to, m.MemberNumber(), func(w io.Writer) error { return cl.Results(ctx, id, w) })
-	}
-	if err = copyResults(); model.CodeOf(err) == model.CodeConflict { // the disk of a member without results is deleted after the member's end
+	copyResults := func() error { return fetchResults(ctx, a, cl, m.Name, runs, filepath.Join(to, m.MemberNumber())) }
+	if err = copyResults(); model.CodeOf(err) == model.CodeConflict { // the disk of a member without files is deleted after the member's end
 		err = copyResults()
 	}
 	if model.CodeOf(err) == model.CodeNotFound {

@@ -161,6 +161,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "On wait", Text: string(i.OnWait)},
 		{Label: "Volume", Text: i.Volume},
 		{Label: "To be deleted", Text: quantity.FormatTimeAndRemaining(i.ToBeDeletedAt)},
+		{Label: "Kept", Text: keptText(i)},
 		{Label: "Created", Text: quantity.FormatTimeAndAge(i.CreatedAt)},
 	}
 	runs := runSections

@@ -202,7 +202,7 @@ func instanceRemoveCommand(a *cli.App) *cobra.Command {
 		Use:   "rm NAME...",
 		Short: "Delete instances",
 		Long: `Deletes instances and their containers. Volumes are kept or deleted by their storage
-policy; the command says until when, and how to use them again. The results of an array
+policy; the command says until when, and how to use them again. The files of an array
 are deleted at once, whatever its storage policy. On a terminal the command asks before
 it deletes a running instance or an array.`,
 		Example: `  berth instance rm demo

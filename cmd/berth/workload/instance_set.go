@@ -267,6 +267,10 @@ func extendInstance(ctx context.Context, cl *client.Client, ref string, by *time
 			return nil, err
 		}
 		change.ToBeDeletedAt.Value = &at
+	} else if inst, err := cl.Instances.Get(ctx, ref); err != nil {
+		return nil, err
+	} else if inst.Kind == model.KindJob { // otherwise the retention would delete the job
+		change.Keep = new(true)
 	}
 	return cl.Instances.Update(ctx, ref, change, 0)
 }
@@ -281,8 +285,8 @@ func postponeDeletion(ctx context.Context, cl *client.Client, ref string, by tim
 			return nil, err
 		}
 		from := time.Now().UTC().Truncate(time.Second)
-		if inst.ToBeDeletedAt.After(from) {
-			from = inst.ToBeDeletedAt
+		if inst.DeletionTime().After(from) {
+			from = inst.DeletionTime()
 		}
 		inst, err = cl.Instances.Update(ctx, inst.ID, model.UpdateInstanceRequest{ToBeDeletedAt: model.Some(from.Add(by))}, inst.ModifyIndex)
 		if model.CodeOf(err) != model.CodeVersionMismatch || attempt == maxAttempts {

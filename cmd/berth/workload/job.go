@@ -1,15 +1,9 @@
 package workload
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"io"
-	"path/filepath"
-	"slices"
 	"strconv"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +16,8 @@ import (
 
 func JobCommand(a *cli.App) *cobra.Command {
 	return a.Group("job", "Manage batch jobs: submit, wait, inspect", []string{"jobs"}, jobNames,
-		jobSubmitCommand(a), jobListCommand(a), jobGetCommand(a), jobWaitCommand(a), jobLogsCommand(a), jobResultsCommand(a), jobMetricsCommand(a), jobAgainCommand(a), jobCancelCommand(a), jobRemoveCommand(a))
+		jobSubmitCommand(a), jobListCommand(a), jobGetCommand(a), jobWaitCommand(a), jobLogsCommand(a), jobResultsCommand(a), jobMetricsCommand(a), jobAgainCommand(a), jobCancelCommand(a), jobRemoveCommand(a),
+		jobKeepCommand(a), jobPruneCommand(a))
 }
 
 // jobView shows jobs in a list with the flags l.
@@ -40,6 +35,7 @@ func (l *listFlags) jobView(n *cli.NameResolver) output.View[model.Instance] {
 		}},
 		{Title: "AGE", Cell: func(j *model.Instance) string { return quantity.Age(j.CreatedAt) }},
 		{Title: "ENDS", Wide: true, Cell: endText},
+		{Title: "KEPT UNTIL", Wide: true, Cell: keptUntilCell},
 	})
 }
 
@@ -91,15 +87,15 @@ func totalCostText(i *model.Instance) string {
 	return model.FormatUSD(i.Cost)
 }
 
-// jobSections describe the retries, the times and the results (log and files in $BERTH_RESULTS) of a job's latest run.
+// jobSections describe the retries and the times of a job's latest run.
 func jobSections(j *model.Instance, r *model.Run) []output.Section {
-	return append([]output.Section{
+	return []output.Section{
 		{Label: "Attempt", Text: strconv.Itoa(r.Attempt)},
 		{Label: "Retries left", Text: retriesText(j)},
 		{Label: "Not before", Text: notBeforeText(r)},
 		{Label: "Started", Text: quantity.FormatTimeAndAge(r.Times.Running)},
 		{Label: "Ended", Text: quantity.FormatTimeAndAge(r.Times.Ended)},
-	}, resultSections(r)...)
+	}
 }
 
 // notBeforeText returns the earliest start of a pending retry.
@@ -144,7 +140,7 @@ func jobRemoveCommand(a *cli.App) *cobra.Command {
 		Use:   "rm NAME...",
 		Short: "Delete jobs",
 		Long: `Deletes jobs and their containers. Volumes are kept or deleted by their storage
-policy, and the costs stay in the ledger. The results of an array are deleted at once,
+policy, and the costs stay in the ledger. The files of an array are deleted at once,
 whatever its storage policy. On a terminal the command asks before it deletes a running
 job or an array.`,
 		Example: `  berth job rm train --yes`,
@@ -172,102 +168,3 @@ func requireJob(do func(*client.Client, context.Context, string) (*model.Instanc
 }
 
 var jobNames = cli.NamesWithGangs(cli.Instances.Where(&client.ListOptions{Kind: string(model.KindJob)}))
-
-func jobResultsCommand(a *cli.App) *cobra.Command {
-	run := ""
-	c := &cobra.Command{
-		Use:   "results NAME [DIRECTORY]",
-		Short: "Get the files that a job has left in $BERTH_RESULTS",
-		Long: `Copies the files that a job has left in $BERTH_RESULTS into a local directory, by default
-NAME-results, and says until when berth keeps them. The job may be running, ended or
-deleted; a deleted job has results as long as its disk is kept. Existing files are
-replaced.
-
-Each attempt of a job has its own results. Without --run, the command gets those of the
-latest attempt that has started.
-
-For an array or a gang, the directory gets a folder for each member with results, named
-by the member's number, and the file members.csv with the status, the values and the
-metrics of all members. The results of an array are deleted with the array. Of a deleted
-gang, name a member, such as train-0.`,
-		Example: `  berth job results train
-  berth job results train out/monday
-  berth job results train - | tar tv`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			to := strings.TrimSuffix(args[0], "/") + "-results"
-			if len(args) > 1 {
-				to = args[1]
-			}
-			if j, err := cl.Instances.Get(c.Context(), args[0]); err == nil && j.HasMembers() && run == "" {
-				return fetchResultsOfMembers(c.Context(), a, cl, j, to)
-			}
-			r, err := findRunWithResults(c.Context(), cl, args[0], run)
-			if err != nil {
-				return err
-			}
-			return fetchResults(c.Context(), a, cl, r, to)
-		}),
-	}
-	c.Flags().StringVar(&run, "run", "", "id of the attempt (see berth runs ls)")
-	return c
-}
-
-// findRunWithResults returns the run with the given id. Without an id, it returns the job's latest run that has begun
-// to start. A deleted job is found through its volume, which has the name of the job.
-func findRunWithResults(ctx context.Context, cl *client.Client, job, id string) (*model.Run, error) {
-	if id != "" {
-		return cl.Runs.Get(ctx, id)
-	}
-	instance := ""
-	inst, missing := cl.Instances.Get(ctx, job)
-	if missing == nil {
-		instance = inst.ID
-	} else if volume, err := cl.Volumes.Get(ctx, job); err == nil {
-		instance = volume.Instance
-	} else {
-		return nil, missing
-	}
-	runs, err := cli.ListAll(ctx, cl.Runs, client.ListOptions{Instance: instance})
-	if err != nil {
-		return nil, err
-	}
-	for i := range slices.Backward(runs) {
-		if !runs[i].Times.Starting.IsZero() {
-			return &runs[i], nil
-		}
-	}
-	return nil, model.Errorf(model.CodeConflict, "job %s has no results, because it hasn't started yet", job)
-}
-
-func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, run *model.Run, to string) error {
-	download := func(w io.Writer) error { return cl.Results(ctx, run.ID, w) }
-	if to == "-" {
-		return download(a.Stdout)
-	}
-	dir, name := filepath.Split(filepath.Clean(to))
-	if name == "." || name == ".." { // unpackHere needs the real name of the directory
-		full, err := filepath.Abs(to)
-		if err != nil {
-			return err
-		}
-		dir, name = filepath.Split(full)
-	}
-	if err := unpackHere(a, cmp.Or(dir, "."), name, download); err != nil {
-		return err
-	}
-	a.PrintNote("berth keeps the results %s", resultsEnd(ctx, cl, run))
-	return nil
-}
-
-// resultsEnd says until when the results of a run are kept: until the data retention of the workspace is
-// over, or until the disk is deleted.
-func resultsEnd(ctx context.Context, cl *client.Client, run *model.Run) string {
-	end := run.ResultsExpireAt
-	if volume, err := cl.Volumes.Get(ctx, run.Volume); err == nil && !volume.PurgeAt.IsZero() && (end.IsZero() || volume.PurgeAt.Before(end)) {
-		end = volume.PurgeAt
-	}
-	if end.IsZero() {
-		return "until the disk of the job is deleted"
-	}
-	return "until " + end.UTC().Format(time.RFC3339)
-}

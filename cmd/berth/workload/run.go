@@ -75,7 +75,7 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		{Label: "Exit code", Text: exitText(r.Summary())},
 		{Label: "Replaces", Text: r.Replaces},
 	}
-	return slices.Concat(about, warningSections(n, r.Warnings, r.Workspace), moneySections(r), resultSections(r),
+	return slices.Concat(about, warningSections(n, r.Warnings, r.Workspace), moneySections(r), logSections(r),
 		[]output.Section{{Label: "Times", Rows: timeRows(&r.Times)}})
 }
 
@@ -255,21 +255,18 @@ func leaseNote(l *model.Lease) string {
 	return ", renewed automatically"
 }
 
-// resultSections describe whether the output and $BERTH_RESULTS of a run still exist.
-func resultSections(r *model.Run) []output.Section {
+// logSections say until when the log of an ended run exists.
+func logSections(r *model.Run) []output.Section {
 	text := ""
-	switch r.Results {
-	case model.ResultsDeleted:
-		text = "deleted: the workspace's data retention ended at " + r.ResultsExpireAt.UTC().Format(time.RFC3339)
-	case model.ResultsDeleting:
-		text = "being deleted: the workspace's data retention ended at " + r.ResultsExpireAt.UTC().Format(time.RFC3339)
-	case model.ResultsKept:
-		text = "kept"
-		if !r.ResultsExpireAt.IsZero() {
-			text += " until " + quantity.FormatTimeAndRemaining(r.ResultsExpireAt)
-		}
+	switch {
+	case r.Log == model.LogKept && r.LogExpiresAt.IsZero():
+		text = "kept as long as its job"
+	case r.Log == model.LogKept:
+		text = "kept until " + quantity.FormatTimeAndRemaining(r.LogExpiresAt)
+	case r.Log != "":
+		text = "deleted: its retention ended at " + r.LogExpiresAt.UTC().Format(time.RFC3339)
 	}
-	return []output.Section{{Label: "Results", Text: text}}
+	return []output.Section{{Label: "Log", Text: text}}
 }
 
 // failureSections show the last output of a failed run. name is the name of the run's instance.

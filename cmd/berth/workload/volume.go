@@ -119,6 +119,8 @@ func volumeEnd(v *model.Volume) string {
 	switch {
 	case v.Purging:
 		return "now"
+	case v.Policy == model.PolicyWithJob:
+		return "with its job"
 	case v.PurgeAt.IsZero():
 		return ""
 	}

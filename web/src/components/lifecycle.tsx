@@ -109,7 +109,7 @@ export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsP
           <>
             {isStarted(instance) && instance.status === "RUNNING" && !instance.job_array && item("restart", "Restart")}
             {item("settings", "Edit")}
-            {item("lifetime", instance.to_be_deleted_at ? "Delete later" : "Delete automatically")}
+            {item("lifetime", deletionTime(instance) ? "Delete later" : "Delete automatically")}
             {item("remove", "Delete")}
           </>
         )}
@@ -162,13 +162,34 @@ function Question({ instance, verb, run, onClose }: QuestionProps) {
 export const defaultStoragePolicy = "retain:45";
 
 /** Says what happens to the files of an instance after its deletion. */
-export function filesAfterDeletion({ volume, job_array, storage_policy = defaultStoragePolicy }: Instance): string {
+export function filesAfterDeletion({ volume, job_array, kind, expires_at, storage_policy }: Instance): string {
   if (job_array) return "The results of all members are deleted too.";
   if (!volume) return "The instance has no files.";
-  const [policy, days] = storage_policy.split(":");
+  const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
   if (policy === "delete") return "All files of the instance are deleted too.";
-  const end = days ? `for ${days} days` : "until you delete them";
+  const limit = kind === "job" && !storage_policy ? `, but at most until ${expires_at ? when(expires_at) : "the end of the workspace's retention"}` : "";
+  const end = days ? `for ${days} days${limit}` : "until you delete them";
   return `The files of the instance are kept ${end}. A new instance can use them: berth volume ls shows their name.`;
+}
+
+/** Returns when an instance is deleted automatically, by its lifetime or by the retention of ended jobs. */
+const deletionTime = ({ to_be_deleted_at, expires_at }: Instance) => to_be_deleted_at ?? expires_at;
+
+/** Says until when an ended job is kept, with a button that keeps the job without a limit. */
+export function Retention({ instance, onChange }: LifecycleProps) {
+  const { ended_at, expires_at, keep, to_be_deleted_at, deleted_at } = instance;
+  if (!ended_at || deleted_at || to_be_deleted_at || !(expires_at || keep)) return null;
+  const isSoon = !!expires_at && Date.parse(expires_at) - Date.now() < 7 * day * 3_600_000;
+  return (
+    <p class={isSoon ? "warn" : "soft"}>
+      Its files, logs and results are kept until {expires_at ? when(expires_at) : "it is deleted"}.{" "}
+      {mayChange(instance) && !instance.array && (
+        <Action small run={() => update(instance, { keep: !keep }).then(onChange)}>
+          {keep ? "Let it expire" : "Keep for good"}
+        </Action>
+      )}
+    </p>
+  );
 }
 
 const day = 24;
@@ -180,25 +201,27 @@ const extensions: [string, number][] = [
 ];
 
 function Lifetime({ instance, onClose, onChange }: LifecycleProps & { onClose: () => void }) {
-  const end = instance.to_be_deleted_at;
+  const end = deletionTime(instance);
+  const isJob = instance.kind === "job";
+  const never = isJob && !instance.keep ? "is deleted some time after its end" : "is never deleted automatically";
   const set = (hours: number | undefined) => async () => {
     const from = end ? Date.parse(end) : Date.now();
     const to_be_deleted_at = hours ? new Date(from + hours * 3_600_000).toISOString() : null;
-    await update(instance, { to_be_deleted_at });
+    await update(instance, { to_be_deleted_at, keep: isJob ? !hours : undefined });
     onChange?.();
     onClose();
   };
   return (
     <Dialog title={`Lifetime of ${instance.name}`} onClose={onClose}>
       <div class="content">
-        <p>{end ? `${instance.name} is deleted at ${when(end)}. Delete it later by:` : `${instance.name} is never deleted automatically. Delete it in:`}</p>
+        <p>{end ? `${instance.name} is deleted at ${when(end)}. Delete it later by:` : `${instance.name} ${never}. Delete it in:`}</p>
         <div class="choices">
           {extensions.map(([text, hours]) => (
             <Action key={text} run={set(hours)}>
               {text}
             </Action>
           ))}
-          {end && <Action run={set(undefined)}>Never delete</Action>}
+          {(end || (isJob && !instance.keep)) && <Action run={set(undefined)}>Never delete</Action>}
         </div>
         <Command text={berth("instance extend", instance, "--by 1d")} />
       </div>

@@ -126,8 +126,9 @@ function About({ instance, details }: AsideProps) {
   );
 }
 
-function describeStorage({ storage_policy = defaultStoragePolicy }: Instance): string {
-  const [policy, days] = storage_policy.split(":");
+function describeStorage({ kind, array, storage_policy }: Instance): string {
+  if (array || (kind === "job" && !storage_policy)) return "kept as long as the job";
+  const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
   return policy === "delete" ? "deleted with the instance" : days ? `kept for ${count(Number(days), "day")} after a deletion` : "kept also after a deletion";
 }
 

@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { berth, withWorkspace } from "../../commands";
 import { Command } from "../../components/basics";
-import { GiveMore } from "../../components/lifecycle";
+import { GiveMore, Retention } from "../../components/lifecycle";
 import { NotifyMe } from "../../components/notify";
 import { State } from "../../components/parts";
 import { Fix, isBudget, lentText, resourcesInUse, Status } from "../../components/status";
@@ -138,6 +138,7 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
       {instance.in_the_way && <p class="warn">{sentence(instance.in_the_way, instance)}</p>}
       {instance.lent && !told.length && <p>{lentText}</p>}
       <NextStart instance={instance} />
+      <Retention instance={instance} onChange={onChange} />
       {queue?.position && <Obstacles instance={instance} queue={queue} />}
     </div>
   );

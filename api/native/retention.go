@@ -1,0 +1,64 @@
+package native
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"berth/api"
+	"berth/model"
+	"berth/state"
+	"berth/words"
+)
+
+type pruneInput struct {
+	api.WorkspaceTarget
+	Body model.PruneRequest
+}
+
+func pruneJobs(ctx context.Context, v *api.View, w *model.Workspace, in *pruneInput) (*struct{}, error) {
+	_, err := v.Propose(ctx, &state.PruneJobs{Workspace: w.ID, Jobs: in.Body.Jobs})
+	return nil, err
+}
+
+// warnAboutExpiry adds a warning for each person whose jobs are deleted soon. Callers see only jobs that they may keep.
+func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
+	names, first := map[string][]string{}, map[string]time.Time{} // by owner
+	for job := range v.Instances(w.ID, "") {
+		if job.ExpiresSoon() && v.CheckOwner(job) == nil {
+			names[job.Owner] = append(names[job.Owner], job.JobName())
+			if at, isKnown := first[job.Owner]; !isKnown || job.ExpiresAt.Before(at) {
+				first[job.Owner] = job.ExpiresAt
+			}
+		}
+	}
+	for _, owner := range slices.Sorted(maps.Keys(names)) {
+		about := model.StatusWarning{Severity: model.SeverityInfo, Code: "jobs_expire", Reason: owner, Kind: "workspace", ID: w.ID, Name: w.Slug}
+		warn(s, about, "%s in workspace %s: %s", owner, w.Slug, state.DescribeExpiry(names[owner], first[owner]))
+	}
+}
+
+// warnAboutSpace adds a warning for each limit on the size of the state that a workspace or a member has nearly reached.
+func warnAboutSpace(v *api.View, s *model.Overview, w *model.Workspace) {
+	for user, message := range v.NearlyFullSpaces(w.ID) {
+		if user == "" || user == v.Caller.User || v.CanManage(w.ID) {
+			about := model.StatusWarning{Severity: model.SeverityWarning, Code: "state_nearly_full", Reason: user, Kind: "workspace", ID: w.ID, Name: w.Slug}
+			warn(s, about, "workspace %s: %s", w.Slug, message)
+		}
+	}
+}
+
+// warnAboutStorage warns if the storage of a node is nearly full, and volumes without a run take at least a tenth.
+func warnAboutStorage(v *api.View, s *model.Overview, n *model.Node) {
+	idleMiB := int64(0)
+	for volume := range v.NodeVolumes(n.ID) {
+		idleMiB += min(volume.IdleMiB, volume.SizeMiB)
+	}
+	if idleMiB >= n.Facts.StorageMiB/10 && model.IsNearlyFull(n.Facts.StorageMiB-n.Free.StorageMiB, n.Facts.StorageMiB) && !n.NoRuns {
+		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "storage_nearly_full", Kind: "node", ID: n.ID, Name: n.Name,
+			Command: "berth job prune --older-than 30d --dry-run"}
+		warn(s, about, "node %s has only %s of storage left for new runs; ended jobs and stopped instances take %s. To find old jobs: %s",
+			n.Name, words.Size(n.Free.StorageMiB), words.Size(idleMiB), about.Command)
+	}
+}

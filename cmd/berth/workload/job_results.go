@@ -1,0 +1,147 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/model"
+)
+
+func jobResultsCommand(a *cli.App) *cobra.Command {
+	run := ""
+	c := &cobra.Command{
+		Use:   "results NAME [DIRECTORY]",
+		Short: "Get the files that a job has left in $BERTH_RESULTS",
+		Long: `Copies the files that a job has left in $BERTH_RESULTS into a local directory, by default
+NAME-results, and says until when berth keeps them. The job may be running, ended or
+deleted; a deleted job has results as long as its disk is kept. Existing files are
+replaced.
+
+All attempts of a job share the directory. If the job got a new disk, for example after
+the loss of its host, the results on an earlier disk are copied to a folder attempt-N.
+
+For an array or a gang, the directory gets a folder for each member with results, named
+by the member's number, and the file members.csv with the status, the values and the
+metrics of all members. The results of an array are deleted with the array. Of a deleted
+gang, name a member, such as train-0.`,
+		Example: `  berth job results train
+  berth job results train out/monday
+  berth job results train - | tar tv`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			to := strings.TrimSuffix(args[0], "/") + "-results"
+			if len(args) > 1 {
+				to = args[1]
+			}
+			if j, err := cl.Instances.Get(c.Context(), args[0]); err == nil && j.HasMembers() && run == "" {
+				return fetchResultsOfMembers(c.Context(), a, cl, j, to)
+			}
+			runs, err := findRunsWithResults(c.Context(), cl, args[0], run)
+			if err == nil {
+				err = fetchResults(c.Context(), a, cl, args[0], runs, to)
+			}
+			if err == nil && to != "-" {
+				noteEndOfResults(c.Context(), a, cl, &runs[0])
+			}
+			return err
+		}),
+	}
+	c.Flags().StringVar(&run, "run", "", "only the disk that the attempt with this id has used (see berth runs ls)")
+	return c
+}
+
+// findRunsWithResults returns the run with the given id. Without an id, it returns for each disk of the job the last run
+// that has begun to start there, the latest disk first. A deleted job is found through its volume, which has its name.
+func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string) ([]model.Run, error) {
+	if id != "" {
+		run, err := cl.Runs.Get(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		return []model.Run{*run}, nil
+	}
+	instance := ""
+	inst, missing := cl.Instances.Get(ctx, job)
+	if missing == nil {
+		instance = inst.ID
+	} else if volume, err := cl.Volumes.Get(ctx, job); err == nil {
+		instance = volume.Instance
+	} else {
+		return nil, missing
+	}
+	runs, err := cli.ListAll(ctx, cl.Runs, client.ListOptions{Instance: instance})
+	if err != nil {
+		return nil, err
+	}
+	runs = slices.DeleteFunc(runs, func(r model.Run) bool {
+		return r.Times.Starting.IsZero() && r.Times.Running.IsZero() && r.ExitCode == nil
+	})
+	if len(runs) == 0 {
+		return nil, model.Errorf(model.CodeConflict, "job %s has no results, because it hasn't started yet", job)
+	}
+	slices.SortFunc(runs, func(a, b model.Run) int { return cmp.Compare(b.Attempt, a.Attempt) })
+	return slices.CompactFunc(runs, func(a, b model.Run) bool { return a.Volume == b.Volume }), nil
+}
+
+// fetchResults copies the results of a job to a directory, or to standard output. runs is a result of
+// findRunsWithResults. An earlier disk that can't be read causes only a note, since its host may never return.
+func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string, runs []model.Run, to string) error {
+	latestErr := fetchResultsOfDisk(ctx, a, cl, runs[0].ID, to)
+	if latestErr != nil && model.CodeOf(latestErr) != model.CodeNotFound {
+		return latestErr
+	}
+	for _, run := range runs[1:] {
+		if to == "-" {
+			a.PrintNote("attempt %d had another disk. To get its results too: berth job results %s", run.Attempt, job)
+			continue
+		}
+		err := os.MkdirAll(to, 0o777) // #nosec G301 -- the umask applies
+		if err == nil {
+			err = fetchResultsOfDisk(ctx, a, cl, run.ID, filepath.Join(to, fmt.Sprint("attempt-", run.Attempt)))
+		}
+		if err == nil {
+			latestErr = nil
+		} else if run.Array == "" || model.CodeOf(err) != model.CodeNotFound { // the empty disk of a member is deleted
+			a.PrintNote("the results of attempt %d of %s, which had another disk, are missing: %s", run.Attempt, job, cli.ErrorText(err))
+		}
+	}
+	return latestErr
+}
+
+func fetchResultsOfDisk(ctx context.Context, a *cli.App, cl *client.Client, run, to string) error {
+	download := func(w io.Writer) error { return cl.Results(ctx, run, w) }
+	if to == "-" {
+		return download(a.Stdout)
+	}
+	dir, name := filepath.Split(filepath.Clean(to))
+	if name == "." || name == ".." { // unpackHere needs the real name of the directory
+		full, err := filepath.Abs(to)
+		if err != nil {
+			return err
+		}
+		dir, name = filepath.Split(full)
+	}
+	return unpackHere(a, cmp.Or(dir, "."), name, download)
+}
+
+// noteEndOfResults says until when the results on the disk of a run are kept.
+func noteEndOfResults(ctx context.Context, a *cli.App, cl *client.Client, run *model.Run) {
+	volume, err := cl.Volumes.Get(ctx, run.Volume)
+	if err != nil {
+		return
+	}
+	text := keptUntil(volume)
+	if job, err := cl.Instances.Get(ctx, cmp.Or(volume.Array, volume.Instance)); err == nil && (volume.Job != "" || !volume.Detached) {
+		text = cmp.Or(keptText(job), text)
+	}
+	a.PrintNote("berth keeps the results %s", text)
+}

@@ -1,0 +1,75 @@
+package state
+
+import (
+	"cmp"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// An ended member of an array has no row. Its volume is detached, stays until the array is deleted, and is attached
+// again at the next start of the member.
+
+// keepForMember detaches the volume of an ended member, and orders its node to trim the volume. If the storage policy of
+// the array is delete, a member that has succeeded keeps only its results.
+func (t volumeRules) keepForMember(array, m *model.Instance, hasSucceeded bool) {
+	v := volumes.Get(t, "id", m.Volume)
+	if v == nil || removedNodes.Get(t, "id", v.Node) != nil {
+		t.detach(new(*m))
+		return
+	}
+	n := *v
+	n.Detached, n.NeedsTrim, n.AwaitsMember, n.Policy = true, !v.IsLost(), true, model.PolicyWithJob
+	if hasSucceeded && array.StoragePolicy == "delete" {
+		n.AwaitsMember, n.Policy = false, "delete"
+	}
+	t.put(&n)
+}
+
+// awaitingVolume returns the volume that the next start of a member gets; nil: the member gets a new volume.
+func awaitingVolume(in memdb.Reader, m *model.Instance) *model.Volume {
+	return memdb.First(memdb.Filter(volumes.Scan(in, "job", m.Array, m.ID), func(v *model.Volume) bool { return v.AwaitsMember && !v.Purging }))
+}
+
+// returnToMember attaches the volume of its earlier attempts to a member that starts again. The caller writes m and run.
+func (t volumeRules) returnToMember(m *model.Instance, run *model.Run) {
+	v := awaitingVolume(t, m)
+	if v == nil {
+		return
+	}
+	n := *v
+	n.Name, n.Detached, n.NeedsTrim, n.AwaitsMember = m.Name, false, false, false
+	t.put(&n)
+	m.Volume = v.ID
+	hasUnpacked := func(r *model.Run) bool { return r.Volume == v.ID && (!r.Times.Running.IsZero() || r.ExitCode != nil) }
+	if memdb.Count(runs.Scan(t, "member", m.ID), hasUnpacked) > 0 { // the upload would replace files that the member has changed
+		m.Code, m.Spec.Upload, run.Spec.Upload = m.Spec.Upload, nil, nil
+	}
+}
+
+// giveFreshVolumes lets the waiting members of an array start with new volumes. id names the array or one member. The old
+// volumes stay until the array is deleted.
+func (t volumeRules) giveFreshVolumes(array *model.Instance, id string) {
+	layout := array.JobArray.Layout()
+	for v := range volumes.Scan(t, "job", array.ID) {
+		position, _ := layout.Position(v.Instance)
+		m := instances.Get(t, "id", v.Instance)
+		isWaiting := array.JobArray.States[position] == model.MemberWaiting || m != nil && t.latestRun(m).Phase == model.PhasePending
+		if isWaiting && (id == array.ID || id == v.Instance) && (v.AwaitsMember || !v.Detached) {
+			t.removeFromInstance(v)
+			t.keepWithJob(v)
+		}
+	}
+}
+
+// applyTrim applies the report that a node has trimmed a volume. A late report may be from before the latest attempt.
+func (t volumeRules) applyTrim(v *model.Volume, r *model.VolumeReport, late bool) {
+	if !v.NeedsTrim || v.Purging {
+		return
+	}
+	n := *v
+	n.NeedsTrim, n.IdleMiB = false, cmp.Or(r.IdleMiB, n.IdleMiB)
+	if t.put(&n); r.IsEmpty && !late {
+		t.purge(&n, "the member has left no files")
+	}
+}

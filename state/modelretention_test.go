@@ -1,0 +1,116 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"pgregory.net/rapid"
+
+	"berth/model"
+)
+
+// keepOrPrune marks a job, removes the mark, or deletes the job with its files.
+func (m *modelRun) keepOrPrune(t *rapid.T) {
+	id, workspace := oneOf(t, m.instanceIDs()), oneOf(t, m.workspaceIDs())
+	if job := m.view().Instance(id); job != nil && !rarely(t, "another workspace") {
+		workspace = job.Workspace
+	}
+	var cmd Command = &PruneJobs{Workspace: workspace, Jobs: []string{id}}
+	if rapid.Bool().Draw(t, "change the mark") {
+		cmd = &UpdateInstance{ID: id, Keep: new(rapid.Bool().Draw(t, "keep"))}
+	}
+	m.do(t, cmd, m.caller(t, model.RoleClusterAdmin))
+}
+
+// savedFilesReturn checks I41: a new run waits for the volume of its instance or member, unless a user has asked for a
+// fresh volume. volumesReplacedOpenly checks the placement.
+func savedFilesReturn(before, after View, cmd Command) error {
+	if start, ok := cmd.(*StartInstance); cmd == nil || ok && start.FreshVolume {
+		return nil
+	}
+	for old, run := range changes(before, after, runs) {
+		if old != nil || run.Phase != model.PhasePending || InstanceOrMember(before, run.Instance) == nil {
+			continue
+		}
+		had := after.Volume(InstanceOrMember(before, run.Instance).Volume)
+		if had != nil && !had.Purging && after.Instance(run.Instance).Volume != had.ID {
+			return fmt.Errorf("I41: run %s doesn't get the volume of the run before: %+v", run.ID, had)
+		}
+	}
+	for old, m := range changes(before, after, instances) {
+		if m != nil || old.Array == "" || after.Instance(old.Array) == nil || after.Instance(old.Array).Desired == model.DesiredDeleted {
+			continue
+		}
+		if v := after.Volume(old.Volume); v != nil && !v.Purging && InstanceOrMember(after, old.ID).Volume != v.ID {
+			return fmt.Errorf("I41: member %s has ended, and has lost its volume: %+v", old.ID, v)
+		}
+	}
+	return nil
+}
+
+// deletionsAnnounced checks I42: files are deleted only at the request of a user, or after a warning that has left time.
+func deletionsAnnounced(before, after View, cmd Command) error {
+	switch cmd.(type) {
+	case nil, *DeleteInstance, *PruneJobs, *DeleteWorkspace, *RemoveVolume, *KeepVolume:
+		return nil
+	}
+	for old, job := range changes(before, after, instances) {
+		isWarned := old != nil && job != nil && !old.ExpiresSoon() && job.ExpiresSoon()
+		if isWarned && job.ExpiresAt.Sub(after.At()) < after.Workspace(job.Workspace).Retention.WarningTime() {
+			return fmt.Errorf("I42: job %s is warned at %s, and expires at %s", job.ID, after.At(), job.ExpiresAt)
+		}
+	}
+	for old, v := range changes(before, after, volumes) {
+		if old != nil && v != nil && old.OnDisk && !old.Purging && v.Purging && !mayPurge(before, after, old, cmd) {
+			return fmt.Errorf("I42: %T deletes a volume without notice: %+v", cmd, old)
+		}
+	}
+	return nil
+}
+
+func mayPurge(before, after View, v *model.Volume, cmd Command) bool {
+	owner := before.Instance(cmp.Or(v.Array, v.Instance))
+	switch c := cmd.(type) {
+	case *Sweep:
+		if v.PurgeAnnounced && !v.PurgeAt.After(after.At()) {
+			return true
+		}
+		if owner != nil && (owner.ExpiresSoon() || owner.Warning != nil) && !owner.DeletionTime().After(after.At()) {
+			return true
+		}
+	case *StartInstance:
+		return c.FreshVolume && owner.StoragePolicy == "delete"
+	case *Report:
+		if slices.ContainsFunc(c.Volumes, func(r model.VolumeReport) bool { return r.ID == v.ID && r.IsEmpty }) {
+			return true
+		}
+	}
+	first := after.Run(v.ID)
+	return owner != nil && owner.Desired == model.DesiredDeleted || first != nil && first.GangWait != "" && !hasStarted(first)
+}
+
+// oneClockHolds checks I43: a job has a clock exactly if the whole job has ended and nobody has exempted it, the clock
+// gives the whole retention, and no log expires before its job or stays without it.
+func oneClockHolds(_, v View, _ Command) error {
+	for job := range undeletedInstances(v) {
+		isLive := slices.ContainsFunc(gangMembers(v, job), func(m *model.Instance) bool {
+			return m.Desired != model.DesiredDeleted && (m.JobArray != nil && !m.JobArray.HasEnded() || m.Run != "" && !v.Run(m.Run).Phase.IsTerminal())
+		})
+		hasEnded := job.Kind == model.KindJob && !isLive && (job.Run != "" || job.JobArray != nil)
+		hasClock := hasEnded && !job.Keep && job.ToBeDeletedAt.IsZero()
+		if hasEnded == job.EndedAt.IsZero() || hasClock == job.ExpiresAt.IsZero() ||
+			hasClock && job.ExpiresAt.Sub(job.Since) < v.Workspace(job.Workspace).Retention.Duration() {
+			return fmt.Errorf("I43: %s is %s since %s, and has the clock %+v", job.ID, job.Status, job.Since, job.Expiry)
+		}
+	}
+	for run := range v.AllRuns() {
+		job := v.Instance(cmp.Or(run.Array, run.Instance))
+		hasJob := job != nil && job.Kind == model.KindJob && job.Desired != model.DesiredDeleted
+		isHeld := run.Log == model.LogKept && run.LogExpiresAt.IsZero()
+		if isHeld && (job == nil || job.Desired == model.DesiredDeleted) || hasJob && job.Run == run.ID && run.Log != "" && !isHeld {
+			return fmt.Errorf("I43: the log of run %s is %s until %s, and its job is %+v", run.ID, run.Log, run.LogExpiresAt, job)
+		}
+	}
+	return nil
+}

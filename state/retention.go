@@ -1,0 +1,225 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state/memdb"
+	"berth/words"
+)
+
+// An ended job has one clock, model.Expiry, for its row, disks, logs and results. No command sets the clock: after each
+// command, updateAll derives it from the status of the whole job, gang or array.
+
+// noteInstance notes a written or deleted job for updateAll, if the write can change a clock.
+func (t retentionRules) noteInstance(inst *model.Instance) {
+	if inst.Kind != model.KindJob || inst.Array != "" || !hasJobEnded(inst) && inst.EndedAt.IsZero() {
+		return
+	}
+	if inst.Group != "" {
+		t.staleJobs.add(model.GangID(inst.Group))
+	} else {
+		t.staleJobs.add(inst.ID)
+	}
+}
+
+// hasJobEnded reports whether a job was started, and neither waits nor runs.
+func hasJobEnded(job *model.Instance) bool {
+	return job.Status != model.StatusPending && job.Status != model.StatusRunning && (job.Run != "" || job.JobArray != nil)
+}
+
+// updateAll starts and stops the clocks of the jobs that this entry has touched.
+func (t retentionRules) updateAll() {
+	for len(t.staleJobs.ids) > 0 {
+		members := slices.Collect(namedInstances(t, t.staleJobs.next()))
+		end := endOfAll(members)
+		for _, job := range members {
+			switch {
+			case end.IsZero() || job.Keep || !job.ToBeDeletedAt.IsZero():
+				t.put(job, model.Expiry{EndedAt: end})
+			case job.ExpiresAt.IsZero() || end.After(job.EndedAt):
+				t.put(job, t.expiryAfter(job, end, time.Time{}))
+			}
+		}
+	}
+}
+
+// endOfAll returns when the last of some jobs has ended; zero: one hasn't ended.
+func endOfAll(jobs []*model.Instance) (end time.Time) {
+	for _, job := range jobs {
+		if !hasJobEnded(job) {
+			return time.Time{}
+		}
+		end = latestOf(end, job.Since)
+	}
+	return end
+}
+
+func latestOf(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+// expiryAfter returns the clock of a job that has ended at a time. There is always time for a whole warning.
+func (t retentionRules) expiryAfter(job *model.Instance, end, notBefore time.Time) model.Expiry {
+	r := t.workspace(job.Workspace).Retention
+	due := end.Add(r.Duration())
+	return model.Expiry{EndedAt: end, WarnAt: due.Add(-r.WarningTime()), ExpiresAt: latestOf(due, notBefore, t.at.Add(r.WarningTime()))}
+}
+
+func (t retentionRules) put(job *model.Instance, e model.Expiry) {
+	if !e.EndedAt.Equal(job.EndedAt) || !e.ExpiresAt.Equal(job.ExpiresAt) || !e.WarnAt.Equal(job.WarnAt) {
+		n := *job
+		n.Expiry = e
+		t.instances.put(&n)
+	}
+}
+
+// followWorkspace applies the new retention of a workspace to its ended jobs, and returns a notice for the caller. A
+// shorter retention deletes nothing within PurgeWarning, so that a mistake can be corrected.
+func (t retentionRules) followWorkspace(id string) (notice string) {
+	earlier, first := 0, time.Time{}
+	for job := range instances.Scan(t, "workspace", id) {
+		if jobDueAt(job).IsZero() {
+			continue
+		}
+		e := t.expiryAfter(job, job.EndedAt, earliest(job.ExpiresAt, t.at.Add(model.PurgeWarning)))
+		if t.put(job, e); e.ExpiresAt.Before(job.ExpiresAt) {
+			earlier, first = earlier+1, earliestKnown(first, e.ExpiresAt)
+		}
+	}
+	if earlier == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s will be deleted earlier, from %s on", words.Count(earlier, "ended job"), first.Format(model.TimeLayout))
+}
+
+// repeatWarnings forgets all warnings of deletions, after a restore or a recovery. A user may have answered a warning
+// with an entry that is lost.
+func (t retentionRules) repeatWarnings() {
+	for inst := range instances.Scan(t, "id") {
+		if inst.ExpiresSoon() {
+			t.put(inst, t.expiryAfter(inst, inst.EndedAt, inst.ExpiresAt))
+		} else if inst.Warning != nil {
+			n := *inst
+			n.Warning = nil
+			t.instances.put(&n)
+		}
+	}
+	for v := range volumes.Scan(t, "due") {
+		if v.PurgeAnnounced {
+			n := *v
+			n.PurgeAnnounced = false
+			t.volumes.put(&n)
+		}
+	}
+}
+
+// jobDueAt returns when a Sweep has to warn of the expiry of a job, or to delete the job; zero: never.
+func jobDueAt(job *model.Instance) time.Time {
+	if job.Desired == model.DesiredDeleted {
+		return time.Time{}
+	}
+	return earliestKnown(job.WarnAt, job.ExpiresAt)
+}
+
+// sweep warns of the expiry of a job, or deletes the job. It returns false if no job is due.
+func (t retentionRules) sweep() bool {
+	job := memdb.First(instances.Scan(t, "expiring"))
+	switch {
+	case job == nil || jobDueAt(job).After(t.at):
+		return false
+	case job.ExpiresSoon():
+		t.expire(job, model.ReasonExpired, "deleted with its files: the retention of its workspace is over")
+	default:
+		t.warn(job)
+	}
+	return true
+}
+
+// warn tells the owner of a job about its expiry. The same message covers the owner's jobs whose warnings would follow
+// within the warning time, so a person with thousands of jobs gets one message a week.
+func (t retentionRules) warn(first *model.Instance) {
+	horizon := t.at.Add(t.workspace(first.Workspace).Retention.WarningTime())
+	var names []string
+	var from time.Time
+	for job := range takeWhile(instances.Scan(t, "expiring"), func(job *model.Instance) bool { return !jobDueAt(job).After(horizon) }) {
+		if job.Workspace == first.Workspace && job.Owner == first.Owner && !job.ExpiresSoon() {
+			e := model.Expiry{EndedAt: job.EndedAt, ExpiresAt: latestOf(job.ExpiresAt, horizon)}
+			t.put(job, e)
+			names, from = append(names, job.JobName()), earliestKnown(from, e.ExpiresAt)
+		}
+	}
+	t.addEventOf("instance.expires_soon", first, "", DescribeExpiry(names, from))
+}
+
+// DescribeExpiry returns the warning about jobs of which the first is deleted at a time. names isn't empty, and may
+// have the name of a gang once for each member.
+func DescribeExpiry(names []string, from time.Time) string {
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	if len(names) == 1 {
+		return fmt.Sprintf("job %s is deleted on %s, with its files, logs and results. To keep it: berth job keep %[1]s",
+			names[0], from.Format(model.TimeLayout))
+	}
+	return fmt.Sprintf("jobs %s are deleted from %s on, with their files, logs and results. To see the dates: berth job ls -o wide. "+
+		"To keep a job: berth job keep NAME", shortList(names), from.Format(model.TimeLayout))
+}
+
+// expire deletes an ended job, whose files are deleted now. reason and why are for the event.
+func (t retentionRules) expire(job *model.Instance, reason, why string) {
+	n := *job
+	n.ExpiresAt = t.at
+	t.instances.deleteFor(&n, reason, why)
+}
+
+// filesExpireAt returns until when the files of a job that is deleted now are kept at most.
+func (t retentionRules) filesExpireAt(job *model.Instance) time.Time {
+	return cmp.Or(job.ExpiresAt, t.at.Add(t.workspace(job.Workspace).Retention.Duration()))
+}
+
+// releaseFiles gives the logs of a deleted job, and the volumes that it has left on other nodes, clocks of their own.
+func (t retentionRules) releaseFiles(job *model.Instance) {
+	for run := range runs.Scan(t, "held", job.ID) {
+		t.runs.releaseLog(run, t.filesExpireAt(job))
+	}
+	for v := range volumes.Scan(t, "job", job.ID) {
+		if v.Policy == model.PolicyWithJob && !v.Purging && v.Array == "" {
+			t.volumes.release(v, job)
+		}
+	}
+}
+
+// PruneJobs deletes ended jobs now, as the end of their retention would. Jobs that are gone already are ignored.
+type PruneJobs struct {
+	Workspace string   `cbor:"1,keyasint"`
+	Jobs      []string `cbor:"2,keyasint"` // ids of jobs, whole gangs or arrays
+}
+
+func (c *PruneJobs) apply(t *entryTx) error {
+	if _, err := t.requireMember(c.Workspace); err != nil {
+		return err
+	}
+	if len(c.Jobs) > model.MaxPrunedJobs {
+		return model.InvalidField("jobs", "%d jobs; at most %d in one request", len(c.Jobs), model.MaxPrunedJobs)
+	}
+	for _, id := range c.Jobs {
+		for job := range memdb.Filter(namedInstances(t, id), func(job *model.Instance) bool { return job.Workspace == c.Workspace }) {
+			if err := cmp.Or(checkOwner(t, t.env.Caller, job), checkPrunable(job)); err != nil {
+				return err
+			}
+			t.retention.expire(job, "", "deleted with its files by "+t.env.Principal)
+		}
+	}
+	t.result.Object = c.Workspace
+	return nil
+}
+
+func checkPrunable(job *model.Instance) error {
+	switch {
+	case job.EndedAt.IsZero():
+		return model.Errorf(model.CodeConflict, "%s isn't a job that has ended: choose the jobs again", job.JobName())
+	case job.Keep:
+		return model.Errorf(model.CodeConflict, "job %s is marked to be kept. To remove the mark: berth job keep %[1]s --undo", job.JobName())
+	}
+	return nil
+}

@@ -1,0 +1,166 @@
+package state
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+
+	"berth/model"
+)
+
+// endJob runs a job with a volume to its end. The run and the volume have the id r + name.
+func (w arrayWorld) endJob(name, options string) {
+	w.t.Helper()
+	w.want(fmt.Sprintf("create %s kind=job home=/workspace run=r%[1]s on=n1 %s", name, options), "run.assigned")
+	w.want(fmt.Sprintf("report n1 run=r%s:running volume=r%[1]s:made", name))
+	w.want(fmt.Sprintf("report n1 run=r%s:succeeded exit=0", name), "run.succeeded")
+}
+
+// sweepAfter lets days pass, and checks how many volumes and logs the node has to delete then.
+func (w arrayWorld) sweepAfter(days, deletions int, texts ...string) string {
+	w.t.Helper()
+	w.want(fmt.Sprintf("clock %dh", 24*days))
+	out := w.want("sweep", texts...)
+	if orders := w.store.View().NodeOrders("n1"); len(orders.PurgeVolumes) != deletions || len(orders.DeleteLogs) != deletions {
+		w.t.Fatalf("want %d deletions, got volumes %v and logs %v:\n%s", deletions, orders.PurgeVolumes, orders.DeleteLogs, out)
+	}
+	return out
+}
+
+func TestLongSweepKeepsItsFirstResults(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0-1")
+	w.start(0, 0)
+	w.end(0, "succeeded exit=0")
+	w.sweepAfter(200, 0)
+	w.start(1, 0)
+	w.end(1, "failed exit=1")
+	w.sweepAfter(83, 0, "instance.expires_soon", "berth job keep s")
+	w.sweepAfter(6, 0)
+	w.sweepAfter(1, 2, "instance s is gone")
+}
+
+func TestOneWarningForManyJobs(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0")
+	for _, name := range []string{"a", "b", "c"} {
+		w.endJob(name, "by=ann")
+		w.want("clock 24h")
+	}
+	w.endJob("d", "by=bob")
+	w.sweepAfter(80, 0, "jobs a, b, c are deleted from 2026-04-01")
+	if out := w.sweepAfter(3, 0, "job d is deleted"); strings.Count(out, "expires_soon") != 1 {
+		t.Errorf("ann is warned again:\n%s", out)
+	}
+	w.want("UpdateInstance ID=a Keep=true by=bob", "denied")
+	w.want("UpdateInstance ID=a Keep=true by=ann", "] ok")
+	w.want("start b run=again by=ann", "] ok")
+	w.sweepAfter(400, 2, "instance c is gone", "instance d is gone")
+	w.want("UpdateInstance ID=a Keep=false by=ann", "] ok")
+	w.sweepAfter(30, 2, "job a is deleted on") // a late warning leaves the whole week
+	w.sweepAfter(6, 2)
+	w.sweepAfter(1, 3, "instance a is gone")
+}
+
+func TestNewRetentionAppliesToEndedJobs(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0")
+	w.endJob("a", "by=ann")
+	w.want("update w0 keep-days=365")
+	w.sweepAfter(100, 0)
+	res := w.apply(&UpdateWorkspace{ID: "w0", Retention: &model.Retention{Unit: model.RetentionHours, Value: 1}}, rootCaller)
+	if !strings.Contains(res.Notice, "1 ended job will be deleted earlier") {
+		t.Errorf("the result is %+v", res)
+	}
+	w.sweepAfter(0, 0, "job a is deleted on")
+	w.want("clock 23h")
+	w.sweepAfter(0, 0)
+	w.sweepAfter(1, 1)
+}
+
+// The owner may have kept the job after the warning, in an entry that the recovery has lost.
+func TestWarningIsRepeatedAfterRecovery(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0")
+	w.endJob("a", "by=ann")
+	w.sweepAfter(83, 0, "job a is deleted on")
+	w.want("clock 1000h")
+	w.want("RaiseIncarnation by=system", "] ok")
+	w.sweepAfter(0, 0, "job a is deleted on")
+}
+
+func TestPruneSparesWhatUsersHaveChosen(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0")
+	for _, name := range []string{"plain", "retained", "marked", "first"} {
+		w.endJob(name, "by=ann")
+	}
+	w.apply(&UpdateInstance{ID: "retained", Policies: model.PolicyRequest{StoragePolicy: "retain"}}, annCaller)
+	w.want("UpdateInstance ID=marked Keep=true by=ann", "] ok")
+	w.want("delete first by=ann")
+	w.endJob("second", "by=ann volume=rfirst")
+	prune := func(user string, jobs ...string) *model.Error {
+		return w.apply(&PruneJobs{Workspace: "w0", Jobs: jobs}, Caller{Principal: user, Role: model.RoleMember}).Err
+	}
+	if prune("bob", "plain") == nil || prune("ann", "plain", "s") == nil || prune("ann", "plain", "marked") == nil ||
+		prune("ann", make([]string, model.MaxPrunedJobs+1)...) == nil || w.store.View().Instance("plain") == nil {
+		t.Fatal("a request wasn't refused as a whole")
+	}
+	if err := prune("ann", append(make([]string, model.MaxPrunedJobs-3), "plain", "retained", "second")...); err != nil {
+		t.Fatal(err)
+	}
+	expectEqual(t, "deleted volumes", fmt.Sprint(w.store.View().NodeOrders("n1").PurgeVolumes), "[rplain]")
+}
+
+func TestDeletedJobDoesNotOutlastTheRetention(t *testing.T) {
+	w := newArrayWorld(t, "\nupdate w0 keep-days=7", "array=0")
+	w.endJob("a", "by=ann")
+	w.want("delete a by=ann", "is kept until 2026-01-08 00:00 UTC (retention of the job)")
+	w.sweepAfter(6, 0, "volume.purge_soon")
+	w.sweepAfter(1, 1)
+}
+
+func TestJobHoldsItsLatestLogs(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0")
+	w.endJob("a", "by=ann")
+	for n := range maxHeldLogs {
+		expectEqual(t, "the first log is held", w.store.View().Run("ra").LogExpiresAt.IsZero(), true)
+		w.play(fmt.Sprintf("start a run=x%d on=n1\nreport n1 run=x%[1]d:failed exit=1", n))
+	}
+	expectEqual(t, "the first log is held", w.store.View().Run("ra").LogExpiresAt.IsZero(), false)
+}
+
+func TestHistoryRefusesNoColleague(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0")
+	setSpaceLimit(t, spaceObjects, workspaceSpace+20*rowSpace)
+	setSpaceLimit(t, spaceRuns, 20*rowSpace)
+	setSpaceLimit(t, spaceHistory, 100*rowSpace)
+	for _, user := range []string{"u1", "u2", "u3", "u4", "u5"} {
+		w.want("member w0 " + user)
+		warning := ""
+		for n := 0; ; n++ {
+			out := w.want(fmt.Sprintf("create %s-%d kind=job run=r%[1]s-%d by=%[1]s", user, n))
+			if strings.Contains(out, "berth job prune") && n >= 10 && warning != "" {
+				break
+			} else if !strings.Contains(out, "] ok") || n > 13 {
+				t.Fatalf("job %d of %s, after the warning %q: %s", n, user, warning, out)
+			}
+			warning = maps.Collect(w.store.View().NearlyFullSpaces("w0"))[user]
+			w.want(fmt.Sprintf("stop %s-%d by=%[1]s", user, n), "] ok")
+		}
+	}
+	w.endJob("new", "by=bob")
+	w.apply(&PruneJobs{Workspace: "w0", Jobs: []string{"u5-0", "u5-1", "u5-2", "u5-3", "u5-4"}}, rootCaller)
+	w.endJob("after-prune", "by=u5")
+}
+
+func TestMemberGetsFreshVolumeOnRequest(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0-2")
+	for number := range 3 {
+		w.start(number, 0)
+		w.end(number, "failed exit=1")
+	}
+	w.apply(&StartInstance{ID: "s_0", FreshVolume: true}, annCaller)
+	w.want("start s by=ann")
+	w.apply(&StartInstance{ID: "s_1", FreshVolume: true}, annCaller) // waits for its old volume
+	for id, hasVolume := range map[string]bool{"s_0": false, "s_1": false, "s_2": true} {
+		expectEqual(t, id+" has a volume", w.store.View().Instance(id).Volume != "", hasVolume)
+	}
+	w.sweepAfter(200, 0)
+}
