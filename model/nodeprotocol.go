@@ -133,7 +133,7 @@ type NodeOrders struct {
 	DeleteLogs   []string    `json:"delete_logs,omitempty"` // ids of ended runs
 	// Uploads are the ids of the uploads that an instance needs. The node deletes all others.
 	Uploads      []string `json:"uploads,omitempty"`
-	DeleteImages []string `json:"delete_images,omitempty"` // names of images of deleted workspaces
+	DeleteImages []string `json:"delete_images,omitempty"` // names of images of deleted workspaces, and of replaced images
 	KillOrphans  []string `json:"kill_orphans,omitempty"`  // ids of quarantined containers
 	// ClearedDevices has the epoch of the latest order to clear the faults of a device, by UUID.
 	ClearedDevices map[string]gpu.Epoch `json:"cleared_devices,omitempty"`

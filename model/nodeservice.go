@@ -120,8 +120,9 @@ type StoredDisk struct {
 	Owner      string      `json:"owner"`
 	LimitOwner string      `json:"limit_owner"` // see state.View.LimitOwner
 	Instance   string      `json:"instance"`
-	Name       string      `json:"name"` // name of the instance, for messages
-	Image      ImageSource `json:"-"`    // of the last run that has used the disk
+	Name       string      `json:"name"`                // name of the instance, for messages
+	Image      ImageSource `json:"-"`                   // of the last run that has used the disk
+	IsOfJob    bool        `json:"is_of_job,omitempty"` // only the data directory and the results matter, so any image can show the files
 	VolumePath string      `json:"volume_path"`
 	Run        string      `json:"run"` // id of the last run that has used the disk; empty: unknown
 }

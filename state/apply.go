@@ -156,6 +156,7 @@ type entryTx struct {
 	gangEndingRuns  []string       // runs whose end also ends their gangs, for stopGangs
 	staleArrays     []string       // arrays that the entry has touched, for arrayRules.updateAll
 	staleJobs       idQueue        // jobs and whole gangs that may have ended or started again, for retentionRules.updateAll
+	staleImages     idQueue        // digests of images that have lost a user, for dropReplacedImages
 	staleCards      []cardKey      // GPUs whose devices the entry has written, for cardRules.updateAll
 	staleGuarantees []string       // ids of the workspaces whose guaranteed runs may change, for applyGuarantees
 	staleWarnings   []string       // ids of nodes, for runRules.updatePlaceWarnings
@@ -236,6 +237,7 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 		now, _ := row.(*model.Instance)
 		t.dependencies.noteInstance(old, now)
 		t.arrays.noteInstance(cmp.Or(now, old))
+		t.noteImageUse(old, now)
 		t.retention.noteInstance(cmp.Or(now, old))
 	}
 	if to == devices {
@@ -288,6 +290,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		t.dependencies.updateAll()
 	}
 	t.retention.updateAll()
+	t.dropReplacedImages()
 	if err := t.checkSpace(); err != nil {
 		return err
 	}

@@ -315,7 +315,7 @@ func findUnstored(in memdb.Reader, id string) (array *model.Instance, position i
 }
 
 // changeUnstored starts or cancels a member without a row. isHandled is false for all other ids.
-func (t arrayRules) changeUnstored(id string, desired model.Desired) (isHandled bool, err error) {
+func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest string) (isHandled bool, err error) {
 	array, position := findUnstored(t, id)
 	if array == nil {
 		return false, nil
@@ -324,6 +324,9 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired) (isHandled 
 		return true, err
 	}
 	t.result.Object = id
+	if array.JobArray.HasEnded() { // its image may be replaced and deleted
+		array = withDigest(array, imageDigest)
+	}
 	u, isWaiting := t.edit(array), array.JobArray.States[position] == model.MemberWaiting
 	switch {
 	case desired == model.DesiredRunning && !isWaiting:

@@ -98,6 +98,9 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	if old == nil && scope == (oci.Scope{}) && countRows(imageNames.Scan(t, "workspace", "")) >= maxImageNames {
 		return model.Errorf(model.CodeConflict, "the cluster has %d image names, the most there may be: remove images with berth image rm IMAGE", maxImageNames)
 	}
+	if old != nil && old.Digest != image.Digest {
+		t.keepReplacedImage(old)
+	}
 	imageNames.Put(t, &model.ImageName{
 		Reference: scope.StoredName(name), Digest: image.Digest, User: t.env.Principal, UpdatedAt: t.at, ModifyIndex: t.index,
 		Workspace: scope.Workspace, Owner: scope.Owner,

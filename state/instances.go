@@ -49,6 +49,7 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 	{Name: "awaiting", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.AwaitsDependencies(), i.Workspace, i.Owner, i.ID) }},
 	// due: by the time at which a Sweep has something to do
 	{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
+	{Name: "image", Key: func(i *model.Instance) []byte { return memdb.KeyIf(neededDigest(i) != "", i.Spec.ImageDigest, i.ID) }},
 	// expiring: ended jobs by the time of their warning or their deletion
 	{Name: "expiring", Key: func(i *model.Instance) []byte { return dueKey(jobDueAt(i), i.ID) }},
 }}
@@ -75,7 +76,7 @@ func (c *StartInstance) apply(t *entryTx) error {
 }
 
 func (c *StartInstance) start(t *entryTx) error {
-	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning); isHandled {
+	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning, c.ImageDigest); isHandled {
 		return err
 	}
 	inst, err := t.instances.require(c.ID)
@@ -150,7 +151,7 @@ type StopInstance struct {
 }
 
 func (c *StopInstance) apply(t *entryTx) error {
-	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredStopped); isHandled {
+	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredStopped, ""); isHandled {
 		return err
 	}
 	inst, err := t.instances.require(c.ID)
@@ -178,7 +179,7 @@ type RestartInstance struct {
 }
 
 func (c *RestartInstance) apply(t *entryTx) error {
-	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning); isHandled {
+	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning, c.ImageDigest); isHandled {
 		return err
 	}
 	inst, err := t.instances.require(c.ID)

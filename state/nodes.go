@@ -12,7 +12,6 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/model/label"
-	"berth/runtime/oci"
 	"berth/state/billing"
 	"berth/state/memdb"
 	"berth/words"
@@ -293,7 +292,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 			orders.AcceptCommand = "berth node accept " + n.Name
 		}
 		for _, image := range n.Images {
-			if w := v.Workspace(oci.WorkspaceOf(image.Reference)); w != nil && !w.DeletedAt.IsZero() {
+			if isObsolete(v, image) {
 				orders.DeleteImages = append(orders.DeleteImages, image.Reference)
 			}
 		}

@@ -227,6 +227,7 @@ const (
 	TopicKeys       Topic = "keys"
 	TopicPrices     Topic = "prices"
 	TopicReaps      Topic = "reaps"
+	TopicImageNames Topic = "image_names"
 
 	TopicAuthorizedKeys Topic = "authorized_keys"
 	TopicReservations   Topic = "reservations"

@@ -36,7 +36,7 @@ func (s *Server) start(c *container) error {
 	if err != nil {
 		return s.explain(c, err)
 	}
-	spec := containerspec.New(s.cfg.ClusterID(), image, "", c.assignment(), &containerspec.Resources{Disk: dir, Results: resultsDir(dir)})
+	spec := containerspec.New(s.cfg.ClusterID(), image.Reference, "", c.assignment(image.Digest), &containerspec.Resources{Disk: dir, Results: resultsDir(dir)})
 	if _, err := s.cfg.Runtime.Create(c.ctx, spec); err != nil {
 		return s.explain(c, err)
 	}
@@ -59,11 +59,11 @@ func (s *Server) lock(c *container) error {
 
 // assignment returns the assignment from which the spec of the container is made. The main process of the
 // container only waits.
-func (c *container) assignment() *model.Assignment {
+func (c *container) assignment(imageDigest string) *model.Assignment {
 	return &model.Assignment{
 		Run: c.id, Instance: c.disk.Instance, Workspace: c.disk.Workspace, Name: c.disk.Name, Kind: model.KindInteractive,
 		Resources: model.Resources{CPUMilli: cpuMilli, MemoryMiB: memoryMiB},
-		Spec:      model.RunSpec{ImageDigest: c.disk.Image.Digest, VolumePath: c.disk.VolumePath, Entrypoint: []string{runtime.HelperPath, "pause"}},
+		Spec:      model.RunSpec{ImageDigest: imageDigest, VolumePath: c.disk.VolumePath, Entrypoint: []string{runtime.HelperPath, "pause"}},
 		Volume:    &model.AssignedVolume{ID: c.disk.Volume, SizeMiB: c.disk.SizeMiB, OnDisk: true},
 	}
 }

@@ -62,9 +62,9 @@ type Config struct {
 	Volumes runtime.Volumes
 	Locks   *locks.Table
 	Log     *slog.Logger
-	// Image returns the local reference of a disk's image, and pulls a missing image. Errors are API
+	// Image returns the local image for a disk, and pulls a missing image. Errors are API
 	// errors.
-	Image func(ctx context.Context, disk *model.StoredDisk) (reference string, err error)
+	Image func(ctx context.Context, disk *model.StoredDisk) (runtime.Image, error)
 	// ClusterID returns the id of the cluster.
 	ClusterID func() string
 	// Released is called when a volume is unmounted and unlocked.

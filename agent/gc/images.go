@@ -64,7 +64,7 @@ func (c *Collector) deleteImages(ctx context.Context, names []string) {
 		err := c.Runtime.RemoveImage(ctx, name)
 		deleted = deleted || err == nil
 		if err != nil && !errors.Is(err, runtime.ErrNotFound) && !errors.Is(err, runtime.ErrInUse) {
-			c.warn("an image of a deleted workspace can't be deleted; it will be tried again", err, "image", name)
+			c.warn("an image that nobody needs can't be deleted; it will be tried again", err, "image", name)
 		}
 	}
 	if deleted {

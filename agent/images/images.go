@@ -121,7 +121,9 @@ func (s *Store) Refresh(ctx context.Context) ([]runtime.Image, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the images: %w", err)
 	}
-	images := slices.DeleteFunc(append([]runtime.Image{}, listed...), func(i runtime.Image) bool { return i.Reference == verifier.Image })
+	images := slices.DeleteFunc(append([]runtime.Image{}, listed...), func(i runtime.Image) bool {
+		return i.Reference == verifier.Image || i.Reference == emptyImage
+	})
 	slices.SortFunc(images, func(x, y runtime.Image) int { return strings.Compare(x.Reference, y.Reference) })
 	s.mu.Lock()
 	defer s.mu.Unlock()

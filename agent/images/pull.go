@@ -1,6 +1,7 @@
 package images
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"berth/agent/verifier"
 	"berth/model"
 	"berth/runtime"
 	"berth/runtime/oci"
@@ -57,22 +59,39 @@ func OwnerOf(a *model.Assignment) oci.Scope {
 	return oci.Scope{Workspace: a.Workspace, Owner: a.Owner}
 }
 
-// FindOrPull returns the local reference of a disk's image. If the image was removed from the host as
-// unused, FindOrPull pulls the image again.
-func (s *Store) FindOrPull(ctx context.Context, disk *model.StoredDisk) (string, error) {
+// FindOrPull returns the local image with which the files of a disk are shown. If the disk's image isn't on the host any
+// more, FindOrPull pulls the image again. The disk of a job gets an empty image instead, so results outlive their image.
+func (s *Store) FindOrPull(ctx context.Context, disk *model.StoredDisk) (image runtime.Image, err error) {
 	owner := oci.Scope{Workspace: disk.Workspace, Owner: disk.Owner}
-	reference, err := s.Find(ctx, owner, disk.Image.Reference, disk.Image.Digest)
-	if err == nil {
-		return reference, nil
+	image.Digest = disk.Image.Digest
+	switch image.Reference, err = s.Find(ctx, owner, disk.Image.Reference, disk.Image.Digest); {
+	case err == nil:
+	case !errors.Is(err, ErrMissing):
+		return image, s.cfg.Unavailable(err)
+	case disk.IsOfJob:
+		image, err = s.importEmptyImage(ctx)
+	default:
+		image, err = s.pullForMember(ctx, owner, imageSource(disk.Image), nil)
 	}
-	if !errors.Is(err, ErrMissing) {
-		return "", s.cfg.Unavailable(err)
-	}
-	image, err := s.pullForMember(ctx, owner, imageSource(disk.Image), nil)
 	if err != nil {
-		return "", s.explainError(disk.Image, err)
+		return image, s.explainError(disk.Image, err)
 	}
-	return image.Reference, nil
+	return image, nil
+}
+
+// emptyImage is the name of an image without programs. Lists of images leave it out.
+const emptyImage = "berth.invalid/empty:latest"
+
+func (s *Store) importEmptyImage(ctx context.Context) (runtime.Image, error) {
+	archive, err := verifier.EmptyImage()
+	if err != nil {
+		return runtime.Image{}, err
+	}
+	stored, err := s.cfg.Runtime.Import(ctx, bytes.NewReader(archive), emptyImage)
+	if err != nil {
+		return runtime.Image{}, err
+	}
+	return stored[0], nil
 }
 
 // readBlobsWith returns a function that reads the blobs of an image from other nodes. request has the permission to

@@ -20,9 +20,9 @@ import (
 // Image is the name of the image of the test's container. The image exists only during a test.
 const Image = "berth.invalid/verify-gpus:latest"
 
-// emptyImage returns an archive, in the format of "docker save", with an image that has only the directory /tmp. The
+// EmptyImage returns an archive, in the format of "docker save", with an image that has only the directory /tmp. The
 // program and its libraries are mounted, so they always match the host.
-func emptyImage() ([]byte, error) {
+func EmptyImage() ([]byte, error) {
 	var layer, archive bytes.Buffer
 	files := tar.NewWriter(&layer)
 	if err := errors.Join(files.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: "tmp/", Mode: 0o1777}), files.Close()); err != nil {

@@ -77,7 +77,7 @@ func (v *Verifier) Run(ctx context.Context, devices []string, numaNodes []int, l
 
 // runContainer runs the program until the program has ended, or has written its results.
 func (v *Verifier) runContainer(ctx context.Context, devices []string, numaNodes []int, load time.Duration) error {
-	archive, err := emptyImage()
+	archive, err := EmptyImage()
 	if err != nil {
 		return fmt.Errorf("make the image for the test: %w", err)
 	}

@@ -137,7 +137,7 @@ func TestRemoveLeftover(t *testing.T) {
 // A tar archive consists of blocks, and ends with two empty blocks.
 func TestEmptyImageIsComplete(t *testing.T) {
 	const block = 512
-	archive, err := emptyImage()
+	archive, err := EmptyImage()
 	if err != nil || len(archive)%block != 0 || !bytes.HasSuffix(archive, make([]byte, 2*block)) {
 		t.Errorf("the archive has %d bytes: %v", len(archive), err)
 	}

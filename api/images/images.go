@@ -235,7 +235,11 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 	if err != nil { // another program has stored the image under a name that berth doesn't use
 		return nil, agent.RemoveImage(ctx, in.Reference)
 	}
-	if err := agent.RemoveImage(ctx, findStoredName(node, scope, in.Reference, reference)); err != nil {
+	stored := findStoredName(node, scope, in.Reference, reference)
+	if err := checkNotAwaited(v, v.ImageName(scope.StoredName(reference.String())), node, stored); err != nil {
+		return nil, err
+	}
+	if err := agent.RemoveImage(ctx, stored); err != nil {
 		return nil, err
 	}
 	latest, err := v.Service.Cluster.Consistent(ctx)
@@ -247,6 +251,28 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 	}
 	_, err = v.Propose(ctx, setImageNames(scope, []state.NamedImage{{Reference: in.Reference}}))
 	return nil, err
+}
+
+// checkNotAwaited refuses to remove the last copy of an imported image that waiting work needs. name is nil if the image
+// wasn't imported. stored is the name of the copy on the node.
+func checkNotAwaited(v *api.View, name *model.ImageName, node *model.Node, stored string) error {
+	if name == nil {
+		return nil
+	}
+	for n := range v.Nodes() {
+		if slices.ContainsFunc(n.Images, func(i model.NodeImage) bool {
+			return i.Digest == name.Digest && (n.ID != node.ID || i.Reference != stored)
+		}) {
+			return nil
+		}
+	}
+	for inst := range state.ImageUsers(v, name) {
+		if inst.Status == model.StatusPending {
+			return model.Errorf(model.CodeConflict, "%s of %s waits to start with this image, and no other node has it: stop it first, or wait for its end",
+				inst.Name, inst.Owner)
+		}
+	}
+	return nil
 }
 
 // findStoredName returns the name under which a node has stored an image. For images of the whole cluster, the

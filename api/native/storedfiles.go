@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"path"
@@ -86,7 +85,7 @@ func isStopping(v *api.View, inst *model.Instance) bool {
 func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) {
 	switch volume := v.Volume(inst.Volume); {
 	case volume != nil && volume.MayHaveData():
-		return findStoredFiles(v, volume, cmp.Or(lastRunOn(v, volume), &model.Run{Spec: inst.Spec}))
+		return findStoredFiles(v, volume, runToShow(v, inst, volume))
 	case inst.JobArray != nil:
 		return nil, inst.NoContainerError("berth ls %s:")
 	case inst.Status == model.StatusPending:
@@ -97,6 +96,20 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 	return nil, model.Errorf(model.CodeConflict,
 		"instance %s has no files, it is %s: only the disk of a template with a data directory is kept when a run ends. berth instance start %s starts it",
 		inst.Name, strings.ToLower(string(inst.Status)), inst.Name)
+}
+
+// runToShow returns the run with whose image the files of an instance are shown: the last run on the volume. If that run
+// or its replaced image is gone, the result stands for the next run.
+func runToShow(v *api.View, inst *model.Instance, volume *model.Volume) *model.Run {
+	last, node := lastRunOn(v, volume), v.Node(volume.Node)
+	if last == nil || node == nil {
+		return &model.Run{Kind: inst.Kind, Spec: inst.Spec}
+	}
+	shown := *last
+	if !slices.ContainsFunc(node.Images, func(i model.NodeImage) bool { return i.Digest == last.Spec.ImageDigest }) {
+		shown.Spec.Image, shown.Spec.ImageDigest = inst.Spec.Image, inst.Spec.ImageDigest
+	}
+	return &shown
 }
 
 // lastRunOn returns the latest run that has used a volume, or nil. The instance of the volume may be
@@ -132,6 +145,7 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID, disk: &model.StoredDisk{
 		Volume: volume.ID, SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, Owner: owner, LimitOwner: v.LimitOwner(volume.Workspace),
 		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: last.ID,
+		IsOfJob: last.Kind == model.KindJob,
 	}}, nil
 }
 

@@ -38,6 +38,10 @@ func (f *Fake) Import(ctx context.Context, stream io.Reader, name string) ([]run
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, image := range images {
+		if old, exists := f.images[image.Reference]; exists && old.Pulled.IsZero() && old.Digest != image.Digest {
+			old.Reference = oci.ReplacedName(old.Reference, old.Digest)
+			f.images[old.Reference] = old
+		}
 		f.images[image.Reference] = image
 	}
 	return images, nil

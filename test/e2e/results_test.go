@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"berth/model"
 	testdaemon "berth/test/daemon"
+	"berth/test/image/ociarchive"
 )
 
 // keeps is a shell script that prints the files in the data directory, the root file system and the results,
@@ -128,4 +130,48 @@ func TestJobResults(t *testing.T) {
 	wantText(t, d.RunWithInput("", "job", "rm", "train", "--yes", "--wait").Stderr, "The files of train are kept until 2", "--volume train")
 	fetch("deleted")
 	equal(t, "the exit code for an unknown job", d.RunWithInput("", "job", "results", "none").Code, 3)
+}
+
+// TestImageIsImportedAgain checks that a waiting job keeps the image with which it was submitted, that the old image is
+// deleted after the job, and that the results can be read without the image.
+func TestImageIsImportedAgain(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	importVersion := func(version string) {
+		var archive bytes.Buffer
+		path := filepath.Join(t.TempDir(), "image.tar")
+		err := ociarchive.Write(&archive, ociarchive.Options{Name: "train:1", User: "berth", Files: map[string][]byte{"version": []byte(version)}})
+		if err := errors.Join(err, os.WriteFile(path, archive.Bytes(), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		d.Run("image", "import", path)
+	}
+	d.Run("workspace", "kill-switch", "on", "default", "--yes")
+	for _, version := range []string{"old", "new"} {
+		importVersion(version)
+		d.Run("job", "submit", version, "--array", "0", "--image", "train:1", "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB",
+			"--", "umask 077; cp /version $BERTH_RESULTS")
+	}
+	wantText(t, d.RunWithInput("", "image", "rm", "train:1").Stderr, "new of root waits to start with this image")
+	d.Run("workspace", "kill-switch", "off", "default")
+	wantResult := func(job, version string) {
+		t.Helper()
+		d.Run("job", "wait", job)
+		d.Eventually("the old image is deleted", func(context.Context) error {
+			if out := d.Run("image", "ls"); strings.Contains(out, "replaced") {
+				return errors.New(out)
+			}
+			return nil
+		})
+		dir := t.TempDir()
+		d.Run("job", "results", job, dir)
+		text, _ := os.ReadFile(filepath.Join(dir, "0/version"))
+		equal(t, "the image of "+job, string(text), version)
+	}
+	wantResult("old", "old")
+	wantResult("new", "new")
+	d.Run("start", "old_0")
+	wantResult("old", "new")
 }

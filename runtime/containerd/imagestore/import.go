@@ -235,6 +235,9 @@ func (s *Store) nameImages(ctx context.Context, found []images.Image) error {
 	for _, image := range found {
 		err := images.Walk(ctx, images.SetChildrenLabels(s.client.ContentStore(), s.storedParts()), image.Target)
 		if err == nil {
+			err = s.keepReplaced(ctx, image)
+		}
+		if err == nil {
 			err = s.putImage(ctx, image)
 		}
 		if err != nil {
@@ -242,6 +245,19 @@ func (s *Store) nameImages(ctx context.Context, found []images.Image) error {
 		}
 	}
 	return nil
+}
+
+// keepReplaced gives a second name to the imported image that a new image will replace, because runs may wait for the old
+// image. The cluster orders its removal when no instance needs it.
+func (s *Store) keepReplaced(ctx context.Context, next images.Image) error {
+	old, err := s.client.ImageService().Get(ctx, next.Name)
+	if err != nil || old.Labels[labelPulled] != "" || old.Target.Digest == next.Target.Digest {
+		return connection.IgnoreNotFound(err)
+	}
+	if old.Name = oci.ReplacedName(old.Name, old.Target.Digest.String()); old.Name == "" {
+		return nil
+	}
+	return s.putImage(ctx, old)
 }
 
 func (s *Store) putImage(ctx context.Context, image images.Image) error {
