@@ -3,22 +3,19 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
 	"time"
 
 	"berth/model"
-	"berth/runtime/oci"
-	"berth/runtime/process"
 	"berth/state/billing"
 	"berth/state/fit"
 	"berth/state/memdb"
 	"berth/words"
 )
 
-// This file has the rules of UpdateInstance, and the hand-over of instances and volumes.
+// This file has the rules of UpdateInstance.
 
 // changeWithMembers changes an instance and the members of its gang or array, and then their runs.
 func (c *UpdateInstance) changeWithMembers(t *entryTx, named *model.Instance) error {
@@ -432,170 +429,4 @@ func ChangesAtNextStart(v View, inst *model.Instance) []model.Change {
 		return nil
 	}
 	return inst.ChangesSince(v.Run(inst.Run), int(m.FailoverMS/1000))
-}
-
-// GiveInstance hands a stopped instance with its volume over to another member of the workspace. The receiver gets a
-// new instance, and the old instance is deleted. So the runs, logs and costs of the old instance, and the logins to its
-// pages, aren't handed over. The new instance is stopped. It has no secrets or SSH keys of the old owner and no published
-// ports, and only its owner may open its pages.
-type GiveInstance struct {
-	ID    string `cbor:"1,keyasint"`
-	To    string `cbor:"2,keyasint"`
-	NewID string `cbor:"3,keyasint"`
-	// The server renders the template again, without the values of the old owner (model.Template.RenderForNewOwner).
-	Variables map[string]string             `cbor:"4,keyasint,omitempty"`
-	Env       []process.EnvVar              `cbor:"5,keyasint,omitempty"`
-	Secrets   map[string]model.SealedSecret `cbor:"6,keyasint,omitempty"`
-}
-
-func (c *GiveInstance) apply(t *entryTx) error {
-	old, err := t.instances.require(c.ID)
-	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err != nil {
-		return err
-	}
-	n := c.newInstance(old, t.at)
-	err = cmp.Or(t.checkReceiver(old, c.To), t.instances.checkGivable(old, c.To), checkNewID("instance", n.ID, instances.Get(t, "id", n.ID)), n.Validate())
-	if err != nil {
-		return err
-	}
-	withoutVolume := *old
-	withoutVolume.Volume = ""
-	t.instances.delete(&withoutVolume, "handed over to "+c.To+" by "+t.env.Principal)
-	if v := volumes.Get(t, "id", n.Volume); v != nil {
-		given := *v
-		given.Instance, given.Owner, given.Job = n.ID, c.To, ""
-		t.volumes.put(&given)
-	}
-	t.instances.put(n)
-	t.result.Object, t.result.Notice = n.ID, describeLeftBehind(old, n)
-	t.addEventOf("instance.given", n, "", fmt.Sprintf("%s has handed instance %s of %s over to %s; it is stopped, and has the programs and files of %s: berth start %s starts it",
-		t.env.Principal, n.Name, old.Owner, c.To, old.Owner, n.Name))
-	return t.checkSpaceOfReceiver(n)
-}
-
-// newInstance returns the instance of the receiver. Fields that aren't named here aren't handed over.
-func (c *GiveInstance) newInstance(old *model.Instance, at time.Time) *model.Instance {
-	n := &model.Instance{
-		ID: c.NewID, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,
-		ClusterID: old.ClusterID, Template: old.Template, Secrets: c.Secrets, Resources: old.Resources, Kind: old.Kind, Spec: old.Spec,
-		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, CreatedAt: at,
-	}
-	if old.Code != nil { // the archive may have files that the giver has deleted from the volume
-		n.Code, n.Spec.Upload = &model.Upload{}, nil
-	}
-	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
-	n.Spec.Env, n.Spec.Secrets, n.Spec.Page = c.Env, nil, model.PageOwner
-	n.Spec.Ports, n.Spec.Command, n.Spec.Entrypoint = slices.Clone(old.Spec.Ports), slices.Clone(old.Spec.Command), slices.Clone(old.Spec.Entrypoint)
-	for i := range n.Spec.Ports {
-		n.Spec.Ports[i].Publish = false
-	}
-	for _, name := range slices.Sorted(maps.Keys(old.Template.Variables)) {
-		if key := old.Template.Variables[name]; model.IsPublicKey(key) && c.Variables[name] == "" { // a template may have the key in its command
-			for _, words := range [][]string{n.Spec.Command, n.Spec.Entrypoint} {
-				for i := range words {
-					words[i] = strings.ReplaceAll(words[i], key, "")
-				}
-			}
-		}
-	}
-	return n
-}
-
-// describeLeftBehind tells the giver which settings the receiver doesn't get. Empty: the receiver gets all settings.
-func describeLeftBehind(old, n *model.Instance) string {
-	var names []string
-	for _, c := range old.ChangesTo(n) {
-		names = append(names, strings.TrimSpace(c.Flag+" "+c.Item))
-	}
-	for _, name := range slices.Sorted(maps.Keys(old.Secrets)) {
-		names = append(names, "var "+name)
-	}
-	if len(names) == 0 {
-		return ""
-	}
-	return n.Owner + " doesn't get these settings of " + old.Owner + ": " + shortList(names)
-}
-
-// checkGivable refuses the hand-over of an instance that is in use, or that the receiver could never start.
-func (t instanceRules) checkGivable(inst *model.Instance, to string) error {
-	onlyFiles := fmt.Sprintf("berth rm %s && berth volume give %s --to %s", inst.Name, cmp.Or(inst.Volume, inst.Name), model.ShellWord(to))
-	if storagePolicy(inst) == "delete" {
-		onlyFiles = fmt.Sprintf("berth set %s --storage-policy retain && %s", inst.Name, onlyFiles)
-	}
-	digest := inst.Spec.ImageDigest
-	isPrivate := ImportScope(t.view(), digest, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}).Owner != ""
-	switch run := t.latestRun(inst); {
-	case inst.JobArray != nil:
-		return model.Errorf(model.CodeConflict, "%s is an array, which can't be handed over: berth job results %[1]s copies the results", inst.Name)
-	case inst.Group != "":
-		return model.Errorf(model.CodeConflict, "instance %s is a member of a gang, which has one owner; to hand over only its files: %s", inst.Name, onlyFiles)
-	case run != nil && !run.Phase.IsTerminal():
-		return model.Errorf(model.CodeConflict, "instance %s can be handed over only while it is stopped, and its run is %s: berth stop %s --wait", inst.Name, run.Phase, inst.Name)
-	case isPrivate && !IsImportedImage(t.view(), digest, inst.Workspace, to):
-		return model.Errorf(model.CodeConflict, "image %s was imported only for %s, so %s or an admin of the workspace must import it first; to hand over only the files: %s",
-			inst.Spec.Image, inst.Owner, to, onlyFiles)
-	}
-	return nil
-}
-
-// GiveVolume hands a detached volume over to another member of the workspace. The retention time counts from now.
-type GiveVolume struct {
-	ID string `cbor:"1,keyasint"`
-	To string `cbor:"2,keyasint"`
-}
-
-func (c *GiveVolume) apply(t *entryTx) error {
-	v, err := t.volumes.require(c.ID)
-	if err != nil {
-		return err
-	}
-	switch err := t.checkReceiver(v, c.To); {
-	case err != nil:
-		return err
-	case v.Array != "":
-		return model.Errorf(model.CodeConflict, "volume %s has the results of a member of an array, and is deleted with the array: berth job results %s copies the results", v.ID, v.Name)
-	case !v.Detached:
-		return model.Errorf(model.CodeConflict, "volume %s belongs to instance %s, which is handed over together with its files: berth instance give %s --to %s", v.ID, v.Name, v.Name, model.ShellWord(c.To))
-	case v.Purging:
-		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
-	}
-	n := *v
-	n.Owner, n.Job = c.To, ""
-	if n.Policy == model.PolicyWithJob {
-		n.Policy = model.DefaultStoragePolicy
-	}
-	fate := t.volumes.setPurgeTime(&n)
-	t.result.Object = n.ID
-	t.addEventOf("volume.given", &n, "", fmt.Sprintf("%s has handed the files of instance %s of %s over to %s; the volume %s: berth instance create NAME --volume %s uses it",
-		t.env.Principal, n.Name, v.Owner, c.To, fate, n.ID))
-	return t.checkSpaceOfReceiver(&n)
-}
-
-// checkReceiver checks that a user can become the owner of an object.
-func (t *entryTx) checkReceiver(x model.Owned, user string) error {
-	o := x.Ownership()
-	w := t.workspace(o.Workspace)
-	switch m := members.Get(t, "id", w.ID, user); {
-	case w.IsArchived():
-		return model.Errorf(model.CodeConflict, "workspace %s is archived: nothing can be handed over in it any more", w.Slug)
-	case user == "" || m == nil || m.Role == "":
-		return model.InvalidField("to", "%.40q is no member of workspace %s: berth member ls shows them", user, w.Slug)
-	case user == o.Owner:
-		return model.Errorf(model.CodeConflict, "%s belongs to %s already", o.Object, user)
-	}
-	return nil
-}
-
-// checkSpaceOfReceiver refuses a hand-over after which the receiver uses more than half of the receiver's space in the
-// state. Nobody asks the receiver, so hand-overs must leave room for the receiver's own work. A member could fill the
-// whole workspace through several receivers, so hand-overs by members also end at half of the workspace's space.
-func (t *entryTx) checkSpaceOfReceiver(row any) error {
-	s := spaceUseOf(row)
-	if sum, limit := spaceOf(t, s, s.user); sum.Bytes > limit.bytes/2 {
-		return model.Errorf(model.CodeConflict, "%s has too many %s to get more from others: ask %s to delete some", s.user, limit.what, s.user)
-	}
-	if sum, limit := spaceOf(t, s, ""); sum.Bytes > limit.bytes/2 && !roleOf(t, t.env.Caller, s.workspace).IsManager() {
-		return model.Errorf(model.CodeConflict, "the workspace has too many %s for hand-overs by members: ask an owner or admin of the workspace to run the command", limit.what)
-	}
-	return nil
 }
