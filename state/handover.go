@@ -37,6 +37,7 @@ func (c *GiveInstance) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+	t.volumes.giveLeftBehind(old, n)
 	withoutVolume := *old
 	withoutVolume.Volume = ""
 	t.instances.delete(&withoutVolume, "handed over to "+c.To+" by "+t.env.Principal)
@@ -52,12 +53,23 @@ func (c *GiveInstance) apply(t *entryTx) error {
 	return t.checkSpaceOfReceiver(n)
 }
 
+// giveLeftBehind hands over the volumes that a job has left on other nodes.
+func (t volumeRules) giveLeftBehind(old, n *model.Instance) {
+	for v := range volumes.Scan(t, "job", old.ID) {
+		if v.Detached && !v.Purging {
+			given := *v
+			given.Instance, given.Job, given.Owner = n.ID, n.ID, n.Owner
+			t.put(&given)
+		}
+	}
+}
+
 // newInstance returns the instance of the receiver. Fields that aren't named here aren't handed over.
 func (c *GiveInstance) newInstance(old *model.Instance, at time.Time) *model.Instance {
 	n := &model.Instance{
 		ID: c.NewID, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,
 		ClusterID: old.ClusterID, Template: old.Template, Secrets: c.Secrets, Resources: old.Resources, Kind: old.Kind, Spec: old.Spec,
-		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, CreatedAt: at,
+		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, Keep: old.Keep, CreatedAt: at,
 	}
 	if old.Code != nil { // the archive may have files that the giver has deleted from the volume
 		n.Code, n.Spec.Upload = &model.Upload{}, nil

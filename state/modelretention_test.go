@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"pgregory.net/rapid"
 
@@ -98,7 +99,7 @@ func oneClockHolds(_, v View, _ Command) error {
 			return m.Desired != model.DesiredDeleted && (m.JobArray != nil && !m.JobArray.HasEnded() || m.Run != "" && !v.Run(m.Run).Phase.IsTerminal())
 		})
 		hasEnded := job.Kind == model.KindJob && !isLive && (job.Run != "" || job.JobArray != nil)
-		hasClock := hasEnded && !job.Keep && job.ToBeDeletedAt.IsZero()
+		hasClock := hasEnded && !job.Keep && job.ToBeDeletedAt.IsZero() && !strings.HasPrefix(job.Owner, model.FormerUserPrefix)
 		if hasEnded == job.EndedAt.IsZero() || hasClock == job.ExpiresAt.IsZero() ||
 			hasClock && job.ExpiresAt.Sub(job.Since) < v.Workspace(job.Workspace).Retention.Duration() {
 			return fmt.Errorf("I43: %s is %s since %s, and has the clock %+v", job.ID, job.Status, job.Since, job.Expiry)

@@ -25,8 +25,8 @@ func (t runRules) shrinkReplaced(id string) {
 // restartsWithoutSpace is how many restarts an instance gets although lacksSpaceForRestarts is true.
 const restartsWithoutSpace = 3
 
-// lacksSpaceForRestarts reports whether the user of a run has used three quarters of a member's space for runs.
+// lacksSpaceForRestarts reports whether the user of a run has used three quarters of the space for history.
 func lacksSpaceForRestarts(in memdb.Reader, run *model.Run) bool {
-	used, limit := spaceOf(in, spaceUse{workspace: run.Workspace, kind: spaceRuns}, run.User)
+	used, limit := historyOf(in, spaceUse{workspace: run.Workspace, user: run.User})
 	return used.Bytes > limit.bytes/4*3
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"berth/model"
@@ -38,13 +39,19 @@ func (t retentionRules) updateAll() {
 		end := endOfAll(members)
 		for _, job := range members {
 			switch {
-			case end.IsZero() || job.Keep || !job.ToBeDeletedAt.IsZero():
+			case end.IsZero() || isExempt(job):
 				t.put(job, model.Expiry{EndedAt: end})
 			case job.ExpiresAt.IsZero() || end.After(job.EndedAt):
 				t.put(job, t.expiryAfter(job, end, time.Time{}))
 			}
 		}
 	}
+}
+
+// isExempt reports whether an ended job doesn't expire. The job of a removed user waits for a hand-over, since a warning
+// would reach nobody.
+func isExempt(job *model.Instance) bool {
+	return job.Keep || !job.ToBeDeletedAt.IsZero() || strings.HasPrefix(job.Owner, model.FormerUserPrefix)
 }
 
 // endOfAll returns when the last of some jobs has ended; zero: one hasn't ended.

@@ -239,7 +239,7 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 // keepVolume keeps a volume for a hand-over. A detached volume loses its time of deletion, of which nobody would be warned.
 func (r *removal) keepVolume(v model.Volume) {
 	v.Owner = model.FormerUserPrefix + v.Owner
-	if v.Detached && !v.Purging && v.Array == "" {
+	if v.Detached && !v.Purging && !v.PurgeAt.IsZero() {
 		v.Policy, v.PurgeAt, v.PurgeAnnounced = "retain", time.Time{}, false
 	}
 	if !v.Purging {

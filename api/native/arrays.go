@@ -158,11 +158,14 @@ func getArrayResults(ctx context.Context, v *api.View, array *model.Instance, in
 
 // getResultsOfJob answers with the results of the latest run of a job without members.
 func getResultsOfJob(ctx context.Context, v *api.View, job *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
-	report := newReport(v, job)
-	if report == nil {
+	run := job.Volume // a job that was handed over has no run, and its volume has the id of an earlier run
+	if report := newReport(v, job); report != nil {
+		run = report.Run
+	}
+	if run == "" {
 		return nil, model.Errorf(model.CodeConflict, "%s has no results, because it hasn't started yet", job.Name)
 	}
-	return getResults(ctx, v, &runResultsInput{ID: report.Run, RawConnection: in.RawConnection})
+	return getResults(ctx, v, &runResultsInput{ID: run, RawConnection: in.RawConnection})
 }
 
 // memberCopy says where the results of a member are, or why the results can't be copied.

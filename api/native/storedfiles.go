@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"path"
@@ -133,7 +134,7 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 		return nil, model.Errorf(model.CodeConflict, "the disk of instance %s is being deleted", volume.Name)
 	}
 	image, err := images.Source(v, last.Spec.Image)
-	if err != nil {
+	if err != nil && last.Kind != model.KindJob { // the disk of a job needs no image
 		return nil, err
 	}
 	image.Digest = last.Spec.ImageDigest
@@ -166,7 +167,9 @@ func getResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma.St
 // checked against the volume and not the instance, because the instance may be deleted.
 func findResults(v *api.View, id string) (*instanceFiles, error) {
 	run, err := v.FindRun(id)
-	if err != nil {
+	if volume := v.Volume(id); err != nil && volume != nil && v.CanSee(volume.Workspace) && isOfJob(v, volume) {
+		run = &model.Run{Kind: model.KindJob, Volume: id} // the volume has the id of its first run, and has outlived that run
+	} else if err != nil {
 		return nil, err
 	}
 	volume := v.Volume(run.Volume)
@@ -179,7 +182,7 @@ func findResults(v *api.View, id string) (*instanceFiles, error) {
 	if err := v.CheckOwner(volume); err != nil {
 		return nil, err
 	}
-	last := lastRunOn(v, volume)
+	last := cmp.Or(lastRunOn(v, volume), run)
 	switch {
 	case !last.Phase.IsActive():
 		return findStoredFiles(v, volume, last)
@@ -188,6 +191,11 @@ func findResults(v *api.View, id string) (*instanceFiles, error) {
 	}
 	agent, err := v.Service.Cluster.Node(last.Node)
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID}, err
+}
+
+func isOfJob(v *api.View, volume *model.Volume) bool {
+	inst := v.Instance(volume.Instance)
+	return volume.Job != "" || inst != nil && inst.Kind == model.KindJob
 }
 
 // checkOutputRetained fails when the output of a run was deleted after its retention time.

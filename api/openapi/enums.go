@@ -345,6 +345,7 @@ var enums = map[string][]string{
 		"keys",
 		"prices",
 		"reaps",
+		"image_names",
 		"authorized_keys",
 		"reservations",
 	},

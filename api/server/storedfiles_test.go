@@ -27,7 +27,7 @@ func TestFilesWithoutARun(t *testing.T) {
 	wantProblem(t, r.request("GET", "instances/one/files?path=/data", ""), 409, model.CodeConflict, "instance one has no files yet, since it waits")
 	r.Place(inst.Run)
 	wantProblem(t, r.request("GET", "instances/one/files?path=/data", ""), 409, model.CodeConflict, "has no container yet")
-	wantProblem(t, r.request("GET", "runs/"+inst.Run+"/results", ""), 409, model.CodeConflict, "has no results yet")
+	wantProblem(t, r.request("GET", "runs/"+inst.Run+"/results", ""), 409, model.CodeConflict, "try again when it runs")
 	r.SetPhase(inst.Run, model.PhaseRunning, "running")
 	get := func(path string) {
 		t.Helper()
@@ -44,9 +44,11 @@ func TestFilesWithoutARun(t *testing.T) {
 	r.request("POST", "instances/one/stop", "")
 	r.SetPhase(inst.Run, model.PhaseStopped, "stop_requested")
 	get("instances/one/files?path=/data")
+	decode[model.Instance](t, r.request("POST", "instances/one/start", ""), 200) // the instance waits
+	get("instances/one/files?path=/data")
 	r.request("DELETE", "instances/one", "")
 	get("runs/" + inst.Run + "/results")
-	if want := []string{"", "/data", ""}; fmt.Sprint(asked) != fmt.Sprint(want) {
+	if want := []string{"", "/data", "/data", ""}; fmt.Sprint(asked) != fmt.Sprint(want) {
 		t.Errorf("asked for %q, want %q", asked, want)
 	}
 	for _, disk := range agent.opened {

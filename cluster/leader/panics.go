@@ -52,6 +52,10 @@ func divideCommand(view state.View, cmd state.Command) (parts []state.Command) {
 		for _, runs := range splitInHalves(c.Runs) {
 			parts = append(parts, &state.ExpireLeases{Term: c.Term, Runs: runs})
 		}
+	case *state.ChargeRuns:
+		for _, runs := range splitInHalves(c.Runs) {
+			parts = append(parts, &state.ChargeRuns{Runs: runs})
+		}
 	case *state.EvictRuns:
 		for _, runs := range splitInHalves(c.Runs) {
 			parts = append(parts, &state.EvictRuns{Runs: runs})

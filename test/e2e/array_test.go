@@ -13,14 +13,16 @@ import (
 )
 
 // TestArray runs a sweep with uploaded files, one member at a time, through a crash of the daemon. One member fails until
-// it has more storage, and one member has no results. After the end, the disks have only the results.
+// it has more storage, and one member has no results. The failed member finds its checkpoint again. With the storage
+// policy delete, the disks have only the results in the end.
 func TestArray(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()
 	d.Prepare()
 	dir, out := filepath.Join(t.TempDir(), "project"), filepath.Join(t.TempDir(), "out")
-	const script = `echo "$BERTH_ARRAY_INDEX $1 $BERTH_SWEEP_LR"; dd if=/dev/urandom of=checkpoint bs=1M count=24 2>/dev/null
+	const script = `echo "$BERTH_ARRAY_INDEX $1 $BERTH_SWEEP_LR"; [ -s checkpoint ] && echo continued
+dd if=/dev/urandom of=checkpoint bs=1M count=24 2>/dev/null
 [ $1 = none ] && exit 0
 echo $1 > $BERTH_RESULTS/lr
 printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/metrics.json
@@ -29,7 +31,7 @@ printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/m
 	if err := os.CopyFS(dir, fstest.MapFS{"t.sh": {Data: []byte(script)}}); err != nil {
 		t.Fatal(err)
 	}
-	d.Run("job", "submit", "sweep", "--sweep", "lr=0.1,0.01,none", "--array", "%1", "--upload", dir, "--gpus", "1",
+	d.Run("job", "submit", "sweep", "--sweep", "lr=0.1,0.01,none", "--array", "%1", "--upload", dir, "--gpus", "1", "--storage-policy", "delete",
 		"--var", "image="+testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--", "sh", "t.sh", "{lr}")
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
@@ -39,6 +41,7 @@ printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/m
 	equal(t, "the exit code of the array", d.RunWithInput("", "job", "wait", "sweep").Code, 7)
 	equal(t, "the output of a member", d.Run("logs", "sweep_1"), "1 0.01 0.01\n")
 	wantText(t, d.Run("job", "submit", "sweep", "--again", "--storage", "128MiB", "--wait"), "3 of 3 succeeded")
+	wantText(t, d.Run("logs", "sweep_1"), "continued")
 
 	volumeOf := func(member string) (*model.Volume, error) {
 		return d.Client.Volumes.Get(t.Context(), testdaemon.RunJSON[model.Instance](d.Daemon, "job", "get", member).Run)

@@ -47,7 +47,7 @@ func TestMembersContinueFromTheirCheckpoints(t *testing.T) {
 			"cancel": func() { anna.Berth("job", "cancel", "cancel") },
 			"drain": func() {
 				host.Berth("node", "drain", host.Name, "--now", "--wait")
-				host.Berth("node", "uncordon", host.Name)
+				host.Berth("node", "undrain", host.Name)
 			},
 		} {
 			submit(anna, name, "--array", "0-1", "--gpus", "1", "--max-duration", "1m", "--upload", code, "--", "train")
@@ -91,7 +91,6 @@ func TestEndedJobsExpireAfterAWarning(t *testing.T) {
 	Run(t, Config{Servers: 1, Notify: notify}, func(t *testing.T, r *Rack) {
 		host := r.Hosts[0]
 		anna := host.AddMember("anna")
-		skip := func(d time.Duration) { r.PowerOff(host); time.Sleep(d); host.Start(); anna.Await("", "job", "ls") }
 		anna.Berth("notify", "add", "https://hooks.example.org/anna")
 		submit(host.User, "foreign", "--", "sleep", "bad")
 		submit(anna, "broken", "--members", "2", "--", "sleep", "bad")
@@ -106,7 +105,7 @@ func TestEndedJobsExpireAfterAWarning(t *testing.T) {
 		}
 		anna.Await("^broken of anna: FAILED, ended .* ago 1 job deleted$", "job", "prune", "--status", "FAILED", "--yes")
 
-		skip(84 * 24 * time.Hour)
+		skipDays(r, 84)
 		anna.Await("jobs old, paper are deleted from", "status")
 		anna.Await("kept until you delete", "job", "keep", "paper")
 		r.Within(time.Minute, func(context.Context) error {
@@ -115,11 +114,37 @@ func TestEndedJobsExpireAfterAWarning(t *testing.T) {
 			}
 			return nil
 		})
-		skip(7 * 24 * time.Hour)
+		skipDays(r, 7)
 		anna.Await("AGE paper anna SUCCEEDED .* 91d$", "job", "ls")
 		time.Sleep(time.Minute)
 		if disks, err := host.Volumes.List(t.Context()); len(disks) != 1 {
 			t.Errorf("the host has the disks %+v (%v)", disks, err)
 		}
 	})
+}
+
+// The job of a person who has left doesn't expire, and its receiver gets the results, also after its runs are deleted.
+func TestResultsAreHandedOver(t *testing.T) {
+	Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
+		host := r.Hosts[0]
+		anna, bob := host.AddMember("anna"), host.AddMember("bob")
+		submit(bob, "train", "--", "train")
+		bob.AwaitRunning("train", 1)
+		host.Berth("user", "rm", "bob")
+		host.Await("Kept: until you delete", "job", "get", "train")
+		host.Berth("instance", "give", "train", "--to", "anna")
+		wantResults(t, anna, "train", "best.pt")
+		skipDays(r, 100)
+		skipDays(r, 1)
+		host.Await(`^\[\]$`, "runs", "ls", "-o", "json")
+		wantResults(t, anna, "train", "best.pt")
+	})
+}
+
+// skipDays lets days pass while the only host is off, which needs no processor time.
+func skipDays(r *Rack, days time.Duration) {
+	r.PowerOff(r.Hosts[0])
+	time.Sleep(days * 24 * time.Hour)
+	r.Hosts[0].Start()
+	time.Sleep(10 * time.Second)
 }

@@ -69,12 +69,12 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 		}
 		return []model.Run{*run}, nil
 	}
-	instance := ""
+	instance, disk := "", ""
 	inst, missing := cl.Instances.Get(ctx, job)
 	if missing == nil {
-		instance = inst.ID
+		instance, disk = inst.ID, inst.Volume
 	} else if volume, err := cl.Volumes.Get(ctx, job); err == nil {
-		instance = volume.Instance
+		instance, disk = volume.Instance, volume.ID
 	} else {
 		return nil, missing
 	}
@@ -85,7 +85,9 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 	runs = slices.DeleteFunc(runs, func(r model.Run) bool {
 		return r.Times.Starting.IsZero() && r.Times.Running.IsZero() && r.ExitCode == nil
 	})
-	if len(runs) == 0 {
+	if len(runs) == 0 && disk != "" { // the job was handed over, or its runs are deleted; a disk has the id of its first run
+		return []model.Run{{ID: disk, Volume: disk}}, nil
+	} else if len(runs) == 0 {
 		return nil, model.Errorf(model.CodeConflict, "job %s has no results, because it hasn't started yet", job)
 	}
 	slices.SortFunc(runs, func(a, b model.Run) int { return cmp.Compare(b.Attempt, a.Attempt) })

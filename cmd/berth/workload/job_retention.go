@@ -22,7 +22,7 @@ func keptText(j *model.Instance) string {
 		return ""
 	case !j.DeletionTime().IsZero():
 		return "until " + quantity.FormatTimeAndRemaining(j.DeletionTime())
-	case j.Keep:
+	case j.Keep || !j.EndedAt.IsZero():
 		return "until you delete the job"
 	}
 	return "for the workspace's retention after the end of the job"
@@ -32,7 +32,7 @@ func keptUntilCell(j *model.Instance) string {
 	switch {
 	case !j.DeletionTime().IsZero():
 		return j.DeletionTime().UTC().Format(time.DateOnly)
-	case j.Keep:
+	case j.Keep || !j.EndedAt.IsZero():
 		return "no limit"
 	}
 	return ""
