@@ -27,6 +27,8 @@ type clusterView struct {
 	orphansToKill   []string
 	neededUploads   []string
 	acceptCommand   string
+
+	hasReportedOrphans bool // since isReceived
 }
 
 // watchAssignments keeps the assignments up to date until ctx ends.
@@ -45,6 +47,9 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 		}
 		if err := a.followClusterVersion(view.ClusterVersion); err != nil {
 			return err
+		}
+		if !a.view.isReceived && view.At.Incarnation > 1 {
+			a.reportOldVolumes(ctx, &view)
 		}
 		if !a.acceptView(view) {
 			retry.Sleep(ctx, retry.MinBackoff, nil)
@@ -161,6 +166,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 		a.workers[run] = w
 		a.group.Go(func() error { return w.runLoop(ctx) })
 	}
+	a.reportFirstOrphans()
 	select {
 	case <-a.synced:
 	default:
@@ -221,11 +227,17 @@ func (a *Agent) setOrphan(container string, orphan *model.Orphan) {
 	} else {
 		a.orphans[container] = *orphan
 	}
+	if wasOrphan || orphan != nil {
+		a.reportOrphans()
+	}
+}
+
+// reportOrphans reports the whole quarantine. The caller holds Agent.mu.
+func (a *Agent) reportOrphans() {
 	all := make([]model.Orphan, 0, len(a.orphans))
 	for _, id := range slices.Sorted(maps.Keys(a.orphans)) {
 		all = append(all, a.orphans[id])
 	}
-	if wasOrphan || orphan != nil {
-		a.reports.Add(model.Report{Orphans: &all})
-	}
+	a.view.hasReportedOrphans = true
+	a.reports.Add(model.Report{Orphans: &all})
 }

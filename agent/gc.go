@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"berth/agent/gc"
+	"berth/model"
 )
 
 // newCollector returns the garbage collector of this host.
@@ -14,12 +15,16 @@ func (a *Agent) newCollector() *gc.Collector {
 		Runtime: a.cfg.Runtime, Volumes: a.cfg.Volumes, Networks: a.cfg.Networks, Locks: a.locks,
 		Runs: hostRuns{a}, Boottime: a.cfg.Boottime, Log: a.cfg.Log,
 		Images: a.cfg.Images, MaxLogBytes: a.cfg.MaxLogBytes,
-		Orders: a.deletionOrders, Report: a.reports.Add, Unlocked: a.retryWaitingRuns, Crash: a.cfg.Crash,
+		Orders: a.deletionOrders, Unlocked: a.retryWaitingRuns, Crash: a.cfg.Crash,
 		RemoveUploads: a.removeUploads, IsOnlyHost: a.cfg.IsOnlyHost,
 		ImagesChanged: func(ctx context.Context) {
 			if _, err := a.images.Refresh(ctx); err != nil {
 				a.warn("the images can't be listed", err)
 			}
+		},
+		Report: func(r model.Report) {
+			removeLabels(a.cfg.Dir, r)
+			a.reports.Add(r)
 		},
 		Guard: a.cfg.Guard,
 	})

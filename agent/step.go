@@ -334,6 +334,8 @@ func stepOrphan(in input) action {
 		return in.quarantineOrphan("other_cluster")
 	case answer == nil || answer.Cluster != in.clusterID || answer.At.Less(placement.Epoch):
 		return action{do: doAskGoAhead}
+	case placement.Epoch.Incarnation < answer.At.Incarnation && in.container.State == runtime.StateExited:
+		return stepStop(in) // nothing is left to adopt, and the container would block its GPUs and its volume
 	case placement.Epoch.Incarnation < answer.At.Incarnation:
 		return in.quarantineOrphan("earlier_incarnation")
 	case !answer.Known:

@@ -101,6 +101,9 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 		return err
 	}
 	p.agent.reportNewVolume(a)
+	if err := saveLabel(p.agent.cfg.Dir, a); err != nil {
+		p.agent.warn("the owner of a volume can't be stored on this host", err, "volume", a.Volume.ID)
+	}
 	resources.Disk = dir
 	results, err := makeResultsDir(dir, user)
 	if err != nil { // the run starts all the same, so that its user can free space or remove a file in the way

@@ -232,6 +232,18 @@ type VolumeReport struct {
 	// IsTrimmed answers TrimVolumes. IsEmpty adds that the volume has no files left.
 	IsTrimmed bool `json:"is_trimmed,omitempty" cbor:"180,keyasint,omitempty"`
 	IsEmpty   bool `json:"is_empty,omitempty" cbor:"181,keyasint,omitempty"`
+	// Found describes a volume from before a restore, which the cluster may not know.
+	Found *VolumeLabel `json:"found,omitempty" cbor:"630,keyasint,omitempty"`
+}
+
+// VolumeLabel says whose run has mounted a volume last. The node of the volume stores the label.
+type VolumeLabel struct {
+	Workspace   string `json:"workspace" cbor:"1,keyasint"`
+	Instance    string `json:"instance" cbor:"2,keyasint"`
+	Name        string `json:"name" cbor:"3,keyasint" max:"name"` // of the instance
+	Owner       string `json:"owner" cbor:"4,keyasint" max:"name"`
+	SizeMiB     int64  `json:"size_mib" cbor:"5,keyasint" max:"capacity"`
+	Incarnation uint64 `json:"incarnation" cbor:"6,keyasint"`
 }
 
 // Readiness reports whether a node accepts runs, and why not.

@@ -17,19 +17,19 @@ import (
 // Largest parts of a Report. Each report is an entry in the Raft log of all servers, and its
 // content stays in the state, so no node may send as much as it likes.
 const (
-	MaxReportBytes   = 4 << 20 // of a whole report as JSON: enough for all parts at their limits
-	MaxReportChanges = 32      // runs, releases, health changes, volumes and deleted results, each
-	MaxReportText    = 1024    // bytes of a message
-	MaxNodeID        = 128     // bytes of an id
-	MaxNodeDevices   = 1024    // GPUs and MIG slices
-	MaxNodeLinks     = 2016    // between 64 GPUs
-	MaxNodeImages    = 1000    // stored images
-	MaxNodeOrphans   = 100     // quarantined containers
-	MaxNodeRuns      = 4096    // live runs in a heartbeat; a bridge of Linux connects 1023 containers
-	MaxSliceableGPUs = 64      // GPUs on which the node makes MIG slices
-	MaxMIGProfiles   = 24      // of a GPU; GPUs have up to 18
-	maxBoardText     = 30      // bytes of a serial number, a part number or a version of firmware
-	maxNodeCapacity  = 1 << 40 // of each resource: a sum over all nodes can't overflow
+	MaxReportBytes   = 4200 << 10 // of a whole report as JSON: enough for all parts at their limits
+	MaxReportChanges = 32         // runs, releases, health changes, volumes and deleted results, each
+	MaxReportText    = 1024       // bytes of a message
+	MaxNodeID        = 128        // bytes of an id
+	MaxNodeDevices   = 1024       // GPUs and MIG slices
+	MaxNodeLinks     = 2016       // between 64 GPUs
+	MaxNodeImages    = 1000       // stored images
+	MaxNodeOrphans   = 100        // quarantined containers
+	MaxNodeRuns      = 4096       // live runs in a heartbeat; a bridge of Linux connects 1023 containers
+	MaxSliceableGPUs = 64         // GPUs on which the node makes MIG slices
+	MaxMIGProfiles   = 24         // of a GPU; GPUs have up to 18
+	maxBoardText     = 30         // bytes of a serial number, a part number or a version of firmware
+	maxNodeCapacity  = 1 << 40    // of each resource: a sum over all nodes can't overflow
 )
 
 // reportLimits maps each value of the struct tag max, on the fields of a Report, to a limit. The limit applies to the
@@ -108,7 +108,7 @@ func (r *Report) Validate() (err error) {
 			err = validateCount(field, v.Len(), cmp.Or(most, MaxReportChanges))
 		case v.Kind() == reflect.String && v.Len() > most:
 			err = InvalidField(field, "%d bytes; at most %d", v.Len(), most)
-		case (field == "inventory.devices.uuid" || field == "orphans.container") && !plainID.MatchString(v.String()):
+		case (field == "inventory.devices.uuid" || field == "orphans.container" || field == "volumes.id") && !plainID.MatchString(v.String()):
 			err = InvalidField(field, "%q has characters that no id has", v.String())
 		case v.CanInt():
 			err = ValidateRange(field, v.Int(), int64(least), int64(most))

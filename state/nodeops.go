@@ -428,6 +428,7 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 	if c.Stamp == nil || c.Stamp.BootID != o.Started.BootID {
 		return model.Errorf(model.CodeUnavailable, "node %s has sent no heartbeat lately: try again when it is reachable", n.Name)
 	}
+	inst = t.volumes.returnFound(inst, n.ID, o.Volume)
 	run := t.runs.next(inst, o.Container)
 	run.User, run.Volume, run.Epoch = inst.Owner, o.Volume, o.Epoch
 	s := &Suggestion{Node: n.ID, Stamp: c.Stamp}

@@ -203,6 +203,7 @@ func (t restorer) reconcile(present View) {
 	t.restoreSSHKeys(present)
 	t.restoreTargets(present)
 	t.restoreVolumeOwners(present)
+	t.restoreNewVolumes(present)
 	for name := range imageNames.Scan(present.txn, "id") {
 		if name.Workspace == "" || workspaces.Get(t, "id", name.Workspace) != nil {
 			imageNames.Put(t, name) // the images on the hosts have these names
@@ -381,8 +382,12 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 		}
 	}
 	for v := range volumes.Scan(present.txn, "id") {
-		if saved.Volume(v.ID) == nil {
+		switch {
+		case saved.Volume(v.ID) != nil || v.Purging:
+		case saved.Workspace(v.Workspace) == nil:
 			r.LostVolumes = append(r.LostVolumes, v.ID)
+		default:
+			r.DetachedVolumes = append(r.DetachedVolumes, v.ID)
 		}
 	}
 	for n := range present.Nodes() {

@@ -357,6 +357,10 @@ func (t volumeRules) put(v *model.Volume) {
 // applyReport applies what a node has reported about a volume. If a newer report was applied
 // before (late), only the confirmed deletion counts.
 func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) {
+	if r.Found != nil {
+		t.applyFound(node, r)
+		return
+	}
 	v := volumes.Get(t, "id", r.ID)
 	if v == nil || v.Node != node {
 		return

@@ -233,6 +233,7 @@ func restorationText(r *model.RestoreResult) []string {
 	add("lost", r.LostWorkspaces, "workspace", "")
 	add("lost", r.LostInstances, "instance", "")
 	add("lost", r.LostVolumes, "volume", " (the data stays on the disk)")
+	add("detached", r.DetachedVolumes, "volume", " (berth volume ls)")
 	add("restored", r.RestoredInstances, "instance", " that was deleted")
 	var left []string
 	for _, q := range r.Quarantined {

@@ -1,0 +1,73 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// A restored state lacks the volumes that were made since its snapshot. They come back as detached volumes: from the
+// replaced state, or from the labels on their nodes if that state was lost.
+
+func (t restorer) restoreNewVolumes(present View) {
+	for v := range volumes.Scan(present.txn, "id") {
+		t.volumes.addFound(model.Volume{ID: v.ID, Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, Node: v.Node,
+			SizeMiB: v.SizeMiB, IdleMiB: v.IdleMiB, OnDisk: v.MayHaveData(), Purging: v.Purging, CreatedAt: v.CreatedAt})
+	}
+}
+
+// maxFoundVolumes limits the rows that the reports of one node can add.
+const maxFoundVolumes = 2000
+
+// applyFound applies the label of a volume. Only a node from before the restore can have such a volume.
+func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
+	c, l := t.cluster(), r.Found
+	if r.ID == "" || nodes.Get(t, "id", node).CreatedAt.After(c.IncarnationSince) ||
+		memdb.Count(volumes.Scan(t, "node", node), func(v *model.Volume) bool { return v.Detached && v.Policy == "retain" }) >= maxFoundVolumes {
+		return
+	}
+	t.addFound(model.Volume{ID: r.ID, Workspace: l.Workspace, Instance: l.Instance, Name: l.Name, Owner: l.Owner, Node: node,
+		SizeMiB: l.SizeMiB, IdleMiB: r.IdleMiB, OnDisk: true, CreatedAt: t.at})
+}
+
+// addFound adds a volume unless the state has the volume, or has a run that is going to create the volume. The name of
+// an owner who is no member may be given to another person, so such a volume is left to the admins of the workspace.
+func (t volumeRules) addFound(v model.Volume) {
+	w, first := t.workspace(v.Workspace), runs.Get(t, "id", v.ID)
+	if volumes.Get(t, "id", v.ID) != nil || first != nil && !first.Phase.IsTerminal() ||
+		w == nil || !w.DeletedAt.IsZero() || nodes.Get(t, "id", v.Node) == nil {
+		return
+	}
+	message := fmt.Sprintf("the volume of instance %s (%s) is newer than the restored snapshot, and is kept until a user removes it: "+
+		"berth instance create NAME --volume %s opens it", v.Name, v.Owner, v.ID)
+	if members.Get(t, "id", v.Workspace, v.Owner) == nil {
+		v.Owner = model.FormerUserPrefix + strings.TrimPrefix(v.Owner, model.FormerUserPrefix)
+	}
+	v.Detached, v.Policy = true, "retain"
+	if t.put(&v); !v.Purging {
+		t.addEventOf("volume.detached", &v, "restored", message)
+	}
+}
+
+// returnFound attaches a found volume to its instance, whose container is being adopted. It returns the instance's row.
+func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.Instance {
+	v := volumes.Get(t, "id", id)
+	if v == nil || inst.Volume != "" || v.Instance != inst.ID || v.Workspace != inst.Workspace || v.Node != node || v.Purging ||
+		v.Owner != inst.Owner && v.Owner != model.FormerUserPrefix+inst.Owner {
+		return inst
+	}
+	attached, n := *v, *inst
+	attached.Detached, attached.PurgeAnnounced, attached.PurgeAt, attached.OnDisk = false, false, time.Time{}, true
+	attached.Name, attached.Owner, attached.Array, attached.Policy = inst.Name, inst.Owner, inst.Array, storagePolicy(inst)
+	if inst.Kind == model.KindJob {
+		attached.Job = cmp.Or(inst.Array, inst.ID)
+	}
+	t.put(&attached)
+	n.Volume = id
+	t.instances.put(&n)
+	return instances.Get(t, "id", inst.ID)
+}
