@@ -74,6 +74,8 @@ echo weights-$1-$2 > $BERTH_RESULTS/model.txt
 		if (link && !isComplete && !window.isAsking) window.isAsking = fetch(link.href).then((answer) => answer.text()).then((text) => (window.content = text)).finally(() => (window.isAsking = false));
 		return isComplete;
 	})()`))
+	p.do("the retention", browser.SeeText("results are kept until"), browser.ClickText("Keep forever"), browser.SeeText("kept until it is deleted"),
+		browser.ClickText("Let it expire"), browser.SeeText("Keep forever"))
 	p.checkAgain(mary, string(rules))
 }
 

@@ -185,7 +185,7 @@ export function Retention({ instance, onChange }: LifecycleProps) {
       Its files, logs and results are kept until {expires_at ? when(expires_at) : "it is deleted"}.{" "}
       {mayChange(instance) && !instance.array && (
         <Action small run={() => update(instance, { keep: !keep }).then(onChange)}>
-          {keep ? "Let it expire" : "Keep for good"}
+          {keep ? "Let it expire" : "Keep forever"}
         </Action>
       )}
     </p>

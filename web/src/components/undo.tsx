@@ -56,7 +56,7 @@ async function startAgain(instances: Instance[]) {
 
 /** Undo is a new start: the processes and the place in the queue don't come back, and the GPUs may be taken. */
 function whatUndoDoes(instances: Instance[]): string {
-  if (instances.some(({ job_array }) => job_array)) return "Undo starts each run that hasn't succeeded from its beginning, when GPUs are free.";
+  if (instances.some(({ job_array }) => job_array)) return "Undo starts each run that hasn't succeeded again, with its files, when GPUs are free.";
   if (instances.every(({ status }) => status === "PENDING")) return "Undo joins the queue again, as a new run.";
   if (instances.some(({ kind }) => kind === "job")) return "Undo runs the command again from its beginning, when GPUs are free.";
   return "Undo starts again with these files, when GPUs are free. What was only in memory is lost.";
