@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/runtime/runtimetest"
 	"berth/test/tier"
 )
 
@@ -49,5 +50,27 @@ func TestOnlyHostHasNoDeadline(t *testing.T) {
 		if run, _ := h.AwaitRunning("train-1", 1); run.Lease == nil {
 			t.Error("the run has no deadline, although it could start again on the second host")
 		}
+	})
+}
+
+// A job whose whole max duration is paid gets all of it without berthd, although its lease began before a slow pull.
+func TestPaidJobOutlastsSlowStart(t *testing.T) {
+	const image = "registry.example.org/lab/train:1"
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		h := r.Hosts[0]
+		h.Containers.Offer(runtimetest.Remote{Reference: image})
+		h.Berth("price", "set", "gpu", "a100", "2")
+		h.Berth("workspace", "set", "default", "--daily-budget", "1000")
+		release := h.Containers.Block("Unpack")
+		submit(h.User, "train", "--image", image, "--gpus", "1", "--max-duration", "5m", "--", "sleep", "260")
+		time.Sleep(50 * time.Second)
+		release()
+		h.AwaitRunning("train", 1)
+		time.Sleep(2 * model.HeartbeatInterval)
+		r.Kill(h)
+		time.Sleep(10 * time.Minute)
+		h.Start()
+		r.Within(time.Minute, h.checkReady(h))
+		h.Berth("job", "wait", "train")
 	})
 }
