@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/test/tier"
 )
 
 // A member can't fill the audit log with refused commands, also not with many service keys.
@@ -60,6 +61,7 @@ func TestRefusalsAreCounted(t *testing.T) {
 
 // A member can't fill the audit log with changes. The member's own work goes on, and no other change is without a record.
 func TestChangesAreCounted(t *testing.T) {
+	tier.Gate(t)
 	w := newWorld(t)
 	w.play("init\nmember w0 eve\ncreate i1 by=eve\nissue k1 user user=eve")
 	repeat := func(cmd Command, times, wantDone int, wantRecords uint64) {

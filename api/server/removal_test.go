@@ -58,7 +58,9 @@ func TestRestartsInTheNameOfOthers(t *testing.T) {
 	run := post("POST", "/nb/start", "").Run
 	r.Place(run)
 	r.SetPhase(run, model.PhaseRunning, "running")
-	post("PATCH", "/nb", `{"resources":{"memory_mib":512}}`)
+	if post("PATCH", "/nb", `{"resources":{"gpu_count":0}}`).Resources == r.View().Run(run).Resources {
+		t.Fatal("the resources haven't changed")
+	}
 	r.SetPhase(run, model.PhaseFailed, "exit_code")
 	if next := r.View().Run(r.View().InstanceByName(workspace, "nb").Run); next.ID == run || next.User != "adam" {
 		t.Errorf("run %d counts for %s", next.Attempt, next.User)
