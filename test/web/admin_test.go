@@ -40,7 +40,7 @@ func TestAddPerson(t *testing.T) {
 		t.Fatal(err)
 	}
 	secret, command, _ := strings.Cut(strings.TrimPrefix(line, "BERTH_TOKEN="), " ")
-	if command != "berth login --name default" {
+	if command != "berth login" {
 		t.Errorf("the page shows the command %q", command)
 	}
 	paul, err := client.New(client.Options{Addr: "http://" + d.HTTP, Token: secret})
