@@ -34,7 +34,8 @@ func getCluster(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Clus
 func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*model.Cluster, error) {
 	b := &in.Body
 	change := &state.UpdateCluster{Name: b.Name, KillSwitch: b.KillSwitch, Limits: b.LimitTable, Defaults: b.Defaults, Creation: b.Creation, AutoAccept: b.AutoAccept}
-	change.HoldsVersion, change.RequiresLogin = b.HoldsVersion, b.RequiresLogin
+	change.HoldsVersion = b.HoldsVersion
+	change.RequiresLogin = b.RequiresLogin
 	change.ServerAddresses = b.ServerAddresses
 	if _, err := v.Propose(ctx, change); err != nil {
 		return nil, err
