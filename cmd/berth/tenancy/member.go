@@ -181,13 +181,20 @@ on the hosts.`,
 		Example: `  berth user rm anna
   berth user rm olga --keep-issued`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			question := "End the access and the runs of %s, and the keys that they have issued for others (--keep-issued spares these)?"
+			if keepIssued {
+				question = "End the access and the runs of %s?"
+			}
+			if err := a.ConfirmOnTerminal(question, strings.Join(args, ", ")); err != nil {
+				return err
+			}
 			return a.ForEach(c.Context(), args, "%s removed from the cluster", func(user string) error {
 				return cl.Users.DeleteWith(c.Context(), user, map[string]any{"keep_issued": keepIssued})
 			})
 		}),
 	}
 	c.Flags().BoolVar(&keepIssued, "keep-issued", false, "the API keys that the users have issued for colleagues and programs stay valid")
-	return c
+	return a.WithYesFlag(c)
 }
 
 func userView(n *cli.NameResolver) output.View[model.User] {
