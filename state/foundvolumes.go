@@ -15,8 +15,12 @@ import (
 
 func (t restorer) restoreNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
-		t.volumes.addFound(model.Volume{ID: v.ID, Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, Node: v.Node,
-			SizeMiB: v.SizeMiB, IdleMiB: v.IdleMiB, OnDisk: v.MayHaveData(), Purging: v.Purging, CreatedAt: v.CreatedAt})
+		found := model.Volume{ID: v.ID, Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, Node: v.Node,
+			SizeMiB: v.SizeMiB, IdleMiB: v.IdleMiB, OnDisk: v.MayHaveData(), Purging: v.Purging, CreatedAt: v.CreatedAt}
+		if instances.Get(t, "id", v.Job) == nil {
+			found.Job = v.Job // so the disks of a large array count as history, and don't prevent new work
+		}
+		t.volumes.addFound(found)
 	}
 }
 

@@ -34,6 +34,9 @@ func TestRestoreKeepsNewDisks(t *testing.T) {
 				}
 				server.Await("was restored", "cluster", "snapshot", "restore", file, "--yes")
 				anna.Await(run.Volume+`.*"detached": true.*"owner": "anna"`, "volume", "ls", "-o", "json")
+				if !isStateLost {
+					anna.Await(`"job": "`+run.Instance, "volume", "ls", "-o", "json") // so the disk counts as history
+				}
 				submit(anna, "second", "--volume", run.Volume, "--wait", "--", "count", "runs")
 			})
 		})
