@@ -151,6 +151,7 @@ type NodeOrders struct {
 // which no later attempt of a job gets.
 type TrimOrder struct {
 	Volume      string `json:"volume"`
+	Index       uint64 `json:"index"`                  // of the log entry in which the member has ended
 	DeletesData bool   `json:"deletes_data,omitempty"` // also delete the data directory, so that only the results stay
 }
 
@@ -229,9 +230,9 @@ type VolumeReport struct {
 	Deleted bool   `json:"deleted,omitempty" cbor:"3,keyasint,omitempty"`                 // the volume is gone: as ordered by PurgeVolumes, otherwise lost
 	Message string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"`   // why the volume can't be deleted yet
 	IdleMiB int64  `json:"idle_mib,omitempty" cbor:"5,keyasint,omitempty" max:"capacity"` // space on the disk after the volume was unmounted; 0: unchanged
-	// IsTrimmed answers TrimVolumes. IsEmpty adds that the volume has no files left.
-	IsTrimmed bool `json:"is_trimmed,omitempty" cbor:"180,keyasint,omitempty"`
-	IsEmpty   bool `json:"is_empty,omitempty" cbor:"181,keyasint,omitempty"`
+	// TrimIndex answers the TrimOrder with this Index. IsEmpty adds that the volume has no files left.
+	TrimIndex uint64 `json:"trim_index,omitempty" cbor:"600,keyasint,omitempty"`
+	IsEmpty   bool   `json:"is_empty,omitempty" cbor:"181,keyasint,omitempty"`
 	// Found describes a volume from before a restore, which the cluster may not know.
 	Found *VolumeLabel `json:"found,omitempty" cbor:"630,keyasint,omitempty"`
 }

@@ -70,7 +70,8 @@ const MaxPrunedJobs = 500
 
 // PruneRequest deletes ended jobs now, as the end of their retention would.
 type PruneRequest struct {
-	Jobs []string `json:"jobs" doc:"ids of at most 500 jobs, gangs or arrays. If one has not ended or is marked with keep, nothing is deleted"`
+	Jobs    []string  `json:"jobs" doc:"ids of at most 500 jobs, gangs or arrays. If one has not ended or is marked with keep, nothing is deleted"`
+	EndedBy time.Time `json:"ended_by,omitzero" doc:"if a job has ended after this time, because it has run again, nothing is deleted"`
 }
 
 // IsNearlyFull reports whether 80 % of a bound on stored data are used. From then on, berth status has a warning.

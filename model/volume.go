@@ -40,7 +40,7 @@ type Volume struct {
 	// for the volume of an interactive instance, and after a user has attached, kept or handed over the volume.
 	Job       string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"id of the job or array with which the volume is deleted"`
 	Array     string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"id of the array of which the instance is a member; lists leave such volumes out"`
-	NeedsTrim bool   `json:"-" cbor:"181,keyasint,omitempty"` // the node has to carry out a TrimOrder
+	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"` // Index of the TrimOrder that the node has to carry out; 0: none
 	// AwaitsMember reports that the next start of the ended member of an array gets this volume.
 	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
 }

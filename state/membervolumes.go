@@ -19,7 +19,10 @@ func (t volumeRules) keepForMember(array, m *model.Instance, hasSucceeded bool) 
 		return
 	}
 	n := *v
-	n.Detached, n.NeedsTrim, n.AwaitsMember, n.Policy = true, !v.IsLost(), true, model.PolicyWithJob
+	n.Detached, n.AwaitsMember, n.Policy = true, true, model.PolicyWithJob
+	if !v.IsLost() {
+		n.TrimIndex = t.index
+	}
 	if hasSucceeded && array.StoragePolicy == "delete" {
 		n.AwaitsMember, n.Policy = false, "delete"
 	}
@@ -38,7 +41,7 @@ func (t volumeRules) returnToMember(m *model.Instance, run *model.Run) {
 		return
 	}
 	n := *v
-	n.Name, n.Detached, n.NeedsTrim, n.AwaitsMember = m.Name, false, false, false
+	n.Name, n.Detached, n.TrimIndex, n.AwaitsMember = m.Name, false, 0, false
 	t.put(&n)
 	m.Volume = v.ID
 	hasUnpacked := func(r *model.Run) bool { return r.Volume == v.ID && (!r.Times.Running.IsZero() || r.ExitCode != nil) }
@@ -62,14 +65,15 @@ func (t volumeRules) giveFreshVolumes(array *model.Instance, id string) {
 	}
 }
 
-// applyTrim applies the report that a node has trimmed a volume. A late report may be from before the latest attempt.
-func (t volumeRules) applyTrim(v *model.Volume, r *model.VolumeReport, late bool) {
-	if !v.NeedsTrim || v.Purging {
+// applyTrim applies the report that a node has trimmed a volume. The answer to an earlier order is ignored, since the
+// member may have saved files after it.
+func (t volumeRules) applyTrim(v *model.Volume, r *model.VolumeReport) {
+	if v.TrimIndex != r.TrimIndex || v.Purging {
 		return
 	}
 	n := *v
-	n.NeedsTrim, n.IdleMiB = false, cmp.Or(r.IdleMiB, n.IdleMiB)
-	if t.put(&n); r.IsEmpty && !late {
+	n.TrimIndex, n.IdleMiB = 0, cmp.Or(r.IdleMiB, n.IdleMiB)
+	if t.put(&n); r.IsEmpty {
 		t.purge(&n, "the member has left no files")
 	}
 }

@@ -274,8 +274,8 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 	for x := range v.NodeVolumes(node) {
 		if x.Purging && volumeUser(v, x) == nil {
 			orders.PurgeVolumes = append(orders.PurgeVolumes, x.ID)
-		} else if x.NeedsTrim && volumeUser(v, x) == nil {
-			orders.TrimVolumes = append(orders.TrimVolumes, model.TrimOrder{Volume: x.ID, DeletesData: x.Policy == "delete"})
+		} else if x.TrimIndex != 0 && volumeUser(v, x) == nil {
+			orders.TrimVolumes = append(orders.TrimVolumes, model.TrimOrder{Volume: x.ID, Index: x.TrimIndex, DeletesData: x.Policy == "delete"})
 		}
 	}
 	orders.DeleteLogs = logOrders(v, node)

@@ -198,8 +198,9 @@ func (t retentionRules) releaseFiles(job *model.Instance) {
 
 // PruneJobs deletes ended jobs now, as the end of their retention would. Jobs that are gone already are ignored.
 type PruneJobs struct {
-	Workspace string   `cbor:"1,keyasint"`
-	Jobs      []string `cbor:"2,keyasint"` // ids of jobs, whole gangs or arrays
+	Workspace string    `cbor:"1,keyasint"`
+	Jobs      []string  `cbor:"2,keyasint"`          // ids of jobs, whole gangs or arrays
+	EndedBy   time.Time `cbor:"3,keyasint,omitzero"` // see model.PruneRequest
 }
 
 func (c *PruneJobs) apply(t *entryTx) error {
@@ -211,7 +212,7 @@ func (c *PruneJobs) apply(t *entryTx) error {
 	}
 	for _, id := range c.Jobs {
 		for job := range memdb.Filter(namedInstances(t, id), func(job *model.Instance) bool { return job.Workspace == c.Workspace }) {
-			if err := cmp.Or(checkOwner(t, t.env.Caller, job), checkPrunable(job)); err != nil {
+			if err := cmp.Or(checkOwner(t, t.env.Caller, job), c.checkPrunable(job)); err != nil {
 				return err
 			}
 			t.retention.expire(job, "", "deleted with its files by "+t.env.Principal)
@@ -221,10 +222,12 @@ func (c *PruneJobs) apply(t *entryTx) error {
 	return nil
 }
 
-func checkPrunable(job *model.Instance) error {
+func (c *PruneJobs) checkPrunable(job *model.Instance) error {
 	switch {
 	case job.EndedAt.IsZero():
 		return model.Errorf(model.CodeConflict, "%s isn't a job that has ended: choose the jobs again", job.JobName())
+	case !c.EndedBy.IsZero() && job.EndedAt.After(c.EndedBy):
+		return model.Errorf(model.CodeConflict, "job %s has run again since it was chosen: choose the jobs again", job.JobName())
 	case job.Keep:
 		return model.Errorf(model.CodeConflict, "job %s is marked to be kept. To remove the mark: berth job keep %[1]s --undo", job.JobName())
 	}

@@ -108,6 +108,33 @@ func TestPruneSparesWhatUsersHaveChosen(t *testing.T) {
 	expectEqual(t, "deleted volumes", fmt.Sprint(w.store.View().NodeOrders("n1").PurgeVolumes), "[rplain]")
 }
 
+func TestPruneSparesJobThatHasRunAgain(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0")
+	w.endJob("a", "by=ann")
+	prune := &PruneJobs{Workspace: "w0", Jobs: []string{"a"}, EndedBy: w.store.View().Instance("a").EndedAt}
+	w.play("clock 1m\nstart a run=again on=n1\nreport n1 run=again:succeeded exit=0")
+	if err := w.apply(prune, annCaller).Err; err == nil || !strings.Contains(err.Message, "has run again") {
+		t.Errorf("the error is %v", err)
+	}
+}
+
+// The report that the first attempt has left no files waits in the node's queue until the second attempt has ended.
+func TestOldTrimReportDeletesNothing(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0")
+	attempt := func() model.TrimOrder {
+		w.start(0, 0)
+		w.end(0, "failed exit=1")
+		return w.store.View().NodeOrders("n1").TrimVolumes[0]
+	}
+	first := attempt()
+	w.want("start s run=again by=ann", "] ok")
+	for deletions, order := range []model.TrimOrder{first, attempt()} {
+		empty := []model.VolumeReport{{ID: first.Volume, TrimIndex: order.Index, IsEmpty: true}}
+		w.apply(&Report{model.Report{Node: "n1", Stamp: w.store.View().Node("n1").Stamp, Volumes: empty}}, Caller{Principal: "n1", Role: model.RoleNode})
+		expectEqual(t, "deleted volumes", len(w.store.View().NodeOrders("n1").PurgeVolumes), deletions)
+	}
+}
+
 func TestDeletedJobDoesNotOutlastTheRetention(t *testing.T) {
 	w := newArrayWorld(t, "\nupdate w0 keep-days=7", "array=0")
 	w.endJob("a", "by=ann")

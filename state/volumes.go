@@ -372,8 +372,8 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 			volumes.Delete(t, v)
 			t.addEventOf("volume.purged", v, "", fmt.Sprintf("the volume of instance %s is deleted from node %s", v.Name, nodeName(t, node)))
 		}
-	case r.IsTrimmed:
-		t.applyTrim(v, r, late)
+	case r.TrimIndex != 0:
+		t.applyTrim(v, r)
 	case late:
 	case r.Deleted:
 		t.markLost(&n, r.Message)

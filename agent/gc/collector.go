@@ -140,9 +140,9 @@ func (c *Collector) DiscardLayers() {
 // Run collects at every interval, and after Wake, until ctx ends.
 func (c *Collector) Run(ctx context.Context) {
 	var lastImages time.Duration
-	volumes := map[string]string{} // volume → last reported outcome
-	logs := map[string]bool{}      // runs whose deleted logs were reported
-	trims := map[string]string{}   // volume → last error; "": trimmed
+	volumes := map[string]string{}        // volume → last reported outcome
+	logs := map[string]bool{}             // runs whose deleted logs were reported
+	trims := map[model.TrimOrder]string{} // order → last error; "": trimmed
 	for ctx.Err() == nil {
 		if orders, ok := c.Orders(); ok {
 			c.removeLeftovers(ctx)

@@ -19,34 +19,31 @@ import (
 var errVolumeInUse = errors.New("the volume is in use")
 
 // trimVolumes carries out the orders, and reports that. reported has the last error of each
-// volume; "" means trimmed.
-func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, reported map[string]string) {
-	maps.DeleteFunc(reported, func(id, _ string) bool {
-		return !slices.ContainsFunc(orders, func(o model.TrimOrder) bool { return o.Volume == id })
-	})
+// order; "" means trimmed.
+func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, reported map[model.TrimOrder]string) {
+	maps.DeleteFunc(reported, func(o model.TrimOrder, _ string) bool { return !slices.Contains(orders, o) })
 	for _, order := range orders {
-		id := order.Volume
-		before, known := reported[id]
+		before, known := reported[order]
 		if known && before == "" || ctx.Err() != nil {
 			continue
 		}
 		switch report, err := c.trimVolume(ctx, order); {
 		case err == nil:
-			reported[id] = ""
+			reported[order] = ""
 			c.Report(model.Report{Volumes: []model.VolumeReport{report}})
 		case errors.Is(err, tenantfiles.ErrIncomplete):
 			c.Wake()
 			return
 		case !errors.Is(err, errVolumeInUse) && before != err.Error():
-			reported[id] = err.Error()
-			c.warn("the files of an ended member of an array can't be deleted yet; it will be tried again", err, "volume", id)
+			reported[order] = err.Error()
+			c.warn("the files of an ended member of an array can't be deleted yet; it will be tried again", err, "volume", order.Volume)
 		}
 	}
 }
 
 func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (model.VolumeReport, error) {
 	id := order.Volume
-	report := model.VolumeReport{ID: id, IsTrimmed: true, IsEmpty: true}
+	report := model.VolumeReport{ID: id, TrimIndex: order.Index, IsEmpty: true}
 	if c.Locks.TryLock(trimTask, locks.Volume(id)) != "" {
 		return report, errVolumeInUse
 	}

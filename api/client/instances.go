@@ -157,6 +157,6 @@ func (c *Client) RunReadings(ctx context.Context, workspace string) (*model.RunR
 }
 
 // PruneJobs deletes up to model.MaxPrunedJobs ended jobs of a workspace, by id, with all their files.
-func (c *Client) PruneJobs(ctx context.Context, workspace string, jobs []string) error {
-	return c.do(ctx, request{method: http.MethodPost, path: path("workspaces", workspace, "prune"), body: model.PruneRequest{Jobs: jobs}})
+func (c *Client) PruneJobs(ctx context.Context, workspace string, r model.PruneRequest) error {
+	return c.do(ctx, request{method: http.MethodPost, path: path("workspaces", workspace, "prune"), body: r})
 }

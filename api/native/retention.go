@@ -18,7 +18,7 @@ type pruneInput struct {
 }
 
 func pruneJobs(ctx context.Context, v *api.View, w *model.Workspace, in *pruneInput) (*struct{}, error) {
-	_, err := v.Propose(ctx, &state.PruneJobs{Workspace: w.ID, Jobs: in.Body.Jobs})
+	_, err := v.Propose(ctx, &state.PruneJobs{Workspace: w.ID, Jobs: in.Body.Jobs, EndedBy: in.Body.EndedBy})
 	return nil, err
 }
 

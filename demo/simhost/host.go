@@ -169,7 +169,7 @@ func (h *Host) followOrders(view state.View) *model.Report {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: id, Deleted: true})
 	}
 	for _, trim := range orders.TrimVolumes {
-		r.Volumes = append(r.Volumes, model.VolumeReport{ID: trim.Volume, IsTrimmed: true, IdleMiB: 1})
+		r.Volumes = append(r.Volumes, model.VolumeReport{ID: trim.Volume, TrimIndex: trim.Index, IdleMiB: 1})
 	}
 	r.Expired = orders.DeleteLogs
 	for uuid, epoch := range orders.ClearedDevices {
