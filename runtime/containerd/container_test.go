@@ -39,6 +39,7 @@ func TestImageUser(t *testing.T) {
 			t.Errorf("an unknown user: %v", err)
 		}
 	}
+	removeReplacedImages(t, r)
 	if err := r.RemoveImage(t.Context(), "user:1"); err != nil {
 		t.Error(err)
 	}

@@ -106,6 +106,20 @@ func wantImportError(t *testing.T, r *Runtime, archive io.Reader, class error, t
 	}
 }
 
+// removeReplacedImages removes the images whose names later imports have taken. In berthd, the cluster orders this.
+func removeReplacedImages(t *testing.T, r *Runtime) {
+	t.Helper()
+	list, err := r.Images(context.Background())
+	for _, image := range list {
+		if oci.IsReplaced(image.Reference, image.Digest) {
+			err = errors.Join(err, r.RemoveImage(context.Background(), image.Reference))
+		}
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}
+
 // TestImportBoundsDocuments checks that manifests and configurations that are too large are
 // rejected before they are decoded.
 func TestImportBoundsDocuments(t *testing.T) {
@@ -230,6 +244,12 @@ func TestImportForWorkspace(t *testing.T) {
 	}
 	if again, err := importNote(oci.Scope{Workspace: "w1", Owner: "eve"}, "new"); err != nil || again.Digest == own.Digest {
 		t.Errorf("a new version of the image: %+v, %v", again, err)
+	}
+	if _, err := importNote(oci.Scope{Workspace: "w1", Owner: "eve"}, "newer"); !errors.Is(err, runtime.ErrNoSpace) {
+		t.Errorf("a third version, while the first one still uses the space: %v", err)
+	}
+	if err := r.RemoveImage(t.Context(), oci.ReplacedName(own.Reference, own.Digest)); err != nil {
+		t.Errorf("the first version wasn't kept: %v", err)
 	}
 	if _, err := importNote(oci.Scope{Workspace: "w2"}, "four"); err != nil {
 		t.Errorf("another workspace: %v", err)

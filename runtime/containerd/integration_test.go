@@ -49,6 +49,7 @@ func newFixture(t *testing.T, options ociarchive.Options) *fixture {
 		if err := f.RemoveImage(context.Background(), demoImage); err != nil {
 			t.Error(err)
 		}
+		removeReplacedImages(t, f.Runtime)
 	})
 	return f
 }

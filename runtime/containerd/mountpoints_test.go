@@ -119,6 +119,7 @@ func TestHostileUserFiles(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+	removeReplacedImages(t, r)
 	if err := r.RemoveImage(t.Context(), "hostile:1"); err != nil {
 		t.Error(err)
 	}
