@@ -43,14 +43,14 @@ func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, r
 
 func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (model.VolumeReport, error) {
 	id := order.Volume
-	report := model.VolumeReport{ID: id, TrimIndex: order.Index, IsEmpty: true}
+	report := model.VolumeReport{ID: id, TrimIndex: order.Index}
 	if c.Locks.TryLock(trimTask, locks.Volume(id)) != "" {
 		return report, errVolumeInUse
 	}
 	defer c.unlock(trimTask)
 	volume, err := c.findVolume(ctx, id)
 	if volume == nil {
-		return report, err // nil: the volume doesn't exist
+		return report, err // a missing volume isn't empty: the host may lack one of its disks for now
 	}
 	ctx, cancel := context.WithTimeout(ctx, mountTimeout)
 	defer cancel()

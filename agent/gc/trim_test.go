@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"berth/agent/locks"
 	"berth/model"
 	"berth/runtime"
 )
@@ -43,6 +44,14 @@ func TestTrimKeepsOnlyResults(t *testing.T) {
 	}
 	if isEmpty, err := c.trimMounted(t.Context(), order, dir); !isEmpty || err != nil {
 		t.Errorf("a volume without results is empty: %v, %v", isEmpty, err)
+	}
+}
+
+// The host has booted without the disk that has the volumes. The cluster would forget a volume that is reported as empty.
+func TestMissingVolumeIsNotEmpty(t *testing.T) {
+	c := New(Config{Volumes: listedVolumes{}, Locks: locks.New(), Unlocked: func() {}})
+	if report, err := c.trimVolume(t.Context(), model.TrimOrder{Volume: "v"}); report.IsEmpty || err != nil {
+		t.Errorf("the report is %+v (%v)", report, err)
 	}
 }
 
