@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 
 	"berth/agent/containerspec"
 	"berth/model"
@@ -33,9 +35,17 @@ func (a *Agent) removeUploads() {
 	}
 }
 
-// unpackUpload unpacks the uploaded files on the mounted disk of the run.
+// uploadMarkFile is the file on a disk that names the upload that was unpacked last, and its instance. Containers don't see it.
+const uploadMarkFile = "unpacked"
+
+// unpackUpload unpacks the uploaded files on the mounted disk of the run, unless an earlier run of the instance has done so.
+// That run may have changed the files, although the report of its start has never reached the cluster.
 func (p *preparer) unpackUpload(ctx context.Context, image string, resources *containerspec.Resources) *failure {
 	if p.assignment.Spec.Upload == nil {
+		return nil
+	}
+	markPath, mark := filepath.Join(resources.Disk, uploadMarkFile), p.assignment.Instance+" "+p.assignment.Spec.Upload.ID
+	if text, _ := os.ReadFile(markPath); string(text) == mark { // #nosec G304 -- users can't write there
 		return nil
 	}
 	archive := &uploadReader{ctx: ctx, cluster: p.agent.cfg.Cluster, run: p.run}
@@ -55,6 +65,9 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 			message: fmt.Sprintf("the uploaded files don't fit on the disk of %s: ask for more with --storage", words.Size(p.diskSpec().SizeMiB))}
 	case err != nil:
 		return &failure{err: err, reason: reasonUploadFailed, permanent: errors.Is(err, runtime.ErrInvalid), message: "the uploaded files can't be unpacked"}
+	}
+	if err := os.WriteFile(markPath, []byte(mark), 0o600); err != nil {
+		p.agent.warn("an upload can't be marked as unpacked", err, "run", p.run)
 	}
 	return nil
 }
