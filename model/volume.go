@@ -73,6 +73,15 @@ func (v *Volume) IsLost() bool { return v.Reason == ReasonVolumeLost }
 // MayHaveData reports whether the volume exists or has existed on a disk.
 func (v *Volume) MayHaveData() bool { return v.OnDisk || v.IsLost() }
 
+// ResultsFolder returns the name of the folder for the results on an earlier volume of a job. attempt is the last
+// attempt of the job on the volume; 0: unknown.
+func ResultsFolder(volume string, attempt int) string {
+	if attempt == 0 {
+		return "disk-" + volume
+	}
+	return "attempt-" + strconv.Itoa(attempt)
+}
+
 // PurgeTime returns the time at which the storage policy deletes a volume that is detached at
 // the given time. A zero time with atOnce false means never.
 func PurgeTime(policy string, at time.Time) (when time.Time, atOnce bool) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"path"
 	"slices"
 	"strings"
 
@@ -138,57 +139,109 @@ func getArrayResults(ctx context.Context, v *api.View, array *model.Instance, in
 		}
 	}
 	fillReports(ctx, v, reports, "")
-	copies := map[string]memberCopy{}
 	var filled []jobmetrics.Report
 	for _, report := range reports {
-		// An ended member may have files but no summary, because a node deletes the summary with the log.
-		if filled = append(filled, *report); !report.IsEmpty() || v.Run(report.Run).Phase.IsTerminal() {
-			files, err := findResults(v, report.Run)
-			copies[report.Instance] = memberCopy{files, err}
-		}
+		filled = append(filled, *report)
 	}
+	copies := copiesOfMembers(v, array, members, reports)
 	var table bytes.Buffer
 	if err := csv.NewWriter(&table).WriteAll(model.MemberTable(members, filled)); err != nil {
 		return nil, err
 	}
 	return v.Stream(ctx, &in.RawConnection, api.TarType, array.ID, false, func(ctx context.Context, w *stream.Response) error {
-		return writeArrayResults(ctx, archive.NewBundle(w, array.Name+"-results"), table.Bytes(), members, copies)
+		bundle := archive.NewBundle(w, array.Name+"-results")
+		if err := bundle.AddFile(model.MemberTableName, table.Bytes()); err != nil {
+			return err
+		}
+		return writeResults(ctx, bundle, copies)
 	})
 }
 
-// getResultsOfJob answers with the results of the latest run of a job without members.
-func getResultsOfJob(ctx context.Context, v *api.View, job *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
-	run := job.Volume // a job that was handed over has no run, and its volume has the id of an earlier run
-	if report := newReport(v, job); report != nil {
-		run = report.Run
-	}
-	if run == "" {
-		return nil, model.Errorf(model.CodeConflict, "%s has no results, because it hasn't started yet", job.Name)
-	}
-	return getResults(ctx, v, &runResultsInput{ID: run, RawConnection: in.RawConnection})
-}
-
-// memberCopy says where the results of a member are, or why the results can't be copied.
-type memberCopy struct {
-	files *instanceFiles
-	err   error
-}
-
-func writeArrayResults(ctx context.Context, bundle *archive.Bundle, table []byte, members []model.Instance, copies map[string]memberCopy) error {
-	if err := bundle.AddFile(model.MemberTableName, table); err != nil {
-		return err
-	}
-	var problems strings.Builder
+// copiesOfMembers returns the results on all disks of the members. The reports have the order of the members.
+func copiesOfMembers(v *api.View, array *model.Instance, members []model.Instance, reports []*jobmetrics.Report) (copies []resultCopy) {
+	disks := disksByInstance(v, array.Workspace)
 	for i := range members {
-		c, hasResults := copies[members[i].ID]
-		if hasResults && c.err == nil {
-			c.err = bundle.AddArchive(members[i].MemberNumber(), func(w io.Writer) error { return c.files.writeArchive(ctx, "", w) })
+		m, run, hasFiles := &members[i], &model.Run{}, false
+		if len(reports) > 0 && reports[0].Instance == m.ID {
+			run, hasFiles, reports = v.Run(reports[0].Run), !reports[0].IsEmpty(), reports[1:]
+		}
+		copies = append(copies, copiesOfOtherDisks(v, m, m.MemberNumber(), disks[m.ID], run.Volume)...)
+		// A node deletes the summary with the log, and has no summary of a further attempt before its start.
+		if hasFiles || run.Phase.IsTerminal() || run.Attempt > 1 {
+			copies = append(copies, newResultCopy(v, m.Name, m.MemberNumber(), run.ID))
+		}
+	}
+	return copies
+}
+
+// getResultsOfJob answers with the results of a job without members.
+func getResultsOfJob(ctx context.Context, v *api.View, job *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
+	run, disk := job.Volume, job.Volume // a job that was handed over has no run, and its volume has the id of an earlier run
+	if report := newReport(v, job); report != nil {
+		run, disk = report.Run, v.Run(report.Run).Volume
+	}
+	copies := copiesOfOtherDisks(v, job, "", disksByInstance(v, job.Workspace)[job.ID], disk)
+	switch {
+	case len(copies) == 0 && run == "":
+		return nil, model.Errorf(model.CodeConflict, "%s has no results, because it hasn't started yet", job.Name)
+	case len(copies) == 0:
+		return getResults(ctx, v, &runResultsInput{ID: run, RawConnection: in.RawConnection})
+	}
+	copies = append(copies, newResultCopy(v, job.Name, "", run))
+	return v.Stream(ctx, &in.RawConnection, api.TarType, job.ID, false, func(ctx context.Context, w *stream.Response) error {
+		return writeResults(ctx, archive.NewBundle(w, job.Name+"-results"), copies)
+	})
+}
+
+// resultCopy says where the results on one disk are, or why the results can't be copied.
+type resultCopy struct {
+	title, folder string
+	files         *instanceFiles
+	err           error
+}
+
+func newResultCopy(v *api.View, title, folder, run string) resultCopy {
+	files, err := findResults(v, run)
+	return resultCopy{title, folder, files, err}
+}
+
+// disksByInstance returns the volumes of a workspace that may have files.
+func disksByInstance(v *api.View, workspace string) map[string][]*model.Volume {
+	disks := map[string][]*model.Volume{}
+	for volume := range v.Volumes(workspace, "") {
+		if volume.MayHaveData() && !volume.Purging {
+			disks[volume.Instance] = append(disks[volume.Instance], volume)
+		}
+	}
+	return disks
+}
+
+// copiesOfOtherDisks returns the results on all disks of a job except the latest, each in its own folder below dir.
+func copiesOfOtherDisks(v *api.View, job *model.Instance, dir string, disks []*model.Volume, latest string) (copies []resultCopy) {
+	for _, disk := range disks {
+		if disk.ID == latest {
+			continue
+		}
+		folder := model.ResultsFolder(disk.ID, 0)
+		if last := lastRunOn(v, disk); last != nil && last.Instance == job.ID {
+			folder = model.ResultsFolder(disk.ID, last.Attempt)
+		}
+		copies = append(copies, newResultCopy(v, job.Name+", "+folder, path.Join(dir, folder), disk.ID))
+	}
+	return copies
+}
+
+func writeResults(ctx context.Context, bundle *archive.Bundle, copies []resultCopy) error {
+	var problems strings.Builder
+	for _, c := range copies {
+		if c.err == nil {
+			c.err = bundle.AddArchive(c.folder, func(w io.Writer) error { return c.files.writeArchive(ctx, "", w) })
 		}
 		if err := cmp.Or(ctx.Err(), bundle.Err()); err != nil {
 			return err
 		}
 		if c.err != nil && model.CodeOf(c.err) != model.CodeNotFound {
-			fmt.Fprintf(&problems, "%s: %s\n", members[i].Name, model.ErrorOf(c.err).Message)
+			fmt.Fprintf(&problems, "%s: %s\n", c.title, model.ErrorOf(c.err).Message)
 		}
 	}
 	if problems.Len() > 0 {

@@ -12,6 +12,7 @@ import (
 type listVolumesInput struct {
 	api.Scope
 	api.Paging
+	Instance string `query:"instance" doc:"only the volumes of the instance with this id, which may be a member of an array"`
 }
 
 // VolumeTarget is a volume in the path of a request.
@@ -54,7 +55,9 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 	if err != nil {
 		return nil, err
 	}
-	rows = api.Filter(rows, func(volume *model.Volume) bool { return volume.Array == "" })
+	rows = api.Filter(rows, func(volume *model.Volume) bool {
+		return in.Instance == "" && volume.Array == "" || in.Instance == volume.Instance
+	})
 	return api.Paginate(v, "volumes", &in.Paging, rows, func(volume *model.Volume) string { return volume.Workspace + volume.ID })
 }
 

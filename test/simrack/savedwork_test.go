@@ -1,11 +1,16 @@
 package simrack
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"io"
+	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,11 +21,12 @@ import (
 // resumable has the program "train". It succeeds if it finds its checkpoint. Otherwise it saves a checkpoint and a
 // result, and works until it is stopped.
 var resumable = map[string]Program{"train": func(ctx context.Context, spec runtime.Spec) int {
+	checkpoint := cmp.Or(spec.Dir, "/workspace") + "/checkpoint" // in the folder of the upload, if there is one
 	write := func(name string) error { return os.WriteFile(HostPath(spec, name), []byte("saved"), 0o600) }
-	if text, _ := os.ReadFile(HostPath(spec, "/workspace/checkpoint")); string(text) == "saved" && write(runtime.ResultsPath+"/last.pt") == nil {
+	if text, _ := os.ReadFile(HostPath(spec, checkpoint)); string(text) == "saved" && write(runtime.ResultsPath+"/last.pt") == nil {
 		return 0
 	}
-	if errors.Join(write("/workspace/checkpoint"), write(runtime.ResultsPath+"/best.pt")) == nil {
+	if errors.Join(write(checkpoint), write(runtime.ResultsPath+"/best.pt")) == nil {
 		<-ctx.Done()
 	}
 	return 1
@@ -59,7 +65,7 @@ func TestMembersContinueFromTheirCheckpoints(t *testing.T) {
 			anna.Berth("job", "submit", name, "--again")
 			anna.Berth("job", "wait", name)
 			wantResults(t, anna, name, "0/best.pt", "0/last.pt", "1/best.pt", "1/last.pt")
-			anna.Await("saved", "cp", name+"_1:/workspace/checkpoint", "-")
+			anna.Await("saved", "cp", name+"_1:checkpoint", "-")
 		}
 	})
 }
@@ -147,4 +153,90 @@ func skipDays(r *Rack, days time.Duration) {
 	time.Sleep(days * 24 * time.Hour)
 	r.Hosts[0].Start()
 	time.Sleep(10 * time.Second)
+}
+
+// The host is cut off before it reports the start, so the cluster never learns that the program has worked.
+func TestUploadDoesNotReplaceSavedFiles(t *testing.T) {
+	for result, flags := range map[string][]string{"best.pt": nil, "0/best.pt": {"--array", "0"}} {
+		t.Run(result, func(t *testing.T) {
+			var cutOff func()
+			programs := map[string]Program{"train": func(ctx context.Context, spec runtime.Spec) int {
+				cutOff()
+				return resumable["train"](ctx, spec)
+			}}
+			Run(t, Config{Servers: 1, Workers: 1, Programs: programs}, func(t *testing.T, r *Rack) {
+				server, worker, code := r.Hosts[0], r.Hosts[1], t.TempDir()
+				cutOff = sync.OnceFunc(func() { r.CutOff(worker) })
+				cordon(server, server)
+				r.Must(os.WriteFile(filepath.Join(code, "checkpoint"), []byte("uploaded"), 0o600))
+				submit(server.User, "train", append(flags, "--upload", code, "--max-duration", "1m", "--", "train")...)
+				time.Sleep(5 * time.Second)
+				r.PowerOff(worker)
+				r.Net.Heal()
+				worker.Start()
+				server.Await("Kept: until", "job", "get", "train")
+				time.Sleep(5 * time.Second)
+				wantResults(t, server.User, "train", result)
+				server.Berth("job", "submit", "train", "--again")
+				server.Berth("job", "wait", "train")
+			})
+		})
+	}
+}
+
+// wantDownload checks the archive that the web page offers.
+func wantDownload(t *testing.T, u *User, job string, texts ...string) {
+	t.Helper()
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return u.options.DialSocket(ctx) }
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/berth/v1/instances/"+job+"/results", nil)
+	u.rack.Must(err)
+	request.Header.Set("Authorization", "Bearer "+u.options.Token)
+	answer, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(request)
+	u.rack.Must(err)
+	defer answer.Body.Close()
+	body, err := io.ReadAll(answer.Body)
+	for _, text := range texts {
+		if err != nil || !strings.Contains(string(body), text) {
+			t.Errorf("the download lacks %s (%v): %s", text, err, strings.ReplaceAll(string(body), "\x00", ""))
+		}
+	}
+}
+
+// A job and a sweep move to another host, and then their owner leaves the team.
+func TestResultsOfEarlierDisks(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
+		server, worker := r.Hosts[0], r.Hosts[1]
+		anna, bob := server.AddMember("anna"), server.AddMember("bob")
+		cordon(server, worker)
+		submit(bob, "train", "--failover-after", "1m", "--", "train")
+		submit(bob, "sweep", "--failover-after", "1m", "--array", "0", "--", "train")
+		first, _ := bob.AwaitRunning("train", 1)
+		bob.AwaitRunning("sweep_0", 1)
+		server.Berth("node", "uncordon", worker.Name)
+		server.Berth("node", "drain", server.Name, "--now", "--wait")
+		bob.AwaitRunning("train", 2)
+		bob.AwaitRunning("sweep_0", 2)
+		time.Sleep(5 * time.Second)
+		wantDownload(t, bob, "train", "train-results/best.pt", "train-results/attempt-1/best.pt")
+		wantDownload(t, bob, "sweep", "sweep-results/0/best.pt", "sweep-results/0/attempt-1/best.pt")
+
+		server.Berth("user", "rm", "bob")
+		time.Sleep(5 * time.Second)
+		server.Await("Kept: until you delete", "job", "get", "sweep")
+		wantResults(t, server.User, "sweep", "0/best.pt", "0/attempt-1/best.pt")
+		server.Await("saved", "cp", "sweep_0:/workspace/checkpoint", "-")
+		server.Berth("instance", "give", "train", "--to", "anna")
+		earlier := "disk-" + first.Volume + "/best.pt"
+		wantResults(t, anna, "train", "best.pt", earlier)
+		wantDownload(t, anna, "train", "train-results/best.pt", earlier)
+
+		r.PowerOff(worker)
+		time.Sleep(20 * time.Second)
+		wantDownload(t, anna, "train", "problems.txt", earlier)
+		dir := t.TempDir()
+		out, failure := anna.TryBerth(t.Context(), "job", "results", "train", dir)
+		if _, err := os.Stat(filepath.Join(dir, earlier)); err != nil || failure == nil {
+			t.Errorf("without the latest disk, want the earlier results and an error: %v\n%s", err, out)
+		}
+	})
 }

@@ -206,8 +206,8 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 
 func fetchMemberResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string) (hasResults bool, err error) {
 	run := m.LatestRun
-	if m.Attempts == 0 || run != nil && run.ExitCode == nil && run.StartedAt.IsZero() && m.Attempts == 1 {
-		return false, nil
+	if m.Attempts == 0 || run != nil && run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost && m.Attempts == 1 {
+		return false, nil // only a lost run may have started without a report
 	}
 	runs := []model.Run{{ID: m.Run}}
 	if m.Attempts > 1 || m.Run == "" {

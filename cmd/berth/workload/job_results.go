@@ -3,7 +3,6 @@ package workload
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -28,7 +27,8 @@ deleted; a deleted job has results as long as its disk is kept. Existing files a
 replaced.
 
 All attempts of a job share the directory. If the job got a new disk, for example after
-the loss of its host, the results on an earlier disk are copied to a folder attempt-N.
+the loss of its host, the results on an earlier disk are copied to a folder attempt-N,
+or disk-ID if the job was handed over.
 
 For an array or a gang, the directory gets a folder for each member with results, named
 by the member's number, and the file members.csv with the status, the values and the
@@ -86,11 +86,21 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 		return r.Times.Starting.IsZero() && r.Times.Running.IsZero() && r.ExitCode == nil
 	})
 	if len(runs) == 0 && disk != "" { // the job was handed over, or its runs are deleted; a disk has the id of its first run
-		return []model.Run{{ID: disk, Volume: disk}}, nil
-	} else if len(runs) == 0 {
+		runs = []model.Run{{ID: disk, Volume: disk}}
+	}
+	disks, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Instance: instance})
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range slices.Backward(disks) {
+		if v.MayHaveData() && !v.Purging && !slices.ContainsFunc(runs, func(r model.Run) bool { return r.Volume == v.ID }) {
+			runs = append(runs, model.Run{ID: v.ID, Volume: v.ID, Array: v.Array})
+		}
+	}
+	if len(runs) == 0 {
 		return nil, model.Errorf(model.CodeConflict, "job %s has no results, because it hasn't started yet", job)
 	}
-	slices.SortFunc(runs, func(a, b model.Run) int { return cmp.Compare(b.Attempt, a.Attempt) })
+	slices.SortStableFunc(runs, func(a, b model.Run) int { return cmp.Compare(b.Attempt, a.Attempt) })
 	return slices.CompactFunc(runs, func(a, b model.Run) bool { return a.Volume == b.Volume }), nil
 }
 
@@ -98,22 +108,20 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 // findRunsWithResults. An earlier disk that can't be read causes only a note, since its host may never return.
 func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string, runs []model.Run, to string) error {
 	latestErr := fetchResultsOfDisk(ctx, a, cl, runs[0].ID, to)
-	if latestErr != nil && model.CodeOf(latestErr) != model.CodeNotFound {
-		return latestErr
-	}
 	for _, run := range runs[1:] {
+		folder := model.ResultsFolder(run.Volume, run.Attempt)
 		if to == "-" {
-			a.PrintNote("attempt %d had another disk. To get its results too: berth job results %s", run.Attempt, job)
+			a.PrintNote("the job had another disk (%s). To get its results too: berth job results %s", folder, job)
 			continue
 		}
 		err := os.MkdirAll(to, 0o777) // #nosec G301 -- the umask applies
 		if err == nil {
-			err = fetchResultsOfDisk(ctx, a, cl, run.ID, filepath.Join(to, fmt.Sprint("attempt-", run.Attempt)))
+			err = fetchResultsOfDisk(ctx, a, cl, run.ID, filepath.Join(to, folder))
 		}
-		if err == nil {
+		if err == nil && model.CodeOf(latestErr) == model.CodeNotFound {
 			latestErr = nil
-		} else if run.Array == "" || model.CodeOf(err) != model.CodeNotFound { // the empty disk of a member is deleted
-			a.PrintNote("the results of attempt %d of %s, which had another disk, are missing: %s", run.Attempt, job, cli.ErrorText(err))
+		} else if err != nil && (run.Array == "" || model.CodeOf(err) != model.CodeNotFound) { // the empty disk of a member is deleted
+			a.PrintNote("the results on an earlier disk of %s (%s) are missing: %s", job, folder, cli.ErrorText(err))
 		}
 	}
 	return latestErr

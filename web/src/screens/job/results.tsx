@@ -30,8 +30,8 @@ export function JobResults({ job }: { job: Instance }) {
           {showsAll.value ? "Show less" : "Show all"}
         </button>
       )}
-      {!!report?.file_count && (
-        <a class="button small" href={`/berth/v1/runs/${report.run}/results`} download={`${job.name}-results.tar`}>
+      {(!!report?.file_count || (job.latest_run?.attempt ?? 0) > 1) && (
+        <a class="button small" href={`/berth/v1/instances/${job.id}/results`} download={`${job.name}-results.tar`}>
           Download results
         </a>
       )}
