@@ -279,7 +279,7 @@ type RestoreResult struct {
 	// WORKSPACE/NAME.
 	LostWorkspaces    []string `json:"lost_workspaces"`
 	LostInstances     []string `json:"lost_instances"`
-	LostVolumes       []string `json:"lost_volumes" doc:"volumes of the lost workspaces; the data stays on the disk of the node"`
+	LostVolumes       []string `json:"lost_volumes" doc:"volumes of the lost workspaces; they move to a new workspace with the name restored"`
 	DetachedVolumes   []string `json:"detached_volumes,omitempty" doc:"volumes that were made since the snapshot"`
 	RestoredInstances []string `json:"restored_instances"`
 	// Quarantined are containers that keep running but belong to no run of the snapshot.

@@ -42,8 +42,13 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 // an owner who is no member may be given to another person, so such a volume is left to the admins of the workspace.
 func (t volumeRules) addFound(v model.Volume) {
 	w, first := t.workspace(v.Workspace), runs.Get(t, "id", v.ID)
-	if volumes.Get(t, "id", v.ID) != nil || first != nil && !first.Phase.IsTerminal() ||
-		w == nil || !w.DeletedAt.IsZero() || nodes.Get(t, "id", v.Node) == nil {
+	if volumes.Get(t, "id", v.ID) != nil || first != nil && !first.Phase.IsTerminal() || nodes.Get(t, "id", v.Node) == nil {
+		return
+	}
+	if w == nil {
+		w = t.workspaces.ensureRestored()
+	}
+	if w == nil || !w.DeletedAt.IsZero() {
 		return
 	}
 	message := fmt.Sprintf("the volume of instance %s (%s) is newer than the restored snapshot, and is kept until a user removes it: "+
@@ -51,10 +56,27 @@ func (t volumeRules) addFound(v model.Volume) {
 	if members.Get(t, "id", v.Workspace, v.Owner) == nil {
 		v.Owner = model.FormerUserPrefix + strings.TrimPrefix(v.Owner, model.FormerUserPrefix)
 	}
-	v.Detached, v.Policy = true, "retain"
+	v.Workspace, v.Detached, v.Policy = w.ID, true, "retain"
 	if t.put(&v); !v.Purging {
 		t.addEventOf("volume.detached", &v, "restored", message)
 	}
+}
+
+// ensureRestored returns the workspace for the volumes whose own workspace the latest restore has lost, and creates it if
+// necessary; nil: that has failed. The new workspace has no members, so only cluster admins can read the volumes.
+func (t workspaceRules) ensureRestored() *model.Workspace {
+	id := fmt.Sprintf("00000000-0000-8000-8000-%012x", t.cluster().Incarnation)
+	if w := t.workspace(id); w != nil {
+		return w
+	}
+	w := &model.Workspace{ID: id, Name: new("restored"), SlugUnconfirmed: true, IdleTimeout: model.DefaultIdleTimeout,
+		Retention: model.Retention{Unit: "days", Value: model.DefaultRetentionDays}, CreatedAt: t.at, UpdatedAt: t.at, ModifyIndex: t.index}
+	if cmp.Or(t.assignSlug(w, true), t.setDefaultLimits(w)) != nil {
+		return nil
+	}
+	workspaces.Put(t, w)
+	t.addEventOf("workspace.created", w, "restored", "workspace "+w.Slug+" created for the volumes of workspaces that the snapshot lacks")
+	return w
 }
 
 // returnFound attaches a found volume to its instance, whose container is being adopted. It returns the instance's row.

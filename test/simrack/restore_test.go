@@ -9,7 +9,8 @@ import (
 	"berth/runtime"
 )
 
-// A disk that was made after the snapshot is a detached volume of its owner, also if the server had lost its state.
+// A disk that was made after the snapshot is a detached volume of its owner, also if the server had lost its state. The
+// disks of a workspace that the snapshot lacks are left to the cluster admins.
 func TestRestoreKeepsNewDisks(t *testing.T) {
 	programs := map[string]Program{"count": func(_ context.Context, spec runtime.Spec) int { // fails unless it has run on this disk before
 		if err := os.Mkdir(HostPath(spec, "/workspace/saved"), 0o700); os.IsExist(err) {
@@ -27,6 +28,9 @@ func TestRestoreKeepsNewDisks(t *testing.T) {
 				anna.Await("exit code 1", "job", "get", "first")
 				run, err := anna.LatestRun(t.Context(), "first")
 				r.Must(err)
+				server.Berth("workspace", "create", "lab")
+				submit(server.User, "other", "--workspace", "lab", "--", "count", "runs")
+				server.Await("exit code 1", "job", "get", "other", "--workspace", "lab")
 				if isStateLost {
 					server.Stop()
 					r.Must(os.RemoveAll(filepath.Join(server.Dir, "raft")))
@@ -38,6 +42,11 @@ func TestRestoreKeepsNewDisks(t *testing.T) {
 					anna.Await(`"job": "`+run.Instance, "volume", "ls", "-o", "json") // so the disk counts as history
 				}
 				submit(anna, "second", "--volume", run.Volume, "--wait", "--", "count", "runs")
+				server.Await("other", "volume", "ls", "--workspace", "restored")
+				if out, err := anna.TryBerth(t.Context(), "volume", "ls", "--workspace", "restored"); err == nil {
+					t.Errorf("anna sees the disks of another workspace: %s", out)
+				}
+				submit(server.User, "third", "--workspace", "restored", "--volume", "other", "--wait", "--", "count", "runs")
 			})
 		})
 	}

@@ -232,7 +232,7 @@ func restorationText(r *model.RestoreResult) []string {
 	}
 	add("lost", r.LostWorkspaces, "workspace", "")
 	add("lost", r.LostInstances, "instance", "")
-	add("lost", r.LostVolumes, "volume", " (the data stays on the disk)")
+	add("moved", r.LostVolumes, "volume", ` (to a new workspace "restored")`)
 	add("detached", r.DetachedVolumes, "volume", " (berth volume ls)")
 	add("restored", r.RestoredInstances, "instance", " that was deleted")
 	var left []string
