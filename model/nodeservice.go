@@ -17,8 +17,8 @@ import (
 // connection that the node has opened, so nodes without an open port are served as well. All
 // errors are of type *Error.
 type NodeService interface {
-	// ImportImage stores the images of an OCI archive on the node.
-	ImportImage(ctx context.Context, archive io.Reader, name string) ([]NodeImage, error)
+	// ImportImage stores the images of an OCI archive on the node. needed has the digests of images that instances need.
+	ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) ([]NodeImage, error)
 	// PullImage pulls an image from its registry. progress may be nil.
 	PullImage(ctx context.Context, source ImageSource, progress func(oci.PullProgress)) (NodeImage, error)
 	// ResolveImage asks the registry for the current digest of an image reference.

@@ -27,6 +27,18 @@ func ImageUsers(in memdb.Reader, name *model.ImageName) iter.Seq[*model.Instance
 	})
 }
 
+// NeededImages returns the digests of the images of a workspace or a member on a node that would stay after their
+// replacement.
+func NeededImages(in memdb.Reader, node *model.Node, scope oci.Scope) (digests []string) {
+	for _, image := range node.Images {
+		name := &model.ImageName{Digest: image.Digest, Workspace: scope.Workspace, Owner: scope.Owner}
+		if scope.Workspace != "" && oci.WorkspaceOf(image.Reference) == scope.Workspace && memdb.First(ImageUsers(in, name)) != nil {
+			digests = append(digests, image.Digest)
+		}
+	}
+	return digests
+}
+
 // keepReplacedImage gives the image that loses its name another name, if an instance needs the image.
 func (t *entryTx) keepReplacedImage(old *model.ImageName) {
 	if memdb.First(ImageUsers(t, old)) != nil {

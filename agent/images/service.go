@@ -67,8 +67,8 @@ func (s *Service) Pulling(run string) (oci.PullProgress, bool) {
 
 // ImportImage stores the images of an archive, and returns after the cluster
 // has recorded them. Then a run can start from the images.
-func (s *Service) ImportImage(ctx context.Context, archive io.Reader, name string) ([]model.NodeImage, error) {
-	stored, err := s.store.cfg.Runtime.Import(ctx, archive, name)
+func (s *Service) ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) ([]model.NodeImage, error) {
+	stored, err := s.store.cfg.Runtime.Import(ctx, archive, name, needed...)
 	if err != nil {
 		return nil, s.importError(err)
 	}

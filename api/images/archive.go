@@ -13,12 +13,13 @@ import (
 // storeArchive stores the images of an archive on a node, and returns the images. If the node is a worker, this server
 // reads the names and digests from the archive itself. Workers aren't trusted: a false digest from a worker would
 // decide which image other nodes run.
-func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService, archive io.Reader, name string) ([]model.NodeImage, error) {
+func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService, archive io.Reader, name string,
+	needed ...string) ([]model.NodeImage, error) {
 	if node.Role == model.NodeServer {
-		return agent.ImportImage(ctx, archive, name)
+		return agent.ImportImage(ctx, archive, name, needed...)
 	}
 	copied, readImages := parseWhileReading(archive, name)
-	stored, err := agent.ImportImage(ctx, copied, name)
+	stored, err := agent.ImportImage(ctx, copied, name, needed...)
 	found, archiveErr := readImages()
 	switch {
 	case err != nil:

@@ -142,7 +142,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 		}
 		defer release()
 	}
-	images, err := storeArchive(ctx, node, agent, body, scope.StoredName(in.Name))
+	images, err := storeArchive(ctx, node, agent, body, scope.StoredName(in.Name), state.NeededImages(v, node, scope)...)
 	if err != nil {
 		body.DiscardRest()
 		return nil, err

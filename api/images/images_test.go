@@ -20,7 +20,7 @@ type importingAgent struct {
 	images []model.NodeImage
 }
 
-func (a importingAgent) ImportImage(_ context.Context, archive io.Reader, _ string) ([]model.NodeImage, error) {
+func (a importingAgent) ImportImage(_ context.Context, archive io.Reader, _ string, _ ...string) ([]model.NodeImage, error) {
 	_, err := io.Copy(io.Discard, archive)
 	return a.images, err
 }

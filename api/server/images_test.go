@@ -30,6 +30,7 @@ import (
 type testAgent struct {
 	model.NodeService
 	read     atomic.Int64
+	needed   atomic.Pointer[[]string] // of the latest import
 	images   []model.NodeImage
 	err      error
 	giveUpAt int64 // number of bytes after which err is returned; 0: at the end of the archive
@@ -126,7 +127,8 @@ func (a *testAgent) Pulling(run string) (oci.PullProgress, bool) {
 	return p, ok
 }
 
-func (a *testAgent) ImportImage(_ context.Context, archive io.Reader, name string) ([]model.NodeImage, error) {
+func (a *testAgent) ImportImage(_ context.Context, archive io.Reader, name string, needed ...string) ([]model.NodeImage, error) {
+	a.needed.Store(&needed)
 	buf := make([]byte, 64<<10)
 	for {
 		n, err := archive.Read(buf)

@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -183,5 +184,47 @@ func TestImagesInManyWorkspaces(t *testing.T) {
 		} else {
 			wantProblem(t, answer, 409, model.CodeConflict, "4 other workspaces")
 		}
+	}
+}
+
+// The node must know which images stay after their replacement, because those count for the limits.
+func TestImportNamesNeededImages(t *testing.T) {
+	r, workspace := newTeamRig(t)
+	agent := r.withAgent()
+	scope := oci.Scope{Workspace: workspace, Owner: "eve"}
+	agent.images = []model.NodeImage{{Reference: scope.StoredName("docker.io/library/demo:latest"), Digest: digestOf("e"), Size: 1}}
+	wantNeeded := func(digests ...string) {
+		t.Helper()
+		decode[api.Page[model.NodeImage]](t, r.requestAs(as("eve"), "POST", "images", "x", "Content-Type", api.TarType), 201)
+		if got := *agent.needed.Load(); !slices.Equal(got, digests) {
+			t.Errorf("the needed images are %v, want %v", got, digests)
+		}
+	}
+	wantNeeded()
+	decode[model.Instance](t, r.requestAs(as("eve"), "POST", "instances", `{"name":"x","template":{"name":"demo"}}`), 201)
+	wantNeeded(digestOf("e"))
+	r.request("DELETE", "instances/x", "")
+	wantNeeded()
+}
+
+func TestReplacedImageStaysForAWaitingInstance(t *testing.T) {
+	const name = "docker.io/library/demo:latest"
+	r := newRig(t)
+	agent := r.withAgent()
+	importVersion := func(digest string) {
+		agent.images = []model.NodeImage{{Reference: name, Digest: digest, Size: 1}}
+		decode[api.Page[model.NodeImage]](t, r.request("POST", "images", "x", "Content-Type", api.TarType), 201)
+	}
+	importVersion(digestOf("a"))
+	decode[model.Instance](t, r.request("POST", "instances", `{"name":"x","template":{"name":"demo"}}`), 201)
+	importVersion(digestOf("b"))
+	old := model.NodeImage{Reference: oci.ReplacedName(name, digestOf("a")), Digest: digestOf("a"), Size: 1}
+	r.Report(model.Report{Images: new(append(agent.images, old))})
+	if orders := r.View().NodeOrders(nodeID).DeleteImages; len(orders) > 0 {
+		t.Errorf("while the instance waits, the node has to delete %v", orders)
+	}
+	r.request("DELETE", "instances/x", "")
+	if orders := r.View().NodeOrders(nodeID).DeleteImages; !slices.Equal(orders, []string{old.Reference}) {
+		t.Errorf("without the instance, the node has to delete %v", orders)
 	}
 }

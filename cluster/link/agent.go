@@ -118,8 +118,8 @@ type (
 	empty struct{}
 )
 
-func (a *agent) ImportImage(ctx context.Context, archive io.Reader, name string) (images []model.NodeImage, err error) {
-	err = a.upload(ctx, pathImport, url.Values{"name": {name}}, archive, &images)
+func (a *agent) ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) (images []model.NodeImage, err error) {
+	err = a.upload(ctx, pathImport, url.Values{"name": {name}, "needed": needed}, archive, &images)
 	return images, err
 }
 

@@ -262,7 +262,7 @@ type failingReader struct{}
 func (failingReader) Read([]byte) (int, error) { return 0, errFull }
 
 func testImages(t *testing.T, agent model.NodeService, _ *fakeAgent) {
-	images, err := agent.ImportImage(t.Context(), bytes.NewReader(large), "a/b:c&d")
+	images, err := agent.ImportImage(t.Context(), bytes.NewReader(large), "a/b:c&d", "sha256:w", "sha256:x")
 	if want := []model.NodeImage{{Reference: "a/b:c&d", Digest: "sha256:x", Size: int64(len(large))}}; err != nil || !cmp.Equal(images, want) {
 		t.Errorf("imported %v, %v", images, err)
 	}

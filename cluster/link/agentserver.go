@@ -22,7 +22,7 @@ import (
 func ServeAgent(agent model.NodeService) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(pathImport, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) ([]model.NodeImage, error) {
-		return agent.ImportImage(ctx, archive, q.Get("name"))
+		return agent.ImportImage(ctx, archive, q.Get("name"), q["needed"]...)
 	}))
 	mux.Handle(pathPull, handleDownload(func(ctx context.Context, in imageSource, w io.Writer) error { return pull(ctx, agent, in.source(), w) }))
 	mux.Handle(pathResolve, Handle(func(ctx context.Context, in imageSource) (string, error) { return agent.ResolveImage(ctx, in.source()) }))

@@ -179,9 +179,9 @@ func (a *fakeAgent) CopyTo(_ context.Context, run, dir string, r io.Reader) erro
 	return nil
 }
 
-func (a *fakeAgent) ImportImage(_ context.Context, archive io.Reader, name string) ([]model.NodeImage, error) {
+func (a *fakeAgent) ImportImage(_ context.Context, archive io.Reader, name string, needed ...string) ([]model.NodeImage, error) {
 	n, err := io.Copy(io.Discard, archive)
-	return []model.NodeImage{{Reference: name, Digest: "sha256:x", Size: n}}, err
+	return []model.NodeImage{{Reference: name, Digest: needed[1], Size: n}}, err
 }
 
 func (a *fakeAgent) PullImage(ctx context.Context, source model.ImageSource, progress func(oci.PullProgress)) (model.NodeImage, error) {

@@ -156,7 +156,7 @@ func (h *Host) PullImage(context.Context, model.ImageSource, func(oci.PullProgre
 func (h *Host) Pulling(string) (oci.PullProgress, bool) { return oci.PullProgress{}, false }
 
 // ImportImage implements [model.NodeService], and always fails.
-func (h *Host) ImportImage(context.Context, io.Reader, string) ([]model.NodeImage, error) {
+func (h *Host) ImportImage(context.Context, io.Reader, string, ...string) ([]model.NodeImage, error) {
 	return nil, errNoDisk
 }
 

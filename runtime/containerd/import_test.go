@@ -211,9 +211,9 @@ func TestImagesOfAMember(t *testing.T) {
 // that they have their own limit.
 func TestImportForWorkspace(t *testing.T) {
 	r := shared.openWith(t, func(c *Config) { c.MaxWorkspaceBytes = 8 * mib })
-	importNote := func(scope oci.Scope, note string) (runtime.Image, error) {
+	importNote := func(scope oci.Scope, note string, needed ...string) (runtime.Image, error) {
 		archive := demoArchive(t, ociarchive.Options{Name: "demo:1", Files: map[string][]byte{"opt/note": []byte(note)}})
-		images, err := r.Import(t.Context(), bytes.NewReader(archive), scope.StoredName(""))
+		images, err := r.Import(t.Context(), bytes.NewReader(archive), scope.StoredName(""), needed...)
 		if err != nil {
 			return runtime.Image{}, err
 		}
@@ -241,6 +241,13 @@ func TestImportForWorkspace(t *testing.T) {
 	}
 	if _, err := importNote(oci.Scope{Workspace: "w1"}, "three"); !errors.Is(err, runtime.ErrNoSpace) || !strings.Contains(err.Error(), "workspace_gib") {
 		t.Errorf("beyond the limit: %v", err)
+	}
+	if _, err := importNote(oci.Scope{Workspace: "w1", Owner: "eve"}, "two", own.Digest); err != nil {
+		t.Errorf("the same version, which an instance needs: %v", err)
+	}
+	_, err = importNote(oci.Scope{Workspace: "w1", Owner: "eve"}, "new", own.Digest)
+	if !errors.Is(err, runtime.ErrNoSpace) || !strings.Contains(err.Error(), "old version") {
+		t.Errorf("a new version, while an instance needs the old one: %v", err)
 	}
 	if again, err := importNote(oci.Scope{Workspace: "w1", Owner: "eve"}, "new"); err != nil || again.Digest == own.Digest {
 		t.Errorf("a new version of the image: %+v, %v", again, err)

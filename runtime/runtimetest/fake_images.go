@@ -18,7 +18,7 @@ import (
 func digestOf(content []byte) string { return digest.FromBytes(content).String() }
 
 // Import implements runtime.Runtime. The Fake accepts only archives of single-platform images.
-func (f *Fake) Import(ctx context.Context, stream io.Reader, name string) ([]runtime.Image, error) {
+func (f *Fake) Import(ctx context.Context, stream io.Reader, name string, _ ...string) ([]runtime.Image, error) {
 	if err := f.enter(ctx, "Import"); err != nil {
 		return nil, err
 	}

@@ -201,7 +201,7 @@ type liar struct {
 	images []model.NodeImage
 }
 
-func (l liar) ImportImage(_ context.Context, archive io.Reader, _ string) ([]model.NodeImage, error) {
+func (l liar) ImportImage(_ context.Context, archive io.Reader, _ string, _ ...string) ([]model.NodeImage, error) {
 	_, err := io.Copy(io.Discard, archive)
 	return l.images, err
 }

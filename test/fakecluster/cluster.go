@@ -208,7 +208,7 @@ func (c *cluster) Invite(_ context.Context, propose state.SecretProposer, in mod
 }
 
 // ImportImage accepts any bytes as an archive with one image.
-func (c *cluster) ImportImage(_ context.Context, archive io.Reader, name string) ([]model.NodeImage, error) {
+func (c *cluster) ImportImage(_ context.Context, archive io.Reader, name string, _ ...string) ([]model.NodeImage, error) {
 	text, err := io.ReadAll(archive)
 	if err != nil {
 		return nil, err

@@ -21,9 +21,9 @@ import (
 // Import implements runtime.Runtime. The archive is read once, as a stream. The images get their
 // names when all their content is stored and unpacked. Only one import runs at a time, because
 // several imports together could exceed the limits for one import.
-func (s *Store) Import(ctx context.Context, stream io.Reader, name string) ([]runtime.Image, error) {
+func (s *Store) Import(ctx context.Context, stream io.Reader, name string, needed ...string) ([]runtime.Image, error) {
 	if workspace := oci.WorkspaceOf(name); workspace != "" {
-		return s.importForWorkspace(ctx, stream, name, workspace)
+		return s.importForWorkspace(ctx, stream, name, workspace, needed)
 	}
 	leave, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
@@ -250,14 +250,21 @@ func (s *Store) nameImages(ctx context.Context, found []images.Image) error {
 // keepReplaced gives a second name to the imported image that a new image will replace, because runs may wait for the old
 // image. The cluster orders its removal when no instance needs it.
 func (s *Store) keepReplaced(ctx context.Context, next images.Image) error {
-	old, err := s.client.ImageService().Get(ctx, next.Name)
-	if err != nil || old.Labels[labelPulled] != "" || old.Target.Digest == next.Target.Digest {
-		return connection.IgnoreNotFound(err)
-	}
-	if old.Name = oci.ReplacedName(old.Name, old.Target.Digest.String()); old.Name == "" {
-		return nil
+	old, err := s.findReplaced(ctx, next)
+	if old.Name == "" {
+		return err
 	}
 	return s.putImage(ctx, old)
+}
+
+// findReplaced returns the imported image that a new image will replace, under its oci.ReplacedName; no name: there is none.
+func (s *Store) findReplaced(ctx context.Context, next images.Image) (images.Image, error) {
+	old, err := s.client.ImageService().Get(ctx, next.Name)
+	if err != nil || old.Labels[labelPulled] != "" || old.Target.Digest == next.Target.Digest {
+		return images.Image{}, connection.IgnoreNotFound(err)
+	}
+	old.Name = oci.ReplacedName(old.Name, old.Target.Digest.String())
+	return old, nil
 }
 
 func (s *Store) putImage(ctx context.Context, image images.Image) error {

@@ -40,7 +40,8 @@ const workspaceKeepFree = 10
 
 // importForWorkspace imports images with the scope of a workspace. A member of the workspace may send the archive
 // slowly, so the import takes importSlot only for the unpacking.
-func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, workspace string) ([]runtime.Image, error) {
+func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, workspace string,
+	needed []string) ([]runtime.Image, error) {
 	scope, _ := oci.CutScope(name)
 	unlock, err := s.importLocks.Lock(ctx, scope)
 	if err != nil {
@@ -77,7 +78,7 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
-	return s.unpackForWorkspace(ctx, found, scope, workspace)
+	return s.unpackForWorkspace(ctx, found, scope, workspace, needed)
 }
 
 // newWorkspaceDiskSpace returns the limits of newDiskSpace, with more space that must stay free.
@@ -96,15 +97,22 @@ func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
 
 // unpackForWorkspace unpacks and names images whose blobs are stored. Only one import does so at a time, so
 // the limits hold for all imports of the workspace together.
-func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, scope, workspace string) ([]runtime.Image, error) {
+func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, scope, workspace string,
+	needed []string) ([]runtime.Image, error) {
 	leave, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
-	left, full, err := s.importSpaceLeft(ctx, scope, found)
+	kept, total, err := s.findKept(ctx, found, needed)
 	if err != nil {
 		return nil, err
+	}
+	left, full, err := s.importSpaceLeft(ctx, scope, slices.Concat(found, kept))
+	if err != nil {
+		return nil, err
+	} else if len(kept) > 0 {
+		full = fmt.Errorf("%w. The old version of the image counts too, until its jobs have ended and its instances are deleted", full)
 	}
 	space, err := s.newWorkspaceDiskSpace(ctx)
 	if err != nil {
@@ -117,7 +125,6 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 	if err != nil {
 		return nil, limitOrError(ctx, watched, err)
 	}
-	var total int64
 	for i, image := range found {
 		need, err := s.spaceOf(ctx, image)
 		if err != nil {
@@ -128,13 +135,28 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 		}
 		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
 	}
-	if err := s.makeWorkspaceSpace(ctx, workspace, found, total); err != nil {
+	if err := s.makeWorkspaceSpace(ctx, workspace, slices.Concat(found, kept), total); err != nil {
 		return nil, err
 	}
 	if err := s.nameImages(ctx, found); err != nil {
 		return nil, err
 	}
 	return result, nil
+}
+
+// findKept returns the images with needed digests that new images will replace, and their space in bytes.
+func (s *Store) findKept(ctx context.Context, found []images.Image, needed []string) (kept []images.Image, total int64, err error) {
+	for _, image := range found {
+		old, err := s.findReplaced(ctx, image)
+		if err != nil {
+			return nil, 0, s.client.WrapError(err, "look up image %s", image.Name)
+		}
+		if old.Name != "" && slices.Contains(needed, old.Target.Digest.String()) {
+			need, _ := strconv.ParseInt(old.Labels[labelSpace], 10, 64)
+			kept, total = append(kept, old), total+need
+		}
+	}
+	return kept, total, nil
 }
 
 // bytesPerFile is how many bytes of a workspace's space each file needs at least, because disks have a limited
