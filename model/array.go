@@ -69,8 +69,9 @@ type Array struct {
 	// array waits for no other job.
 	WaitReason  string `json:"-" cbor:"200,keyasint,omitempty"`
 	WaitMessage string `json:"-" cbor:"201,keyasint,omitempty"`
-	// MemberMS is the longest charged time of a member that has succeeded or reached its max duration; 0: there is none.
-	MemberMS int64 `json:"-" cbor:"630,keyasint,omitempty"`
+	// LongestMS and ShortestMS are the charged times of the members that have succeeded; 0: there is none.
+	LongestMS  int64 `json:"-" cbor:"630,keyasint,omitempty"`
+	ShortestMS int64 `json:"-" cbor:"631,keyasint,omitempty"`
 	// Price is filled by the API.
 	Price *ArrayPrice `json:"price,omitempty" cbor:"-" doc:"absent in lists, and if the members are free"`
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"berth/model"
-	"berth/state"
 	"berth/state/fit"
 )
 
@@ -17,7 +16,7 @@ type keptPlace struct {
 
 // holdKeptPlaces takes the kept places from the hosts and from the limits. It is called at the beginning of a round.
 func (r *round) holdKeptPlaces() {
-	for _, ended := range state.KeptPlaces(r.view, r.now) {
+	for _, ended := range r.view.KeptPlaces(r.now) {
 		i, isKnown := findHost(r.hosts, ended.Node)
 		if !isKnown {
 			continue

@@ -138,8 +138,8 @@ func TestLoopFollowsBudgetOfArray(t *testing.T) {
 		}{
 			{&state.SetPrice{Resource: "gpu", GPUType: "*", Amount: 2_400_000}, 0},
 			{&state.CreateInstance{ID: "s", Workspace: "ws", Name: "s", Kind: model.KindJob, Resources: resourcesWithGPUs(1), Spec: model.RunSpec{Image: "demo:latest"},
-				Start: true, JobArray: &model.ArraySpec{Indexes: "0-99"}, Budget: new(int64(5_000_000))}, 2},
-			{&state.UpdateInstance{ID: "s", Budget: model.Some(int64(60_000_000))}, 24},
+				Start: true, JobArray: &model.ArraySpec{Indexes: "0-99"}, Budget: new(int64(20_000_000))}, 2},
+			{&state.UpdateInstance{ID: "s", Budget: model.Some(int64(240_000_000))}, 24},
 		} {
 			if res := r.apply(model.RoleClusterAdmin, "root", step.cmd); res.Err != nil {
 				t.Error(res.Err)

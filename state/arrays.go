@@ -77,7 +77,9 @@ func (t arrayRules) edit(old *model.Instance) *arrayUpdate {
 func (t arrayRules) update(old *model.Instance) {
 	u := t.edit(old)
 	u.removeEndedMembers()
-	u.checkBudget()
+	if u.ShortestMS == old.JobArray.ShortestMS { // billing reads the stored length; the next denial leads here again
+		u.checkBudget()
+	}
 	u.addMembers()
 	if u.StopReason != "" {
 		u.stopMembers()
@@ -147,8 +149,8 @@ func (u *arrayUpdate) removeEndedMembers() {
 		if !run.Phase.IsTerminal() {
 			continue
 		}
-		if run.Phase == model.PhaseSucceeded || run.Reason == model.ReasonMaxDuration {
-			u.MemberMS = max(u.MemberMS, run.ChargedMS)
+		if ms := max(1, run.ChargedMS); run.Phase == model.PhaseSucceeded {
+			u.ShortestMS, u.LongestMS = min(cmp.Or(u.ShortestMS, ms), ms), max(u.LongestMS, ms)
 		}
 		position, _ := u.layout.Position(m.ID)
 		switch {
@@ -167,10 +169,11 @@ func (u *arrayUpdate) removeEndedMembers() {
 	}
 }
 
-// checkBudget ends an array whose budget pays for no further member. While a member is active, the budget may get
-// reserved money back.
+// checkBudget ends an array whose budget pays for no further member. While a member is active or restarts, the budget
+// may get reserved money back.
 func (u *arrayUpdate) checkBudget() {
-	if u.inst.Budget == nil || u.StopReason != "" || u.countMembers().active > 0 {
+	if u.inst.Budget == nil || u.StopReason != "" || u.countMembers().active > 0 ||
+		slices.ContainsFunc(u.view().KeptPlaces(u.at), func(r *model.Run) bool { return r.Array == u.inst.ID }) {
 		return
 	}
 	for m := range storedMembers(u, u.inst.ID) {

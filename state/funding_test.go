@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,30 +15,22 @@ import (
 // jobsFunded checks I49.
 func jobsFunded(before, after View, cmd Command) error {
 	var sum, stored billing.CommittedSum
-	unfunded := map[RunScope]string{} // the gang or the run of each user
 	for m := range billing.Meters.All(after.txn) {
-		c, user, job := m.Commitment, RunScope{m.Workspace, m.User}, cmp.Or(m.Gang, m.Run)
-		if sum.Amount += max(0, m.Cost(m.GrantedMS, c.EndMS)); c.EndMS > 0 {
-			sum.Funded++
-		} else if c.StartedAtMS != 0 {
+		c := m.Commitment
+		if sum.Amount += max(0, m.Cost(m.GrantedMS, c.EndMS)); c.StartedAtMS != 0 && c.EndMS == 0 {
 			sum.OpenRate += m.Rate
 		}
-		if c.IsUnfunded {
-			if other := cmp.Or(unfunded[user], job); other != job {
-				return fmt.Errorf("I49: %s and %s of %s run without the money to finish", other, job, m.User)
-			}
-			unfunded[user] = job
-			sum.Unfunded++
+		if c.StartedAtMS != 0 && m.Kind == model.KindJob {
+			sum.JobRate += m.Rate
 		}
 		if _, isPlaced := cmd.(*PlaceRuns); isPlaced && m.Rate > 0 && billing.Meters.Get(before.txn, m.Run) == nil {
-			if err := checkFunding(after, m); err != nil {
+			if err := cmp.Or(checkFunding(after, m), checkUnfundedIsAlone(before, after, m)); err != nil {
 				return err
 			}
 		}
 	}
 	for s := range billing.CommittedSums.Scan(after.txn, "id", billing.UserDaily) {
-		stored = billing.CommittedSum{Amount: stored.Amount + s.Amount, OpenRate: stored.OpenRate + s.OpenRate,
-			Funded: stored.Funded + s.Funded, Unfunded: stored.Unfunded + s.Unfunded}
+		stored = billing.CommittedSum{Amount: stored.Amount + s.Amount, OpenRate: stored.OpenRate + s.OpenRate, JobRate: stored.JobRate + s.JobRate}
 	}
 	if sum != stored {
 		return fmt.Errorf("I49: the commitments are %+v, the meters say %+v", stored, sum)
@@ -61,9 +54,32 @@ func checkFunding(v View, m *billing.Meter) error {
 		case u.Limit == nil || u.User != "" && u.User != m.User:
 		case u.Spent+u.Reserved > *u.Limit:
 			return fmt.Errorf("I49: run %s was placed, and the budget of %d can't pay for all: %+v", m.Run, *u.Limit, u)
-		case m.Kind == model.KindJob && !c.IsUnfunded && c.EndMS < min(m.MaxDurationMS, 31*24*3600_000) && (m.Array == "" || c.EndMS == 0):
+		case m.Kind == model.KindJob && m.Array == "" && c.EndMS > 0 && c.EndMS < min(m.MaxDurationMS, 31*24*3600_000):
 			return fmt.Errorf("I49: job %s of %d ms was placed with %+v", m.Run, m.MaxDurationMS, c)
 		}
+	}
+	return nil
+}
+
+// checkUnfundedIsAlone checks a run with a price that was just placed. Each budget of a job also pays for the jobs with the
+// same user and array.
+func checkUnfundedIsAlone(before, after View, m *billing.Meter) error {
+	inst := before.Instance(m.Instance)
+	if m.Kind != model.KindJob || m.MaxDurationMS == 0 || m.Commitment.EndMS > 0 || m.Commitment.StartedAtMS == 0 || inst == nil || inst.KeptPlace != "" {
+		return nil
+	}
+	var own, others int64
+	for o := range billing.Meters.All(after.txn) {
+		switch {
+		case cmp.Or(o.Gang, o.Run) == cmp.Or(m.Gang, m.Run):
+			own += o.Rate
+		case billing.Meters.Get(before.txn, o.Run) == nil || o.Commitment.StartedAtMS == 0:
+		case o.Kind == model.KindJob && o.Workspace == m.Workspace && o.User == m.User && o.Array == m.Array:
+			others += o.Rate
+		}
+	}
+	if others > own/10 {
+		return fmt.Errorf("I49: job %s was placed beside other jobs, without the money to finish", m.Run)
 	}
 	return nil
 }
@@ -77,14 +93,26 @@ func newFundingWorld(t *testing.T, lines string) fundingWorld {
 	return w
 }
 
+func (w fundingWorld) placeAll() {
+	line := "place"
+	for run := range w.store.View().PendingRuns() {
+		line += " " + run.ID + "@n1"
+	}
+	w.want(line)
+}
+
+// endAll places the waiting runs, and ends the active runs with a report.
+func (w fundingWorld) endAll(report string) {
+	w.placeAll()
+	for m := range billing.Meters.All(w.store.View()) {
+		w.want("report n1 run=" + m.Run + ":" + report)
+	}
+}
+
 // work places and renews runs for some hours. A job needs two hours, and a run ends with its paid time.
 func (w fundingWorld) work(hours int) {
 	for range 2 * hours {
-		line := "place"
-		for run := range w.store.View().PendingRuns() {
-			line += " " + run.ID + "@n1"
-		}
-		w.want(line)
+		w.placeAll()
 		w.want("clock 30m")
 		for m := range billing.Meters.All(w.store.View()) {
 			switch lived := ms(m.ChargedMS) + 30*time.Minute; {
@@ -140,7 +168,7 @@ func TestJobWaitsForNextDay(t *testing.T) {
 
 // The array keeps the money that pays for no whole member. Without a useful max duration, the first member is measured.
 func TestArrayBudgetBuysWholeMembers(t *testing.T) {
-	for _, array := range []string{"most=7200 budget=15", "most=7200 budget=19", "most=86400 budget=19"} {
+	for _, array := range []string{"most=7200 budget=15", "most=7200 budget=19", "most=86400 budget=19", "budget=19"} {
 		w := newFundingWorld(t, "create s run=r kind=job array=0-4 "+array)
 		w.work(5)
 		w.wantJobs(3, 3)
@@ -167,4 +195,117 @@ func TestJobsAndNotebooksKeepTheirMoney(t *testing.T) {
 	w.work(2)
 	w.wantJobs(1, 1)
 	w.want("money n", "n assigned")
+}
+
+// The budget pays for eight hours, and nobody has said that a job needs two.
+func TestJobsOfUnknownLengthFinish(t *testing.T) {
+	loop := ""
+	for i := range 8 {
+		loop += fmt.Sprintf("\ncreate j%d run=j%[1]d kind=job", i)
+	}
+	for _, jobs := range []string{"\ncreate s run=r kind=job array=0-7", loop} {
+		w := newFundingWorld(t, "update w0 user-daily=20.50"+jobs)
+		w.work(2)
+		w.wantJobs(2, 2)
+		if w.work(2); jobs == loop { // only the members of an array are measured
+			w.work(2)
+		}
+		w.wantJobs(4, 4)
+
+		w = newFundingWorld(t, "update w0 daily=80"+jobs)
+		w.work(2)
+		w.wantJobs(8, 8)
+	}
+}
+
+func TestAssumedLengthKeepsNoMoney(t *testing.T) {
+	w := newFundingWorld(t, "update w0 daily=10\ncreate a run=a kind=job on=n1\ncreate nb run=n on=n1")
+	w.want("money n", "n assigned")
+}
+
+func TestQuickMemberIsNoProofForTheOthers(t *testing.T) {
+	w := newFundingWorld(t, "create s run=r kind=job array=0-7 budget=12")
+	w.endAll("succeeded lived=1s")
+	w.work(2)
+	w.wantJobs(3, 3)
+}
+
+func TestLongMemberDoesNotCancelCheapSweep(t *testing.T) {
+	const quick, hung, slow = "succeeded lived=1m", "failed reason=max_duration lived=1h", "succeeded lived=59m"
+	for states, ends := range map[string][]string{"fsss": {hung, quick}, "sfss": {quick, hung}, "ssss": {quick, slow}} {
+		w := newFundingWorld(t, "create s run=r kind=job array=0-3%1 most=3600 budget=4")
+		for _, end := range append(ends, quick, quick) {
+			w.endAll(end)
+		}
+		w.wantJobs(4, strings.Count(states, "s"))
+	}
+}
+
+func TestJobsOfSeveralUsersDoNotShareTooLittleMoney(t *testing.T) {
+	const job = " kind=job most=7200"
+	for _, budget := range []string{"daily", "spending"} {
+		w := newFundingWorld(t, "update w0 "+budget+"=12\nmember w0 anna\nmember w0 bob\ncreate nb run=n on=n1\n"+
+			"create a run=a"+job+"\ncreate b run=b by=anna"+job+"\ncreate c run=c by=bob"+job)
+		w.work(2)
+		w.wantJobs(1, 1)
+	}
+}
+
+func TestCheapJobHoldsNoJobBack(t *testing.T) {
+	w := newFundingWorld(t, "update w0 daily=8\ncreate a run=a kind=job cpu=50 on=n1\ncreate b run=b kind=job")
+	w.work(2)
+	w.wantJobs(2, 2)
+}
+
+func TestJobDoesNotWaitForNextMonth(t *testing.T) {
+	w := newFundingWorld(t, "update w0 monthly-budget=62\ncreate a run=a kind=job most=86400\ncreate b run=b kind=job most=86400")
+	w.work(4)
+	w.wantJobs(2, 2)
+}
+
+func TestNotebookWaitsForCommittedMoney(t *testing.T) {
+	w := newFundingWorld(t, "update w0 monthly-budget=60\ncreate a run=a kind=job most=86400 on=n1")
+	w.want("create nb run=n", "run.waiting", "wait for the end of running jobs")
+	w.play("report n1 run=a:succeeded lived=1m\nplace n@n1")
+	w.want("money n", "n assigned")
+}
+
+// After 5 minutes the budget pays for one more whole job, and after an hour for none.
+func TestRestartKeepsItsMoney(t *testing.T) {
+	for _, lived := range []string{"5m", "1h"} {
+		w := newFundingWorld(t, "update w0 daily=6\ncreate a run=a kind=job most=7200 on=n1\ncreate b run=b kind=job most=7200")
+		w.play("restart a run=a2\nreport n1 run=a:stopped lived=" + lived + "\nplace b@n1 a2@n1")
+		w.want("money a2", "a2 assigned")
+		w.want("money b", "b pending")
+	}
+}
+
+func TestRestartsHoldNoPlaceForFree(t *testing.T) {
+	for lived, wantKept := range map[string]int{"0s": 4, "1s": 4, "50s": 6} {
+		w, kept := newFundingWorld(t, "create nb run=r0 on=n1"), 0
+		for ; kept < 6; kept++ {
+			w.play(fmt.Sprintf("clock 55s\nrestart nb run=r%d", kept+1))
+			if w.store.View().Instance("nb").KeptPlace == "" {
+				break
+			}
+			w.play(fmt.Sprintf("report n1 run=r%d:stopped lived=%s\nplace r%d@n1", kept, lived, kept+1))
+		}
+		expectEqual(t, lived, kept, wantKept)
+	}
+}
+
+// The budget pays for two jobs, but not for another half hour.
+func TestCommitmentGrowsWithTheJob(t *testing.T) {
+	for _, lengthen := range []func(fundingWorld){
+		func(w fundingWorld) { w.want("renew n1 t=1800 a:0s startup=a:30m") },
+		func(w fundingWorld) {
+			w.apply(&UpdateInstance{ID: "a", Spec: model.Spec{MaxDuration: new(int64(9000))}}, annCaller)
+		},
+	} {
+		w := newFundingWorld(t, "update w0 daily=11\nmember w0 ann\ncreate a run=a kind=job most=7200 on=n1 by=ann")
+		lengthen(w)
+		w.want("create b run=b kind=job most=7200")
+		w.placeAll()
+		w.wantJobs(1, 0)
+	}
 }

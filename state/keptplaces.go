@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/state/billing"
 	"berth/state/fit"
-	"berth/state/memdb"
 )
 
 // A restart by a user keeps the place of the run: its node, GPUs, cores and memory, and its share of the limits. The
@@ -16,6 +16,19 @@ import (
 
 // keptPlaceSlack is the time that a node has to release and test the GPUs of a restart.
 const keptPlaceSlack = 3 * time.Minute
+
+// The start-up of each run is free for a while, so a series of restarts could hold a place without paying. The series loses
+// the place when its free time exceeds its charged time by maxFreeHold. Each restart counts with at least minFreeHold.
+const (
+	maxFreeHold = 3 * time.Minute
+	minFreeHold = 5 * time.Second
+)
+
+// freeHoldAfter returns Run.FreeHoldMS for the restart of an ended run.
+func freeHoldAfter(old *model.Run) int64 {
+	free := old.Times.Ended.Sub(old.Times.Assigned) - time.Duration(old.ChargedMS)*time.Millisecond
+	return max(0, old.FreeHoldMS+min(max(free, minFreeHold), model.FreeStartupTime).Milliseconds()-old.ChargedMS)
+}
 
 // restartInPlace stops the run of an instance, or the runs of its gang, and promises the next runs. The next run of the
 // named instance gets the given id.
@@ -65,6 +78,8 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 		return "its node or its GPU takes no new runs"
 	case run.Warnings.Of(model.ReasonReclaimed) != nil:
 		return "another workspace needs its lent GPUs"
+	case run.FreeHoldMS-billing.Meters.Get(t, run.ID).ChargedMS > maxFreeHold.Milliseconds():
+		return "it was restarted again and again before it had run for a while"
 	case run.Spec.MaxDuration == 0:
 		return ""
 	case inst.Spec.MaxDuration == 0:
@@ -110,7 +125,9 @@ func (t instanceRules) startPromisedRuns(members []*model.Instance) {
 		run := t.runs.next(&next, m.NextRun)
 		run.User = cmp.Or(m.NextUser, run.User)
 		old := t.latestRun(m)
-		run.IsEndPostponed = m.KeptPlace != "" && (old.IsEndPostponed || old.Spec.MaxDuration > 0)
+		if m.KeptPlace != "" {
+			run.IsEndPostponed, run.FreeHoldMS = old.IsEndPostponed || old.Spec.MaxDuration > 0, freeHoldAfter(old)
+		}
 		if old.Node == "" { // the restart of a waiting run keeps its age in the queue
 			run.QueueKey = cmp.Or(old.QueueKey, old.ID)
 		}
@@ -121,9 +138,9 @@ func (t instanceRules) startPromisedRuns(members []*model.Instance) {
 
 // KeptPlaces returns the ended runs whose places are kept for the next runs of their instances. The other members of a gang
 // may need their whole grace time to end.
-func KeptPlaces(in memdb.Reader, now time.Time) (ended []*model.Run) {
-	for inst := range instances.Scan(in, "keptplace") {
-		run := runs.Get(in, "id", inst.KeptPlace)
+func (v View) KeptPlaces(now time.Time) (ended []*model.Run) {
+	for inst := range instances.Scan(v, "keptplace") {
+		run := runs.Get(v, "id", inst.KeptPlace)
 		if run != nil && run.Phase.IsTerminal() && now.Sub(run.Times.Ended).Abs() < stopGrace(run)+keptPlaceSlack {
 			ended = append(ended, run)
 		}

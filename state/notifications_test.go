@@ -141,9 +141,10 @@ func (w arrayWorld) wantTitles(want ...string) {
 // A budget that halts a sweep causes one warning and one notice of the wait, however many runs the budget hits.
 func TestBudgetOfWorkspaceIsAnnouncedOnceForManyRuns(t *testing.T) {
 	const warning, wait = "array s runs out of budget", "your work waits for a budget"
-	w := newArrayWorld(t, "\nprice gpu:A100=3.60\nupdate w0 daily=5\nnotify all kind=budget by=ann", "array=0-3")
+	w := newArrayWorld(t, "\nprice gpu:A100=3.60\nupdate w0 daily=50\nnotify all kind=budget by=ann", "array=0-3")
 	w.start(0, 0)
 	w.start(1, 1)
+	w.want("update w0 daily=5")
 	w.want("renew n1 t=900 <1>:20m", "run.ends_soon")
 	w.want("renew n1 t=3000 <0>:55m", "run.ends_soon")
 	w.wantTitles(warning)

@@ -85,6 +85,7 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	case denial == nil:
 	case inst.Kind == model.KindJob && denial.Code != model.CodeWorkspaceArchived:
 	case denial.Code == model.CodeConcurrency && t.waitsForColleagues(run):
+	case denial.Code.IsOfBudget() && t.waitsForCommittedMoney(request):
 	default:
 		return denial
 	}

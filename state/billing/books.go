@@ -24,6 +24,8 @@ type State interface {
 	ActiveRuns(workspace string) iter.Seq[*model.Run]
 	// Gang returns the latest run of every member of a gang.
 	Gang(group string) []*model.Run
+	// KeptPlaces returns the ended runs whose places are kept for a restart.
+	KeptPlaces(now time.Time) []*model.Run
 	HasSeveralNodes() bool
 }
 

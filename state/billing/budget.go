@@ -16,6 +16,11 @@ type budget struct {
 	array     *model.Instance
 }
 
+// covers reports whether the budget pays for the runs of a user. array is empty unless the runs are of members.
+func (l *budget) covers(workspace, user, array string) bool {
+	return (l.workspace == "" || l.workspace == workspace) && (l.user == "" || l.user == user) && (l.array == nil || l.array.ID == array)
+}
+
 // budgetKind says whose money a budget counts, and for how long.
 type budgetKind struct {
 	kind    string // as in model.BudgetUsage
@@ -214,7 +219,11 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 	for i := range budgets {
 		l := &budgets[i]
 		first := span{rate: rate, to: l.firstGrantMS(b, minGrantMS), startedAtMS: b.at.UnixMilli()}
-		if l.left(b, model.DayOf(b.at)) <= 0 || q.Rate > 0 && l.affordableUntil(b, first) < first.to {
+		left := l.left(b, model.DayOf(b.at))
+		if q.IgnoresCommitments || q.Rate == 0 { // a run without a price takes nothing from the jobs
+			left, first.committedMS = left+l.committedNow(b), first.to
+		}
+		if left <= 0 || q.Rate > 0 && l.affordableUntil(b, first) < first.to {
 			return l.denial(b, scope.workspace, rate, first.to)
 		}
 	}
@@ -236,7 +245,7 @@ func (l *budget) denial(b *Books, w *model.Workspace, rate, minGrantMS int64) *m
 	if rate > 0 {
 		needs = fmt.Sprintf(", and the run needs at least %s (%s an hour)", words.Money(model.Cost(rate, minGrantMS)), words.Money(rate))
 	}
-	return l.denialOf(b, w, "run", needs)
+	return l.denialOf(b, w, "run", needs, l.committedNow(b) > 0)
 }
 
 // stepDenial says why a budget doesn't pay for a step with an estimated cost, and what to do.
@@ -245,15 +254,17 @@ func (l *budget) stepDenial(b *Books, w *model.Workspace, estimate int64) *model
 	if estimate > 0 {
 		needs = ", and the step needs about " + words.Money(estimate)
 	}
-	return l.denialOf(b, w, "step", needs)
+	return l.denialOf(b, w, "step", needs, l.committedNow(b) > 0)
 }
 
-func (l *budget) denialOf(b *Books, w *model.Workspace, what, needs string) *model.Error {
+func (l *budget) committedNow(b *Books) int64 { return l.openSum(b, model.DayOf(b.at)).Amount }
+
+func (l *budget) denialOf(b *Books, w *model.Workspace, what, needs string, waitsForJobs bool) *model.Error {
 	day := model.DayOf(b.at)
 	spent, reserved := l.used(b, day)
-	reserved += l.openSum(b, day).Amount
+	reserved += l.committedNow(b)
 	return model.Errorf(l.code, "%s can't pay for this %s: of %s, %s are spent and %s are reserved for active runs%s%s; %s", l.title(w), what,
-		words.ExactMoney(l.limit), words.Money(spent), words.Money(reserved), needs, l.explainHalf(b, day), l.remedy(w, day))
+		words.ExactMoney(l.limit), words.Money(spent), words.Money(reserved), needs, l.explainHalf(b, day), l.remedy(w, day, waitsForJobs))
 }
 
 func (l *budget) title(w *model.Workspace) string {
@@ -271,16 +282,20 @@ func (l *budget) title(w *model.Workspace) string {
 	return name + "workspace " + w.Slug
 }
 
-func (l *budget) remedy(w *model.Workspace, day model.Day) string {
-	_, next := l.period.around(day)
-	resets, flag := "wait until "+next.Start().Format(model.TimeLayout), " --"+l.flag+" AMOUNT"
+func (l *budget) remedy(w *model.Workspace, day model.Day, waitsForJobs bool) string {
+	wait, flag := "", " --"+l.flag+" AMOUNT"
+	if waitsForJobs {
+		wait = "wait for the end of running jobs (berth ps), or "
+	} else if _, next := l.period.around(day); l.period != forever {
+		wait = "wait until " + next.Start().Format(model.TimeLayout) + ", or "
+	}
 	switch {
 	case l.array != nil:
-		return "raise the budget: berth set " + l.array.Name + " --budget AMOUNT"
+		return wait + "raise the budget: berth set " + l.array.Name + " --budget AMOUNT"
 	case l.period == forever:
-		return "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + flag
+		return wait + "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + flag
 	case l.level == ClusterLevel:
-		return resets + ", or ask a cluster admin to raise the budget: berth cluster set" + flag
+		return wait + "ask a cluster admin to raise the budget: berth cluster set" + flag
 	}
-	return resets + ", or raise the budget: berth workspace set " + w.Slug + flag
+	return wait + "raise the budget: berth workspace set " + w.Slug + flag
 }

@@ -27,6 +27,7 @@ func (s *fakeState) Run(string) *model.Run           { return nil }
 func (s *fakeState) Instance(string) *model.Instance { return nil }
 
 func (s *fakeState) Workspace(id string) *model.Workspace { return s.workspaces[id] }
+func (*fakeState) KeptPlaces(time.Time) []*model.Run      { return nil }
 func (*fakeState) HasSeveralNodes() bool                  { return true }
 
 func (s *fakeState) Gang(string) (members []*model.Run) {

@@ -13,8 +13,6 @@ import (
 // reserve the money for this time. funding.go decides about commitments.
 type Commitment struct {
 	EndMS int64 `cbor:"1,keyasint,omitempty"` // lifetime until which money is kept; 0: the run is open-ended
-	// IsUnfunded marks a job that is open-ended because a budget could never pay for its whole length.
-	IsUnfunded bool `cbor:"2,keyasint,omitempty"`
 	// CommittedSums have the time from FromMS on, for a lifetime that began at StartedAtMS; 0: the sums lack the run.
 	FromMS      int64 `cbor:"3,keyasint,omitempty"`
 	StartedAtMS int64 `cbor:"4,keyasint,omitempty"`
@@ -25,8 +23,7 @@ type CommittedSum struct {
 	Of       SumKey `cbor:"1,keyasint"`
 	Amount   int64  `cbor:"2,keyasint,omitempty"` // micro-USD
 	OpenRate int64  `cbor:"3,keyasint,omitempty"` // of the open-ended runs, in micro-USD an hour
-	Funded   int64  `cbor:"4,keyasint,omitempty"` // number of runs
-	Unfunded int64  `cbor:"5,keyasint,omitempty"`
+	JobRate  int64  `cbor:"4,keyasint,omitempty"` // of all jobs, in micro-USD an hour
 }
 
 // SumKey names one period of one budget.
@@ -87,13 +84,11 @@ func (b *Books) countCommitment(m *Meter, sign int64) {
 
 func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	c, active := m.Commitment, l.openSum(b, 0)
-	if c.EndMS > 0 {
-		active.Funded += sign
-	} else {
+	if c.EndMS == 0 {
 		active.OpenRate += sign * m.Rate
 	}
-	if c.IsUnfunded {
-		active.Unfunded += sign
+	if m.Kind == model.KindJob {
+		active.JobRate += sign * m.Rate
 	}
 	s := span{to: c.EndMS, startedAtMS: c.StartedAtMS}
 	for from := c.FromMS; from < s.to; {
@@ -103,7 +98,8 @@ func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	}
 }
 
-// updateCommitment limits the commitment of a run to the time between its grant and its max duration.
+// updateCommitment limits the commitment of a run to the time between its grant and its max duration. A job that
+// has outlived its commitment is open-ended.
 func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	c := &m.Commitment
 	if c.EndMS == 0 && (c.StartedAtMS != 0 || !b.isLimited(m)) {
@@ -111,5 +107,31 @@ func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	}
 	b.countCommitment(m, -1)
 	c.FromMS, c.EndMS, c.StartedAtMS = m.GrantedMS, min(c.EndMS, cmp.Or(m.MaxDurationMS, c.EndMS)), startedAtMS
+	if m.ChargedMS > c.EndMS {
+		c.EndMS = 0
+	}
 	b.countCommitment(m, 1)
+}
+
+// extendCommitment adds ms to the commitment of a job, if the job has one and all budgets pay for the added time.
+func (b *Books) extendCommitment(m *Meter, ms int64) {
+	c := &m.Commitment
+	if c.EndMS == 0 || ms <= 0 {
+		return
+	}
+	end := min(c.EndMS+ms, m.ChargedMS+maxCommitmentMS)
+	added := span{rate: m.Rate, from: min(end, max(c.EndMS, m.GrantedMS)), to: end, startedAtMS: c.StartedAtMS}
+	if !slices.ContainsFunc(b.budgetsOf(m.Workspace, m.User, m.Array), func(l budget) bool { return !l.canCommit(b, added) }) {
+		b.countCommitment(m, -1)
+		c.EndMS = end
+		b.countCommitment(m, 1)
+	}
+}
+
+// canCommit reports whether a budget pays for a span of a job, and meanwhile for the open-ended runs, for up to a day: a
+// new job must not end a notebook at once. The leases of these runs have about an hour of this time.
+func (l *budget) canCommit(b *Books, job span) bool {
+	length := job.to - job.from // the cost of the open-ended runs is spread over this time
+	job.rate += model.Cost(l.openSum(b, 0).OpenRate, min(length, msPerDay)-msPerHour) / max(1, length/1000) * 3600
+	return l.affordableUntil(b, job) == job.to
 }

@@ -52,7 +52,7 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 		return nil
 	}
 	all := b.shortfalls(m.Workspace, m.User, m.Array, m.demandAt(b.at).LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
-		if m.MaxDurationMS > 0 && m.Commitment.EndMS >= m.MaxDurationMS-m.Unused.StartupMS && l.keepsCommitments(b) {
+		if m.MaxDurationMS > 0 && m.Commitment.EndMS >= m.MaxDurationMS && l.keepsCommitments(b) {
 			return nil
 		}
 		s, isKnown := b.forecasts[*l]
@@ -106,7 +106,7 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	open, forOpen := slices.Clone(demands), l.left(b, day) // the runs without a commitment, and their money
 	used := spent + reserved                               // the loop subtracts the money that is reserved for the future
 	for m := range b.activeMeters(l.workspace) {
-		if m.Rate == 0 || l.user != "" && l.user != m.User || l.array != nil && l.array.ID != m.Array {
+		if m.Rate == 0 || !l.covers(m.Workspace, m.User, m.Array) {
 			continue
 		}
 		paid := m.Lease.PaidUntil.Sub(b.at).Milliseconds()

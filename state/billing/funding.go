@@ -1,72 +1,94 @@
 package billing
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"berth/gpu"
 	"berth/model"
 	"berth/words"
 )
 
-// A job whose length is known starts only when all budgets can commit the money for this length. If waiting can't bring
-// that about, the job starts unfunded, and each user has one such job at a time. DESIGN.md has the reasons.
+// A job starts when all its budgets can pay for its whole length. If a budget can't, the job starts only without other
+// jobs under this budget, and only if waiting wouldn't help. DESIGN.md has the reasons.
 
 const (
 	maxCommitmentMS = 31 * msPerDay
-	// guessedMemberMS is the length of the members of an array with a budget, as long as nothing else is known.
-	guessedMemberMS = msPerHour
+	// assumedLengthMS stands for an unknown length. No money is committed for this time.
+	assumedLengthMS = 4 * msPerHour
+	// A job doesn't wait for other jobs that together cost less than its own rate divided by negligibleRatio.
+	negligibleRatio = 10
 )
 
-// planCommitment returns the commitment with which a pending run starts, or why the run waits. rate is that of the whole
-// gang. run may be nil.
-func (b *Books) planCommitment(run *model.Run, rate int64) (Commitment, *model.Error) {
-	if run == nil || run.Kind != model.KindJob || rate == 0 || run.Epoch != (gpu.Epoch{}) { // a run with an epoch adopts a container
-		return Commitment{}, nil
-	}
-	budgets, lengths := b.budgetsOf(run.Workspace, run.User, run.Array), b.lengthsOf(run)
-	if len(budgets) == 0 || len(lengths) == 0 {
-		return Commitment{}, nil
-	}
-	if placed := b.findPlacedMember(run.Group); placed != nil { // the first member has decided for the gang
-		return Commitment{EndMS: placed.Commitment.EndMS, IsUnfunded: placed.Commitment.IsUnfunded}, nil
-	}
-	w, job := b.state.Workspace(run.Workspace), span{rate: rate, startedAtMS: b.at.UnixMilli()}
-	var short *budget
-	for _, length := range lengths {
-		var canWait bool
-		job.to = min(length, maxCommitmentMS)
-		if short, canWait = b.findShortBudget(budgets, job); short == nil {
-			return Commitment{EndMS: job.to}, nil
-		} else if canWait {
-			return Commitment{}, short.jobDenial(b, w, job, "")
-		}
-	}
-	ofUser := budget{budgetKind: &budgetKind{kind: UserDaily}, workspace: w.ID, user: run.User}
-	switch {
-	case short.array != nil && short.array.JobArray.MemberMS > 0: // the denial ends the array, and its owner keeps the money
-		return Commitment{}, short.jobDenial(b, w, job, "")
-	case ofUser.openSum(b, 0).Unfunded > 0:
-		return Commitment{}, short.jobDenial(b, w, job, "; jobs that a budget can never pay in whole run one at a time")
-	}
-	return Commitment{IsUnfunded: true}, nil
+// funding asks the budgets for the money of a pending job.
+type funding struct {
+	*Books
+	run      *model.Run
+	rate     int64 // of the whole gang
+	budgets  []budget
+	restarts []*model.Run // ended runs whose next runs will need money in a moment
 }
 
-// lengthsOf returns the times in ms that a job may need, the safest first; none: the length is unknown.
-func (b *Books) lengthsOf(run *model.Run) (lengths []int64) {
-	if run.Spec.MaxDuration > 0 {
-		lengths = append(lengths, run.Spec.MaxDuration*1000)
+// planCommitment returns for how many ms the budgets commit money to a pending run, or why the run waits. rate is that of
+// the whole gang. run may be nil.
+func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error) {
+	if run == nil || run.Kind != model.KindJob || rate == 0 || run.Epoch != (gpu.Epoch{}) { // a run with an epoch adopts a container
+		return 0, nil
 	}
-	switch array := b.state.Instance(run.Array); {
-	case array == nil:
-	case array.JobArray.MemberMS > 0: // SIGTERM comes before the end of the paid time, and a renewal needs the shortest grant
-		measured := array.JobArray.MemberMS + run.Spec.StopGrace*1000 + model.MinLeaseDuration.Milliseconds()
-		if lengths == nil || measured < lengths[0] {
-			lengths = append(lengths, measured)
-		}
-	case lengths == nil && array.Budget != nil:
-		lengths = append(lengths, guessedMemberMS)
+	f := funding{Books: b, run: run, rate: rate, budgets: b.budgetsOf(run.Workspace, run.User, run.Array)}
+	if len(f.budgets) == 0 {
+		return 0, nil
 	}
-	return lengths
+	if placed := b.findPlacedMember(run.Group); placed != nil { // the first member has decided for the gang
+		return placed.Commitment.EndMS, nil
+	}
+	if inst := b.state.Instance(run.Instance); inst != nil && inst.KeptPlace != "" { // a restart goes on with the money that is left
+		committed, _ := f.plan()
+		return committed, nil
+	}
+	f.restarts = b.state.KeptPlaces(b.at)
+	return f.plan()
+}
+
+func (f *funding) plan() (committedMS int64, denial *model.Error) {
+	limit := min(f.run.Spec.MaxDuration*1000, maxCommitmentMS)
+	least, expected := f.measuredLengths()
+	length := cmp.Or(limit, expected)
+	if length == 0 {
+		return 0, f.findDenial(assumedLengthMS, f.hasOtherJobs)
+	}
+	isWaitUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.mayPayLater(l, length) }
+	if expected > 0 && f.findShortBudget(length, isWaitUseless) != nil {
+		length = expected
+	}
+	if f.findShortBudget(length, func(*budget) bool { return true }) == nil {
+		return length, nil
+	}
+	if denial = f.findDenial(length, f.hasOtherJobs); denial != nil {
+		return 0, denial
+	}
+	// The job is alone. It waits for the next day, but not for weeks: a max duration is often far above the real length.
+	length = cmp.Or(least, length)
+	return 0, f.findDenial(length, func(l *budget) bool {
+		return l.period == daily && f.mayPayLater(l, length) || l.period != daily && least > 0
+	})
+}
+
+// measuredLengths returns how many ms a member of an array needs at least, and probably at most. Both are 0 until a member
+// has succeeded.
+func (f *funding) measuredLengths() (least, expected int64) {
+	array := f.state.Instance(f.run.Array)
+	if array == nil || array.JobArray.LongestMS == 0 {
+		return 0, 0
+	}
+	// SIGTERM comes before the end of the paid time, and a renewal needs the shortest grant.
+	a, grace := array.JobArray, f.run.Spec.StopGrace*1000
+	least, expected = a.ShortestMS+grace, a.LongestMS+grace+model.MinLeaseDuration.Milliseconds()
+	// The shortest members end first, so each success only halves the assumed length.
+	expected = max(expected, assumedLengthMS>>a.Counts.Succeeded)
+	limit := min(cmp.Or(f.run.Spec.MaxDuration*1000, maxCommitmentMS), maxCommitmentMS)
+	return min(least, limit), min(expected, limit)
 }
 
 // findPlacedMember returns the meter of a member of a gang that has a place and a price; nil: there is none.
@@ -85,46 +107,58 @@ func (b *Books) findPlacedMember(gang string) *Meter {
 	return nil
 }
 
-// findShortBudget returns a budget that can't commit the money for a job now; nil: all can. canWait is false if this
-// budget will never be able to.
-func (b *Books) findShortBudget(budgets []budget, job span) (short *budget, canWait bool) {
-	for i := range budgets {
-		switch l := &budgets[i]; {
-		case l.canCommit(b, job):
-		case !l.mayCommitLater(b, job):
-			return l, false
-		case short == nil:
-			short = l
+// findShortBudget returns the first matching budget that can't pay now for a length in ms; nil: there is none.
+func (f *funding) findShortBudget(length int64, matches func(*budget) bool) *budget {
+	for i, l := range f.budgets {
+		for _, r := range f.restartsUnder(&l) {
+			l.limit -= l.costInPeriod(r.Rate, cmp.Or(r.Spec.MaxDuration*1000, assumedLengthMS))
+		}
+		if matches(&f.budgets[i]) && !l.canCommit(f.Books, span{rate: f.rate, to: length, startedAtMS: f.at.UnixMilli()}) {
+			return &f.budgets[i]
 		}
 	}
-	return short, true
+	return nil
 }
 
-// canCommit reports whether a budget pays for a job, and meanwhile for the open-ended runs, for up to a day: a new job
-// must not end a notebook at once. The leases of these runs have about an hour of this time.
-func (l *budget) canCommit(b *Books, job span) bool {
-	all := job // the cost of the open-ended runs is spread over the length of the job
-	all.rate += model.Cost(l.openSum(b, 0).OpenRate, min(job.to, msPerDay)-msPerHour) / max(1, job.to/1000) * 3600
-	return l.affordableUntil(b, all) == job.to
+func (f *funding) restartsUnder(l *budget) []*model.Run {
+	return slices.DeleteFunc(slices.Clone(f.restarts), func(r *model.Run) bool { return !l.covers(r.Workspace, r.User, r.Array) })
 }
 
-// mayCommitLater reports whether a budget may pay for a job in its next period, or after the end of other jobs.
-func (l *budget) mayCommitLater(b *Books, job span) bool {
-	active := l.openSum(b, 0)
-	switch {
-	case l.period == daily:
-		job.to = min(job.to, msPerDay)
-	case l.period == forever && active.Funded == 0:
-		return false
+func (f *funding) hasOtherJobs(l *budget) bool {
+	rate := l.openSum(f.Books, 0).JobRate
+	for _, r := range f.restartsUnder(l) {
+		rate += r.Rate
 	}
-	return model.Cost(job.rate, job.to)+model.Cost(active.OpenRate, min(job.to, msPerDay)+msPerHour) <= l.limit
+	return rate > f.rate/negligibleRatio
 }
 
-func (l *budget) jobDenial(b *Books, w *model.Workspace, job span, rule string) *model.Error {
-	others := ""
-	if rate := l.openSum(b, 0).OpenRate; rate > 0 {
-		others = ", while other runs go on at " + words.Money(rate) + " an hour"
+// mayPayLater reports whether a budget could pay for a length in ms after the end of all other runs, or on the next day.
+func (f *funding) mayPayLater(l *budget, length int64) bool {
+	var spent int64
+	if l.period != daily {
+		spent, _ = l.used(f.Books, model.DayOf(f.at))
 	}
-	return l.denialOf(b, w, "job to its end", fmt.Sprintf(", and the job needs %s for %s%s%s; a shorter --max-duration needs less",
-		words.Money(model.Cost(job.rate, job.to)), words.Duration(millis(job.to)), others, rule))
+	return l.costInPeriod(f.rate, length) <= l.limit-spent
+}
+
+// costInPeriod returns the most that one period of a budget pays for a length in ms.
+func (l *budget) costInPeriod(rate, length int64) int64 {
+	if l.period == daily {
+		length = min(length, msPerDay)
+	}
+	return model.Cost(rate, length)
+}
+
+// findDenial explains the result of findShortBudget; nil: no matching budget is short.
+func (f *funding) findDenial(length int64, matches func(*budget) bool) *model.Error {
+	l := f.findShortBudget(length, matches)
+	if l == nil {
+		return nil
+	}
+	needs := fmt.Sprintf(", and the job may need %s for %s", words.Money(model.Cost(f.rate, length)), words.Duration(millis(length)))
+	if rate := l.openSum(f.Books, 0).OpenRate; rate > 0 {
+		needs += ", while other runs go on at " + words.Money(rate) + " an hour"
+	}
+	needs += "; if it needs less time, say so with --max-duration"
+	return l.denialOf(f.Books, f.state.Workspace(f.run.Workspace), "job to its end", needs, f.hasOtherJobs(l))
 }

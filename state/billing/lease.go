@@ -25,7 +25,7 @@ func (m *Meter) leaseSlackMS() int64 {
 // of the node if the node's latest heartbeat (nil: none) is of the node's present boot. Otherwise the next renewal sets
 // the end.
 func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
-	m.Commitment, _ = b.planCommitment(b.state.Run(m.Run), m.Rate+m.otherMembersRate)
+	m.Commitment.EndMS, _ = b.planCommitment(b.state.Run(m.Run), m.Rate+m.otherMembersRate)
 	r := b.planRenewal(m, 0)
 	m.otherMembersRate = 0
 	b.reserve(m, r.span)

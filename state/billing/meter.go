@@ -255,6 +255,7 @@ func (b *Books) SetMaxDuration(run string, seconds int64) {
 	if seconds > 0 {
 		m.MaxDurationMS += m.Unused.StartupMS
 	}
+	b.extendCommitment(&m, m.MaxDurationMS-m.Commitment.EndMS)
 	b.updateCommitment(&m, m.Commitment.StartedAtMS)
 	Meters.Put(b.out, &m)
 }

@@ -64,13 +64,14 @@ func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) 
 
 // Quote is the price of a run on a certain node and devices. The zero value is for a run that has no node yet.
 type Quote struct {
-	Rate             int64      // micro-USD an hour
-	OtherMembersRate int64      // of the members of a gang that are placed after this run
-	UnpricedType     string     // a GPU type without a price; empty: all types have one
-	Array            string     // id of the array whose budget pays too; empty: none
-	Run              *model.Run // the pending run; nil: its length doesn't matter
-	gpuTypes         string     // joined by +
-	gpuMilli         int64
+	Rate               int64      // micro-USD an hour
+	OtherMembersRate   int64      // of the members of a gang that are placed after this run
+	UnpricedType       string     // a GPU type without a price; empty: all types have one
+	Array              string     // id of the array whose budget pays too; empty: none
+	Run                *model.Run // the pending run; nil: its length doesn't matter
+	IgnoresCommitments bool       // asks whether the run could start with the money that is kept for jobs
+	gpuTypes           string     // joined by +
+	gpuMilli           int64
 }
 
 // AddGPU adds the price of a device, or of thousandths of it.

@@ -50,6 +50,7 @@ func (b *Books) chargeTimes(m *Meter, lifetime int64, unused model.UnusedTime) {
 		m.ReportedAtMS = b.at.UnixMilli()
 	}
 	m.Unused.IdleMS = max(m.Unused.IdleMS, unused.IdleMS)
+	b.extendCommitment(m, unused.StartupMS-m.Unused.StartupMS)
 	m.setStartup(unused.StartupMS)
 	b.chargeLifetime(m, lifetime)
 	b.addBroken(m, unused.BrokenMS)
