@@ -171,16 +171,16 @@ func TestArrayBudget(t *testing.T) {
 
 // The members share the budget, so the reserved money leaves no GPU idle. A minute of a GPU costs 0.06 USD.
 func TestArrayBudgetIsShared(t *testing.T) {
-	for array, minutes := range map[string]int64{"array=0-8 budget=4.80": 20, "array=0-99%4 budget=7.20": 30, "array=0-99 budget=4.80": 10, "array=0-8 budget=99": 60} {
+	for array, minutes := range map[string]int64{"array=0-11 budget=4.80": 20, "array=0-99%4 budget=7.20": 30, "array=0-99 budget=4.80": 10, "array=0-11 budget=99": 60} {
 		w := newArrayWorld(t, "\nprice gpu:A100=3.60", array)
-		for number := range 5 { // members are short
+		for number := range 8 { // members are short
 			w.start(number, 0)
 			w.end(number, "succeeded exit=0 lived=1ms")
 		}
-		for number := 5; number <= 8; number++ {
-			w.start(number, number-5)
+		for number := 8; number <= 11; number++ {
+			w.start(number, number-8)
 			v := w.store.View()
-			if got := billing.Meters.Get(v, v.Instance(model.MemberRef("s", number)).Run).GrantedMS; (got+5)/60_000 != minutes {
+			if got := billing.Meters.Get(v, v.Instance(model.MemberRef("s", number)).Run).GrantedMS; (got+8)/60_000 != minutes {
 				t.Errorf("%s: member %d has reserved %d ms, want %d minutes", array, number, got, minutes)
 			}
 		}

@@ -21,16 +21,19 @@ func jobsFunded(before, after View, cmd Command) error {
 			sum.OpenRate += m.Rate
 		}
 		if c.StartedAtMS != 0 && m.Kind == model.KindJob {
-			sum.JobRate += m.Rate
+			if sum.JobRate += m.Rate; c.EndMS == 0 {
+				sum.OpenJobRate += m.Rate
+			}
 		}
 		if _, isPlaced := cmd.(*PlaceRuns); isPlaced && m.Rate > 0 && billing.Meters.Get(before.txn, m.Run) == nil {
-			if err := cmp.Or(checkFunding(after, m), checkUnfundedIsAlone(before, after, m)); err != nil {
+			if err := cmp.Or(checkFunding(after, m), checkCommitment(before, after, m)); err != nil {
 				return err
 			}
 		}
 	}
 	for s := range billing.CommittedSums.Scan(after.txn, "id", billing.UserDaily) {
-		stored = billing.CommittedSum{Amount: stored.Amount + s.Amount, OpenRate: stored.OpenRate + s.OpenRate, JobRate: stored.JobRate + s.JobRate}
+		stored = billing.CommittedSum{Amount: stored.Amount + s.Amount, OpenRate: stored.OpenRate + s.OpenRate,
+			JobRate: stored.JobRate + s.JobRate, OpenJobRate: stored.OpenJobRate + s.OpenJobRate}
 	}
 	if sum != stored {
 		return fmt.Errorf("I49: the commitments are %+v, the meters say %+v", stored, sum)
@@ -50,22 +53,25 @@ func checkFunding(v View, m *billing.Meter) error {
 		budgets = append(budgets, model.BudgetUsage{Budget: "array", Limit: v.Instance(m.Array).Budget, Spent: a.Spent, Reserved: a.Reserved})
 	}
 	for _, u := range budgets {
-		switch c := m.Commitment; {
+		switch {
 		case u.Limit == nil || u.User != "" && u.User != m.User:
 		case u.Spent+u.Reserved > *u.Limit:
 			return fmt.Errorf("I49: run %s was placed, and the budget of %d can't pay for all: %+v", m.Run, *u.Limit, u)
-		case m.Kind == model.KindJob && m.Array == "" && c.EndMS > 0 && c.EndMS < min(m.MaxDurationMS, 31*24*3600_000):
-			return fmt.Errorf("I49: job %s of %d ms was placed with %+v", m.Run, m.MaxDurationMS, c)
 		}
 	}
 	return nil
 }
 
-// checkUnfundedIsAlone checks a run with a price that was just placed. Each budget of a job also pays for the jobs with the
-// same user and array.
-func checkUnfundedIsAlone(before, after View, m *billing.Meter) error {
-	inst := before.Instance(m.Instance)
-	if m.Kind != model.KindJob || m.MaxDurationMS == 0 || m.Commitment.EndMS > 0 || m.Commitment.StartedAtMS == 0 || inst == nil || inst.KeptPlace != "" {
+// checkCommitment checks that a job that was just placed has the money for its max duration, or is alone. Each budget of a
+// job also pays for the jobs with the same user and array.
+func checkCommitment(before, after View, m *billing.Meter) error {
+	const day = 24 * 3600_000
+	switch inst, c := before.Instance(m.Instance), m.Commitment; {
+	case m.Kind != model.KindJob || m.MaxDurationMS == 0 || c.StartedAtMS == 0 || inst.KeptPlace != "":
+		return nil
+	case m.Array == "" && c.EndMS > 0 && c.EndMS < min(m.MaxDurationMS, 31*day):
+		return fmt.Errorf("I49: job %s of %d ms was placed with %+v", m.Run, m.MaxDurationMS, c)
+	case c.EndMS > 0 || m.MaxDurationMS > day:
 		return nil
 	}
 	var own, others int64
@@ -166,11 +172,18 @@ func TestJobWaitsForNextDay(t *testing.T) {
 	w.wantJobs(2, 2)
 }
 
+func TestMemberWaitsForNextDayAfterShorterMember(t *testing.T) {
+	w := newFundingWorld(t, "update w0 daily=6\ncreate s run=r kind=job most=7200 array=0-1")
+	w.endAll("succeeded lived=1h")
+	w.work(2)
+	w.wantJobs(1, 1)
+}
+
 // The array keeps the money that pays for no whole member. Without a useful max duration, the first member is measured.
 func TestArrayBudgetBuysWholeMembers(t *testing.T) {
 	for _, array := range []string{"most=7200 budget=15", "most=7200 budget=19", "most=86400 budget=19", "budget=19"} {
 		w := newFundingWorld(t, "create s run=r kind=job array=0-4 "+array)
-		w.work(5)
+		w.work(7)
 		w.wantJobs(3, 3)
 		w.wantStates("ssscc", model.StatusFailed, string(model.CodeArrayBudget))
 	}
@@ -223,11 +236,40 @@ func TestAssumedLengthKeepsNoMoney(t *testing.T) {
 	w.want("money n", "n assigned")
 }
 
-func TestQuickMemberIsNoProofForTheOthers(t *testing.T) {
-	w := newFundingWorld(t, "create s run=r kind=job array=0-7 budget=12")
+func TestQuickMembersAreNoProofForTheOthers(t *testing.T) {
+	w := newFundingWorld(t, "update w0 user-daily=20.50\ncreate s run=r kind=job array=0-9")
 	w.endAll("succeeded lived=1s")
 	w.work(2)
-	w.wantJobs(3, 3)
+	w.wantJobs(5, 5)
+}
+
+// Each user can spend only 20 USD, so the budget of the workspace is enough for all.
+func TestLongJobsOfSeveralUsersRunTogether(t *testing.T) {
+	for _, c := range [][2]string{{"daily=100 user-daily=20", "86400"}, {"spending=1000", "2592000"}} {
+		job := " kind=job most=" + c[1]
+		w := newFundingWorld(t, "update w0 "+c[0]+"\nmember w0 anna\ncreate a run=a"+job+"\ncreate b run=b by=anna"+job)
+		w.work(2)
+		w.wantJobs(2, 2)
+	}
+}
+
+func TestShortJobsLeaveMoneyToAnEarlierJob(t *testing.T) {
+	w := newFundingWorld(t, "update w0 daily=20\ncreate a run=a kind=job on=n1\ncreate s run=r kind=job most=3600 array=0-6")
+	w.work(2)
+	w.want("money a", "a succeeded")
+}
+
+func TestJobWaitsForMidnightOnlyIfThatHelps(t *testing.T) {
+	w := newFundingWorld(t, "update w0 daily=20\ncreate nb run=n cpu=100 on=n1\ncreate a run=a kind=job most=28800")
+	w.work(2)
+	w.wantJobs(1, 1)
+
+	w = newFundingWorld(t, "update w0 daily=5.50\ncreate a run=a kind=job\ncreate b run=b kind=job")
+	w.work(3)
+	w.wantJobs(1, 1)
+	w.want("clock 21h")
+	w.work(2)
+	w.wantJobs(2, 2)
 }
 
 func TestLongMemberDoesNotCancelCheapSweep(t *testing.T) {
@@ -272,11 +314,12 @@ func TestNotebookWaitsForCommittedMoney(t *testing.T) {
 
 // After 5 minutes the budget pays for one more whole job, and after an hour for none.
 func TestRestartKeepsItsMoney(t *testing.T) {
-	for _, lived := range []string{"5m", "1h"} {
+	for lived, committed := range map[string]time.Duration{"5m": 2 * time.Hour, "1h": 84 * time.Minute} {
 		w := newFundingWorld(t, "update w0 daily=6\ncreate a run=a kind=job most=7200 on=n1\ncreate b run=b kind=job most=7200")
 		w.play("restart a run=a2\nreport n1 run=a:stopped lived=" + lived + "\nplace b@n1 a2@n1")
 		w.want("money a2", "a2 assigned")
 		w.want("money b", "b pending")
+		expectEqual(t, "committed time", ms(billing.Meters.Get(w.store.View(), "a2").Commitment.EndMS).Round(time.Second), committed)
 	}
 }
 

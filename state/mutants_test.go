@@ -78,7 +78,7 @@ var plantedEdits = []struct{ file, old, new string }{
 		`if planted == "renew_past" && m.GrantedMS > 0 { affordable, deniedBy = end, nil }; r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy`},
 	{"billing/steps.go", "; left <= 0 || estimate > left {", `; (left <= 0 || estimate > left) && planted != "step_past" {`},
 	{"billing/claim.go", "	switch l.level {\n	case UserLevel:", `if planted == "member_takes_all" { return false }; switch l.level { case UserLevel:`},
-	{"billing/commitment.go", "l.affordableUntil(b, job) == job.to", `l.affordableUntil(b, job) == job.to || planted == "overcommit"`},
+	{"billing/funding.go", "f.spanOf(length)) < length", `f.spanOf(length)) < length && planted != "overcommit"`},
 	{"billing/unused.go", "if m.AgeAtAdoptionMS == 0 {", `if m.AgeAtAdoptionMS == 0 && planted != "free_startup" {`},
 	{"billing/unused.go", "lifetime = age - clamped.BrokenMS", `lifetime = age; if planted != "charge_broken" { lifetime -= clamped.BrokenMS }`},
 }

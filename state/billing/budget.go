@@ -182,6 +182,9 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 		if from < s.committedMS { // all commitments have fitted together, so the run needn't find its own part
 			left, end = left+l.openSum(b, day).Amount, min(end, s.committedMS)
 		}
+		if s.sparesOpenRuns {
+			left -= l.costOfOpenRuns(b, day, s)
+		}
 		if left < 0 {
 			return from
 		}

@@ -20,10 +20,11 @@ type Commitment struct {
 
 // CommittedSum is the sum of the commitments in one period of one budget. The row of day 0 also describes the active runs.
 type CommittedSum struct {
-	Of       SumKey `cbor:"1,keyasint"`
-	Amount   int64  `cbor:"2,keyasint,omitempty"` // micro-USD
-	OpenRate int64  `cbor:"3,keyasint,omitempty"` // of the open-ended runs, in micro-USD an hour
-	JobRate  int64  `cbor:"4,keyasint,omitempty"` // of all jobs, in micro-USD an hour
+	Of          SumKey `cbor:"1,keyasint"`
+	Amount      int64  `cbor:"2,keyasint,omitempty"` // micro-USD
+	OpenRate    int64  `cbor:"3,keyasint,omitempty"` // of the open-ended runs, in micro-USD an hour
+	JobRate     int64  `cbor:"4,keyasint,omitempty"` // of all jobs
+	OpenJobRate int64  `cbor:"5,keyasint,omitempty"` // of the open-ended jobs
 }
 
 // SumKey names one period of one budget.
@@ -90,6 +91,9 @@ func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	if m.Kind == model.KindJob {
 		active.JobRate += sign * m.Rate
 	}
+	if m.Kind == model.KindJob && c.EndMS == 0 {
+		active.OpenJobRate += sign * m.Rate
+	}
 	s := span{to: c.EndMS, startedAtMS: c.StartedAtMS}
 	for from := c.FromMS; from < s.to; {
 		day, end := s.segment(from)
@@ -120,18 +124,23 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 		return
 	}
 	end := min(c.EndMS+ms, m.ChargedMS+maxCommitmentMS)
-	added := span{rate: m.Rate, from: min(end, max(c.EndMS, m.GrantedMS)), to: end, startedAtMS: c.StartedAtMS}
-	if !slices.ContainsFunc(b.budgetsOf(m.Workspace, m.User, m.Array), func(l budget) bool { return !l.canCommit(b, added) }) {
+	added := span{rate: m.Rate, from: min(end, max(c.EndMS, m.GrantedMS)), to: end, startedAtMS: c.StartedAtMS, sparesOpenRuns: true}
+	if _, short := b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Array), added, end); short == nil {
 		b.countCommitment(m, -1)
 		c.EndMS = end
 		b.countCommitment(m, 1)
 	}
 }
 
-// canCommit reports whether a budget pays for a span of a job, and meanwhile for the open-ended runs, for up to a day: a
-// new job must not end a notebook at once. The leases of these runs have about an hour of this time.
-func (l *budget) canCommit(b *Books, job span) bool {
-	length := job.to - job.from // the cost of the open-ended runs is spread over this time
-	job.rate += model.Cost(l.openSum(b, 0).OpenRate, min(length, msPerDay)-msPerHour) / max(1, length/1000) * 3600
-	return l.affordableUntil(b, job) == job.to
+// costOfOpenRuns returns what the open-ended runs need in the period around a day, from the end of their leases in about an
+// hour. They count until the end of a job's span, for up to a day; jobs count at least for the assumed length.
+func (l *budget) costOfOpenRuns(b *Books, day model.Day, job span) int64 {
+	now := b.at.UnixMilli()
+	from, to := now+msPerHour, now+msPerDay
+	if first, next := l.period.around(day); l.period != forever {
+		from, to = max(from, first.StartMS()), min(to, next.StartMS())
+	}
+	active, end := l.openSum(b, 0), job.startedAtMS+job.to
+	return model.Cost(active.OpenRate-active.OpenJobRate, min(to, end)-from) +
+		model.Cost(active.OpenJobRate, min(to, max(end, now+assumedLengthMS))-from)
 }

@@ -43,35 +43,64 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 	if placed := b.findPlacedMember(run.Group); placed != nil { // the first member has decided for the gang
 		return placed.Commitment.EndMS, nil
 	}
-	if inst := b.state.Instance(run.Instance); inst != nil && inst.KeptPlace != "" { // a restart goes on with the money that is left
-		committed, _ := f.plan()
-		return committed, nil
+	if inst := b.state.Instance(run.Instance); inst != nil && inst.KeptPlace != "" {
+		return f.planRestart(), nil
 	}
 	f.restarts = b.state.KeptPlaces(b.at)
 	return f.plan()
 }
 
-func (f *funding) plan() (committedMS int64, denial *model.Error) {
-	limit := min(f.run.Spec.MaxDuration*1000, maxCommitmentMS)
-	least, expected := f.measuredLengths()
-	length := cmp.Or(limit, expected)
-	if length == 0 {
-		return 0, f.findDenial(assumedLengthMS, f.hasOtherJobs)
+// planRestart returns the commitment of a restart in its place, which goes on with the money that is left.
+func (f *funding) planRestart() int64 {
+	length := min(f.run.Spec.MaxDuration*1000, maxCommitmentMS)
+	if slices.ContainsFunc(f.budgets, func(l budget) bool { return l.costInPeriod(f.rate, length) > l.limit }) {
+		return 0
 	}
+	length, _ = f.affordableUntil(f.budgets, f.spanOf(length), 0)
+	return length
+}
+
+func (f *funding) plan() (committedMS int64, denial *model.Error) {
+	least, expected := f.measuredLengths()
+	length := cmp.Or(min(f.run.Spec.MaxDuration*1000, maxCommitmentMS), expected)
 	isWaitUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.mayPayLater(l, length) }
 	if expected > 0 && f.findShortBudget(length, isWaitUseless) != nil {
 		length = expected
 	}
-	if f.findShortBudget(length, func(*budget) bool { return true }) == nil {
+	if length > 0 && f.findShortBudget(length, func(*budget) bool { return true }) == nil {
 		return length, nil
 	}
-	if denial = f.findDenial(length, f.hasOtherJobs); denial != nil {
+	if denial = f.checkOtherJobs(cmp.Or(length, assumedLengthMS)); denial != nil {
 		return 0, denial
 	}
-	// The job is alone. It waits for the next day, but not for weeks: a max duration is often far above the real length.
-	length = cmp.Or(least, length)
-	return 0, f.findDenial(length, func(l *budget) bool {
-		return l.period == daily && f.mayPayLater(l, length) || l.period != daily && least > 0
+	// The job waits for midnight, but not for the next month: a max duration is often far above the real length.
+	if f.run.Spec.MaxDuration == 0 {
+		length = cmp.Or(least, msPerHour)
+	}
+	return 0, cmp.Or(f.checkNextDay(length), f.checkNextDay(min(length, msPerHour)),
+		f.findDenial(least, func(l *budget) bool { return l.period != daily }))
+}
+
+// checkOtherJobs denies a job without a commitment, if the job would share too little money with other jobs. Of its length
+// in ms, only the time counts that the budgets without other jobs pay, and only a day of a length that can never be paid.
+func (f *funding) checkOtherJobs(length int64) *model.Error {
+	for _, l := range f.budgets {
+		if !f.mayPayLater(&l, length) {
+			length = min(length, msPerDay)
+		}
+		if !f.hasOtherJobs(&l) {
+			length = l.affordableUntil(f.Books, span{rate: f.rate, to: length, startedAtMS: f.at.UnixMilli()})
+		}
+	}
+	return f.findDenial(length, f.hasOtherJobs)
+}
+
+// checkNextDay denies a job if a daily budget doesn't pay for a length in ms now, but will at midnight.
+func (f *funding) checkNextDay(length int64) *model.Error {
+	return f.findDenial(length, func(l *budget) bool {
+		active := l.openSum(f.Books, 0)
+		others := l.costInPeriod(active.OpenRate-active.OpenJobRate, max(length, msPerHour)) + model.Cost(active.JobRate, msPerDay)
+		return l.period == daily && l.costInPeriod(f.rate, length)+others <= l.limit
 	})
 }
 
@@ -85,8 +114,10 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	// SIGTERM comes before the end of the paid time, and a renewal needs the shortest grant.
 	a, grace := array.JobArray, f.run.Spec.StopGrace*1000
 	least, expected = a.ShortestMS+grace, a.LongestMS+grace+model.MinLeaseDuration.Milliseconds()
-	// The shortest members end first, so each success only halves the assumed length.
-	expected = max(expected, assumedLengthMS>>a.Counts.Succeeded)
+	// The shortest members end first. So each success only halves the assumed length, and each active member doubles it.
+	ofArray := budget{budgetKind: arrayKind, workspace: array.Workspace, array: array}
+	active := ofArray.openSum(f.Books, 0).JobRate / f.rate
+	expected = max(expected, assumedLengthMS>>max(0, int64(a.Counts.Succeeded)-active))
 	limit := min(cmp.Or(f.run.Spec.MaxDuration*1000, maxCommitmentMS), maxCommitmentMS)
 	return min(least, limit), min(expected, limit)
 }
@@ -113,11 +144,15 @@ func (f *funding) findShortBudget(length int64, matches func(*budget) bool) *bud
 		for _, r := range f.restartsUnder(&l) {
 			l.limit -= l.costInPeriod(r.Rate, cmp.Or(r.Spec.MaxDuration*1000, assumedLengthMS))
 		}
-		if matches(&f.budgets[i]) && !l.canCommit(f.Books, span{rate: f.rate, to: length, startedAtMS: f.at.UnixMilli()}) {
+		if matches(&f.budgets[i]) && l.affordableUntil(f.Books, f.spanOf(length)) < length {
 			return &f.budgets[i]
 		}
 	}
 	return nil
+}
+
+func (f *funding) spanOf(length int64) span {
+	return span{rate: f.rate, to: length, startedAtMS: f.at.UnixMilli(), sparesOpenRuns: true}
 }
 
 func (f *funding) restartsUnder(l *budget) []*model.Run {
