@@ -139,6 +139,8 @@ type SetMember struct {
 	// New says that the user isn't a member yet. Without it the user must be a member, so that
 	// a typing error in a name adds nobody.
 	New bool `cbor:"4,keyasint,omitempty"`
+	// NewLogin is as in model.AddMemberRequest.
+	NewLogin bool `cbor:"5,keyasint,omitempty"`
 }
 
 func (c *SetMember) apply(t *entryTx) error {
@@ -162,7 +164,7 @@ func (c *SetMember) apply(t *entryTx) error {
 		return err
 	}
 	if c.New {
-		if err := t.workspaces.checkNewMember(w, c.User); err != nil {
+		if err := t.workspaces.checkNewMember(w, c.User, c.NewLogin); err != nil {
 			return err
 		}
 	}

@@ -61,10 +61,13 @@ func (t keyRules) countValid(user string) int {
 }
 
 // checkNewMember lets only cluster admins bring a new name into the cluster. A cluster admin gets a notice if somebody
-// can already log in with the name.
-func (t workspaceRules) checkNewMember(w *model.Workspace, user string) error {
+// can already log in with the name. A new login is refused then: who needs one is probably another person.
+func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLogin bool) error {
 	switch validKeys, name := t.keys.countValid(user), model.ShellWord(user); {
 	case isServiceUser(t, user):
+	case t.env.isClusterAdmin() && validKeys > 0 && isNewLogin:
+		return model.Errorf(model.CodeConflict, "%s is an existing user with %s. Add the same person without a new key. "+
+			"For another person, choose another name, or first run berth user rm %s", user, words.Count(validKeys, "API key"), name)
 	case t.env.isClusterAdmin() && validKeys > 0:
 		t.result.Notice = fmt.Sprintf("%s is an existing user with %s. For another person, choose another name, or first run berth user rm %s",
 			user, words.Count(validKeys, "API key"), name)

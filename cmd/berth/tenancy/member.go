@@ -82,7 +82,8 @@ the cluster has already.
 
 With --key, which is for cluster admins, the user also gets an API key for all workspaces
 of the user, and the command prints the line with which the user logs in. This also works
-for a user who is a member already.`,
+for a user who is a member already. A new member whose name has a valid key is refused,
+so that two people don't share a name: add the same person without --key.`,
 		Example: `  berth member add anna --key
   berth member add olga --role owner -w vision`,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -93,7 +94,8 @@ for a user who is a member already.`,
 		if err != nil {
 			return err
 		}
-		m, err := cl.Members(ref).Create(c.Context(), model.AddMemberRequest{User: args[0], Role: cmp.Or(role, model.RoleMember)})
+		request := model.AddMemberRequest{User: args[0], Role: cmp.Or(role, model.RoleMember), NewLogin: withKey}
+		m, err := cl.Members(ref).Create(c.Context(), request)
 		switch {
 		case withKey && (err == nil || model.CodeOf(err) == model.CodeExists && role == ""):
 			return createLogin(c.Context(), a, cl, ref, args[0])

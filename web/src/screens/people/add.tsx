@@ -68,7 +68,7 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
 /** Adds a member. A member who exists already is no error if a new key is wanted. */
 async function addMember(id: string, user: string, role: Role, needsKey: boolean) {
   try {
-    await bodyOf(api.POST("/berth/v1/workspaces/{id}/members", { params: { path: { id } }, body: { user, role } }));
+    await bodyOf(api.POST("/berth/v1/workspaces/{id}/members", { params: { path: { id } }, body: { user, role, new_login: needsKey } }));
   } catch (error) {
     if (!(needsKey && error instanceof ApiError && error.code === "exists")) throw error;
   }
