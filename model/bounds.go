@@ -15,6 +15,8 @@ type Bounds struct {
 	ExpiresAt  time.Time `json:"expires_at,omitzero" cbor:"10,keyasint,omitzero" doc:"absent: never"`
 	AllowedIPs []string  `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"addresses and networks of the clients that may use the key; absent: all"`
 	IssuedWith []string  `json:"issued_with,omitempty" cbor:"17,keyasint,omitempty" doc:"ids of the API keys that have created the key or replaced its secret. Their revocation also ends this key"`
+	// IssuedBy has the people who may know the secret: the IssuedBy of the caller's API key, and then the caller.
+	IssuedBy []string `json:"-" cbor:"641,keyasint,omitempty"`
 }
 
 // IsEmpty reports whether the bounds have no limits and depend on no API key.

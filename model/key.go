@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"iter"
@@ -38,12 +37,8 @@ type Key struct {
 	Service     bool      `json:"service,omitempty" cbor:"16,keyasint,omitempty" doc:"the key belongs to a program: its user is a member of the workspace for as long as the key is valid"`
 	Bounds
 
-	ReadContents bool   `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"the read-only key also reads contents: logs, files, results, commands, variables and snapshots"`
-	RotatedBy    string `json:"rotated_by,omitempty" cbor:"20,keyasint,omitempty" doc:"latest other user who has rotated the key"`
+	ReadContents bool `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"the read-only key also reads contents: logs, files, results, commands, variables and snapshots"`
 }
-
-// Issuer returns who may know the secret besides the user of the key.
-func (k *Key) Issuer() string { return cmp.Or(k.RotatedBy, k.CreatedBy) }
 
 // Status returns "valid", "expired" or "revoked".
 func (k *Key) Status(now time.Time) string {

@@ -76,6 +76,9 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
 		n.Warning = nil
 	}
+	if n.Spec.Page != old.Spec.Page {
+		n.PageChangedBy = t.keys.peopleBehindCaller()
+	}
 	n.IsChangedByOwner = n.IsChangedByOwner || t.env.Principal == n.Owner
 	switch { // another user may have asked for the next runs, with the old settings
 	case t.env.Principal != n.Owner:

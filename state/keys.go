@@ -127,7 +127,7 @@ func (t keyRules) confine(what string, b *model.Bounds) error {
 	if len(limits) > 0 {
 		t.result.Notice = what + " is valid only " + strings.Join(limits, " and ") + ", the limit of " + t.callerCredential()
 	}
-	b.IssuedWith = own.IssuedWith
+	b.IssuedWith, b.IssuedBy = own.IssuedWith, t.peopleBehindCaller()
 	return t.checkBounds(what, b)
 }
 
@@ -212,10 +212,7 @@ func (c *RotateKey) apply(t *entryTx) error {
 		return model.InvalidField("hash", "is required: a key without a secret would let anyone in")
 	}
 	n := *old
-	n.Hash, n.RotatedAt, n.ModifyIndex = c.Hash, t.at, t.index
-	if t.env.Principal != n.User { // with the old secret, the issuer could also act as the user
-		n.RotatedBy = t.env.Principal
-	}
+	n.Hash, n.IssuedBy, n.RotatedAt, n.ModifyIndex = c.Hash, t.keys.peopleBehindCaller(), t.at, t.index
 	if own := t.env.Key; own != "" && own != n.ID && !slices.Contains(n.IssuedWith, own) {
 		if len(n.IssuedWith) >= maxIssuers {
 			return model.Errorf(model.CodeConflict, "%d different API keys have issued the secrets of API key %s, and more aren't stored: revoke the key and create another", maxIssuers, n.ID)

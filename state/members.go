@@ -66,7 +66,8 @@ func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
 // for the ledger, and another person may have this name now.
 func isOfFormerUser(in memdb.Reader, x model.Owned) bool {
 	run, isRun := x.(*model.Run)
-	return isRun && run.Phase.IsTerminal() && WasRemovedSince(in, Caller{Principal: run.User, Workspace: run.Workspace}, run.Times.Created)
+	return isRun && (run.IsUserRemoved ||
+		run.Phase.IsTerminal() && WasRemovedSince(in, Caller{Principal: run.User, Workspace: run.Workspace}, run.Times.Created))
 }
 
 // RoleOf returns the role of a caller in a workspace; empty: the caller isn't a member. Cluster

@@ -103,6 +103,7 @@ type modelRun struct {
 	log      []Entry
 	answered [][]byte // results by entry
 	mig      migHost
+	seenBy   witnesses
 
 	savedAsked answers // asked, when the snapshot was taken
 }
@@ -114,7 +115,7 @@ type boot struct {
 }
 
 func newModel(t *rapid.T) *modelRun {
-	m := &modelRun{replicas: [2]*Store{New(), New()}, now: 1_767_225_600_000_000, term: 1,
+	m := &modelRun{replicas: [2]*Store{New(), New()}, now: 1_767_225_600_000_000, term: 1, seenBy: witnesses{},
 		boots: map[string]*boot{}, lives: map[string]int64{}, asked: newAnswers(), gone: newPaths(), nodes: slices.Clone(nodeNames)}
 	for _, node := range nodeNames {
 		m.boots[node] = &boot{id: "boot1", at: m.now - 5e6}
@@ -201,7 +202,7 @@ func (m *modelRun) do(t *rapid.T, cmd Command, by Caller) Result {
 	}
 	for _, err := range []error{
 		holds(before, after, cmd, res), nothingChanged(before, after, res), authorityHolds(before, cmd, by, res), leasesExpire(before, after, cmd, m.term),
-		sweepDone(after, cmd, res),
+		sweepDone(after, cmd, res), m.seenBy.check(after, cmd, by, res),
 	} {
 		if err != nil {
 			t.Fatalf("entry %d at %s, %T %+v by %+v, which gave %+v: %v", m.index, at.Format(time.RFC3339Nano), cmd, cmd, by, res, err)

@@ -25,12 +25,30 @@ func (m *modelRun) people(t *rapid.T) {
 		}
 		cmd = &RemoveMember{Workspace: ws, User: oneOf(t, there)}
 		if upTo(t, 3, "everywhere") == 0 {
+			m.chainKeys(t, user)
 			cmd = &RemoveUser{User: user}
 		}
 	default:
 		cmd = &BlockUser{Workspace: ws, User: user, Blocked: upTo(t, 5, "block") == 0}
 	}
 	m.do(t, cmd, m.caller(t, model.RoleClusterAdmin))
+}
+
+// chainKeys lets a cluster admin create a key in another name. Further credentials are created and rotated with such keys.
+func (m *modelRun) chainKeys(t *rapid.T, user string) {
+	callers := []Caller{{Principal: user, Role: model.RoleClusterAdmin}}
+	for range upTo(t, 6, "steps") {
+		by, id := callers[len(callers)-1], m.newID(t, "k", nil)
+		switch upTo(t, 3, "step") {
+		case 0:
+			m.do(t, &RotateKey{ID: one(t, callers, "key").Key, Hash: "g"}, by)
+		case 1:
+			m.do(t, &AddAuthorizedKey{ID: id, Workspace: "w1", Name: id, PublicKey: "ssh-ed25519 " + id}, by)
+		default:
+			m.do(t, &CreateKey{ID: id, Kind: model.KeyAdmin, Hash: "h", User: "of-" + id}, by)
+			callers = append(callers, Caller{Principal: "of-" + id, Role: model.RoleClusterAdmin, Key: id})
+		}
+	}
 }
 
 func (m *modelRun) projectIDs(ws string) (ids []string) {

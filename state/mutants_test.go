@@ -32,6 +32,7 @@ var plantedBugs = []struct{ name, invariants string }{
 	{"overcommit", "I49"},            // a job starts although a budget can't pay for its whole length
 	{"idempotency", "I7"},            // snapshots lack the outcomes of requests
 	{"removed_user_runs", "I53"},     // the instances of a removed user aren't stopped
+	{"forget_issuers", "I53"},        // a new credential lacks the people behind the caller's API key
 	{"ignore_reservation", "I25"},    // runs are placed on the GPUs of any reservation
 	{"evict_all", "I20"},             // the number of GPUs with evicted runs has no limit
 	{"count_gpu_failure", "I20|I21"}, // the failure of a GPU uses up a restart
@@ -48,6 +49,7 @@ var plantedEdits = []struct{ file, old, new string }{
 		`if planted == "free_device" { problems &^= fit.DeviceFull | fit.DeviceRelated }; switch { case problems&fit.DeviceUnusable != 0:`},
 	{"admission.go", "held func(RunScope) RunTotals) *model.Error {", `held func(RunScope) RunTotals) *model.Error { if planted == "concurrency" { return nil }`},
 	{"runcounts.go", `if from != "" {`, `if from != "" && (planted != "counter" || after.Phase != model.PhaseLost) {`},
+	{"issuedby.go", "k != nil {", `k != nil && planted != "forget_issuers" {`},
 	{"users.go", "if !isLive ||", `if planted == "removed_user_runs" || !isLive ||`},
 	{"store.go", "return schema.WriteSnapshot(w, s.txn, version)", `txn := s.txn
 		if planted == "idempotency" {

@@ -98,15 +98,14 @@ func (c *RemoveMember) apply(t *entryTx) error {
 		return err
 	}
 	r := newRemoval(t)
-	r.record(c.User, w.ID)
+	removed := r.record(c.User, w.ID)
 	r.leaveWorkspace(w, c.User)
-	r.revokeKeys(c.User, func(k *model.Key) bool {
-		return k.Workspace == w.ID && (k.User == c.User || k.Service && k.Issuer() == c.User)
-	})
+	r.revokeKeysOf(c.User, func(k *model.Key) bool { return k.Workspace == w.ID })
+	r.endIssuedBy(removed)
 	others := t.workspacesOf(c.User)
 	if len(others) == 0 {
 		r.record(c.User, scopeMember)
-		r.revokeKeys(c.User, func(k *model.Key) bool { return k.User == c.User && (k.Kind == model.KeyUser || k.Workspace != "") })
+		r.revokeKeysOf(c.User, func(k *model.Key) bool { return k.Kind == model.KeyUser || k.Workspace != "" })
 		r.removeTargetsOf(c.User, func(n *model.NotificationTarget) bool { return !n.IsAdmin })
 	}
 	if validKeys := t.keys.countValid(c.User); t.env.isClusterAdmin() && len(others)+validKeys > 0 {
@@ -134,14 +133,17 @@ func (c *RemoveUser) apply(t *entryTx) error {
 	// The event comes first, so that the audit record belongs to no workspace.
 	t.addEvent(model.Event{Type: "user.removed", Object: c.User, Message: c.User + " was removed from the cluster by " + t.env.Principal})
 	r := newRemoval(t)
-	r.record(c.User, scopeCluster)
+	removed := r.record(c.User, scopeCluster)
 	r.add("membership", t.workspacesOf(c.User)...)
 	for w := range workspaces.Scan(t, "id") {
 		r.leaveWorkspace(w, c.User)
 	}
-	r.revokeKeys(c.User, func(k *model.Key) bool { return k.User == c.User || !c.KeepIssued && k.Issuer() == c.User })
+	r.revokeKeysOf(c.User, func(*model.Key) bool { return true })
 	r.removeTargetsOf(c.User, func(*model.NotificationTarget) bool { return true })
 	r.count("join token", t.nodes.revokeTokens(func(j *model.JoinToken) bool { return j.CreatedBy == c.User }))
+	if !c.KeepIssued {
+		r.endIssuedBy(removed)
+	}
 	if len(r.kinds)+r.keptVolumes == 0 { // no error: the state doesn't know a cluster admin of the identity provider
 		r.notes = append(r.notes, "The cluster had nothing else of "+c.User+": check the name with berth user ls")
 	}
@@ -163,8 +165,10 @@ func newRemoval(t *entryTx) *removal {
 	return &removal{entryTx: t, counts: map[string]int{}, names: map[string][]string{}}
 }
 
-func (r *removal) record(user, scope string) {
-	removedUsers.Put(r, &removedUser{User: user, Scope: scope, At: r.at, Index: r.index})
+func (r *removal) record(user, scope string) *removedUser {
+	row := &removedUser{User: user, Scope: scope, At: r.at, Index: r.index}
+	removedUsers.Put(r, row)
+	return row
 }
 
 // leaveWorkspace ends all that a user has in a workspace, except API keys. The user needn't be a member, because cluster
@@ -175,8 +179,11 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	for old := range instances.Scan(r, "workspace", w.ID) {
 		if inst := instances.Get(r, "id", old.ID); inst != nil && inst.Owner == user { // a stop can change other instances
 			r.retireInstance(inst, why)
+		} else if inst != nil {
+			r.closePage(inst, &removedUser{User: user, Scope: w.ID})
 		}
 	}
+	r.disownRuns(w, user)
 	for run := range runs.Scan(r, "live", w.ID, RunsActive) {
 		if run.Kind == model.KindExternal && run.User == user {
 			r.runs.end(run, model.PhaseStopped, reasonUserRemoved, why)
@@ -197,6 +204,41 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 }
 
 const reasonUserRemoved = "user_removed"
+
+// disownRuns separates the name of a user from the runs that go on, because the user has started them for colleagues.
+// They don't pass to the owner of the instance, whose limits an admin could use up in this way. An active run keeps the
+// name under which its money is reserved.
+func (r *removal) disownRuns(w *model.Workspace, user string) {
+	former := model.FormerUserPrefix + user
+	for old := range instances.Scan(r, "workspace", w.ID) {
+		if n := *old; n.NextUser == user {
+			n.NextUser = former
+			r.instances.put(&n)
+		} else if n.JobArray != nil && n.JobArray.User == user {
+			n.JobArray = n.JobArray.Clone()
+			n.JobArray.User = former
+			r.instances.put(&n)
+		}
+		if run := r.latestRun(old); run != nil && run.User == user && !run.Phase.IsTerminal() {
+			n := *run
+			if n.IsUserRemoved = n.Phase.IsActive(); !n.IsUserRemoved {
+				n.User = former
+			}
+			r.runs.put(&n)
+		}
+	}
+}
+
+// userOfRestart returns the user of the runs that follow an ended run. In a gang, this run may have ended before the
+// removal of its user.
+func (t restarter) userOfRestart(inst *model.Instance, ended *model.Run) string {
+	for _, member := range gangMembers(t, inst) {
+		if run := t.latestRun(member); run.IsUserRemoved {
+			return model.FormerUserPrefix + run.User
+		}
+	}
+	return ended.User
+}
 
 // endMembership ends the role of a user in a workspace, and what the user has stored or was granted there.
 func (r *removal) endMembership(w *model.Workspace, user string) {
@@ -230,7 +272,7 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 		r.count("SSH key", len(publicKeys))
 	}
 	run := r.latestRun(old)
-	isLive := run != nil && !run.Phase.IsTerminal() || n.JobArray != nil && !n.JobArray.HasEnded()
+	isLive := n.NextRun != "" || run != nil && !run.Phase.IsTerminal() || n.JobArray != nil && !n.JobArray.HasEnded()
 	if !isLive || n.Desired != model.DesiredRunning || n.Array != "" { // an array stops its members
 		r.instances.put(&n)
 		return
@@ -251,31 +293,12 @@ func (r *removal) keepVolume(v model.Volume) {
 	r.volumes.put(&v)
 }
 
-// revokeKeys revokes the API keys for which isEnded is true. With the key of somebody else, the user could have issued
-// further credentials, and with a service key could have submitted work: these end too.
-func (r *removal) revokeKeys(user string, isEnded func(*model.Key) bool) {
-	var ofOthers []*model.Key
-	for k := range memdb.Filter(keys.Scan(r, "id"), isEnded) {
-		switch {
-		case k.User == user:
+func (r *removal) revokeKeysOf(user string, isEnded func(*model.Key) bool) {
+	for k := range keys.Scan(r, "id") {
+		if k.User == user && isEnded(k) {
 			r.revokeKey(k.ID)
-		case k.ID == r.env.Key:
-			r.notes = append(r.notes, user+" has issued your own API key, which stays valid: run berth key rotate "+k.ID)
-		default:
-			ofOthers = append(ofOthers, r.keys.findRevocable(k)...)
 		}
 	}
-	for _, k := range ofOthers {
-		if w := r.workspace(k.Workspace); k.Service && w != nil {
-			r.record(k.User, w.ID)
-			r.leaveWorkspace(w, k.User)
-		}
-		r.revokeKey(k.ID)
-	}
-	sshKeys, joinTokens, endedTargets := r.keys.endIssuedWith(ofOthers)
-	r.count("SSH key", sshKeys)
-	r.count("join token", joinTokens)
-	r.count("notification target", endedTargets)
 }
 
 func (r *removal) revokeKey(id string) {
@@ -357,5 +380,6 @@ func (t restorer) repeatRemovals(present View) {
 				r.leaveWorkspace(w, row.User)
 			}
 		}
+		r.closeInstances(row)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/model"
+	"berth/runtime/process"
 	"berth/state"
 )
 
@@ -114,5 +115,150 @@ func TestRemovalOfAClusterAdmin(t *testing.T) {
 		if r.View().Token(token.ID).RevokedAt.IsZero() || !strings.Contains(notice, "own has no owner") {
 			t.Errorf("want the join token and the ownership ended: %s", notice)
 		}
+	}
+}
+
+// holderOf returns the caller who uses an API key.
+func holderOf(k model.IssuedKey) access.Principal {
+	p := access.Principal{User: k.User, Role: model.RoleMember, Key: k.ID, Workspace: k.Workspace}
+	if k.Kind == model.KeyAdmin {
+		p.Role = model.RoleClusterAdmin
+	}
+	return p
+}
+
+func (r *rig) mustRequestAs(p access.Principal, method, path, body string) {
+	r.T.Helper()
+	if a := r.requestAs(p, method, path, body); a.Status >= 300 {
+		r.T.Fatalf("%s %s: %s", method, path, a.Body)
+	}
+}
+
+func (r *rig) rotateBy(p access.Principal, k model.IssuedKey) model.IssuedKey {
+	r.T.Helper()
+	return decode[model.IssuedKey](r.T, r.requestAs(p, "POST", "keys/"+k.ID+"/rotate", ""), 200)
+}
+
+// plantAccess uses an API key to create each other kind of credential. The returned function checks that all have ended.
+func (r *rig) plantAccess(k model.IssuedKey) (wantEnded func()) {
+	p, workspace := holderOf(k), r.View().DefaultWorkspace().ID
+	child := r.keyBy(p, `{}`)
+	r.storeKey(p, "default", sshKey("a"))
+	r.putTemplate(model.Template{Name: "dev", Kind: model.KindInteractive,
+		Spec: model.Spec{Image: "demo", Env: []process.EnvVar{{Name: "BERTH_SSH_KEY", Value: sshKey("b")}}}})
+	inst := decode[model.Instance](r.T, r.requestAs(p, "POST", "instances", `{"name":"dev-`+k.ID+`","template":{"name":"dev"}}`), 201)
+	hook := decode[model.AddedTarget](r.T, r.requestAs(p, "POST", "notification-targets", `{"url":"https://example.org/hook"}`), 201)
+	var token model.IssuedJoinToken
+	if k.Kind == model.KeyAdmin {
+		token = decode[model.IssuedJoinToken](r.T, r.requestAs(p, "POST", "cluster/tokens", `{}`), 201)
+	}
+	return func() {
+		r.T.Helper()
+		r.wantKeys(401, child)
+		v := r.View()
+		for what, isValid := range map[string]bool{
+			"stored SSH key":          v.AuthorizedKeys(workspace, k.User) != nil,
+			"SSH key of the instance": !v.Instance(inst.ID).SSHKeyBounds.HasExpired(v.At()),
+			"webhook":                 state.Target(v, hook.ID) != nil,
+			"join token":              token.ID != "" && v.Token(token.ID).RevokedAt.IsZero(),
+		} {
+			if isValid {
+				r.T.Errorf("the %s in the name of %s is valid", what, k.User)
+			}
+		}
+	}
+}
+
+// No chain of creations and rotations hides a credential from the removal of the person who may have made it.
+func TestRemovalFollowsChainsOfKeys(t *testing.T) {
+	olga, root := access.Principal{User: "olga", Role: model.RoleClusterAdmin}, access.Principal{User: admin, Role: model.RoleClusterAdmin}
+	t.Run("keys that rotate each other", func(t *testing.T) {
+		r, _ := newTeamRig(t)
+		a := r.keyBy(olga, `{"kind":"admin","user":"a"}`)
+		b := r.keyBy(holderOf(a), `{"kind":"admin","user":"b"}`)
+		a = r.rotateBy(holderOf(b), a)
+		wantEnded := r.plantAccess(a)
+		r.mustRequestAs(root, "DELETE", "users/olga", "")
+		r.wantKeys(401, a, b)
+		wantEnded()
+	})
+	t.Run("the key of the admin who removes", func(t *testing.T) {
+		r, _ := newTeamRig(t)
+		pete := r.keyBy(olga, `{"kind":"admin","user":"pete"}`)
+		wantEnded := r.plantAccess(pete)
+		r.mustRequestAs(holderOf(pete), "DELETE", "users/olga", "")
+		r.wantKeys(200, pete)
+		wantEnded()
+	})
+	for _, path := range []string{"users/adam", "workspaces/default/members/adam"} {
+		t.Run("a rotated service key, "+path, func(t *testing.T) {
+			r, _ := newTeamRig(t)
+			program := r.keyBy(as("adam"), `{"service":true}`)
+			wantEnded := r.plantAccess(program)
+			program = r.rotateBy(root, program)
+			later := r.keyBy(holderOf(program), `{}`)
+			r.mustRequestAs(root, "DELETE", path, "")
+			r.wantKeys(200, program, later)
+			wantEnded()
+		})
+	}
+	t.Run("a cluster admin leaves only a workspace", func(t *testing.T) {
+		r, _ := newTeamRig(t)
+		r.mustRequestAs(root, "POST", "workspaces/default/members", `{"user":"olga"}`)
+		adam := r.keyBy(olga, `{"user":"adam"}`)
+		program := r.keyBy(holderOf(adam), `{"service":true}`)
+		r.mustRequestAs(root, "DELETE", "workspaces/default/members/olga", "")
+		r.wantKeys(200, adam, program)
+	})
+}
+
+// An admin keeps no access through the settings of a colleague's instance.
+func TestRemovalClosesInstancesOfOthers(t *testing.T) {
+	for _, path := range []string{"users/adam", "users/adam?keep_issued=true", "workspaces/default/members/adam"} {
+		r, workspace := newTeamRig(t)
+		for _, user := range []string{"adam", "eve"} {
+			r.createFor(as("eve"), "default", "by-"+user)
+			r.mustRequestAs(as(user), "PATCH", "instances/by-"+user, `{"page":"public"}`)
+		}
+		r.request("DELETE", path, "")
+		for name, want := range map[string]bool{"by-adam": false, "by-eve": true} {
+			if v := r.View(); state.HasPublicPages(v, v.InstanceByName(workspace, name)) != want {
+				t.Errorf("%s: the page of %s is public: %v", path, name, !want)
+			}
+		}
+		wantProblem(t, r.request("PATCH", "instances/by-eve", `{"env":[{"name":"BERTH_SSH_KEY","value":"`+sshKey("a")+`"}]}`),
+			422, model.CodeInvalid)
+	}
+}
+
+// The runs that a removed admin has started for a colleague go on. A new user with the name neither reads nor pays them.
+func TestRunsStartedByARemovedAdmin(t *testing.T) {
+	for _, situation := range []string{"waiting", "active", "restarting"} {
+		t.Run(situation, func(t *testing.T) {
+			r, workspace := newTeamRig(t)
+			latest := func() *model.Run { return r.View().Run(r.View().InstanceByName(workspace, "nb").Run) }
+			r.mustRequestAs(as("eve"), "POST", "instances",
+				`{"name":"nb","template":{"name":"demo"},"start":false,"restart_policy":{"mode":"always"},"env":[{"name":"A","value":"hunter2"}]}`)
+			r.mustRequestAs(as("adam"), "POST", "instances/nb/start", "")
+			first := latest().ID
+			if situation != "waiting" {
+				r.Place(first)
+				r.SetPhase(first, model.PhaseRunning, "running")
+			}
+			if situation == "restarting" {
+				r.mustRequestAs(as("adam"), "POST", "instances/nb/restart", "")
+			}
+			r.request("DELETE", "users/adam", "")
+			decode[model.Member](t, r.request("POST", "workspaces/default/members", `{"user":"adam"}`), 201)
+			if a := r.requestAs(as("adam"), "GET", "runs/"+first, ""); a.Status != 200 || strings.Contains(string(a.Body), "hunter2") {
+				t.Errorf("the new adam reads the variables: status %d", a.Status)
+			}
+			if situation != "waiting" {
+				r.SetPhase(first, model.PhaseFailed, "exit_code")
+			}
+			if next := latest(); next.Phase != model.PhasePending || next.User != "former:adam" {
+				t.Errorf("run %d is %s, and counts for %s", next.Attempt, next.Phase, next.User)
+			}
+		})
 	}
 }

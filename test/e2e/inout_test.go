@@ -50,6 +50,7 @@ func TestInAndOut(t *testing.T) {
 		"job":          checkJob,
 		"ssh":          checkSSH,
 		"key-bounds":   checkKeyOfInstance,
+		"removal":      checkRemovalEndsSSH,
 	} {
 		t.Run(name, func(t *testing.T) {
 			here := *d

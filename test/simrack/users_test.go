@@ -3,6 +3,7 @@ package simrack
 import (
 	"context"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -66,6 +67,41 @@ func TestRemovedMemberIsGone(t *testing.T) {
 		root.Berth("instance", "give", "active", "--to", "bob")
 		newBob.Berth("start", "active")
 		newBob.AwaitRunning("active", 1)
+	})
+}
+
+// A new person with the name of a removed member joins another workspace. The old key and the old webhook get nothing of
+// this person, and a restore doesn't open a page that the removed member has made public.
+func TestNameReturnsInAnotherWorkspace(t *testing.T) {
+	var messages atomic.Int32
+	notify := func(context.Context, send.Message) error { messages.Add(1); return nil }
+	Run(t, Config{Servers: 1, Notify: notify}, func(t *testing.T, r *Rack) {
+		root, snapshot := r.Hosts[0], filepath.Join(t.TempDir(), "snapshot")
+		anna := root.AddMember("anna")
+		root.Berth("member", "set", "anna", "admin")
+		root.Berth("instance", "create", "nb", "--image", Image, "-p", "8888", "--", "sleep", "9999")
+		anna.Berth("set", "nb", "--page", "public")
+		anna.Berth("notify", "add", "https://chat.example.org/anna")
+		root.Berth("cluster", "snapshot", "save", snapshot)
+		sent := messages.Load()
+		if list := root.Berth("member", "rm", "anna"); !strings.Contains(list, "1 public page (nb)") {
+			t.Errorf("the list lacks the page: %s", list)
+		}
+		root.Berth("cluster", "snapshot", "restore", snapshot, "--yes")
+		if text := root.Berth("instance", "ls", "-o", "json"); strings.Contains(text, `"public"`) {
+			t.Errorf("the page isn't closed: %s", text)
+		}
+
+		root.Berth("workspace", "create", "vision")
+		login := root.Berth("member", "add", "anna", "--key", "-w", "vision")
+		newAnna := root.newUser(apiPort, regexp.MustCompile(`berth_\w+`).FindString(login))
+		submit(newAnna, "own", "--", "sleep", "1")
+		newAnna.Berth("job", "wait", "own")
+		time.Sleep(3 * time.Minute)
+		wantRefusal(t, anna, "revoked", "secret", "ls", "-w", "vision")
+		if messages.Load() != sent {
+			t.Error("the webhook of the removed member has got a message")
+		}
 	})
 }
 

@@ -1,0 +1,87 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// Who issues an API key sees its secret, and can act with it in another name. So each credential stores the people who
+// may have made it (model.Bounds.IssuedBy), and a removal ends credentials by this list. The list is a copy, which no later
+// rotation or revocation of another key changes.
+
+// peopleBehindCaller returns the people who may have sent the command, each once. The caller is the last one, unless the
+// caller is a program.
+func (t keyRules) peopleBehindCaller() (people []string) {
+	if k := keys.Get(t, "id", t.env.Key); k != nil {
+		people = slices.Clone(k.IssuedBy)
+	}
+	if isServiceUser(t, t.env.Principal) {
+		return people
+	}
+	return append(slices.DeleteFunc(people, func(name string) bool { return name == t.env.Principal }), t.env.Principal)
+}
+
+// hasIssued reports whether a removal ends an access to a workspace that some people have issued. The removal from one
+// workspace spares what colleagues have issued: only a cluster admin knows their keys, and stays a cluster admin.
+func (u *removedUser) hasIssued(workspace string, people []string) bool {
+	if u.Scope == scopeCluster {
+		return slices.Contains(people, u.User)
+	}
+	return u.Scope == workspace && len(people) > 0 && people[len(people)-1] == u.User
+}
+
+// endIssuedBy ends the access that a removed user may have in other names.
+func (r *removal) endIssuedBy(u *removedUser) {
+	for k := range memdb.Filter(keys.Scan(r, "id"), func(k *model.Key) bool { return u.hasIssued(k.Workspace, k.IssuedBy) }) {
+		switch w := r.workspace(k.Workspace); {
+		case u.Scope != scopeCluster && !isServiceUser(r, k.User): // the key of a colleague
+		case k.ID == r.env.Key:
+			r.notes = append(r.notes, u.User+" may know your own API key, which stays valid: run berth key rotate "+k.ID)
+		case k.Service && w != nil: // the user could have submitted work with the key
+			r.record(k.User, w.ID)
+			r.leaveWorkspace(w, k.User)
+			r.revokeKey(k.ID)
+		default:
+			r.revokeKey(k.ID)
+		}
+	}
+	for a := range authorizedKeys.Scan(r, "id") {
+		r.count("SSH key", r.keys.removeSSHKeysOf(a, func(k model.SSHKey) bool { return u.hasIssued(a.Workspace, k.IssuedBy) }))
+	}
+	r.count("join token", r.nodes.revokeTokens(func(j *model.JoinToken) bool { return u.hasIssued("", j.IssuedBy) }))
+	r.count("notification target", r.removeTargets(func(n *model.NotificationTarget) bool { return u.hasIssued(n.Workspace, n.IssuedBy) }))
+	r.closeInstances(u)
+}
+
+// closeInstances ends the SSH keys and the public pages that a removed user may have given to instances.
+func (r *removal) closeInstances(u *removedUser) {
+	for old := range instances.Scan(r, "issuer") {
+		if n := *old; u.hasIssued(n.Workspace, n.SSHKeyBounds.IssuedBy) && !n.SSHKeyBounds.HasExpired(r.at) {
+			n.SSHKeyBounds.ExpiresAt = r.at
+			r.instances.put(&n)
+			r.count("SSH key", 1)
+		}
+	}
+	for inst := range instances.Scan(r, "id") {
+		r.closePage(inst, u)
+	}
+}
+
+// closePage closes a page that a removed user may have made public. The members of an array have the array's setting.
+func (r *removal) closePage(inst *model.Instance, u *removedUser) {
+	if inst.Spec.Page != model.PagePublic || !u.hasIssued(inst.Workspace, cmp.Or(instances.Get(r, "id", inst.Array), inst).PageChangedBy) {
+		return
+	}
+	n := *inst
+	n.Spec.Page = model.PageOwner
+	r.instances.put(&n)
+	if old := r.latestRun(&n); old != nil && !old.Phase.IsTerminal() {
+		run := *old
+		run.Spec.Page = n.Spec.Page
+		r.runs.put(&run)
+	}
+	r.add("public page", n.Name)
+}
