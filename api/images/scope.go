@@ -1,6 +1,7 @@
 package images
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -73,8 +74,10 @@ func removalScope(v *api.View, n *model.Node, reference, workspaceRef, owner str
 		scopes = scopesOf(w.ID, v.Caller.User)[:2]
 	}
 	for _, scope := range scopes {
-		if hasStored(n, scope, reference) {
-			return scope, v.CheckOwner(&model.ImageName{Workspace: scope.Workspace, Owner: scope.Owner})
+		stored := findStored(n, scope, reference)
+		name := cmp.Or(v.ImageName(stored), &model.ImageName{Workspace: scope.Workspace, Owner: scope.Owner})
+		if stored != "" && (owner != "" || name.Owner == scope.Owner) { // the owners differ for the image of a removed user
+			return scope, v.CheckOwner(name)
 		}
 	}
 	if v.IsClusterAdmin() && owner == "" {
@@ -83,10 +86,17 @@ func removalScope(v *api.View, n *model.Node, reference, workspaceRef, owner str
 	return oci.Scope{}, model.Errorf(model.CodeNotFound, "workspace %s has no image %s on node %s: berth image ls shows the images, and whose they are", w.Slug, reference, n.Name)
 }
 
-// hasStored reports whether a node has an image of a scope under this reference.
-func hasStored(n *model.Node, scope oci.Scope, reference string) bool {
+// findStored returns the name under which a node stores an image of a scope; empty: the node lacks the image.
+func findStored(n *model.Node, scope oci.Scope, reference string) string {
 	parsed, err := oci.ParseReference(reference)
-	return err == nil && slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == scope.StoredName(parsed.String()) })
+	if err != nil {
+		return ""
+	}
+	stored := scope.StoredName(parsed.String())
+	if !slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == stored }) {
+		return ""
+	}
+	return stored
 }
 
 // Visible returns the images of a node that the caller may see, with their owners. Images of other members

@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -226,5 +227,35 @@ func TestReplacedImageStaysForAWaitingInstance(t *testing.T) {
 	r.request("DELETE", "instances/x", "")
 	if orders := r.View().NodeOrders(nodeID).DeleteImages; !slices.Equal(orders, []string{old.Reference}) {
 		t.Errorf("without the instance, the node has to delete %v", orders)
+	}
+}
+
+// A new user can't run or delete the private images of a removed user with the same name. An admin can delete them.
+func TestImagesOfARemovedUser(t *testing.T) {
+	r, workspace := newTeamRig(t)
+	agent, eve := r.withAgent(), as("eve")
+	stored := oci.Scope{Workspace: workspace, Owner: "eve"}.StoredName("docker.io/lab/train:1")
+	agent.images = []model.NodeImage{{Reference: stored, Digest: digestOf("e")}}
+	decode[api.Page[model.NodeImage]](t, r.requestAs(eve, "POST", "images", "x", "Content-Type", api.TarType), 201)
+	r.mustRequestAs(eve, "POST", "instances", `{"name":"old","template":{"name":"demo"},"start":false,"image":"lab/train:1"}`)
+	r.mustRequestAs(eve, "DELETE", "instances/old", "")
+	r.request("DELETE", "users/eve", "")
+	decode[model.Member](t, r.request("POST", "workspaces/default/members", `{"user":"eve"}`), 201)
+
+	for _, image := range []string{"lab/train:1", "lab/train@" + digestOf("e")} {
+		wantProblem(t, r.requestAs(eve, "POST", "instances", `{"name":"x","template":{"name":"demo"},"image":"`+image+`"}`),
+			422, model.CodeInvalid)
+	}
+	list := string(r.requestAs(eve, "GET", "images", "").Body)
+	if strings.Contains(list, digestOf("e")) || !strings.Contains(list, "former:eve") {
+		t.Errorf("want the image of former:eve without its digest: %s", list)
+	}
+	const path = "images?reference=lab/train:1"
+	wantProblem(t, r.requestAs(eve, "DELETE", path, ""), 404, model.CodeNotFound)
+	wantProblem(t, r.requestAs(eve, "DELETE", path+"&owner=eve", ""), 403, model.CodeDenied)
+	wantProblem(t, r.requestAs(eve, "DELETE", path+"&owner=former:eve", ""), 403, model.CodeDenied)
+	r.mustRequestAs(as("adam"), "DELETE", path+"&owner=former:eve", "")
+	if agent.removed != stored || r.View().ImageName(stored) != nil {
+		t.Errorf("the node has removed %q, and the name is %+v", agent.removed, r.View().ImageName(stored))
 	}
 }
