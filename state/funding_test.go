@@ -316,7 +316,7 @@ func TestNotebookWaitsForCommittedMoney(t *testing.T) {
 func TestRestartKeepsItsMoney(t *testing.T) {
 	for lived, committed := range map[string]time.Duration{"5m": 2 * time.Hour, "1h": 84 * time.Minute} {
 		w := newFundingWorld(t, "update w0 daily=6\ncreate a run=a kind=job most=7200 on=n1\ncreate b run=b kind=job most=7200")
-		w.play("restart a run=a2\nreport n1 run=a:stopped lived=" + lived + "\nplace b@n1 a2@n1")
+		w.play("restart a run=a2\nreport n1 run=a:stopped lived=" + lived + "\ncreate nb run=n\nplace n@n1 b@n1 a2@n1")
 		w.want("money a2", "a2 assigned")
 		w.want("money b", "b pending")
 		expectEqual(t, "committed time", ms(billing.Meters.Get(w.store.View(), "a2").Commitment.EndMS).Round(time.Second), committed)
@@ -351,4 +351,12 @@ func TestCommitmentGrowsWithTheJob(t *testing.T) {
 		w.placeAll()
 		w.wantJobs(1, 0)
 	}
+}
+
+func TestWarningsNameTheTimeOfSIGTERM(t *testing.T) {
+	const text = "SIGTERM comes up to 3 min earlier"
+	w := newFundingWorld(t, "update w0 daily=3\ncreate a run=a kind=job most=480 grace=180 on=n1\ncreate nb run=n grace=180 on=n1")
+	w.play("report n1 run=a:running\nclock 270s")
+	w.want("sweep", "max duration", text)
+	w.want("renew n1 t=1800 n:30m", "daily budget", text)
 }

@@ -117,6 +117,7 @@ func (m Money) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	if denial != nil {
 		w.EndsAt, w.Message = denial.EndsAt, short[0].Title+" is used up then"
 	}
+	w.Message += describeGrace(stopGrace(run))
 	return w
 }
 

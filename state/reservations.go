@@ -537,6 +537,7 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 // grace time ends when the reservation begins.
 func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged bool) {
 	w := model.Warning{Reason: model.ReasonReserved, EndsAt: d.At, Message: fmt.Sprintf("reservation %s needs the resources of this run on %s", d.For.Name, nodeName(t, run.Node))}
+	w.Message += describeGrace(stopGrace(run))
 	if !t.at.Before(d.At.Add(-endWarning)) {
 		w.Message += ": save your work now"
 	}

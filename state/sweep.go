@@ -171,7 +171,7 @@ func (t runRules) sweepWarning() bool {
 		return false
 	}
 	t.warn(r, model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(), Fix: ExtensionCommand(t.view(), r, callerOf(r), t.at),
-		Message: fmt.Sprintf("its max duration of %s ends then", words.Seconds(r.Spec.MaxDuration))})
+		Message: fmt.Sprintf("its max duration of %s ends then", words.Seconds(r.Spec.MaxDuration)) + describeGrace(r.Spec.MaxDurationGrace())})
 	return true
 }
 

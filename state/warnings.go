@@ -2,11 +2,13 @@ package state
 
 import (
 	"slices"
+	"time"
 
 	"berth/gpu"
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
+	"berth/words"
 )
 
 // Each stop that the cluster can foresee is a warning in Run.Warnings. From there it reaches the owner's notifications,
@@ -28,6 +30,14 @@ func (t runRules) putWarned(n *model.Run, w *model.Warning) {
 		message += "; to keep it running: " + w.Fix
 	}
 	t.addEventOf("run.ends_soon", n, w.Reason, message)
+}
+
+// describeGrace returns the end of the message for a warning whose time is that of SIGKILL. Most programs end at SIGTERM.
+func describeGrace(grace time.Duration) string {
+	if grace == 0 {
+		return ""
+	}
+	return " (SIGTERM comes up to " + words.Duration(grace) + " earlier)"
 }
 
 // withdrawWarning writes a run without the warning with a reason. why is the message of the event.
@@ -74,7 +84,8 @@ func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 		return model.Warning{}
 	}
 	return model.Warning{EndsAt: m.Lease.PaidUntil,
-		Message: "node " + node.Name + " is unreachable, so the lease isn't renewed; the run goes on if the node is back in time"}
+		Message: "node " + node.Name + " is unreachable, so the lease isn't renewed" + describeGrace(stopGrace(run)) +
+			"; the run goes on if the node is back in time"}
 }
 
 // noteWarningChange notes the nodes whose runs may need other placeWarnings after a write. was and row may be nil.

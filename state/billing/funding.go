@@ -21,19 +21,19 @@ const (
 	negligibleRatio = 10
 )
 
-// funding asks the budgets for the money of a pending job.
+// funding asks the budgets for the money of a pending run.
 type funding struct {
 	*Books
 	run      *model.Run
 	rate     int64 // of the whole gang
 	budgets  []budget
-	restarts []*model.Run // ended runs whose next runs will need money in a moment
+	restarts []*model.Run // ended runs of jobs, whose next runs will need money in a moment
 }
 
 // planCommitment returns for how many ms the budgets commit money to a pending run, or why the run waits. rate is that of
 // the whole gang. run may be nil.
 func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error) {
-	if run == nil || run.Kind != model.KindJob || rate == 0 || run.Epoch != (gpu.Epoch{}) { // a run with an epoch adopts a container
+	if run == nil || rate == 0 || run.Epoch != (gpu.Epoch{}) { // a run with an epoch adopts a container
 		return 0, nil
 	}
 	f := funding{Books: b, run: run, rate: rate, budgets: b.budgetsOf(run.Workspace, run.User, run.Array)}
@@ -46,14 +46,17 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 	if inst := b.state.Instance(run.Instance); inst != nil && inst.KeptPlace != "" {
 		return f.planRestart(), nil
 	}
-	f.restarts = b.state.KeptPlaces(b.at)
+	f.restarts = slices.DeleteFunc(b.state.KeptPlaces(b.at), func(r *model.Run) bool { return r.Kind != model.KindJob })
+	if run.Kind != model.KindJob { // only the first lease must leave the money of restarts alone
+		return 0, f.findDenial(model.DefaultLeaseDuration.Milliseconds(), func(l *budget) bool { return len(f.restartsUnder(l)) > 0 })
+	}
 	return f.plan()
 }
 
 // planRestart returns the commitment of a restart in its place, which goes on with the money that is left.
 func (f *funding) planRestart() int64 {
 	length := min(f.run.Spec.MaxDuration*1000, maxCommitmentMS)
-	if slices.ContainsFunc(f.budgets, func(l budget) bool { return l.costInPeriod(f.rate, length) > l.limit }) {
+	if f.run.Kind != model.KindJob || slices.ContainsFunc(f.budgets, func(l budget) bool { return l.costInPeriod(f.rate, length) > l.limit }) {
 		return 0
 	}
 	length, _ = f.affordableUntil(f.budgets, f.spanOf(length), 0)
@@ -190,10 +193,14 @@ func (f *funding) findDenial(length int64, matches func(*budget) bool) *model.Er
 	if l == nil {
 		return nil
 	}
+	w := f.state.Workspace(f.run.Workspace)
+	if f.run.Kind != model.KindJob {
+		return l.denialOf(f.Books, w, "run", ", and a job that is being restarted needs the rest", true)
+	}
 	needs := fmt.Sprintf(", and the job may need %s for %s", words.Money(model.Cost(f.rate, length)), words.Duration(millis(length)))
 	if rate := l.openSum(f.Books, 0).OpenRate; rate > 0 {
 		needs += ", while other runs go on at " + words.Money(rate) + " an hour"
 	}
 	needs += "; if it needs less time, say so with --max-duration"
-	return l.denialOf(f.Books, f.state.Workspace(f.run.Workspace), "job to its end", needs, f.hasOtherJobs(l))
+	return l.denialOf(f.Books, w, "job to its end", needs, f.hasOtherJobs(l))
 }
