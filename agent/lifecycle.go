@@ -100,7 +100,7 @@ func (in *input) nextDeadline() time.Duration {
 // killAt returns when a stopping run is killed: at the end of its grace period or at its deadline, whichever is
 // earlier.
 func (in *input) killAt() time.Duration {
-	at := in.progress.stop.graceStart + stopGrace(in.assignment)
+	at := in.progress.stop.graceStart + in.stopGrace()
 	if end, _ := in.progress.lifecycle.Deadline(); end.Kill != 0 {
 		at = min(at, milliseconds(end.Kill))
 	}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"strconv"
 	"time"
 
 	"berth/agent/checkpoint"
@@ -266,7 +267,7 @@ var gracefulReasons = map[string]bool{reasonNotReady: true, model.ReasonLeaseExp
 // once. An unavailable runtime delays neither the end of the grace period nor SIGKILL.
 func stepStop(in input) action {
 	p := &in.progress
-	mayTerm := in.assignment != nil && !in.assignment.Phase.IsTerminal() &&
+	mayTerm := (in.assignment == nil && in.stopGrace() > 0 || in.assignment != nil && !in.assignment.Phase.IsTerminal()) &&
 		(p.end == nil || gracefulReasons[p.end.Reason]) && p.stop.killedAt == 0 && !in.isOverdue()
 	graceEnd := in.killAt()
 	switch {
@@ -399,11 +400,15 @@ func (in *input) mayStart() bool {
 	return p.goAhead != nil && p.goAhead.Start && in.now-p.goAheadAskedAt <= model.GoAheadWindow
 }
 
-func stopGrace(a *model.Assignment) time.Duration {
-	if a == nil {
-		return 0
+// stopGrace returns the time between SIGTERM and SIGKILL. A quarantined container has the time with which it was created.
+func (in *input) stopGrace() time.Duration {
+	var seconds int64
+	if in.assignment != nil {
+		seconds = in.assignment.Spec.StopGrace
+	} else if in.killOrphan && in.container != nil {
+		seconds, _ = strconv.ParseInt(in.container.Labels[containerspec.LabelStopGrace], 10, 64) // 0 without the label
 	}
-	return time.Duration(a.Spec.StopGrace) * time.Second
+	return time.Duration(seconds) * time.Second
 }
 
 // releasesOf returns the releases of a run's devices.

@@ -18,7 +18,7 @@ import (
 // grace period starts with the first attempt and is stored on disk, so that neither an unavailable runtime nor a
 // restart of the daemon extends the grace period. An error means that the checkpoint can't be written.
 func (w *worker) terminate(ctx context.Context, in input) error {
-	a, p, grace := w.agent, &w.progress, stopGrace(in.assignment)
+	a, p, grace := w.agent, &w.progress, in.stopGrace()
 	if p.stop.graceStart == 0 {
 		if p.end != nil { // otherwise an agent after a crash would adopt the running container
 			if err := a.checkpoint.SaveEnd(*p.end); err != nil {
@@ -65,8 +65,11 @@ func (w *worker) termWasSent(in input) {
 // explainStop returns for the user why the run is stopping.
 func (w *worker) explainStop(in input) (reason, message string) {
 	p := &w.progress
-	left := min(stopGrace(in.assignment), w.killAt()-p.stop.graceStart).Round(time.Second)
-	reason, cause := stopReason(in.assignment), in.assignment.StopMessage
+	left := min(in.stopGrace(), w.killAt()-p.stop.graceStart).Round(time.Second)
+	reason, cause := "restored", "the container is in quarantine, and an admin has ended it"
+	if in.assignment != nil {
+		reason, cause = stopReason(in.assignment), in.assignment.StopMessage
+	}
 	if p.end != nil {
 		reason, cause = p.end.Reason, p.end.Message
 	}
@@ -82,7 +85,8 @@ func (w *worker) explainStop(in input) (reason, message string) {
 func (w *worker) writeStopNotice(in input) {
 	reason, message := w.explainStop(in)
 	w.writeNotice(notice{
-		Warnings: in.assignment.Warnings, Stopping: &stopNotice{Reason: reason, Message: message, KillAt: w.toWallClock(w.killAt())},
+		Warnings: cmp.Or(in.assignment, &model.Assignment{}).Warnings,
+		Stopping: &stopNotice{Reason: reason, Message: message, KillAt: w.toWallClock(w.killAt())},
 	}.encode())
 }
 

@@ -465,7 +465,10 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	refuse := func(code model.Code, format string, args ...any) (*model.Instance, error) {
 		return nil, model.Errorf(code, "container %s can't be adopted: %s", o.Container, fmt.Sprintf(format, args...))
 	}
-	inst := instances.Get(t, "id", o.Instance)
+	inst, advice := instances.Get(t, "id", o.Instance), fmt.Sprintf("let it finish, or run berth node reap %s %s", n.Name, o.Container)
+	if v := volumes.Get(t, "id", o.Volume); v != nil && v.Detached {
+		advice += ". Its files stay on a detached volume, which berth instance create NAME --volume " + v.ID + " opens afterwards"
+	}
 	switch {
 	case o.Cluster != t.cluster().ID:
 		return refuse(model.CodeConflict, "it is of another cluster")
@@ -474,9 +477,9 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	case o.Started.BootID == "":
 		return refuse(model.CodeUnavailable, "node %s hasn't reported it since the restore of the cluster, or it doesn't run: try again in a moment", n.Name)
 	case inst == nil || inst.Desired == model.DesiredDeleted:
-		return refuse(model.CodeConflict, "the cluster doesn't know its instance: save its data, then run berth node reap %s %s", n.Name, o.Container)
+		return refuse(model.CodeConflict, "the cluster doesn't know its instance: %s", advice)
 	case inst.Group != "":
-		return refuse(model.CodeConflict, "instance %s is a member of a gang, which can only start as a whole: save its data, then run berth node reap %s %s", inst.Name, n.Name, o.Container)
+		return refuse(model.CodeConflict, "instance %s is a member of a gang, which can only start as a whole: %s", inst.Name, advice)
 	case runs.Get(t, "id", o.Container) != nil:
 		return refuse(model.CodeConflict, "its run has already ended in the cluster: berth instance start %s starts another", inst.Name)
 	}

@@ -175,6 +175,7 @@ func (r *removal) record(user, scope string) *removedUser {
 // admins work without a membership.
 func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	r.endMembership(w, user)
+	r.reapOrphans(w, user)
 	why := user + " was removed from the workspace"
 	for old := range instances.Scan(r, "workspace", w.ID) {
 		if inst := instances.Get(r, "id", old.ID); inst != nil && inst.Owner == user { // a stop can change other instances
@@ -199,6 +200,18 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 		if n := *old; n.Owner == user {
 			n.Owner = model.FormerUserPrefix + user
 			imageNames.Put(r, &n)
+		}
+	}
+}
+
+// reapOrphans ends the quarantined containers on the volumes of a user. A restore may have lost the user's membership.
+func (r *removal) reapOrphans(w *model.Workspace, user string) {
+	for n := range nodes.Scan(r, "id") {
+		for _, o := range n.Orphans {
+			if v := volumes.Get(r, "id", o.Volume); v != nil && v.Workspace == w.ID && strings.TrimPrefix(v.Owner, model.FormerUserPrefix) == user {
+				reapOrders.Put(r, &ReapOrphan{Node: n.ID, Container: o.Container})
+				r.add("quarantined container", o.Container)
+			}
 		}
 	}
 }

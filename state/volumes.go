@@ -78,6 +78,12 @@ func blockerOf(in memdb.Reader, v *model.Volume, run *model.Run) (reason, messag
 		return reasonVolume, fmt.Sprintf("its volume is in use by an earlier run, which is %s: it waits until node %s has confirmed the end of that run",
 			user.Phase, node)
 	}
+	for _, o := range cmp.Or(nodes.Get(in, "id", v.Node), &model.Node{}).Orphans {
+		if o.Volume == v.ID {
+			return reasonVolume, fmt.Sprintf("its volume is in use by a quarantined container: wait for the end of the container, "+
+				"or ask a cluster admin to run berth node reap %s %s", node, o.Container)
+		}
+	}
 	return "", ""
 }
 

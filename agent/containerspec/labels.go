@@ -21,6 +21,7 @@ const (
 	LabelIndex       = "dev.berth/index"
 	LabelVolume      = "dev.berth/volume"  // id; absent without a volume
 	LabelDevices     = "dev.berth/devices" // uuid or uuid=milli, separated by commas
+	LabelStopGrace   = "dev.berth/grace"   // seconds
 )
 
 // Placement says for which cluster and on which devices a container was created, as in its labels.
@@ -49,6 +50,7 @@ func Labels(cluster string, a *model.Assignment) map[string]string {
 		LabelIncarnation: strconv.FormatUint(a.Epoch.Incarnation, 10),
 		LabelIndex:       strconv.FormatUint(a.Epoch.Index, 10),
 		LabelDevices:     strings.Join(devices, ","),
+		LabelStopGrace:   strconv.FormatInt(a.Spec.StopGrace, 10),
 	}
 	if volume := VolumeID(a); volume != "" {
 		labels[LabelVolume] = volume

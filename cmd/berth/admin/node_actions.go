@@ -350,9 +350,9 @@ func orphansOf(node *string) cli.Fetcher[nodeOrphan] {
 func nodeReapCommand(a *cli.App) *cobra.Command {
 	return orphanActionCommand(a, cobra.Command{
 		Use:   "reap NODE CONTAINER...",
-		Short: "Kill and remove quarantined containers",
-		Long: `Kills and removes containers that berth node orphans lists. Their GPUs are free when
-the node has confirmed the end.`,
+		Short: "Stop and remove quarantined containers",
+		Long: `Stops containers that berth node orphans lists, with SIGTERM and their grace time.
+Their volumes stay. Their GPUs are free when the node has confirmed the end.`,
 		Example: `  berth node reap gpu-1 01980000-0000-7000-800d-000000000007`,
 	}, "reap", "is being removed")
 }
