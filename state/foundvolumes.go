@@ -24,6 +24,22 @@ func (t restorer) restoreNewVolumes(present View) {
 	}
 }
 
+// attachNewVolumes gives instances the first volumes that they have got since the snapshot. The volume of a container that
+// goes into quarantine is attached only by an adoption.
+func (t restorer) attachNewVolumes(present View) {
+	for v := range volumes.Scan(present.txn, "id") {
+		inst, user := instances.Get(t, "id", v.Instance), volumeUser(present, v)
+		isUsable := v.OnDisk && !v.Purging && (!v.Detached || v.AwaitsMember) && (user == nil || !user.Phase.IsActive())
+		if isUsable && inst != nil && inst.Volume == "" && inst.Owner == v.Owner && inst.Desired != model.DesiredDeleted &&
+			volumes.Get(t, "id", v.ID) == nil {
+			n := *v
+			n.AwaitsMember, n.TrimIndex = false, 0
+			t.volumes.put(&n)
+			t.volumes.returnFound(inst, v.Node, v.ID)
+		}
+	}
+}
+
 // maxFoundVolumes limits the rows that the reports of one node can add.
 const maxFoundVolumes = 2000
 

@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"io"
@@ -192,6 +193,8 @@ func (t restorer) markUnreported(n *model.Node) {
 // reconcile copies facts about the hosts from the current state into the restored state: ended runs,
 // existing containers and images, and ended boots. The snapshot is older than these facts.
 func (t restorer) reconcile(present View) {
+	t.keepSafeSettings(present)
+	t.attachNewVolumes(present)
 	t.endRunsEndedIn(present)
 	t.nodes.restore(present)
 	t.devices.restoreDrains(present)
@@ -259,6 +262,7 @@ func (t restorer) endRunsEndedInOnce(present View) (some bool) {
 		case current.Phase.IsTerminal():
 			n := *r
 			n.ExitCode, n.OOM, n.StopReason, n.StopMessage = current.ExitCode, current.OOM, current.StopReason, current.StopMessage
+			n.Volume = cmp.Or(n.Volume, current.Volume)
 			t.books().Charge(n.ID, current.ChargedMS, current.Unused)
 			t.runs.endAt(&n, current.ChargedMS+current.UnpaidMS, current.Phase, current.Reason, current.Message)
 		case current.Node != "" && current.Epoch != r.Epoch: // its container belongs to a placement that the snapshot doesn't know

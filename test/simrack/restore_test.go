@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"berth/runtime"
 )
@@ -74,4 +75,53 @@ func TestVanishedContainerBlocksNoGPU(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRestoreKeepsDiskOfJobThatWaited(t *testing.T) {
+	Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		cordon(root, root)
+		submit(root.User, "late", "--", "train", "on")
+		restore := saveSnapshot(t, root)
+		root.Berth("node", "uncordon", root.Name)
+		root.AwaitRunning("late", 1)
+		root.Berth("stop", "late", "--wait")
+		restore()
+		time.Sleep(5 * time.Second)
+		wantResults(t, root.User, "late", "best.pt")
+		root.Berth("start", "late")
+		root.Berth("job", "wait", "late") // succeeds only with its checkpoint
+	})
+}
+
+func TestQuarantinedJobOfRemovedUser(t *testing.T) {
+	Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		eve := root.AddMember("eve")
+		restore := saveSnapshot(t, root)
+		submit(eve, "first", "--gpus", "1", "--", "train", "on")
+		submit(eve, "second", "--", "sleep", "infinity")
+		first, _ := eve.AwaitRunning("first", 1)
+		second, _ := eve.AwaitRunning("second", 1)
+		restore()
+		time.Sleep(10 * time.Second)
+		wantRefusal(t, root.User, "--volume "+first.Volume, "node", "adopt", root.Name, first.ID)
+		submit(root.User, "next", "--gpus", "1", "--volume", "first", "--", "train", "on")
+		time.Sleep(5 * time.Second)
+		wantOutput(t, root.User, "queue -o json", "berth node reap "+root.Name+" "+first.ID, true)
+		wantOutput(t, root.User, "user rm eve --yes", "1 quarantined container ("+second.ID, true)
+		exited := make(chan runtime.Exit)
+		go func() {
+			exit, _ := root.Containers.Wait(t.Context(), first.ID)
+			exited <- exit
+		}()
+		root.Berth("node", "reap", root.Name, first.ID)
+		if exit := <-exited; exit.Code != 143 {
+			t.Errorf("exit code %d, want that of SIGTERM", exit.Code)
+		}
+		root.Berth("job", "wait", "next")
+		if left := root.Containers.Running(); len(left) > 0 {
+			t.Errorf("still running: %v", left)
+		}
+	})
 }

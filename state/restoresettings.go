@@ -1,0 +1,136 @@
+package state
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+	"time"
+
+	"berth/model"
+)
+
+// keepSafeSettings chooses the later end and the narrower access, where the snapshot and the present state differ.
+// Nobody could undo a stop, a deletion or a leak that an old setting causes.
+func (t restorer) keepSafeSettings(present View) {
+	c := *t.cluster()
+	if c.ID != present.Cluster().ID {
+		return
+	}
+	c.RequiresLogin = c.RequiresLogin || present.Cluster().RequiresLogin
+	clusters.Put(t, &c)
+	registries.DeleteAll(t, "id")
+	for login := range registries.Scan(present.txn, "id") {
+		registries.Put(t, login)
+	}
+	for w := range workspaces.Scan(t, "id") {
+		if current := present.Workspace(w.ID); current != nil && w.DeletedAt.IsZero() {
+			t.mergeWorkspace(present, *w, current)
+		}
+	}
+	for inst := range instances.Scan(t, "id") {
+		t.mergeInstance(present, inst)
+	}
+	for old := range volumes.Scan(t, "id") {
+		n, current := *old, present.Volume(old.ID)
+		if current == nil || !n.Detached || n.Purging || current.Purging || current.Job != "" {
+			continue
+		}
+		if n.Policy == model.PolicyWithJob || isLaterEnd(current.PurgeAt, n.PurgeAt) { // a user has kept or attached the volume
+			if n.Policy, n.PurgeAt, n.Job = current.Policy, current.PurgeAt, ""; n.PurgeAt.IsZero() {
+				n.Policy = "retain"
+			}
+			t.volumes.put(&n)
+		}
+	}
+}
+
+func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model.Workspace) {
+	if current.Retention.Duration() > w.Retention.Duration() {
+		w.Retention, w.ModifyIndex = current.Retention, t.index
+		workspaces.Put(t, &w)
+		t.retention.followWorkspace(w.ID)
+	}
+	for now := range present.Members(w.ID) {
+		m := t.workspaces.copyMember(&w, now.User)
+		role := firstAmong(m.Role, cmp.Or(now.Role, m.Role), "", model.RoleMember, model.RoleAdmin) // see also repeatRemovals
+		if role != m.Role || now.Blocked && !m.Blocked {
+			m.Role, m.Blocked = role, m.Blocked || now.Blocked
+			t.workspaces.putMember(&m)
+		}
+	}
+	if current.DeletedAt.IsZero() { // a deleted workspace comes back with its secrets
+		secrets.DeleteAll(t, "id", w.ID)
+		for s := range secrets.Scan(present.txn, "id", w.ID) {
+			secrets.Put(t, s)
+		}
+	}
+}
+
+func (t restorer) mergeInstance(present View, old *model.Instance) {
+	n, current := *old, present.Instance(cmp.Or(old.Array, old.ID))
+	if current == nil { // the page may have been closed before the deletion
+		current = new(*old)
+		current.Spec.Page, current.Visitors = model.PageOwner, nil
+	}
+	n.Spec.Page = firstAmong(n.Spec.Page, current.Spec.Page, model.PageOwner, model.PageMembers)
+	n.Visitors = slices.DeleteFunc(slices.Clone(n.Visitors), func(user string) bool { return !slices.Contains(current.Visitors, user) })
+	n.Priority = min(n.Priority, max(0, current.Priority)) // a priority above 0 was granted for the old time limits
+	n.Spec.MaxDuration = longerLimit(n.Spec.MaxDuration, current.Spec.MaxDuration)
+	n.Spec.StopGrace = max(n.Spec.StopGrace, current.Spec.StopGrace)
+	n.Spec.IdleTimeout = longerLimit(n.Spec.IdleTimeout, current.Spec.IdleTimeout)
+	savedEnd, _ := model.PurgeTime(storagePolicy(old), t.at)
+	if end, atOnce := model.PurgeTime(storagePolicy(current), t.at); !atOnce && (n.StoragePolicy == "delete" || isLaterEnd(end, savedEnd)) {
+		n.StoragePolicy = current.StoragePolicy
+	}
+	if n.Keep = n.Keep || current.Keep && n.Array == ""; isLaterEnd(current.ToBeDeletedAt, n.ToBeDeletedAt) {
+		n.ToBeDeletedAt = current.ToBeDeletedAt
+	}
+	if len(old.ChangedFields(&n)) > 0 {
+		t.instances.put(&n)
+		t.volumes.followInstance(&n)
+	}
+	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
+		t.mergeRun(&n, run, cmp.Or(present.Run(run.ID), run))
+	}
+}
+
+func (t restorer) mergeRun(inst *model.Instance, old, current *model.Run) {
+	n := old.WithSettingsOf(inst)
+	n.InheritOnFault(t.workspace(inst.Workspace))
+	n.KeptUntil = latestOf(old.KeptUntil, current.KeptUntil)
+	if old.Phase.IsActive() { // the limits of the instance may be only for the next run
+		n.Spec.MaxDuration = longerLimit(old.Spec.MaxDuration, current.Spec.MaxDuration)
+		n.Spec.IdleTimeout = longerLimit(old.Spec.IdleTimeout, current.Spec.IdleTimeout)
+	}
+	if w := current.Warnings.Of(model.ReasonIdle); old.Warnings.Of(model.ReasonIdle) != nil {
+		if n.Warnings = n.Warnings.Without(model.ReasonIdle); w != nil {
+			n.Warnings = n.Warnings.With(*w)
+		}
+	}
+	switch {
+	case reflect.DeepEqual(n, old):
+	case old.Phase.IsActive():
+		t.runs.changeActive(old, n)
+	default:
+		t.runs.put(n)
+	}
+}
+
+// firstAmong returns the one of a and b that comes first in an order; a if the order has neither.
+func firstAmong[T comparable](a, b T, order ...T) T {
+	if i := slices.IndexFunc(order, func(x T) bool { return x == a || x == b }); i >= 0 {
+		return order[i]
+	}
+	return a
+}
+
+// longerLimit returns the longer of two time limits; 0 means no limit.
+func longerLimit(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return 0
+	}
+	return max(a, b)
+}
+
+// isLaterEnd reports whether a is after b; zero means never.
+func isLaterEnd(a, b time.Time) bool { return !b.IsZero() && (a.IsZero() || a.After(b)) }
