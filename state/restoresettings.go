@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/state/memdb"
 )
 
 // keepSafeSettings chooses the later end and the narrower access, where the snapshot and the present state differ.
@@ -18,10 +19,7 @@ func (t restorer) keepSafeSettings(present View) {
 	}
 	c.RequiresLogin = c.RequiresLogin || present.Cluster().RequiresLogin
 	clusters.Put(t, &c)
-	registries.DeleteAll(t, "id")
-	for login := range registries.Scan(present.txn, "id") {
-		registries.Put(t, login)
-	}
+	t.keepNewerSecrets(present)
 	for w := range workspaces.Scan(t, "id") {
 		if current := present.Workspace(w.ID); current != nil && w.DeletedAt.IsZero() {
 			t.mergeWorkspace(present, *w, current)
@@ -58,10 +56,26 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 			t.workspaces.putMember(&m)
 		}
 	}
-	if current.DeletedAt.IsZero() { // a deleted workspace comes back with its secrets
-		secrets.DeleteAll(t, "id", w.ID)
-		for s := range secrets.Scan(present.txn, "id", w.ID) {
+	// The workspace may have got another owner since the snapshot.
+	isOwner := func(m *model.Member) bool { return m.Role == model.RoleOwner }
+	if memdb.Count(t.view().Members(w.ID), isOwner) == 0 {
+		for owner := range memdb.Filter(present.Members(w.ID), isOwner) {
+			t.workspaces.putMember(new(*owner))
+		}
+	}
+}
+
+// keepNewerSecrets keeps the values that have replaced secrets and logins of the snapshot. Those that were deleted come
+// back, because the snapshot may have their only copy.
+func (t restorer) keepNewerSecrets(present View) {
+	for old := range secrets.Scan(t, "id") {
+		if s := secrets.Get(present, "id", old.Workspace, old.Owner, old.Name); s != nil && s.ModifyIndex > old.ModifyIndex {
 			secrets.Put(t, s)
+		}
+	}
+	for old := range registries.Scan(t, "id") {
+		if login := registries.Get(present, "id", old.Host); login != nil && login.ModifyIndex > old.ModifyIndex {
+			registries.Put(t, login)
 		}
 	}
 }

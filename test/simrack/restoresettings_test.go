@@ -68,7 +68,7 @@ func TestRestoreReopensNothing(t *testing.T) {
 			root.Berth("secret", "set", name, "--shared", "--from-file", file)
 		}
 		setSecret("TOKEN", "leaked")
-		setSecret("GONE", "leaked")
+		setSecret("GONE", "only copy")
 		root.Berth("member", "set", "fay", "admin")
 		root.Berth("instance", "create", "nb", "--image", Image, "-p", "8888", "--page", "public", "--", "sleep", "9999")
 		root.Berth("set", "nb", "--visitors", "bob,fay")
@@ -83,7 +83,7 @@ func TestRestoreReopensNothing(t *testing.T) {
 		for text, want := range map[string]bool{`"public"`: false, `"bob"`: false, `"fay"`: true} {
 			wantOutput(t, root.User, "instance get nb -o json", text, want)
 		}
-		wantOutput(t, root.User, "secret ls", "GONE", false)
+		wantOutput(t, root.User, "secret ls", "GONE", true)
 		wantRefusal(t, fay, "belongs to", "stop", "nb")
 		wantRefusal(t, bob, "blocked", "instance", "create", "own", "--image", Image, "--", "sleep", "1")
 		wantRefusal(t, fay, "forbids pages", "instance", "create", "open", "--image", Image, "-p", "80", "--page", "public", "--", "sleep", "1")
@@ -91,5 +91,18 @@ func TestRestoreReopensNothing(t *testing.T) {
 		if all := root.Containers.Started(); !strings.Contains(strings.Join(all[len(all)-1].Env, " "), "TOKEN=replaced") {
 			t.Error("the job lacks the new value of the secret")
 		}
+	})
+}
+
+func TestRestoreLeavesAnOwner(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		fay, _ := root.AddMember("fay"), root.AddMember("bob")
+		root.Berth("member", "set", "bob", "owner")
+		restore := saveSnapshot(t, root)
+		root.Berth("member", "set", "fay", "owner")
+		root.Berth("member", "set", "bob", "member")
+		restore()
+		fay.Berth("member", "set", "bob", "owner")
 	})
 }
