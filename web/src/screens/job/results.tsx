@@ -16,7 +16,8 @@ export function JobResults({ job }: { job: Instance }) {
   const showsAll = useSignal(false);
   const reports = resource.value.value;
   const report: Report | undefined = reports?.[0];
-  if (!report && (reports || !job.latest_run?.started_at)) return null; // the job hasn't started
+  const hasOnlyDisk = !!reports && !report && !!job.volume; // as after a hand-over
+  if (!report && !hasOnlyDisk && (reports || !job.latest_run?.started_at)) return null; // the job hasn't started
   const metrics = (report?.metrics ?? []).toSorted((a, b) => importanceOf(b.name) - importanceOf(a.name));
   const withCurves = metrics.filter(({ curve }) => curve).slice(0, showsAll.value ? undefined : atFirst.curves);
   const values = metrics.filter((metric) => !withCurves.includes(metric)).slice(0, showsAll.value ? undefined : atFirst.values);
@@ -30,7 +31,7 @@ export function JobResults({ job }: { job: Instance }) {
           {showsAll.value ? "Show less" : "Show all"}
         </button>
       )}
-      {(!!report?.file_count || (job.latest_run?.attempt ?? 0) > 1) && (
+      {(hasOnlyDisk || !!report?.file_count || (job.latest_run?.attempt ?? 0) > 1) && (
         <a class="button small" href={`/berth/v1/instances/${job.id}/results`} download={`${job.name}-results.tar`}>
           Download results
         </a>
@@ -40,7 +41,8 @@ export function JobResults({ job }: { job: Instance }) {
   return (
     <Section title="Results" class="job-results" end={end}>
       <Problem of={resource} />
-      {!report && !resource.error.value && <Bone width="60%" />}
+      {hasOnlyDisk && <p class="soft">The disk may have results of earlier runs. They are listed here after the next start.</p>}
+      {!reports && !resource.error.value && <Bone width="60%" />}
       {report?.problem && <p class="warn">{asSentence(report.problem)}</p>}
       {report && !metrics.length && !report.problem && (
         <p class="soft">
