@@ -45,6 +45,9 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 		return nil
 	}
 	markPath, mark := filepath.Join(resources.Disk, uploadMarkFile), p.assignment.Instance+" "+p.assignment.Spec.Upload.ID
+	if _, _, isMember := model.SplitMemberRef(p.assignment.Instance); isMember {
+		mark = p.assignment.Spec.Upload.ID // the disk stays with its member of an array, whose id changes in a hand-over
+	}
 	if text, _ := os.ReadFile(markPath); string(text) == mark { // #nosec G304 -- users can't write there
 		return nil
 	}

@@ -418,8 +418,8 @@ func describeMember(in memdb.Reader, array *model.Instance, l *model.ArrayLayout
 	return m
 }
 
-// deletedRun stands for the run of a member after FoldHistory.
-var deletedRun = model.Run{Reason: "run_deleted", Message: "its run is deleted, because the retention time is over"}
+// deletedRun stands for the run of a member after FoldHistory or a hand-over.
+var deletedRun = model.Run{Reason: "run_deleted", Message: "its run is older than the retention time, or than a hand-over"}
 
 // MembersOf returns all members of an array or a whole gang in the order of their numbers, also the members without rows.
 func MembersOf(in memdb.Reader, array *model.Instance) iter.Seq[*model.Instance] {

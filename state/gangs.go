@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/runtime/process"
 	"berth/state/announce"
 	"berth/state/billing"
 	"berth/state/fit"
@@ -58,15 +59,20 @@ func (c *CreateGang) apply(t *entryTx) error {
 		job := c.Job
 		job.ID, job.Run, job.Name = m.ID, m.Run, fmt.Sprintf("%s-%d", c.Job.Name, rank)
 		in := model.Gang{Group: c.Members[0].ID, Rank: rank, Size: size, HasLauncher: c.HasLauncher}
-		env := model.Spec{Env: in.Env()}
-		model.Overlay(&env, &model.Spec{Env: c.Job.Spec.Env})
-		job.Spec.Env = env.Env
+		job.Spec.Env = memberEnv(in, c.Job.Spec.Env)
 		if err := job.create(t, in); err != nil {
 			return err
 		}
 	}
 	t.result.Object, t.result.Run = c.Members[0].ID, c.Members[0].Run
 	return nil
+}
+
+// memberEnv returns the environment of a member of a gang. The variables of the job have precedence.
+func memberEnv(in model.Gang, ofJob []process.EnvVar) []process.EnvVar {
+	spec := model.Spec{Env: in.Env()}
+	model.Overlay(&spec, &model.Spec{Env: ofJob})
+	return spec.Env
 }
 
 // gangMembers returns the members of the instance's gang by rank. An instance without a gang is
@@ -112,7 +118,7 @@ func findGang(in memdb.Reader, id string) *model.Instance {
 	for m := range namedInstances(in, id) {
 		latest = append(latest, runs.Get(in, "id", m.Run))
 	}
-	if len(latest) == 0 {
+	if len(latest) == 0 || slices.Contains(latest, nil) { // a gang has no runs after a hand-over
 		return model.DescribeGang(members, members[0])
 	}
 	return model.DescribeGang(members, instances.Get(in, "id", decidingRun(latest).Instance))
@@ -513,6 +519,9 @@ func (t instanceRules) startGang(named *model.Instance, run, digest string) erro
 	}
 	for _, m := range members {
 		r := t.latestRun(m)
+		if r == nil {
+			continue
+		}
 		if live = live || !r.Phase.IsTerminal(); !r.Phase.IsTerminal() && endsGang(r) {
 			return model.Errorf(model.CodeConflict, "%s, of the gang of instance %s, is still stopping: try again when it has ended", m.Name, named.Name)
 		}
@@ -520,7 +529,7 @@ func (t instanceRules) startGang(named *model.Instance, run, digest string) erro
 	for _, m := range members {
 		r, id := t.latestRun(m), run
 		switch {
-		case r.Phase == model.PhasePending && r.NotBefore.After(t.at):
+		case r != nil && r.Phase == model.PhasePending && r.NotBefore.After(t.at):
 			t.restarter.startNow(r)
 		case live:
 		default:
@@ -539,7 +548,9 @@ func (t instanceRules) startGang(named *model.Instance, run, digest string) erro
 // Gang returns the latest runs of a gang's members, by rank.
 func (v View) Gang(group string) (members []*model.Run) {
 	for inst := range instances.Scan(v.txn, "gang", group) {
-		members = append(members, v.Run(inst.Run))
+		if run := v.Run(inst.Run); run != nil {
+			members = append(members, run)
+		}
 	}
 	return members
 }

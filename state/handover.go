@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"berth/model"
 	"berth/runtime/oci"
@@ -16,7 +15,7 @@ import (
 // GiveInstance hands a stopped instance with its volume over to another member of the workspace. The receiver gets a
 // new instance, and the old instance is deleted. So the runs, logs and costs of the old instance, and the logins to its
 // pages, aren't handed over. The new instance is stopped. It has no secrets or SSH keys of the old owner and no published
-// ports, and only its owner may open its pages.
+// ports, and only its owner may open its pages. An array or a gang is handed over with all its members.
 type GiveInstance struct {
 	ID    string `cbor:"1,keyasint"`
 	To    string `cbor:"2,keyasint"`
@@ -32,9 +31,37 @@ func (c *GiveInstance) apply(t *entryTx) error {
 	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err != nil {
 		return err
 	}
-	n := c.newInstance(old, t.at)
-	err = cmp.Or(t.checkReceiver(old, c.To), t.instances.checkGivable(old, c.To), checkNewID("instance", n.ID, instances.Get(t, "id", n.ID)), n.Validate())
-	if err != nil {
+	if err := t.checkReceiver(old, c.To); err != nil {
+		return err
+	}
+	if old.Group != "" && c.ID == old.ID {
+		return model.Errorf(model.CodeConflict, "%s is a member of a gang, which is handed over as a whole: berth instance give %s --to %s",
+			old.Name, old.JobName(), model.ShellWord(c.To))
+	}
+	if err := checkNewID("instance", c.NewID, instances.Get(t, "id", c.NewID)); err != nil {
+		return err
+	}
+	t.dependencies.followHandOver(old, c.NewID)
+	id := c.NewID
+	for member := range namedInstances(t, c.ID) {
+		if err := c.replace(t, member, c.newInstance(t, member, id)); err != nil {
+			return err
+		}
+		id = t.derivedID()
+	}
+	n := instances.Get(t, "id", c.NewID)
+	t.result.Object, t.result.Notice = n.ID, describeLeftBehind(old, n)
+	if n.Group != "" {
+		t.result.Object = model.GangID(n.Group)
+	}
+	t.addEventOf("instance.given", n, "", fmt.Sprintf("%s has handed instance %s of %s over to %s; it is stopped, and has the programs and files of %s: berth start %s starts it",
+		t.env.Principal, n.JobName(), old.Owner, c.To, old.Owner, n.JobName()))
+	return t.checkSpaceOfReceiver(n)
+}
+
+// replace deletes an instance, and writes the instance of the receiver, which gets the volumes.
+func (c *GiveInstance) replace(t *entryTx, old, n *model.Instance) error {
+	if err := cmp.Or(t.instances.checkGivable(old, c.To), n.Validate()); err != nil {
 		return err
 	}
 	t.volumes.giveLeftBehind(old, n)
@@ -47,35 +74,64 @@ func (c *GiveInstance) apply(t *entryTx) error {
 		t.volumes.put(&given)
 	}
 	t.instances.put(n)
-	t.result.Object, t.result.Notice = n.ID, describeLeftBehind(old, n)
-	t.addEventOf("instance.given", n, "", fmt.Sprintf("%s has handed instance %s of %s over to %s; it is stopped, and has the programs and files of %s: berth start %s starts it",
-		t.env.Principal, n.Name, old.Owner, c.To, old.Owner, n.Name))
-	return t.checkSpaceOfReceiver(n)
+	return nil
 }
 
-// giveLeftBehind hands over the volumes that a job has left on other nodes.
+// followHandOver lets the dependents of a job wait for the job of the receiver. A success stays valid, and so does any end
+// for a dependent that waits already.
+func (t dependencyRules) followHandOver(job *model.Instance, newID string) {
+	id := dependencyID(job)
+	if judgeDependency(t, model.Dependency{ID: id, Condition: model.AfterOK}).State == model.DependencyMet {
+		return
+	}
+	for link := range dependencyLinks.Scan(t, "id", id) {
+		n := *instances.Get(t, "id", link.Dependent)
+		n.After = slices.Clone(n.After)
+		if d := &n.After[indexOfDependency(n.After, id)]; !n.AwaitsDependencies() || judgeDependency(t, *d).State != model.DependencyMet {
+			d.ID = newID
+			t.instances.put(&n)
+		}
+	}
+}
+
+// giveLeftBehind hands over the volumes that a job has left on other nodes, and the volumes of the members of an array.
 func (t volumeRules) giveLeftBehind(old, n *model.Instance) {
 	for v := range volumes.Scan(t, "job", old.ID) {
 		if v.Detached && !v.Purging {
 			given := *v
 			given.Instance, given.Job, given.Owner = n.ID, n.ID, n.Owner
+			if _, number, isMember := model.SplitMemberRef(v.Instance); isMember {
+				given.Instance, given.Array = model.MemberRef(n.ID, number), n.ID
+			}
 			t.put(&given)
 		}
 	}
 }
 
 // newInstance returns the instance of the receiver. Fields that aren't named here aren't handed over.
-func (c *GiveInstance) newInstance(old *model.Instance, at time.Time) *model.Instance {
+func (c *GiveInstance) newInstance(t *entryTx, old *model.Instance, id string) *model.Instance {
 	n := &model.Instance{
-		ID: c.NewID, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,
+		ID: id, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,
 		ClusterID: old.ClusterID, Template: old.Template, Secrets: c.Secrets, Resources: old.Resources, Kind: old.Kind, Spec: old.Spec,
-		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, Keep: old.Keep, CreatedAt: at,
+		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, Keep: old.Keep, After: old.After, CreatedAt: t.at,
+	}
+	if a := old.JobArray; a != nil {
+		n.JobArray = a.Clone()
+		n.JobArray.User, n.JobArray.StopReason, n.JobArray.StopMessage = c.To, model.ReasonStopRequested, ""
+	}
+	if old.Budget != nil { // the account of the new array begins at 0
+		n.Budget = new(max(1, *old.Budget-t.books().ArrayAccount(old.ID).Spent))
 	}
 	if old.Code != nil { // the archive may have files that the giver has deleted from the volume
 		n.Code, n.Spec.Upload = &model.Upload{}, nil
 	}
 	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
 	n.Spec.Env, n.Spec.Secrets, n.Spec.Page = c.Env, nil, model.PageOwner
+	if old.Group != "" {
+		n.Gang = old.Gang
+		n.Group = c.NewID
+		n.Spec.Env = memberEnv(n.Gang, c.Env)
+	}
 	n.Spec.Ports, n.Spec.Command, n.Spec.Entrypoint = slices.Clone(old.Spec.Ports), slices.Clone(old.Spec.Command), slices.Clone(old.Spec.Entrypoint)
 	for i := range n.Spec.Ports {
 		n.Spec.Ports[i].Publish = false
@@ -96,7 +152,9 @@ func (c *GiveInstance) newInstance(old *model.Instance, at time.Time) *model.Ins
 func describeLeftBehind(old, n *model.Instance) string {
 	var names []string
 	for _, c := range old.ChangesTo(n) {
-		names = append(names, strings.TrimSpace(c.Flag+" "+c.Item))
+		if c.Item != "BERTH_GROUP" { // the id of a gang is no setting
+			names = append(names, strings.TrimSpace(c.Flag+" "+c.Item))
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(old.Secrets)) {
 		names = append(names, "var "+name)
@@ -109,24 +167,30 @@ func describeLeftBehind(old, n *model.Instance) string {
 
 // checkGivable refuses the hand-over of an instance that is in use, or that the receiver could never start.
 func (t instanceRules) checkGivable(inst *model.Instance, to string) error {
-	onlyFiles := fmt.Sprintf("berth rm %s && berth volume give %s --to %s", inst.Name, cmp.Or(inst.Volume, inst.Name), model.ShellWord(to))
-	if storagePolicy(inst) == "delete" {
-		onlyFiles = fmt.Sprintf("berth set %s --storage-policy retain && %s", inst.Name, onlyFiles)
-	}
 	digest := inst.Spec.ImageDigest
 	isPrivate := ImportScope(t.view(), digest, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}).Owner != ""
 	switch run := t.latestRun(inst); {
-	case inst.JobArray != nil:
-		return model.Errorf(model.CodeConflict, "%s is an array, which can't be handed over: berth job results %[1]s copies the results", inst.Name)
-	case inst.Group != "":
-		return model.Errorf(model.CodeConflict, "instance %s is a member of a gang, which has one owner; to hand over only its files: %s", inst.Name, onlyFiles)
+	case inst.JobArray != nil && !inst.JobArray.HasEnded():
+		return model.Errorf(model.CodeConflict, "array %s can be handed over only after its end: berth stop %[1]s --wait", inst.Name)
 	case run != nil && !run.Phase.IsTerminal():
-		return model.Errorf(model.CodeConflict, "instance %s can be handed over only while it is stopped, and its run is %s: berth stop %s --wait", inst.Name, run.Phase, inst.Name)
+		return model.Errorf(model.CodeConflict, "instance %s can be handed over only while it is stopped, and its run is %s: berth stop %s --wait", inst.Name, run.Phase, inst.JobName())
 	case isPrivate && !IsImportedImage(t.view(), digest, inst.Workspace, to):
-		return model.Errorf(model.CodeConflict, "image %s was imported only for %s, so %s or an admin of the workspace must import it first; to hand over only the files: %s",
-			inst.Spec.Image, inst.Owner, to, onlyFiles)
+		return model.Errorf(model.CodeConflict, "image %s was imported only for %s, so %s or an admin of the workspace must import it first%s",
+			inst.Spec.Image, inst.Owner, to, t.adviseOnlyFiles(inst, to))
 	}
 	return nil
+}
+
+// adviseOnlyFiles returns the end of a refusal, with the commands that save the files of an instance; empty: it has no files.
+func (t instanceRules) adviseOnlyFiles(inst *model.Instance, to string) string {
+	switch v := volumes.Get(t, "id", inst.Volume); {
+	case inst.JobArray != nil || inst.Group != "":
+		return "; to copy only the results: berth job results " + inst.JobName()
+	case v == nil || !v.OnDisk:
+		return ""
+	}
+	return fmt.Sprintf("; to hand over only the files: berth set %s --storage-policy retain && berth rm %[1]s && berth volume give %s --to %s",
+		inst.Name, inst.Volume, model.ShellWord(to))
 }
 
 // GiveVolume hands a detached volume over to another member of the workspace. The retention time counts from now.

@@ -189,7 +189,7 @@ func (c *RestartInstance) apply(t *entryTx) error {
 	t.result.Object = c.ID
 	run := t.latestRun(inst)
 	hasEnded := run == nil || run.Phase.IsTerminal()
-	if gang := findGang(t, c.ID); gang != nil {
+	if gang := findGang(t, c.ID); gang != nil && run != nil {
 		hasEnded = runs.Get(t, "id", gang.Run).Phase.IsTerminal()
 	} else if inst.Group != "" && !hasEnded {
 		return model.Errorf(model.CodeConflict, "instance %s is a member of a gang, whose members start together: berth restart %s",

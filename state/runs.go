@@ -326,7 +326,7 @@ func (c *KeepInstance) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	if gang := findGang(t, c.ID); gang != nil {
+	if gang := findGang(t, c.ID); gang != nil && gang.Run != "" {
 		inst = instances.Get(t, "id", runs.Get(t, "id", gang.Run).Instance)
 	}
 	run := t.latestRun(inst)

@@ -370,7 +370,7 @@ func (t instanceRules) checkStartable(inst *model.Instance) error {
 func checkOwnerIsPresent(inst *model.Instance) error {
 	if user, isFormer := strings.CutPrefix(inst.Owner, model.FormerUserPrefix); isFormer {
 		return model.Errorf(model.CodeConflict, "instance %s can't start, because its owner %s was removed: "+
-			"hand it over with berth instance give %[1]s --to USER", inst.Name, user)
+			"hand it over with berth instance give %[1]s --to USER", inst.JobName(), user)
 	}
 	return nil
 }

@@ -206,11 +206,13 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 
 func fetchMemberResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string) (hasResults bool, err error) {
 	run := m.LatestRun
-	if m.Attempts == 0 || run != nil && run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost && m.Attempts == 1 {
-		return false, nil // only a lost run may have started without a report
+	// Only a lost run may have started without a report. After a hand-over, a member has files without a run.
+	isUnstarted := run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost
+	if (m.Attempts == 0 || m.Attempts == 1 && run != nil && isUnstarted) && m.Volume == "" && m.JobStatus() != model.JobSucceeded {
+		return false, nil
 	}
 	runs := []model.Run{{ID: m.Run}}
-	if m.Attempts > 1 || m.Run == "" {
+	if m.Attempts > 1 || isUnstarted {
 		if runs, err = findRunsWithResults(ctx, cl, m.ID, ""); model.CodeOf(err) == model.CodeConflict { // no attempt has started
 			return false, nil
 		} else if err != nil {

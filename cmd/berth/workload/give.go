@@ -15,7 +15,8 @@ func instanceGiveCommand(a *cli.App) *cobra.Command {
 		Long: `Hands a stopped instance or job over to another member of the workspace. The receiver
 gets its files, image, command and resources, and decides whether to start it. Your access
 ends, and the costs so far stay with you. Owners and admins of the workspace can hand over
-the instances of others, also of people who have left.
+the instances of others, also of people who have left. An array or a gang is handed over
+as a whole; an array with its upload and the values of its sweep.
 
 The receiver doesn't get your environment variables, secrets, SSH keys and logs. Secret
 variables of the template get new random values. Pages and ports are closed to others.

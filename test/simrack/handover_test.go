@@ -1,0 +1,117 @@
+package simrack
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"berth/test/image/ociarchive"
+)
+
+// followAdvice runs a command that is refused, and then the commands at the end of the refusal. USER stands for anna.
+func followAdvice(t *testing.T, u *User, args ...string) (output string) {
+	t.Helper()
+	text, err := u.TryBerth(t.Context(), args...)
+	_, advice, hasAdvice := strings.Cut(text, " berth ")
+	if err == nil || !hasAdvice {
+		t.Fatalf("berth %v: want a refusal with advice, got: %s", args, text)
+	}
+	for command := range strings.SplitSeq(strings.ReplaceAll(advice, "USER", "anna"), " && berth ") {
+		output += u.Berth(strings.Fields(command)...)
+	}
+	return output
+}
+
+// The receiver of an array or a gang continues from the checkpoints, without the variables and secrets of the old owner.
+func TestMembersAreHandedOver(t *testing.T) {
+	for _, c := range []struct{ flags, member, variable, setting string }{
+		{"--array=0-1 --budget=5 --max-duration=1h", "job_", "BERTH_ARRAY_INDEX=1", `"budget_micro_usd": 49\d{5}`},
+		{"--members=2", "job-", "RANK=1", `"size": 2`},
+	} {
+		t.Run(c.member, func(t *testing.T) {
+			Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
+				host, code := r.Hosts[0], t.TempDir()
+				anna, bob := host.AddMember("anna"), host.AddMember("bob")
+				host.Berth("price", "set", "gpu", "A100-PCIE-40GB", "1")
+				r.Must(os.WriteFile(filepath.Join(code, "checkpoint"), []byte("uploaded"), 0o600))
+				submit(bob, "job", append(strings.Fields(c.flags), "--gpus=1", "-e", "TOKEN=of-bob", "--upload", code, "--", "train")...)
+				bob.AwaitRunning(c.member+"0", 1)
+				bob.AwaitRunning(c.member+"1", 1)
+				time.Sleep(10 * time.Second)
+				wantRefusal(t, bob, "berth stop job --wait", "instance", "give", "job", "--to", "anna")
+				host.Berth("user", "rm", "bob")
+				time.Sleep(time.Minute)
+				wantRefusal(t, host.User, "is a member of", "instance", "give", c.member+"1", "--to", "anna")
+				if text := followAdvice(t, host.User, "start", "job"); !strings.Contains(text, "settings of former:bob: env TOKEN") {
+					t.Errorf("the variable isn't named: %s", text)
+				}
+				time.Sleep(time.Minute)
+				for _, command := range []string{"job ls", "job ls --array job", "job get job", "explain job", "set job -e A=b", "stop job", "status"} {
+					anna.Berth(strings.Fields(command)...)
+				}
+				wantRefusal(t, anna, "isn't running", "instance", "keep", "job")
+				anna.Await(c.setting, "job", "get", "job", "-o", "json")
+				wantResults(t, anna, "job", "0/best.pt", "1/best.pt")
+				wantDownload(t, anna, "job", "best.pt")
+
+				started := len(host.Containers.Started())
+				anna.Berth("start", "job")
+				anna.Berth("job", "wait", "job")
+				wantResults(t, anna, "job", "0/best.pt", "0/last.pt", "1/best.pt", "1/last.pt")
+				if specs := fmt.Sprint(host.Containers.Started()[started:]); strings.Contains(specs, "of-bob") || !strings.Contains(specs, c.variable) {
+					t.Errorf("want %s and no token in the containers: %s", c.variable, specs)
+				}
+			})
+		})
+	}
+}
+
+// A job waits for the same job after the hand-over of both, in any order.
+func TestDependenciesAreHandedOver(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		host := r.Hosts[0]
+		anna, bob := host.AddMember("anna"), host.AddMember("bob")
+		submit(bob, "done", "--", "sleep", "1")
+		bob.Berth("job", "wait", "done")
+		submit(bob, "first", "--", "sleep", "60")
+		submit(bob, "early", "--after=done,first", "--", "sleep", "1")
+		submit(bob, "late", "--after=first:any", "--", "sleep", "1")
+		host.Berth("user", "rm", "bob")
+		time.Sleep(30 * time.Second)
+		host.Berth("instance", "give", "early", "done", "first", "late", "--to", "anna")
+		anna.Berth("start", "first", "early", "late")
+		anna.Await("waits until first has succeeded", "job", "get", "early")
+		anna.Await("waits until first has ended", "job", "get", "late")
+		anna.Berth("job", "wait", "early")
+	})
+}
+
+// The advice for a job with a private image hands the files over, and deletes no job without files.
+func TestAdviceForAPrivateImage(t *testing.T) {
+	Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
+		host, archive := r.Hosts[0], filepath.Join(t.TempDir(), "image.tar")
+		anna, bob := host.AddMember("anna"), host.AddMember("bob")
+		var image bytes.Buffer
+		r.Must(ociarchive.Write(&image, ociarchive.Options{Busybox: "/bin/true"})) // the image never runs
+		r.Must(os.WriteFile(archive, image.Bytes(), 0o600))
+		bob.Berth("image", "import", archive, "--name", "own:1")
+		submit(bob, "used", "--image=own:1", "--storage-policy=delete", "--", "train")
+		submit(bob, "unused", "--image=own:1", "--after=used", "--", "train")
+		bob.AwaitRunning("used", 1)
+		host.Berth("user", "rm", "bob")
+		time.Sleep(30 * time.Second)
+		followAdvice(t, host.User, "instance", "give", "used", "--to", "anna")
+		time.Sleep(30 * time.Second)
+		wantResults(t, anna, "used", "best.pt")
+
+		if text, err := host.TryBerth(t.Context(), "instance", "give", "unused", "--to", "anna"); err == nil || strings.Contains(text, "berth rm") {
+			t.Errorf("want a refusal that advises no deletion, got: %s", text)
+		}
+		anna.Berth("image", "import", archive, "--name", "own:1")
+		host.Berth("instance", "give", "unused", "--to", "anna")
+	})
+}
