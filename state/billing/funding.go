@@ -131,9 +131,6 @@ func (b *Books) findPlacedMember(gang string) *Meter {
 		return nil
 	}
 	for _, run := range b.state.Gang(gang) {
-		if run == nil { // the entry is creating this member
-			continue
-		}
 		if m := Meters.Get(b.state, run.ID); m != nil && m.Rate > 0 {
 			return m
 		}
