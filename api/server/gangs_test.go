@@ -29,7 +29,8 @@ func TestGangOfOtherMember(t *testing.T) {
 			}
 		}
 	}
-	wantProblem(t, r.requestAs(anna, "POST", "instances/train/give", `{"to":"eve"}`), 409, model.CodeConflict, "a gang, which has one owner")
+	wantProblem(t, r.requestAs(anna, "POST", "instances/train/give", `{"to":"eve"}`), 409, model.CodeConflict, "berth stop train --wait")
+	wantProblem(t, r.requestAs(eve, "POST", "instances/train/give", `{"to":"eve"}`), 403, model.CodeDenied, "belongs to anna")
 	reader := anna
 	reader.ReadOnly = true
 	for _, path := range []string{"logs", "access", "metrics", "results", "files?path=/"} {
