@@ -95,3 +95,20 @@ func (p *page) checkAgain(mary *client.Client, rules string) {
 			browser.ClickText("Start"), browser.WaitFor(`document.querySelector(".metric-curves strong")?.innerText === "`+lr+`.100"`), browser.SeeText("without an error"))
 	}
 }
+
+// The receiver of a job downloads its results before the job has run again.
+func TestResultsAfterHandOver(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	mary := d.As("mary", model.RoleMember)
+	d.Run("job", "submit", "train", "--image", daemon.ImageName, "--wait", "--", "sh", "-c", "echo weights > $BERTH_RESULTS/best.pt")
+	d.Run("instance", "give", "train", "--to", "mary")
+
+	p := newPage(t, d)
+	p.signIn(mary, "jobs")
+	p.do("the download", browser.ClickText("train"), browser.SeeText("Download results"),
+		browser.Script(`fetch(document.querySelector(".job-results a[download]").href).then((a) => a.text()).then((t) => { window.tar = t })`),
+		browser.WaitFor(`!!window.tar?.includes("weights")`))
+}
