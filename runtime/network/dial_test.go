@@ -33,7 +33,7 @@ func TestDialsNeedNoThreads(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan error, attempts)
-	for range attempts {
+	for earlier := range attempts {
 		go func() {
 			conn, err := n.Dial(ctx, "silent", 81)
 			if err == nil {
@@ -41,8 +41,13 @@ func TestDialsNeedNoThreads(t *testing.T) {
 			}
 			ended <- err
 		}()
+		// The next attempt begins when this one waits or has ended. Go starts a thread for each slow system call and
+		// keeps it, so with simultaneous attempts the number of threads would depend on the speed of the kernel.
+		for len(ended)+waiting(t, a.NetNS) <= earlier {
+		}
 	}
-	for waiting(t, a.NetNS) < attempts/2 { // the kernel opens some connections beyond the queue
+	if len(ended) > attempts/2 { // the kernel opens some connections beyond the queue
+		t.Errorf("%d of %d attempts didn't wait", len(ended), attempts)
 	}
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil || len(threads) > attempts/4 {
