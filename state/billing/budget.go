@@ -178,10 +178,11 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 		if first, _ := l.period.around(day); first > firstDay {
 			periodFrom, firstDay = from, first
 		}
-		left := l.left(b, day) - (model.Cost(s.rate, from) - model.Cost(s.rate, periodFrom))
+		left := l.left(b, day)
 		if from < s.committedMS { // all commitments have fitted together, so the run needn't find its own part
-			left, end = left+l.openSum(b, day).Amount, min(end, s.committedMS)
+			left, end = l.leftBeside(b, day, 0), min(end, s.committedMS)
 		}
+		left -= model.Cost(s.rate, from) - model.Cost(s.rate, periodFrom)
 		if s.sparesOpenRuns {
 			left -= l.costOfOpenRuns(b, day, s)
 		}
@@ -224,7 +225,7 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 		first := span{rate: rate, to: l.firstGrantMS(b, minGrantMS), startedAtMS: b.at.UnixMilli()}
 		left := l.left(b, model.DayOf(b.at))
 		if q.IgnoresCommitments || q.Rate == 0 { // a run without a price takes nothing from the jobs
-			left, first.committedMS = left+l.committedNow(b), first.to
+			left, first.committedMS = l.leftBeside(b, model.DayOf(b.at), 0), first.to
 		}
 		if left <= 0 || q.Rate > 0 && l.affordableUntil(b, first) < first.to {
 			return l.denial(b, scope.workspace, rate, first.to)
