@@ -7,8 +7,8 @@ import (
 
 	"berth/agent/containerspec"
 	"berth/agent/filecontainer"
-	"berth/agent/retry"
 	"berth/gpu"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

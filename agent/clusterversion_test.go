@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"berth/gpu"
+	"berth/internal/gate"
 	"berth/model"
-	"berth/state/gate"
 )
 
 // versionedCluster adds a cluster version to the assignments.

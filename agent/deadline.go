@@ -8,7 +8,7 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/agent/guard"
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/runtime"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"berth/agent/devices"
-	"berth/agent/retry"
 	"berth/gpu"
+	"berth/internal/retry"
 	"berth/model"
 )
 

@@ -8,9 +8,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"berth/agent/retry"
 	"berth/gpu"
 	"berth/gpu/gputest"
+	"berth/internal/retry"
 	"berth/model"
 )
 

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent/shortage"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
-	"berth/words"
 )
 
 // Reasons that the agent reports with the phase of a run. Reasons that other packages act on are in model.

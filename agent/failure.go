@@ -7,9 +7,9 @@ import (
 
 	"berth/agent/hostcheck"
 	"berth/agent/redact"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
-	"berth/words"
 )
 
 // failure is the reason why a part of a start failed.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"berth/agent/hostcheck"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // pingTimeout is how long a member of a gang pings members that don't answer. The time is longer than the leader needs

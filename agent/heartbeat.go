@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 )
 

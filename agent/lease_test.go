@@ -8,7 +8,7 @@ import (
 	"berth/agent/checkpoint"
 	"berth/agent/guard"
 	"berth/agent/guard/guardtest"
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

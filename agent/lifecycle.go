@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
-	"berth/words"
 )
 
 // startSlack is added to max_duration until the start time is known: twice the

@@ -3,7 +3,7 @@ package agent
 import (
 	"berth/agent/containerspec"
 	"berth/agent/locks"
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"berth/agent/retry"
 	"berth/gpu"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

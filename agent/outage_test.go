@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime"
-	"berth/runtime/process"
 )
 
 // A container that can't be deleted doesn't change the end of its run, and its

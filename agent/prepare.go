@@ -9,10 +9,10 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/agent/containerspec"
-	"berth/agent/retry"
+	"berth/internal/retry"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
-	"berth/words"
 )
 
 // prepareResources starts a job that mounts the volume and attaches the network in parallel. An error means that the

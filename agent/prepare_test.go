@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent/containerspec"
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/oci"
-	"berth/runtime/process"
 	"berth/runtime/runtimetest"
 	"berth/test/need"
 	"berth/test/tier"

@@ -16,10 +16,10 @@ import (
 
 	"berth/agent/containerspec"
 	"berth/agent/redact"
-	"berth/agent/retry"
+	"berth/internal/retry"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
-	"berth/words"
 )
 
 // Limits of the readiness probe.

@@ -13,7 +13,7 @@ import (
 	"berth/agent/readings"
 	"berth/gpu"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/runtime/runtimetest"
 )
 

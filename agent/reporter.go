@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"berth/agent/reports"
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 )
 

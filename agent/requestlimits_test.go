@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/runtime/runtimetest"
 	"berth/runtime/tenantfiles"
 )

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"berth/agent/containerspec"
+	"berth/internal/gate"
 	"berth/model"
 	"berth/runtime"
-	"berth/state/gate"
 )
 
 // errRestart makes Run start again from the checkpoint.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

@@ -10,11 +10,11 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/agent/containerspec"
-	"berth/agent/retry"
+	"berth/internal/retry"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
 	"berth/runtime/tenantfiles"
-	"berth/words"
 )
 
 // errDevicesUnknown reports that the runtime hasn't got the devices of this host

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"berth/agent/containerspec"
 	"berth/agent/images"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
-	"berth/words"
 )
 
 // terminate sends the container's stop signal: SIGTERM, or the STOPSIGNAL of an image whose own init runs as PID 1. The

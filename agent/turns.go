@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"berth/agent/retry"
+	"berth/internal/retry"
 )
 
 // longestTurn is the time after which a slow start no longer counts against maxStarts.

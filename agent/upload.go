@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 
 	"berth/agent/containerspec"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
-	"berth/words"
 )
 
 // StoreUpload implements model.NodeService.

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"berth/agent/retry"
 	"berth/agent/verifier"
 	"berth/gpu"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

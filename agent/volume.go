@@ -10,9 +10,9 @@ import (
 
 	"berth/agent/containerspec"
 	"berth/agent/hostcheck"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
-	"berth/words"
 )
 
 // errNoImageUser reports that the owner of a new volume is unknown.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"berth/agent/redact"
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

@@ -16,8 +16,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/validation"
 
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // Problem is the body of every error response (RFC 9457). Clients should decide by the code.

@@ -14,7 +14,7 @@ import (
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"berth/api/access"
-	"berth/cluster/stream"
+	"berth/internal/stream"
 	"berth/model"
 	"berth/state"
 )

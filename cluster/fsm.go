@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"berth/cluster/digest"
+	"berth/internal/gate"
 	"berth/model"
 	"berth/state"
-	"berth/state/gate"
 )
 
 // fsm applies Raft's log entries to the replicated state. After a failed entry, fsm applies no

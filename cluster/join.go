@@ -13,7 +13,7 @@ import (
 	"berth/cluster/gpuhistory"
 	"berth/cluster/link"
 	"berth/cluster/trust"
-	"berth/runtime/durablefile"
+	"berth/internal/durablefile"
 	"berth/state"
 )
 

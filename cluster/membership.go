@@ -18,8 +18,8 @@ import (
 	"berth/cluster/nodeapi"
 	"berth/cluster/raftstore"
 	"berth/cluster/trust"
+	"berth/internal/durablefile"
 	"berth/model"
-	"berth/runtime/durablefile"
 )
 
 // Names in the data directory.

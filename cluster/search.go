@@ -17,8 +17,8 @@ import (
 
 	"berth/cluster/link"
 	"berth/cluster/trust"
+	"berth/internal/durablefile"
 	"berth/model"
-	"berth/runtime/durablefile"
 )
 
 // pathAddresses is the request for the addresses at which a server knows servers, itself included.

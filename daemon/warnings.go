@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/backup"
-	"berth/words"
 )
 
 // warnings returns all problems that only this daemon knows, for berth status on any server and for the metrics.

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 )
 
 // Limits of the server for scrapes, which other hosts can reach.

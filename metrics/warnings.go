@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 var hostWarning = gauge("host_warning", "A problem that only this host knows, such as a failed check of berth doctor; always 1. berth status has the text.", "code", "reason", "severity")

@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"strings"
 
+	"berth/internal/words"
+	"berth/model/process"
 	"berth/runtime/jobmetrics"
-	"berth/runtime/process"
-	"berth/words"
 )
 
 // An array is a job that stands for many similar jobs, its members. The array is an Instance with the field JobArray,

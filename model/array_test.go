@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 func TestArrayLayout(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/model/process"
 	"berth/runtime/oci"
-	"berth/runtime/process"
 )
 
 func letters(n int64) string { return strings.Repeat("a", int(n)) }

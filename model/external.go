@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"berth/words"
+	"berth/internal/words"
 )
 
 // MaxExternalLease is the longest time that an external run (a run outside of berth) stays active without a renewal.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"berth/runtime/process"
-	"berth/words"
+	"berth/internal/words"
+	"berth/model/process"
 )
 
 // UpdateInstanceRequest changes the fields of an instance that are present. Of the options in Spec and PolicyRequest,

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"berth/words"
+	"berth/internal/words"
 )
 
 // Amounts of money are int64 micro-USD. Only HTTP APIs and command line convert to and from

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"berth/gpu"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // Maximum lengths of texts. 60 comes from the exalsius API, 63 from DNS labels.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"berth/gpu"
-	"berth/words"
+	"berth/internal/words"
 )
 
 // Node is a host of the cluster.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"berth/words"
+	"berth/internal/words"
 )
 
 // AutoAccept says which hardware of workers gets runs without the acceptance of a cluster admin.

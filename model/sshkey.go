@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // MaxSSHKeys is the largest number of SSH keys that a user can store in a workspace.

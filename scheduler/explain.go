@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
-	"berth/words"
 )
 
 // Code names the reason why a run isn't placed. Codes are part of the API.

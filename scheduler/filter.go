@@ -8,12 +8,12 @@ import (
 	"strings"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime/oci"
 	"berth/scheduler/score"
 	"berth/state"
 	"berth/state/fit"
-	"berth/words"
 )
 
 // filter is one condition that a host must meet for a run. The filters of resources compare amounts, so that a

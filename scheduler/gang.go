@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
-	"berth/words"
 )
 
 // savedHost is the state of a host and its reserved place before a gang member was placed there, for a rollback. A gang

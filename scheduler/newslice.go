@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/scheduler/mig"
 	"berth/scheduler/score"
 	"berth/state"
 	"berth/state/fit"
-	"berth/words"
 )
 
 // sliceRetryInterval is how long the scheduler orders no MIG slice on a GPU after the node has failed to create a slice

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/scheduler/queue"
 	"berth/state"
-	"berth/words"
 )
 
 // RunNamer returns the name and the owner of a run's instance; both are empty if the reader may not see the run.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"berth/internal/words"
 	"berth/state/fit"
-	"berth/words"
 )
 
 // ruleFilter fails for hosts that a run doesn't select, that its workspace may not use, or that take no runs at all.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
-	"berth/words"
 )
 
 // A run within the guarantee of its workspace that fits nowhere reclaims lent GPUs: the runs in its way, the victims,

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/fit"
-	"berth/words"
 )
 
 // reservedPlace differs from the model.Reservation of an admin (calendar.go). A reserved place keeps

@@ -8,11 +8,11 @@ import (
 	"strings"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/scheduler/queue"
 	"berth/state"
 	"berth/state/fit"
-	"berth/words"
 )
 
 // waitCache has results that DescribeWait needs for many runs. They are valid for one version of the state.

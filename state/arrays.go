@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/fit"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // An array (model.Array) is created, started, stopped, changed and deleted by the commands for instances. These commands

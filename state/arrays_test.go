@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/state/billing"
 	"berth/state/memdb"
 )

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/billing"
-	"berth/words"
 )
 
 // ChargeRuns charges active runs for the times in the latest heartbeats of their nodes, and renews no lease. Heartbeats

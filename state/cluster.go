@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // clusters has one row: the settings that the members of the cluster share.

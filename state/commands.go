@@ -12,8 +12,8 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"berth/internal/gate"
 	"berth/model"
-	"berth/state/gate"
 	"berth/state/memdb"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // An instance with dependencies (Instance.After) is a dependent. Its pending run stays out of the queue until all

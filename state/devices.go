@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/fit"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 var devices = &memdb.Table[gpu.Device]{Name: "devices", Indexes: []memdb.Index[gpu.Device]{

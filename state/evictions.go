@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/fit"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // EvictRuns stops runs because their GPUs are broken. The runs start again on other GPUs. The leader proposes runs that

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/state/announce"
 	"berth/state/billing"
 	"berth/state/fit"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // A gang is a group of jobs that work together, such as a distributed training. One log entry

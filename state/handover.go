@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime/oci"
-	"berth/runtime/process"
 )
 
 // GiveInstance hands a stopped instance with its volume over to another member of the workspace. The receiver gets a

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/fit"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // This file has the rules of UpdateInstance.

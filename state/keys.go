@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 var keys = memdb.NewTable("keys", func(k *model.Key) []byte { return memdb.Key(k.ID) })

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // RenewLeases answers a heartbeat of a node: it charges the node's runs for the time that they have run, and renews

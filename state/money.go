@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // Money answers questions about prices, budgets, costs and leases, for one View and one point in time.

@@ -9,9 +9,9 @@ import (
 	"time"
 	"unicode"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // removedNode is the permanent record of a node that was removed from the cluster. Reports of

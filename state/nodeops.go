@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/fit"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // Commands of operators for nodes that stay in the cluster.

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/label"
 	"berth/state/billing"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 var nodes = &memdb.Table[model.Node]{Name: "nodes", Indexes: []memdb.Index[model.Node]{

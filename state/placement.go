@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/label"
 	"berth/state/billing"
 	"berth/state/fit"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // Suggestion is the scheduler's decision for a run: a node with devices, or why there is none.

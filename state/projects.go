@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"iter"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 var projects = &memdb.Table[model.Project]{Name: "projects", Indexes: []memdb.Index[model.Project]{

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/fit"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 var reservations = &memdb.Table[model.Reservation]{Name: "reservations", Indexes: []memdb.Index[model.Reservation]{

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // A gang with large variables and a broken image restarts without a limit.

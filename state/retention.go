@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // An ended job has one clock, model.Expiry, for its row, disks, logs and results. No command sets the clock: after each

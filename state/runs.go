@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Run]{

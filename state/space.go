@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"iter"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // usedSpace is how many bytes of the replicated state an owner uses, for storage quotas. An owner is one of:

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // tableBounds says for each table why users can't make it grow without a limit. A new table needs

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // Sweep does what is due by now, such as deletions and warnings. The leader proposes it at the time of

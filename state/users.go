@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // This file has the removal of users (docs/domain.md, users). Each kind of row through which a user has access, or

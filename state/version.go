@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"berth/internal/gate"
 	"berth/model"
-	"berth/state/gate"
 )
 
 // Version is the newest cluster version that this binary supports.

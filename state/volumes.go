@@ -6,9 +6,9 @@ import (
 	"iter"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // volumes has the directories of instances on the disks of nodes. A row is deleted only after

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
-	"berth/words"
 )
 
 // Each stop that the cluster can foresee is a warning in Run.Warnings. From there it reaches the owner's notifications,

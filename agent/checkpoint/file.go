@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/gpu"
+	"berth/internal/durablefile"
 	"berth/model"
-	"berth/runtime/durablefile"
 )
 
 // File is the checkpoint of one agent (agent.json). Every change is on disk before

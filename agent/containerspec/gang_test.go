@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // member returns the assignment of a member of a gang of three.

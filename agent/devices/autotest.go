@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
-	"berth/agent/retry"
 	"berth/agent/verifier"
 	"berth/gpu"
+	"berth/internal/retry"
 	"berth/model"
 )
 

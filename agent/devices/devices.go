@@ -12,9 +12,9 @@ import (
 	"berth/agent/checkpoint"
 	"berth/agent/readings"
 	"berth/agent/reports"
-	"berth/agent/retry"
 	"berth/agent/systemd"
 	"berth/gpu"
+	"berth/internal/retry"
 	"berth/model"
 )
 

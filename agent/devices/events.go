@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
-	"berth/agent/retry"
 	"berth/gpu"
+	"berth/internal/retry"
 )
 
 // undecidedInterval is the shortest time between two waits for the recovery action because of equal events. During a

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
-	"berth/agent/retry"
 	"berth/gpu"
+	"berth/internal/retry"
 	"berth/model"
 )
 

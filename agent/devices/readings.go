@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
-	"berth/agent/retry"
 	"berth/gpu"
+	"berth/internal/retry"
 )
 
 // noticesOfReadings is the source of the notices that readings show.

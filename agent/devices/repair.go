@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
-	"berth/agent/retry"
 	"berth/gpu"
+	"berth/internal/retry"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"berth/agent/retry"
 	"berth/agent/systemd"
 	"berth/gpu"
+	"berth/internal/retry"
 	"berth/model"
 )
 

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"berth/agent/retry"
 	"berth/gpu"
+	"berth/internal/retry"
 )
 
 // sliceRepeatInterval is the time after which the agent executes an order again if the cluster still sends the order.

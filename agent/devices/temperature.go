@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"berth/agent/readings"
-	"berth/agent/retry"
 	"berth/gpu"
+	"berth/internal/retry"
 )
 
 // thermals are what the driver has measured on a device during a test.

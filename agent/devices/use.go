@@ -11,8 +11,8 @@ import (
 	"berth/agent/checkpoint"
 	"berth/agent/verifier"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // useTimeout limits CheckUnused.

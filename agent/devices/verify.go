@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
-	"berth/agent/retry"
 	"berth/agent/verifier"
 	"berth/gpu"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

@@ -10,7 +10,7 @@ import (
 
 	"berth/agent/containerspec"
 	"berth/agent/locks"
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

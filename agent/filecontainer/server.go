@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"berth/agent/locks"
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

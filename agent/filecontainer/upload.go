@@ -9,8 +9,8 @@ import (
 
 	"berth/agent/containerspec"
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime"
-	"berth/runtime/process"
 )
 
 // signalExitCode plus the number of a signal is the exit code of a process that the signal has killed.

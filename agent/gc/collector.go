@@ -11,7 +11,7 @@ import (
 
 	"berth/agent/guard"
 	"berth/agent/locks"
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"berth/agent/retry"
+	"berth/internal/retry"
 )
 
 // processKiller signals the processes of runs.

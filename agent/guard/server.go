@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"berth/agent/retry"
+	"berth/internal/retry"
 )
 
 // Server is a guard. Dir and Socket are required.

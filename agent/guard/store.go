@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"berth/runtime/durablefile"
+	"berth/internal/durablefile"
 )
 
 // store has one file per entry: a line of JSON and a line with the CRC-32 of the

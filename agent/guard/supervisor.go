@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"berth/agent/retry"
+	"berth/internal/retry"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"berth/agent/retry"
+	"berth/internal/retry"
 )
 
 const (

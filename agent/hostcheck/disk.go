@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"berth/agent/retry"
+	"berth/internal/retry"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // DiskSpace is the space, in bytes, of the disk that stores the volumes.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"berth/agent/reports"
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"berth/agent/retry"
 	"berth/gpu"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )

@@ -6,7 +6,7 @@ import (
 	"context"
 	"sync"
 
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 func TestSSHHasNeitherCommandNorTerminal(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"berth/agent/retry"
+	"berth/internal/retry"
 	"berth/model"
 )
 

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"berth/agent/containerspec"
-	"berth/agent/retry"
+	"berth/internal/retry"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
-	"berth/words"
 )
 
 const (

@@ -21,8 +21,8 @@ import (
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strings"
 
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 	"berth/model"
 	"berth/state"
 )

@@ -3,7 +3,7 @@ package access
 import (
 	"net/http"
 
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 	"berth/model"
 )
 

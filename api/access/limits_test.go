@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"berth/api/apitest"
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 	"berth/model"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 	"berth/model"
 	"berth/state"
 )

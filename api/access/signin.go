@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 	"berth/model"
 )
 

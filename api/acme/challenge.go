@@ -14,7 +14,7 @@ import (
 
 	acmez "github.com/mholt/acmez/v3/acme"
 
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"io"
 	"net/http"
 
-	"berth/cluster/stream"
+	"berth/internal/stream"
 	"berth/model"
 	"berth/runtime/listing"
 	"berth/runtime/oci"

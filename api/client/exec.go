@@ -6,9 +6,9 @@ import (
 
 	"github.com/coder/websocket"
 
-	"berth/cluster/stream"
+	"berth/internal/stream"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // Exec runs a process in a container and returns the exit code. The end of ctx ends the process.

@@ -18,8 +18,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime/oci"
-	"berth/runtime/process"
 	"berth/test/fakecluster"
 )
 

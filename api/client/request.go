@@ -22,7 +22,7 @@ import (
 	"syscall"
 	"time"
 
-	"berth/cluster/stream"
+	"berth/internal/stream"
 	"berth/model"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"berth/api"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
-	"berth/words"
 )
 
 // The limits are those of the alerts in packaging/prometheus/alerts.yml.

@@ -11,9 +11,9 @@ import (
 
 	"berth/api"
 	"berth/api/access"
-	"berth/cluster/stream"
+	"berth/internal/stream"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/state"
 )
 

@@ -13,7 +13,7 @@ import (
 	"berth/api/images"
 	"berth/cluster/uploadcopy"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/state"
 )
 

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"berth/api"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime/oci"
 	"berth/state"
-	"berth/words"
 )
 
 // PresentInstance returns an instance as the caller may see it, with information that isn't stored:

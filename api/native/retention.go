@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"berth/api"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
-	"berth/words"
 )
 
 type pruneInput struct {

@@ -7,7 +7,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
-	"berth/cluster/stream"
+	"berth/internal/stream"
 	"berth/model"
 	"berth/state"
 	"berth/state/backup"

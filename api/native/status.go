@@ -9,9 +9,9 @@ import (
 	"berth/api"
 	"berth/api/health"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
-	"berth/words"
 )
 
 // clockWarning is the difference between the cluster's time and this server's clock from which

@@ -10,9 +10,9 @@ import (
 
 	"berth/api"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
-	"berth/words"
 )
 
 // warn appends a copy of about, with the formatted message, to the warnings of s.

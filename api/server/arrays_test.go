@@ -10,9 +10,9 @@ import (
 
 	"berth/api"
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime/archive"
 	"berth/runtime/jobmetrics"
-	"berth/runtime/process"
 	"berth/state"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 )
 
 // pipeListener returns one connection and then waits for Close.

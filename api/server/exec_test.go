@@ -18,9 +18,9 @@ import (
 
 	"berth/api"
 	"berth/api/access"
-	"berth/cluster/stream"
+	"berth/internal/stream"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // running creates an instance whose run is running.

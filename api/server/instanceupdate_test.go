@@ -10,7 +10,7 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/state"
 )
 

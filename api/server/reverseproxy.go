@@ -5,7 +5,7 @@ import (
 
 	"berth/api"
 	"berth/api/access"
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 )
 
 // withProxy passes each request through access.Gate.ResolveProxy before next. Requests of unknown local proxies are refused.

@@ -13,7 +13,7 @@ import (
 	"berth/api/access"
 	"berth/api/images"
 	"berth/api/native"
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 	"berth/model"
 	"berth/state"
 )

@@ -10,9 +10,9 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/api/native"
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/state"
 )
 

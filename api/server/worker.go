@@ -9,7 +9,7 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/api/openapi"
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 	"berth/model"
 )
 

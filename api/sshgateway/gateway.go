@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // Instances finds users by their SSH keys, and opens their instances. Public keys have the form of

@@ -18,9 +18,9 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"berth/cluster/connlimit"
+	"berth/internal/connlimit"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // fakeInstances accepts a single key. The function serve acts as the SSH server of each instance.

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // connectTimeout limits how long the SSH server of an instance may take to begin a connection. The limit is

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"berth/runtime/durablefile"
+	"berth/internal/durablefile"
 	"berth/state"
 )
 

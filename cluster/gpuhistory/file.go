@@ -14,8 +14,8 @@ import (
 	"path/filepath"
 	"sync"
 
+	"berth/internal/durablefile"
 	"berth/model"
-	"berth/runtime/durablefile"
 )
 
 // FileName is the name of the history in the data directory.

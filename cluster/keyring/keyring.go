@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"berth/cluster/trust"
+	"berth/internal/durablefile"
 	"berth/model"
-	"berth/runtime/durablefile"
 )
 
 // Keyring holds the keys of a server. A Keyring is immutable.

@@ -18,7 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"berth/model"
-	runprocess "berth/runtime/process"
+	runprocess "berth/model/process"
 	"berth/state"
 )
 

@@ -13,13 +13,13 @@ import (
 
 	"github.com/coder/websocket"
 
-	"berth/cluster/stream"
 	"berth/gpu"
+	"berth/internal/stream"
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime/jobmetrics"
 	"berth/runtime/listing"
 	"berth/runtime/oci"
-	"berth/runtime/process"
 )
 
 // Agent returns the agent of the node at the other end of a session. The node must answer with

@@ -17,12 +17,12 @@ import (
 	"github.com/coder/websocket"
 	"github.com/google/go-cmp/cmp"
 
-	"berth/cluster/stream"
 	"berth/cluster/trust"
+	"berth/internal/stream"
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime/jobmetrics"
 	"berth/runtime/oci"
-	"berth/runtime/process"
 )
 
 // An agent behaves the same over a session and in the same process.

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"time"
 
-	"berth/cluster/stream"
 	"berth/gpu"
+	"berth/internal/stream"
 	"berth/model"
 	"berth/runtime/jobmetrics"
 	"berth/runtime/listing"

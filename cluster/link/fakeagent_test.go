@@ -12,10 +12,10 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime/jobmetrics"
 	"berth/runtime/listing"
 	"berth/runtime/oci"
-	"berth/runtime/process"
 )
 
 // fakeAgent behaves as the arguments of its callers say. started and ended get the calls that

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"berth/cluster/connlimit"
 	"berth/cluster/trust"
+	"berth/internal/connlimit"
 	"berth/model"
 	"berth/test/tier"
 )

@@ -14,8 +14,8 @@ import (
 
 	"github.com/libp2p/go-yamux/v5"
 
-	"berth/cluster/connlimit"
 	"berth/cluster/trust"
+	"berth/internal/connlimit"
 )
 
 // Session is a connection to another node. Both nodes can send any number of requests at a

@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"berth/cluster/connlimit"
 	"berth/cluster/trust"
+	"berth/internal/connlimit"
 	"berth/model"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/state"
 	"berth/state/statetest"
 )

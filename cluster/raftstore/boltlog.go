@@ -19,7 +19,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 	"golang.org/x/sys/unix"
 
-	"berth/runtime/durablefile"
+	"berth/internal/durablefile"
 )
 
 // ErrKeyNotFound is returned for a key without a value. Raft compares the text.

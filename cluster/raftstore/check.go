@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"berth/runtime/durablefile"
+	"berth/internal/durablefile"
 )
 
 const (

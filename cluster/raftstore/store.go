@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"berth/runtime/durablefile"
+	"berth/internal/durablefile"
 )
 
 const retainedSnapshots = 2

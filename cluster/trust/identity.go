@@ -10,7 +10,7 @@ import (
 	"os"
 	"time"
 
-	"berth/runtime/durablefile"
+	"berth/internal/durablefile"
 )
 
 // Identity is the private key of a node with its certificate. An Identity is immutable; a

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent/guard"
-	"berth/agent/retry"
+	"berth/internal/retry"
 )
 
 const (

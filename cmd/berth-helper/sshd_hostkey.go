@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"berth/runtime/durablefile"
+	"berth/internal/durablefile"
 )
 
 const hostKeyName = "host_ed25519"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"berth/runtime/durablefile"
+	"berth/internal/durablefile"
 )
 
 const lockFile = "lock" // in the data directory

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"berth/runtime/durablefile"
-	"berth/state/gate"
+	"berth/internal/durablefile"
+	"berth/internal/gate"
 )
 
 const dataVersionFile = "version.json" // in the data directory

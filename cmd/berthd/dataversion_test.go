@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/state/gate"
+	"berth/internal/gate"
 )
 
 // Each command that reads the data refuses newer data, and leaves the directory as it is.

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"berth/demo"
+	"berth/internal/demo"
 )
 
 // demoFlags are the flags that may be combined with --demo.

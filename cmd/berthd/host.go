@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent/hostcheck"
+	"berth/internal/gate"
 	"berth/model"
 	"berth/runtime/volume"
-	"berth/state/gate"
 )
 
 // hostSizes returns the host's cores, its memory, and the size of the disk with the data

@@ -9,8 +9,8 @@ import (
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 
-	"berth/cluster/connlimit"
 	"berth/daemon"
+	"berth/internal/connlimit"
 )
 
 // serve runs the daemon until ctx ends or a component fails. The daemon stops in order:

@@ -6,11 +6,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"berth/cmd/berth/doctor"
 	"berth/daemon"
+	"berth/internal/doctor"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
-	"berth/words"
 )
 
 // hostWarnings returns the problems of the host and of the configuration.

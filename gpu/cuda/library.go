@@ -51,7 +51,7 @@ import (
 	"slices"
 	"unsafe"
 
-	"berth/words"
+	"berth/internal/words"
 )
 
 // check returns the error for the result of a function of the library, with advice if there is any.

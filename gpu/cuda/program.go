@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/gpu"
-	"berth/words"
+	"berth/internal/words"
 )
 
 // Config configures a test of all GPUs of this container.

@@ -8,8 +8,8 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
+	"berth/model/process"
 	"berth/runtime"
-	"berth/runtime/process"
 )
 
 // TestCommand checks the combination of entrypoint and command with what Docker starts for the same

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/gpu"
+	"berth/model/process"
 	"berth/runtime"
-	"berth/runtime/process"
 	"berth/runtime/runtimetest"
 	"berth/test/image/ociarchive"
 )

@@ -14,9 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/crilog"
-	"berth/runtime/process"
 	"berth/test/image/ociarchive"
 	"berth/test/need"
 )

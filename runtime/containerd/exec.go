@@ -15,9 +15,9 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
-	"berth/runtime/process"
 )
 
 const (

@@ -15,9 +15,9 @@ import (
 	"github.com/moby/sys/user"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
+	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/diagnose"
-	"berth/runtime/process"
 )
 
 // Limits of askHelper.

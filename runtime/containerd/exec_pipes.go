@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"berth/model/process"
 	"berth/runtime"
-	"berth/runtime/process"
 )
 
 // maxPath is the kernel's limit for the length of a path in bytes.

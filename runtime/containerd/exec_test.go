@@ -20,8 +20,8 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"berth/model/process"
 	"berth/runtime"
-	"berth/runtime/process"
 	"berth/runtime/runtimetest"
 	"berth/test/image/ociarchive"
 )

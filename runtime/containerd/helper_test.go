@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
+	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/crilog"
-	"berth/runtime/process"
 	"berth/runtime/runtimetest"
 	"berth/test/image/ociarchive"
 )

@@ -12,8 +12,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"berth/internal/durablefile"
 	"berth/runtime"
-	"berth/runtime/durablefile"
 )
 
 // DefaultCgroupParent and DefaultNamespace apply if the configuration has no other value.

@@ -11,8 +11,8 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"berth/model/process"
 	"berth/runtime"
-	"berth/runtime/process"
 )
 
 func TestLimitsOfSpecs(t *testing.T) {

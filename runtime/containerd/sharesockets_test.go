@@ -12,8 +12,8 @@ import (
 	"github.com/containerd/containerd/v2/core/containers"
 	"golang.org/x/sys/unix"
 
+	"berth/model/process"
 	"berth/runtime/containerd/socketfilter"
-	"berth/runtime/process"
 	"berth/runtime/runtimetest"
 	"berth/test/image/ociarchive"
 )

@@ -13,8 +13,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"berth/internal/durablefile"
 	"berth/runtime"
-	"berth/runtime/durablefile"
 )
 
 // candidateSubnets are tried in this order if Config.Subnet is empty. The last subnet is reserved for benchmarks, and is

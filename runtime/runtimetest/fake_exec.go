@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/model/process"
 	"berth/runtime"
-	"berth/runtime/process"
 )
 
 // ExecCall has the arguments of an Exec for the command of a fake container. The streams are

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/model/process"
 	"berth/runtime"
-	"berth/runtime/process"
 )
 
 // Shell commands of the Exec tests. The Fake recognizes the commands by their text (see

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/internal/words"
 	"berth/runtime"
-	"berth/words"
 )
 
 // reserveSpace reserves space on the host's disk for the whole image file of a volume, so that writes to a mounted

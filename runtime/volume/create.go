@@ -5,8 +5,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"berth/internal/durablefile"
 	"berth/runtime"
-	"berth/runtime/durablefile"
 )
 
 // createVolume creates the ext4 image file of a new volume. A crash at any point leaves either a complete volume or a

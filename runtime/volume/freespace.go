@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/internal/words"
 	"berth/runtime"
-	"berth/words"
 )
 
 // copyOnWriteTypes are the file systems that need more space when a file is overwritten, although the space

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"os"
 
+	"berth/internal/words"
 	"berth/runtime"
-	"berth/words"
 )
 
 // maxUnusedTail is the largest part of an image, in bytes, that a fully grown file system may leave

@@ -12,8 +12,8 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
+	"berth/internal/words"
 	"berth/runtime"
-	"berth/words"
 )
 
 // Mount implements runtime.Volumes.

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/internal/durablefile"
 	"berth/runtime"
-	"berth/runtime/durablefile"
 )
 
 const (

@@ -35,8 +35,8 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/keylock"
 	"berth/runtime"
-	"berth/runtime/keylock"
 )
 
 const (

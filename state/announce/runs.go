@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // minWait is the time in the queue from which the start of a run is a notification. A run with a free place waits some

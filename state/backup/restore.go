@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/gate"
 	"berth/model"
 	"berth/state"
-	"berth/state/gate"
 )
 
 // Target is the cluster whose state is replaced.

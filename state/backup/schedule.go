@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"berth/internal/durablefile"
 	"berth/model"
-	"berth/runtime/durablefile"
 	"berth/state"
 )
 

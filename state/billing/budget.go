@@ -3,8 +3,8 @@ package billing
 import (
 	"fmt"
 
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // budget is a limit on money that applies to a run.

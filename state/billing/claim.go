@@ -1,8 +1,8 @@
 package billing
 
 import (
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // Claim describes who asks for money for an external run, a program outside of the cluster. The program reports its own

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // A job starts when all its budgets can pay for its whole length. If a budget can't, the job starts only without other

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/label"
-	"berth/words"
 )
 
 // NodeRule says which nodes a run may use: the nodes that the run selects, in the pools that its workspace may use. The

@@ -13,7 +13,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"berth/state/gate"
+	"berth/internal/gate"
 )
 
 // snapshotMagic is the beginning of a snapshot file. The cluster version follows as a varint.

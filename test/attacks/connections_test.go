@@ -13,10 +13,10 @@ import (
 
 	"berth/api/client"
 	"berth/cluster"
-	"berth/cluster/connlimit"
 	"berth/cluster/trust"
+	"berth/internal/connlimit"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/test/daemon"
 	"berth/test/ports"
 	"berth/test/tier"

@@ -16,7 +16,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/test/daemon"
 	"berth/test/image/ociarchive"
 )

@@ -11,7 +11,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/test/daemon"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // Inside runs a shell command in the container of an instance, and returns the exit code and

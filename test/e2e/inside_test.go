@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	testdaemon "berth/test/daemon"
 	"berth/test/tier"
 )

@@ -20,11 +20,11 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime/archive"
 	"berth/runtime/jobmetrics"
 	"berth/runtime/listing"
 	"berth/runtime/oci"
-	"berth/runtime/process"
 	"berth/state"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // runOnTerminal runs a process on a new pseudo-terminal.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"berth/api/openapi"
-	"berth/state/gate"
+	"berth/internal/gate"
 )
 
 // DescribeCBOR describes commands and rows, whose types are given by their paths.

@@ -91,9 +91,9 @@ func checkNew(p Part, keptVersion, version uint64) string {
 	case p.Since <= keptVersion:
 		next := max(version, keptVersion+1)
 		return fmt.Sprintf(`and would stop servers of the release: give a field the tag since:"%d", and a command, a row or a constant the method SinceVersion; `+
-			"Version in state/gate/version.go must be %d", next, next)
+			"Version in internal/gate/version.go must be %d", next, next)
 	case p.Since > version:
-		return fmt.Sprintf("and no cluster would ever have its version %d: correct the version, or raise Version in state/gate/version.go", p.Since)
+		return fmt.Sprintf("and no cluster would ever have its version %d: correct the version, or raise Version in internal/gate/version.go", p.Since)
 	}
 	return ""
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // start starts an instance with a GPU of a type and waits until the instance runs.

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"berth/state/gate"
+	"berth/internal/gate"
 	"berth/test/programs"
 )
 
@@ -25,7 +25,7 @@ var addedFiles = map[string]string{"api/client": "client.go", "api/server": "ser
 type insertion struct{ file, anchor, text string }
 
 var insertions = []insertion{
-	{"state/gate/version.go", "const Version = ", "1 + "},
+	{"internal/gate/version.go", "const Version = ", "1 + "},
 
 	{"model/cluster.go", "type Cluster struct {", gatedField("Motto")},
 	{"model/limits.go", "type UpdateClusterRequest struct {", gatedField("Motto")},

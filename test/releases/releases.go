@@ -14,7 +14,7 @@ import (
 	"slices"
 	"time"
 
-	"berth/state/gate"
+	"berth/internal/gate"
 	"berth/test/programs"
 )
 

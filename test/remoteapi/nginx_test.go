@@ -24,7 +24,7 @@ import (
 	"berth/api/client"
 	"berth/api/oidc"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/test/fakecluster"
 	"berth/test/nginx"
 	"berth/test/tier"

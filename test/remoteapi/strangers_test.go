@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"berth/cluster/connlimit"
 	"berth/cluster/link"
+	"berth/internal/connlimit"
 	"berth/model"
 	"berth/test/fakecluster"
 	"berth/test/tier"

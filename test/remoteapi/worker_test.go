@@ -19,7 +19,7 @@ import (
 	"berth/api/server"
 	"berth/cluster/link"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 	"berth/state"
 	"berth/test/fakecluster"
 )

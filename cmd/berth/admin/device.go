@@ -16,7 +16,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/gpu"
-	"berth/words"
+	"berth/internal/words"
 )
 
 func DeviceCommand(a *cli.App) *cobra.Command {

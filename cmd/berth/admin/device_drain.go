@@ -16,8 +16,8 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // deviceDrainFlags are the flags of device drain.

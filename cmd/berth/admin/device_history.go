@@ -15,8 +15,8 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 func cardListCommand(a *cli.App) *cobra.Command {

@@ -13,8 +13,8 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/doctor"
 	"berth/cmd/berth/output"
+	"berth/internal/doctor"
 	"berth/model"
 	"berth/runtime"
 )

@@ -22,8 +22,8 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // eventMessage returns the message of an event. An event of a node names the node, since only the wide table has a column for nodes.

@@ -16,9 +16,9 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/label"
-	"berth/words"
 )
 
 func NodeCommand(a *cli.App) *cobra.Command {

@@ -9,8 +9,8 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // verifyPaths measures the paths between a node and the given nodes, or all other nodes that answer. The paths are

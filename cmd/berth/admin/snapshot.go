@@ -15,8 +15,8 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/durablefile"
 	"berth/model"
-	"berth/runtime/durablefile"
 	"berth/state/backup"
 )
 

@@ -16,8 +16,8 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // topInterval is the time between two requests. The nodes measure every 10 s.

@@ -12,9 +12,9 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/timeline"
-	"berth/words"
 )
 
 // Limits of the flag --span. The server keeps five weeks.

@@ -12,7 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 var (

@@ -14,7 +14,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/sirupsen/logrus"
 
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // EnvFile is the content of a file with environment variables.

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"berth/runtime/durablefile"
+	"berth/internal/durablefile"
 )
 
 // WritePrivate creates or replaces a file that only this user can read, and creates the file's directory.

@@ -17,8 +17,8 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/durablefile"
 	"berth/model"
-	"berth/runtime/durablefile"
 )
 
 // daysFlags select a range of days in the ledger, which records the cost of each run for each UTC day.

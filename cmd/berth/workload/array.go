@@ -18,8 +18,8 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 // arrayFlags are the flags that make a job an array.

@@ -19,7 +19,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 type execFlags struct {

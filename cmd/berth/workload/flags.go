@@ -22,7 +22,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // addOptionFlags adds a flag for each option of a layer. A layer is a struct with optional settings, such as a

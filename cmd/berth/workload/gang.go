@@ -10,8 +10,8 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 const gangHelp = `--members creates a gang for distributed training: the jobs NAME-0, NAME-1, …, which start

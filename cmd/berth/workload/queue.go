@@ -12,8 +12,8 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 func queueCommand(a *cli.App) *cobra.Command {

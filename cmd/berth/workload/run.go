@@ -14,8 +14,8 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 func RunsCommand(a *cli.App) *cobra.Command {

@@ -22,7 +22,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // sshDomain is the end of the host names of instances for OpenSSH's client, such as nb.berth.

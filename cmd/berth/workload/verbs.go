@@ -6,7 +6,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // VerbCommands returns the commands that users of docker and ssh type: ps, stop, start, restart, set, rm

@@ -13,8 +13,8 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
-	"berth/words"
 )
 
 func VolumeCommand(a *cli.App) *cobra.Command {

@@ -11,9 +11,9 @@ import (
 	"github.com/containerd/containerd/v2/core/snapshots"
 	"golang.org/x/sys/unix"
 
+	"berth/internal/words"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
-	"berth/words"
 )
 
 const (

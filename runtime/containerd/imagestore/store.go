@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/internal/keylock"
 	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/registry"
-	"berth/runtime/keylock"
 )
 
 // Snapshotter is the containerd snapshotter for all images and containers.

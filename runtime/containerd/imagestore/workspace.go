@@ -15,9 +15,9 @@ import (
 	"github.com/opencontainers/image-spec/identity"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/internal/words"
 	"berth/runtime"
 	"berth/runtime/oci"
-	"berth/words"
 )
 
 // labelSpace is the label of images that belong to a workspace (a tenant; see oci.Scope). Its value is the number of

@@ -7,7 +7,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/runtime/durablefile"
+	"berth/internal/durablefile"
 	"berth/test/simulate"
 )
 

@@ -14,9 +14,9 @@ import (
 
 	"berth/gpu"
 	"berth/gpu/simulated"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
-	"berth/words"
 )
 
 // Cluster is the state to which a host reports.

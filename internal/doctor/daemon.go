@@ -14,7 +14,7 @@ import (
 	"syscall"
 
 	"berth/agent/guard"
-	"berth/words"
+	"berth/internal/words"
 )
 
 // daemonPid returns the process id of berthd from the lock file in the data directory, or 0 if

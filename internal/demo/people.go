@@ -13,7 +13,7 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/api/native"
-	"berth/demo/simhost"
+	"berth/internal/demo/simhost"
 	"berth/model"
 	"berth/state"
 )

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"berth/demo/simhost"
 	"berth/gpu"
+	"berth/internal/demo/simhost"
 	"berth/model"
 	"berth/state"
 )

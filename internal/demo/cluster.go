@@ -11,7 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"berth/api"
-	"berth/demo/simhost"
+	"berth/internal/demo/simhost"
 	"berth/model"
 	"berth/state"
 )

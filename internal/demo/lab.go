@@ -15,7 +15,7 @@ import (
 	"berth/cluster/gpuhistory"
 	"berth/cluster/leader"
 	"berth/daemon"
-	"berth/demo/simhost"
+	"berth/internal/demo/simhost"
 	"berth/model"
 	"berth/state"
 )

@@ -8,7 +8,7 @@ import (
 	"testing/iotest"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // TestFramesOfANode checks which frames of a node a client gets, also if the bytes come one by one.

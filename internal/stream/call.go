@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // Dial opens a websocket. If the server refuses, refusal is the error that readRefusal finds in the complete response.

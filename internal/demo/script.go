@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"berth/demo/simhost"
+	"berth/internal/demo/simhost"
 	"berth/model"
 	"berth/state"
 )

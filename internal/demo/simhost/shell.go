@@ -16,7 +16,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 const shellHelp = "This is a demo, so no program runs. The simulated shell knows: cat, echo, exit, hostname, ls, nvidia-smi, pwd"

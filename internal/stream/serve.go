@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"berth/model"
-	"berth/runtime/process"
+	"berth/model/process"
 )
 
 // Node runs processes and opens connections in the containers of a node.
