@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	"time"
 
 	"berth/cluster/link"
-	"berth/cluster/nodeapi"
 	"berth/cluster/trust"
 	"berth/model"
 )
@@ -233,86 +231,4 @@ func (m *mesh) dial(ctx context.Context, node, address string) (*link.Session, e
 		m.addresses.forget(node, address)
 	}
 	return s, err
-}
-
-// Paths of the requests that find two hosts with the same identity.
-const (
-	pathProcess   = "/peer/process"
-	pathDuplicate = "/peer/duplicate"
-)
-
-// maxProcessText limits the size of mesh.process of a peer in bytes, because the text stays in memory until
-// the session ends.
-const maxProcessText = 64
-
-var errDuplicate = errors.New("another host with the identity of this host is connected to the cluster, so one of them is a copy of the other's disk. " +
-	"If this host is the copy, run berthd clear --move-files and start berthd; then the host can join with an identity of its own (berthd join)")
-
-// withDuplicateCheck answers the requests of isDuplicate and refuseDuplicate. All other
-// requests wait until checked is closed. Only a server may say that this host is a duplicate.
-func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next http.Handler) http.Handler {
-	mux := http.NewServeMux()
-	mux.Handle(pathProcess, http.MaxBytesHandler(link.Handle(func(context.Context, struct{}) (string, error) { return m.process, nil }), nodeapi.MaxQuestionBytes))
-	if peer.Role == trust.Server {
-		mux.Handle(pathDuplicate, link.Handle(func(context.Context, struct{}) (struct{}, error) {
-			m.onDuplicate(errDuplicate)
-			return struct{}{}, nil
-		}))
-	}
-	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		if !waitFor(r.Context(), checked, nil) {
-			panic(http.ErrAbortHandler)
-		}
-		next.ServeHTTP(w, r)
-	})
-	return mux
-}
-
-// isDuplicate reports whether another process with the identity of a session's peer still answers in an
-// older session: then the peer runs on a copy of the other host's disk. After a reboot of a host, no process
-// answers in the older session.
-func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, added *peerConn) bool {
-	process, err := m.processOf(ctx, added)
-	older := m.newest(s.Peer().Node)
-	if err != nil || older == nil {
-		return false
-	}
-	m.mu.Lock()
-	isSame := older.process == process
-	m.mu.Unlock()
-	if isSame {
-		return false
-	}
-	other, err := m.processOf(ctx, older)
-	return err == nil && other != process
-}
-
-// isAnswering reports whether a process with the identity of a node answers in a session.
-func (m *mesh) isAnswering(ctx context.Context, node string) bool {
-	conn := m.newest(node)
-	if conn == nil {
-		return false
-	}
-	_, err := m.processOf(ctx, conn)
-	return err == nil
-}
-
-// refuseDuplicate makes a peer end with errDuplicate, and closes the session.
-func (m *mesh) refuseDuplicate(ctx context.Context, s *link.Session) {
-	m.log.Error("a host was refused, because another host with its identity is connected: one is a copy of the other's disk", "peer", s.Peer(), "address", s.RemoteAddr())
-	_ = link.Call(ctx, s.Client(), pathDuplicate, struct{}{}, nil) // the session ends in any case
-	s.Close()                                                      //nolint:errcheck // as above
-}
-
-func (m *mesh) processOf(ctx context.Context, conn *peerConn) (process string, err error) {
-	if err := link.CallNode(ctx, conn.client, pathProcess, struct{}{}, &process); err != nil {
-		return "", err
-	}
-	if len(process) > maxProcessText {
-		return "", fmt.Errorf("a peer names its process with %d bytes", len(process))
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	conn.process = process
-	return process, nil
 }

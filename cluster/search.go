@@ -1,18 +1,15 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"berth/cluster/link"
@@ -32,89 +29,6 @@ const (
 
 // connectAdvice tells an operator how a host finds servers with new addresses.
 const connectAdvice = "If the servers have new addresses, run berthd connect ADDRESS on this host, with the present address of a server"
-
-// addressBook has the addresses at which servers have answered. An address is only a hint: each connection checks the
-// certificate of the server. The zero value is ready for use, by any goroutine.
-type addressBook struct {
-	mu     sync.Mutex
-	found  map[string]string // by node id
-	inUse  map[string]string // IP address and port of the session that this node has opened, by node id
-	failed []string          // addresses without a server in the latest search, each with the reason
-}
-
-// get returns the address at which a server has answered last, or else the address from the list of servers.
-func (b *addressBook) get(node, listed string) string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return cmp.Or(b.found[node], listed)
-}
-
-// set saves the address of a server, and reports whether the address is new.
-func (b *addressBook) set(node, address string) (isNew bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.found == nil {
-		b.found = map[string]string{}
-	}
-	isNew, b.found[node] = b.found[node] != address, address
-	return isNew
-}
-
-// forget deletes the address of a server, unless a search has found another address meanwhile.
-func (b *addressBook) forget(node, address string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.found[node] == address {
-		delete(b.found, node)
-	}
-}
-
-// use marks the address of a session until release is called.
-func (b *addressBook) use(node, address string) (release func()) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.inUse == nil {
-		b.inUse = map[string]string{}
-	}
-	b.inUse[node] = address
-	return func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		if b.inUse[node] == address {
-			delete(b.inUse, node)
-		}
-	}
-}
-
-func (b *addressBook) copyFound() map[string]string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return maps.Clone(b.found)
-}
-
-func (b *addressBook) copyInUse() map[string]string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return maps.Clone(b.inUse)
-}
-
-// setFailed saves the failures of a search, and reports whether they differ from those of the search before.
-func (b *addressBook) setFailed(failed []string) (isNew bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	isNew, b.failed = !slices.Equal(b.failed, failed), failed
-	return isNew
-}
-
-// advice returns the addresses that were tried in vain, and what an operator can do.
-func (b *addressBook) advice() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if len(b.failed) == 0 {
-		return connectAdvice
-	}
-	return "No server answers at " + strings.Join(b.failed, ", ") + ". " + connectAdvice
-}
 
 // serverSearch finds servers whose addresses have changed, for a server or for a worker.
 type serverSearch struct {
@@ -214,89 +128,6 @@ func (c *Cluster) handleAddresses(context.Context, struct{}) (addresses []string
 		addresses = append(addresses, c.network.mesh.addresses.get(node, listed))
 	}
 	return append(addresses, c.Address()), nil
-}
-
-// Probe is the result of a handshake at an address.
-type Probe struct {
-	Address string // IP address and port; a name only if the name has no address
-	Name    string // the DNS name with this address; empty: none
-	Node    string // id of the server of this cluster that has answered
-	Err     error  // why no server of this cluster has answered
-}
-
-// String returns the address with the result.
-func (p Probe) String() string {
-	where, result := p.Address, "server "+p.Node
-	if p.Name != "" {
-		where = p.Name + " = " + p.Address
-	}
-	if dns, ok := errors.AsType[*net.DNSError](p.Err); ok {
-		result = "DNS: " + dns.Err
-	} else if errors.Is(p.Err, context.DeadlineExceeded) {
-		result = "no answer"
-	} else if errors.Is(p.Err, trust.ErrUnknownAuthority) {
-		result = "not of this cluster"
-	} else if call, ok := errors.AsType[*os.SyscallError](p.Err); ok {
-		result = call.Err.Error()
-	} else if p.Err != nil {
-		result = p.Err.Error()
-	}
-	return where + " (" + result + ")"
-}
-
-// lookupHost returns the IP addresses of a name. Tests replace it.
-var lookupHost = net.DefaultResolver.LookupHost
-
-// probeAll resolves addresses (host:port), and makes a handshake at each IP address that isn't in skip. The results
-// are sorted by address.
-func probeAll(ctx context.Context, own *trust.Identity, addresses, skip []string) (all []Probe) {
-	var mu sync.Mutex
-	var probes sync.WaitGroup
-	add := func(p Probe) {
-		mu.Lock()
-		defer mu.Unlock()
-		all = append(all, p)
-	}
-	for _, address := range slices.Compact(slices.Sorted(slices.Values(addresses))) {
-		probes.Go(func() {
-			for _, p := range resolve(ctx, address) {
-				if p.Err != nil {
-					add(p)
-				} else if !slices.Contains(skip, p.Address) {
-					probes.Go(func() {
-						ctx, cancel := context.WithTimeout(ctx, searchTimeout)
-						defer cancel()
-						p.Node, p.Err = link.Identify(ctx, p.Address, own)
-						add(p)
-					})
-				}
-			}
-		})
-	}
-	probes.Wait()
-	slices.SortFunc(all, func(a, b Probe) int { return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(b.Name, a.Name)) })
-	return slices.CompactFunc(all, func(a, b Probe) bool { return a.Address == b.Address })
-}
-
-// resolve returns a Probe without a result for each IP address of host:port.
-func resolve(ctx context.Context, address string) (all []Probe) {
-	host, port, err := net.SplitHostPort(address)
-	if err != nil { // the empty address of a closed port
-		return nil
-	}
-	if net.ParseIP(host) != nil {
-		return []Probe{{Address: address}}
-	}
-	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
-	defer cancel()
-	ips, err := lookupHost(ctx, host)
-	if err != nil {
-		return []Probe{{Address: address, Err: err}}
-	}
-	for _, ip := range ips {
-		all = append(all, Probe{Address: net.JoinHostPort(ip, port), Name: host})
-	}
-	return all
 }
 
 // knownAddresses returns all addresses of servers in the files of a host. connectFile is read at each call, because

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"time"
 
 	"berth/runtime/oci"
@@ -68,31 +67,50 @@ type BlobRequest struct {
 	Source int `json:"source,omitempty"`
 }
 
-// Registry is the login for an image registry. The password is encrypted and no answer contains
-// it.
-type Registry struct {
-	Host        string       `json:"host" cbor:"1,keyasint" doc:"such as ghcr.io or registry.lab:5000"`
-	Username    string       `json:"username" cbor:"2,keyasint"`
-	Password    SealedSecret `json:"-" cbor:"3,keyasint"`
-	CreatedAt   time.Time    `json:"created_at" cbor:"4,keyasint"`
-	UpdatedAt   time.Time    `json:"updated_at" cbor:"5,keyasint"`
-	ModifyIndex uint64       `json:"modify_index" cbor:"6,keyasint"`
+// NodeImage is a container image that is stored on a node.
+type NodeImage struct {
+	Reference string `json:"reference" cbor:"1,keyasint" max:"image"`
+	Digest    string `json:"digest" cbor:"2,keyasint" max:"name"`
+	Size      int64  `json:"size_bytes" cbor:"3,keyasint"`
+	Pulled    bool   `json:"pulled,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the image comes from a registry; absent: imported"`
 }
 
-// RegistryLogin is the login for an image registry in plain text, for a node that pulls an
-// image.
-type RegistryLogin struct {
-	Host     string
-	Username string
-	Password Secret
+// ImageOnNode is an image together with the node that stores it.
+type ImageOnNode struct {
+	Node     string `json:"node" doc:"id of the node"`
+	NodeName string `json:"node_name"`
+	// Everybody may use an image without a workspace.
+	Workspace string `json:"workspace,omitempty" doc:"id; the image counts only there"`
+	Owner     string `json:"owner,omitempty" doc:"the image counts only for instances of this user"`
+	NodeImage
 }
 
-// Validate checks host and user name. The host must be as oci.ParseRegistry returns it.
-func (r *Registry) Validate() error {
-	if host, err := oci.ParseRegistry(r.Host); err != nil {
-		return InvalidField("host", "%v", err)
-	} else if host != r.Host {
-		return InvalidField("host", "%.80q must be written as %s", r.Host, host)
-	}
-	return cmp.Or(validateRequiredName("username", r.Username), validateName("host", r.Host, MaxName))
+// PullImageRequest lets a node pull an image from its registry.
+type PullImageRequest struct {
+	Reference string `json:"reference" required:"true" doc:"such as docker.io/library/busybox:1.36"`
+	Node      string `json:"node,omitempty" doc:"id or host name; default: the host that answers"`
 }
+
+// PullEvent is one line of the answer to a PullImageRequest. All lines but the last have
+// Progress; the last line has Image or Error.
+type PullEvent struct {
+	Progress *oci.PullProgress `json:"progress,omitempty"`
+	Image    *NodeImage        `json:"image,omitempty"`
+	Error    *Error            `json:"error,omitempty"`
+}
+
+// PrefetchImageRequest asks for an image on several nodes.
+type PrefetchImageRequest struct {
+	Reference string   `json:"reference" required:"true" doc:"such as docker.io/library/busybox:1.36, or the name of an imported image"`
+	Nodes     []string `json:"nodes,omitempty" maxItems:"1000" doc:"ids or host names; default: all nodes that accept runs"`
+}
+
+// PrefetchEvent is one line of the answer to a PrefetchImageRequest. The last line of each node has Image or Error.
+type PrefetchEvent struct {
+	Node string `json:"node" doc:"host name"`
+	PullEvent
+}
+
+// ReasonPulling is the reason of an instance whose image is being pulled. The message begins
+// with the progress if that is known, such as "43 % of".
+const ReasonPulling = "pulling_image"

@@ -1,13 +1,11 @@
 package model
 
 import (
-	"fmt"
 	"reflect"
 	"slices"
 	"time"
 
 	"berth/internal/words"
-	"berth/model/process"
 )
 
 // UpdateInstanceRequest changes the fields of an instance that are present. Of the options in Spec and PolicyRequest,
@@ -174,123 +172,4 @@ func (i *Instance) ResourcesInUse() *Resources {
 		return &i.LatestRun.Resources
 	}
 	return &i.Resources
-}
-
-// IsWithin reports whether a run with the resources r fits wherever a run with the other resources fits.
-func (r *Resources) IsWithin(other *Resources) bool {
-	return r.GPUCount <= other.GPUCount && r.MilliPerGPU() <= other.MilliPerGPU() && r.GPUMemoryMiB <= other.GPUMemoryMiB &&
-		(r.GPUType == "" || r.GPUType == other.GPUType) && (r.GPUVendor == "" || r.GPUVendor == other.GPUVendor) &&
-		(r.NodeSelector == "" || r.NodeSelector == other.NodeSelector) &&
-		r.CPUMilli <= other.CPUMilli && r.MemoryMiB <= other.MemoryMiB && r.StorageMiB <= other.StorageMiB
-}
-
-// Remedy is a larger value for the limit that a run has reached.
-type Remedy struct {
-	Field   string `json:"field" doc:"in the request that changes the instance, such as resources.memory_mib"`
-	Value   int64  `json:"value"`
-	Amount  string `json:"amount" doc:"the value for people, such as: 4 GB of memory"`
-	Command string `json:"command" doc:"changes the instance and starts it again"`
-}
-
-// RemedyFor proposes to double the limit that the latest run has reached, up to the largest value that berth or the node
-// allows. The result is nil if the run has reached no limit, or if no larger value is possible.
-func (i *Instance) RemedyFor(run *Run, node *NodeFacts) *Remedy {
-	var r *Remedy
-	var flag string
-	double := func(field, name, noun string, had, has, most int64, format func(int64) string) {
-		if value := max(has, min(2*had, most)); value > had {
-			r, flag = &Remedy{Field: field, Value: value, Amount: words.Amount(field, value) + " " + noun}, "--"+name+" "+format(value)
-		}
-	}
-	had, has := &run.Resources, &i.Resources
-	switch reason := run.Reason; {
-	case run.Phase != PhaseFailed && run.Shortage() == "":
-	case reason == ReasonShmFull && run.Spec.ShmMiB != 0 && run.Spec.ShmMiB < had.MemoryMiB:
-		double("shm_mib", "shm-size", "in /dev/shm", run.Spec.ShmMiB, i.Spec.ShmMiB, has.MemoryMiB, formatMiB)
-	case reason == ReasonOOM, reason == ReasonChildOOM, reason == ReasonShmFull && run.Spec.ShmMiB == 0:
-		double("resources.memory_mib", "memory", "of memory", had.MemoryMiB, has.MemoryMiB, node.MemoryMiB, formatMiB)
-	case reason == ReasonStorageFull:
-		double("resources.storage_mib", "storage", "of storage", had.StorageMiB, has.StorageMiB, node.StorageMiB, formatMiB)
-	case reason == ReasonPidsLimit:
-		double("pids_limit", "pids-limit", "processes", run.Spec.MaxPids(had.CPUMilli), i.Spec.PidsLimit, MaxPidsLimit, func(n int64) string { return fmt.Sprint(n) })
-	case reason == ReasonMaxDuration && i.Spec.MaxDuration != 0:
-		double("max_duration_seconds", "max-duration", "of time", run.Spec.MaxDuration, i.Spec.MaxDuration, LongestMaxDuration, FormatSeconds)
-	}
-	switch {
-	case r == nil:
-	case i.Kind == KindJob && run.Phase.IsTerminal():
-		r.Command = fmt.Sprintf("berth job submit %s --again %s", i.Name, flag)
-	default:
-		r.Command = fmt.Sprintf("berth set %s %s && berth restart %s", i.Name, flag, i.Name)
-	}
-	return r
-}
-
-// LongestMaxDuration is the largest max duration, in seconds.
-const LongestMaxDuration = 30 * 24 * 60 * 60
-
-// formatMiB returns a size as the value of a flag.
-func formatMiB(mib int64) string {
-	if mib%1024 == 0 {
-		return fmt.Sprintf("%dGiB", mib/1024)
-	}
-	return fmt.Sprintf("%dMiB", mib)
-}
-
-// FormatSeconds returns a duration as the value of a flag, in the largest unit that needs no fraction.
-func FormatSeconds(seconds int64) string {
-	switch {
-	case seconds%3600 == 0:
-		return fmt.Sprintf("%dh", seconds/3600)
-	case seconds%60 == 0:
-		return fmt.Sprintf("%dm", seconds/60)
-	}
-	return fmt.Sprintf("%ds", seconds)
-}
-
-// GiveRequest hands an instance or a detached volume over to another member of the workspace.
-type GiveRequest struct {
-	To string `json:"to" required:"true" doc:"user who becomes the owner"`
-}
-
-// RenderForNewOwner returns the variables, the environment and the secrets that an instance of the template has after a
-// hand-over. The public keys of the old owner are left out, and the environment is that of the template alone.
-// oldSecrets has the secret variables of the old instance. Secrets get random values, because an empty password may let
-// everybody in. The template may have got more variables since the instance was created.
-func (t *Template) RenderForNewOwner(old *Instance, oldSecrets map[string]Secret, random func() string) (variables map[string]string, env []process.EnvVar, secrets map[string]Secret) {
-	variables, secrets = map[string]string{}, map[string]Secret{}
-	for _, v := range t.Variables {
-		value, isKnown := old.Template.Variables[v.Name]
-		switch {
-		case v.Type == VarSecret && (v.Generate || v.Required || v.Default != ""):
-			secrets[v.Name] = NewSecret(random())
-		case v.Type == VarSecret:
-			secrets[v.Name] = NewSecret("")
-		case t.isForSSHKey(&v):
-			variables[v.Name] = ""
-		case isKnown:
-			variables[v.Name] = value
-		default:
-			variables[v.Name] = v.Default
-		}
-	}
-	for name, secret := range oldSecrets {
-		if secret.Reveal() != "" {
-			secret = NewSecret(random())
-		}
-		if secrets[name].Reveal() == "" {
-			secrets[name] = secret
-		}
-	}
-	for _, e := range t.Env {
-		env = append(env, process.EnvVar{Name: e.Name, Value: expandForNode(e.Value, variables, secrets)})
-	}
-	return variables, env, secrets
-}
-
-// isForSSHKey reports whether the value of a variable is a public key, by the type or by the use of the variable.
-func (t *Template) isForSSHKey(v *Variable) bool {
-	return v.Type == VarPublicKey || slices.ContainsFunc(t.Env, func(e process.EnvVar) bool {
-		return e.Name == sshKeyVariable && slices.Contains(placeholderNames(e.Value), v.Name)
-	})
 }

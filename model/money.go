@@ -6,7 +6,6 @@ import (
 	"math/bits"
 	"strconv"
 	"strings"
-	"time"
 
 	"berth/internal/words"
 )
@@ -91,61 +90,3 @@ func ParseUSD(field, text string) (micro int64, err error) {
 }
 
 func isDigits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
-
-// TimeLayout is the form of a time in messages. The time must be in UTC.
-const TimeLayout = "2006-01-02 15:04 UTC"
-
-// Day is a UTC date, stored as the number of days since 1970-01-01. JSON and text use the form
-// 2006-01-02.
-type Day int32
-
-// DayOf returns the UTC date of a time.
-func DayOf(t time.Time) Day { return DayOfMS(t.UnixMilli()) }
-
-const msPerDay = 24 * 3_600_000
-
-// DayOfMS returns the UTC date of a time in milliseconds since 1970.
-func DayOfMS(ms int64) Day {
-	d := ms / msPerDay
-	if ms%msPerDay < 0 {
-		d--
-	}
-	return Day(d) // #nosec G115 -- a date
-}
-
-// Start returns midnight UTC at the start of the day.
-func (d Day) Start() time.Time { return time.UnixMilli(d.StartMS()).UTC() }
-
-// StartMS returns Start in milliseconds since 1970.
-func (d Day) StartMS() int64 { return int64(d) * msPerDay }
-
-// Month returns the first day of the day's month, and the first day of the next month.
-func (d Day) Month() (first, next Day) {
-	year, month, _ := d.Start().Date()
-	start := time.Date(year, month, 1, 0, 0, 0, 0, time.UTC)
-	return DayOf(start), DayOf(start.AddDate(0, 1, 0))
-}
-
-func (d Day) String() string { return d.Start().Format(time.DateOnly) }
-
-// MarshalText formats the day as 2006-01-02.
-func (d Day) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
-
-// UnmarshalText parses a date of the form 2006-01-02.
-func (d *Day) UnmarshalText(b []byte) (err error) {
-	*d, err = ParseDay("day", string(b))
-	return err
-}
-
-// ParseDay parses a UTC date of the form 2006-01-02. A text with a time or a time zone is an
-// error with CodeInvalid.
-func ParseDay(field, text string) (Day, error) {
-	t, err := time.Parse(time.DateOnly, text)
-	if err != nil {
-		return 0, InvalidField(field, "%.40q isn't a UTC date such as 2026-01-31 (no time, no zone)", text)
-	}
-	return DayOf(t), nil
-}
-
-// Month returns the UTC month as year × 100 + month, such as 202601.
-func Month(t time.Time) int { y, m, _ := t.UTC().Date(); return y*100 + int(m) }

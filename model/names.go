@@ -1,12 +1,8 @@
 package model
 
 import (
-	"cmp"
 	"regexp"
 	"strings"
-
-	"berth/gpu"
-	"berth/model/process"
 )
 
 // Maximum lengths of texts. 60 comes from the exalsius API, 63 from DNS labels.
@@ -114,85 +110,4 @@ func ShellWord(name string) string {
 		return name
 	}
 	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-}
-
-// Nearest returns the known name that is most similar to a misspelled name, or "" if no name is similar.
-// Upper case, blanks, hyphens and underscores make no difference, and two letters may be wrong.
-func Nearest(name string, known []string) string {
-	best, least := "", 3
-	for _, k := range known {
-		short, long := plainLetters(name), plainLetters(k)
-		if len(short) > len(long) {
-			short, long = long, short
-		}
-		distance := editDistance(short, long)
-		if len(short) >= 3 && strings.HasPrefix(long, short) { // such as environment and env
-			distance = min(distance, 2)
-		}
-		if distance < least && distance < len(long)/2+1 {
-			best, least = k, distance
-		}
-	}
-	return best
-}
-
-func plainLetters(name string) string {
-	return strings.NewReplacer(" ", "", "-", "", "_", "").Replace(strings.ToLower(name))
-}
-
-// editDistance returns how many letters must be added, removed or replaced to make b from a.
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			change := diagonal
-			if a[i] != b[j] {
-				change++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(change, row[j]+1, diagonal+1)
-		}
-	}
-	return row[len(b)]
-}
-
-// envName matches the names that containers accept. Shells can't set variables with dots in their names,
-// but some programs read such variables, for example discovery.type.
-var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]*$`)
-
-// ValidateEnvName refuses names that can't be an environment variable, and names that users can't
-// set. field is the field for the error.
-func ValidateEnvName(field, name string) error {
-	if strings.HasPrefix(name, "BERTH_") {
-		return InvalidField(field, "%.40s is reserved: berth sets all variables that begin with BERTH_", name)
-	}
-	return validateEnvName(field, name)
-}
-
-// validateEnvName is ValidateEnvName for templates: names that begin with BERTH_ are valid, because
-// built-in templates set such variables for berth-helper.
-func validateEnvName(field, name string) error {
-	switch {
-	case len(name) > MaxName:
-		return InvalidField(field, "a name of %d bytes; at most %d", len(name), MaxName)
-	case !envName.MatchString(name):
-		return InvalidField(field, "%q can't be the name of an environment variable: use letters, digits and _ . -, beginning with a letter or _", name)
-	case gpu.IsRuntimeVariable(name):
-		return InvalidField(field, "%s is reserved: berth itself gives a container its GPUs and their driver; choose their number with --gpus", name)
-	}
-	return nil
-}
-
-func validateEnvTexts(env []process.EnvVar) error {
-	for _, v := range env {
-		if err := cmp.Or(validateName("env", v.Name, MaxName), validateText("env."+v.Name, v.Value, MaxArgumentSize)); err != nil {
-			return err
-		}
-	}
-	return nil
 }

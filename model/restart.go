@@ -59,35 +59,6 @@ func (r *Run) IsDelayed(at time.Time) bool {
 	return r.Phase == PhasePending && (r.NotBefore.After(at) || r.Reason == ReasonWaitingForOtherPlace)
 }
 
-// ReasonMaxDuration is the reason of a run that failed because its process exceeded the maximum
-// duration. Such a run is not restarted: the next run would take as long.
-const ReasonMaxDuration = "max_duration"
-
-// ReasonPidsLimit is the reason of a run that failed after it had reached its limit of processes and threads.
-const ReasonPidsLimit = "pids_limit_reached"
-
-// ReasonStartTimeout is the reason of a run that failed because it waited longer than StartTimeout.
-const ReasonStartTimeout = "start_timeout"
-
-// ReasonLifetime is the reason of a warning that an instance will be deleted at ToBeDeletedAt.
-const ReasonLifetime = "lifetime"
-
-// ReasonWaitingForPlacement is the reason of a pending run that the scheduler hasn't tried to place yet.
-const ReasonWaitingForPlacement = "waiting_for_placement"
-
-// ReasonRestartRequested is the stop reason of a run that a user has restarted.
-const ReasonRestartRequested = "restart_requested"
-
-// ReasonWaitingForKeptPlace is the reason of a restart that waits until the node has released the GPUs of the run before.
-const ReasonWaitingForKeptPlace = "restarting"
-
-// Reasons for the end of a run that agent, state and APIs share.
-const (
-	ReasonLeaseExpired = "lease_expired"
-	ReasonKillSwitch   = "kill_switch" // stop reason
-	ReasonPreempted    = "preempted"   // stop reason: a run with a higher priority needs the resources
-)
-
 // WithDefault returns the policy with an empty mode replaced by the default of the kind of run.
 func (p RestartPolicy) WithDefault(kind RunKind) RestartPolicy {
 	if p.Mode != "" {

@@ -111,3 +111,9 @@ func validateSecretRefs(refs []SecretRef) error {
 	}
 	return nil
 }
+
+// SetSecretRequest creates or replaces a secret.
+type SetSecretRequest struct {
+	Value  string `json:"value" writeOnly:"true" doc:"at most 32 KiB; no answer contains it"`
+	Shared bool   `json:"shared,omitempty" doc:"for all instances of the workspace, not only for those of the caller; only owners and admins of the workspace may set such secrets"`
+}

@@ -2,8 +2,6 @@ package model
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"path"
 	"strconv"
 	"strings"
@@ -101,57 +99,9 @@ func (v *Volume) Validate() error {
 	return validateStoragePolicy(v.Policy)
 }
 
-// Limits for the uploaded files of instances.
-const (
-	MaxUploadBytes   = 1 << 30 // of one archive
-	MaxUploadsOfUser = 4 << 30 // of all archives of a user in a workspace, on one server
-	// MaxUploadsTogether limits the archives of all users of a workspace, on one server. Workspaces that one user has
-	// created count together.
-	MaxUploadsTogether = 16 * MaxUploadsOfUser
-	MaxUploadChunk     = 1 << 20 // of an answer of ReadUpload
-)
-
 // DefaultDataDir is the data directory of an instance with a working directory whose template has no
 // volume_path.
 const DefaultDataDir = "/workspace"
-
-// Upload is a directory that a user has uploaded for an instance: a compressed tar archive on a server.
-// The other servers copy the archive. Each node that starts the instance on a new disk fetches the archive.
-type Upload struct {
-	ID   string `json:"id" cbor:"1,keyasint"`
-	Size int64  `json:"size_bytes" cbor:"2,keyasint"`
-	Node string `json:"node" cbor:"3,keyasint" doc:"id of the server that has received the archive"`
-}
-
-// UploaderID identifies a user in a workspace. The ids of the user's uploads begin with this text, and only this user
-// can use these uploads. limitOwner is the result of state.View.LimitOwner for the workspace.
-func UploaderID(limitOwner, workspace, user string) string {
-	groupHash, userHash := sha256.Sum256([]byte(limitOwner)), sha256.Sum256([]byte(workspace+"\x00"+user))
-	return hex.EncodeToString(groupHash[:4]) + hex.EncodeToString(userHash[:8]) + "-"
-}
-
-// UploadGroup returns the first part of an UploaderID. All uploaders of a group share MaxUploadsTogether.
-func UploadGroup(uploader string) string { return uploader[:min(len(uploader), 8)] }
-
-// IsUploadID reports whether a text can be the id of an upload: an UploaderID, and the SHA-256 of
-// the archive.
-func IsUploadID(id string) bool {
-	uploader, digest, _ := strings.Cut(id, "-")
-	return len(uploader) == 24 && len(digest) == 64 && strings.Trim(uploader+digest, "0123456789abcdef") == ""
-}
-
-// Validate checks the fields. A nil upload is valid.
-func (u *Upload) Validate() error {
-	switch {
-	case u == nil:
-		return nil
-	case !IsUploadID(u.ID):
-		return InvalidField("upload.id", "%.80q isn't the id of an upload", u.ID)
-	case u.Size < 0 || u.Size > MaxUploadBytes:
-		return InvalidField("upload.size_bytes", "%d; at most %d", u.Size, MaxUploadBytes)
-	}
-	return validateName("upload.node", u.Node, MaxNodeID)
-}
 
 // DataDir returns the path in the container at which the data directory of the disk is mounted; empty: it
 // isn't mounted.
@@ -178,4 +128,9 @@ func (s *RunSpec) SetWorkDir(dir string) error {
 	}
 	s.WorkDir = path.Join(cmp.Or(s.VolumePath, DefaultDataDir), clean)
 	return validateName("work_dir", s.WorkDir, MaxText)
+}
+
+// UpdateVolumeRequest changes how long a detached volume is kept.
+type UpdateVolumeRequest struct {
+	Policy string `json:"storage_policy,omitempty" doc:"retain or retain:<days> from now; default: retain"`
 }

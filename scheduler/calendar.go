@@ -2,9 +2,7 @@ package scheduler
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"sort"
 	"time"
 
 	"berth/model"
@@ -255,110 +253,4 @@ func (r *round) place(request *Request) Decision {
 	}
 	decision.Reason = cmp.Or(reason, decision.Reason)
 	return decision
-}
-
-// explainOwnReservation returns the reason of a holder's run that waits before the start of the reservation; nil: the
-// run would fit into no such reservation.
-func (r *round) explainOwnReservation(request *Request) *Reason {
-	d, first := newDemand(request), (*model.Reservation)(nil)
-	for _, i := range r.calendar.hosts {
-		h := &r.hosts[i]
-		for _, b := range h.calendar.Bookings {
-			switch {
-			case !b.IsHeldBy(h.calendar.occupant(d)) || d.count == 0 || d.count > len(b.Host.GPUs) || !h.isBlockedByRunsOnly(d):
-			case !b.From.After(r.now):
-				return nil
-			case first == nil || b.From.Before(first.From):
-				first = b.Reservation
-			}
-		}
-	}
-	if first == nil {
-		return nil
-	}
-	return &Reason{Code: CodeWaitingForReservation, Message: fmt.Sprintf("it waits for its reservation %s, which begins at %s, or for other free GPUs", first.Name, first.From.Format(timeFormat))}
-}
-
-// explainReservation returns the reason of a run that would start now without reservations, or that reservations keep
-// off all hosts even when other runs have ended; nil: the run waits for something else.
-func (r *round) explainReservation(d *demand) *Reason {
-	if h, res := r.findObstacle(d, (*host).clone); res != nil {
-		return describeObstacle(h, res, r.now, d.request.Gang == "")
-	}
-	h, res := r.findObstacle(d, func(h *host) host { return h.withoutRuns(d) })
-	if res == nil || slices.ContainsFunc(r.hosts, func(h host) bool { return h.node.Status == 0 && d.fitsOn(new(h.withoutRuns(d))) }) {
-		return nil
-	}
-	return describeObstacle(h, res, r.now, false)
-}
-
-// findObstacle returns a reservation that keeps a run off a host on which the run would fit otherwise. Of several
-// hosts, the result is the host whose reservation begins last. copyOf returns the host in the state to check: with or
-// without its runs.
-func (r *round) findObstacle(d *demand, copyOf func(*host) host) (on *host, obstacle *model.Reservation) {
-	for _, i := range r.calendar.hosts {
-		h := copyOf(&r.hosts[i])
-		all := *h.calendar.Calendar
-		// n is the smallest number of reservations with which the run doesn't fit.
-		n := sort.Search(len(all.Bookings)+1, func(n int) bool {
-			h.calendar.Calendar = &fit.Calendar{Total: all.Total, Bookings: all.Bookings[:n], Runs: all.Runs}
-			return !d.fitsOn(&h)
-		})
-		if n > 0 && n <= len(all.Bookings) && (obstacle == nil || all.Bookings[n-1].From.After(obstacle.From)) {
-			on, obstacle = &r.hosts[i], all.Bookings[n-1].Reservation
-		}
-	}
-	return on, obstacle
-}
-
-// describeObstacle returns the reason of a run that a reservation keeps off a host. The reason doesn't name the holder,
-// who may be in another workspace. isFree is true if the run would start now without the reservation.
-func describeObstacle(h *host, res *model.Reservation, now time.Time, isFree bool) *Reason {
-	text := fmt.Sprintf("it would overlap reservation %s on %s, %s", res.Name, h.node.Name, res.Period())
-	switch longest, _ := adviseDuration(res.From.Sub(now)); {
-	case longest == "":
-		text = fmt.Sprintf("the resources that it needs on %s belong to reservation %s until %s", h.node.Name, res.Name, res.Until.Format(timeFormat))
-	case isFree:
-		text += "; with --max-duration " + longest + " it would start now"
-	default:
-		text += "; with --max-duration " + longest + " it could start before then, when enough is free"
-	}
-	return &Reason{Code: CodeWaitingForReservation, Message: text}
-}
-
-// advisedDurations are the max durations that messages suggest. The list is short, because each change of a message is a
-// log entry and an event.
-var advisedDurations = []struct {
-	unit   time.Duration
-	symbol string
-	counts []int
-}{
-	{24 * time.Hour, "d", []int{30, 21, 14, 10, 7, 5, 4, 3, 2}},
-	{time.Hour, "h", []int{36, 24, 18, 12, 8, 6, 4, 3, 2}},
-	{time.Minute, "m", []int{90, 60, 45, 30, 20, 10, 5, 2, 1}},
-	{time.Second, "s", []int{30, 10}},
-}
-
-// adviseDuration returns the longest suggested max duration with which a run ends within the time that is left, and for
-// how long this stays the answer; empty: there is none. The result leaves the user up to a minute to start the run.
-func adviseDuration(left time.Duration) (text string, validFor time.Duration) {
-	for _, row := range advisedDurations {
-		for _, n := range row.counts {
-			term, placed := fit.Term{MaxDuration: time.Duration(n) * row.unit}, time.Unix(0, 0)
-			if needed := term.End(placed).Sub(placed) + min(term.MaxDuration/2, time.Minute); needed < left {
-				return fmt.Sprintf("%d%s", n, row.symbol), left - needed
-			}
-		}
-	}
-	return "", 0
-}
-
-// considerAdvice calls consider with the times after which the messages of waiting runs suggest a shorter max duration.
-// The start and the end of a reservation change the state, which wakes the loop.
-func considerAdvice(view state.View, now time.Time, consider func(time.Duration)) {
-	for res := range state.Reservations(view) {
-		if text, validFor := adviseDuration(res.From.Sub(now)); text != "" {
-			consider(validFor)
-		}
-	}
 }

@@ -2,17 +2,12 @@ package scheduler
 
 import (
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
 
 	"berth/gpu"
 	"berth/internal/words"
-	"berth/model"
-	"berth/runtime/oci"
-	"berth/scheduler/score"
-	"berth/state"
 	"berth/state/fit"
 )
 
@@ -202,135 +197,3 @@ func kindText(d *demand, n int) string {
 func memory(mib int64) string { return words.Size(mib) + " of memory" }
 
 func storage(mib int64) string { return words.Size(mib) + " of storage" }
-
-// sharedDirFilter fails for hosts on which a shared directory of the run (a model.Share) is missing or unavailable.
-var sharedDirFilter = &filter{
-	code:       CodeWaitingForShare,
-	problems:   fit.ShareMissing | fit.ShareUnavailable,
-	isPossible: func(c candidate) bool { return c.problems&fit.ShareMissing == 0 || !c.host.node.HasReportedDevices },
-	describe: func(c candidate) string {
-		problem, dir := c.demand.request.Shares.Check(c.host.node.Shares)
-		if problem == fit.ShareMissing {
-			return "has no share " + dir.Name
-		}
-		return fmt.Sprintf("has the share %s, which is unavailable (%s)", dir.Name, dir.Problem)
-	},
-}
-
-// explainMissingDirs returns the reason for a run whose shared directories aren't together on any host. The
-// message also says on which hosts the workspace can use which directories.
-func explainMissingDirs(hosts []host, d *demand) *Reason {
-	hostsByDir := map[string][]string{} // host names
-	for i := range hosts {
-		for _, s := range d.request.Shares.Allowed(hosts[i].node.Shares) {
-			hostsByDir[s.Name] = append(hostsByDir[s.Name], hosts[i].node.Name)
-		}
-	}
-	names := d.request.Shares.Names()
-	for _, name := range names {
-		if len(hostsByDir[name]) == 0 {
-			message := fmt.Sprintf("no node has the share %s for this workspace; %s", name, sharedDirsText(slices.Sorted(maps.Keys(hostsByDir)), hostsByDir))
-			if slug := d.request.Shares.UnconfirmedSlug(); slug != "" { // also if no such share exists: the shares of others are hidden
-				message += fmt.Sprintf(". A user has chosen the slug %s, so shares for this slug count only after a cluster admin has checked the owners: berth workspace set %[1]s --confirm-slug", slug)
-			}
-			return &Reason{Code: CodeShareAbsent, Message: message}
-		}
-	}
-	return &Reason{Code: CodeShareAbsent, Message: fmt.Sprintf("no node has all shares of the run; %s", sharedDirsText(names, hostsByDir))}
-}
-
-// maxListedNames limits the number of shared directories, and of nodes with a directory, in a message.
-const maxListedNames = 8
-
-// sharedDirsText lists the hosts of each named shared directory.
-func sharedDirsText(names []string, hostsByDir map[string][]string) string {
-	if len(names) == 0 {
-		return "there are no shares for it"
-	}
-	var parts []string
-	for _, name := range names[:min(len(names), maxListedNames)] {
-		on := hostsByDir[name]
-		slices.Sort(on)
-		text := strings.Join(on[:min(len(on), maxListedNames)], ", ")
-		if more := len(on) - maxListedNames; more > 0 {
-			text += fmt.Sprintf(" and %d more", more)
-		}
-		parts = append(parts, name+" is on "+text)
-	}
-	if more := len(names) - maxListedNames; more > 0 {
-		parts = append(parts, fmt.Sprintf("berth share ls shows %d more", more))
-	}
-	return strings.Join(parts, "; ")
-}
-
-// importedImage is the image of a run that only some nodes have or can get, because the image was imported there.
-// The zero value stands for an image that all nodes can get from a registry or from another node.
-type importedImage struct {
-	name      string // as in the request of the user
-	digest    string
-	workspace string // id of the run's workspace
-	// isCopyable is true if a node can get the image from another node, unless the node refuses images of members.
-	isCopyable bool
-}
-
-// importedImageOf returns the image of a run if the image was imported for the owner of the instance, so that only
-// some nodes can have the image. owner is empty if the owner isn't known yet.
-func importedImageOf(view state.View, workspace, owner string, spec *model.RunSpec) importedImage {
-	if spec.ImageDigest == "" || !state.IsImportedImage(view, spec.ImageDigest, workspace, owner) {
-		return importedImage{}
-	}
-	isCopyable := state.CanCopyImage(view, oci.Scope{Workspace: workspace, Owner: owner}, spec)
-	if isCopyable && state.IsImportedImage(view, spec.ImageDigest, "", "") { // imported for the whole cluster
-		return importedImage{}
-	}
-	return importedImage{spec.Image, spec.ImageDigest, workspace, isCopyable}
-}
-
-// check returns ImageMissing if a node neither has the image nor can get the image. Images of other workspaces
-// don't count.
-func (i *importedImage) check(node *NodeInfo) fit.Problems {
-	if i.digest == "" || i.isCopyable && !node.RefusesMemberImages {
-		return 0
-	}
-	for n := range node.Images {
-		if node.Images[n].Digest != i.digest {
-			continue
-		}
-		if owner := oci.WorkspaceOf(node.Images[n].Reference); owner == "" || owner == i.workspace {
-			return 0
-		}
-	}
-	return fit.ImageMissing
-}
-
-// hasImage reports whether a node has the image of a request, so that the run needs no pull there.
-func (r *Request) hasImage(node *NodeInfo) bool {
-	return r.ImageDigest != "" && slices.ContainsFunc(node.Images, func(i model.NodeImage) bool { return i.Digest == r.ImageDigest })
-}
-
-// maxImageHosts is how many hosts preferImage looks at, so that the time of a placement doesn't depend on the size
-// of the cluster.
-const maxImageHosts = 64
-
-// preferImage returns a host that has the same score as best and already has the image of the run; best if there is no
-// such host.
-func (s scoredHosts) preferImage(best int, scores *score.Scorer) int {
-	if s.demand.request.ImageDigest == "" || s.demand.request.hasImage(s.hosts[best].node) {
-		return best
-	}
-	equal := scores.EqualHosts(best)
-	for _, i := range equal[:min(len(equal), maxImageHosts)] {
-		if s.demand.request.hasImage(s.hosts[i].node) && s.Fits(i) {
-			return i
-		}
-	}
-	return best
-}
-
-// imageFilter fails for hosts without the imported image of the run. The run waits, because users can import the
-// image to each node.
-var imageFilter = &filter{
-	code:     CodeWaitingForImage,
-	problems: fit.ImageMissing,
-	describe: func(c candidate) string { return "has no copy of the imported image " + c.demand.request.Image.name },
-}

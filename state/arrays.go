@@ -6,13 +6,9 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"time"
 
-	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
-	"berth/state/billing"
-	"berth/state/fit"
 	"berth/state/memdb"
 )
 
@@ -381,91 +377,4 @@ func (t arrayRules) stopAllOf(workspace, user string) {
 			t.instances.put(&n)
 		}
 	}
-}
-
-// InstanceOrMember returns the instance with an id; nil: there is none. The instance may have no row: a member of
-// an array, or a whole gang.
-func InstanceOrMember(in memdb.Reader, id string) *model.Instance {
-	array, position := findUnstored(in, id)
-	if array == nil {
-		return instanceOrGang(in, id)
-	}
-	return describeMember(in, array, array.JobArray.Layout(), position)
-}
-
-// describeMember returns the instance that stands for a member without a row.
-func describeMember(in memdb.Reader, array *model.Instance, l *model.ArrayLayout, position int) *model.Instance {
-	m, state := array.Member(l, position), array.JobArray.States[position]
-	run := addEarlierRuns(in, m)
-	if run != nil {
-		m.Resources, m.Since = run.Resources, run.Since
-	}
-	if v := awaitingVolume(in, m); v != nil {
-		m.Volume = v.ID
-	}
-	switch {
-	case state == model.MemberWaiting:
-		m.Status, m.Reason, m.Message, m.Run = model.StatusPending, "waiting_in_array", "it waits for the members before it", ""
-	case state == model.MemberCancelled && (run == nil || run.Phase != model.PhaseStopped):
-		m.Desired, m.Status, m.Reason, m.Message = model.DesiredStopped, model.StatusStopped, model.ReasonStopRequested, "it was cancelled"
-	case state == model.MemberCancelled:
-		m.Desired, m.Status, m.Reason, m.Message = model.DesiredStopped, model.StatusStopped, run.Reason, run.Message
-	case state == model.MemberSucceeded:
-		m.Status, m.Reason, m.Message = model.StatusStopped, model.ReasonExited, cmp.Or(run, &deletedRun).Message
-	default:
-		m.Status, m.Reason, m.Message = model.StatusFailed, cmp.Or(run, &deletedRun).Reason, cmp.Or(run, &deletedRun).Message
-	}
-	return m
-}
-
-// deletedRun stands for the run of a member after FoldHistory or a hand-over.
-var deletedRun = model.Run{Reason: "run_deleted", Message: "its run is older than the retention time, or than a hand-over"}
-
-// MembersOf returns all members of an array or a whole gang in the order of their numbers, also the members without rows.
-func MembersOf(in memdb.Reader, array *model.Instance) iter.Seq[*model.Instance] {
-	if array.IsGang() {
-		return instances.Scan(in, "gang", array.Group)
-	}
-	return func(yield func(*model.Instance) bool) {
-		l := array.JobArray.Layout()
-		for position := range l.Size {
-			m := instances.Get(in, "id", model.MemberRef(array.ID, l.Number(position)))
-			if m == nil {
-				m = describeMember(in, array, l, position)
-			}
-			if !yield(m) {
-				return
-			}
-		}
-	}
-}
-
-// StoredMembers returns the members of an array that are in the queue or on nodes.
-func StoredMembers(v View, array string) iter.Seq[*model.Instance] {
-	return storedMembers(v.txn, array)
-}
-
-// ArrayPrice returns the price of the members of an array; nil: the members are free.
-func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
-	r, rate := &array.Resources, int64(0)
-	for node := range memdb.Filter(nodes.Scan(in, "id"), NodeRuleOf(in, array.Workspace, r).Allows) {
-		host := billing.Quote{}
-		host.AddHost(in, node.ID, r)
-		if r.GPUCount == 0 {
-			rate = max(rate, host.Rate)
-			continue
-		}
-		for d := range memdb.Filter(devices.Scan(in, "node", node.ID), func(d *gpu.Device) bool { return !d.Missing && fit.CheckHardware(&d.Info, r) == 0 }) {
-			one := billing.Quote{}
-			one.AddGPU(in, d, int64(r.MilliPerGPU()))
-			rate = max(rate, host.Rate+int64(r.GPUCount)*one.Rate)
-		}
-	}
-	if rate == 0 {
-		return nil
-	}
-	costOfAll := func(each time.Duration) int64 {
-		return min(model.MaxMoney, model.Cost(rate, int64(array.JobArray.Counts.Total)*each.Milliseconds()))
-	}
-	return &model.ArrayPrice{MemberRate: rate, HourOfAll: costOfAll(time.Hour), MaxCost: costOfAll(time.Duration(array.Spec.MaxDuration) * time.Second)}
 }

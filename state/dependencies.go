@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -102,174 +100,6 @@ func findDependency(in memdb.Reader, workspace, ref string) (model.Dependency, e
 			ref, workspaces.Get(in, "id", workspace).Slug)
 	}
 	return model.Dependency{Job: inst.JobName(), ID: dependencyID(inst), IsLost: len(gangMembers(in, inst)) < inst.Size}, nil
-}
-
-// verdict is a dependency with its present state, and with the present name of its job.
-type verdict struct {
-	model.Dependency
-	job     *model.Instance // the instance that has caused the state; nil: the job is deleted, or no single instance
-	problem string          // such as "has failed"; empty: no problem, or the job itself has a failed dependency
-	command string          // the command with which the owner of the job solves the problem; empty: none
-}
-
-// judgeDependency returns the state of a dependency. The entry that ends a run also creates the restart, so an ended
-// run is the final result of its job.
-func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
-	jobs := jobsOf(in, d.ID)
-	d.IsDeleted = len(jobs) == 0
-	if len(jobs) > 0 {
-		d.Job = jobs[0].JobName()
-	}
-	result := func(state model.DependencyState, job *model.Instance, problem, command string) verdict {
-		d.State = state
-		return verdict{d, job, problem, command}
-	}
-	needsSuccess := d.Condition == model.AfterOK
-	if needsSuccess && d.IsLost {
-		return result(model.DependencyFailed, nil, "was deleted without having succeeded", "")
-	}
-	var failed, live *model.Instance
-	for _, job := range jobs {
-		switch hasEnded, isSuccess := resultOf(in, job); {
-		case job.Attempts == 0 && job.JobArray == nil:
-			return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
-		case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed:
-			return result(model.DependencyFailed, job, "", "")
-		case needsSuccess && hasUnsuccessfulMembers(job): // known before the end of the array
-			return result(model.DependencyFailed, job, "has failed or cancelled members", "berth start "+job.Name)
-		case needsSuccess && !hasEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
-			return result(model.DependencyFailed, job, "starts again after each end", "berth set "+job.Name+" --restart on-failure")
-		case !hasEnded: // a later member of the gang can still show that the dependency has failed
-			live = cmp.Or(live, job)
-		case !isSuccess && (failed == nil || runs.Get(in, "id", failed.Run).StopReason == model.ReasonGangMemberEnded):
-			failed = job
-		}
-	}
-	if live != nil {
-		return result(model.DependencyWaiting, live, "", "")
-	}
-	if failed == nil || !needsSuccess {
-		return result(model.DependencyMet, nil, "", "")
-	}
-	return result(model.DependencyFailed, failed, describeEnd(runs.Get(in, "id", failed.Run)), "berth start "+failed.Name)
-}
-
-// resultOf reports whether an instance or an array has ended, and whether it has succeeded.
-func resultOf(in memdb.Reader, job *model.Instance) (hasEnded, isSuccess bool) {
-	if a := job.JobArray; a != nil {
-		return a.HasEnded(), a.Counts.Succeeded == a.Counts.Total
-	}
-	run := runs.Get(in, "id", job.Run)
-	return run != nil && run.Phase.IsTerminal(), run != nil && run.Phase == model.PhaseSucceeded
-}
-
-func hasUnsuccessfulMembers(job *model.Instance) bool {
-	return job.JobArray != nil && job.JobArray.Counts.Failed+job.JobArray.Counts.Cancelled > 0
-}
-
-// describeEnd says how a run has ended without success.
-func describeEnd(run *model.Run) string {
-	switch {
-	case run.Phase == model.PhaseLost:
-		return "was lost with its node"
-	case run.Phase == model.PhaseStopped && run.Reason == model.ReasonStopRequested:
-		return "was cancelled"
-	case run.Phase == model.PhaseStopped:
-		return "was stopped (" + words.Reason(run.Reason) + ")"
-	case run.Reason == model.ReasonExited && run.ExitCode != nil:
-		return fmt.Sprintf("has failed with exit code %d", *run.ExitCode)
-	}
-	return "has failed (" + words.Reason(run.Reason) + ")"
-}
-
-// remedy returns what the owner of a dependent can do about the problem of a job.
-func (v *verdict) remedy(owner string) string {
-	if v.job.Owner != owner {
-		return "ask " + v.job.Owner + " to run " + v.command
-	}
-	return "run " + v.command
-}
-
-// judgeDependencies returns the state of each dependency, and the first failed dependency; nil: none has failed.
-func judgeDependencies(in memdb.Reader, after []model.Dependency) (all []verdict, failed *verdict) {
-	for _, d := range after {
-		v := judgeDependency(in, d)
-		if all = append(all, v); failed == nil && v.State == model.DependencyFailed {
-			failed = &v
-		}
-	}
-	return all, failed
-}
-
-// explainDependencies returns why a dependent can't start; the reason is empty if all dependencies are met. The message
-// of a failed dependency names all jobs, so that the dependents further down a chain can have the same message.
-func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason, message string) {
-	all, failed := judgeDependencies(in, dependent.After)
-	switch {
-	case failed == nil:
-		return explainWait(all, dependent.Owner)
-	case failed.problem == "":
-		return model.ReasonDependencyFailed, failed.job.Message
-	}
-	name := dependent.JobName()
-	set := func(jobs string) string { return "berth set " + dependent.Name + " --after " + jobs }
-	remedy := fmt.Sprintf("submit a new job %s, then run %s", failed.Job, set(listDependencies(all)))
-	if failed.command != "" {
-		remedy = failed.remedy(dependent.Owner) + ", and the waiting jobs follow"
-	}
-	return model.ReasonDependencyFailed, fmt.Sprintf("it can never start, because %s waits for %s, which %s: %s; or start %s without waiting: %s",
-		name, failed.Job, failed.problem, remedy, name, set(model.NoDependencies))
-}
-
-// maxNamedJobs is the number of jobs that a message names.
-const maxNamedJobs = 4
-
-// listDependencies returns the value of --after that names the dependencies again, without the met dependencies
-// on deleted jobs.
-func listDependencies(all []verdict) string {
-	var items []string
-	for _, v := range all {
-		if !v.IsDeleted || v.State != model.DependencyMet {
-			items = append(items, v.String())
-		}
-	}
-	if len(items) > maxNamedJobs {
-		return "JOBS"
-	}
-	return strings.Join(items, ",")
-}
-
-// explainWait says which dependencies aren't met yet; the reason is empty if all are met.
-func explainWait(all []verdict, owner string) (reason, message string) {
-	var ends []string
-	hint := ""
-	for _, v := range all {
-		if v.State == model.DependencyMet {
-			continue
-		}
-		end := v.Job + " has succeeded"
-		if v.Condition == model.AfterAny {
-			end = v.Job + " has ended"
-		}
-		if ends = append(ends, end); v.problem != "" {
-			hint = fmt.Sprintf("; %s %s: %s", v.Job, v.problem, v.remedy(owner))
-		}
-	}
-	if len(ends) == 0 {
-		return "", ""
-	}
-	if len(ends) > maxNamedJobs {
-		ends = append(ends[:maxNamedJobs-1], fmt.Sprintf("%d more jobs are done", len(ends)-maxNamedJobs+1))
-	}
-	return model.ReasonWaitingForDependency, "it waits until " + strings.Join(ends, " and ") + hint
-}
-
-// DescribeDependencies returns dependencies with their present states, and with the present names of their jobs.
-func DescribeDependencies(in memdb.Reader, after []model.Dependency) (all []model.Dependency) {
-	for _, d := range after {
-		all = append(all, judgeDependency(in, d).Dependency)
-	}
-	return all
 }
 
 // BindDependencies gives a new instance the dependencies of a request. The message says what the instance would wait
@@ -450,27 +280,6 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 }
 
 var noInstance model.Instance
-
-// idQueue is a queue of ids without duplicates.
-type idQueue struct {
-	ids      []string
-	isQueued map[string]bool
-}
-
-func (q *idQueue) add(id string) {
-	if q.isQueued == nil {
-		q.isQueued = map[string]bool{}
-	}
-	if !q.isQueued[id] {
-		q.ids, q.isQueued[id] = append(q.ids, id), true
-	}
-}
-
-func (q *idQueue) next() (id string) {
-	id, q.ids = q.ids[0], q.ids[1:]
-	delete(q.isQueued, id)
-	return id
-}
 
 // updateAll updates the waiting dependents that this entry affects, and their dependents. It is called after the command,
 // when the restarts of ended runs exist.

@@ -2,8 +2,6 @@ package state
 
 import (
 	"cmp"
-	"slices"
-	"strings"
 	"time"
 
 	"berth/model"
@@ -245,36 +243,6 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	t.afterRunEnded(n.ID)
 }
 
-// UpdateInstance changes the settings of an instance. A nil or unset field stays as it is. model.InstanceFields says
-// which fields can change, and which of them an active run gets. The members of a gang change together.
-type UpdateInstance struct {
-	ID            string                    `cbor:"1,keyasint"`
-	ToBeDeletedAt model.Optional[time.Time] `cbor:"2,keyasint,omitzero"` // null: the instance isn't deleted by time
-	Name          *string                   `cbor:"3,keyasint,omitempty"`
-	Description   *string                   `cbor:"4,keyasint,omitempty"`
-	Project       *string                   `cbor:"5,keyasint,omitempty"` // id; empty: none
-	Resources     model.ResourceRequest     `cbor:"6,keyasint,omitzero"`
-	Spec          model.Spec                `cbor:"7,keyasint,omitzero"`
-	Policies      model.PolicyRequest       `cbor:"8,keyasint,omitzero"`
-	After         *[]model.Dependency       `cbor:"200,keyasint,omitempty"`
-	Budget        model.Optional[int64]     `cbor:"180,keyasint,omitzero"`
-	Impossible    *model.Error              `cbor:"210,keyasint,omitempty"` // why no node could ever run the new resources; nil: one could
-	Visitors      *[]string                 `cbor:"310,keyasint,omitempty"`
-	Keep          *bool                     `cbor:"600,keyasint,omitempty"`
-}
-
-func (c *UpdateInstance) apply(t *entryTx) error {
-	old, err := t.instances.require(c.ID)
-	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err == nil && c.After != nil {
-		old, err = t.dependencies.replace(old, *c.After)
-	}
-	if err != nil {
-		return err
-	}
-	t.result.Object = c.ID
-	return c.changeWithMembers(t, old)
-}
-
 // checkLifetime refuses a time of deletion in the past.
 func (t instanceRules) checkLifetime(inst *model.Instance) error {
 	if at := inst.ToBeDeletedAt; !at.IsZero() && !at.After(t.at) {
@@ -377,147 +345,9 @@ func (t instanceRules) put(inst *model.Instance) {
 	instances.Put(t, &n)
 }
 
-// CreateInstance creates an instance. With Start the same entry also admits the first run, which waits for the
-// scheduler. If the start is refused, or no node could ever run it, the instance isn't created.
-type CreateInstance struct {
-	ID             string                        `cbor:"1,keyasint"`
-	Workspace      string                        `cbor:"2,keyasint"`
-	Project        string                        `cbor:"3,keyasint,omitempty"`
-	Name           string                        `cbor:"4,keyasint"`
-	Description    string                        `cbor:"5,keyasint,omitempty"`
-	Template       model.TemplateRef             `cbor:"6,keyasint"`
-	Secrets        map[string]model.SealedSecret `cbor:"7,keyasint,omitempty"`
-	Resources      model.Resources               `cbor:"8,keyasint"`
-	Kind           model.RunKind                 `cbor:"9,keyasint"`
-	Spec           model.RunSpec                 `cbor:"10,keyasint"`
-	model.Policies `cbor:"22,keyasint,omitzero"` // an empty restart mode is replaced by the default of the kind
-	ToBeDeletedAt  time.Time                     `cbor:"12,keyasint,omitzero"`
-	Start          bool                          `cbor:"14,keyasint,omitempty"`
-	Run            string                        `cbor:"15,keyasint,omitempty"` // id of the first run
-	Volume         string                        `cbor:"18,keyasint,omitempty"` // id of a detached volume that the instance gets
-	LocalFolder    model.LocalFolder             `cbor:"21,keyasint,omitzero"`
-	Impossible     *model.Error                  `cbor:"23,keyasint,omitempty"`  // why no node could ever run the first run; nil: one could
-	After          []model.Dependency            `cbor:"200,keyasint,omitempty"` // by name or id
-	JobArray       *model.ArraySpec              `cbor:"180,keyasint,omitempty"` // the instance is an array, which always starts
-	Budget         *int64                        `cbor:"181,keyasint,omitempty"`
-}
-
-func (c *CreateInstance) apply(t *entryTx) error { return c.create(t, model.Gang{}) }
-
-// create creates the instance, as a member of the gang "in" unless "in" is the zero value.
-func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
-	w, err := t.requireMember(c.Workspace)
-	if err != nil {
-		return err
+func instanceName(in memdb.Reader, run *model.Run) string {
+	if inst := instances.Get(in, "id", run.Instance); inst != nil {
+		return inst.Name
 	}
-	if denial := checkArchived(w); denial != nil {
-		t.deniedWorkspace = w.ID
-		return denial
-	}
-	if err := t.instances.checkProject(w, c.Project); err != nil {
-		return err
-	}
-	if err := checkNewID("instance", c.ID, instances.Get(t, "id", c.ID)); err != nil {
-		return err
-	}
-	inst := &model.Instance{
-		ID: c.ID, Workspace: c.Workspace, Project: c.Project, Name: c.Name, Description: c.Description,
-		Owner: t.env.Principal, ClusterID: t.cluster().ID, Template: c.Template, Secrets: c.Secrets,
-		Resources: c.Resources, Kind: c.Kind, Spec: c.Spec, Desired: model.DesiredStopped,
-		Policies:      c.Policies,
-		ToBeDeletedAt: c.ToBeDeletedAt, Gang: in, LocalFolder: c.LocalFolder,
-		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, CreatedAt: t.at, UpdatedAt: t.at,
-	}
-	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
-	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority), t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst), t.dependencies.bind(inst, c.After))
-	if err != nil {
-		return err
-	}
-	if err := t.instances.checkLogin(&model.RunSpec{}, &inst.Spec); err != nil {
-		return err
-	}
-	if old := instanceOrGangByName(t, c.Workspace, c.Name); old != nil {
-		return t.instances.nameTakenError(w, old)
-	}
-	if c.Start && c.Impossible != nil { // a failed instance would only hold the name
-		return c.Impossible
-	}
-	if c.Volume != "" {
-		if err := t.volumes.attachDetached(inst, c.Volume); err != nil {
-			return err
-		}
-	}
-	t.result.Object = inst.ID
-	t.instances.put(inst)
-	t.addEventOf("instance.created", inst, "", "instance "+inst.Name+" created from template "+inst.Template.Name)
-	if !c.Start && c.JobArray != nil {
-		return model.InvalidField("start", "an array always starts when it is created")
-	} else if !c.Start {
-		return nil
-	}
-	return t.runs.start(inst, c.Run)
-}
-
-// nameTakenError says who has the name of a new instance, and since when. Every member may know that.
-func (t instanceRules) nameTakenError(w *model.Workspace, old *model.Instance) error {
-	remedy := "choose another name"
-	if checkOwner(t, t.env.Caller, old) == nil {
-		if old.Kind == model.KindJob && old.Status == model.StatusFailed {
-			remedy += ", run it again (berth job submit " + old.Name + " --again)"
-		}
-		remedy += ", or delete it"
-		if old.JobArray != nil {
-			remedy += " with the results of its members"
-		}
-		remedy += ": berth instance rm " + old.Name
-	}
-	kind := "instance"
-	if old.IsGang() {
-		kind = "gang"
-	}
-	return model.Errorf(model.CodeExists, "%s %q exists in workspace %s: %s has it since %s, and it is %s; %s",
-		kind, old.Name, w.Slug, old.Owner, old.CreatedAt.Format(model.TimeLayout), strings.ToLower(string(old.Status)), remedy)
-}
-
-// forgetUpload removes the upload of an instance whose volume has the files: later runs must not replace
-// files that the user has changed since.
-func (t instanceRules) forgetUpload(id string) {
-	inst := instances.Get(t, "id", id)
-	if inst == nil || inst.Spec.Upload == nil {
-		return
-	}
-	n := *inst
-	if n.Kind == model.KindJob {
-		n.Code = n.Spec.Upload
-	}
-	n.Spec.Upload = nil
-	t.put(&n)
-}
-
-// codeOf returns the upload that a new volume of a job gets; nil: there is none.
-func codeOf(inst *model.Instance) *model.Upload {
-	if inst.Code == nil || inst.Code.ID == "" {
-		return nil
-	}
-	return inst.Code
-}
-
-// neededUpload returns the archive that the servers must keep for an instance; nil: none. A job needs its archive until
-// its end, because the job may lose its volume.
-func neededUpload(inst *model.Instance) *model.Upload {
-	switch {
-	case inst.Desired == model.DesiredDeleted:
-		return nil
-	case inst.Status == model.StatusPending || inst.Status == model.StatusRunning:
-		return cmp.Or(inst.Spec.Upload, codeOf(inst))
-	}
-	return inst.Spec.Upload
-}
-
-// NeededUploads returns the archives that the servers must keep, by id.
-func NeededUploads(in memdb.Reader) (all []*model.Upload) {
-	for inst := range instances.Scan(in, "upload") {
-		all = append(all, neededUpload(inst))
-	}
-	return slices.CompactFunc(all, func(a, b *model.Upload) bool { return a.ID == b.ID })
+	return run.Instance
 }

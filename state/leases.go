@@ -1,14 +1,10 @@
 package state
 
 import (
-	"cmp"
-	"fmt"
 	"time"
 
-	"berth/internal/words"
 	"berth/model"
 	"berth/state/billing"
-	"berth/state/memdb"
 )
 
 // RenewLeases answers a heartbeat of a node: it charges the node's runs for the time that they have run, and renews
@@ -112,38 +108,6 @@ func (c *ExpireLeases) apply(t *entryTx) error {
 	return nil
 }
 
-// SetReachable notes whether the leader receives heartbeats from a node.
-type SetReachable struct {
-	Node      string `cbor:"1,keyasint"`
-	Reachable bool   `cbor:"2,keyasint,omitempty"`
-}
-
-func (c *SetReachable) apply(t *entryTx) error {
-	old := nodes.Get(t, "id", c.Node)
-	if old == nil {
-		return model.Errorf(model.CodeNotFound, "there is no node %.40q", c.Node)
-	}
-	if old.Reachable == c.Reachable {
-		return nil
-	}
-	n := *old
-	n.Reachable, n.Since, n.ModifyIndex = c.Reachable, t.at, t.index
-	nodes.Put(t, &n)
-	e := model.Event{Type: "node.reachable", Object: n.ID, Node: n.ID, Message: "node " + n.Name + " is reachable again"}
-	if !c.Reachable {
-		e.Type, e.Reason = "node.unreachable", model.ReasonNodeUnreachable
-		e.Message = "node " + n.Name + " is unreachable: its runs go on, runs with a lease until the lease ends"
-	}
-	t.addEvent(e)
-	t.runs.advanceGangs(n.ID)
-	return nil
-}
-
-// HasSeveralNodes reports whether the cluster has another node to which a run could fail over.
-func (v View) HasSeveralNodes() bool {
-	return memdb.First(nodes.Scan(v.txn, "id")) != nodes.Last(v.txn)
-}
-
 // Meter returns the lease and the money of an active run, nil for other runs.
 func (v View) Meter(run string) *model.RunMetering {
 	m := billing.Meters.Get(v.txn, run)
@@ -201,247 +165,37 @@ func estimateLifetime(v View, m *billing.Meter, now time.Time) (lifetime, rate i
 	return lifetime, m.Rate
 }
 
-// UnchargedCost returns what a run has cost since its latest charge, in micro-USD, and by how much the cost grows an hour.
-// Both are 0 unless the run is active.
-func UnchargedCost(v View, run string, now time.Time) (cost, rate int64) {
-	m := billing.Meters.Get(v, run)
-	if m == nil {
-		return 0, 0
-	}
-	lifetime, rate := estimateLifetime(v, m, now)
-	return m.Cost(m.ChargedMS, lifetime), rate
+// LeaseGauges count the leases of active runs.
+type LeaseGauges struct {
+	Hard, Soft int // number of leases at whose end the node stops the run, and of all other leases
+	// Overdue counts the hard leases of which more than half the duration has passed. A lease is normally renewed after
+	// a quarter of its duration (docs/domain.md), so these leases have missed a renewal.
+	Overdue     int
+	OverdueLeft time.Duration  // of the overdue lease that ends first
+	Warnings    map[string]int // on active runs, by reason
 }
 
-// LiveMoney is like View.Money, but all sums contain the time of the active runs until now. The charges are made in a
-// private copy of the state, so the ledger stays as it is. LiveMoney reads all active runs.
-func LiveMoney(v View, now time.Time) Money {
-	live := View{txn: v.txn.Fork(), db: v.db}
-	books := billing.Open(live, live.txn, effectiveTime(v, now), v.Index())
-	for m := range billing.Meters.All(v) {
-		lifetime, _ := estimateLifetime(v, m, now)
-		books.Charge(m.Run, lifetime, m.Unused)
-	}
-	books.Flush()
-	return live.Money(now)
-}
-
-// An external run is a process that another program runs elsewhere: without a node, devices or an agent. The run counts
-// for the limits, and has a lease by the cluster's clock. Only its steps, such as calls of a language model, cost
-// money.
-
-// StartExternal asks for an external run. An admitted run is running at once. A denied run
-// stays visible for a day, as failed with the denial's code as the reason.
-type StartExternal struct {
-	Run       string `cbor:"1,keyasint"` // id
-	Workspace string `cbor:"2,keyasint"`
-	User      string `cbor:"3,keyasint,omitempty"` // empty: the caller
-}
-
-func (c *StartExternal) apply(t *entryTx) error {
-	w, err := t.requireMember(c.Workspace)
-	if err != nil {
-		return err
-	}
-	if c.User != "" {
-		if err := model.ValidateUser(c.User); err != nil {
-			return err
+// LeaseGauges returns the gauges of all leases, by the cluster's clock.
+func (m Money) LeaseGauges() (g LeaseGauges) {
+	g.Warnings = map[string]int{}
+	for meter := range billing.Meters.All(m) {
+		for _, w := range m.Run(meter.Run).Warnings {
+			g.Warnings[w.Reason]++
+		}
+		left := meter.Lease.PaidUntil.Sub(m.at)
+		switch {
+		case meter.Node == "": // an external run, whose lease isn't in the meter
+		case !meter.Lease.IsDeadline:
+			g.Soft++
+		case 2*left.Milliseconds() >= meter.Lease.GrantedMS:
+			g.Hard++
+		default:
+			g.Hard++
+			if g.Overdue == 0 || left < g.OverdueLeft {
+				g.OverdueLeft = left
+			}
+			g.Overdue++
 		}
 	}
-	if err := t.runs.checkNewID(c.Run); err != nil {
-		return err
-	}
-	if c.User != "" && c.User != t.env.Principal {
-		if _, err := t.requireWorkspaceAdmin(c.Workspace); err != nil {
-			return err
-		}
-	}
-	run := &model.Run{ID: c.Run, Workspace: w.ID, User: cmp.Or(c.User, t.env.Principal), Kind: model.KindExternal, Attempt: 1,
-		Phase: model.PhasePending, Desired: model.RunDesiredRunning, Since: t.at, ExpiresAt: t.at.Add(model.ExternalLease)}
-	run.IsUserUnverified = run.User != t.env.Principal && !t.env.isClusterAdmin()
-	run.Times.SetPhaseTime(model.PhasePending, t.at)
-	t.result.Object, t.result.Run = run.ID, run.ID
-	t.claimBooks(run)
-	denial := t.admit(admissionRequest{workspace: w, user: run.User, at: t.at, needs: runTotalsOf(&run.Resources), countsWaiting: true})
-	if denial = cmp.Or(denial, t.checkExternalRuns(run, w)); denial != nil {
-		t.countDenial(w.ID, denial.Code)
-		t.skipOutcome = true
-		t.runs.setPhase(run, model.PhaseFailed, string(denial.Code), denial.Message)
-		return nil
-	}
-	t.countRun(run)
-	t.countExternalRun(run)
-	billing.Meters.Put(t, billing.NewMeter(run, nil, billing.Quote{}))
-	t.runs.setPhase(run, model.PhaseRunning, "running", "admitted; it runs elsewhere")
-	return nil
-}
-
-// RenewExternal renews the lease of an external run.
-type RenewExternal struct {
-	Run string `cbor:"1,keyasint"`
-}
-
-func (c *RenewExternal) apply(t *entryTx) error {
-	run, err := t.requireExternalRun(c.Run)
-	if err != nil {
-		return err
-	}
-	t.result.Object, t.result.Run = run.ID, run.ID
-	w := t.workspace(run.Workspace)
-	if denial := cmp.Or(checkKillSwitch(t, w), checkArchived(w)); denial != nil {
-		return denial
-	}
-	n := *run
-	n.ExpiresAt = t.at.Add(model.ExternalLease)
-	t.runs.put(&n)
-	return nil
-}
-
-// EndExternal reports the end of an external run.
-type EndExternal struct {
-	Run   string      `cbor:"1,keyasint"`
-	Phase model.Phase `cbor:"2,keyasint"` // succeeded or failed
-}
-
-func (c *EndExternal) apply(t *entryTx) error {
-	run, err := t.requireExternalRun(c.Run)
-	if err != nil {
-		return err
-	}
-	if c.Phase != model.PhaseSucceeded && c.Phase != model.PhaseFailed {
-		return model.InvalidField("phase", "%.40q is neither succeeded nor failed", c.Phase)
-	}
-	t.result.Object, t.result.Run = run.ID, run.ID
-	t.runs.end(run, c.Phase, string(c.Phase), "reported by "+t.env.Principal)
-	return nil
-}
-
-// requireExternalRun returns an external run that the caller may change and that hasn't ended.
-// The error doesn't tell runs of other workspaces from unknown runs.
-func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
-	run := runs.Get(t, "id", id)
-	// A deleted workspace counts too: its runs must be able to end.
-	if run == nil || run.Kind != model.KindExternal || roleOf(t, t.env.Caller, run.Workspace) == "" {
-		return nil, model.Errorf(model.CodeNotFound, "there is no external run %.40q", id)
-	}
-	if err := checkOwner(t, t.env.Caller, run); err != nil {
-		return nil, err
-	}
-	if run.Phase.IsTerminal() {
-		return nil, model.Errorf(model.CodeConflict, "external run %s has ended: it is %s (%s)", id, run.Phase, words.Reason(run.Reason))
-	}
-	return run, nil
-}
-
-// A step is a part of an external run that costs money, such as a call of a language model. The
-// program asks for permission before the step, and reports the cost afterwards.
-
-// StartStep asks for permission for a step of an external run. The estimated cost is reserved
-// until EndStep, until the run ends, or for model.StepReservation.
-type StartStep struct {
-	Run      string `cbor:"1,keyasint"`
-	ID       string `cbor:"2,keyasint"`
-	Model    string `cbor:"3,keyasint"`           // what the step calls: a language model or a tool
-	Estimate int64  `cbor:"4,keyasint,omitempty"` // micro-USD
-}
-
-func (c *StartStep) apply(t *entryTx) error {
-	run, err := t.requireExternalRun(c.Run)
-	if err != nil {
-		return err
-	}
-	if err := cmp.Or(model.ValidateModelName(c.Model), model.ValidateRange("estimated_cost_micro_usd", c.Estimate, 0, model.MaxStepCost)); err != nil {
-		return err
-	}
-	w := t.workspace(run.Workspace)
-	t.deniedWorkspace = w.ID
-	if denial := checkBlocked(t, w, run.User); denial != nil {
-		return denial
-	}
-	m := billing.Meters.Get(t, run.ID)
-	if err := checkNewID("step", c.ID, m.FindStep(c.ID)); err != nil {
-		return err
-	}
-	if len(m.Steps) >= model.MaxOpenSteps {
-		return model.Errorf(model.CodeConflict, "external run %s has %d open steps, which is the limit: report the cost of finished steps first", run.ID, len(m.Steps))
-	}
-	// Check the storage quota (checkSpace) now: EndStep may add a ledger entry, and the quota must not refuse it.
-	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})
-	t.result.Object, t.result.Run = c.ID, run.ID
-	if denial := t.claimBooks(run).StartStep(run.ID, c.ID, c.Model, c.Estimate); denial != nil {
-		return denial
-	}
-	if c.Estimate > 0 && run.StepsExpireAt.IsZero() {
-		t.runs.setStepsExpiry(run, t.at.Add(model.StepReservation))
-	}
-	return nil
-}
-
-func (t runRules) setStepsExpiry(run *model.Run, at time.Time) {
-	n := *run
-	n.StepsExpireAt = at
-	t.put(&n)
-}
-
-// EndStep reports what a step has used. The cost is charged even if a budget is exhausted or a
-// kill switch is on, because the money is already spent. checkReportedCost has the exceptions.
-type EndStep struct {
-	Run              string `cbor:"1,keyasint"`
-	ID               string `cbor:"2,keyasint"`
-	Cost             *int64 `cbor:"3,keyasint,omitempty"` // micro-USD; nil: the price of the tokens
-	PromptTokens     int64  `cbor:"4,keyasint,omitempty"`
-	CompletionTokens int64  `cbor:"5,keyasint,omitempty"`
-}
-
-func (c *EndStep) apply(t *entryTx) error {
-	run, err := t.requireExternalRun(c.Run)
-	if err != nil {
-		return err
-	}
-	if err := c.validate(); err != nil {
-		return err
-	}
-	s := billing.Meters.Get(t, run.ID).FindStep(c.ID)
-	if s == nil {
-		return model.Errorf(model.CodeNotFound, "external run %s has no open step %.40q: the cost of a step can be reported once", run.ID, c.ID)
-	}
-	used := model.StepUsage{PromptTokens: c.PromptTokens, CompletionTokens: c.CompletionTokens}
-	if c.Cost != nil {
-		used.Cost = *c.Cost
-	} else if p := billing.ModelPrices.Get(t, "id", s.Model); p != nil {
-		used.Cost = p.Cost(c.PromptTokens, c.CompletionTokens)
-	}
-	if err := t.checkReportedCost(run, s, used.Cost); err != nil {
-		return err
-	}
-	t.result.Object, t.result.Run, t.result.Cost = c.ID, run.ID, used.Cost
-	t.books().EndStep(run.ID, s, used)
-	return nil
-}
-
-// checkReportedCost refuses a cost that is far above the estimate, or that takes more than half of the rest of a shared
-// budget. Both limits apply to ordinary members; claimOf has the exceptions for admins. After a refusal, the cost of
-// the step can be reported again.
-func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64) error {
-	most := t.claimBooks(run).MaxCost(s)
-	if t.claimOf(run).HalfOfWorkspace {
-		most = min(most, model.MaxReportedCost(s.Estimate()))
-	}
-	if cost <= most {
-		return nil
-	}
-	t.deniedWorkspace = run.Workspace
-	t.refusalEvent = &model.Event{Type: "run.cost_refused", Object: run.ID, Workspace: run.Workspace, Run: run.ID, Reason: string(model.CodeCostTooHigh),
-		Message: fmt.Sprintf("user %s has reported that a step of external run %s has cost %s, with an estimate of %s: the report was refused",
-			t.env.Principal, run.ID, words.ExactMoney(cost), words.ExactMoney(s.Estimate()))}
-	return model.Errorf(model.CodeCostTooHigh, "a cost of %s is too high for step %s, whose estimated cost was %s: %s may report up to %s for this step. "+
-		"Check the unit of the amount. If the amount is right, ask an owner or admin of the workspace, or a cluster admin, to report the cost",
-		words.ExactMoney(cost), s.ID, words.ExactMoney(s.Estimate()), t.env.Principal, words.ExactMoney(most))
-}
-
-func (c *EndStep) validate() error {
-	return cmp.Or(
-		model.ValidateRange("cost_micro_usd", *cmp.Or(c.Cost, new(int64)), 0, model.MaxStepCost),
-		model.ValidateRange("prompt_tokens", c.PromptTokens, 0, model.MaxStepTokens),
-		model.ValidateRange("completion_tokens", c.CompletionTokens, 0, model.MaxStepTokens),
-	)
+	return g
 }

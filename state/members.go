@@ -6,130 +6,10 @@ import (
 	"iter"
 	"slices"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
-
-// The server that authenticated the caller writes the caller's role into the log entry (Envelope). The functions below
-// decide what the caller may do, when the entry is applied.
-
-// isClusterAdmin reports whether the caller is a cluster admin, or one of the cluster's own servers.
-func (c *Caller) isClusterAdmin() bool {
-	return c.Role == model.RoleClusterAdmin || c.Role == model.RoleSystem
-}
-
-func (t *entryTx) requireSystem() error {
-	if t.env.Role != model.RoleSystem {
-		return t.deniedError("only the cluster's own servers may do this")
-	}
-	return nil
-}
-
-func (t *entryTx) requireAdmin() error {
-	if !t.env.isClusterAdmin() {
-		return t.deniedError("only a cluster admin may do this")
-	}
-	return nil
-}
-
-// roleOf returns the role of a caller in a workspace; empty: the caller isn't a member. Cluster
-// admins and the cluster's own servers are RoleClusterAdmin in all workspaces. What counts is the
-// membership, not the role in the envelope.
-func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
-	switch {
-	case by.isClusterAdmin():
-		return model.RoleClusterAdmin
-	case !by.Role.IsMember() || by.Workspace != "" && by.Workspace != workspaceID:
-		return ""
-	}
-	m := members.Get(in, "id", workspaceID, by.Principal)
-	if m == nil {
-		return ""
-	}
-	return m.Role // empty for a user who is only blocked
-}
-
-// checkOwner refuses callers who may not change an object or read its contents. Members have access to their own
-// objects; owners and admins of the workspace have access to all objects. A user who isn't a member any more has no
-// access, not even to the user's own objects. Commands and readers share this rule.
-func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
-	o := x.Ownership()
-	role := roleOf(in, by, o.Workspace)
-	if role.IsManager() || role != "" && o.Owner == by.Principal && !isOfFormerUser(in, x) {
-		return nil
-	}
-	return model.Errorf(model.CodeDenied, "%s belongs to %s: only this user, and owners and admins of the workspace, may change it and read its contents; you are %s",
-		o.Object, cmp.Or(o.Owner, "nobody"), by.Principal)
-}
-
-// isOfFormerUser reports whether an object is a run of a user who was removed since. A run keeps the name of its user
-// for the ledger, and another person may have this name now.
-func isOfFormerUser(in memdb.Reader, x model.Owned) bool {
-	run, isRun := x.(*model.Run)
-	return isRun && (run.IsUserRemoved ||
-		run.Phase.IsTerminal() && WasRemovedSince(in, Caller{Principal: run.User, Workspace: run.Workspace}, run.Times.Created))
-}
-
-// RoleOf returns the role of a caller in a workspace; empty: the caller isn't a member. Cluster
-// admins have the role RoleClusterAdmin in all workspaces.
-func (v View) RoleOf(by Caller, workspaceID string) model.Role {
-	return roleOf(v.txn, by, workspaceID)
-}
-
-// CheckOwner refuses callers who may not read the contents of an object. The same rule applies to
-// changes of the object.
-func (v View) CheckOwner(by Caller, x model.Owned) error { return checkOwner(v.txn, by, x) }
-
-// requireMember returns a workspace in which the caller may create objects.
-func (t *entryTx) requireMember(id string) (*model.Workspace, error) {
-	if !t.isMemberOf(id) { // only members may learn that the workspace exists
-		return nil, model.Errorf(model.CodeNotFound, "there is no workspace %q", id)
-	}
-	return t.workspace(id), nil
-}
-
-// isMemberOf reports whether a workspace exists, and the caller has a role there.
-func (t *entryTx) isMemberOf(id string) bool {
-	w := t.workspace(id)
-	return w != nil && w.DeletedAt.IsZero() && roleOf(t, t.env.Caller, id) != ""
-}
-
-// requireWorkspaceAdmin returns a workspace if the caller may change its settings, not only the
-// objects in the workspace.
-func (t *entryTx) requireWorkspaceAdmin(id string) (*model.Workspace, error) {
-	return t.requireRole(id, "only owners and admins of the workspace may do this", model.RoleOwner, model.RoleAdmin)
-}
-
-// requireWorkspaceOwner returns a workspace if the caller may archive or delete it.
-func (t *entryTx) requireWorkspaceOwner(id string) (*model.Workspace, error) {
-	return t.requireRole(id, "only owners of the workspace may archive or delete it", model.RoleOwner)
-}
-
-// requireRole returns a workspace if the caller is a cluster admin or has one of the roles there.
-// why is the reason of a refusal.
-func (t *entryTx) requireRole(id, why string, allowed ...model.Role) (*model.Workspace, error) {
-	w, err := t.requireMember(id)
-	if err != nil {
-		return nil, err
-	}
-	if role := roleOf(t, t.env.Caller, id); role != model.RoleClusterAdmin && !slices.Contains(allowed, role) {
-		return nil, model.Errorf(model.CodeDenied, "%s; you are %s (%s)", why, t.env.Principal, role)
-	}
-	return w, nil
-}
-
-// checkPriority refuses a priority above 0 unless a cluster admin asks for it: such runs go
-// before the runs of all workspaces, and may preempt them.
-func (t *entryTx) checkPriority(priority int) error {
-	if priority > 0 && !t.env.isClusterAdmin() {
-		return t.deniedError(fmt.Sprintf("only cluster admins may set a priority above 0 (here %d), because such runs go before those of all workspaces: ask a cluster admin, or leave the priority out", priority))
-	}
-	return nil
-}
-
-func (t *entryTx) deniedError(why string) error {
-	return model.Errorf(model.CodeDenied, "%s; you are %s (%s)", why, t.env.Principal, t.env.Role)
-}
 
 // SetMember adds a user to a workspace, or changes the role of a member. If the caller is a cluster admin, the member
 // is confirmed (model.Member.IsConfirmed), also if the role stays.
@@ -229,36 +109,6 @@ func colourFor(in memdb.Reader, user string) int {
 	return 1 + slices.Index(uses[1:], slices.Min(uses[1:]))
 }
 
-// checkVisitors refuses new visitors of an instance who aren't members of the workspace, and all visitors of an array.
-func (t instanceRules) checkVisitors(w *model.Workspace, old, n *model.Instance) error {
-	if n.JobArray != nil && len(n.Visitors) > 0 {
-		return model.InvalidField("visitors", "%s is an array, and the pages of its members can't be shared with single users", n.Name)
-	}
-	for _, user := range n.Visitors {
-		if m := members.Get(t, "id", w.ID, user); (m == nil || m.Role == "") && !slices.Contains(old.Visitors, user) {
-			return model.InvalidField("visitors", "%.40q is no member of workspace %s: berth member ls shows them", user, w.Slug)
-		}
-	}
-	return nil
-}
-
-// removeVisitor closes all pages of a workspace to a former member, so that a later member with the same name can't open the pages.
-func (t instanceRules) removeVisitor(workspace, user string) (count int) {
-	isShared := func(inst *model.Instance) bool { return slices.Contains(inst.Visitors, user) }
-	for _, old := range slices.Collect(memdb.Filter(instances.Scan(t, "workspace", workspace), isShared)) {
-		n := *old
-		n.Visitors = nil
-		for _, name := range old.Visitors {
-			if name != user {
-				n.Visitors = append(n.Visitors, name)
-			}
-		}
-		t.put(&n)
-		count++
-	}
-	return count
-}
-
 func notMemberError(w *model.Workspace, user string) error {
 	return model.Errorf(model.CodeNotFound, "%.40q is no member of workspace %s: berth member ls shows them", user, w.Slug)
 }
@@ -343,3 +193,40 @@ func (t workspaceRules) checkBlock(m *model.Member) (err error) {
 	}
 	return err
 }
+
+// workspacesOf returns the slugs of the workspaces in which a user has a role.
+func (t *entryTx) workspacesOf(user string) (slugs []string) {
+	for m := range members.Scan(t, "user", user) {
+		if w := t.workspace(m.Workspace); m.Role != "" && w.DeletedAt.IsZero() {
+			slugs = append(slugs, w.Slug)
+		}
+	}
+	return slugs
+}
+
+func (t keyRules) countValid(user string) int {
+	return memdb.Count(keys.Scan(t, "id"), func(k *model.Key) bool { return k.User == user && k.Status(t.at) == "valid" })
+}
+
+// checkNewMember lets only cluster admins bring a new name into the cluster. A cluster admin gets a notice if somebody
+// can already log in with the name. A new login is refused then: who needs one is probably another person.
+func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLogin bool) error {
+	switch validKeys, name := t.keys.countValid(user), model.ShellWord(user); {
+	case isServiceUser(t, user):
+	case t.env.isClusterAdmin() && validKeys > 0 && isNewLogin:
+		return model.Errorf(model.CodeConflict, "%s is an existing user with %s. Add the same person without a new key. "+
+			"For another person, choose another name, or first run berth user rm %s", user, words.Count(validKeys, "API key"), name)
+	case t.env.isClusterAdmin() && validKeys > 0:
+		t.result.Notice = fmt.Sprintf("%s is an existing user with %s. For another person, choose another name, or first run berth user rm %s",
+			user, words.Count(validKeys, "API key"), name)
+	case !t.env.isClusterAdmin() && validKeys == 0 && len(t.workspacesOf(user)) == 0:
+		return model.Errorf(model.CodeNotFound, "there is no user %q, and only cluster admins add new users: "+
+			"ask one to add %s to workspace %s", user, name, w.Slug)
+	}
+	return nil
+}
+
+var members = &memdb.Table[model.Member]{Name: "members", Indexes: []memdb.Index[model.Member]{
+	{Name: "id", Key: func(m *model.Member) []byte { return memdb.Key(m.Workspace, m.User) }},
+	{Name: "user", Key: func(m *model.Member) []byte { return memdb.Key(m.User, m.Workspace) }},
+}}

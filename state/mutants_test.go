@@ -47,23 +47,23 @@ var plantedBugs = []struct{ name, invariants string }{
 var plantedEdits = []struct{ file, old, new string }{
 	{"devices.go", "	switch {\n	case problems&fit.DeviceUnusable != 0:",
 		`if planted == "free_device" { problems &^= fit.DeviceFull | fit.DeviceRelated }; switch { case problems&fit.DeviceUnusable != 0:`},
-	{"admission.go", "held func(RunScope) RunTotals) *model.Error {", `held func(RunScope) RunTotals) *model.Error { if planted == "concurrency" { return nil }`},
+	{"concurrency.go", "held func(RunScope) RunTotals) *model.Error {", `held func(RunScope) RunTotals) *model.Error { if planted == "concurrency" { return nil }`},
 	{"runcounts.go", `if from != "" {`, `if from != "" && (planted != "counter" || after.Phase != model.PhaseLost) {`},
 	{"issuedby.go", "k != nil {", `k != nil && planted != "forget_issuers" {`},
-	{"users.go", "if !isLive ||", `if planted == "removed_user_runs" || !isLive ||`},
-	{"store.go", "return schema.WriteSnapshot(w, s.txn, version)", `txn := s.txn
+	{"userremoval.go", "if !isLive ||", `if planted == "removed_user_runs" || !isLive ||`},
+	{"snapshot.go", "return schema.WriteSnapshot(w, s.txn, version)", `txn := s.txn
 		if planted == "idempotency" {
 			txn = txn.Fork()
 			for o := range outcomes.Scan(txn, "id") { outcomes.Delete(txn, o) }
 		}
 		return schema.WriteSnapshot(w, txn, version)`},
 	{"arrays.go", "u.volumes.returnToMember(m, run)", `if planted != "forget_volume" { u.volumes.returnToMember(m, run) }`},
-	{"reservations.go", "if c == nil || run.Epoch", `if planted == "ignore_reservation" || c == nil || run.Epoch`},
-	{"evictions.go", "excess <= 0 {", `excess <= 0 || planted == "evict_all" {`},
-	{"evictions.go", "added > GuaranteeLeft(t, run.Workspace) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond" {`},
-	{"restarts.go", "t.addNextRuns(inst, ended, counts, notBefore",
+	{"calendar.go", "if c == nil || run.Epoch", `if planted == "ignore_reservation" || c == nil || run.Epoch`},
+	{"evictionlimit.go", "excess <= 0 {", `excess <= 0 || planted == "evict_all" {`},
+	{"guarantees.go", "added > GuaranteeLeft(t, run.Workspace) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond" {`},
+	{"gpufailures.go", "t.addNextRuns(inst, ended, counts, notBefore",
 		`if planted == "count_gpu_failure" { counts.restarts++ }; t.addNextRuns(inst, ended, counts, notBefore`},
-	{"billing/books.go", "b.addMoney(m, p.Day, p.Generation, -amount, amount)", `reserved, day := amount, p.Day
+	{"billing/totals.go", "b.addMoney(m, p.Day, p.Generation, -amount, amount)", `reserved, day := amount, p.Day
 		switch {
 		case planted == "truncate": amount = model.Cost(m.Rate, ms)
 		case planted == "charge_twice" && m.ChargedMS > 0: amount += amount / 1000

@@ -6,8 +6,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
-	"iter"
-	"maps"
 	"slices"
 	"time"
 
@@ -148,48 +146,6 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	parts.DeleteAll(t, "id")
 }
 
-// incarnationGap is how far the incarnation is raised when later incarnations may have existed
-// that the state doesn't know. Nodes that have seen them refuse lower numbers.
-const incarnationGap = 1000
-
-// nextIncarnation returns the incarnation after a restore. If the snapshot is of another
-// cluster, that cluster may have had later incarnations.
-func nextIncarnation(current, saved *model.Cluster) uint64 {
-	if current.ID != saved.ID {
-		return max(current.Incarnation, saved.Incarnation) + incarnationGap
-	}
-	return max(current.Incarnation, saved.Incarnation) + 1
-}
-
-// beginIncarnation makes the state wait for new reports of all nodes, since entries that the
-// nodes know may be missing here. Nothing is placed on a node before its report. All leases are
-// granted again, as after a reboot: a later entry, now lost, may have extended a lease, and the
-// old end would stop the run too early. A lease counts as expired only after the node has
-// confirmed the new end.
-func (t restorer) beginIncarnation(number uint64) {
-	c := *t.cluster()
-	c.Incarnation, c.IncarnationSince, c.ModifyIndex = number, t.at, t.index
-	clusters.Put(t, &c)
-	for old := range nodes.Scan(t, "id") {
-		n := *old
-		t.markUnreported(&n)
-		nodes.Put(t, &n)
-	}
-	t.books().ResetDeadlines()
-	t.retention.repeatWarnings()
-	for old := range runs.Scan(t, "connected") { // the gang may have started; otherwise the next report sets a new deadline
-		n := *old
-		n.GangDeadline, n.ModifyIndex = time.Time{}, t.index
-		runs.Put(t, &n)
-	}
-}
-
-// markUnreported keeps new runs off a node until its agent reports again. The caller writes the node.
-func (t restorer) markUnreported(n *model.Node) {
-	n.Ready, n.Reason, n.Since, n.ModifyIndex = false, "restored", t.at, t.index
-	n.Message = "its agent hasn't reported since the cluster was restored"
-}
-
 // reconcile copies facts about the hosts from the current state into the restored state: ended runs,
 // existing containers and images, and ended boots. The snapshot is older than these facts.
 func (t restorer) reconcile(present View) {
@@ -297,129 +253,4 @@ func OrphansAfterRestore(present, saved View, node string) (all []model.Orphan) 
 		all = append(all, o)
 	}
 	return all
-}
-
-// RaiseIncarnation is the first entry after a recovery from the data of one server
-// (Store.Recover).
-type RaiseIncarnation struct {
-	RaftGroup model.RaftGroup `cbor:"1,keyasint,omitzero"` // which begins with the recovery
-}
-
-func (c *RaiseIncarnation) apply(t *entryTx) error {
-	parts.DeleteAll(t, "id")
-	t.restorer.beginIncarnation(t.cluster().Incarnation + incarnationGap)
-	n := *t.cluster()
-	n.RaftGroup = c.RaftGroup
-	clusters.Put(t, &n)
-	t.addEventOf("cluster.recovered", t.cluster(), "", fmt.Sprintf(
-		"the cluster was recovered from the data of one server; its incarnation is %d now", t.cluster().Incarnation))
-	return nil
-}
-
-// Recover applies an entry that isn't in a log. A new log begins with the resulting state.
-func (s *Store) Recover(entry []byte) (Result, error) {
-	p := meta.Get(s.db.Load().Read(), "id", metaKey)
-	if p == nil {
-		return Result{}, fmt.Errorf("there is nothing in the state yet")
-	}
-	return s.applyOne(Entry{Index: p.logIndex(), Data: entry}, 1)
-}
-
-// LogIndex returns the index of the last entry in the Raft log. View.Index is higher after a
-// snapshot of a longer log was restored.
-func (v View) LogIndex() uint64 { return positionOf(v.txn).logIndex() }
-
-// Snapshot returns the state of this view.
-func (v View) Snapshot() *Snapshot { return &Snapshot{v.txn} }
-
-// Contents counts the objects in the state.
-func (v View) Contents() (c model.StateCounts) {
-	money := v.Money(v.At())
-	for w := range v.Workspaces("") {
-		if w.DeletedAt.IsZero() {
-			c.Workspaces++
-		}
-		c.SpentMicroUSD += money.Account(w.ID).Spent
-	}
-	c.Instances, c.Nodes, c.Volumes = countRows(undeletedInstances(v)), countRows(v.Nodes()), countRows(volumes.Scan(v.txn, "id"))
-	c.LiveRuns = int(runCountOf(v.txn, "", RunsActive))
-	return c
-}
-
-func undeletedInstances(v View) iter.Seq[*model.Instance] {
-	return memdb.Filter(instances.Scan(v.txn, "id"), func(i *model.Instance) bool { return i.Desired != model.DesiredDeleted })
-}
-
-func countRows[T any](rows iter.Seq[T]) int { return len(slices.Collect(rows)) }
-
-// SealingKeys returns the ids of the keys that encrypt the secrets in the state.
-func (v View) SealingKeys() []string {
-	ids := map[string]bool{}
-	for i := range instances.Scan(v.txn, "id") {
-		for _, name := range slices.Sorted(maps.Keys(i.Secrets)) {
-			ids[i.Secrets[name].KeyID] = true
-		}
-	}
-	for r := range registries.Scan(v.txn, "id") {
-		ids[r.Password.KeyID] = true
-	}
-	for s := range secrets.Scan(v.txn, "id") {
-		ids[s.Value.KeyID] = true
-	}
-	for n := range Targets(v) {
-		ids[n.URL.KeyID] = true
-	}
-	return slices.Sorted(maps.Keys(ids))
-}
-
-// PreviewRestore returns what a restore of the saved state would change.
-func PreviewRestore(present, saved View) *model.RestoreResult {
-	r := &model.RestoreResult{
-		Incarnation: nextIncarnation(present.Cluster(), saved.Cluster()),
-		Index:       present.Index(), ReplacedAt: present.At(), Replaced: present.Contents(),
-		LostWorkspaces: []string{}, LostVolumes: []string{}, Quarantined: []model.StoppedRun{},
-		LostInstances: missingInstances(present, saved), RestoredInstances: missingInstances(saved, present),
-	}
-	for w := range present.Workspaces("") {
-		if saved.Workspace(w.ID) == nil && w.DeletedAt.IsZero() && !w.IsDefault {
-			r.LostWorkspaces = append(r.LostWorkspaces, w.Slug)
-		}
-	}
-	for v := range volumes.Scan(present.txn, "id") {
-		switch {
-		case saved.Volume(v.ID) != nil || v.Purging:
-		case saved.Workspace(v.Workspace) == nil:
-			r.LostVolumes = append(r.LostVolumes, v.ID)
-		default:
-			r.DetachedVolumes = append(r.DetachedVolumes, v.ID)
-		}
-	}
-	for n := range present.Nodes() {
-		for _, o := range OrphansAfterRestore(present, saved, n.ID) {
-			r.Quarantined = append(r.Quarantined, orphanedRun(present, n, o.Container))
-		}
-	}
-	return r
-}
-
-// missingInstances returns the instances of one state that another state doesn't have.
-func missingInstances(in, from View) []string {
-	names := []string{}
-	for i := range undeletedInstances(in) {
-		if other := from.Instance(i.ID); other == nil || other.Desired == model.DesiredDeleted {
-			names = append(names, in.Workspace(i.Workspace).Slug+"/"+i.Name)
-		}
-	}
-	return names
-}
-
-func orphanedRun(v View, n *model.Node, container string) model.StoppedRun {
-	s := model.StoppedRun{Run: container, Node: n.ID, NodeName: n.Name}
-	if r := v.Run(container); r != nil {
-		s.Instance, s.User = r.Instance, r.User
-		if i := v.Instance(r.Instance); i != nil {
-			s.Name = i.Name
-		}
-	}
-	return s
 }

@@ -5,12 +5,10 @@
 package state
 
 import (
-	"fmt"
-	"io"
 	"slices"
 	"sync/atomic"
+	"time"
 
-	"berth/model"
 	"berth/state/billing"
 	"berth/state/memdb"
 )
@@ -88,40 +86,6 @@ var derivedTables = []memdb.AnyTable{runCounts, usedSpaces, dependencyLinks}
 
 var schema = memdb.NewSchema(savedTables, derivedTables)
 
-// Snapshot is the state at one index. Taking one costs nothing, and Apply goes on while a
-// snapshot is written.
-type Snapshot struct{ txn *memdb.Txn }
-
-// Snapshot returns the present state.
-func (s *Store) Snapshot() *Snapshot { return &Snapshot{s.db.Load().Read()} }
-
-// Write writes the snapshot to a file. Equal states give equal bytes.
-func (s *Snapshot) Write(w io.Writer) error {
-	version := uint64(1)
-	if c := (View{txn: s.txn}).Cluster(); c != nil {
-		version = c.Version
-	}
-	return schema.WriteSnapshot(w, s.txn, version)
-}
-
-// Restore replaces the whole state by that of a snapshot file, and wakes all watchers. After
-// an error the state is unchanged.
-func (s *Store) Restore(r io.Reader) error {
-	db := newDatabase()
-	txn := db.Begin()
-	if err := schema.ReadSnapshot(r, txn); err != nil {
-		return fmt.Errorf("restore snapshot: %w", err)
-	}
-	rebuildDerived(txn)
-	db.Commit(txn)
-	s.db.Swap(db).Close()
-	v := s.View()
-	for row := range events.Scan(v.txn, "id") {
-		s.exportEvents(row, announceState{View: v})
-	}
-	return nil
-}
-
 // exportEvents passes a row, which may be nil, to onEvents. After a panic, only the export lacks the events.
 func (h *hooks) exportEvents(row *eventRow, s announceState) {
 	if row != nil && h.onEvents != nil {
@@ -129,14 +93,18 @@ func (h *hooks) exportEvents(row *eventRow, s announceState) {
 	}
 }
 
-// ReadRaftGroup returns the Raft group in a snapshot file. It reads only the beginning of the file.
-func ReadRaftGroup(r io.Reader) (model.RaftGroup, error) {
-	txn := newDatabase().Begin()
-	if err := schema.ReadSnapshotUntil(clusters, r, txn); err != nil {
-		return model.RaftGroup{}, fmt.Errorf("read the Raft group of a snapshot: %w", err)
+// rebuildDerived computes the data that snapshots don't contain: run counts, used space, links of dependencies and
+// Meter.AssignedAt.
+func rebuildDerived(txn *memdb.Txn) {
+	for r := range runs.Scan(txn, "id") {
+		updateRunCounts(txn, nil, r)
 	}
-	if c := (View{txn: txn}).Cluster(); c != nil {
-		return c.RaftGroup, nil
-	}
-	return model.RaftGroup{}, nil
+	rebuildSpace(txn)
+	rebuildLinks(txn)
+	billing.SetAssignedTimes(txn, func(run string) (at time.Time) {
+		if r := runs.Get(txn, "id", run); r != nil {
+			at = r.Times.Assigned
+		}
+		return at
+	})
 }

@@ -14,8 +14,6 @@ type updateClusterInput struct {
 	Body model.UpdateClusterRequest
 }
 
-type createJoinTokenInput struct{ Body model.CreateJoinTokenRequest }
-
 func registerCluster(r *api.Router) {
 	api.AddObject(r, "GET /cluster", "get-cluster", "Get the cluster with its limits", getCluster)
 	api.AddObject(r, "PATCH /cluster", "update-cluster", "Change the cluster's name, its limits or the defaults of new workspaces. Null removes a limit", updateCluster, api.Conditional)
@@ -66,32 +64,4 @@ func getServer(ctx context.Context, v *api.View, in *nodeInput) (*model.Server, 
 		return &all[i], nil
 	}
 	return nil, model.Errorf(model.CodeNotFound, "there is no server %q: berth cluster status shows them", in.ID)
-}
-
-func createJoinToken(ctx context.Context, v *api.View, in *createJoinTokenInput) (*model.IssuedJoinToken, error) {
-	token, err := v.Service.Cluster.Invite(ctx, v.SecretProposer(ctx), in.Body)
-	v.Refresh()
-	return &token, err
-}
-
-func listTokens(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.JoinToken], error) {
-	if err := v.RequireClusterAdmin("see join tokens"); err != nil {
-		return nil, err
-	}
-	return api.Paginate(v, "tokens", in, v.Tokens(), func(j *model.JoinToken) string { return j.ID })
-}
-
-func getToken(_ context.Context, v *api.View, in *getByIDInput) (*model.JoinToken, error) {
-	if err := v.RequireClusterAdmin("see join tokens"); err != nil {
-		return nil, err
-	}
-	if token := v.Token(in.ID); token != nil {
-		return token, nil
-	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no join token %q: berth cluster token ls shows them", in.ID)
-}
-
-func revokeToken(ctx context.Context, v *api.View, in *idInput) (*struct{}, error) {
-	_, err := v.Propose(ctx, &state.RevokeToken{ID: in.ID})
-	return nil, err
 }

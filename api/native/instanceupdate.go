@@ -3,7 +3,6 @@ package native
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -102,29 +101,4 @@ func findNull(path string, value any) (found string) {
 		found = cmp.Or(found, findNull(path+"."+name, object[name]))
 	}
 	return found
-}
-
-type giveInstanceInput struct {
-	InstanceTarget
-	Body model.GiveRequest
-}
-
-func giveInstance(ctx context.Context, v *api.View, in *giveInstanceInput) (*model.Instance, error) {
-	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-		var err error
-		secrets := map[string]model.Secret{}
-		for name, sealed := range inst.Secrets {
-			if secrets[name], err = v.Service.Cluster.Open(sealed); err != nil {
-				return nil, err
-			}
-		}
-		cmd := &state.GiveInstance{ID: inst.ID, To: in.Body.To, Secrets: map[string]model.SealedSecret{}}
-		cmd.Variables, cmd.Env, secrets = cmp.Or(v.Template(inst.Template.Name), &model.Template{}).RenderForNewOwner(inst, secrets, rand.Text)
-		for name, secret := range secrets {
-			if cmd.Secrets[name], err = v.Service.Cluster.Seal(secret); err != nil {
-				return nil, err
-			}
-		}
-		return cmd, nil
-	})
 }

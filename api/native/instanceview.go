@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"berth/api"
-	"berth/internal/words"
 	"berth/model"
-	"berth/runtime/oci"
 	"berth/state"
 )
 
@@ -227,114 +224,4 @@ func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 		n.JobArray.Sweep = nil
 	}
 	return &n
-}
-
-// maxPullTime limits the total time that a request waits for nodes to report the progress of image pulls. Without this
-// limit, a node that hangs would delay a list once for each of its instances.
-const maxPullTime = 2 * time.Second
-
-// addPullProgress adds the progress of the image pull to an instance. The progress isn't part of the
-// state, so the modify index stays the same.
-func addPullProgress(v *api.View, inst *model.Instance) {
-	run := inst.LatestRun
-	if run == nil || run.Phase != model.PhasePulling {
-		return
-	}
-	if p, isPulling := askPullProgress(v, run.Node, run.ID); isPulling {
-		percent := pullPercent(p)
-		run.PullPercent = &percent
-		inst.Reason, inst.Message = model.ReasonPulling, progressText(p)
-	}
-}
-
-func askPullProgress(v *api.View, node, run string) (p oci.PullProgress, isPulling bool) {
-	if v.PullTime >= maxPullTime {
-		return p, false
-	}
-	agent, err := v.Service.Cluster.Node(node)
-	if err != nil {
-		return p, false
-	}
-	start := time.Now()
-	p, isPulling = agent.Pulling(run)
-	v.PullTime += time.Since(start)
-	return p, isPulling
-}
-
-// maxNamedMembers is how many missing members of a gang a message names.
-const maxNamedMembers = 3
-
-// addMissingMembers replaces the message of a ready member of a gang by a message that names the missing members.
-func addMissingMembers(v *api.View, inst *model.Instance) {
-	run := v.Run(inst.Run)
-	if run == nil {
-		return
-	}
-	missing := state.MissingMembers(v.View, run)
-	if len(missing) == 0 {
-		return
-	}
-	ready, verb := run.Size-len(missing), "are"
-	if ready == 1 {
-		verb = "is"
-	}
-	inst.Reason, inst.Message = model.ReasonWaitingForGang, fmt.Sprintf("%d of %d members %s ready", ready, run.Size, verb)
-	if run.GangWait == model.GangAwaitsPings && !slices.ContainsFunc(missing, func(m *model.Run) bool { return !isPinging(v, m) }) {
-		inst.Message = fmt.Sprintf("all %d members are ready, and check that they reach each other", run.Size)
-		return
-	}
-	for _, m := range missing[:min(len(missing), maxNamedMembers)] {
-		inst.Message += "; " + run.Members[m.Rank].Name + " " + describeMissingMember(v, m)
-	}
-	if more := len(missing) - maxNamedMembers; more > 0 {
-		inst.Message += fmt.Sprintf("; and %d more", more)
-	}
-}
-
-// isPinging reports whether a missing member of a gang is ready itself, so that only its pings are outstanding.
-func isPinging(v *api.View, member *model.Run) bool {
-	return len(state.MissingMembers(v.View, member)) > 0
-}
-
-// describeMissingMember says what a member of a gang does instead of being ready.
-func describeMissingMember(v *api.View, run *model.Run) string {
-	switch node := v.Node(run.Node); {
-	case !node.Reachable:
-		return "is on node " + node.Name + ", which is unreachable"
-	case !node.Ready:
-		return "is on node " + node.Name + ", which isn't ready"
-	case isPinging(v, run):
-		return "pings the other members"
-	case run.Phase == model.PhaseAssigned:
-		return "waits for node " + node.Name
-	}
-	if p, isPulling := askPullProgress(v, run.Node, run.ID); isPulling {
-		return fmt.Sprintf("pulls its image (%d %%)", pullPercent(p))
-	}
-	if run.Reason == model.ReasonPulling { // the reason stays until the container is created
-		return "is being prepared"
-	}
-	return "isn't ready (" + words.Reason(run.Reason) + ")"
-}
-
-// pullPercent returns the downloaded part of an image, 0 while the size of the image isn't known.
-func pullPercent(p oci.PullProgress) int {
-	switch {
-	case p.Unpacking:
-		return 100
-	case p.TotalBytes <= 0:
-		return 0
-	}
-	return int(100 * min(p.DoneBytes, p.TotalBytes) / p.TotalBytes)
-}
-
-func progressText(p oci.PullProgress) string {
-	switch {
-	case p.Unpacking:
-		return fmt.Sprintf("%d %% of %s, unpacking", pullPercent(p), p.Reference)
-	case p.TotalBytes <= 0:
-		return fmt.Sprintf("%d %% of %s, its size isn't known yet", pullPercent(p), p.Reference)
-	}
-	return fmt.Sprintf("%d %% of %s, %s of %s, %d of %d layers",
-		pullPercent(p), p.Reference, words.Bytes(min(p.DoneBytes, p.TotalBytes)), words.Bytes(p.TotalBytes), p.LayersDone, p.Layers)
 }

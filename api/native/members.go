@@ -3,8 +3,6 @@ package native
 import (
 	"cmp"
 	"context"
-	"maps"
-	"slices"
 
 	"berth/api"
 	"berth/model"
@@ -20,16 +18,6 @@ type MemberTarget struct {
 type memberInput struct {
 	MemberTarget
 	api.ReadOptions
-}
-
-type userInput struct {
-	User string `path:"user" doc:"name of the user"`
-	api.ReadOptions
-}
-
-type removeUserInput struct {
-	User       string `path:"user" doc:"name of the user"`
-	KeepIssued bool   `query:"keep_issued" doc:"the API keys that the user has issued for other users and for programs stay valid"`
 }
 
 type addMemberInput struct {
@@ -98,80 +86,4 @@ func setBlocked(isBlocked bool) func(context.Context, *api.View, *MemberTarget) 
 	return api.WithTarget(func(ctx context.Context, v *api.View, w *model.Workspace, in *MemberTarget) (*model.Member, error) {
 		return ChangeMember(ctx, v, w, in.User, &state.BlockUser{Workspace: w.ID, User: in.User, Blocked: isBlocked})
 	})
-}
-
-func listUsers(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.User], error) {
-	return api.Paginate(v, "users", in, slices.Values(visibleUsers(v)), func(u *model.User) string { return u.Name })
-}
-
-func getUser(_ context.Context, v *api.View, in *userInput) (*model.User, error) {
-	for _, u := range visibleUsers(v) {
-		if u.Name == in.User {
-			return u, nil
-		}
-	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no user %q: berth member ls shows the members of a workspace", in.User)
-}
-
-func removeUser(ctx context.Context, v *api.View, in *removeUserInput) (*struct{}, error) {
-	_, err := v.Propose(ctx, &state.RemoveUser{User: in.User, KeepIssued: in.KeepIssued})
-	return nil, err
-}
-
-func visibleUsers(v *api.View) []*model.User {
-	all := map[string]*model.User{}
-	user := func(name string) *model.User {
-		if all[name] == nil {
-			all[name] = &model.User{Name: name, Memberships: []model.Member{}}
-		}
-		return all[name]
-	}
-	for m := range v.Memberships("") {
-		if w := v.Workspace(m.Workspace); w.DeletedAt.IsZero() && v.CanSee(w.ID) {
-			u := user(m.User)
-			u.Memberships = append(u.Memberships, *m)
-		}
-	}
-	for k := range VisibleKeys(v) {
-		if k.Status(v.At()) == "valid" {
-			user(k.User).Keys++
-		}
-	}
-	return slices.SortedFunc(maps.Values(all), func(a, b *model.User) int { return cmp.Compare(a.Name, b.Name) })
-}
-
-// maxIdentityWorkspaces limits the workspaces in an Identity. Only cluster admins see so many.
-const maxIdentityWorkspaces = 1000
-
-func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Identity, error) {
-	me := &model.Identity{User: v.Caller.User, ClusterAdmin: v.IsClusterAdmin(), ReadOnly: v.Caller.ReadOnly, ReadContents: v.Caller.CheckContents() == nil,
-		Workspaces: []model.WorkspaceRole{}}
-	for w := range v.VisibleWorkspaces() {
-		if len(me.Workspaces) == maxIdentityWorkspaces {
-			me.HasMore = true
-			break
-		}
-		me.Workspaces = append(me.Workspaces, model.WorkspaceRole{ID: w.ID, Slug: w.Slug, Name: w.Name, IsDefault: w.IsDefault,
-			Archived: w.IsArchived(), Role: v.RoleOf(v.Caller.StateCaller(), w.ID)})
-	}
-	me.Colours = memberColours(v, me.Workspaces)
-	return me, nil
-}
-
-// maxIdentityColours limits the users in an Identity.
-const maxIdentityColours = 1000
-
-func memberColours(v *api.View, workspaces []model.WorkspaceRole) map[string]int {
-	colours := map[string]int{}
-	for _, w := range workspaces {
-		for m := range v.Members(w.ID) {
-			if len(colours) == maxIdentityColours {
-				return colours
-			}
-			if m.Role != "" {
-				colours[m.User] = m.Colour
-			}
-		}
-	}
-	return colours
 }

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"berth/api"
@@ -188,52 +186,4 @@ func sumPrices(all []model.Placement) *model.RunPrice {
 		return nil
 	}
 	return sum
-}
-
-func registerQueue(r *api.Router) {
-	api.AddRoute(r, "GET /queue", "list-queue", "List the waiting runs of the caller's workspaces in the order of the queue, with their expected starts", listQueue)
-}
-
-// acquirePlanner waits until a request may run the scheduler's rounds, which take long if the queue is long. Only one
-// request runs rounds at a time, and callers take turns, so many requests of one caller delay mainly this caller.
-func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error) {
-	// The name has the workspace too, because an API key of a workspace can carry the name of any user.
-	releaseCaller, err := v.Acquire(ctx, "planner of "+v.Caller.User+" in "+v.Caller.Workspace, 1)
-	if err != nil {
-		return nil, err
-	}
-	releasePlanner, err := v.Acquire(ctx, "planner", 1)
-	if err != nil {
-		releaseCaller()
-		return nil, err
-	}
-	return func() { releasePlanner(); releaseCaller() }, nil
-}
-
-type queueInput struct {
-	api.Paging
-	Others bool `query:"others" doc:"also the runs of workspaces that you may not see, without names"`
-}
-
-func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageResponse[model.QueueEntry], error) {
-	release, err := acquirePlanner(ctx, v)
-	if err != nil {
-		return nil, err
-	}
-	defer release()
-	entries := slices.DeleteFunc(v.ForecastQueue(runNamer(v)), func(e *model.QueueEntry) bool { return e.IsHidden && !in.Others })
-	slices.SortFunc(entries, func(a, b *model.QueueEntry) int { return strings.Compare(queueKey(a), queueKey(b)) })
-	return api.Paginate(v, "queue", &in.Paging, slices.Values(entries), queueKey)
-}
-
-// queueKey sorts entries by position, and entries without a position last.
-func queueKey(e *model.QueueEntry) string {
-	if e.Position == 0 {
-		return "~" + e.Run
-	}
-	return fmt.Sprintf("%010d", e.Position)
-}
-
-func runNamer(v *api.View) func(*model.Run) (name, owner string) {
-	return func(run *model.Run) (name, owner string) { return nameOfRun(v, run) }
 }

@@ -1,21 +1,15 @@
 package native
 
 import (
-	"cmp"
 	"context"
-	"maps"
 	"path"
 	"slices"
 	"strings"
-	"sync"
 	"time"
-
-	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
 	"berth/api/images"
 	"berth/model"
-	"berth/runtime/jobmetrics"
 	"berth/state"
 )
 
@@ -148,156 +142,4 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: last.ID,
 		IsOfJob: last.Kind == model.KindJob,
 	}}, nil
-}
-
-type runResultsInput struct {
-	ID string `path:"id"`
-	api.RawConnection
-}
-
-func getResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma.StreamResponse, error) {
-	files, err := findResults(v, in.ID)
-	if err != nil {
-		return nil, err
-	}
-	return streamFiles(ctx, v, &in.RawConnection, files, "")
-}
-
-// findResults finds the directory $BERTH_RESULTS on the volume of a run, which all attempts share. The permission is
-// checked against the volume and not the instance, because the instance may be deleted.
-func findResults(v *api.View, id string) (*instanceFiles, error) {
-	run, err := v.FindRun(id)
-	if volume := v.Volume(id); err != nil && volume != nil && v.CanSee(volume.Workspace) && isOfJob(v, volume) {
-		run = &model.Run{Kind: model.KindJob, Volume: id} // the volume has the id of its first run, and has outlived that run
-	} else if err != nil {
-		return nil, err
-	}
-	volume := v.Volume(run.Volume)
-	if run.Array != "" && (volume == nil || volume.Purging) {
-		return nil, model.Errorf(model.CodeNotFound, "the run has no results: it has written no file to $BERTH_RESULTS, or the results were deleted")
-	}
-	if volume == nil {
-		return nil, model.Errorf(model.CodeNotFound, "the run has no results: it has no disk, or its disk was deleted")
-	}
-	if err := v.CheckOwner(volume); err != nil {
-		return nil, err
-	}
-	last := cmp.Or(lastRunOn(v, volume), run)
-	switch {
-	case !last.Phase.IsActive():
-		return findStoredFiles(v, volume, last)
-	case last.Phase.CanBecome(model.PhaseRunning):
-		return nil, model.Errorf(model.CodeConflict, "attempt %d is %s, and has the disk with the results: try again when it runs", last.Attempt, last.Phase)
-	}
-	agent, err := v.Service.Cluster.Node(last.Node)
-	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID}, err
-}
-
-func isOfJob(v *api.View, volume *model.Volume) bool {
-	inst := v.Instance(volume.Instance)
-	return volume.Job != "" || inst != nil && inst.Kind == model.KindJob
-}
-
-// checkOutputRetained fails when the output of a run was deleted after its retention time.
-func checkOutputRetained(run *model.Run) error {
-	if run.Log != model.LogDeleting && run.Log != model.LogDeleted {
-		return nil
-	}
-	return model.Errorf(model.CodeConflict, "the output of the run was deleted on %s, at the end of its retention", run.LogExpiresAt.UTC().Format(model.TimeLayout))
-}
-
-type metricsInput struct {
-	InstanceTarget
-	api.Paging
-	Curve string `query:"curve" maxLength:"256" doc:"name of the metric whose curves are wanted; * (not for arrays): all curves, and the files"`
-}
-
-// listMetrics returns a report for the latest run of a job, or for the latest run of each member of an array or a gang.
-func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *metricsInput) (*api.PageResponse[jobmetrics.Report], error) {
-	if err := v.CheckOwner(inst); err != nil {
-		return nil, err
-	}
-	jobs := slices.Values([]*model.Instance{inst})
-	if inst.HasMembers() {
-		if in.Curve == jobmetrics.Everything && !inst.IsGang() {
-			return nil, model.InvalidField("curve", "%s is an array: name one metric, or ask for one member", inst.Name)
-		}
-		jobs = state.MembersOf(v, inst)
-	}
-	reports := func(yield func(*jobmetrics.Report) bool) {
-		for job := range jobs {
-			if report := newReport(v, job); report != nil && !yield(report) {
-				return
-			}
-		}
-	}
-	page, err := api.Paginate(v, "metrics"+inst.ID, &in.Paging, reports, func(r *jobmetrics.Report) string { return memberKey(r.Name) })
-	if err == nil {
-		fillReports(ctx, v, page.Body.Items, in.Curve)
-	}
-	return page, err
-}
-
-// newReport returns a report with only the names; nil: the job has no run on a node. If the latest run waits, or has
-// ended without a start, the report is about the run before.
-func newReport(v *api.View, job *model.Instance) *jobmetrics.Report {
-	run := v.Run(job.Run)
-	for run != nil && !run.Phase.IsActive() && run.Times.Starting.IsZero() && run.ExitCode == nil {
-		run = v.Run(run.Replaces)
-	}
-	if run == nil || run.Node == "" {
-		return nil
-	}
-	return &jobmetrics.Report{Instance: job.ID, Name: job.Name, Summary: jobmetrics.Summary{Run: run.ID}}
-}
-
-// metricsTimeout limits the wait for all answers of a node.
-const metricsTimeout = 15 * time.Second
-
-// fillReports asks all nodes concurrently for the summaries of their runs. If a summary is unavailable, the report says why.
-func fillReports(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
-	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
-	defer cancel()
-	byNode := map[string]map[string]*jobmetrics.Report{}
-	for _, report := range reports {
-		run := v.Run(report.Run)
-		if checkOutputRetained(run) != nil {
-			report.Problem = "the metrics were deleted with the log, at the end of the retention"
-			continue
-		}
-		if byNode[run.Node] == nil {
-			byNode[run.Node] = map[string]*jobmetrics.Report{}
-		}
-		byNode[run.Node][run.ID] = report
-	}
-	var requests sync.WaitGroup
-	for id, ofNode := range byNode {
-		problem := "the host with the results was removed from the cluster"
-		if node := v.Node(id); node != nil {
-			problem = "host " + node.Name + " doesn't answer: the metrics return with the host"
-		}
-		agent, err := v.Service.Cluster.Node(id)
-		requests.Go(func() {
-			for runs := range slices.Chunk(slices.Sorted(maps.Keys(ofNode)), jobmetrics.MaxRuns) {
-				if err == nil {
-					err = askForMetrics(ctx, agent, jobmetrics.Request{Runs: runs, Curve: curve}, ofNode)
-				}
-				for i := 0; err != nil && i < len(runs); i++ {
-					ofNode[runs[i]].Problem = problem
-				}
-			}
-		})
-	}
-	requests.Wait()
-}
-
-// askForMetrics fills the reports of one node, by run. The node can't report about the runs of other nodes.
-func askForMetrics(ctx context.Context, agent model.NodeService, request jobmetrics.Request, reports map[string]*jobmetrics.Report) error {
-	summaries, err := agent.RunMetrics(ctx, request)
-	for _, summary := range summaries {
-		if report := reports[summary.Run]; report != nil {
-			report.Summary = summary
-		}
-	}
-	return err
 }

@@ -37,11 +37,6 @@ type keepVolumeInput struct {
 	Body model.UpdateVolumeRequest
 }
 
-type giveVolumeInput struct {
-	VolumeTarget
-	Body model.GiveRequest
-}
-
 func registerVolumes(r *api.Router) {
 	api.AddRoute(r, "GET /volumes", "list-volumes", "List the volumes of a workspace (* for all workspaces), oldest first", listVolumes)
 	api.AddObject(r, "GET /volumes/{id}", "get-volume", "Get a volume", getVolume)
@@ -67,13 +62,6 @@ func getVolume(_ context.Context, v *api.View, in *volumeInput) (*model.Volume, 
 
 func keepVolume(ctx context.Context, v *api.View, volume *model.Volume, in *keepVolumeInput) (*model.Volume, error) {
 	if _, err := v.Propose(ctx, &state.KeepVolume{ID: volume.ID, Policy: cmp.Or(in.Body.Policy, "retain")}); err != nil {
-		return nil, err
-	}
-	return findVolume(v, volume.ID, "", false)
-}
-
-func giveVolume(ctx context.Context, v *api.View, volume *model.Volume, in *giveVolumeInput) (*model.Volume, error) {
-	if _, err := v.Propose(ctx, &state.GiveVolume{ID: volume.ID, To: in.Body.To}); err != nil {
 		return nil, err
 	}
 	return findVolume(v, volume.ID, "", false)

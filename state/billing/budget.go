@@ -1,11 +1,6 @@
 package billing
 
-import (
-	"fmt"
-
-	"berth/internal/words"
-	"berth/model"
-)
+import "berth/model"
 
 // budget is a limit on money that applies to a run.
 type budget struct {
@@ -212,94 +207,4 @@ func (b *Books) affordableUntil(budgets []budget, s span, minEnd int64) (end int
 		}
 	}
 	return end, short
-}
-
-// CheckBudgets is the part of admission that is about money. CheckBudgets returns why a run of a user can't start: a
-// budget is exhausted, a budget doesn't pay for minGrantMS (the shortest lease) or for the whole job, or a GPU has no
-// price although a budget applies.
-func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) *model.Error {
-	scope, budgets := b.budgetScope(workspace, user), b.budgetsOf(workspace, user, q.Array)
-	rate := q.Rate + q.OtherMembersRate
-	for i := range budgets {
-		l := &budgets[i]
-		first := span{rate: rate, to: l.firstGrantMS(b, minGrantMS), startedAtMS: b.at.UnixMilli()}
-		left := l.left(b, model.DayOf(b.at))
-		if q.IgnoresCommitments || q.Rate == 0 { // a run without a price takes nothing from the jobs
-			left, first.committedMS = l.leftBeside(b, model.DayOf(b.at), 0), first.to
-		}
-		if left <= 0 || q.Rate > 0 && l.affordableUntil(b, first) < first.to {
-			return l.denial(b, scope.workspace, rate, first.to)
-		}
-	}
-	if len(budgets) == 0 || q.UnpricedType == "" {
-		_, denial := b.planCommitment(q.Run, rate)
-		return denial
-	}
-	remedy := "ask a cluster admin to set a price: berth price set gpu " + model.ShellWord(q.UnpricedType) + " USD-PER-HOUR"
-	if array := budgets[0].array; array != nil { // no other budget applies
-		remedy += "; or run without a budget: berth set " + array.Name + " --budget " + model.NoLimit
-	}
-	return model.Errorf(model.CodeMissingPrice, "GPU type %s has no price, but %s applies: %s", q.UnpricedType, budgets[0].title(scope.workspace), remedy)
-}
-
-// denial says why a budget doesn't pay for the shortest grant at a rate, and what to do. The
-// rate is 0 while the run has no place and no price.
-func (l *budget) denial(b *Books, w *model.Workspace, rate, minGrantMS int64) *model.Error {
-	needs := ""
-	if rate > 0 {
-		needs = fmt.Sprintf(", and the run needs at least %s (%s an hour)", words.Money(model.Cost(rate, minGrantMS)), words.Money(rate))
-	}
-	return l.denialOf(b, w, "run", needs, l.committedNow(b) > 0)
-}
-
-// stepDenial says why a budget doesn't pay for a step with an estimated cost, and what to do.
-func (l *budget) stepDenial(b *Books, w *model.Workspace, estimate int64) *model.Error {
-	needs := ""
-	if estimate > 0 {
-		needs = ", and the step needs about " + words.Money(estimate)
-	}
-	return l.denialOf(b, w, "step", needs, l.committedNow(b) > 0)
-}
-
-func (l *budget) committedNow(b *Books) int64 { return l.openSum(b, model.DayOf(b.at)).Amount }
-
-func (l *budget) denialOf(b *Books, w *model.Workspace, what, needs string, waitsForJobs bool) *model.Error {
-	day := model.DayOf(b.at)
-	spent, reserved := l.used(b, day)
-	reserved += l.committedNow(b)
-	return model.Errorf(l.code, "%s can't pay for this %s: of %s, %s are spent and %s are reserved for active runs%s%s; %s", l.title(w), what,
-		words.ExactMoney(l.limit), words.Money(spent), words.Money(reserved), needs, l.explainHalf(b, day), l.remedy(w, day, waitsForJobs))
-}
-
-func (l *budget) title(w *model.Workspace) string {
-	name := "the " + string(l.period) + " budget of "
-	switch {
-	case l.array != nil:
-		return "the budget of array " + l.array.Name
-	case l.period == forever:
-		return "the spending limit of workspace " + w.Slug
-	case l.level == UserLevel:
-		return name + "user " + l.user + " in workspace " + w.Slug
-	case l.level == ClusterLevel:
-		return name + "the whole cluster"
-	}
-	return name + "workspace " + w.Slug
-}
-
-func (l *budget) remedy(w *model.Workspace, day model.Day, waitsForJobs bool) string {
-	wait, flag := "", " --"+l.flag+" AMOUNT"
-	if waitsForJobs {
-		wait = "wait for the end of running jobs (berth ps), or "
-	} else if _, next := l.period.around(day); l.period != forever {
-		wait = "wait until " + next.Start().Format(model.TimeLayout) + ", or "
-	}
-	switch {
-	case l.array != nil:
-		return wait + "raise the budget: berth set " + l.array.Name + " --budget AMOUNT"
-	case l.period == forever:
-		return wait + "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + flag
-	case l.level == ClusterLevel:
-		return wait + "ask a cluster admin to raise the budget: berth cluster set" + flag
-	}
-	return wait + "raise the budget: berth workspace set " + w.Slug + flag
 }

@@ -1,10 +1,6 @@
 package memdb
 
-import (
-	"encoding/binary"
-	"iter"
-	"strings"
-)
+import "iter"
 
 // Table describes a table with rows of type *T. A row is never changed after it was
 // written, since readers use it without a lock: write a changed copy instead.
@@ -186,52 +182,4 @@ func typedRows[T any](rows iter.Seq[any]) iter.Seq[*T] {
 			}
 		}
 	}
-}
-
-// keySize is the usual length of a key: a UUID, or two numbers and a few words.
-const keySize = 48
-
-// Key joins the parts of a key. Keys sort like their parts, and no key is the prefix of
-// another with as many parts: a zero byte ends a text, numbers are big-endian, and bytes
-// are a joined key already. Different parts of the same types never give the same key.
-func Key(parts ...any) []byte {
-	b := make([]byte, 0, keySize)
-	for _, p := range parts {
-		switch p := p.(type) {
-		case string:
-			b = append(appendText(b, p), 0)
-		case []byte:
-			b = append(b, p...)
-		case uint64:
-			b = binary.BigEndian.AppendUint64(b, p)
-		default:
-			// The message doesn't contain p: that would make all parts of all keys escape to the heap.
-			panic("memdb: only text, bytes and uint64 can be part of a key")
-		}
-	}
-	return b
-}
-
-// appendText appends a text without its zero bytes, which would end it. The bytes 0 and 1 become
-// 1 1 and 1 2, so that the order stays.
-func appendText(b []byte, text string) []byte {
-	if strings.IndexByte(text, 0) < 0 && strings.IndexByte(text, 1) < 0 {
-		return append(b, text...)
-	}
-	for _, c := range []byte(text) {
-		if c <= 1 {
-			b = append(b, 1)
-			c++
-		}
-		b = append(b, c)
-	}
-	return b
-}
-
-// KeyIf returns the joined key, or nil if the row doesn't belong into the index.
-func KeyIf(isIndexed bool, parts ...any) []byte {
-	if !isIndexed {
-		return nil
-	}
-	return Key(parts...)
 }

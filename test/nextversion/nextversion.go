@@ -28,7 +28,7 @@ var insertions = []insertion{
 	{"internal/gate/version.go", "const Version = ", "1 + "},
 
 	{"model/cluster.go", "type Cluster struct {", gatedField("Motto")},
-	{"model/limits.go", "type UpdateClusterRequest struct {", gatedField("Motto")},
+	{"model/cluster.go", "type UpdateClusterRequest struct {", gatedField("Motto")},
 	{"state/cluster.go", "type UpdateCluster struct {", gatedField("Motto")},
 	{"state/cluster.go", "*cmp.Or(c.HoldsVersion, &n.HoldsVersion)", "; n.Motto = cmp.Or(c.Motto, n.Motto)"},
 	{"api/native/cluster.go", "change.HoldsVersion = b.HoldsVersion", "; change.Motto = b.Motto"},
@@ -37,7 +37,7 @@ var insertions = []insertion{
 	{"api/server/server.go", "native.Register(r)", "; registerGreet(r)"},
 	{"cmd/berth/commands/root.go", "admin.ClusterStatusCommand(a),", "greetCommand(a),"},
 
-	{"model/node.go", "type NodeFacts struct {", gatedField("Color")},
+	{"model/nodefacts.go", "type NodeFacts struct {", gatedField("Color")},
 	{"cmd/berthd/host.go", "ClusterVersion: gate.Version,", `Color: "green",`},
 }
 

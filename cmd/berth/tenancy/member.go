@@ -3,8 +3,6 @@ package tenancy
 import (
 	"cmp"
 	"context"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -158,112 +156,5 @@ and files are kept for berth instance give. berth user rm removes a user everywh
 				return cl.Members(ref).Delete(c.Context(), user)
 			})
 		}),
-	}
-}
-
-func UserCommand(a *cli.App) *cobra.Command {
-	return a.Group("user", "List and remove the users of the cluster", []string{"users"}, userNames, userListCommand(a), userRemoveCommand(a))
-}
-
-var userNames = cli.Users.All().Names(func(u *model.User) string { return u.Name })
-
-func userRemoveCommand(a *cli.App) *cobra.Command {
-	keepIssued := false
-	c := &cobra.Command{
-		Use:   "rm USER...",
-		Short: "End all access of users, and keep their files",
-		Long: `Removes users from all workspaces, and lists what has ended: their runs, API keys, SSH keys,
-sessions, connections, secrets, notification targets, reservations and join tokens. The API
-keys that they have issued for others end too, because they have seen the secrets. Their
-instances and files are kept for berth instance give. A later user with the same name gets
-none of this.
-
-Also block the person at your identity provider, and take the person out of the group berth
-on the hosts.`,
-		Example: `  berth user rm anna
-  berth user rm olga --keep-issued`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			question := "End the access and the runs of %s, and the keys that they have issued for others (--keep-issued spares these)?"
-			if keepIssued {
-				question = "End the access and the runs of %s?"
-			}
-			if err := a.ConfirmOnTerminal(question, strings.Join(args, ", ")); err != nil {
-				return err
-			}
-			return a.ForEach(c.Context(), args, "%s removed from the cluster", func(user string) error {
-				return cl.Users.DeleteWith(c.Context(), user, map[string]any{"keep_issued": keepIssued})
-			})
-		}),
-	}
-	c.Flags().BoolVar(&keepIssued, "keep-issued", false, "the API keys that the users have issued for colleagues and programs stay valid")
-	return a.WithYesFlag(c)
-}
-
-func userView(n *cli.NameResolver) output.View[model.User] {
-	return output.View[model.User]{
-		Columns: []output.Column[model.User]{
-			{Title: "USER", Cell: func(u *model.User) string { return u.Name }},
-			{Title: "WORKSPACES", Cell: func(u *model.User) string {
-				return strings.Join(output.Map(u.Memberships, func(m model.Member) string { return n.Workspace(m.Workspace) + " " + membershipText(m) }), ", ")
-			}},
-			{Title: "KEYS", Cell: func(u *model.User) string { return strconv.Itoa(u.Keys) }},
-		},
-	}
-}
-
-// membershipText returns the role of a member, and whether the member is blocked.
-func membershipText(m model.Member) string {
-	switch {
-	case !m.Blocked:
-		return "(" + string(m.Role) + ")"
-	case m.Role == "":
-		return "(blocked)"
-	}
-	return "(" + string(m.Role) + ", blocked)"
-}
-
-func userListCommand(a *cli.App) *cobra.Command {
-	return cli.ListCommand(a, cobra.Command{
-		Short: "List users with their workspaces and the number of their API keys",
-		Example: `  berth user ls
-  berth user ls -o json`,
-	}, cli.Users.All(), userView)
-}
-
-func WhoamiCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
-		Use:   "whoami",
-		Short: "Show as whom you are logged in, and your role in each workspace",
-		Example: `  berth whoami
-  berth whoami -o json | jq .workspaces`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			me, err := cl.Identity(c.Context())
-			if err != nil {
-				return err
-			}
-			return output.PrintObject(a.Printer, me, me.User, identityDetail)
-		}),
-	}
-}
-
-func identityDetail(me *model.Identity) []output.Section {
-	rights, more := "those of the roles below", ""
-	if me.ClusterAdmin {
-		rights = "cluster admin"
-	}
-	if me.ReadOnly {
-		rights += ", read only"
-	}
-	if !me.ReadContents {
-		rights += ", no contents"
-	}
-	if me.HasMore {
-		more = "berth workspace ls shows all workspaces"
-	}
-	return []output.Section{
-		{Label: "User", Text: me.User},
-		{Label: "Rights", Text: rights},
-		{Label: "Workspaces", Rows: output.Map(me.Workspaces, func(w model.WorkspaceRole) []string { return []string{w.Slug, string(w.Role)} })},
-		{Label: "More", Text: more},
 	}
 }

@@ -10,56 +10,9 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
-	"berth/internal/words"
 	"berth/model"
 )
-
-// waitFlags are the flags of commands that can wait for an instance.
-type waitFlags struct {
-	enabled bool
-	timeout time.Duration
-}
-
-const defaultWait = 5 * time.Minute
-
-func (w *waitFlags) addFlags(c *cobra.Command, end string) {
-	c.Flags().BoolVar(&w.enabled, "wait", false, "wait until the instance is "+end+", and show the progress on standard error")
-	c.Flags().DurationVar(&w.timeout, "timeout", defaultWait, "timeout of --wait")
-}
-
-// waitForInstance waits until an instance reaches a phase, and shows the progress on standard
-// error.
-func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, phase string, timeout time.Duration) (*model.Instance, error) {
-	p := output.NewProgress(a.Stderr)
-	defer p.Clear()
-	inst, err := cl.Wait(ctx, ref, phase, timeout, followProgress(ctx, a, cl, p))
-	if ctx.Err() != nil {
-		return nil, fmt.Errorf("interrupted: the operation on %s continues in the background", ref)
-	}
-	if model.CodeOf(err) == model.CodeConflict {
-		p.Clear()
-		printLastOutput(ctx, a, cl, ref)
-	}
-	return inst, err
-}
-
-// stateText returns the status and the message of an instance as a sentence, such as "nb is running".
-func stateText(i *model.Instance) string { return i.Name + " " + i.DescribeStatus(i.LatestRun) }
-
-// showProgress shows stateText, or a progress bar on a terminal while the image is pulled. The wait for the scheduler
-// isn't shown, because each new run has this short wait.
-func showProgress(a *cli.App, p *output.Progress, i *model.Instance) {
-	if i.Reason == model.ReasonWaitingForPlacement {
-		return
-	}
-	if run := i.LatestRun; run != nil && run.PullPercent != nil && p.IsLive {
-		p.Show(i.Name + ": " + output.Bar(*run.PullPercent) + " " + i.Message)
-		return
-	}
-	p.ShowState(i.Reason, a.Sprintf("%s", stateText(i)))
-}
 
 // instanceAction is a command that changes instances, such as stop.
 type instanceAction struct {
@@ -241,107 +194,6 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		}
 	}
 	return nil
-}
-
-func instanceWaitCommand(a *cli.App) *cobra.Command {
-	phase := "running"
-	var timeout time.Duration
-	c := &cobra.Command{
-		Use:   "wait NAME",
-		Short: "Wait until an instance is running, stopped or deleted",
-		Long: `Waits until an instance is running, stopped or deleted, and shows the progress on
-standard error. The exit code is 5 if the instance can't reach this state, for example
-because it has failed, and 6 after the timeout.`,
-		Example: `  berth instance wait demo
-  berth instance wait demo --for stopped --timeout 30s`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			inst, err := waitForInstance(c.Context(), a, cl, args[0], phase, timeout)
-			switch {
-			case err != nil:
-				return err
-			case inst == nil:
-				a.PrintLine("%s deleted", args[0])
-				return nil
-			case phase == "deleted":
-				return a.PrintResult(inst, inst.Name, "%s deleted", inst.Name)
-			}
-			return printState(c.Context(), a, cl, inst)
-		}),
-	}
-	c.Flags().Var(quantity.WordFlag(&phase, "running", "stopped", "deleted"), "for", "state to wait for: running, stopped, deleted")
-	c.Flags().DurationVar(&timeout, "timeout", defaultWait, "timeout")
-	return c
-}
-
-// endText returns when an instance or its run ends by itself, and why. If the reason is the instance's lifetime, the
-// reason is shown only once there is a warning that the end is near.
-func endText(i *model.Instance) string {
-	switch {
-	case i.EndsAt.IsZero():
-		return ""
-	case i.EndsReason == model.ReasonLifetime && len(i.Warnings) == 0:
-		return quantity.FormatTimeUntil(i.EndsAt)
-	}
-	return quantity.FormatTimeUntil(i.EndsAt) + ": " + words.Reason(i.EndsReason)
-}
-
-// runEndText returns when a run ends by itself, and why.
-func runEndText(r *model.Run) string {
-	end, reason := r.LatestEnd(), model.ReasonMaxDuration
-	for _, w := range r.Warnings {
-		if end.IsZero() || w.EndsAt.Before(end) {
-			end, reason = w.EndsAt, w.Reason
-		}
-	}
-	switch {
-	case r.Phase.IsTerminal():
-		return ""
-	case !end.IsZero():
-		return quantity.FormatTimeUntil(end) + ": " + words.Reason(reason)
-	case !r.ExpiresAt.IsZero():
-		return quantity.FormatTimeUntil(r.ExpiresAt)
-	}
-	return ""
-}
-
-// maxDurationText returns the maximum duration of a run and, while the run lives, its end.
-func maxDurationText(r *model.Run) string {
-	if r.Spec.MaxDuration == 0 {
-		return ""
-	}
-	text := quantity.FormatExactDuration(time.Duration(r.Spec.MaxDuration) * time.Second)
-	if end := r.LatestEnd(); !end.IsZero() && !r.Phase.IsTerminal() {
-		text += ", over at " + quantity.FormatTimeAndRemaining(end)
-	}
-	return text
-}
-
-// warningSections describe what ends soon, each with a command that prevents the end.
-func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID string) []output.Section {
-	var sections []output.Section
-	for _, w := range warnings {
-		sections = append(sections, output.Section{Label: "Warning", Text: n.InWorkspace(workspaceID, quantity.WarningText(w))},
-			output.Section{Label: "Fix", Text: n.InWorkspace(workspaceID, w.Fix)})
-	}
-	return sections
-}
-
-// warningNotes returns a line for each warning of an instance that has a fix, and a line
-// that says who waits for the instance.
-func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
-	for _, w := range i.Warnings {
-		text := i.Name + " " + quantity.WarningText(w)
-		if !strings.Contains(w.Message, "berth ") { // some messages have a command of their own
-			text += "; to keep it running: " + w.Fix
-		}
-		if w.Fix != "" {
-			notes = append(notes, n.InWorkspace(i.Workspace, text))
-		}
-	}
-	if i.InTheWay != "" {
-		notes = append(notes, n.InWorkspace(i.Workspace, i.InTheWay))
-	}
-	return notes
 }
 
 func instanceKeepCommand(a *cli.App) *cobra.Command {

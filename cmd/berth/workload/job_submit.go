@@ -3,15 +3,11 @@ package workload
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/output"
 	"berth/model"
 )
 
@@ -26,14 +22,6 @@ type submitFlags struct {
 	wait        jobWaitFlags
 	// askFirst asks the user for confirmation before files are uploaded and the job is created; nil: no confirmation.
 	askFirst func(*model.CreateInstanceRequest) error
-}
-
-// jobWaitFlags are the flags of commands that wait for the end of a job.
-type jobWaitFlags struct {
-	enabled, logs bool
-	timeout       time.Duration
-	// skipsEarlierRuns leaves out the output of the runs before the latest run.
-	skipsEarlierRuns bool
 }
 
 // defaultJobTemplate is the template of a job without --template.
@@ -110,11 +98,6 @@ func (s *submitFlags) addJobFlags(c *cobra.Command) {
 	s.array.addFlags(c)
 	s.wait.addFlags(c)
 	f.BoolVarP(&s.wait.logs, "logs", "f", false, "wait, and show the job's output")
-}
-
-func (w *jobWaitFlags) addFlags(c *cobra.Command) {
-	c.Flags().BoolVar(&w.enabled, "wait", false, "wait until the job has ended, and show the progress on standard error")
-	c.Flags().DurationVar(&w.timeout, "timeout", 0, "how long to wait (0: without end)")
 }
 
 func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, args []string) error {
@@ -221,125 +204,4 @@ func (s *submitFlags) mergeRetries(c *cobra.Command) error {
 		s.request.RestartPolicy = model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: &s.retries}
 	}
 	return nil
-}
-
-func jobWaitCommand(a *cli.App) *cobra.Command {
-	var w jobWaitFlags
-	c := &cobra.Command{
-		Use:   "wait NAME",
-		Short: "Wait until a job has ended, and exit with its exit code",
-		Long: `Waits until a job has ended, including its retries, and shows the progress on standard
-error. The exit code is the same as that of berth job submit --wait. A gang has ended when
-all members have, and its exit code is that of the member that has ended the gang.`,
-		Example: `  berth job wait train
-  berth job wait train --logs --timeout 1h`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			j, err := findJob(c.Context(), cl, args[0])
-			if err != nil {
-				return err
-			}
-			return waitForJob(c.Context(), a, cl, j, w)
-		}),
-	}
-	c.Flags().DurationVar(&w.timeout, "timeout", 0, "how long to wait (0: without end)")
-	c.Flags().BoolVarP(&w.logs, "logs", "f", false, "show the job's output")
-	return c
-}
-
-// maxJobWait stands for no timeout: only the context ends the wait.
-const maxJobWait = 10 * 365 * 24 * time.Hour
-
-// waitForJob waits for the end of a job, prints the result and returns the job's exit code as an
-// error.
-func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, w jobWaitFlags) error {
-	if w.logs && job.JobArray != nil {
-		return cli.Usagef("--logs can't show all members of an array: name one member (berth job ls --array %s shows the members)", job.Name)
-	}
-	id, again := job.ID, "berth job wait "+job.Name
-	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
-	defer cancel()
-	out := newJobOutput(a, cl, job, w.skipsEarlierRuns)
-	defer out.close()
-	p := output.NewProgress(a.Stderr)
-	hasNotedEnd, show := false, followProgress(waiting, a, cl, p)
-	_, err := cl.Wait(waiting, id, "stopped", maxJobWait, func(i *model.Instance) {
-		if !hasNotedEnd && hasBudgetEnd(i) {
-			p.Clear()
-			noteBudgetEnd(a, i)
-			hasNotedEnd = true
-		}
-		show(i)
-		if w.logs && hasOutput(i) {
-			p.Clear()
-			out.show(waiting)
-		}
-	})
-	p.Clear()
-	switch {
-	case ctx.Err() != nil:
-		return fmt.Errorf("interrupted: the job continues in the background (%s)", again)
-	case waiting.Err() != nil:
-		return model.Errorf(model.CodeUnavailable, "the job hasn't ended after %s: it continues in the background (%s)", w.timeout, again)
-	case model.CodeOf(err) == model.CodeUnavailable:
-		return fmt.Errorf("%w. The job continues in the background (%s)", err, again)
-	case err != nil && model.CodeOf(err) != model.CodeConflict:
-		return err
-	}
-	j, err := cl.Instances.Get(ctx, id)
-	if err != nil {
-		return err
-	}
-	if w.logs {
-		out.finish(ctx)
-	}
-	return printJobEnd(ctx, a, cl, j, w.logs)
-}
-
-// printJobEnd prints how a job ended. If the job's output was shown, the sentence goes to standard error.
-func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.Instance, outputShown bool) error {
-	end := jobExitError(j)
-	if _, hasExitCode := errors.AsType[*cli.ProcessExitError](end); end != nil && !hasExitCode {
-		if a.IsMachineReadable() {
-			return errors.Join(end, a.WriteDocument(j))
-		}
-		return end
-	}
-	if outputShown {
-		a.PrintNote("%s", stateText(j))
-		return end
-	}
-	if end != nil && !a.IsMachineReadable() {
-		printLastOutput(ctx, a, cl, j.ID)
-	}
-	return cmp.Or(a.PrintResult(j, j.Name, "%s", stateText(j)), end)
-}
-
-// jobExitError returns nil for a successful job. Otherwise the error has the job's exit code, or
-// says why there is no exit code.
-func jobExitError(j *model.Instance) error {
-	r := j.LatestRun
-	switch {
-	case j.Reason == model.ReasonDependencyFailed:
-		return model.Errorf(model.CodeConflict, "job %s: %s", j.Name, j.Message)
-	case j.JobArray != nil:
-		return arrayExitError(j)
-	case j.Array != "" && j.JobStatus() == model.JobSucceeded:
-		return nil
-	case j.Array != "" && (r == nil || j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped):
-		return model.Errorf(model.CodeConflict, "%s", stateText(j))
-	case r == nil:
-		return model.Errorf(model.CodeConflict, "job %s was never started: start it with berth instance start %s", j.Name, j.Name)
-	}
-	text := "job " + stateText(j)
-	switch {
-	case r.Phase == model.PhaseSucceeded:
-		return nil
-	case r.ExitCode != nil && *r.ExitCode != 0:
-		return &cli.ProcessExitError{Code: *r.ExitCode}
-	case r.Phase == model.PhaseLost:
-		return &model.Error{Code: model.CodeUnavailable, Message: text}
-	case r.Phase == model.PhaseFailed && !r.StartedAt.IsZero():
-		return errors.New(text)
-	}
-	return &model.Error{Code: model.CodeConflict, Message: text}
 }

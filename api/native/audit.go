@@ -1,0 +1,67 @@
+package native
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"math"
+
+	"berth/api"
+	"berth/model"
+)
+
+type auditInput struct {
+	api.Paging
+	Actor  string `query:"actor" doc:"only changes by this user"`
+	Object string `query:"object" doc:"only changes of the object with this id"`
+	Action string `query:"action" doc:"only this action, such as delete_instance"`
+}
+
+type auditRecordInput struct {
+	Number uint64 `path:"number"`
+	api.ReadOptions
+}
+
+func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageResponse[model.AuditRecord], error) {
+	object := model.CanonicalID(in.Object)
+	rows := visibleAudits(v, api.Filter(v.LatestAudits(), func(rec *model.AuditRecord) bool {
+		return (in.Actor == "" || rec.Actor == in.Actor) && (object == "" || rec.Target == object) && (in.Action == "" || rec.Action == in.Action)
+	}))
+	latestFirst := func(rec *model.AuditRecord) string {
+		return fmt.Sprintf("%020d", uint64(math.MaxUint64)-rec.Number)
+	}
+	return api.Paginate(v, "audit", &in.Paging, rows, latestFirst, func(rec *model.AuditRecord) *model.AuditRecord { return presentAudit(v, rec) })
+}
+
+func getAuditRecord(_ context.Context, v *api.View, in *auditRecordInput) (*model.AuditRecord, error) {
+	for rec := range visibleAudits(v, api.Filter(v.LatestAudits(), func(rec *model.AuditRecord) bool { return rec.Number == in.Number })) {
+		return presentAudit(v, rec), nil
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no audit record %d: berth audit shows them", in.Number)
+}
+
+// visibleAudits returns the records that the caller may see.
+func visibleAudits(v *api.View, records iter.Seq[*model.AuditRecord]) iter.Seq[*model.AuditRecord] {
+	managed := map[string]bool{}
+	return api.Filter(records, func(rec *model.AuditRecord) bool {
+		if v.IsClusterAdmin() {
+			return v.IsInScope(rec.Workspace)
+		}
+		sees, known := managed[rec.Workspace]
+		if !known {
+			sees = rec.Workspace != "" && v.CanManage(rec.Workspace)
+			managed[rec.Workspace] = sees
+		}
+		return sees
+	})
+}
+
+// presentAudit removes the id of an API key that the caller may not see.
+func presentAudit(v *api.View, rec *model.AuditRecord) *model.AuditRecord {
+	if k := v.Key(rec.Key); v.IsClusterAdmin() || k != nil && canSeeKey(v, k) {
+		return rec
+	}
+	shown := *rec
+	shown.Key = ""
+	return &shown
+}

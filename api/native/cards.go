@@ -1,0 +1,46 @@
+package native
+
+import (
+	"cmp"
+	"context"
+
+	"berth/api"
+	"berth/gpu"
+	"berth/model"
+	"berth/state"
+)
+
+type listCardsInput struct {
+	api.Paging
+	Serial string `query:"serial" doc:"only the GPUs of the board with this serial number"`
+}
+
+const seeCards = "see the history of GPUs"
+
+func listCards(_ context.Context, v *api.View, in *listCardsInput) (*api.PageResponse[gpu.Card], error) {
+	if err := v.RequireClusterAdmin(seeCards); err != nil {
+		return nil, err
+	}
+	return api.Paginate(v, "cards", &in.Paging, state.Cards(v.View, in.Serial, v.Now()), func(c *gpu.Card) string { return c.UUID })
+}
+
+// getCard finds a card by its UUID, or by any name of one of its devices.
+func getCard(_ context.Context, v *api.View, in *deviceInput) (*gpu.Card, error) {
+	if err := v.RequireClusterAdmin(seeCards); err != nil {
+		return nil, err
+	}
+	if card := state.CardOf(v.View, in.Ref, v.Now()); card != nil {
+		return card, nil
+	}
+	d, err := in.Find(v)
+	if err != nil && model.ErrorOf(err).Code == model.CodeNotFound {
+		return nil, model.Errorf(model.CodeNotFound, "there is no history of a GPU %.80q: berth device cards lists all cards", in.Ref)
+	} else if err != nil {
+		return nil, err
+	}
+	if card := state.CardOf(v.View, cmp.Or(d.Parent, d.UUID), v.Now()); card != nil {
+		return card, nil
+	}
+	node := v.Node(d.Node).Name
+	return nil, model.Errorf(model.CodeNotFound, "%s has no history, which begins when a GPU is accepted: berth node get %s shows what waits", d.NameOn(node), node)
+}

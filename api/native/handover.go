@@ -1,0 +1,48 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+
+	"berth/api"
+	"berth/model"
+	"berth/state"
+)
+
+type giveInstanceInput struct {
+	InstanceTarget
+	Body model.GiveRequest
+}
+
+func giveInstance(ctx context.Context, v *api.View, in *giveInstanceInput) (*model.Instance, error) {
+	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+		var err error
+		secrets := map[string]model.Secret{}
+		for name, sealed := range inst.Secrets {
+			if secrets[name], err = v.Service.Cluster.Open(sealed); err != nil {
+				return nil, err
+			}
+		}
+		cmd := &state.GiveInstance{ID: inst.ID, To: in.Body.To, Secrets: map[string]model.SealedSecret{}}
+		cmd.Variables, cmd.Env, secrets = cmp.Or(v.Template(inst.Template.Name), &model.Template{}).RenderForNewOwner(inst, secrets, rand.Text)
+		for name, secret := range secrets {
+			if cmd.Secrets[name], err = v.Service.Cluster.Seal(secret); err != nil {
+				return nil, err
+			}
+		}
+		return cmd, nil
+	})
+}
+
+type giveVolumeInput struct {
+	VolumeTarget
+	Body model.GiveRequest
+}
+
+func giveVolume(ctx context.Context, v *api.View, volume *model.Volume, in *giveVolumeInput) (*model.Volume, error) {
+	if _, err := v.Propose(ctx, &state.GiveVolume{ID: volume.ID, To: in.Body.To}); err != nil {
+		return nil, err
+	}
+	return findVolume(v, volume.ID, "", false)
+}

@@ -1,0 +1,44 @@
+package native
+
+import (
+	"context"
+
+	"berth/api"
+	"berth/model"
+)
+
+// maxIdentityWorkspaces limits the workspaces in an Identity. Only cluster admins see so many.
+const maxIdentityWorkspaces = 1000
+
+func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Identity, error) {
+	me := &model.Identity{User: v.Caller.User, ClusterAdmin: v.IsClusterAdmin(), ReadOnly: v.Caller.ReadOnly, ReadContents: v.Caller.CheckContents() == nil,
+		Workspaces: []model.WorkspaceRole{}}
+	for w := range v.VisibleWorkspaces() {
+		if len(me.Workspaces) == maxIdentityWorkspaces {
+			me.HasMore = true
+			break
+		}
+		me.Workspaces = append(me.Workspaces, model.WorkspaceRole{ID: w.ID, Slug: w.Slug, Name: w.Name, IsDefault: w.IsDefault,
+			Archived: w.IsArchived(), Role: v.RoleOf(v.Caller.StateCaller(), w.ID)})
+	}
+	me.Colours = memberColours(v, me.Workspaces)
+	return me, nil
+}
+
+// maxIdentityColours limits the users in an Identity.
+const maxIdentityColours = 1000
+
+func memberColours(v *api.View, workspaces []model.WorkspaceRole) map[string]int {
+	colours := map[string]int{}
+	for _, w := range workspaces {
+		for m := range v.Members(w.ID) {
+			if len(colours) == maxIdentityColours {
+				return colours
+			}
+			if m.Role != "" {
+				colours[m.User] = m.Colour
+			}
+		}
+	}
+	return colours
+}

@@ -1,0 +1,172 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"slices"
+
+	"berth/api"
+	"berth/api/images"
+	"berth/model"
+	"berth/state"
+)
+
+type createInstanceInput struct {
+	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"id or slug, when the body has no workspace"`
+	Body            model.CreateInstanceRequest
+}
+
+func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (*model.Instance, error) {
+	return CreateInstance(ctx, v, in.WorkspaceHeader, &in.Body)
+}
+
+// CreateInstance creates an instance. workspaceRef is the id or slug of a workspace for a request that names none; when both are
+// empty, the caller's key decides.
+func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *model.CreateInstanceRequest) (*model.Instance, error) {
+	requested := &model.Instance{Name: b.Name, Kind: b.Kind, Template: model.TemplateRef{Name: b.Template.Name}}
+	if answer, err := replayedInstance(ctx, v, requested); answer != nil || err != nil {
+		return answer, err
+	}
+	if b.HasLauncher && b.Members == 0 {
+		return nil, model.InvalidField("launcher", "only a gang has a launcher: set members, or leave out launcher")
+	}
+	w, err := v.FindWorkspace(cmp.Or(b.Workspace, workspaceRef))
+	if err != nil {
+		return nil, err
+	}
+	cmd, err := createCommand(ctx, v, w, b)
+	if err != nil {
+		return nil, err
+	}
+	if b.DryRun {
+		return planInstance(v, w, cmd, b.Members)
+	}
+	return proposeInstance(ctx, v, cmd, b.Members, b.HasLauncher)
+}
+
+// proposeInstance creates an instance, or a gang if members isn't 0.
+func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance, members int, hasLauncher bool) (*model.Instance, error) {
+	var proposed state.Command = cmd
+	if members != 0 {
+		proposed = &state.CreateGang{Job: *cmd, Members: slices.Repeat([]state.GangMember{{}}, members), HasLauncher: hasLauncher}
+	}
+	res, err := v.Propose(ctx, proposed)
+	if err != nil {
+		return nil, err
+	}
+	// The result of a replayed request may name an instance that has been deleted since.
+	return instanceOrDeleted(v, res.Object, &model.Instance{
+		ID: res.Object, Workspace: cmd.Workspace, Name: cmd.Name, Template: cmd.Template, Resources: cmd.Resources, Kind: cmd.Kind, Run: res.Run,
+	}), nil
+}
+
+// createCommand renders the template, seals the secrets and pins the image's digest.
+func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *model.CreateInstanceRequest) (*state.CreateInstance, error) {
+	t, err := findTemplate(v, "template.name", b.Template.Name)
+	if err != nil {
+		return nil, err
+	}
+	t = t.ForKind(b.Kind)
+	if len(ValidSSHKeys(v, w.ID)) > 0 {
+		t = t.WithStoredKeys()
+	}
+	spec, public, secrets, err := b.Render(t, rand.Text)
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(chooseIdleTimeout(&spec, w, t, b), addUpload(ctx, v, &spec, w, b)); err != nil {
+		return nil, err
+	}
+	end, err := model.StoredTime("to_be_deleted_at", b.ToBeDeletedAt)
+	if err != nil {
+		return nil, err
+	}
+	if !b.DryRun { // a dry run skips the registry, which may be slow
+		if spec.ImageDigest, err = images.Pin(ctx, v, w.ID, v.Caller.User, spec.Image); err != nil {
+			return nil, err
+		}
+	}
+	sealed := map[string]model.SealedSecret{}
+	for name, secret := range secrets {
+		if sealed[name], err = v.Service.Cluster.Seal(secret); err != nil {
+			return nil, err
+		}
+	}
+	project, err := findProjectID(v, w, b.Project)
+	if err != nil {
+		return nil, err
+	}
+	volume, err := findVolumeToAttach(v, w, b.Volume)
+	if err != nil {
+		return nil, err
+	}
+	return &state.CreateInstance{
+		Workspace: w.ID, Project: project, Name: b.Name, Description: b.Description,
+		Template: model.TemplateRef{Name: t.Name, Variables: public, Description: t.Description},
+		Secrets:  sealed, Resources: b.Resources.WithDefaults(t.Resources), Kind: t.Kind, Spec: spec,
+		Policies: t.PoliciesOfNew(b), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
+		JobArray: b.JobArray, Budget: b.Budget,
+		Start: b.Start == nil || *b.Start, After: b.After,
+	}, nil
+}
+
+// asInvalidField turns the error about a missing or ambiguous object into an error about the field that names the object. Other
+// errors stay: if the leader can't be reached, the request isn't invalid, and the client may repeat it.
+func asInvalidField(field string, err error) error {
+	if e := model.ErrorOf(err); e.Code == model.CodeNotFound || e.Code == model.CodeConflict {
+		return model.InvalidField(field, "%s", e.Message)
+	}
+	return err
+}
+
+// chooseIdleTimeout gives an interactive instance with GPUs the workspace's idle timeout, if neither the request nor
+// the template sets one. The time of the warning before the stop has the same default rule. An idle timeout for an
+// instance without GPUs is an error.
+func chooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) error {
+	gpus := b.Resources.WithDefaults(t.Resources).GPUCount
+	if b.IdleTimeout == nil && t.IdleTimeout == nil && gpus > 0 && t.Kind == model.KindInteractive && spec.Stoppable {
+		spec.IdleTimeout = w.IdleTimeout
+	}
+	if spec.IdleTimeout > 0 && b.IdleWarn == nil && t.IdleWarn == nil {
+		spec.IdleWarn = w.IdleWarn
+	}
+	return spec.CheckIdleTimeout(&b.Spec, gpus)
+}
+
+// instanceOrDeleted returns an instance after a change. When the instance is gone, the result
+// is a copy of lastKnown with status DELETED.
+func instanceOrDeleted(v *api.View, id string, lastKnown *model.Instance) *model.Instance {
+	if inst := v.Instance(id); inst != nil {
+		return presentWithPrice(v, inst)
+	}
+	return presentWithPrice(v, asDeleted(lastKnown))
+}
+
+// replayedInstance returns the instance of an earlier request with the same Idempotency-Key, or
+// nil when there was none. When that instance has been deleted since, the response is
+// lastKnown with the ids of the first response.
+func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instance) (*model.Instance, error) {
+	old, err := v.ReplayedResult(ctx)
+	if old == nil || err != nil {
+		return nil, err
+	}
+	inst := v.Instance(old.Object)
+	switch {
+	case inst == nil:
+		lastKnown.ID, lastKnown.Run = old.Object, old.Run
+		inst = asDeleted(lastKnown)
+	case !v.CanSee(inst.Workspace):
+		return nil, model.Errorf(model.CodeNotFound, "there is no instance %q: berth instance ls shows them", old.Object)
+	}
+	return PresentInstance(v, inst), nil
+}
+
+// asDeleted returns a copy of an instance with status DELETED.
+func asDeleted(inst *model.Instance) *model.Instance {
+	n := *inst
+	n.Desired, n.Status, n.Access = model.DesiredDeleted, model.StatusDeleted, nil
+	n.Reason, n.Message = "deleted", "it is gone"
+	n.Kind = cmp.Or(n.Kind, model.KindInteractive) // the kind of a deleted instance may be unknown, but answers must have a kind
+	return &n
+}

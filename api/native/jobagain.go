@@ -1,0 +1,158 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"berth/api"
+	"berth/api/images"
+	"berth/cluster/uploadcopy"
+	"berth/model"
+	"berth/model/process"
+	"berth/state"
+)
+
+// originalOf returns the job as it was submitted. A member of an array becomes a single job with the member's values.
+func originalOf(v *api.View, job *model.Instance) *model.Instance {
+	original := *job
+	if array := v.Instance(job.Array); array != nil {
+		original = *array
+		original.Name, original.Spec = job.Name, array.MemberSpec(array.JobArray.ValuesOf(job.ID))
+		original.JobArray, original.Budget = nil, nil
+	}
+	original.Spec.Upload = cmp.Or(original.Spec.Upload, original.Code)
+	return &original
+}
+
+func getSource(_ context.Context, v *api.View, job *model.Instance, _ *instanceInput) (*model.JobSource, error) {
+	spec := originalOf(v, job).Spec
+	if v.CheckOwner(job) != nil {
+		return &model.JobSource{Image: spec.Image}, nil
+	}
+	return &model.JobSource{Image: spec.Image, Entrypoint: spec.Entrypoint, Command: spec.Command, Code: spec.Upload}, nil
+}
+
+type againInput struct {
+	InstanceTarget
+	Body model.AgainRequest
+}
+
+func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Instance, error) {
+	if answer, err := replayedInstance(ctx, v, &model.Instance{Name: in.Body.Name, Kind: model.KindJob}); answer != nil || err != nil {
+		return answer, err
+	}
+	job, err := v.FindOwnInstance(in.ID, in.Ref())
+	if err != nil {
+		return nil, err
+	}
+	job = originalOf(v, job)
+	if err := checkRepeatable(ctx, v, job); err != nil {
+		return nil, err
+	}
+	cmd := againCommand(job, &in.Body)
+	leaveBehind(v, job, cmd)
+	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
+	if in.Body.DryRun {
+		return planInstance(v, v.Workspace(job.Workspace), cmd, job.Size)
+	}
+	job.Owner, job.Desired = v.Caller.User, model.DesiredStopped // the image must be available to the owner of the new job
+	digest, err := images.Repin(ctx, v, job)
+	if err != nil {
+		return nil, err
+	}
+	cmd.Spec.ImageDigest = cmp.Or(digest, cmd.Spec.ImageDigest)
+	return proposeInstance(ctx, v, cmd, job.Size, job.HasLauncher)
+}
+
+// checkRepeatable refuses a job whose code is gone, and a colleague's job with secrets or SSH keys. The new job would get
+// the colleague's secret variables, or would give the caller's stored secrets to the colleague's code.
+func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) error {
+	keys, _ := job.Spec.SplitSSHKeys()
+	code := job.Spec.Upload
+	switch {
+	case job.Kind != model.KindJob:
+		return model.Errorf(model.CodeConflict, "%s is no job: berth restart %[1]s starts it again", job.Name)
+	case job.Owner != v.Caller.User && len(job.Secrets)+len(job.Spec.Secrets)+len(keys) > 0:
+		return model.Errorf(model.CodeDenied, "%s has secrets or SSH keys of %s, so only %[2]s can submit it again", job.Name, job.Owner)
+	case code == nil:
+		return nil
+	case code.ID == "":
+		return model.Errorf(model.CodeConflict, "the code of %s was uploaded by its previous owner: berth job submit %[1]s --again runs the job with the files on its disk", job.Name)
+	}
+	err := uploadcopy.Check(ctx, v.Service.Cluster, code)
+	if model.CodeOf(err) == model.CodeNotFound {
+		return model.Errorf(model.CodeConflict, "the server doesn't have the uploaded code of %s any more: submit a new job from your folder, or run this job with the files on its disk: berth job submit %[1]s --again", job.Name)
+	}
+	return err
+}
+
+// againCommand returns the command for a new job like the given job, without a name. The new job has its own disk,
+// waits for no other job, and has no time of deletion.
+func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInstance {
+	cmd := &state.CreateInstance{
+		Workspace: job.Workspace, Project: job.Project, Description: job.Description, Template: job.Template, Secrets: job.Secrets,
+		Resources: job.Resources, Kind: job.Kind, Spec: job.Spec, Policies: job.Policies, JobArray: b.JobArray, Budget: job.Budget, Start: true,
+	}
+	cmd.Spec.FreshRoot = false
+	if count := b.Resources.GPUCount; count != nil && *count != 1 {
+		cmd.Resources.GPUShare = 0 // only a single GPU can be shared
+	}
+	model.Overlay(&cmd.Resources, &b.Resources)
+	if cmd.Resources.GPUCount == 0 {
+		cmd.Spec.IdleTimeout, cmd.Spec.IdleWarn = 0, 0
+	}
+	if b.JobArray == nil && job.JobArray != nil {
+		cmd.JobArray = &job.JobArray.ArraySpec
+	}
+	if b.Budget.Set {
+		cmd.Budget = b.Budget.Value
+	}
+	if len(b.Command) > 0 {
+		cmd.Spec.Command, cmd.Template.Variables = b.Command, maps.Clone(job.Template.Variables)
+		delete(cmd.Template.Variables, "command") // has the old command
+	}
+	return cmd
+}
+
+// leaveBehind removes the settings that belong only to the old job from the command for a new job.
+func leaveBehind(v *api.View, old *model.Instance, cmd *state.CreateInstance) {
+	if old.SSHKeyBounds.HasExpired(v.Now()) { // in the new job, a revoked key would be valid again
+		_, cmd.Spec.Env = cmd.Spec.SplitSSHKeys()
+	}
+	if old.Group != "" { // each member of the new gang gets its own rank
+		cmd.Spec.Env = slices.DeleteFunc(slices.Clone(cmd.Spec.Env), func(e process.EnvVar) bool { return slices.Contains(old.Gang.Env(), e) })
+	}
+	if v.RoleOf(v.Caller.StateCaller(), old.Workspace) != model.RoleClusterAdmin { // a priority is granted for one job
+		cmd.Priority = min(cmd.Priority, 0)
+	}
+}
+
+// nextJobName returns the first free name of NAME-2, NAME-3, …. For the job NAME-2, the result is NAME-3
+// instead of NAME-2-2 if NAME exists.
+func nextJobName(v *api.View, job *model.Instance) string {
+	isTaken := func(name string) bool {
+		return v.InstanceByName(job.Workspace, name) != nil || job.Size > 0 && v.InstanceByName(job.Workspace, name+"-0") != nil
+	}
+	base := strings.ReplaceAll(job.Name, "_", "-")
+	if job.Size > 0 {
+		base = job.JobName() + "-again"
+	}
+	if base != job.Name && !isTaken(base) && len(base) <= maxBaseName {
+		return base
+	}
+	if shorter, hasNumber := strings.CutSuffix(strings.TrimRight(base, "0123456789"), "-"); hasNumber && job.Name == base && isTaken(shorter) {
+		base = shorter
+	}
+	for n := 2; ; n++ {
+		if name := fmt.Sprintf("%.*s-%d", maxBaseName, base, n); !isTaken(name) {
+			return name
+		}
+	}
+}
+
+// maxBaseName leaves room in a name for the number of nextJobName and for the number of a member.
+const maxBaseName = 50

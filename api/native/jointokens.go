@@ -1,0 +1,39 @@
+package native
+
+import (
+	"context"
+
+	"berth/api"
+	"berth/model"
+	"berth/state"
+)
+
+type createJoinTokenInput struct{ Body model.CreateJoinTokenRequest }
+
+func createJoinToken(ctx context.Context, v *api.View, in *createJoinTokenInput) (*model.IssuedJoinToken, error) {
+	token, err := v.Service.Cluster.Invite(ctx, v.SecretProposer(ctx), in.Body)
+	v.Refresh()
+	return &token, err
+}
+
+func listTokens(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.JoinToken], error) {
+	if err := v.RequireClusterAdmin("see join tokens"); err != nil {
+		return nil, err
+	}
+	return api.Paginate(v, "tokens", in, v.Tokens(), func(j *model.JoinToken) string { return j.ID })
+}
+
+func getToken(_ context.Context, v *api.View, in *getByIDInput) (*model.JoinToken, error) {
+	if err := v.RequireClusterAdmin("see join tokens"); err != nil {
+		return nil, err
+	}
+	if token := v.Token(in.ID); token != nil {
+		return token, nil
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no join token %q: berth cluster token ls shows them", in.ID)
+}
+
+func revokeToken(ctx context.Context, v *api.View, in *idInput) (*struct{}, error) {
+	_, err := v.Propose(ctx, &state.RevokeToken{ID: in.ID})
+	return nil, err
+}

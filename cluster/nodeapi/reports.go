@@ -1,0 +1,52 @@
+package nodeapi
+
+import (
+	"context"
+	"errors"
+
+	"berth/model"
+	"berth/state"
+)
+
+// Report records the observations of the agent. After a nil error the cluster has the report. A
+// report that is about another node or too large doesn't enter the log.
+func (s *Server) Report(ctx context.Context, r model.Report) error {
+	if r.Node != s.node {
+		return model.Errorf(model.CodeDenied, "this is node %s, and a node may report for itself only", s.node)
+	}
+	if err := r.Validate(); err != nil {
+		s.log.Warn("a report was refused", "node", s.node, "error", err)
+		return errors.Join(err, s.showRefusal(ctx, err))
+	}
+	return s.propose(ctx, r)
+}
+
+func (s *Server) propose(ctx context.Context, r model.Report) error {
+	_, err := s.cluster.Propose(ctx, &state.Report{Report: r}, state.Caller{Principal: s.node, Role: model.RoleNode})
+	return err
+}
+
+const reasonReportRefused = "report_refused"
+
+// showRefusal marks the node as not ready, so that operators see why the cluster lacks its
+// reports.
+func (s *Server) showRefusal(ctx context.Context, why error) error {
+	n := s.cluster.View().Node(s.node)
+	if n == nil || n.Reason == reasonReportRefused {
+		return nil
+	}
+	return s.propose(ctx, model.Report{Node: s.node, Stamp: n.Stamp, Ready: &model.Readiness{Reason: reasonReportRefused,
+		Message: "the cluster has refused a report of this node (" + why.Error() + "): check that the host runs an unchanged berthd of the cluster's version, and restart berthd there"}})
+}
+
+// Heartbeat passes a heartbeat to the leader. Heartbeats don't enter the log, and a lost one
+// needs no repetition: the agent sends the next after model.HeartbeatInterval.
+func (s *Server) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
+	if heartbeat.Node != s.node {
+		return model.Errorf(model.CodeDenied, "this is node %s, and a node may send its own heartbeats only", s.node)
+	}
+	if err := heartbeat.Validate(); err != nil {
+		return err
+	}
+	return s.cluster.Heartbeat(ctx, heartbeat)
+}

@@ -1,0 +1,152 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/model"
+)
+
+func imageImportCommand(a *cli.App) *cobra.Command {
+	var o client.ImportOptions
+	var nodes []string
+	c := &cobra.Command{
+		Use:   "import FILE",
+		Short: "Import an image archive to one or more nodes",
+		Long: `Imports the images of an archive to a node, or to several nodes one after another.
+docker save, podman save and skopeo write such archives, which may be compressed with
+gzip, zstd or xz. The file - is standard input, which works for one node only. Use this
+for hosts that can't reach a registry.
+
+Everybody can use the images of a cluster admin. Images of an admin of a workspace
+count only in this workspace, and images of a member only in the member's instances.`,
+		Example: `  docker save demo | berth image import -
+  berth image import demo.tar.zst
+  berth image import demo.tar --name demo:latest --node gpu-1
+  berth image import demo.tar --nodes all
+  skopeo copy docker://debian:12 oci-archive:/dev/stdout | berth image import - --name debian:12`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			if args[0] == "-" && len(nodes) > 0 {
+				return cli.Usagef("standard input can be imported to one node only: write the archive to a file, or use --node")
+			}
+			if len(nodes) == 0 {
+				nodes = []string{o.Node}
+			}
+			return importToNodes(c.Context(), a, cl, args[0], nodes, o)
+		}),
+	}
+	c.Flags().StringVar(&o.Node, "node", "", "target node (default: the daemon's host)")
+	c.Flags().StringSliceVar(&nodes, "nodes", nil, "target nodes, separated by commas, or all")
+	c.MarkFlagsMutuallyExclusive("node", "nodes")
+	c.Flags().StringVar(&o.Name, "name", "", "reference of the image (default: the reference in the archive)")
+	return c
+}
+
+// importedImage is an image that was imported to a node.
+type importedImage struct {
+	model.NodeImage
+	Node string `json:"node,omitempty"` // empty for the daemon's host
+}
+
+// importToNodes imports an archive to one node after another. An error of one node doesn't stop the
+// import to the next nodes.
+func importToNodes(ctx context.Context, a *cli.App, cl *client.Client, file string, nodes []string, o client.ImportOptions) error {
+	if slices.Equal(nodes, []string{"all"}) {
+		var err error
+		if nodes, err = cli.NodeNames(ctx, cl); err != nil {
+			return err
+		}
+	}
+	var done []importedImage
+	var errs []error
+	for _, o.Node = range nodes {
+		images, err := sendArchive(ctx, a, cl, file, o)
+		if err != nil && len(nodes) > 1 {
+			err = fmt.Errorf("node %s: %w", o.Node, err)
+		}
+		errs = append(errs, err)
+		for _, i := range images {
+			done = append(done, importedImage{i, o.Node})
+		}
+	}
+	if len(done) > 0 {
+		errs = append(errs, printStored(a, done, "imported"))
+	}
+	return errors.Join(errs...)
+}
+
+// openArchive opens a file and returns its size. For standard input the size is 0.
+func openArchive(a *cli.App, file string) (io.ReadCloser, int64, error) {
+	if file == "-" {
+		return io.NopCloser(a.Stdin), 0, nil
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, 0, fmt.Errorf("read the archive: %w", err)
+	}
+	info, err := f.Stat()
+	if err == nil && info.IsDir() {
+		err = fmt.Errorf("%s is a directory: give a file that docker save or podman save has written", file)
+	}
+	if err != nil {
+		f.Close()
+		return nil, 0, err
+	}
+	return f, info.Size(), nil
+}
+
+func sendArchive(ctx context.Context, a *cli.App, cl *client.Client, file string, o client.ImportOptions) ([]model.NodeImage, error) {
+	archive, size, err := openArchive(a, file)
+	if err != nil {
+		return nil, err
+	}
+	defer archive.Close()
+	p := output.NewProgress(a.Stderr)
+	defer p.Clear()
+	if !p.IsLive {
+		return cl.ImportImage(ctx, archive, o, nil)
+	}
+	next := int64(0) // number of sent bytes at which the display is updated again
+	return cl.ImportImage(ctx, archive, o, func(sent int64) {
+		switch {
+		case sent < next && sent != size:
+			return
+		case size > 0:
+			p.Show(fmt.Sprintf("sent %s of %s (%d %%)", quantity.FormatBytes(sent), quantity.FormatBytes(size), 100*sent/size))
+		default:
+			p.Show("sent " + quantity.FormatBytes(sent))
+		}
+		next = sent + output.ProgressStep
+	})
+}
+
+// printStored prints a line for each image, such as "image demo:1 imported on gpu-1". how is the word "imported" there.
+func printStored(a *cli.App, images []importedImage, how string) error {
+	switch {
+	case a.IsMachineReadable():
+		return a.WriteDocument(images)
+	case a.Format == "name":
+		for _, i := range images {
+			a.PrintLine("%s", i.Reference)
+		}
+	default:
+		for _, i := range images {
+			where := ""
+			if i.Node != "" {
+				where = " on " + i.Node
+			}
+			a.PrintLine("image %s %s%s (%s, %s)", i.Reference, how, where, i.Digest, quantity.FormatBytes(i.Size))
+		}
+	}
+	return nil
+}

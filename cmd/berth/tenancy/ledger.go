@@ -1,0 +1,124 @@
+package tenancy
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/internal/durablefile"
+	"berth/model"
+)
+
+func LedgerCommand(a *cli.App) *cobra.Command {
+	return a.Group("ledger", "Export the costs of each run", nil, nil, ledgerExportCommand(a))
+}
+
+func ledgerExportCommand(a *cli.App) *cobra.Command {
+	var days daysFlags
+	var file string
+	c := &cobra.Command{
+		Use:   "export",
+		Short: "Export the ledger: one row for each run and UTC day",
+		Long: `Exports the ledger at one point in time: one line of JSON for each row, or CSV with
+-o csv. The rows are those of the workspace given by --workspace. Without the flag,
+cluster admins get all workspaces, other users their default workspace. Amounts are in
+millionths of a USD. Rows that aren't final belong to running runs and still grow. The
+total is printed at the end, on standard error if the rows go to standard output.
+--file replaces the file only after a complete export.`,
+		Example: `  berth ledger export --since 2026-01-01 --until 2026-01-31 -o csv --file january.csv
+  berth ledger export --workspace vision | jq .amount_micro_usd`,
+		Annotations: map[string]string{cli.OutputsAnnotation: "json csv"},
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+			e := &ledgerExporter{csv: a.Format == "csv", headers: !a.NoHeaders, progress: output.NewProgress(a.Stderr)}
+			q := days.query(time.Now())
+			if file == "" {
+				if err := e.write(c.Context(), cl, q, a.Stdout); err != nil {
+					return err
+				}
+				a.PrintNote("%s", e.summary())
+				return nil
+			}
+			err := durablefile.WriteFrom(file, func(w io.Writer) error { return e.write(c.Context(), cl, q, w) })
+			if err != nil {
+				return err
+			}
+			a.PrintLine("%s: %s", file, e.summary())
+			return nil
+		}),
+	}
+	days.addTo(c)
+	c.Flags().StringVar(&file, "file", "", "write to this file, which is replaced when the export is complete")
+	return c
+}
+
+// ledgerExporter writes rows of the ledger and adds up their amounts.
+type ledgerExporter struct {
+	csv, headers bool
+	progress     *output.Progress
+
+	rows, unfinished int
+	amount           int64
+}
+
+func (e *ledgerExporter) summary() string {
+	text := quantity.Pluralize(e.rows, "row") + ", " + model.FormatUSD(e.amount)
+	if e.unfinished > 0 {
+		text += fmt.Sprintf("; %d of them not final", e.unfinished)
+	}
+	return text
+}
+
+// progressRows is the number of rows between two updates of the progress.
+const progressRows = 1000
+
+func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.UsageQuery, to io.Writer) error {
+	defer e.progress.Clear()
+	out := bufio.NewWriter(to)
+	table, lines := output.NewCSVWriter(out), output.NewJSONEncoder(out)
+	if e.csv && e.headers {
+		table.Write(ledgerHeader)
+	}
+	for entry, err := range cl.Ledger(ctx, q) {
+		switch {
+		case err != nil:
+		case e.csv:
+			table.Write(ledgerCells(&entry))
+			err = table.Error()
+		default:
+			err = lines.Encode(&entry)
+		}
+		if err != nil {
+			return err
+		}
+		e.rows++
+		e.amount += entry.Amount
+		if !entry.Final {
+			e.unfinished++
+		}
+		if e.progress.IsLive && e.rows%progressRows == 0 {
+			e.progress.Show(e.summary())
+		}
+	}
+	table.Flush()
+	return cmp.Or(table.Error(), out.Flush())
+}
+
+// ledgerHeader has the names of the cells of ledgerCells.
+var ledgerHeader = []string{"run", "instance", "workspace", "user", "project", "kind", "gpu_type", "day", "generation",
+	"rate_micro_usd_per_hour", "amount_micro_usd", "charged_ms", "charged_through_ms", "final", "model", "prompt_tokens", "completion_tokens",
+	"idle_ms", "broken_ms", "broken_reason"}
+
+func ledgerCells(l *model.LedgerEntry) []string {
+	return output.Map([]any{l.Run, l.Instance, l.Workspace, l.User, l.Project, l.Kind, l.GPUType, l.Day, l.Generation,
+		l.Rate, l.Amount, l.MS, l.ChargedThrough, l.Final, l.Model, l.PromptTokens, l.CompletionTokens,
+		l.Unused.IdleMS, l.Unused.BrokenMS, l.BrokenReason}, func(value any) string { return fmt.Sprint(value) })
+}

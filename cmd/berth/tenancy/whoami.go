@@ -1,0 +1,48 @@
+package tenancy
+
+import (
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/model"
+)
+
+func WhoamiCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "whoami",
+		Short: "Show as whom you are logged in, and your role in each workspace",
+		Example: `  berth whoami
+  berth whoami -o json | jq .workspaces`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+			me, err := cl.Identity(c.Context())
+			if err != nil {
+				return err
+			}
+			return output.PrintObject(a.Printer, me, me.User, identityDetail)
+		}),
+	}
+}
+
+func identityDetail(me *model.Identity) []output.Section {
+	rights, more := "those of the roles below", ""
+	if me.ClusterAdmin {
+		rights = "cluster admin"
+	}
+	if me.ReadOnly {
+		rights += ", read only"
+	}
+	if !me.ReadContents {
+		rights += ", no contents"
+	}
+	if me.HasMore {
+		more = "berth workspace ls shows all workspaces"
+	}
+	return []output.Section{
+		{Label: "User", Text: me.User},
+		{Label: "Rights", Text: rights},
+		{Label: "Workspaces", Rows: output.Map(me.Workspaces, func(w model.WorkspaceRole) []string { return []string{w.Slug, string(w.Role)} })},
+		{Label: "More", Text: more},
+	}
+}

@@ -1,0 +1,57 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/model"
+)
+
+// FlagCompletions returns the completion of flags by their names.
+func FlagCompletions(a *cli.App) map[string]cobra.CompletionFunc {
+	nodes := a.Complete(cli.NodeNames)
+	return map[string]cobra.CompletionFunc{
+		"template": a.Complete(templateNames), "share": a.Complete(shareNames), "volume": a.Complete(detachedVolumes), "project": a.Complete(cli.ProjectTitles),
+		"var": completeVariables(a), "secret": a.Complete(cli.SecretNames), "env": cobra.NoFileCompletions,
+		"instance": a.Complete(cli.InstanceNames), "run": a.Complete(runIDs), "node": nodes, "nodes": nodes, "without": nodes,
+	}
+}
+
+// completeVariables offers the variables of the template that the command line names, or else of the
+// template for jobs.
+func completeVariables(a *cli.App) cobra.CompletionFunc {
+	return func(c *cobra.Command, _ []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		template := cmp.Or(c.Flag("template").Value.String(), defaultJobTemplate)
+		names, directive := a.Complete(func(ctx context.Context, cl *client.Client) ([]string, error) {
+			t, err := cl.Templates.Get(ctx, template)
+			if err != nil {
+				return nil, err
+			}
+			return output.Map(t.Variables, func(v model.Variable) string { return v.Name + "=" }), nil
+		})(c, nil, start)
+		return names, directive | cobra.ShellCompDirectiveNoSpace
+	}
+}
+
+// completeCopyPath offers the instances and the files of the working directory, because a shell that gets
+// names from a program doesn't add files. For a word with a slash or a colon, the shell completes files.
+func completeCopyPath(a *cli.App) cobra.CompletionFunc {
+	return func(c *cobra.Command, _ []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if strings.ContainsAny(start, "/:") {
+			return nil, cobra.ShellCompDirectiveDefault
+		}
+		names, _ := a.Complete(cli.InstanceNames)(c, nil, start)
+		found := output.Map(names, func(n string) string { return n + ":/" })
+		files, _ := filepath.Glob("*") // the pattern is valid
+		files = slices.DeleteFunc(files, func(file string) bool { return !model.IsPlain(file) })
+		return append(found, files...), cobra.ShellCompDirectiveNoSpace
+	}
+}

@@ -1,0 +1,363 @@
+package workload
+
+import (
+	"archive/tar"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/model"
+	"berth/runtime/archive"
+)
+
+func CopyCommand(a *cli.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "cp SOURCE... DESTINATION",
+		Short: "Copy files to, from and between instances",
+		Long: `Copies files and directories between this machine and an instance, or between two
+instances. INSTANCE:PATH is a path in an instance or a job, all other paths are local.
+A path that doesn't begin with / is below the start directory: the uploaded directory,
+or else the data directory (/home/jovyan in notebooks, otherwise usually /workspace).
+Write ./ before a local path with a colon. If the destination is a directory, the copy
+is placed inside; otherwise the destination is the new name.
+
+The instance may be stopped, and the job may have ended, if it has a disk: berth then
+opens the disk on its node, which needs no GPU and costs nothing. A start of the
+instance ends such a copy.
+
+Existing files are replaced, each when its copy is complete. A copy follows no link that
+it finds at its destination. From an instance, only files, directories and links within
+the copy are copied: for a complete backup, use berth cp nb:/home/jovyan - >backup.tar.
+After a burst, an instance starts only two commands per second, and a copy into it
+counts as two: name many files in one command, or copy a directory.
+
+The local path - is a tar archive on standard output or standard input, which is
+unpacked into the directory PATH. Files in the container are owned by the container's
+user. An archive from a container is passed on as it is: don't unpack it as root.`,
+		Example: `  berth cp data.csv nb:
+  berth cp train.py model.py nb:/workspace
+  berth cp nb:/home/jovyan/results results-today
+  berth cp nb:/workspace/data other:/workspace
+  berth cp nb:/var/log - | tar tv`,
+		ValidArgsFunction: completeCopyPath(a),
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			sources, to, err := parseCopyPaths(args)
+			if err != nil {
+				return err
+			}
+			if to, err = completePath(c.Context(), cl, to); err != nil {
+				return err
+			}
+			for i := range sources {
+				if sources[i], err = completePath(c.Context(), cl, sources[i]); err != nil {
+					return err
+				}
+			}
+			return copyAll(c.Context(), a, cl, sources, to)
+		}),
+	}
+	cmd.Flags().BoolP("recursive", "r", true, "has no effect: directories are always copied with their content")
+	return cmd
+}
+
+// copyAll copies sources of one kind: all are local, or all are in instances.
+func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copyPath, to copyPath) error {
+	if len(sources) > 1 { // the destination must be a directory
+		to.path = strings.TrimSuffix(to.path, "/") + "/"
+	}
+	if sources[0].instance == "" {
+		return copyToInstance(ctx, a, cl, sources, to)
+	}
+	copyOne := copyFromInstance
+	if to.instance != "" {
+		copyOne = copyBetween
+	}
+	return cli.ForEach(ctx, sources, func(from copyPath) error { return copyOne(ctx, a, cl, from, to) })
+}
+
+// copyPath is a source or the destination of a copy.
+type copyPath struct {
+	instance string // empty for this machine
+	path     string
+}
+
+func (p copyPath) String() string {
+	if p.instance == "" {
+		return p.path
+	}
+	return p.instance + ":" + p.path
+}
+
+func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) {
+	paths := output.Map(args, parseCopyPath)
+	for _, p := range paths {
+		switch {
+		case p.instance != "" && strings.HasPrefix(p.path, "~"):
+			return nil, to, cli.Usagef("%s: ~ has no meaning here: %s: is the start directory of the instance, and %s:/root/ an absolute path", p, p.instance, p.instance)
+		case p.path == "-" && len(paths) > 2:
+			return nil, to, cli.Usagef("- is a whole archive: copy nothing else in the same command")
+		}
+	}
+	sources, to = paths[:len(paths)-1], paths[len(paths)-1]
+	for _, from := range sources {
+		switch {
+		case from.instance == "" && to.instance == "":
+			return nil, to, cli.Usagef("%q and %q are both on this machine: write INSTANCE:PATH for a path in an instance", from.path, to.path)
+		case (from.instance == "") != (sources[0].instance == ""):
+			return nil, to, cli.Usagef("only one of %s and %s is on this machine: copy them in two commands", sources[0], from)
+		}
+	}
+	return sources, to, nil
+}
+
+func parseCopyPath(text string) copyPath {
+	instance, inside, ok := strings.Cut(text, ":")
+	if !ok || instance == "" || strings.ContainsAny(instance, `/.\`) {
+		return copyPath{path: text}
+	}
+	return copyPath{instance, inside}
+}
+
+// completePath returns a path in an instance as an absolute path. A relative path is below the start directory.
+func completePath(ctx context.Context, cl *client.Client, p copyPath) (copyPath, error) {
+	if p.instance == "" || path.IsAbs(p.path) {
+		return p, nil
+	}
+	dir, err := findStartDir(ctx, cl, p.instance)
+	if err != nil {
+		return p, err
+	}
+	full := path.Join(dir, p.path)
+	if p.path == "" || strings.HasSuffix(p.path, "/") {
+		full = strings.TrimSuffix(full, "/") + "/" // a copy is placed inside
+	}
+	return copyPath{p.instance, full}, nil
+}
+
+// findStartDir returns the directory in which the relative paths of an instance begin: / if the instance has no data
+// directory.
+func findStartDir(ctx context.Context, cl *client.Client, instance string) (string, error) {
+	inst, err := cl.Instances.Get(ctx, instance)
+	if err != nil || inst.Run == "" {
+		return "/", err
+	}
+	run, err := cl.Runs.Get(ctx, inst.Run)
+	if err != nil {
+		return "", err
+	}
+	return cmp.Or(run.Spec.StartDir(), "/"), nil
+}
+
+// transfer shows the progress and the result of one copy. Bytes that are written to a transfer count as progress.
+type transfer struct {
+	a          *cli.App
+	progress   *output.Progress
+	sent, next int64 // bytes until now, and at the next update of the progress
+	done       archive.Stats
+
+	// Notes are messages about single files. A container decides how many files there are, so only the first notes are kept.
+	notes            []string
+	noteCount        int
+	isFileIncomplete bool
+}
+
+const maxCopyNotes = 10
+
+func newTransfer(a *cli.App) *transfer {
+	return &transfer{a: a, progress: output.NewProgress(a.Stderr)}
+}
+
+func (t *transfer) Write(p []byte) (int, error) {
+	t.sent += int64(len(p))
+	if t.progress.IsLive && t.sent >= t.next {
+		t.next = t.sent + output.ProgressStep
+		t.progress.Show(quantity.FormatBytes(t.sent) + " copied")
+	}
+	return len(p), nil
+}
+
+func (t *transfer) addNote(note string, isFileIncomplete bool) {
+	if t.noteCount++; t.noteCount <= maxCopyNotes {
+		t.notes = append(t.notes, note)
+	}
+	t.isFileIncomplete = t.isFileIncomplete || isFileIncomplete
+}
+
+// skip notes an entry of an archive that isn't copied.
+func (t *transfer) skip(entry *tar.Header, reason string) {
+	t.addNote(fmt.Sprintf("%.200q wasn't copied: %s", entry.Name, reason), entry.Typeflag == tar.TypeReg)
+}
+
+// pack writes an archive of local files.
+func (t *transfer) pack(w io.Writer, sources ...archive.Source) (err error) {
+	t.done, err = archive.Pack(w, func(err error) { t.addNote(err.Error(), true /* isFileIncomplete */) }, sources...)
+	return err
+}
+
+// printNotes replaces the progress by the notes.
+func (t *transfer) printNotes() {
+	t.progress.Clear()
+	for _, note := range t.notes {
+		t.a.PrintNote("%s", note)
+	}
+	if t.noteCount > maxCopyNotes {
+		t.a.PrintNote("… and %d more", t.noteCount-maxCopyNotes)
+	}
+}
+
+// finish prints the notes, then the result of the copy. err is the error of the copy.
+func (t *transfer) finish(err error, destination string) error {
+	t.printNotes()
+	if err != nil {
+		return err
+	}
+	t.a.PrintLine("%s (%s) copied to %s", quantity.Pluralize(t.done.Files, "file"), quantity.FormatBytes(t.done.Bytes), destination)
+	if t.isFileIncomplete {
+		return errors.New("some files weren't copied, or not completely: see above")
+	}
+	return nil
+}
+
+// pipe passes the output of write to read while both run. If both fail, the result is the error that has caused the other.
+func pipe(write func(io.Writer) error, read func(io.Reader) error) error {
+	source, sink := io.Pipe()
+	written := make(chan error, 1)
+	go func() {
+		err := write(sink)
+		sink.CloseWithError(err)
+		written <- err
+	}()
+	err := read(source)
+	source.CloseWithError(io.ErrClosedPipe) // unblocks write if read has ended early
+	if writeErr := <-written; writeErr != nil && !errors.Is(writeErr, io.ErrClosedPipe) {
+		return writeErr
+	}
+	return err
+}
+
+// copyFromInstance copies a file or directory of an instance to this machine.
+func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, to copyPath) error {
+	if to.path == "-" {
+		return cl.CopyFrom(ctx, from.instance, from.path, a.Stdout)
+	}
+	dir, name, err := localDestination(to.path, path.Base(path.Clean(from.path)))
+	if err != nil {
+		return err
+	}
+	return unpackHere(a, dir, name, func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) })
+}
+
+// unpackHere unpacks the tar archive that download writes to dir/name on this machine.
+func unpackHere(a *cli.App, dir, name string, download func(io.Writer) error) error {
+	t := newTransfer(a)
+	err := pipe(download, func(r io.Reader) (err error) {
+		t.done, err = archive.Unpack(io.TeeReader(r, t), dir, archive.Options{Name: name, Skip: t.skip})
+		return err
+	})
+	return t.finish(err, filepath.Join(dir, name))
+}
+
+// localDestination returns the directory and the name for a copy to this machine. The name is empty
+// for the whole file system of a container. Links in the path that the user has typed are followed.
+func localDestination(to, base string) (dir, name string, err error) {
+	info, err := os.Stat(to)
+	switch {
+	case err == nil && info.IsDir():
+		return to, strings.TrimPrefix(base, "/"), nil
+	case err == nil && !info.Mode().IsRegular():
+		return "", "", fmt.Errorf("%s is neither a file nor a directory: for standard output, use -", to)
+	case strings.HasSuffix(to, "/"), base == "/":
+		return "", "", fmt.Errorf("%s isn't a directory", to)
+	case err == nil:
+		if to, err = filepath.EvalSymlinks(to); err != nil {
+			return "", "", fmt.Errorf("copy to %s: %w", to, err)
+		}
+	}
+	dir, name = filepath.Split(filepath.Clean(to))
+	dir = cmp.Or(dir, ".")
+	if _, err := os.Stat(dir); err != nil {
+		return "", "", fmt.Errorf("copy to %s: %w", to, err)
+	}
+	return dir, name, nil
+}
+
+// copyToInstance copies files and directories of this machine into an instance, as one archive.
+func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources []copyPath, to copyPath) error {
+	if sources[0].path == "-" {
+		return cl.CopyTo(ctx, to.instance, path.Clean(to.path), a.Stdin)
+	}
+	var packed []archive.Source
+	for _, from := range sources {
+		full, err := filepath.Abs(from.path)
+		if err == nil {
+			_, err = os.Stat(from.path)
+		}
+		if err != nil {
+			return fmt.Errorf("copy: %w", err)
+		}
+		packed = append(packed, archive.Source{Path: full, Name: filepath.Base(full)})
+	}
+	dir, name, err := remoteDestination(ctx, cl, to, packed[0].Name)
+	if err != nil {
+		return err
+	}
+	where := dir
+	if len(packed) == 1 {
+		packed[0].Name, where = name, path.Join(dir, name)
+	}
+	t := newTransfer(a)
+	err = pipe(func(w io.Writer) error { return t.pack(io.MultiWriter(w, t), packed...) },
+		func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) })
+	return t.finish(err, to.instance+":"+where)
+}
+
+// copyBetween copies a file or directory from one instance to another, through this machine.
+func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from, to copyPath) error {
+	base := path.Base(path.Clean(from.path))
+	if base == "/" {
+		return cli.Usagef("%s is a whole file system: name a directory in it", from)
+	}
+	dir, name, err := remoteDestination(ctx, cl, to, base)
+	if err != nil {
+		return err
+	}
+	t := newTransfer(a)
+	download := func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }
+	err = pipe(func(w io.Writer) error {
+		return pipe(download, func(r io.Reader) (err error) {
+			t.done, err = archive.Relay(io.TeeReader(r, t), w, archive.Options{Name: name, Skip: t.skip})
+			return err
+		})
+	}, func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) })
+	return t.finish(err, to.instance+":"+path.Join(dir, name))
+}
+
+// remoteDestination returns the directory and the name for a copy into an instance. Unpacking an
+// empty archive there shows whether the path is a directory.
+func remoteDestination(ctx context.Context, cl *client.Client, to copyPath, base string) (dir, name string, err error) {
+	clean := path.Clean(to.path)
+	err = cl.CopyTo(ctx, to.instance, clean, bytes.NewReader(make([]byte, 1024))) // 1024 zeros: an empty tar archive
+	switch code := model.CodeOf(err); {
+	case err == nil:
+		return clean, base, nil
+	case strings.HasSuffix(to.path, "/"), code == model.CodeDenied, code == model.CodeConflict, code == model.CodeUnavailable:
+		return "", "", err
+	}
+	if _, missing := cl.Instances.Get(ctx, to.instance); missing != nil {
+		return "", "", missing
+	}
+	return path.Dir(clean), path.Base(clean), nil
+}

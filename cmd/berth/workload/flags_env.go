@@ -1,0 +1,108 @@
+package workload
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/folder"
+	"berth/cmd/berth/input"
+	"berth/cmd/berth/output"
+	"berth/model"
+	"berth/model/process"
+)
+
+// envFlags are the flags for environment variables. --env works as with docker run, and the files are read as
+// Docker Compose reads .env.
+type envFlags struct {
+	variables []string
+	files     []string
+	project   *folder.Folder // directory of berth.yaml, which must contain the files; nil: typed flags, any path
+
+	// Names of variables, set by read:
+	ofFiles []string // all variables of the files
+	ofHost  []string // variables of this machine whose values the flags or the files use
+}
+
+func (e *envFlags) addFlags(c *cobra.Command) {
+	f := c.Flags()
+	f.StringArrayVarP(&e.variables, "env", "e", nil, "environment variable as NAME=VALUE, or NAME for its value on this host; can be repeated")
+	f.StringArrayVar(&e.files, "env-file", nil, "file with environment variables, such as .env, in the format of Docker Compose; can be repeated")
+}
+
+// read returns the variables of all flags. Later flags override earlier flags, and --env overrides
+// --env-file.
+func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
+	for _, name := range e.files {
+		file, err := e.readFile(a, name)
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range file.Variables {
+			if err := model.ValidateEnvName(v.Place, v.Name); err != nil {
+				return nil, err
+			}
+			env, e.ofFiles = append(env, v.EnvVar), append(e.ofFiles, v.Name)
+		}
+		e.ofHost = append(e.ofHost, file.OfHost...)
+	}
+	for _, text := range e.variables {
+		name, value, hasValue := strings.Cut(text, "=")
+		if err := model.ValidateEnvName("--env", name); err != nil {
+			return nil, err
+		}
+		if hasValue && secretVariable.MatchString(text) {
+			a.PrintNote("all users of this host can read %s on the command line: use -e %s, which takes the value from your environment, or a secret (berth secret set %s)", name, name, name)
+		}
+		if !hasValue {
+			if value, hasValue = os.LookupEnv(name); !hasValue {
+				a.PrintNote("--env: %s has no value on this host, so the container doesn't get it", name)
+				continue
+			}
+			e.ofHost = append(e.ofHost, name)
+		}
+		env = append(env, process.EnvVar{Name: name, Value: value})
+	}
+	return env, nil
+}
+
+// readFile reads a file of --env-file, and says which variables of this machine the file uses or misses.
+func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
+	open := os.Open
+	if e.project != nil {
+		open = e.project.OpenFile
+	}
+	opened, err := open(name)
+	if err != nil {
+		return nil, fmt.Errorf("read --env-file: %w", err)
+	}
+	defer opened.Close()
+	file, err := input.ReadEnvFile(name, opened)
+	if err != nil {
+		return nil, cli.Usagef("%v", err)
+	}
+	for _, warning := range file.Warnings {
+		a.PrintNote("%s", warning)
+	}
+	if len(file.OfHost) > 0 && e.project == nil { // for berth.yaml, the question of berth up has the names
+		a.PrintNote("%s uses variables of this machine: %s", name, strings.Join(file.OfHost, ", "))
+	}
+	return file, nil
+}
+
+// secretVariable matches NAME=VALUE if the name is usual for a secret, such as HF_TOKEN, PGPASSWORD or WANDB_API_KEY, or
+// if the value is a URL with a password.
+var secretVariable = regexp.MustCompile(`(?i)^[^=]*(token|secret|password|passwd|credentials?|(api|access|private|secret)_?key)=|://[^/@:]*:[^/@]+@`)
+
+func envRows(env []process.EnvVar) [][]string {
+	return output.Map(env, func(v process.EnvVar) []string { return []string{v.Name, v.Value} })
+}
+
+// specEnvRows returns the environment of a run. Nobody can read the values of secrets.
+func specEnvRows(s *model.RunSpec) [][]string {
+	return append(envRows(s.Env), output.Map(s.Secrets, func(r model.SecretRef) []string { return []string{r.EnvName(), "secret " + r.Name} })...)
+}

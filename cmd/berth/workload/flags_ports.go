@@ -1,0 +1,56 @@
+package workload
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"berth/model"
+)
+
+// parseOwnPorts reads the value of --ports, such as 8080,db:5432/tcp.
+func parseOwnPorts(text string) (ports []model.Port, err error) {
+	for text := range strings.SplitSeq(text, ",") {
+		port, err := parsePort(text)
+		if err != nil {
+			return nil, err
+		}
+		ports = append(ports, port)
+	}
+	return ports, nil
+}
+
+// parsePublished reads the ports that anybody can reach without a login at berth. A name without a number refers to a
+// port that is defined elsewhere, such as in the template.
+func parsePublished(text string) (ports []model.Port, err error) {
+	for text := range strings.SplitSeq(text, ",") {
+		port := model.Port{Name: text}
+		if strings.ContainsAny(text, ":/") || isPortNumber(text) {
+			if port, err = parsePort(text); err != nil {
+				return nil, err
+			}
+		}
+		port.Publish = true
+		ports = append(ports, port)
+	}
+	return ports, nil
+}
+
+// parsePort reads [NAME:]NUMBER[/PROTOCOL]. A port without a name has its number as name.
+func parsePort(text string) (model.Port, error) {
+	address, protocol, _ := strings.Cut(text, "/")
+	name, number, hasName := strings.Cut(address, ":")
+	if !hasName {
+		number = name
+	}
+	port := model.Port{Name: name, Number: number, Protocol: strings.ToUpper(cmp.Or(protocol, "http"))}
+	switch {
+	case hasName && isPortNumber(name):
+		return port, fmt.Errorf("%s: berth chooses the port of the host, so only the port of the container is needed: --ports %s. berth port-forward INSTANCE %s:%s gives it a port on your host", text, number, name, number)
+	case !isPortNumber(number) || name == "":
+		return port, fmt.Errorf("%q must be NUMBER or NAME:NUMBER, as in 8080, web:8080 or db:5432/tcp", text)
+	}
+	return port, nil
+}
+
+func isPortNumber(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }

@@ -1,0 +1,88 @@
+package workload
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/internal/words"
+	"berth/model"
+)
+
+func instanceExplainCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "explain NAME",
+		Short: "Explain the status of an instance, and what it waits for",
+		Long: `Explains the status of an instance. For a pending instance the scheduler checks again
+what each node lacks, and shows the position in the queue, the expected start, who is in
+the way, and what would make the instance start sooner. For a gang on its hosts, the
+command shows which network the members use.`,
+		Example: `  berth instance explain demo`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			e, err := cl.ExplainInstance(c.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			return output.PrintObject(a.Printer, e, e.Name, func(e *model.Explanation) []output.Section {
+				return explanationDetail(cli.NewNameResolver(c.Context(), cl), e)
+			})
+		}),
+	}
+}
+
+func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Section {
+	sections := []output.Section{
+		{Label: "Name", Text: e.Name},
+		{Label: "Status", Text: string(e.Status)},
+		{Label: "Reason", Text: words.Reason(e.Reason)},
+		{Label: "Message", Text: e.Message},
+		{Label: "Since", Text: quantity.FormatTimeAndAge(e.Since)},
+		{Label: "After", Rows: dependencyRows(e.After)},
+		{Label: "Run", Text: e.Run},
+		{Label: "Phase", Text: string(e.Phase)},
+		{Label: "Rate", Text: priceText(e.Price)},
+		{Label: "Others wait", Text: e.InTheWay},
+	}
+	sections = slices.Concat(sections, networkSections(e.Network), queueSections(n, e.Queue))
+	if e.Placement != nil {
+		sections = append(sections, output.Section{Label: "Placement", Text: placementText(n, e.Placement)})
+	}
+	if e.Phase == model.PhaseFailed {
+		run, _ := n.Run(e.Run)
+		sections = append(sections, failureSections(n, run, e.Name)...)
+	}
+	return sections
+}
+
+// placementText says on which node a run would start and what it would cost, or why the run can't start.
+func placementText(n *cli.NameResolver, p *model.Placement) string {
+	text := placeText(n, p)
+	if p.Denied != "" {
+		text += ", but can't start now: " + p.Denied
+	}
+	if price := priceText(p.Price); price != "" {
+		text += "; " + price
+	}
+	return text
+}
+
+func placeText(n *cli.NameResolver, p *model.Placement) string {
+	switch {
+	case p.Fits && p.Node == "": // several runs, on different nodes
+		return p.Message
+	case p.Fits && len(p.Devices) > 0:
+		uuids := output.Map(p.Devices, func(d model.DeviceAllocation) string { return d.UUID })
+		return fmt.Sprintf("fits on %s with %s", n.Node(p.Node), strings.Join(uuids, ", "))
+	case p.Fits:
+		return "fits on " + n.Node(p.Node)
+	case p.Impossible:
+		return "can never be placed: " + p.Message
+	}
+	return "can't be placed now: " + p.Message
+}

@@ -1,0 +1,74 @@
+package workload
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/quantity"
+	"berth/model"
+)
+
+// listFlags select instances, jobs, runs or volumes for a list.
+type listFlags struct {
+	client.ListOptions
+	status  string // as JobStatus returns it
+	metrics memberMetrics
+}
+
+// addAllWorkspacesFlag adds the flag -A.
+func (l *listFlags) addAllWorkspacesFlag(c *cobra.Command) {
+	isSet := c.Flags().BoolP("all-workspaces", "A", false, "of all workspaces")
+	c.PreRun = func(*cobra.Command, []string) {
+		if *isSet {
+			l.Workspace = "*"
+		}
+	}
+}
+
+// addFlags adds the flags for instances and jobs.
+func (l *listFlags) addFlags(c *cobra.Command, statuses ...string) {
+	l.addAllWorkspacesFlag(c)
+	c.Flags().BoolVar(&l.Mine, "mine", false, "only your own")
+	c.Flags().StringVar(&l.Array, "array", "", "list the members of the array or gang with this name")
+	c.Flags().Var(quantity.WordFlag(&l.status, statuses...), "status", "only with this status: "+strings.Join(statuses, ", "))
+}
+
+// matches reports whether the instance has the requested status.
+func (l *listFlags) matches(i *model.Instance) bool {
+	return l.status == "" || l.status == i.JobStatus() || l.status == string(i.Status)
+}
+
+func instanceListCommand(a *cli.App) *cobra.Command {
+	var l listFlags
+	c := cli.ListCommand(a, cobra.Command{
+		Short: "List instances",
+		Long: `Lists the instances and jobs of a workspace, oldest first. With --watch the command
+keeps running and prints each instance that changes.`,
+		Example: `  berth instance ls
+  berth instance ls --mine
+  berth instance ls --status FAILED -o wide
+  berth instance ls --watch --timeout 1m
+  berth instance ls -o json | jq '.[].name'`,
+	}, l.withMetrics(cli.Instances.Where(&l.ListOptions).Only(l.matches)), l.instanceView)
+	l.addFlags(c, "PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED")
+	return c
+}
+
+func jobListCommand(a *cli.App) *cobra.Command {
+	l := listFlags{ListOptions: client.ListOptions{Kind: string(model.KindJob)}}
+	c := cli.ListCommand(a, cobra.Command{
+		Short: "List jobs",
+		Long: `Lists the jobs of a workspace, oldest first, including ended jobs that weren't
+deleted. COST is the cost of all attempts. -o wide also shows the attempts (the current
+one and the maximum in a row), when the job started and ended, and when it will end.
+An array is one row, and --array lists its members with their metrics.`,
+		Example: `  berth job ls
+  berth job ls --mine --status FAILED
+  berth job ls --status PENDING -o wide`,
+	}, l.withMetrics(cli.Instances.Where(&l.ListOptions).Only(l.matches)), l.jobView)
+	l.addFlags(c, "PENDING", "RUNNING", "SUCCEEDED", "CANCELLED", "FAILED", "STOPPED")
+	return c
+}

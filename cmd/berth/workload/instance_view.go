@@ -1,0 +1,315 @@
+package workload
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/internal/words"
+	"berth/model"
+)
+
+// instanceView shows instances in a list with the flags l.
+func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance] {
+	return l.viewWith(n, []output.Column[model.Instance]{
+		{Title: "GPUS", Cell: gpusCell},
+		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatCores(i.ResourcesInUse().CPUMilli) }},
+		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatSize(i.ResourcesInUse().MemoryMiB) }},
+		{Title: "TEMPLATE", Wide: true, Cell: func(i *model.Instance) string { return i.Template.Name }},
+		{Title: "ACCESS", Cell: accessText},
+		{Title: "AGE", Wide: true, Cell: func(i *model.Instance) string { return quantity.Age(i.CreatedAt) }},
+		{Title: "ENDS", Cell: endText},
+	})
+}
+
+// viewWith returns a view with the columns that instances and jobs have in common, and the columns in own between them.
+// If all workspaces are listed, the table has a column for the workspace.
+func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Instance]) output.View[model.Instance] {
+	if l.Array != "" {
+		own = append(own, output.Column[model.Instance]{Title: "VALUES", Cell: valuesText})
+		own = append(own, l.metrics.columns()...)
+	}
+	waitNotes := newWaitNotes(n)
+	return output.View[model.Instance]{
+		ID: func(i *model.Instance) string { return i.ID },
+		Columns: slices.Concat([]output.Column[model.Instance]{
+			{Title: "NAME", Cell: func(i *model.Instance) string { return i.Name }},
+			{Title: "WORKSPACE", Wide: l.Workspace == "", Cell: func(i *model.Instance) string { return n.Workspace(i.Workspace) }},
+			{Title: "OWNER", Cell: func(i *model.Instance) string { return i.Owner }},
+			{Title: "STATUS", Cell: (*model.Instance).JobStatus},
+			{Title: "REASON", Cell: reasonText},
+		}, own, []output.Column[model.Instance]{
+			{Title: "ID", Wide: true, Cell: func(i *model.Instance) string { return i.ID }},
+			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(i *model.Instance) string { return n.InWorkspace(i.Workspace, i.Message) }},
+		}),
+		Detail: func(i *model.Instance) []output.Section { return instanceDetail(n, i) },
+		Notes: func(i *model.Instance) []string {
+			return slices.Concat(warningNotes(n, i), waitNotes(i), l.metrics.problemNotes(i))
+		},
+	}
+}
+
+// reasonText returns an instance's reason, with the progress of a pull or with the jobs that the instance waits for.
+func reasonText(i *model.Instance) string {
+	if i.JobArray != nil {
+		return arrayReasonText(i)
+	}
+	if run := i.LatestRun; run != nil && run.PullPercent != nil {
+		return fmt.Sprintf("%s %d %%", words.Reason(i.Reason), *run.PullPercent)
+	}
+	if jobs := awaitedJobsText(i); jobs != "" {
+		return words.Reason(i.Reason) + " " + jobs
+	}
+	if i.InTheWay != "" && i.Reason == string(model.PhaseRunning) {
+		return "in the way"
+	}
+	return words.Reason(i.Reason)
+}
+
+// accessText returns the first address of an instance, and the number of its other addresses.
+func accessText(i *model.Instance) string {
+	switch len(i.Access) {
+	case 0:
+		return ""
+	case 1:
+		return accessURL(i.Access[0])
+	}
+	return fmt.Sprintf("%s +%d", accessURL(i.Access[0]), len(i.Access)-1)
+}
+
+// gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (lent)".
+func gpusCell(i *model.Instance) string {
+	if i.Lent {
+		return gpusText(i.ResourcesInUse()) + " (lent)"
+	}
+	return gpusText(i.ResourcesInUse())
+}
+
+// guaranteeText says whether another workspace can take the GPUs of a run; empty: no guarantee concerns the run.
+func guaranteeText(run *model.Run) string {
+	switch {
+	case run.Lent:
+		return "none, the GPUs are lent: the run may be stopped, after a warning, when another workspace needs its guaranteed GPUs"
+	case run.Guaranteed && !run.Phase.IsTerminal():
+		return "within the guaranteed GPUs of the workspace"
+	}
+	return ""
+}
+
+// gpusText returns the requested GPUs, such as "2×A100" or "0.5".
+func gpusText(r *model.Resources) string {
+	count := strconv.Itoa(r.GPUCount)
+	if r.IsShared() {
+		count = strconv.FormatFloat(float64(r.GPUShare)/1000, 'f', -1, 64)
+	}
+	if r.GPUCount > 0 && r.GPUType != "" {
+		return count + "×" + r.GPUType
+	}
+	return count
+}
+
+func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
+	state := []output.Section{
+		{Label: "Name", Text: i.Name},
+		{Label: "Description", IsVerbatim: true, Text: i.Description},
+		{Label: "ID", Text: i.ID},
+		{Label: "Workspace", Text: n.Workspace(i.Workspace)},
+		{Label: "Project", Text: n.Project(i.Project)},
+		{Label: "Owner", Text: i.Owner},
+		{Label: "Pages open to", Text: string(cmp.Or(i.ChangeableOptions, &model.ChangeableOptions{}).Page)},
+		{Label: "Visitors", Text: strings.Join(i.Visitors, ", ")},
+		{Label: "Directory", IsVerbatim: true, Text: i.LocalFolder.Path},
+		{Label: "Status", Text: i.JobStatus()},
+		{Label: "Reason", Text: words.Reason(i.Reason)},
+		{Label: "Message", Text: n.InWorkspace(i.Workspace, i.Message)},
+		{Label: "Others wait", Text: n.InWorkspace(i.Workspace, i.InTheWay)},
+		{Label: "Asked for by", Text: askText(i.Asked)},
+		{Label: "Since", Text: quantity.FormatTimeAndAge(i.Since)},
+		{Label: "Desired state", Text: string(i.Desired)},
+		{Label: "Gang", Text: n.InWorkspace(i.Workspace, gangText(i))},
+		{Label: "After", Rows: dependencyRows(i.After)},
+	}
+	request := []output.Section{
+		{Label: "Access", Rows: output.Map(i.Access, accessCells)},
+		{Label: "Template", Text: i.Template.Name},
+		{Label: "Variables", IsVerbatim: true, Rows: variableRows(i.Template.Variables)},
+		{Label: "Resources", Text: resourcesText(i.ResourcesInUse())},
+		{Label: "At next start", Text: n.InWorkspace(i.Workspace, nextStartText(i))},
+		{Label: "Idle timeout", Text: idleTimeoutText(i)},
+		{Label: "Storage policy", Text: i.StoragePolicy},
+		{Label: "Restart policy", Text: restartText(i.RestartPolicy)},
+		{Label: "Priority", Text: priorityText(i)},
+		{Label: "On wait", Text: string(i.OnWait)},
+		{Label: "Volume", Text: i.Volume},
+		{Label: "To be deleted", Text: quantity.FormatTimeAndRemaining(i.ToBeDeletedAt)},
+		{Label: "Kept", Text: keptText(i)},
+		{Label: "Created", Text: quantity.FormatTimeAndAge(i.CreatedAt)},
+	}
+	runs := runSections
+	if i.IsGang() {
+		runs = gangSections
+	}
+	return slices.Concat(state, warningSections(n, i.Warnings, i.Workspace), arraySections(n, i), runs(n, i), request)
+}
+
+// runSections describe the latest run of an instance.
+func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
+	if i.Run == "" {
+		return nil
+	}
+	run, err := n.Run(i.Run)
+	if err != nil {
+		return []output.Section{{Label: "Run", Text: i.Run}}
+	}
+	cost := costText(run)
+	if cost != "" && i.Attempts > 1 {
+		cost += fmt.Sprintf("; all %d attempts: %s", i.Attempts, totalCostText(i))
+	}
+	sections := []output.Section{
+		{Label: "Run", Text: run.ID + fmt.Sprintf(" (attempt %d, %s)", run.Attempt, run.Phase)},
+		{Label: "Image", Text: run.Spec.Image},
+		{Label: "Command", IsVerbatim: true, Text: commandText(&run.Spec)},
+		{Label: "Node", Text: n.Node(run.Node)},
+		{Label: "Devices", Rows: deviceRows(n, run)},
+		{Label: "Guarantee", Text: guaranteeText(run)},
+		{Label: "Limits", Text: containerLimitsText(run)},
+		{Label: "On GPU fault", Text: string(run.Spec.OnFault)},
+		{Label: "Pages open to", Text: string(run.Spec.Page)},
+		{Label: "Environment", IsVerbatim: true, Rows: specEnvRows(&run.Spec)},
+		{Label: "Shares", Rows: shareRows(run)},
+		{Label: "Exit code", Text: exitText(run.Summary())},
+		{Label: "Rate", Text: cmp.Or(priceText(i.Price), rateText(run))},
+		{Label: "Cost", Text: cost},
+		{Label: "Pending until", Text: quantity.FormatTimeAndRemaining(run.ExpiresAt)},
+		{Label: "Max duration", Text: maxDurationText(run)},
+	}
+	if i.Kind == model.KindJob {
+		sections = append(sections, jobSections(i, run)...)
+	}
+	return slices.Concat(sections, unusedSections(run), failureSections(n, run, i.Name))
+}
+
+func resourcesText(r *model.Resources) string {
+	gpus := "GPUs"
+	if r.GPUCount == 1 {
+		gpus = "GPU"
+	}
+	text := fmt.Sprintf("%s %s, %s cores, %s memory, %s storage",
+		gpusText(r), gpus, quantity.FormatCores(r.CPUMilli), quantity.FormatSize(r.MemoryMiB), quantity.FormatSize(r.StorageMiB))
+	if r.GPUMemoryMiB > 0 {
+		text += ", " + gpus + " of at least " + quantity.FormatSize(r.GPUMemoryMiB)
+	}
+	if r.NodeSelector != "" {
+		text += ", on " + r.NodeSelector
+	}
+	return text
+}
+
+// priorityText is empty for the default priority.
+func priorityText(i *model.Instance) string {
+	switch {
+	case i.Preemptible:
+		return fmt.Sprintf("%d, preemptible: it makes way for a higher one", i.Priority)
+	case i.Priority != 0:
+		return strconv.Itoa(i.Priority)
+	}
+	return ""
+}
+
+func restartText(p model.RestartPolicy) string {
+	if p.MaxRestarts == 0 {
+		return string(p.Mode)
+	}
+	return fmt.Sprintf("%s, at most %d times in a row", p.Mode, p.MaxRestarts)
+}
+
+func accessCells(i model.AccessInfo) []string {
+	return []string{i.Protocol, accessURL(i), i.Name}
+}
+
+func accessURL(i model.AccessInfo) string {
+	return strings.ToLower(i.Protocol) + "://" + net.JoinHostPort(i.Host, strconv.Itoa(i.Port)) + pathWithoutSecrets(i.Path)
+}
+
+func variableRows(values map[string]string) [][]string {
+	return output.Map(slices.Sorted(maps.Keys(values)), func(name string) []string { return []string{name, values[name]} })
+}
+
+// endText returns when an instance or its run ends by itself, and why. If the reason is the instance's lifetime, the
+// reason is shown only once there is a warning that the end is near.
+func endText(i *model.Instance) string {
+	switch {
+	case i.EndsAt.IsZero():
+		return ""
+	case i.EndsReason == model.ReasonLifetime && len(i.Warnings) == 0:
+		return quantity.FormatTimeUntil(i.EndsAt)
+	}
+	return quantity.FormatTimeUntil(i.EndsAt) + ": " + words.Reason(i.EndsReason)
+}
+
+// runEndText returns when a run ends by itself, and why.
+func runEndText(r *model.Run) string {
+	end, reason := r.LatestEnd(), model.ReasonMaxDuration
+	for _, w := range r.Warnings {
+		if end.IsZero() || w.EndsAt.Before(end) {
+			end, reason = w.EndsAt, w.Reason
+		}
+	}
+	switch {
+	case r.Phase.IsTerminal():
+		return ""
+	case !end.IsZero():
+		return quantity.FormatTimeUntil(end) + ": " + words.Reason(reason)
+	case !r.ExpiresAt.IsZero():
+		return quantity.FormatTimeUntil(r.ExpiresAt)
+	}
+	return ""
+}
+
+// maxDurationText returns the maximum duration of a run and, while the run lives, its end.
+func maxDurationText(r *model.Run) string {
+	if r.Spec.MaxDuration == 0 {
+		return ""
+	}
+	text := quantity.FormatExactDuration(time.Duration(r.Spec.MaxDuration) * time.Second)
+	if end := r.LatestEnd(); !end.IsZero() && !r.Phase.IsTerminal() {
+		text += ", over at " + quantity.FormatTimeAndRemaining(end)
+	}
+	return text
+}
+
+// warningSections describe what ends soon, each with a command that prevents the end.
+func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID string) []output.Section {
+	var sections []output.Section
+	for _, w := range warnings {
+		sections = append(sections, output.Section{Label: "Warning", Text: n.InWorkspace(workspaceID, quantity.WarningText(w))},
+			output.Section{Label: "Fix", Text: n.InWorkspace(workspaceID, w.Fix)})
+	}
+	return sections
+}
+
+// warningNotes returns a line for each warning of an instance that has a fix, and a line
+// that says who waits for the instance.
+func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
+	for _, w := range i.Warnings {
+		text := i.Name + " " + quantity.WarningText(w)
+		if !strings.Contains(w.Message, "berth ") { // some messages have a command of their own
+			text += "; to keep it running: " + w.Fix
+		}
+		if w.Fix != "" {
+			notes = append(notes, n.InWorkspace(i.Workspace, text))
+		}
+	}
+	if i.InTheWay != "" {
+		notes = append(notes, n.InWorkspace(i.Workspace, i.InTheWay))
+	}
+	return notes
+}

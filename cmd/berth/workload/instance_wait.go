@@ -1,0 +1,90 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/model"
+)
+
+// waitFlags are the flags of commands that can wait for an instance.
+type waitFlags struct {
+	enabled bool
+	timeout time.Duration
+}
+
+const defaultWait = 5 * time.Minute
+
+func (w *waitFlags) addFlags(c *cobra.Command, end string) {
+	c.Flags().BoolVar(&w.enabled, "wait", false, "wait until the instance is "+end+", and show the progress on standard error")
+	c.Flags().DurationVar(&w.timeout, "timeout", defaultWait, "timeout of --wait")
+}
+
+// waitForInstance waits until an instance reaches a phase, and shows the progress on standard
+// error.
+func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, phase string, timeout time.Duration) (*model.Instance, error) {
+	p := output.NewProgress(a.Stderr)
+	defer p.Clear()
+	inst, err := cl.Wait(ctx, ref, phase, timeout, followProgress(ctx, a, cl, p))
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("interrupted: the operation on %s continues in the background", ref)
+	}
+	if model.CodeOf(err) == model.CodeConflict {
+		p.Clear()
+		printLastOutput(ctx, a, cl, ref)
+	}
+	return inst, err
+}
+
+// stateText returns the status and the message of an instance as a sentence, such as "nb is running".
+func stateText(i *model.Instance) string { return i.Name + " " + i.DescribeStatus(i.LatestRun) }
+
+// showProgress shows stateText, or a progress bar on a terminal while the image is pulled. The wait for the scheduler
+// isn't shown, because each new run has this short wait.
+func showProgress(a *cli.App, p *output.Progress, i *model.Instance) {
+	if i.Reason == model.ReasonWaitingForPlacement {
+		return
+	}
+	if run := i.LatestRun; run != nil && run.PullPercent != nil && p.IsLive {
+		p.Show(i.Name + ": " + output.Bar(*run.PullPercent) + " " + i.Message)
+		return
+	}
+	p.ShowState(i.Reason, a.Sprintf("%s", stateText(i)))
+}
+
+func instanceWaitCommand(a *cli.App) *cobra.Command {
+	phase := "running"
+	var timeout time.Duration
+	c := &cobra.Command{
+		Use:   "wait NAME",
+		Short: "Wait until an instance is running, stopped or deleted",
+		Long: `Waits until an instance is running, stopped or deleted, and shows the progress on
+standard error. The exit code is 5 if the instance can't reach this state, for example
+because it has failed, and 6 after the timeout.`,
+		Example: `  berth instance wait demo
+  berth instance wait demo --for stopped --timeout 30s`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			inst, err := waitForInstance(c.Context(), a, cl, args[0], phase, timeout)
+			switch {
+			case err != nil:
+				return err
+			case inst == nil:
+				a.PrintLine("%s deleted", args[0])
+				return nil
+			case phase == "deleted":
+				return a.PrintResult(inst, inst.Name, "%s deleted", inst.Name)
+			}
+			return printState(c.Context(), a, cl, inst)
+		}),
+	}
+	c.Flags().Var(quantity.WordFlag(&phase, "running", "stopped", "deleted"), "for", "state to wait for: running, stopped, deleted")
+	c.Flags().DurationVar(&timeout, "timeout", defaultWait, "timeout")
+	return c
+}

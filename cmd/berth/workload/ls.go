@@ -1,0 +1,86 @@
+package workload
+
+import (
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/runtime/listing"
+)
+
+func ListFilesCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "ls INSTANCE:PATH",
+		Short: "List the files of an instance",
+		Long: `Lists a directory of an instance or a job. A path that doesn't begin with / is below
+the start directory, as for berth cp; without a path, the command lists that directory.
+The instance may be stopped if it has a disk. A directory with very many files is listed
+only in part. berth ps lists instances.`,
+		Example: `  berth ls nb:
+  berth ls nb:/workspace -o name`,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return cli.Usagef("this command lists the files of one instance, such as berth ls nb:/workspace; to list instances, use berth ps")
+			}
+			return nil
+		},
+		ValidArgsFunction: completeCopyPath(a),
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			at := parseCopyPath(args[0])
+			if at.instance == "" {
+				at = copyPath{instance: args[0]}
+			}
+			at, err := completePath(c.Context(), cl, at)
+			if err != nil {
+				return err
+			}
+			l, err := cl.Files(c.Context(), at.instance, at.path)
+			if err != nil {
+				return err
+			}
+			if a.IsMachineReadable() {
+				return a.WriteDocument(l)
+			}
+			files := l.Entries
+			if l.Type != listing.TypeDirectory {
+				files = []listing.File{l.File}
+			}
+			if l.Truncated {
+				a.PrintNote("%s has more files: only %d are listed", at, len(files))
+			}
+			return output.PrintList(a.Printer, fileView(), files)
+		}),
+	}
+}
+
+func fileView() output.View[listing.File] {
+	return output.View[listing.File]{
+		Name: func(f *listing.File) string { return f.Name },
+		Columns: []output.Column[listing.File]{
+			{Title: "MODE", Cell: func(f *listing.File) string { return f.Mode }},
+			{Title: "SIZE", Cell: fileSizeText},
+			{Title: "MODIFIED", Cell: func(f *listing.File) string { return quantity.FormatAgo(f.ModifiedAt) }},
+			{Title: "NAME", Cell: fileNameText},
+		},
+	}
+}
+
+func fileSizeText(f *listing.File) string {
+	if f.Size == nil {
+		return ""
+	}
+	return quantity.FormatBytes(*f.Size)
+}
+
+// fileNameText marks directories and links, as ls -F does.
+func fileNameText(f *listing.File) string {
+	switch f.Type {
+	case listing.TypeDirectory:
+		return f.Name + "/"
+	case listing.TypeLink:
+		return f.Name + " -> " + f.Target
+	}
+	return f.Name
+}

@@ -1,0 +1,105 @@
+package workload
+
+import (
+	"fmt"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/model"
+)
+
+// rateText returns the price of an hour of a run, or "" if the run is free.
+func rateText(r *model.Run) string {
+	if r.Rate == 0 {
+		return ""
+	}
+	return model.FormatUSD(r.Rate) + "/h"
+}
+
+// priceText returns the price of an hour and until when the budget lasts at this price, or "" for a free run.
+func priceText(p *model.RunPrice) string {
+	if p == nil {
+		return ""
+	}
+	text := model.FormatUSD(p.Rate) + "/h"
+	if p.Note != "" {
+		text += "; " + p.Note
+	}
+	if !p.PaidUntil.IsZero() {
+		text += fmt.Sprintf("; %s ends this run at about %s; to keep it running: %s", p.Budget, quantity.FormatClock(p.PaidUntil), p.Fix)
+	}
+	return text
+}
+
+func hasBudgetEnd(inst *model.Instance) bool {
+	return inst.Price != nil && !inst.Price.PaidUntil.IsZero()
+}
+
+// noteBudgetEnd prints the time at which a budget will end the run of an instance, if there is such a time.
+func noteBudgetEnd(a *cli.App, inst *model.Instance) {
+	if hasBudgetEnd(inst) {
+		a.PrintNote("%s: %s", inst.Name, priceText(inst.Price))
+	}
+}
+
+// costText returns the cost of a run up to now, or "" if the run is free.
+func costText(r *model.Run) string {
+	if r.Rate == 0 && r.Cost == 0 {
+		return ""
+	}
+	return model.FormatUSD(r.Cost)
+}
+
+// moneySections describe the cost of a run and until when it is paid.
+func moneySections(r *model.Run) []output.Section {
+	sections := []output.Section{
+		{Label: "Rate", Text: rateText(r)},
+		{Label: "Cost", Text: costText(r)},
+	}
+	if r.Rate > 0 {
+		sections = append(sections, output.Section{Label: "Charged time", Text: quantity.FormatMillis(r.ChargedMS)})
+	}
+	if r.UnpaidMS > 0 {
+		sections = append(sections, output.Section{Label: "Unpaid time", Text: quantity.FormatMillis(r.UnpaidMS)})
+	}
+	sections = append(sections, unusedSections(r)...)
+	if r.Lease != nil && !r.Phase.IsTerminal() {
+		sections = append(sections, output.Section{Label: "Paid until", Text: quantity.FormatTimeAndRemaining(r.Lease.PaidUntil) + leaseNote(r.Lease)})
+	}
+	end := "Pending until"
+	if r.Kind == model.KindExternal {
+		end = "Lease ends"
+	}
+	if !r.Phase.IsTerminal() {
+		sections = append(sections, output.Section{Label: end, Text: quantity.FormatTimeAndRemaining(r.ExpiresAt)})
+	}
+	return append(sections, output.Section{Label: "Max duration", Text: maxDurationText(r)})
+}
+
+// unusedSections describe the time in which the GPUs of a run were broken or idle.
+func unusedSections(r *model.Run) (sections []output.Section) {
+	if r.Unused.BrokenMS > 0 {
+		sections = append(sections, output.Section{Label: "Not charged", Text: quantity.FormatMillis(r.Unused.BrokenMS) + ": " + r.BrokenReason})
+	}
+	if r.Unused.StartupMS > 0 {
+		text := quantity.FormatMillis(r.Unused.StartupMS) + " before the start of the process are charged"
+		sections = append(sections, output.Section{Label: "Slow start", Text: text})
+	}
+	if r.Unused.IdleMS > 0 {
+		text := quantity.FormatMillis(r.Unused.IdleMS)
+		if r.Rate > 0 {
+			text += ", which cost " + model.FormatUSD(model.Cost(r.Rate, r.Unused.IdleMS))
+		}
+		sections = append(sections, output.Section{Label: "GPUs idle", Text: text})
+	}
+	return sections
+}
+
+// leaseNote says how a lease is renewed. A lease is the time for which a run is paid in advance.
+func leaseNote(l *model.Lease) string {
+	if l.IsDeadline {
+		return ", renewed while the budgets allow it; after that, the run ends"
+	}
+	return ", renewed automatically"
+}

@@ -1,0 +1,153 @@
+package model
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// ArrayLayout is a parsed ArraySpec. The position of a member counts from 0 in the order of the members' numbers.
+type ArrayLayout struct {
+	Size      int
+	MaxActive int // members in the queue and on nodes together
+	indexes   []int
+	sweep     []SweepParameter
+}
+
+var (
+	indexRange = regexp.MustCompile(`^(\d{1,9})(?:-(\d{1,9})(?::(\d{1,9}))?)?$`)
+	sweepName  = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9_]{0,62}$`)
+	bracedName = regexp.MustCompile(`\$?\{+[a-zA-Z][a-zA-Z0-9_]*\}+`)
+)
+
+func tooLargeError() error {
+	return InvalidField("job_array", "has more than %d members: submit several arrays", MaxArraySize)
+}
+
+// Layout parses and checks the spec.
+func (s *ArraySpec) Layout() (*ArrayLayout, error) {
+	const field = "job_array.indexes"
+	if err := cmp.Or(validateName(field, s.Indexes, MaxText), validateSweep(s.Sweep)); err != nil {
+		return nil, err
+	}
+	l := &ArrayLayout{Size: 1, MaxActive: MaxArraySize, sweep: s.Sweep}
+	list, limit, hasLimit := strings.Cut(s.Indexes, "%")
+	if hasLimit {
+		n, err := strconv.Atoi(limit)
+		if err != nil || n < 1 {
+			return nil, InvalidField(field, "%.40q: after %% comes the number of members that may run at a time, such as 0-99%%10", s.Indexes)
+		}
+		l.MaxActive = n
+	}
+	if list != "" || len(s.Sweep) == 0 {
+		var err error
+		if l.indexes, err = parseIndexes(field, list); err != nil {
+			return nil, err
+		}
+		l.Size = len(l.indexes)
+	}
+	for _, p := range s.Sweep {
+		if l.Size *= len(p.Values); l.Size > MaxArraySize {
+			return nil, tooLargeError()
+		}
+	}
+	return l, nil
+}
+
+// parseIndexes returns the sorted numbers of a list such as 1,3,10-20:5. A number that is named twice counts once.
+func parseIndexes(field, list string) (indexes []int, err error) {
+	for item := range strings.SplitSeq(list, ",") {
+		m := indexRange.FindStringSubmatch(item)
+		if m == nil {
+			return nil, InvalidField(field, "%.40q is neither a number nor a range: write the indexes as in 0-99, 1,3,7 or 0-20:5", item)
+		}
+		first, _ := strconv.Atoi(m[1]) // the pattern allows only short numbers
+		last, _ := strconv.Atoi(cmp.Or(m[2], m[1]))
+		step, _ := strconv.Atoi(cmp.Or(m[3], "1"))
+		switch {
+		case last < first || step == 0:
+			return nil, InvalidField(field, "%q has no members: a range goes upwards, in steps of 1 or more", item)
+		case last > MaxArrayIndex:
+			return nil, InvalidField(field, "%q goes beyond %d, the highest index", item, MaxArrayIndex)
+		case len(indexes)+(last-first)/step >= MaxArraySize:
+			return nil, tooLargeError()
+		}
+		for index := first; index <= last; index += step {
+			indexes = append(indexes, index)
+		}
+	}
+	slices.Sort(indexes)
+	return slices.Compact(indexes), nil
+}
+
+func validateSweep(sweep []SweepParameter) error {
+	const field = "job_array.sweep"
+	err := validateCount(field, len(sweep), MaxSweepNames)
+	for i := 0; i < len(sweep) && err == nil; i++ {
+		p := sweep[i]
+		switch {
+		case !sweepName.MatchString(p.Name):
+			return InvalidField(field, "%.40q can't be a name: use letters, digits and _, beginning with a letter", p.Name)
+		case p.Name == indexParameter:
+			return InvalidField(field, "{index} is the index of the member: choose another name")
+		case slices.ContainsFunc(sweep[:i], func(o SweepParameter) bool { return strings.EqualFold(o.Name, p.Name) }):
+			return InvalidField(field, "%s is named twice: give all its values in one list", p.Name)
+		case len(p.Values) == 0:
+			return InvalidField(field, "%s has no values", p.Name)
+		}
+		for _, value := range p.Values {
+			err = cmp.Or(err, validateName(field+"."+p.Name, value, MaxSweepValue))
+		}
+	}
+	if size := sweepSize(sweep); err == nil && size > maxSweepSize {
+		return InvalidField(field, "the values have %d bytes; at most %d", size, maxSweepSize)
+	}
+	return err
+}
+
+func sweepSize(sweep []SweepParameter) (n int) {
+	for _, p := range sweep {
+		for _, value := range p.Values {
+			n += len(value) + 1
+		}
+	}
+	return n
+}
+
+// Number returns the number in the name of the member at a position.
+func (l *ArrayLayout) Number(position int) int {
+	if len(l.sweep) > 0 {
+		return position
+	}
+	return l.indexes[position]
+}
+
+// Position returns the position of a member, by its name or id.
+func (l *ArrayLayout) Position(ref string) (position int, exists bool) {
+	_, number, ok := SplitMemberRef(ref)
+	if !ok || len(l.sweep) > 0 {
+		return number, ok && number < l.Size
+	}
+	return slices.BinarySearch(l.indexes, number)
+}
+
+// Values returns the values of the placeholders for the member at a position. The index changes fastest, then the last
+// parameter of the sweep.
+func (l *ArrayLayout) Values(position int) map[string]string {
+	values := map[string]string{indexParameter: strconv.Itoa(position)}
+	if n := len(l.indexes); n > 0 {
+		values[indexParameter], position = strconv.Itoa(l.indexes[position%n]), position/n
+	}
+	for _, p := range slices.Backward(l.sweep) {
+		values[p.Name], position = p.Values[position%len(p.Values)], position/len(p.Values)
+	}
+	return values
+}
+
+// Layout returns the layout of a stored array, which is valid.
+func (a *Array) Layout() *ArrayLayout {
+	l, _ := a.ArraySpec.Layout()
+	return l
+}

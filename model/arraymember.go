@@ -1,0 +1,123 @@
+package model
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"berth/model/process"
+	"berth/runtime/jobmetrics"
+)
+
+// MemberRef returns the name or the id of a member, from the name or the id of its array. No other instance has such a
+// name, because other names have no underscore.
+func MemberRef(array string, number int) string { return array + "_" + strconv.Itoa(number) }
+
+// SplitMemberRef is the inverse of MemberRef.
+func SplitMemberRef(ref string) (array string, number int, ok bool) {
+	array, digits, _ := strings.Cut(ref, "_")
+	number, err := strconv.Atoi(digits)
+	return array, number, err == nil && number >= 0 && MemberRef(array, number) == ref
+}
+
+// ValuesOf returns the values of the placeholders for a member, by its name or id.
+func (a *Array) ValuesOf(ref string) map[string]string {
+	l := a.Layout()
+	position, _ := l.Position(ref)
+	return l.Values(position)
+}
+
+// Member returns the member of an array at a position, without a run. MemberSpec replaces the placeholders.
+func (i *Instance) Member(l *ArrayLayout, position int) *Instance {
+	number := l.Number(position)
+	m := &Instance{
+		ID: MemberRef(i.ID, number), Name: MemberRef(i.Name, number), Array: i.ID, Workspace: i.Workspace, Project: i.Project, Owner: i.Owner,
+		ClusterID: i.ClusterID, Template: TemplateRef{Name: i.Template.Name}, Resources: i.Resources, Kind: i.Kind, Spec: i.Spec, Secrets: i.Secrets,
+		Policies: i.Policies, SSHKeyBounds: i.SSHKeyBounds, Desired: DesiredRunning, CreatedAt: i.CreatedAt, UpdatedAt: i.UpdatedAt, Since: i.Since, ModifyIndex: i.ModifyIndex,
+	}
+	m.StoragePolicy = "delete"
+	return m
+}
+
+// MemberSpec returns the spec of a member: the values replace the placeholders, and are in the environment.
+func (i *Instance) MemberSpec(values map[string]string) RunSpec {
+	s := i.Spec
+	s.Entrypoint, s.Command, s.Env = slices.Clone(s.Entrypoint), slices.Clone(s.Command), slices.Clone(s.Env)
+	for _, words := range [][]string{s.Entrypoint, s.Command} {
+		for at := range words {
+			words[at] = replacePlaceholders(words[at], values)
+		}
+	}
+	for at := range s.Env {
+		s.Env[at].Value = replacePlaceholders(s.Env[at].Value, values)
+	}
+	s.Env = append(s.Env, process.EnvVar{Name: "BERTH_ARRAY_NAME", Value: i.Name},
+		process.EnvVar{Name: "BERTH_ARRAY_INDEX", Value: values[indexParameter]},
+		process.EnvVar{Name: "BERTH_ARRAY_SIZE", Value: strconv.Itoa(len(i.JobArray.States))})
+	for _, p := range i.JobArray.Sweep {
+		s.Env = append(s.Env, process.EnvVar{Name: "BERTH_SWEEP_" + strings.ToUpper(p.Name), Value: values[p.Name]})
+	}
+	return s
+}
+
+// replacePlaceholders replaces {name} by the value with this name. Other braces stay, and so do ${name} of shells and
+// {{name}} of template languages.
+func replacePlaceholders(text string, values map[string]string) string {
+	return bracedName.ReplaceAllStringFunc(text, func(match string) string {
+		name, closing, _ := strings.Cut(match[1:], "}")
+		if value, isKnown := values[name]; isKnown {
+			return value + closing
+		}
+		return match
+	})
+}
+
+// NoContainerError returns the error that an array or a gang has no container. The error suggests the command, with the
+// name of the first member in place of %s.
+func (i *Instance) NoContainerError(command string) error {
+	kind, first := "a gang", ""
+	if i.IsGang() {
+		first = i.GangMembers[0].Name
+	} else {
+		kind, first = "an array", MemberRef(i.Name, i.JobArray.Layout().Number(0))
+	}
+	return Errorf(CodeConflict, "%s is %s, and each member has its own container: name a member, as in %s (berth job ls --array %[1]s shows the members)",
+		i.Name, kind, strings.Replace(command, "%s", first, 1))
+}
+
+// MemberNumber returns the number in the name of a member of an array or a gang.
+func (i *Instance) MemberNumber() string {
+	if i.Group != "" {
+		return strconv.Itoa(i.Rank)
+	}
+	_, number, _ := SplitMemberRef(i.Name)
+	return strconv.Itoa(number)
+}
+
+// MemberTableName is the name of the file with MemberTable, beside the folders with the results of the members.
+const MemberTableName = "members.csv"
+
+// MemberTable returns a row of titles, and a row with the status, the values and the metrics of each member from the API.
+func MemberTable(members []Instance, reports []jobmetrics.Report) (rows [][]string) {
+	metrics, summaries := jobmetrics.Names(reports), jobmetrics.ByInstance(reports)
+	for i := range members {
+		m := &members[i]
+		names := slices.Sorted(maps.Keys(m.Values))
+		if i == 0 {
+			rows = append(rows, slices.Concat([]string{"folder", "status", "exit_code"}, names, metrics))
+		}
+		row, summary := []string{m.MemberNumber(), m.JobStatus(), ""}, summaries[m.ID]
+		if m.LatestRun != nil && m.LatestRun.ExitCode != nil {
+			row[2] = strconv.Itoa(*m.LatestRun.ExitCode)
+		}
+		for _, name := range names {
+			row = append(row, m.Values[name])
+		}
+		for _, name := range metrics {
+			row = append(row, summary.Format(name, -1))
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}

@@ -1,0 +1,181 @@
+package model
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"berth/gpu"
+	"berth/runtime/oci"
+)
+
+// Assignment describes a run to the agent of its node. An agent learns nothing else of a run.
+type Assignment struct {
+	Run        string             `json:"run"`
+	Instance   string             `json:"instance,omitempty"`
+	Workspace  string             `json:"workspace"`
+	Owner      string             `json:"owner,omitempty"` // of the instance
+	Name       string             `json:"name"`            // name of the instance, used as the host name of the container
+	Kind       RunKind            `json:"kind,omitempty"`
+	Desired    RunDesired         `json:"desired"`
+	StopReason string             `json:"stop_reason,omitempty"`
+	Phase      Phase              `json:"phase"` // as recorded by the cluster
+	Epoch      gpu.Epoch          `json:"epoch"`
+	Devices    []DeviceAllocation `json:"devices,omitempty"`
+	Resources  Resources          `json:"resources"`
+	Spec       RunSpec            `json:"spec"`
+	Volume     *AssignedVolume    `json:"volume,omitempty"`
+	Secrets    map[string]Secret  `json:"-"` // plain text, decrypted by the server that sends the assignment
+	Login      *RegistryLogin     `json:"-"` // login to the registry of the image, in plain text
+	// Lease is set if the run has a deadline. While Lease.End has no time of the node's current
+	// boot, the lease is not granted yet and the run must not start.
+	Lease *Lease `json:"lease,omitempty"`
+	// AuthorizedKeys are the SSH keys of the instance's owner, in the form of authorized_keys. The SSH
+	// server of the container reads them from a file.
+	AuthorizedKeys []string `json:"authorized_keys,omitempty"`
+	// Warnings are written to a file that the container can read.
+	Warnings []Warning `json:"warnings,omitempty"`
+	// IsIdle reports that the cluster has warned the owner of the run because its GPUs are idle.
+	IsIdle bool `json:"is_idle,omitempty"`
+	// Shortage is Run.Shortage as the cluster has recorded it.
+	Shortage string `json:"shortage,omitempty"`
+	// Unreleased reports that the run has ended and that the cluster waits for the node to
+	// release the devices.
+	Unreleased bool `json:"unreleased,omitempty"`
+	// StopMessage says who or what stops the run, in addition to StopReason.
+	StopMessage string `json:"stop_message,omitempty"`
+	// ImageScope says for whom the image of the run was imported. The zero value stands for the whole cluster, and
+	// for an image that nobody has imported.
+	ImageScope oci.Scope `json:"image_scope,omitzero"`
+	// User is who has started the run, and WorkspaceName is the slug of Workspace. Both are for the log of the node.
+	User          string `json:"user,omitempty"`
+	WorkspaceName string `json:"workspace_name,omitempty"`
+	// Gang is set if the run is a member of a gang.
+	Gang *AssignedGang `json:"gang,omitempty"`
+	// GangWait keeps the process from starting while other members aren't ready.
+	GangWait GangWait `json:"gang_wait,omitempty"`
+}
+
+// GangWait says what the members of a gang wait for before their processes start. The empty value means that the
+// processes may start.
+type GangWait string
+
+// The waits in order. The cluster ends a wait when all members have reported its reason.
+const (
+	GangAwaitsContainers GangWait = "containers" // each node creates its member's container, and reports ReasonWaitingForGang
+	GangAwaitsPings      GangWait = "pings"      // each member pings the others, and reports ReasonGangConnected
+)
+
+// Reasons of the members of a gang before their start.
+const (
+	ReasonWaitingForGang  = "waiting_for_gang"
+	ReasonGangConnected   = "gang_connected"
+	ReasonGangUnreachable = "gang_unreachable"
+	ReasonGangNotReady    = "gang_not_ready" // of a member that has kept its gang waiting for GangStartTimeout
+)
+
+// GangStartTimeout is how long the first ready member of a gang waits for the last.
+const GangStartTimeout = time.Hour
+
+// AssignedGang describes the gang of an assigned run. The value is fixed by the placement of the gang.
+type AssignedGang struct {
+	Rank    int              `json:"rank"`    // of the assigned run
+	Members []AssignedMember `json:"members"` // by rank, including the assigned run
+	// HasLauncher is Gang.HasLauncher.
+	HasLauncher bool     `json:"launcher,omitempty"`
+	RDMA        RDMALink `json:"rdma,omitempty"` // as in Run
+	// WorkspaceNames are the TrustedNames of the run's workspace, if RDMA is set. Unlike the other fields, the names
+	// can change.
+	WorkspaceNames []string `json:"workspace_names,omitempty"`
+}
+
+// GangSecretKey is the key in Assignment.Secrets of the secret that the members of a gang share. No variable has a name
+// with a blank.
+const GangSecretKey = "gang ssh" // #nosec G101 -- a name
+
+// ParseGangAddress parses NodeFacts.GangAddress. ok is false unless other hosts can send the packets of gangs to the address.
+func ParseGangAddress(text string) (address netip.Addr, ok bool) {
+	address, err := netip.ParseAddr(text)
+	return address, err == nil && address.Is4() && address.IsGlobalUnicast()
+}
+
+// AssignedMember says where a member of a gang runs.
+type AssignedMember struct {
+	Name    string `json:"name"`    // name of the instance
+	Node    string `json:"node"`    // name of the node
+	Address string `json:"address"` // NodeFacts.GangAddress of the node; may be empty if the whole gang is on one node
+	VNI     uint32 `json:"vni"`     // VXLAN network identifier of the member's run
+}
+
+// HasDevice reports whether the run may use a device.
+func (a *Assignment) HasDevice(uuid string) bool {
+	return slices.ContainsFunc(a.Devices, func(d DeviceAllocation) bool { return d.UUID == uuid })
+}
+
+// AssignmentView is a message that tells a node its assignments at one index of the Raft log. If Snapshot is set, the
+// message replaces all earlier assignments; otherwise it lists the changes since the previous message.
+type AssignmentView struct {
+	Cluster  string       `json:"cluster"`
+	At       gpu.Epoch    `json:"at"`
+	Snapshot bool         `json:"snapshot"`
+	Upsert   []Assignment `json:"upsert"`
+	Removed  []string     `json:"removed,omitempty"` // run ids
+	NodeOrders
+}
+
+// NodeOrders are the orders to a node apart from its assignments. Every AssignmentView repeats all orders.
+type NodeOrders struct {
+	// ClusterVersion is Cluster.Version. A node whose berthd lacks the version must end.
+	ClusterVersion uint64 `json:"cluster_version,omitempty"`
+
+	PurgeVolumes []string    `json:"purge_volumes,omitempty"` // ids of the volumes to delete
+	TrimVolumes  []TrimOrder `json:"trim_volumes,omitempty"`
+	DeleteLogs   []string    `json:"delete_logs,omitempty"` // ids of ended runs
+	// Uploads are the ids of the uploads that an instance needs. The node deletes all others.
+	Uploads      []string `json:"uploads,omitempty"`
+	DeleteImages []string `json:"delete_images,omitempty"` // names of images of deleted workspaces, and of replaced images
+	KillOrphans  []string `json:"kill_orphans,omitempty"`  // ids of quarantined containers
+	// ClearedDevices has the epoch of the latest order to clear the faults of a device, by UUID.
+	ClearedDevices map[string]gpu.Epoch `json:"cleared_devices,omitempty"`
+	// TestOrders has the devices to test, by UUID.
+	TestOrders map[string]gpu.TestOrder `json:"test_orders,omitempty"`
+	// SliceOrders has the MIG slices to make, by the UUID of the GPU.
+	SliceOrders map[string]gpu.SliceOrder `json:"slice_orders,omitempty"`
+	// RepairOrders has the repairs whose current step the node carries out, by the UUID of the GPU.
+	RepairOrders map[string]gpu.RepairOrder `json:"repair_orders,omitempty"`
+	// AcceptCommand accepts the waiting hardware of the node; empty: none waits. The node shows the command to its operator.
+	AcceptCommand string `json:"accept_command,omitempty"`
+}
+
+// TrimOrder frees space on the volume of an array's ended member. The node deletes the changes to the files of the image,
+// which no later attempt of a job gets.
+type TrimOrder struct {
+	Volume      string `json:"volume"`
+	Index       uint64 `json:"index"`                  // of the log entry in which the member has ended
+	DeletesData bool   `json:"deletes_data,omitempty"` // also delete the data directory, so that only the results stay
+}
+
+// AssignedVolume is the volume of an assigned run.
+type AssignedVolume struct {
+	ID      string `json:"id"`
+	SizeMiB int64  `json:"size_mib"`
+	// OnDisk reports that the volume exists on the disk of the node already. If such a volume
+	// is missing, the node reports it as lost and creates no empty volume in its place, which
+	// would look like deleted data.
+	OnDisk bool `json:"on_disk"`
+}
+
+// GoAheadWindow is how long a go-ahead (the leader's permission to start a container) is valid. The time begins when
+// the agent sends its request, not when the answer arrives.
+const GoAheadWindow = 2 * time.Second
+
+// GoAheadAnswer tells an agent whether it may start the container of a run now. The leader
+// confirms its leadership before it answers.
+type GoAheadAnswer struct {
+	Start   bool      `json:"start"` // the run is wanted, on this node and with this epoch
+	Known   bool      `json:"known"` // the cluster has a record of the run
+	Ended   bool      `json:"ended"` // the record says that the run has ended: its container may be killed
+	Cluster string    `json:"cluster"`
+	At      gpu.Epoch `json:"at"` // incarnation and log index of the state behind the answer
+	Reason  string    `json:"reason,omitempty"`
+}

@@ -1,0 +1,89 @@
+package model
+
+import (
+	"cmp"
+	"time"
+)
+
+// AfterStop says what follows when a drain of the node stops a run.
+type AfterStop string
+
+// The consequences of a drain for a run.
+const (
+	AfterStopMoves AfterStop = "moves"         // another node starts the next run
+	AfterStopWaits AfterStop = "waits"         // the disk is on the node, so the next run waits for the node
+	AfterStopNone  AfterStop = "stays_stopped" // no run follows
+)
+
+// NodeRun is a run whose container or devices the node has not released yet.
+type NodeRun struct {
+	Run       string `json:"run"`
+	Instance  string `json:"instance"`
+	Name      string `json:"instance_name"`
+	Workspace string `json:"workspace"`
+	Phase     Phase  `json:"phase"`
+	// EndsAt is the time at which the run ends by itself; zero: no such time is known. On an unreachable
+	// node, EndsAt is the time at which the node stops the run even without contact to the cluster.
+	EndsAt time.Time `json:"ends_at,omitzero"`
+	User   string    `json:"user,omitempty"`
+	Kind   RunKind   `json:"kind,omitempty"`
+	// HasDisk and AfterStop tell operators what a drain of the node would do to the run.
+	HasDisk   *bool     `json:"has_disk,omitempty" doc:"the files of the run are kept when the run is stopped"`
+	AfterStop AfterStop `json:"after_stop,omitempty" doc:"what follows if a drain of the node stops the run: it starts again on another node, waits until this node accepts runs again, or stays stopped"`
+}
+
+// Time that runs get before a draining node stops them.
+const (
+	DefaultDrainTimeout = time.Hour
+	MaxDrainTimeout     = 30 * 24 * time.Hour
+)
+
+// DrainNodeRequest drains a node.
+type DrainNodeRequest struct {
+	DeadlineSeconds *int64 `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until the remaining runs are stopped; default: one hour; 0: stop now"`
+}
+
+// DrainDeviceRequest drains a GPU, or changes the caller's drain of the GPU.
+type DrainDeviceRequest struct {
+	Reason          string    `json:"reason,omitempty" doc:"one line that all users can read; absent: an existing drain keeps its reason"`
+	Source          string    `json:"source,omitempty" doc:"name of the program or the check, such as dcgm; a GPU has one drain for each user and source"`
+	DeadlineSeconds *int64    `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until the remaining runs are stopped; default: one hour; 0: stop now. A repeated request with the same value keeps the first deadline"`
+	DurationSeconds int64     `json:"duration_seconds,omitempty" minimum:"0" maximum:"31536000" doc:"time from now until the drain ends by itself; without this and until: never"`
+	Until           time.Time `json:"until,omitzero" doc:"end of the drain, instead of duration_seconds"`
+}
+
+// MaxDrainDuration is the longest drain of a GPU that ends by itself.
+const MaxDrainDuration = 365 * 24 * time.Hour
+
+// maxDrainReason is the length in bytes of the longest reason for a drain.
+const maxDrainReason = 200
+
+// Validate checks a request at the time of its execution.
+func (r *DrainDeviceRequest) Validate(now time.Time) error {
+	switch {
+	case r.Until.IsZero():
+	case r.DurationSeconds != 0:
+		return InvalidField("until", "can't be combined with duration_seconds")
+	case !r.Until.After(now) || r.Until.After(now.Add(MaxDrainDuration)):
+		return InvalidField("until", "%s isn't between now and %s", r.Until.Format(TimeLayout), now.Add(MaxDrainDuration).Format(TimeLayout))
+	}
+	return cmp.Or(validateName("reason", r.Reason, maxDrainReason), validateName("source", r.Source, MaxName),
+		ValidateRange("deadline_seconds", *cmp.Or(r.DeadlineSeconds, new(int64)), 0, int64(MaxDrainTimeout.Seconds())),
+		ValidateRange("duration_seconds", r.DurationSeconds, 0, int64(MaxDrainDuration.Seconds())))
+}
+
+// EnableDeviceRequest ends the caller's drain of a GPU.
+type EnableDeviceRequest struct {
+	Source string `json:"source,omitempty" doc:"source that the request for the drain has named"`
+	All    bool   `json:"all,omitempty" doc:"also end the drains of other users and sources; only for cluster admins"`
+}
+
+// Reasons that result from an operator's action or from lost contact to a node.
+const (
+	ReasonNodeDrained          = "node_drained"           // stop reason of a run
+	ReasonGPUDrained           = "gpu_drained"            // stop reason of a run, and reason of its instance until the deadline
+	ReasonNodeFenced           = "node_fenced"            // reason of a run in phase lost
+	ReasonNodeUnreachable      = "node_unreachable"       // reason of an instance whose node doesn't answer
+	ReasonWaitingForAcceptance = "waiting_for_acceptance" // reason of a run that needs hardware that isn't accepted yet
+	ReasonDiskFull             = "disk_full"              // reason of a node whose containers are or will soon be frozen, and of its running instances
+)

@@ -1,0 +1,24 @@
+package model
+
+// InstanceEndpoints lists how to connect to an instance, including the secrets for it.
+type InstanceEndpoints struct {
+	Instance  string            `json:"instance" doc:"id of the instance"`
+	Name      string            `json:"name"`
+	Status    Status            `json:"status"`
+	Endpoints []Endpoint        `json:"endpoints" doc:"empty unless the instance is running"`
+	Secrets   map[string]string `json:"secrets" doc:"generated secrets and secrets in URLs, by variable"`
+
+	PageAccess PageAccess `json:"page_access,omitempty" doc:"who may open the pages besides the owner and the admins of the workspace: members or public"`
+}
+
+// Endpoint is an address at which a running instance can be reached.
+type Endpoint struct {
+	Name     string `json:"name"`
+	Protocol string `json:"protocol,omitempty" enum:"HTTP,HTTPS,TCP,SSH"`
+	Host     string `json:"host,omitempty" doc:"host and port are missing if the port isn't published"`
+	Port     int    `json:"port,omitempty"`
+	URL      string `json:"url,omitempty" doc:"URL of a page at a published port, including its secret"`
+	Path     string `json:"path,omitempty" doc:"path of the page, including its secret"`
+	Command  string `json:"command,omitempty" doc:"command to log in with, or to reach a port that isn't published"`
+	Page     string `json:"page,omitempty" doc:"address of the page by name, which has no secret: visitors need a login"`
+}

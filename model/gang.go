@@ -1,0 +1,136 @@
+package model
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"berth/model/process"
+)
+
+// Gang is the position of a job or run in a gang: a group of jobs that start together or not at
+// all. The zero value means that the job is in no gang.
+type Gang struct {
+	Group string `json:"group,omitempty" cbor:"1,keyasint,omitempty" doc:"id of the gang"`
+	Rank  int    `json:"rank,omitempty" cbor:"2,keyasint,omitempty" doc:"number of the member, from 0"`
+	Size  int    `json:"size,omitempty" cbor:"3,keyasint,omitempty" doc:"number of members"`
+	// HasLauncher reports that only member 0, the launcher, runs the command.
+	HasLauncher bool `json:"launcher,omitempty" cbor:"340,keyasint,omitempty" doc:"only member 0 runs the command; the other members serve SSH, and end with member 0"`
+}
+
+// ServesLauncher reports whether the member runs no command, and only serves SSH until the launcher has ended.
+func (g Gang) ServesLauncher() bool { return g.HasLauncher && g.Rank > 0 }
+
+// PlacedMember is a member of a gang at the time of the gang's placement.
+type PlacedMember struct {
+	Run      string `cbor:"1,keyasint"`
+	Name     string `cbor:"2,keyasint"` // of the instance
+	Node     string `cbor:"3,keyasint"` // id
+	NodeName string `cbor:"4,keyasint"`
+	Address  string `cbor:"5,keyasint,omitempty"` // NodeFacts.GangAddress of the node
+	VNI      uint32 `cbor:"6,keyasint"`
+}
+
+// MaxMemberVNI is the highest VXLAN network identifier (VNI) of a member of a gang. A VNI has 24 bits; the last 1024
+// numbers are for tests of the path between two nodes.
+const MaxMemberVNI = 1<<24 - 1 - 1024
+
+// Bounds of Gang.Size.
+const (
+	MinGangSize = 2
+	MaxGangSize = 64
+)
+
+// ReasonGangMemberEnded is the stop reason of the other members after one member of a gang has
+// ended.
+const ReasonGangMemberEnded = "gang_member_ended"
+
+// ReasonLauncherEnded is the stop reason of the other members after the launcher of a gang has succeeded. These members
+// end in PhaseSucceeded, with this reason.
+const ReasonLauncherEnded = "launcher_ended"
+
+// ReasonEndedBeforeLauncher is the reason of the failure of a member that should serve SSH, but has exited with code 0.
+const ReasonEndedBeforeLauncher = "ended_before_launcher"
+
+// Env returns the environment variables that tell a process its rank and the size of its gang.
+// Frameworks with one process per member read RANK and WORLD_SIZE; launchers such as torchrun
+// overwrite both.
+func (g Gang) Env() []process.EnvVar {
+	rank, size := strconv.Itoa(g.Rank), strconv.Itoa(g.Size)
+	return []process.EnvVar{{Name: "BERTH_GROUP", Value: g.Group}, {Name: "BERTH_RANK", Value: rank}, {Name: "BERTH_SIZE", Value: size}, {Name: "RANK", Value: rank}, {Name: "WORLD_SIZE", Value: size}}
+}
+
+// GangMemberSummary is a member in the description of a whole gang.
+type GangMemberSummary struct {
+	ID        string      `json:"id"`
+	Name      string      `json:"name"`
+	Rank      int         `json:"rank"`
+	Status    Status      `json:"status"`
+	Reason    string      `json:"reason"`
+	Cost      int64       `json:"cost_micro_usd" doc:"cost of all runs so far"`
+	LatestRun *RunSummary `json:"latest_run,omitempty"`
+}
+
+// gangSuffix ends the id of a whole gang. No name has an underscore, and the members of arrays end with a number.
+const gangSuffix = "_all"
+
+// GangID returns the id that stands for all members of the gang with a group.
+func GangID(group string) string { return group + gangSuffix }
+
+// GroupOf is the inverse of GangID.
+func GroupOf(id string) (group string, isGang bool) { return strings.CutSuffix(id, gangSuffix) }
+
+// IsGang reports whether the instance stands for a whole gang.
+func (i *Instance) IsGang() bool { return len(i.GangMembers) > 0 }
+
+// HasMembers reports whether the instance stands for several jobs: an array or a whole gang.
+func (i *Instance) HasMembers() bool { return i.JobArray != nil || i.IsGang() }
+
+// JobName returns the name under which an instance was submitted: for a member of a gang, the name of the gang.
+func (i *Instance) JobName() string {
+	if i.Group == "" || i.IsGang() {
+		return i.Name
+	}
+	return strings.TrimSuffix(i.Name, "-"+strconv.Itoa(i.Rank))
+}
+
+// DescribeGang returns an instance that stands for a whole gang. The instance has the settings, the status and the
+// latest run of the argument "deciding", which is one of the members, and the summed costs of all members.
+func DescribeGang(members []*Instance, deciding *Instance) *Instance {
+	g := *deciding
+	g.ID, g.Name, g.Rank, g.Volume, g.Access = GangID(g.Group), g.JobName(), 0, "", nil
+	g.PastCost, g.Cost, g.CostRate, g.Warnings = 0, 0, 0, nil
+	for _, m := range members {
+		g.GangMembers = append(g.GangMembers, GangMemberSummary{m.ID, m.Name, m.Rank, m.Status, m.Reason, m.Cost, m.LatestRun})
+		g.PastCost, g.Cost, g.CostRate = g.PastCost+m.PastCost, g.Cost+m.Cost, g.CostRate+m.CostRate
+		g.ModifyIndex, g.InTheWay = max(g.ModifyIndex, m.ModifyIndex), cmp.Or(g.InTheWay, m.InTheWay)
+		if len(m.Warnings) > 0 && (len(g.Warnings) == 0 || m.Warnings[0].EndsAt.Before(g.Warnings[0].EndsAt)) {
+			g.Warnings = m.Warnings
+		}
+		if !m.EndsAt.IsZero() && (g.EndsAt.IsZero() || m.EndsAt.Before(g.EndsAt)) {
+			g.EndsAt, g.EndsReason = m.EndsAt, m.EndsReason
+		}
+	}
+	isAboutAll := g.Message == MessageRunning || g.Message == MessageReady || g.Reason == ReasonWaitingForGang
+	if !isAboutAll && slices.ContainsFunc(members, func(m *Instance) bool { return m.Message != g.Message }) {
+		g.Message = fmt.Sprintf("member %d: %s", deciding.Rank, g.Message)
+	}
+	return &g
+}
+
+// GangNetwork describes the network between the members of a gang.
+type GangNetwork struct {
+	Summary  string          `json:"summary"`
+	Members  []MemberAddress `json:"members,omitempty" doc:"by rank"`
+	Warnings []string        `json:"warnings,omitempty" doc:"about hosts that have a faster interface"`
+}
+
+// MemberAddress says where the other members of a gang reach a member.
+type MemberAddress struct {
+	Name      string           `json:"name" doc:"host name of the member in the network of the gang"`
+	NodeName  string           `json:"node_name"`
+	Address   string           `json:"address,omitempty" doc:"gang address of the node at the placement; absent if all members are on one node"`
+	Interface NetworkInterface `json:"interface,omitzero" doc:"the interface of the node with this address; absent: unknown"`
+}

@@ -1,0 +1,52 @@
+package model
+
+import (
+	"time"
+
+	"berth/gpu"
+)
+
+// A guarantee is a number of GPUs that a workspace owns (docs/scheduling.md). GPUs that runs have beyond the guarantee
+// of their workspace are lent. A waiting run within a guarantee reclaims lent GPUs: the runs that have these GPUs get a
+// warning, and are stopped ReclaimWarningTime later.
+const (
+	ReclaimWarningTime = time.Minute
+	// ReasonReclaimed is the reason of the warning and of the stop of a run on lent GPUs.
+	ReasonReclaimed = "gpus_reclaimed"
+	// ReasonWaitingForLentGPUs is the reason of a pending run that reclaims GPUs.
+	ReasonWaitingForLentGPUs = "waiting_for_lent_gpus"
+)
+
+// GuaranteeUsage says how many GPUs of a workspace's active runs are guaranteed, and how many are lent.
+type GuaranteeUsage struct {
+	GuaranteedMilli int64 `json:"guaranteed_gpu_milli" doc:"thousandths of GPUs that active runs have within the guarantee"`
+	LentMilli       int64 `json:"lent_gpu_milli" doc:"thousandths of GPUs that active runs must give back when another workspace needs its guaranteed GPUs"`
+}
+
+// GuaranteedMilli returns the guarantee of a workspace in thousandths of a GPU. w may be nil.
+func (w *Workspace) GuaranteedMilli() int64 {
+	if w == nil || w.IsArchived() || w.Limits.GuaranteedGPUs == nil {
+		return 0
+	}
+	return *w.Limits.GuaranteedGPUs * gpu.MilliPerDevice
+}
+
+// GPUMilli returns the thousandths of all GPUs of a run. A MIG slice counts as a whole GPU.
+func (r *Resources) GPUMilli() int64 { return int64(r.GPUCount) * int64(r.MilliPerGPU()) }
+
+// IsReclaimableBy reports whether a run within the guarantee of a workspace may stop this run to get its GPUs.
+func (r *Run) IsReclaimableBy(workspace string) bool {
+	return r.Workspace != workspace && !r.Guaranteed && r.Resources.GPUCount > 0 && r.Phase.IsActive() && r.Desired == RunDesiredRunning
+}
+
+// MayStopAll reports whether a run with these resources may stop all victims on its node: at most one victim for each
+// GPU that the run needs, or as many GPU shares as cover the need.
+// Otherwise a request for one GPU and all cores would empty a node.
+func (r *Resources) MayStopAll(victims []*Run) bool {
+	var sum, largest int64
+	for _, v := range victims {
+		milli := int64(v.Resources.MilliPerGPU())
+		sum, largest = sum+milli, max(largest, milli)
+	}
+	return sum-largest < r.GPUMilli()
+}

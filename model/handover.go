@@ -1,0 +1,54 @@
+package model
+
+import (
+	"slices"
+
+	"berth/model/process"
+)
+
+// GiveRequest hands an instance or a detached volume over to another member of the workspace.
+type GiveRequest struct {
+	To string `json:"to" required:"true" doc:"user who becomes the owner"`
+}
+
+// RenderForNewOwner returns the variables, the environment and the secrets that an instance of the template has after a
+// hand-over. The public keys of the old owner are left out, and the environment is that of the template alone.
+// oldSecrets has the secret variables of the old instance. Secrets get random values, because an empty password may let
+// everybody in. The template may have got more variables since the instance was created.
+func (t *Template) RenderForNewOwner(old *Instance, oldSecrets map[string]Secret, random func() string) (variables map[string]string, env []process.EnvVar, secrets map[string]Secret) {
+	variables, secrets = map[string]string{}, map[string]Secret{}
+	for _, v := range t.Variables {
+		value, isKnown := old.Template.Variables[v.Name]
+		switch {
+		case v.Type == VarSecret && (v.Generate || v.Required || v.Default != ""):
+			secrets[v.Name] = NewSecret(random())
+		case v.Type == VarSecret:
+			secrets[v.Name] = NewSecret("")
+		case t.isForSSHKey(&v):
+			variables[v.Name] = ""
+		case isKnown:
+			variables[v.Name] = value
+		default:
+			variables[v.Name] = v.Default
+		}
+	}
+	for name, secret := range oldSecrets {
+		if secret.Reveal() != "" {
+			secret = NewSecret(random())
+		}
+		if secrets[name].Reveal() == "" {
+			secrets[name] = secret
+		}
+	}
+	for _, e := range t.Env {
+		env = append(env, process.EnvVar{Name: e.Name, Value: expandForNode(e.Value, variables, secrets)})
+	}
+	return variables, env, secrets
+}
+
+// isForSSHKey reports whether the value of a variable is a public key, by the type or by the use of the variable.
+func (t *Template) isForSSHKey(v *Variable) bool {
+	return v.Type == VarPublicKey || slices.ContainsFunc(t.Env, func(e process.EnvVar) bool {
+		return e.Name == sshKeyVariable && slices.Contains(placeholderNames(e.Value), v.Name)
+	})
+}

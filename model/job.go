@@ -1,0 +1,37 @@
+package model
+
+// The words of JobStatus for a job that has ended without a failure.
+const (
+	JobSucceeded = "SUCCEEDED"
+	JobCancelled = "CANCELLED"
+)
+
+// JobStatus returns the status, but JobSucceeded or JobCancelled for a stopped job that was started.
+func (i *Instance) JobStatus() string {
+	switch {
+	case i.Kind != KindJob || i.Status != StatusStopped || i.Run == "" && i.JobArray == nil && i.Array == "":
+		return string(i.Status)
+	case i.Reason == ReasonExited, i.Reason == ReasonLauncherEnded:
+		return JobSucceeded
+	}
+	return JobCancelled
+}
+
+// AgainRequest submits a new job with the image, the code and the settings of an existing job. Absent fields stay as
+// they are in the existing job.
+type AgainRequest struct {
+	Name      string          `json:"name,omitempty" doc:"default: the name of the existing job, with the next free number"`
+	Command   []string        `json:"command,omitempty" maxItems:"256"`
+	Resources ResourceRequest `json:"resources,omitzero"`
+	JobArray  *ArraySpec      `json:"job_array,omitempty" doc:"replaces the indexes and the sweep"`
+	Budget    Optional[int64] `json:"budget_micro_usd,omitzero" doc:"of an array; null: no budget"`
+	DryRun    bool            `json:"dry_run,omitempty" doc:"create nothing: the plan in the answer says what would run, where, and at which price"`
+}
+
+// JobSource says which program a job runs.
+type JobSource struct {
+	Image      string   `json:"image"`
+	Entrypoint []string `json:"entrypoint,omitempty" doc:"absent for all but the owner and the admins of the workspace"`
+	Command    []string `json:"command,omitempty" doc:"absent for all but the owner and the admins of the workspace; absent too if the image decides"`
+	Code       *Upload  `json:"code,omitempty" doc:"the uploaded files; absent for all but the owner and the admins of the workspace"`
+}

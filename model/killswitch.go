@@ -1,0 +1,31 @@
+package model
+
+// SetKillSwitchRequest turns a kill switch on or off.
+type SetKillSwitchRequest struct {
+	Active bool `json:"active" required:"true"`
+}
+
+// KillSwitch is the state of a kill switch, which stops all runs of a workspace or of the cluster and prevents starts.
+// In the answer to a request that turned the switch on, the lists hold the stopped runs. In the answer to a read
+// request, the lists hold the runs that the switch would stop.
+type KillSwitch struct {
+	Active    bool   `json:"active"`
+	Workspace string `json:"workspace,omitempty" doc:"id of the workspace; absent for the kill switch of the cluster"`
+	Name      string `json:"name" doc:"slug of the workspace, or name of the cluster"`
+	// A run is either in Runs or in Unreachable.
+	Runs        []StoppedRun `json:"runs" doc:"runs that are stopped with their grace time"`
+	Unreachable []StoppedRun `json:"unreachable" doc:"runs that are stopped when their node reconnects"`
+}
+
+// StoppedRun is a run that a kill switch or a restore stops.
+type StoppedRun struct {
+	Run       string  `json:"run"`
+	Instance  string  `json:"instance,omitempty"`
+	Name      string  `json:"name,omitempty" doc:"of the instance"`
+	Workspace string  `json:"workspace"`
+	User      string  `json:"user"`
+	Kind      RunKind `json:"kind"`
+	Phase     Phase   `json:"phase"`
+	Node      string  `json:"node,omitempty"`
+	NodeName  string  `json:"node_name,omitempty"`
+}

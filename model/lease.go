@@ -1,0 +1,39 @@
+package model
+
+import "time"
+
+// Lease is the time that a run may live without contact to the cluster, and that is paid for.
+// Each placed run has a lease, but only a lease with IsDeadline ends the run. Other leases are
+// only known to the cluster: neither nodes nor answers of the API contain them.
+type Lease struct {
+	GrantNumber uint64        `json:"grant_number" cbor:"1,keyasint" doc:"increases with each renewal"`
+	GrantedMS   int64         `json:"granted_ms" cbor:"2,keyasint" doc:"from the heartbeat on which this renewal is based to the end"`
+	End         BootTimestamp `json:"end" cbor:"3,keyasint" doc:"an empty boot id means that the lease is not granted yet"`
+	PaidUntil   time.Time     `json:"paid_until" cbor:"4,keyasint" doc:"the end on the clock of the cluster, only for display"`
+	IsDeadline  bool          `json:"is_deadline" cbor:"5,keyasint" doc:"the node stops the run at the end"`
+}
+
+// Durations of leases and heartbeats.
+const (
+	DefaultLeaseDuration = time.Hour
+	MinLeaseDuration     = time.Minute    // shorter only if the run asks for less
+	ExternalLease        = 24 * time.Hour // of an external run, from the start and from each renewal; a denied run is deleted after the same time
+	// HeartbeatInterval is the time between two heartbeats of a node.
+	HeartbeatInterval = 2 * time.Second
+	// StartTimeout is the time after which an interactive run that waits because of a limit is
+	// given up.
+	StartTimeout = time.Hour
+)
+
+// GraceStartMS returns the time at which the process gets SIGTERM, in milliseconds of the boot
+// clock of End. grace is in seconds.
+func (l *Lease) GraceStartMS(grace int64) int64 {
+	return l.End.BoottimeMS - min(grace*1000, l.GrantedMS/2)
+}
+
+// BootTimestamp is a time on the boot clock (CLOCK_BOOTTIME) of a node. Leases are measured on
+// this clock only, so a wrong clock of a server has no effect.
+type BootTimestamp struct {
+	BootID     string `json:"boot_id" cbor:"1,keyasint"`
+	BoottimeMS int64  `json:"boottime_ms" cbor:"2,keyasint" max:"capacity"`
+}

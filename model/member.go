@@ -1,0 +1,78 @@
+package model
+
+import (
+	"strings"
+	"time"
+)
+
+// Role is the role of a member in a workspace, or of a caller in the cluster.
+type Role string
+
+// The roles, most powerful first.
+const (
+	RoleClusterAdmin Role = "cluster_admin"
+	RoleOwner        Role = "owner"
+	RoleAdmin        Role = "admin"
+	RoleMember       Role = "member"
+	RoleDrainer      Role = "drainer" // a program with an API key of the kind KeyDrain
+	RoleNode         Role = "node"    // the agent of a node
+	RoleSystem       Role = "system"  // the background loops of the leader
+)
+
+// IsMember reports whether members of workspaces can have the role. Nodes, and callers without a role, can't be
+// members, whatever their names are.
+func (r Role) IsMember() bool { return r == RoleOwner || r == RoleAdmin || r == RoleMember }
+
+// IsManager reports whether the role decides about the settings and all objects of a workspace.
+func (r Role) IsManager() bool { return r == RoleClusterAdmin || r == RoleOwner || r == RoleAdmin }
+
+// Member is the membership of a user in a workspace.
+type Member struct {
+	Workspace string    `json:"workspace" cbor:"1,keyasint"`
+	User      string    `json:"user" cbor:"2,keyasint"`
+	Role      Role      `json:"role,omitempty" cbor:"3,keyasint" enum:"owner,admin,member" doc:"absent: the user is no member, but may be blocked"`
+	Blocked   bool      `json:"blocked,omitempty" cbor:"4,keyasint,omitempty" doc:"the user can't start runs in the workspace"`
+	CreatedAt time.Time `json:"created_at" cbor:"5,keyasint"`
+	UpdatedAt time.Time `json:"updated_at" cbor:"6,keyasint"`
+	// IsConfirmed is true if a cluster admin or the identity provider has given the user a role in the workspace. The
+	// admins of a workspace can add service users, so only confirmed members have a fair share of their own.
+	IsConfirmed bool `json:"-" cbor:"140,keyasint,omitempty"`
+	// Colour is the number of the user's colour on the web page, from 1 to Colours. All rows of a user have the same number.
+	Colour int `json:"-" cbor:"250,keyasint,omitempty"`
+}
+
+// Colours is the number of colours that the web page has for people.
+const Colours = 15
+
+// Validate checks role and user name.
+func (m *Member) Validate() error {
+	if !m.Role.IsMember() {
+		return InvalidField("role", "%.40q is none of owner, admin, member", m.Role)
+	}
+	return ValidateUser(m.User)
+}
+
+// FormerUserPrefix is put before the owner of the instances, volumes and images of a removed user. No user can have
+// such a name, so a later user with the old name owns none of these objects.
+const FormerUserPrefix = "former:"
+
+// ValidateUser checks the name of a user.
+func ValidateUser(name string) error {
+	if strings.HasPrefix(name, FormerUserPrefix) {
+		return InvalidField("user", "names that begin with %q stand for removed users: choose another name", FormerUserPrefix)
+	}
+	return validateRequiredName("user", name)
+}
+
+// AddMemberRequest adds a user to a workspace.
+type AddMemberRequest struct {
+	User string `json:"user" required:"true" doc:"login name, or the user of an API key"`
+	Role Role   `json:"role,omitempty" enum:"owner,admin,member" doc:"default: member"`
+
+	NewLogin bool `json:"new_login,omitempty" doc:"the person will get a first API key, so a name that has a valid key is refused"`
+}
+
+// UpdateMemberRequest changes the role of a member.
+type UpdateMemberRequest struct {
+	Role Role `json:"role" required:"true" enum:"owner,admin,member"`
+}

@@ -1,0 +1,99 @@
+package model
+
+import (
+	"maps"
+	"path"
+	"reflect"
+	"slices"
+	"time"
+)
+
+// Change is a difference in one option between an existing instance and a request.
+type Change struct {
+	Flag  string `json:"flag" doc:"name of the option on the command line, such as idle-timeout"`
+	Item  string `json:"item,omitempty" doc:"name of the item that differs, such as a variable; absent: the option has a single value"`
+	Has   any    `json:"has,omitempty"`
+	Wants any    `json:"wants,omitempty"`
+}
+
+// ChangesTo returns the options with a flag that differ. have and want are pointers to values of the same type. layer is a
+// pointer to a layer of this type.
+func ChangesTo(have, want, layer any) []Change {
+	return changes(reflect.ValueOf(have).Elem(), reflect.ValueOf(want).Elem(), reflect.TypeOf(layer).Elem())
+}
+
+func changes(have, want reflect.Value, layer reflect.Type) (all []Change) {
+	for i, o := range layerTypes[layer] {
+		a, b := have.Field(i), want.Field(i)
+		switch {
+		case layerTypes[a.Type()] != nil:
+			all = append(all, changes(a, b, layer.Field(i).Type)...)
+		case o.Flag == "" || isUnset(a) && isUnset(b) || reflect.DeepEqual(a.Interface(), b.Interface()):
+		case a.Kind() == reflect.Slice:
+			for _, key := range changedKeys(a, b) {
+				all = append(all, Change{Flag: o.Flag, Item: key})
+			}
+		default:
+			all = append(all, Change{Flag: o.Flag, Has: o.show(a), Wants: o.show(b)})
+		}
+	}
+	return all
+}
+
+// ChangesTo compares the settings of an instance with the settings of its possible replacement, and returns the differences.
+func (i *Instance) ChangesTo(next *Instance) []Change {
+	all := []Change{{Flag: "template", Has: i.Template.Name, Wants: next.Template.Name}}
+	if i.Template.Name == next.Template.Name {
+		for _, name := range slices.Sorted(maps.Keys(next.Template.Variables)) {
+			// A change of the image is reported as such, also if the image of the template is a variable.
+			if value := next.Template.Variables[name]; value != i.Template.Variables[name] && value != next.Spec.Image {
+				all = append(all, Change{Flag: "var", Item: name, Has: i.Template.Variables[name], Wants: value})
+			}
+		}
+	}
+	have, want := i.Resources, next.Resources
+	have.GPUShare, want.GPUShare = have.MilliPerGPU(), want.MilliPerGPU() // 0 and 1000 mean the same
+	all = slices.Concat(all, ChangesTo(&have, &want, &ResourceRequest{}), ChangesTo(&i.Spec, &next.Spec, &i.Spec), ChangesTo(&i.Policies, &next.Policies, &i.Policies), []Change{
+		{Flag: "upload", Has: path.Base(i.Spec.WorkDir), Wants: path.Base(next.Spec.WorkDir)},
+		{Flag: "lifetime", Has: i.lifetime(), Wants: next.lifetime()},
+		{Flag: "project", Has: i.Project, Wants: next.Project},
+		{Flag: "description", Has: i.Description, Wants: next.Description},
+	})
+	return slices.DeleteFunc(all, func(c Change) bool { return c.Has == c.Wants && c.Item == "" })
+}
+
+// lifetime returns the time from the creation to the deletion in minutes, or an empty text.
+func (i *Instance) lifetime() string {
+	if i.ToBeDeletedAt.IsZero() {
+		return ""
+	}
+	return i.ToBeDeletedAt.Sub(i.CreatedAt).Round(time.Minute).String()
+}
+
+// show returns the value of the option for people: an empty text becomes the word of the tag zero.
+func (o *Option) show(v reflect.Value) any {
+	if v.Kind() == reflect.String && v.IsZero() && o.zero != "" {
+		return o.zero
+	}
+	return v.Interface()
+}
+
+// changedKeys returns the keys of the items that only one of the lists has. An item without a key is its own key.
+func changedKeys(a, b reflect.Value) (keys []string) {
+	for _, lists := range [][2]reflect.Value{{a, b}, {b, a}} {
+		for _, item := range lists[0].Seq2() {
+			isEqual := false
+			for _, other := range lists[1].Seq2() {
+				isEqual = isEqual || reflect.DeepEqual(item.Interface(), other.Interface())
+			}
+			key, isKeyed := keyOf(item.Interface())
+			if !isKeyed {
+				key = item.String()
+			}
+			if !isEqual && !slices.Contains(keys, key) {
+				keys = append(keys, key)
+			}
+		}
+	}
+	return keys
+}

@@ -1,0 +1,152 @@
+package model
+
+import (
+	"reflect"
+	"slices"
+
+	"berth/model/process"
+)
+
+// keyed is an item of a list with unique keys. A higher layer adds its items to such a list, and replaces items with
+// the same key. Other lists are replaced as a whole.
+type keyed interface {
+	process.EnvVar | Port | SecretRef | ShareMount
+}
+
+// keyOf returns the key of a keyed item.
+func keyOf(item any) (key string, isKeyed bool) {
+	switch v := item.(type) {
+	case process.EnvVar:
+		return v.Name, true
+	case Port:
+		return v.Name, true
+	case SecretRef:
+		return v.EnvName(), true
+	case ShareMount:
+		return v.Name, true
+	}
+	return "", false
+}
+
+func hasKeys(list reflect.Type) bool {
+	_, isKeyed := keyOf(reflect.Zero(list.Elem()).Interface())
+	return isKeyed
+}
+
+// Overlay copies the options that a layer sets into below, which is another layer or the final options. Both arguments are
+// pointers to structs with the same fields in the same order, such as *RunSpec and *Spec. The lists and objects of below are
+// copied before a change, because they may belong to a row of the state.
+func Overlay(below, layer any) { overlay(reflect.ValueOf(below).Elem(), reflect.ValueOf(layer).Elem()) }
+
+func overlay(below, layer reflect.Value) {
+	if spec, isSpec := layer.Addr().Interface().(*Spec); isSpec {
+		removeReplaced(below.Addr().Interface(), spec)
+	}
+	for i, o := range layerTypes[layer.Type()] {
+		to, from := below.Field(i), layer.Field(i)
+		switch {
+		case isUnset(from):
+		case from.Kind() == reflect.Struct && layerTypes[from.Type()] != nil:
+			overlay(to, from)
+		case from.Kind() == reflect.Pointer && to.Kind() == from.Kind() && layerTypes[from.Type().Elem()] != nil && !to.IsNil():
+			merged := reflect.New(from.Type().Elem())
+			merged.Elem().Set(to.Elem())
+			overlay(merged.Elem(), from.Elem())
+			to.Set(merged)
+		case from.Kind() == reflect.Pointer && to.Kind() != from.Kind():
+			setFinalOption(to, from.Elem(), o.zero)
+		case from.Kind() == reflect.String && below.Type() != layer.Type():
+			setFinalOption(to, from, o.zero)
+		case from.Kind() == reflect.Slice && hasKeys(from.Type()):
+			to.Set(mergeLists(to, from))
+		case from.Kind() == reflect.Map:
+			to.Set(mergeMaps(to, from))
+		default:
+			to.Set(from)
+		}
+	}
+}
+
+// isUnset reports whether a layer doesn't set an option, so that the value of the layer below applies.
+func isUnset(v reflect.Value) bool {
+	return v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
+}
+
+// setFinalOption copies the value of a layer into a final option. zero is the value of the tag zero, such as "owner":
+// this word is stored as an empty string.
+func setFinalOption(to, from reflect.Value, zero string) {
+	if from.Kind() == reflect.String && from.String() == zero {
+		from = reflect.Zero(from.Type())
+	}
+	to.Set(from)
+}
+
+// removeReplaced removes the options from below that conflict with layer. A new entrypoint removes the command. A
+// secret removes the environment variable with the same name, and an environment variable removes such a secret.
+func removeReplaced(below any, layer *Spec) {
+	var command *[]string
+	var env *[]process.EnvVar
+	var secrets *[]SecretRef
+	switch b := below.(type) {
+	case *Spec:
+		command, env, secrets = &b.Command, &b.Env, &b.Secrets
+	case *RunSpec:
+		command, env, secrets = &b.Command, &b.Env, &b.Secrets
+	}
+	if len(layer.Entrypoint) > 0 {
+		*command = nil
+	}
+	*env, *secrets = withoutKeys(*env, layer.Secrets), withoutKeys(*secrets, layer.Env)
+}
+
+func withoutKeys[T, O keyed](items []T, others []O) []T {
+	replaced := map[string]bool{}
+	for _, other := range others {
+		key, _ := keyOf(other)
+		replaced[key] = true
+	}
+	return slices.DeleteFunc(slices.Clone(items), func(item T) bool {
+		key, _ := keyOf(item)
+		return replaced[key]
+	})
+}
+
+// mergeLists returns a new list with the items of both lists. An item of layer replaces the item with the same key at
+// its position: the order matters, because the first port serves the instance's web page. A port of layer without a
+// number only sets Publish on the port with the same name.
+func mergeLists(below, layer reflect.Value) reflect.Value {
+	merged := reflect.AppendSlice(reflect.MakeSlice(layer.Type(), 0, below.Len()+layer.Len()), below)
+	indexByKey := map[string]int{} // a map, because the lists of a request can be long
+	for i := below.Len() - 1; i >= 0; i-- {
+		key, _ := keyOf(below.Index(i).Interface())
+		indexByKey[key] = i
+	}
+	for _, publishes := range []bool{false, true} {
+		for _, item := range layer.Seq2() {
+			if port, isPort := item.Interface().(Port); (isPort && port.Number == "") != publishes {
+				continue
+			}
+			key, _ := keyOf(item.Interface())
+			switch at, exists := indexByKey[key]; {
+			case !exists:
+				indexByKey[key] = merged.Len()
+				merged = reflect.Append(merged, item)
+			case publishes:
+				merged.Index(at).FieldByName("Publish").SetBool(true)
+			default:
+				merged.Index(at).Set(item)
+			}
+		}
+	}
+	return merged
+}
+
+func mergeMaps(below, layer reflect.Value) reflect.Value {
+	merged := reflect.MakeMap(layer.Type())
+	for _, m := range []reflect.Value{below, layer} {
+		for key, value := range m.Seq2() {
+			merged.SetMapIndex(key, value)
+		}
+	}
+	return merged
+}

@@ -1,0 +1,49 @@
+package model
+
+import (
+	"time"
+
+	"berth/gpu"
+)
+
+// Quantities of a run, in base units. Readings of GPUs have the quantities of package gpu.
+const (
+	RunCPU            gpu.Quantity = "cpu"              // cores in use
+	RunMemoryUsed     gpu.Quantity = "memory_used"      // bytes, without page cache that the kernel can drop
+	RunMemoryLimit    gpu.Quantity = "memory_limit"     // bytes
+	RunGPUUtilization gpu.Quantity = "gpu_utilization"  // mean of the run's GPUs, 0 to 1
+	RunGPUMemoryUsed  gpu.Quantity = "gpu_memory_used"  // bytes of all GPUs of the run
+	RunGPUMemoryTotal gpu.Quantity = "gpu_memory_total" // bytes of all GPUs of the run
+)
+
+// RunReading has the measurements of a run's container at one time. Quantities that can't be
+// measured are missing.
+type RunReading struct {
+	Run      string                   `json:"run"`
+	Instance string                   `json:"instance"`
+	At       time.Time                `json:"at"`
+	Values   map[gpu.Quantity]float64 `json:"values"`
+}
+
+// RunReadings has the current measurements of several runs.
+type RunReadings struct {
+	Items            []RunReading `json:"items"`
+	UnavailableNodes []string     `json:"unavailable_nodes" doc:"ids of nodes that didn't answer, so that the readings of their runs are missing"`
+}
+
+// ReadingSeries has the values of each quantity at the times of a ReadingHistory. A nil value is
+// unknown.
+type ReadingSeries map[gpu.Quantity][]*float32
+
+// ReadingHistory has the measurements of a run or a GPU in the last hour.
+type ReadingHistory struct {
+	Times  []int64         `json:"times" doc:"Unix seconds, ascending; each list of values has one value for each time"`
+	Values ReadingSeries   `json:"values" doc:"by quantity; null: unknown"`
+	GPUs   []DeviceHistory `json:"gpus,omitempty" doc:"of a run"`
+}
+
+// DeviceHistory has the measurements of a GPU while a run used the GPU.
+type DeviceHistory struct {
+	UUID   string        `json:"uuid"`
+	Values ReadingSeries `json:"values" doc:"by quantity; null: unknown"`
+}

@@ -1,0 +1,71 @@
+package model
+
+import (
+	"fmt"
+
+	"berth/internal/words"
+)
+
+// Remedy is a larger value for the limit that a run has reached.
+type Remedy struct {
+	Field   string `json:"field" doc:"in the request that changes the instance, such as resources.memory_mib"`
+	Value   int64  `json:"value"`
+	Amount  string `json:"amount" doc:"the value for people, such as: 4 GB of memory"`
+	Command string `json:"command" doc:"changes the instance and starts it again"`
+}
+
+// RemedyFor proposes to double the limit that the latest run has reached, up to the largest value that berth or the node
+// allows. The result is nil if the run has reached no limit, or if no larger value is possible.
+func (i *Instance) RemedyFor(run *Run, node *NodeFacts) *Remedy {
+	var r *Remedy
+	var flag string
+	double := func(field, name, noun string, had, has, most int64, format func(int64) string) {
+		if value := max(has, min(2*had, most)); value > had {
+			r, flag = &Remedy{Field: field, Value: value, Amount: words.Amount(field, value) + " " + noun}, "--"+name+" "+format(value)
+		}
+	}
+	had, has := &run.Resources, &i.Resources
+	switch reason := run.Reason; {
+	case run.Phase != PhaseFailed && run.Shortage() == "":
+	case reason == ReasonShmFull && run.Spec.ShmMiB != 0 && run.Spec.ShmMiB < had.MemoryMiB:
+		double("shm_mib", "shm-size", "in /dev/shm", run.Spec.ShmMiB, i.Spec.ShmMiB, has.MemoryMiB, formatMiB)
+	case reason == ReasonOOM, reason == ReasonChildOOM, reason == ReasonShmFull && run.Spec.ShmMiB == 0:
+		double("resources.memory_mib", "memory", "of memory", had.MemoryMiB, has.MemoryMiB, node.MemoryMiB, formatMiB)
+	case reason == ReasonStorageFull:
+		double("resources.storage_mib", "storage", "of storage", had.StorageMiB, has.StorageMiB, node.StorageMiB, formatMiB)
+	case reason == ReasonPidsLimit:
+		double("pids_limit", "pids-limit", "processes", run.Spec.MaxPids(had.CPUMilli), i.Spec.PidsLimit, MaxPidsLimit, func(n int64) string { return fmt.Sprint(n) })
+	case reason == ReasonMaxDuration && i.Spec.MaxDuration != 0:
+		double("max_duration_seconds", "max-duration", "of time", run.Spec.MaxDuration, i.Spec.MaxDuration, LongestMaxDuration, FormatSeconds)
+	}
+	switch {
+	case r == nil:
+	case i.Kind == KindJob && run.Phase.IsTerminal():
+		r.Command = fmt.Sprintf("berth job submit %s --again %s", i.Name, flag)
+	default:
+		r.Command = fmt.Sprintf("berth set %s %s && berth restart %s", i.Name, flag, i.Name)
+	}
+	return r
+}
+
+// LongestMaxDuration is the largest max duration, in seconds.
+const LongestMaxDuration = 30 * 24 * 60 * 60
+
+// formatMiB returns a size as the value of a flag.
+func formatMiB(mib int64) string {
+	if mib%1024 == 0 {
+		return fmt.Sprintf("%dGiB", mib/1024)
+	}
+	return fmt.Sprintf("%dMiB", mib)
+}
+
+// FormatSeconds returns a duration as the value of a flag, in the largest unit that needs no fraction.
+func FormatSeconds(seconds int64) string {
+	switch {
+	case seconds%3600 == 0:
+		return fmt.Sprintf("%dh", seconds/3600)
+	case seconds%60 == 0:
+		return fmt.Sprintf("%dm", seconds/60)
+	}
+	return fmt.Sprintf("%ds", seconds)
+}

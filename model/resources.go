@@ -1,0 +1,100 @@
+package model
+
+import (
+	"cmp"
+
+	"berth/internal/words"
+	"berth/model/label"
+)
+
+// Resources are the resources that an instance requests. GPUType lists accepted types,
+// separated by "|" or commas.
+type Resources struct {
+	GPUCount     int    `json:"gpu_count" cbor:"1,keyasint" required:"false"`
+	GPUVendor    string `json:"gpu_vendor,omitempty" cbor:"2,keyasint,omitempty"`
+	GPUType      string `json:"gpu_type,omitempty" cbor:"3,keyasint,omitempty" doc:"accepted GPU types, separated by commas"`
+	GPUMemoryMiB int64  `json:"gpu_memory_mib,omitempty" cbor:"4,keyasint,omitempty" doc:"minimum memory of each device"`
+	GPUShare     int    `json:"gpu_share,omitempty" cbor:"5,keyasint,omitempty" doc:"thousandths of one device; 0 and 1000 mean whole devices"`
+	CPUMilli     int64  `json:"cpu_milli" cbor:"6,keyasint" required:"false" doc:"thousandths of a core"`
+	MemoryMiB    int64  `json:"memory_mib" cbor:"7,keyasint" required:"false"`
+	StorageMiB   int64  `json:"storage_mib" cbor:"8,keyasint" required:"false" doc:"size of the volume"`
+	NodeSelector string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" doc:"labels or names of the accepted nodes, such as pool=teaching; absent: all nodes that the workspace may use"`
+}
+
+// ResourceRequest has the resources that a request sets, with the fields of Resources in the same order. A nil field
+// gets the value of the template or, if the template has none, the default of the cluster. Options explains the tags.
+type ResourceRequest struct {
+	GPUCount     *int    `json:"gpu_count,omitempty" cbor:"1,keyasint,omitempty" flag:"gpus" doc:"number of GPUs"`
+	GPUVendor    *string `json:"gpu_vendor,omitempty" cbor:"2,keyasint,omitempty"`
+	GPUType      *string `json:"gpu_type,omitempty" cbor:"3,keyasint,omitempty" flag:"gpu-type" zero:"any" doc:"accepted GPU types, such as A100 or A100,H100, or any"`
+	GPUMemoryMiB *int64  `json:"gpu_memory_mib,omitempty" cbor:"4,keyasint,omitempty" flag:"gpu-memory" unit:"MiB" doc:"minimum memory of each GPU"`
+	GPUShare     *int    `json:"gpu_share,omitempty" cbor:"5,keyasint,omitempty" flag:"gpu-share" unit:"percent" doc:"share of one GPU, such as 25%, on nodes that allow sharing"`
+	CPUMilli     *int64  `json:"cpu_milli,omitempty" cbor:"6,keyasint,omitempty" flag:"cpus" unit:"cores" doc:"number of CPU cores, such as 1.5"`
+	MemoryMiB    *int64  `json:"memory_mib,omitempty" cbor:"7,keyasint,omitempty" flag:"memory" unit:"MiB" doc:"memory, such as 512MiB"`
+	StorageMiB   *int64  `json:"storage_mib,omitempty" cbor:"8,keyasint,omitempty" flag:"storage" unit:"MiB" doc:"size of the volume, such as 10GiB"`
+	NodeSelector *string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" flag:"on" zero:"any" doc:"accepted nodes, by labels or names, such as pool=teaching or rack=a,b or gpu-3 or node!=gpu-1, or any"`
+}
+
+// IsWithin reports whether a run with the resources r fits wherever a run with the other resources fits.
+func (r *Resources) IsWithin(other *Resources) bool {
+	return r.GPUCount <= other.GPUCount && r.MilliPerGPU() <= other.MilliPerGPU() && r.GPUMemoryMiB <= other.GPUMemoryMiB &&
+		(r.GPUType == "" || r.GPUType == other.GPUType) && (r.GPUVendor == "" || r.GPUVendor == other.GPUVendor) &&
+		(r.NodeSelector == "" || r.NodeSelector == other.NodeSelector) &&
+		r.CPUMilli <= other.CPUMilli && r.MemoryMiB <= other.MemoryMiB && r.StorageMiB <= other.StorageMiB
+}
+
+// Validate checks the bounds of all resources.
+func (r *Resources) Validate() error {
+	switch {
+	case r.GPUShare < 0 || r.GPUShare > 1000:
+		return InvalidField("resources.gpu_share", "%s is outside 0.1 %% to 100 %%", words.Percent(int64(r.GPUShare)))
+	case r.IsShared() && r.GPUCount != 1:
+		return InvalidField("resources.gpu_share", "a share is of one GPU: ask for 1 GPU, not for %d", r.GPUCount)
+	}
+	return cmp.Or(
+		ValidateRange("resources.cpu_milli", r.CPUMilli, 10, MaxCPUMilli),
+		ValidateRange("resources.gpu_count", r.GPUCount, 0, MaxGPUCount),
+		ValidateRange("resources.gpu_memory_mib", r.GPUMemoryMiB, 0, MaxMemoryMiB),
+		ValidateRange("resources.memory_mib", r.MemoryMiB, 16, MaxMemoryMiB),
+		ValidateRange("resources.storage_mib", r.StorageMiB, 0, MaxStorageMiB),
+		validateName("resources.gpu_vendor", r.GPUVendor, MaxName),
+		validateName("resources.gpu_type", r.GPUType, MaxName),
+		validateSelector(r.NodeSelector),
+	)
+}
+
+func validateSelector(text string) error {
+	if _, err := label.Parse(text); err != nil {
+		return InvalidField("resources.node_selector", "%v", err)
+	}
+	return nil
+}
+
+func validatePools(pools []string) error {
+	for _, pool := range pools {
+		if err := label.ValidatePool(pool); err != nil {
+			return InvalidField("pools", "%v", err)
+		}
+	}
+	return validateCount("pools", len(pools), label.MaxLabels)
+}
+
+// IsShared reports whether the request is for a part of a device.
+func (r *Resources) IsShared() bool { return r.GPUShare > 0 && r.GPUShare < 1000 }
+
+// MilliPerGPU returns the requested share of each device in thousandths.
+func (r *Resources) MilliPerGPU() int {
+	if r.IsShared() {
+		return r.GPUShare
+	}
+	return 1000
+}
+
+// WithDefaults returns the final resources. The request overrides the template, and the template overrides the
+// defaults.
+func (q *ResourceRequest) WithDefaults(template Resources) Resources {
+	r := Resources{CPUMilli: DefaultCPUMilli, MemoryMiB: DefaultMemoryMiB, StorageMiB: DefaultStorageMiB}
+	Overlay(&r, &template)
+	Overlay(&r, q)
+	return r
+}

@@ -1,0 +1,41 @@
+package model
+
+import (
+	"slices"
+	"time"
+)
+
+// Server describes a server of the Raft cluster as seen by the leader.
+type Server struct {
+	Node                 string    `json:"node"`
+	Name                 string    `json:"name"`
+	Address              string    `json:"address,omitempty" doc:"host:port for other hosts"`
+	Leader               bool      `json:"leader"`
+	Voter                bool      `json:"voter" doc:"false: the server has all data but no vote yet"`
+	Healthy              bool      `json:"healthy" doc:"the server answers the leader"`
+	Term                 uint64    `json:"term"`
+	Index                uint64    `json:"index" doc:"last entry in the log of the server"`
+	MissingEntries       uint64    `json:"missing_entries" doc:"number of entries that the server hasn't received yet"`
+	ClockOffsetMS        int64     `json:"clock_offset_ms" doc:"difference to the clock of the leader"`
+	CertificateExpiresAt time.Time `json:"certificate_expires_at,omitzero"`
+	Version              string    `json:"version"`
+	Message              string    `json:"message,omitempty" doc:"why the server has no vote, or what is wrong"`
+}
+
+// RaftGroup identifies the servers that share one Raft log. A new cluster is a new group, and berthd recover
+// begins a new group with one server. Two groups can have the same cluster id, certificate authority and node ids,
+// so servers compare their groups before anything else.
+type RaftGroup struct {
+	// ID is random.
+	ID string `json:"id" cbor:"1,keyasint"`
+	// Replaced has the ids of the groups that recoveries have replaced by this group.
+	Replaced []string `json:"replaced,omitempty" cbor:"2,keyasint,omitempty"`
+}
+
+// Successor returns the group with a new id that replaces the group after a recovery.
+func (g RaftGroup) Successor(id string) RaftGroup {
+	return RaftGroup{ID: id, Replaced: append(slices.Clone(g.Replaced), g.ID)}
+}
+
+// HasReplaced reports whether a server of the other group has data from before a recovery that led to this group.
+func (g RaftGroup) HasReplaced(other RaftGroup) bool { return slices.Contains(g.Replaced, other.ID) }

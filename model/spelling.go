@@ -1,0 +1,48 @@
+package model
+
+import "strings"
+
+// Nearest returns the known name that is most similar to a misspelled name, or "" if no name is similar.
+// Upper case, blanks, hyphens and underscores make no difference, and two letters may be wrong.
+func Nearest(name string, known []string) string {
+	best, least := "", 3
+	for _, k := range known {
+		short, long := plainLetters(name), plainLetters(k)
+		if len(short) > len(long) {
+			short, long = long, short
+		}
+		distance := editDistance(short, long)
+		if len(short) >= 3 && strings.HasPrefix(long, short) { // such as environment and env
+			distance = min(distance, 2)
+		}
+		if distance < least && distance < len(long)/2+1 {
+			best, least = k, distance
+		}
+	}
+	return best
+}
+
+func plainLetters(name string) string {
+	return strings.NewReplacer(" ", "", "-", "", "_", "").Replace(strings.ToLower(name))
+}
+
+// editDistance returns how many letters must be added, removed or replaced to make b from a.
+func editDistance(a, b string) int {
+	row := make([]int, len(b)+1)
+	for j := range row {
+		row[j] = j
+	}
+	for i := range len(a) {
+		diagonal := row[0]
+		row[0] = i + 1
+		for j := range len(b) {
+			change := diagonal
+			if a[i] != b[j] {
+				change++
+			}
+			diagonal = row[j+1]
+			row[j+1] = min(change, row[j]+1, diagonal+1)
+		}
+	}
+	return row[len(b)]
+}

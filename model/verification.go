@@ -1,0 +1,49 @@
+package model
+
+import "berth/gpu"
+
+// MaxVerifyLoad is the largest value of VerifyNodeRequest.LoadSeconds.
+const MaxVerifyLoad = 600
+
+// VerifyNodeRequest asks for a test of the free GPUs of a node.
+type VerifyNodeRequest struct {
+	LoadSeconds int `json:"load_seconds,omitempty" minimum:"0" maximum:"600" doc:"how long the GPUs compute without a pause; default: a moment"`
+}
+
+// NodeVerification has the results of a test of the GPUs of a node.
+type NodeVerification struct {
+	Node string               `json:"node" doc:"id of the node"`
+	Name string               `json:"name"`
+	GPUs []DeviceVerification `json:"gpus"`
+}
+
+// DeviceVerification is the result for one GPU or MIG slice. Either Skipped or Result is set.
+type DeviceVerification struct {
+	UUID    string            `json:"uuid"`
+	Name    string            `json:"name" doc:"for people, such as GPU 3 of gpu-1 (A100-SXM4-80GB)"`
+	Skipped string            `json:"skipped,omitempty" doc:"why the GPU wasn't tested, such as a run that uses it"`
+	Result  *gpu.Verification `json:"result,omitempty"`
+}
+
+// VerifyPathRequest asks for a test of the path that the packets of gangs take between two nodes.
+type VerifyPathRequest struct {
+	With string `json:"with" doc:"name or id of the other node"`
+}
+
+// PathVerification has the result of a test of the path between two nodes.
+type PathVerification struct {
+	Directions []PathDirection `json:"directions" doc:"to the other node, and back"`
+}
+
+// PathDirection is the result of a test for the packets from one node to another.
+type PathDirection struct {
+	From            string           `json:"from" doc:"name of the sending node"`
+	To              string           `json:"to" doc:"name of the receiving node"`
+	FromInterface   NetworkInterface `json:"from_interface" doc:"by which the sending node reaches the receiving node, with its gang address"`
+	ToInterface     NetworkInterface `json:"to_interface" doc:"by which the receiving node reaches the sending node, with its gang address"`
+	Port            int              `json:"port" doc:"UDP port of gangs"`
+	PacketBytes     int              `json:"packet_bytes" doc:"size of a full-size IP packet between members of a gang"`
+	BitsPerSecond   int64            `json:"bits_per_second,omitempty" doc:"of four TCP connections together; absent: not measured"`
+	RoundTripMicros int64            `json:"round_trip_microseconds,omitempty" doc:"median; absent: no answer"`
+	Failure         string           `json:"failure,omitempty" doc:"why gangs can't use the path, and what to do; absent: the path works"`
+}

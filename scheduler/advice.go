@@ -1,0 +1,123 @@
+package scheduler
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+)
+
+// change is a setting that the owner of a waiting run could choose.
+type change struct {
+	flags string
+	apply func(*model.Run)
+}
+
+// advise returns changes with which the run at an index of the queue starts before the expected time (zero: unknown).
+// Each piece of advice is the result of a simulation. Of each kind of change, advise returns the smallest change with
+// which the run starts now, or else the smallest change that helps.
+func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
+	now, work := o.present.now, 0
+	startWith := func(c change, before time.Time) time.Time {
+		run, queue := o.queue[at], slices.Clone(o.simulatedQueue())
+		for i, other := range queue {
+			if other == run || run.Array != "" && other.Array == run.Array { // the members of an array change together
+				queue[i] = new(*other)
+				c.apply(queue[i])
+			}
+		}
+		s := o.present.withQueue(queue)
+		s.work = work
+		s.run(func(next time.Time) bool {
+			return !s.starts[run.ID].IsZero() || !before.IsZero() && !next.Before(before)
+		})
+		work = s.work
+		if start := s.starts[run.ID]; expected.IsZero() || start.Before(expected) {
+			return start
+		}
+		return time.Time{} // for example, lent GPUs come back no sooner for a smaller run
+	}
+	for _, kind := range possibleChanges(o.queue[at], o.present.hosts) {
+		best, before := startWith(kind[len(kind)-1], expected), expected
+		if best.IsZero() {
+			continue
+		}
+		if best.Equal(now) {
+			before = now
+		}
+		advice := model.Advice{Flags: kind[len(kind)-1].flags, StartsAt: best.UTC()}
+		for _, c := range kind[:len(kind)-1] {
+			if start := startWith(c, before); !start.IsZero() {
+				advice = model.Advice{Flags: c.flags, StartsAt: start.UTC()}
+				break
+			}
+		}
+		if advice.StartsAt.Equal(now) {
+			advice.StartsAt = time.Time{}
+		}
+		all = append(all, advice)
+	}
+	return all
+}
+
+const (
+	// adviceLifetime is added to an advised max duration in the simulation, so that the advice is still true when the user
+	// follows the advice.
+	adviceLifetime  = 5 * time.Minute
+	maxAdvisedGPUs  = 15
+	maxAdvisedTypes = 4
+)
+
+// possibleChanges returns a list for each kind of change, the smallest change first. No list is empty.
+func possibleChanges(run *model.Run, hosts []host) (kinds [][]change) {
+	var durations, counts, fewerCores, lessMemory []change
+	// The message of a run that waits for a reservation already suggests a max duration (describeObstacle).
+	hasHint := strings.Contains(run.Message, "with --max-duration ")
+	for _, text := range strings.Fields("24h 12h 8h 6h 4h 3h 2h 1h 30m 15m") {
+		d, _ := time.ParseDuration(text) // the texts are valid
+		if seconds := int64((d + adviceLifetime).Seconds()); !hasHint && (run.Spec.MaxDuration == 0 || seconds < run.Spec.MaxDuration) {
+			durations = append(durations, change{"--max-duration " + text, func(r *model.Run) { r.Spec.MaxDuration = seconds }})
+		}
+	}
+	needs := &run.Resources
+	for n := min(needs.GPUCount-1, maxAdvisedGPUs); n > 0; n-- {
+		counts = append(counts, change{fmt.Sprint("--gpus ", n), func(r *model.Run) { r.Resources.GPUCount = n }})
+	}
+	for eighths := int64(7); eighths > 0; eighths-- {
+		if n := needs.CPUMilli * eighths / 8 / 1000; n > 0 && Code(run.Reason) == CodeWaitingForCPU {
+			fewerCores = append(fewerCores, change{fmt.Sprint("--cpus ", n), func(r *model.Run) { r.Resources.CPUMilli = 1000 * n }})
+		}
+		if n := needs.MemoryMiB * eighths / 8 / 1024; n > 0 && Code(run.Reason) == CodeWaitingForMemory {
+			lessMemory = append(lessMemory, change{fmt.Sprintf("--memory %dGiB", n), func(r *model.Run) { r.Resources.MemoryMiB = 1024 * n }})
+		}
+	}
+	kinds = [][]change{durations, counts, fewerCores, lessMemory}
+	if needs.NodeSelector != "" {
+		kinds = append(kinds, []change{{"--on any", func(r *model.Run) { r.Resources.NodeSelector = "" }}})
+	}
+	for _, name := range otherTypes(needs, hosts) {
+		kinds = append(kinds, []change{{"--gpu-type " + model.ShellWord(name), func(r *model.Run) { r.Resources.GPUType = name }}})
+	}
+	return slices.DeleteFunc(kinds, func(kind []change) bool { return len(kind) == 0 })
+}
+
+// otherTypes returns types of whole GPUs in the cluster that a request for certain types doesn't accept.
+func otherTypes(needs *model.Resources, hosts []host) (types []string) {
+	if needs.GPUType == "" || needs.GPUCount == 0 {
+		return nil
+	}
+	d := newDemand(&Request{Resources: model.Resources{GPUCount: 1, GPUType: needs.GPUType}})
+	for i := range hosts {
+		for j := range hosts[i].devices {
+			info := &hosts[i].node.Devices[j].Info
+			if hosts[i].devices[j].isUsable() && !gpu.NamesMIG(info.Type) && !d.matches(info) && !slices.Contains(types, info.Type) {
+				types = append(types, info.Type)
+			}
+		}
+	}
+	slices.Sort(types)
+	return types[:min(len(types), maxAdvisedTypes)]
+}

@@ -1,0 +1,70 @@
+package scheduler
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"berth/internal/words"
+	"berth/state"
+)
+
+// holders is the list of the runs that use a resource.
+type holders []holder
+
+// holder is a run that uses an amount of a resource: thousandths of GPUs or cores, or MiB of memory.
+type holder struct {
+	run, name, owner string // name is empty if the reader of the message isn't allowed to see the run
+	amount           int64
+}
+
+// maxNamedHolders limits the length of a message.
+const maxNamedHolders = 5
+
+// add adds an amount that a run uses.
+func (all *holders) add(run string, amount int64) {
+	if i := slices.IndexFunc(*all, func(h holder) bool { return h.run == run }); i >= 0 {
+		(*all)[i].amount += amount
+		return
+	}
+	*all = append(*all, holder{run: run, amount: amount})
+}
+
+// describeHolders names the holders with the largest amounts, as in "g8 (root, 7 GPUs), notebook (anna, 1 GPU)".
+func describeHolders(view state.View, all holders, f *filter, nameOf RunNamer) string {
+	format := words.GPUs
+	switch f {
+	case cpuFilter:
+		format = words.Cores
+	case memoryFilter:
+		format = words.Size
+	}
+	for i := range all {
+		if r := view.Run(all[i].run); r != nil {
+			all[i].name, all[i].owner = nameOf(r)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b holder) int { return cmp.Or(cmp.Compare(b.amount, a.amount), cmp.Compare(a.name, b.name)) })
+	var parts []string
+	more, hidden, hiddenAmount := 0, 0, int64(0)
+	for _, h := range all {
+		switch {
+		case h.name == "":
+			hidden, hiddenAmount = hidden+1, hiddenAmount+h.amount
+		case len(parts) == maxNamedHolders:
+			more++
+		default:
+			parts = append(parts, fmt.Sprintf("%s (%s, %s)", h.name, h.owner, format(h.amount)))
+		}
+	}
+	if more > 0 {
+		parts = append(parts, fmt.Sprintf("%d more", more))
+	}
+	if hidden == 1 {
+		parts = append(parts, fmt.Sprintf("1 run of another workspace (%s)", format(hiddenAmount)))
+	} else if hidden > 1 {
+		parts = append(parts, fmt.Sprintf("%d runs of other workspaces (%s)", hidden, format(hiddenAmount)))
+	}
+	return strings.Join(parts, ", ")
+}

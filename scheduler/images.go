@@ -1,0 +1,83 @@
+package scheduler
+
+import (
+	"slices"
+
+	"berth/model"
+	"berth/runtime/oci"
+	"berth/scheduler/score"
+	"berth/state"
+	"berth/state/fit"
+)
+
+// importedImage is the image of a run that only some nodes have or can get, because the image was imported there.
+// The zero value stands for an image that all nodes can get from a registry or from another node.
+type importedImage struct {
+	name      string // as in the request of the user
+	digest    string
+	workspace string // id of the run's workspace
+	// isCopyable is true if a node can get the image from another node, unless the node refuses images of members.
+	isCopyable bool
+}
+
+// importedImageOf returns the image of a run if the image was imported for the owner of the instance, so that only
+// some nodes can have the image. owner is empty if the owner isn't known yet.
+func importedImageOf(view state.View, workspace, owner string, spec *model.RunSpec) importedImage {
+	if spec.ImageDigest == "" || !state.IsImportedImage(view, spec.ImageDigest, workspace, owner) {
+		return importedImage{}
+	}
+	isCopyable := state.CanCopyImage(view, oci.Scope{Workspace: workspace, Owner: owner}, spec)
+	if isCopyable && state.IsImportedImage(view, spec.ImageDigest, "", "") { // imported for the whole cluster
+		return importedImage{}
+	}
+	return importedImage{spec.Image, spec.ImageDigest, workspace, isCopyable}
+}
+
+// check returns ImageMissing if a node neither has the image nor can get the image. Images of other workspaces
+// don't count.
+func (i *importedImage) check(node *NodeInfo) fit.Problems {
+	if i.digest == "" || i.isCopyable && !node.RefusesMemberImages {
+		return 0
+	}
+	for n := range node.Images {
+		if node.Images[n].Digest != i.digest {
+			continue
+		}
+		if owner := oci.WorkspaceOf(node.Images[n].Reference); owner == "" || owner == i.workspace {
+			return 0
+		}
+	}
+	return fit.ImageMissing
+}
+
+// hasImage reports whether a node has the image of a request, so that the run needs no pull there.
+func (r *Request) hasImage(node *NodeInfo) bool {
+	return r.ImageDigest != "" && slices.ContainsFunc(node.Images, func(i model.NodeImage) bool { return i.Digest == r.ImageDigest })
+}
+
+// maxImageHosts is how many hosts preferImage looks at, so that the time of a placement doesn't depend on the size
+// of the cluster.
+const maxImageHosts = 64
+
+// preferImage returns a host that has the same score as best and already has the image of the run; best if there is no
+// such host.
+func (s scoredHosts) preferImage(best int, scores *score.Scorer) int {
+	if s.demand.request.ImageDigest == "" || s.demand.request.hasImage(s.hosts[best].node) {
+		return best
+	}
+	equal := scores.EqualHosts(best)
+	for _, i := range equal[:min(len(equal), maxImageHosts)] {
+		if s.demand.request.hasImage(s.hosts[i].node) && s.Fits(i) {
+			return i
+		}
+	}
+	return best
+}
+
+// imageFilter fails for hosts without the imported image of the run. The run waits, because users can import the
+// image to each node.
+var imageFilter = &filter{
+	code:     CodeWaitingForImage,
+	problems: fit.ImageMissing,
+	describe: func(c candidate) string { return "has no copy of the imported image " + c.demand.request.Image.name },
+}

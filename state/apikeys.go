@@ -1,0 +1,241 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+var keys = memdb.NewTable("keys", func(k *model.Key) []byte { return memdb.Key(k.ID) })
+
+// keyRetention is how long expired and revoked keys are stored. Callers with such a key are
+// told why it was refused.
+const keyRetention = 90 * 24 * time.Hour
+
+// CreateKey creates an API key. The state gets only a hash of the secret.
+type CreateKey struct {
+	ID         string        `cbor:"1,keyasint"`
+	Kind       model.KeyKind `cbor:"2,keyasint"`
+	Hash       string        `cbor:"3,keyasint"`
+	Name       string        `cbor:"4,keyasint,omitempty"`
+	User       string        `cbor:"5,keyasint,omitempty"` // empty: the caller
+	Workspace  string        `cbor:"6,keyasint,omitempty"` // only for a workspace key
+	TTLSeconds int64         `cbor:"7,keyasint,omitempty"` // 0: as long as the caller's credential
+	AllowedIPs []string      `cbor:"8,keyasint,omitempty"` // empty: those of the caller's credential
+	ReadOnly   bool          `cbor:"9,keyasint,omitempty"`
+	Service    bool          `cbor:"10,keyasint,omitempty"` // the key gets a user of its own
+	// ReadContents makes a read-only key that also reads contents.
+	ReadContents bool `cbor:"11,keyasint,omitempty"`
+}
+
+func (c *CreateKey) apply(t *entryTx) error {
+	if err := c.validate(); err != nil {
+		return err
+	}
+	n := &model.Key{ID: c.ID, Kind: c.Kind, Name: c.Name, User: cmp.Or(c.User, t.env.Principal), Workspace: c.Workspace, Hash: c.Hash,
+		CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index, ReadOnly: c.ReadOnly || c.ReadContents, ReadContents: c.ReadContents, Service: c.Service}
+	if c.Service || c.Kind == model.KeyDrain && c.User == "" { // a program must not own the drains of the person who has set it up
+		n.User = serviceUser(c.ID)
+	}
+	var err error
+	if n.AllowedIPs, err = model.NormalizeNetworks("allowed_ips", c.AllowedIPs); err != nil {
+		return err
+	}
+	if c.TTLSeconds > 0 {
+		n.ExpiresAt = t.at.Add(time.Duration(c.TTLSeconds) * time.Second)
+	}
+	if err := cmp.Or(t.keys.checkGrant(n), t.keys.confine("the API key", &n.Bounds), checkNewID("API key", c.ID, keys.Get(t, "id", c.ID))); err != nil {
+		return err
+	}
+	t.keys.prune()
+	keys.Put(t, n)
+	if n.Service {
+		if err := (&SetMember{Workspace: n.Workspace, User: n.User, Role: model.RoleMember, New: true}).apply(t); err != nil {
+			return err
+		}
+	}
+	t.result.Object = n.ID
+	t.keys.addKeyEvent(n, "created")
+	return nil
+}
+
+func (c *CreateKey) validate() error {
+	const longest = 10 * 365 * 24 * 60 * 60 // seconds
+	switch {
+	case !slices.Contains([]model.KeyKind{model.KeyAdmin, model.KeyUser, model.KeyMetrics, model.KeyDrain, model.KeyWorkspace}, c.Kind):
+		return model.InvalidField("kind", "%.40q is none of admin, workspace, user, metrics, drain", c.Kind)
+	case c.Hash == "":
+		return model.InvalidField("hash", "is required: a key without a secret would let anyone in")
+	case len(c.Name) > model.MaxText:
+		return model.InvalidField("name", "is longer than %d bytes", model.MaxText)
+	case c.TTLSeconds < 0 || c.TTLSeconds > longest:
+		return model.InvalidField("ttl_seconds", "%s (ten years)", words.OutOfRange("ttl_seconds", c.TTLSeconds, 0, longest))
+	case c.Kind != model.KeyWorkspace && c.Workspace != "":
+		return model.InvalidField("workspace", "a key of kind %s has no workspace", c.Kind)
+	case c.Service && (c.Kind != model.KeyWorkspace || c.User != ""):
+		return model.InvalidField("service", "a service key is of kind workspace, and has a user of its own")
+	case c.User != "":
+		return model.ValidateUser(c.User)
+	}
+	return nil
+}
+
+// serviceUser returns the name of the user that a service key gets.
+func serviceUser(keyID string) string { return "key-" + keyID }
+
+// checkGrant refuses a key of a kind, a user or a workspace for which the caller may not have a key.
+func (t keyRules) checkGrant(n *model.Key) error {
+	switch n.Kind {
+	case model.KeyAdmin, model.KeyMetrics, model.KeyDrain:
+		return t.requireAdmin()
+	case model.KeyUser:
+		if n.User == t.env.Principal && t.env.Workspace == "" && t.env.Role.IsMember() {
+			return nil
+		}
+		return t.requireAdmin()
+	}
+	w, err := t.requireMember(n.Workspace)
+	if err != nil {
+		return err
+	}
+	if w.IsArchived() {
+		return model.Errorf(model.CodeConflict, "workspace %s is archived: keys for it can't be created any more", w.Slug)
+	}
+	if n.User == t.env.Principal {
+		return nil
+	}
+	if _, err := t.requireWorkspaceAdmin(w.ID); err != nil || n.Service || t.env.isClusterAdmin() {
+		return err
+	}
+	return t.deniedError("only " + n.User + " and cluster admins may get a key that acts as " + n.User + "; a program gets a service key")
+}
+
+// checkRank refuses admins of a workspace who change the key of an owner.
+func (t keyRules) checkRank(workspaceID, user string) error {
+	if m := members.Get(t, "id", workspaceID, user); m == nil || m.Role != model.RoleOwner {
+		return nil
+	}
+	_, err := t.requireRole(workspaceID, "only owners of the workspace may revoke the keys of an owner", model.RoleOwner)
+	return err
+}
+
+// maxIssuers limits Bounds.IssuedWith.
+const maxIssuers = 16
+
+// RotateKey changes the secret of a key. The old secret is invalid at once.
+type RotateKey struct {
+	ID   string `cbor:"1,keyasint"`
+	Hash string `cbor:"2,keyasint"`
+}
+
+func (c *RotateKey) apply(t *entryTx) error {
+	old, err := t.keys.require(c.ID)
+	if err != nil {
+		return err
+	}
+	if status := old.Status(t.at); status != "valid" {
+		return model.Errorf(model.CodeConflict, "API key %s is %s: make another (berth key create)", old.ID, status)
+	}
+	// The caller gets the new secret, so the rules for a new key apply.
+	if err := cmp.Or(t.keys.checkGrant(old), t.keys.checkBounds("API key "+old.ID, &old.Bounds)); err != nil {
+		return err
+	}
+	if c.Hash == "" {
+		return model.InvalidField("hash", "is required: a key without a secret would let anyone in")
+	}
+	n := *old
+	n.Hash, n.IssuedBy, n.RotatedAt, n.ModifyIndex = c.Hash, t.keys.peopleBehindCaller(), t.at, t.index
+	if own := t.env.Key; own != "" && own != n.ID && !slices.Contains(n.IssuedWith, own) {
+		if len(n.IssuedWith) >= maxIssuers {
+			return model.Errorf(model.CodeConflict, "%d different API keys have issued the secrets of API key %s, and more aren't stored: revoke the key and create another", maxIssuers, n.ID)
+		}
+		n.IssuedWith = append(slices.Clone(n.IssuedWith), own)
+	}
+	keys.Put(t, &n)
+	t.result.Object = n.ID
+	t.keys.addKeyEvent(&n, "rotated")
+	if t.keys.findIssuers()[n.ID] {
+		t.result.Notice = "what was issued with the old secret stays valid. If the secret was stolen, end that too: berth key revoke " + n.ID
+	}
+	return nil
+}
+
+func (t keyRules) addKeyEvent(k *model.Key, what string) {
+	t.addEventOf("key."+what, k, "", "API key "+k.ID+" ("+string(k.Kind)+", of "+k.User+") "+what+" by "+t.env.Principal)
+}
+
+// require returns a key that the caller may change: the caller's own key, a key of a workspace whose admin the caller
+// is, or any key for cluster admins. For other keys, the error is the same as for an unknown id.
+func (t keyRules) require(id string) (*model.Key, error) {
+	k := keys.Get(t, "id", id)
+	if k != nil && (t.env.isClusterAdmin() || k.User == t.env.Principal && t.env.Role.IsMember() && (t.env.Workspace == "" || k.Workspace == t.env.Workspace)) {
+		return k, nil
+	}
+	if k != nil && k.Workspace != "" {
+		if _, err := t.requireWorkspaceAdmin(k.Workspace); err == nil {
+			return k, t.checkRank(k.Workspace, k.User)
+		}
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no API key %.40q: berth key ls lists them", id)
+}
+
+// prune deletes keys that expired or were revoked longer than keyRetention ago. The issuers of valid credentials stay,
+// because RevokeKey finds these credentials only through their issuers.
+func (t keyRules) prune() {
+	isIssuer := t.findIssuers()
+	for k := range keys.Scan(t, "id") {
+		if end := cmp.Or(k.RevokedAt, k.ExpiresAt); !end.IsZero() && end.Add(keyRetention).Before(t.at) && !isIssuer[k.ID] {
+			t.removeServiceUser(k)
+			removedUsers.DeleteAll(t, "id", serviceUser(k.ID))
+			keys.Delete(t, k)
+		}
+	}
+}
+
+// NoteKeyUse stores when keys were last used, in µs since 1970. People find unused keys by it.
+type NoteKeyUse struct {
+	Used map[string]int64 `cbor:"1,keyasint"` // by key id
+}
+
+func (c *NoteKeyUse) apply(t *entryTx) error {
+	for k := range keys.Scan(t, "id") {
+		if at := time.UnixMicro(c.Used[k.ID]).UTC(); c.Used[k.ID] != 0 && at.After(k.LastUsedAt) {
+			n := *k
+			n.LastUsedAt = at
+			keys.Put(t, &n)
+		}
+	}
+	return nil
+}
+
+// checkCaller checks that the caller's API key is still valid when the entry is applied, and
+// has the rights that the authenticating server found.
+func (t keyRules) checkCaller(cmd Command) error {
+	if t.env.Key == "" {
+		return nil
+	}
+	k := keys.Get(t, "id", t.env.Key)
+	switch {
+	case k == nil:
+		return model.Errorf(model.CodeUnauthorized, "there is no API key %.40q", t.env.Key)
+	case k.Status(t.at) != "valid":
+		return model.Errorf(model.CodeUnauthorized, "API key %s is %s", k.ID, k.Status(t.at))
+	case k.User != t.env.Principal, k.Workspace != t.env.Workspace, (k.Kind == model.KeyAdmin) != (t.env.Role == model.RoleClusterAdmin),
+		(k.Kind == model.KeyDrain) != (t.env.Role == model.RoleDrainer):
+		return model.Errorf(model.CodeUnauthorized, "API key %s doesn't permit this", k.ID)
+	case k.ReadOnly && typeOf(cmd) != typeOf(&EnterInstance{}):
+		return model.Errorf(model.CodeDenied, "API key %s can only read", k.ID)
+	}
+	return nil
+}
+
+// Key returns an API key, also an expired or revoked one; nil when there is none.
+func (v View) Key(id string) *model.Key { return keys.Get(v.txn, "id", id) }
+
+// Keys returns all API keys by id, also expired and revoked ones.
+func (v View) Keys() iter.Seq[*model.Key] { return keys.Scan(v.txn, "id") }

@@ -1,0 +1,180 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// MaxBlockers is the largest number of runs whose owners are told of one waiting run.
+const MaxBlockers = 64
+
+// The owner of a run in the way gets the next message after noticeInterval if another run of the same user waits, and
+// after minNoticeInterval if a run of another user waits. The first request to make room (model.WaitAsk) comes at once.
+// A request is repeated each time the wait has doubled, with a pause between minNoticeInterval and noticeInterval.
+const (
+	noticeInterval    = 24 * time.Hour
+	minNoticeInterval = time.Hour
+)
+
+// setBlockers stores which runs are in the way of a pending run, and tells their owners.
+func (t placer) setBlockers(id string, blockers []string) {
+	waiting := runs.Get(t, "id", id)
+	if waiting.Phase != model.PhasePending {
+		return
+	}
+	if blockers = blockers[:min(len(blockers), MaxBlockers)]; !slices.Equal(waiting.Blockers, blockers) {
+		n := *waiting
+		n.Blockers = blockers
+		t.runs.put(&n)
+	}
+	for _, id := range blockers {
+		blocker := runs.Get(t, "id", id)
+		notice := nextNotice(t, blocker, waiting, t.at)
+		if notice == nil {
+			continue
+		}
+		n := *blocker
+		n.Notice = notice
+		t.runs.put(&n)
+		if old := blocker.Notice; old == nil || old.User != notice.User || old.IsRequest != notice.IsRequest || !old.At.Equal(notice.At) {
+			message := InTheWayMessage(t, &n, func(workspace string) bool { return workspace == n.Workspace })
+			t.addEvent(model.Event{Type: "instance.in_the_way", Object: n.Instance, Workspace: n.Workspace, Instance: n.Instance, Run: n.ID, Node: n.Node,
+				Reason: string(WaitPolicyOf(t, waiting)), Message: message})
+		}
+	}
+}
+
+// WaitPolicyOf returns the wait policy of a run's instance.
+func WaitPolicyOf(in memdb.Reader, run *model.Run) model.WaitPolicy {
+	if inst := instances.Get(in, "id", run.Instance); inst != nil {
+		return inst.OnWait
+	}
+	return model.WaitTell
+}
+
+// nextNotice returns the notice that a run in the way of a waiting run gets now; nil: nothing changes. blocker may be nil.
+func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *model.Notice {
+	if blocker == nil || !blocker.Phase.IsActive() {
+		return nil
+	}
+	old, asks := blocker.Notice, WaitPolicyOf(in, waiting) == model.WaitAsk
+	next := &model.Notice{Run: waiting.ID, User: waiting.User, At: now, IsRequest: asks}
+	if old == nil || asks && !old.IsRequest {
+		return next
+	}
+	if other := waitingBehind(in, blocker); other != nil && other.ID != waiting.ID && (!asks || WaitPolicyOf(in, other) == model.WaitAsk) {
+		return nil
+	}
+	isSameRun, elapsed := old.Run == waiting.ID, now.Sub(old.At)
+	switch {
+	case old.User != waiting.User && elapsed >= minNoticeInterval,
+		!isSameRun && elapsed >= noticeInterval,
+		asks && elapsed >= min(max(old.At.Sub(waiting.Since), minNoticeInterval), noticeInterval):
+		return next
+	case isSameRun:
+		return nil
+	}
+	// Another run waits now, but the next message isn't due yet.
+	return &model.Notice{Run: waiting.ID, User: old.User, At: old.At, IsRequest: old.IsRequest}
+}
+
+// HasDueNotices reports whether the owner of a run in the way of a waiting run must be told something now.
+func HasDueNotices(in memdb.Reader, waiting *model.Run, now time.Time) bool {
+	return slices.ContainsFunc(waiting.Blockers, func(id string) bool { return nextNotice(in, runs.Get(in, "id", id), waiting, now) != nil })
+}
+
+// waitingBehind returns the waiting run that the latest notice of a blocker names; nil: the blocker isn't in its way now.
+func waitingBehind(in memdb.Reader, blocker *model.Run) *model.Run {
+	if blocker.Notice == nil || !blocker.Phase.IsActive() {
+		return nil
+	}
+	waiting := runs.Get(in, "id", blocker.Notice.Run)
+	if waiting == nil || waiting.Phase != model.PhasePending || !slices.Contains(waiting.Blockers, blocker.ID) {
+		return nil
+	}
+	return waiting
+}
+
+// InTheWayMessage names the run that waits for a blocker; empty: no run waits. canSee reports whether the reader may see
+// the names in a workspace.
+func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace string) bool) string {
+	waiting := waitingBehind(in, blocker)
+	if waiting == nil {
+		return ""
+	}
+	who, name, needs := "a run of another workspace", instanceName(in, blocker), &waiting.Resources
+	if canSee(waiting.Workspace) {
+		who = fmt.Sprintf("%s (%s)", instanceName(in, waiting), waiting.User)
+	}
+	what := words.Count(needs.GPUCount, "GPU")
+	switch {
+	case waiting.Reason == "waiting_for_cpu":
+		what = words.Count(int((needs.CPUMilli+999)/1000), "core")
+	case waiting.Reason == "waiting_for_memory":
+		what = words.Size(needs.MemoryMiB) + " of memory"
+	case waiting.Reason == "waiting_for_storage":
+		what = words.Size(needs.StorageMiB) + " of storage"
+	case needs.IsShared():
+		what = "a share of a GPU"
+	}
+	if waiting.Size > 0 {
+		what += fmt.Sprintf(" for each of %d members", waiting.Size)
+	}
+	text := fmt.Sprintf("%s is in the way of %s, which has waited for %s since %s", name, who, what, waiting.Since.UTC().Format("2006-01-02 15:04 UTC"))
+	if WaitPolicyOf(in, waiting) == model.WaitAsk {
+		text += fmt.Sprintf(", and its owner asks %s to make room: berth stop %s", blocker.User, name)
+	}
+	return text
+}
+
+// notePostponedEnd marks the active run of an instance whose deletion is postponed or cancelled. old may be nil.
+func (t runRules) notePostponedEnd(old, next *model.Instance, run *model.Run) {
+	if old == nil || old.ToBeDeletedAt.Equal(next.ToBeDeletedAt) || !run.Phase.IsActive() {
+		return
+	}
+	n := *run // also for an earlier end, so that the scheduler wakes up
+	n.IsEndPostponed = n.IsEndPostponed || !old.ToBeDeletedAt.IsZero() && (next.ToBeDeletedAt.IsZero() || next.ToBeDeletedAt.After(old.ToBeDeletedAt))
+	n.ModifyIndex = t.index
+	runs.Put(t, &n)
+}
+
+// AskOwner asks the owner of an instance whether the active run is still needed. Every member of the workspace may ask.
+// The message has no text of the caller, and stops nothing.
+type AskOwner struct {
+	ID string `cbor:"1,keyasint"`
+}
+
+func (c *AskOwner) apply(t *entryTx) error {
+	inst := instanceOrGang(t, c.ID)
+	if inst == nil || !t.isMemberOf(inst.Workspace) {
+		return model.Errorf(model.CodeNotFound, "there is no instance %q", c.ID)
+	}
+	run, by := t.latestRun(inst), t.env.Principal
+	isRecent := func(r *model.Run) bool { return r.Asked != nil && t.at.Sub(r.Asked.At).Abs() < model.AskInterval }
+	switch {
+	case inst.JobArray != nil:
+		return model.Errorf(model.CodeConflict, "%s is an array: ask about one of its members, which berth job ls --array %[1]s shows", inst.Name)
+	case run == nil || !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped:
+		return model.Errorf(model.CodeConflict, "%s isn't running, so there is nothing to give back", inst.Name)
+	case inst.Owner == by:
+		return model.Errorf(model.CodeConflict, "%s is yours. To give its resources back: berth stop %[1]s", inst.Name)
+	case isRecent(run):
+		return model.Errorf(model.CodeConflict, "%s has already asked %s about %s: the next question is possible at %s",
+			run.Asked.By, inst.Owner, inst.Name, run.Asked.At.Add(model.AskInterval).Format(model.TimeLayout))
+	}
+	isAskedByCaller := func(r *model.Run) bool { return r.User == run.User && isRecent(r) && r.Asked.By == by }
+	if memdb.Count(t.view().ActiveRuns(inst.Workspace), isAskedByCaller) >= model.MaxAsksPerOwner {
+		return model.Errorf(model.CodeConflict, "you have asked %s about %d runs within an hour: wait for the answer", inst.Owner, model.MaxAsksPerOwner)
+	}
+	n := *run
+	n.Asked = &model.Ask{By: by, At: t.at}
+	t.runs.put(&n)
+	t.result.Object, t.result.Run = inst.ID, run.ID
+	t.addEventOf("instance.asked", instances.Get(t, "id", run.Instance), "", by+" asks whether you still need "+inst.Name+". To give its resources back: berth stop "+inst.Name)
+	return nil
+}

@@ -1,0 +1,85 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/model"
+	"berth/state/billing"
+)
+
+// BudgetWarning returns when a budget ends an active run, and what a caller can do about the end; nil: the budgets pay.
+// The time is a forecast until the renewal of the lease is denied.
+func (m Money) BudgetWarning(run *model.Run, by Caller) *model.Warning {
+	short, denial := m.ShortfallsOf(run.ID), run.Warnings.Of(model.ReasonAnyBudget)
+	switch {
+	case len(short) == 0 && denial != nil:
+		return new(*denial)
+	case len(short) == 0:
+		return nil
+	}
+	w := &model.Warning{Reason: string(short[0].Code), EndsAt: short[0].EndsAt, Message: short[0].Title + " is used up at about that time",
+		Fix: m.adviseRaise(m.Workspace(run.Workspace), run.Rate, short, by)}
+	if denial != nil {
+		w.EndsAt, w.Message = denial.EndsAt, short[0].Title+" is used up then"
+	}
+	w.Message += describeGrace(stopGrace(run))
+	return w
+}
+
+// adviseRaise returns a command line that raises the budgets that will end a run. short has these budgets, the earliest
+// first, and rate is the rate of the run. If the caller may not run the command, the text says whom to ask.
+func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Shortfall, by Caller) string {
+	const usd = 1_000_000
+	var ofArray, ofWorkspace, ofCluster string
+	needsClusterAdmin := false
+	for _, s := range short {
+		amount := min((max(s.Needed, s.Limit)+rate/60)/usd+1, model.MaxMoney/usd) * usd // with the shortest lease as a margin
+		if s.Array != nil {
+			ofArray = "berth set " + s.Array.Name + " --budget " + formatAmount(amount)
+			continue
+		}
+		if s.Kind == billing.SpendingLimit && s.EndsAt.Sub(short[0].EndsAt) > 24*time.Hour {
+			continue
+		}
+		l := model.Limits[slices.IndexFunc(model.Limits, func(l *model.Limit) bool { return l.Flag == s.Flag })]
+		switch ceiling := *model.LimitIn(&w.Limits.Ceilings, l); {
+		case by.isClusterAdmin():
+		case s.Level == billing.ClusterLevel || l.IsForAdmins || ceiling != nil && *ceiling < min(amount, s.Limit+rate):
+			needsClusterAdmin = true
+		case ceiling != nil:
+			amount = min(amount, *ceiling)
+		}
+		if flag := " --" + l.Flag + " " + formatAmount(amount); s.Level == billing.ClusterLevel {
+			ofCluster = "berth cluster set" + flag
+		} else {
+			ofWorkspace = cmp.Or(ofWorkspace, "berth workspace set "+w.Slug) + flag
+		}
+	}
+	command := strings.Join(slices.DeleteFunc([]string{ofArray, ofWorkspace, ofCluster}, func(c string) bool { return c == "" }), " && ")
+	switch {
+	case needsClusterAdmin:
+		return "ask a cluster admin to run " + command
+	case command == ofArray || roleOf(m, by, w.ID).IsManager():
+		return command
+	}
+	return "ask " + cmp.Or(m.nameManagers(w.ID), "a cluster admin") + " to run " + command
+}
+
+// formatAmount returns micro-USD as the value of a flag.
+func formatAmount(micro int64) string {
+	return strings.TrimSuffix(strings.TrimSuffix(model.FormatUSD(micro), " USD"), ".00")
+}
+
+// nameManagers returns up to three owners or admins of a workspace, such as "anna or bob".
+func (m Money) nameManagers(workspace string) string {
+	var names []string
+	for member := range m.Members(workspace) {
+		if member.Role.IsManager() && len(names) < 3 {
+			names = append(names, member.User)
+		}
+	}
+	return strings.Join(names, " or ")
+}

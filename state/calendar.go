@@ -1,0 +1,100 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state/fit"
+	"berth/state/memdb"
+)
+
+// The calendars of nodes.
+
+// CalendarOf returns the reservations and the runs of a node; nil: the node has no reservation.
+func CalendarOf(in memdb.Reader, node *model.Node) *fit.Calendar {
+	bookings := bookingsOn(in, node.ID)
+	if len(bookings) == 0 {
+		return nil
+	}
+	return new(newCalendar(in, node, bookings))
+}
+
+func bookingsOn(in memdb.Reader, node string) (all []fit.Booking) {
+	for r := range Reservations(in) {
+		for i := range r.Hosts {
+			if r.Hosts[i].Node == node {
+				all = append(all, fit.Booking{Reservation: r, Host: &r.Hosts[i]})
+			}
+		}
+	}
+	fit.SortBookings(all)
+	return all
+}
+
+func newCalendar(in memdb.Reader, node *model.Node, bookings []fit.Booking) fit.Calendar {
+	c := fit.Calendar{Total: fit.Capacity{CPUMilli: node.Facts.CPUMilli, MemoryMiB: node.Facts.MemoryMiB}, Bookings: bookings}
+	for run := range runs.Scan(in, "node", node.ID) {
+		if goesOn(run) {
+			c.Runs = append(c.Runs, occupantOf(in, run, run.Times.Assigned))
+		}
+	}
+	return c
+}
+
+// goesOn reports whether a run is active, and nothing has begun to stop it.
+func goesOn(run *model.Run) bool {
+	return run.Phase.IsActive() && run.Phase != model.PhaseStopping && run.Desired == model.RunDesiredRunning
+}
+
+// TermOf returns the time limits of a run.
+func TermOf(in memdb.Reader, run *model.Run) fit.Term {
+	term := fit.Term{MaxDuration: maxDuration(run), StopGrace: stopGrace(run)}
+	if inst := instances.Get(in, "id", run.Instance); inst != nil && !inst.ToBeDeletedAt.IsZero() {
+		term.Deadline = inst.ToBeDeletedAt.Add(stopGrace(run))
+	}
+	return term
+}
+
+func stopGrace(run *model.Run) time.Duration { return time.Duration(run.Spec.StopGrace) * time.Second }
+
+func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant {
+	term := TermOf(in, run)
+	o := fit.Occupant{Run: run.ID, Workspace: run.Workspace, User: run.User, End: term.End(placed), StopGrace: term.StopGrace, IsEndPostponed: run.IsEndPostponed,
+		Uses: fit.Capacity{CPUMilli: run.Resources.CPUMilli, MemoryMiB: run.Resources.MemoryMiB}}
+	if end := run.LatestEnd(); !end.IsZero() {
+		o.End = earliestKnown(end, term.Deadline)
+	}
+	if w := run.Warnings.Of(model.ReasonReserved); w != nil {
+		o.StopsAt = w.EndsAt
+	}
+	for _, a := range run.Devices {
+		o.GPUs = append(o.GPUs, a.UUID)
+	}
+	return o
+}
+
+// check returns why a run can't be placed on a node and GPUs because of a reservation; empty: it can. The container of
+// an adopted run exists already, so such a run is placed, and then warned like other runs in the way. The runs in leaving
+// end before the run starts.
+func (t calendarRules) check(run *model.Run, node *model.Node, want []model.DeviceAllocation, leaving ...*model.Run) (reason, message string) {
+	c := CalendarOf(t, node)
+	if c == nil || run.Epoch != (gpu.Epoch{}) {
+		return "", ""
+	}
+	c.Runs = slices.DeleteFunc(c.Runs, func(o fit.Occupant) bool {
+		return slices.ContainsFunc(leaving, func(r *model.Run) bool { return r.ID == o.Run })
+	})
+	o := occupantOf(t, run, t.at)
+	r := c.CheckCapacity(&o, t.at)
+	for _, a := range want {
+		r = cmp.Or(c.CheckGPU(&o, a.UUID, t.at), r)
+	}
+	if r == nil {
+		return "", ""
+	}
+	return model.ReasonWaitingForReservation, fmt.Sprintf("on %s it would overlap reservation %s, %s", node.Name, r.Name, r.Period())
+}

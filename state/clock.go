@@ -1,0 +1,128 @@
+package state
+
+import (
+	"fmt"
+	"reflect"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/billing"
+)
+
+// ResetClock sets the time of the state back to the clock of the leader. The state's time never
+// goes back otherwise: after a leader with a wrong clock it would stand still until that future
+// time.
+//
+// After the reset, timeouts and restart delays end no later than if they began now. Only scheduled deletions may happen
+// too late. Money that was charged to future days stays there, and reserved money moves to the days on which the runs
+// will use it. Leases are on the nodes' own clocks and don't change.
+type ResetClock struct{}
+
+func (c *ResetClock) apply(t *entryTx) error {
+	now := time.UnixMicro(t.env.At).UTC()
+	ahead := t.at.Sub(now)
+	if ahead <= 0 {
+		return nil // the state's time isn't ahead
+	}
+	t.at, t.position.At = now, t.env.At
+	t.position.ClockResets++
+	for r := range runs.Scan(t, "id") {
+		if !r.Phase.IsTerminal() || !r.ExpiresAt.IsZero() {
+			t.runs.redate(r, ahead)
+		}
+	}
+	t.cards.redate(ahead)
+	t.devices.redate()
+	for m := range billing.Meters.All(t) {
+		t.books().Redate(m)
+	}
+	t.redateOutcomes(now.Add(ahead))
+	n := *t.cluster()
+	n.ModifyIndex = t.index
+	clusters.Put(t, &n)
+	t.result.Object = n.ID
+	t.addEventOf("cluster.clock_reset", &n, "",
+		fmt.Sprintf("%s set the cluster's time back by %s, to that of the leader's clock", t.env.Principal, words.Duration(ahead)))
+	return nil
+}
+
+// redate changes the times of a run that are in the future. Past events move back by the error
+// of the clock. Waiting times are shortened to what they would be from now on.
+func (t runRules) redate(old *model.Run, ahead time.Duration) {
+	n := *old
+	times := &n.Times
+	for _, moment := range []*time.Time{&n.Since, &times.Created, &times.Assigned, &times.Pulling, &times.Starting, &times.Running, &times.Stopping} {
+		if moment.After(t.at) {
+			*moment = moment.Add(-ahead)
+		}
+	}
+	wait := model.StartTimeout
+	if n.Kind == model.KindExternal {
+		wait = model.ExternalLease
+	}
+	n.ExpiresAt = earliest(n.ExpiresAt, t.at.Add(wait))
+	n.StepsExpireAt = earliest(n.StepsExpireAt, t.at.Add(model.StepReservation))
+	n.GangDeadline = earliest(n.GangDeadline, t.at.Add(model.GangStartTimeout))
+	n.NotBefore = earliest(n.NotBefore, t.at.Add(model.MaxRestartDelay))
+	if m := billing.Meters.Get(t, n.ID); m != nil && !m.AssignedAt.Equal(times.Assigned) {
+		dated := *m
+		dated.AssignedAt = times.Assigned
+		billing.Meters.Put(t, &dated)
+	}
+	n.KeptUntil = earliest(n.KeptUntil, t.at.Add(model.MaxIdleTimeout*time.Second))
+	n.Warnings = n.Warnings.Without(model.ReasonIdle)      // the node reports the idle run again
+	n.Warnings = n.Warnings.Without(model.ReasonReclaimed) // the scheduler reclaims the GPUs again
+	if e := old.ProgramError; e != nil && e.At.After(t.at) {
+		dated := *e
+		dated.At = e.At.Add(-ahead)
+		n.ProgramError = &dated
+	}
+	if !reflect.DeepEqual(&n, old) {
+		t.put(&n)
+	}
+}
+
+// redateOutcomes deletes the outcomes (stored results of requests) that had expired before the clock was set back, and
+// shortens the others to the usual retention.
+func (t *entryTx) redateOutcomes(was time.Time) {
+	longest := t.at.Add(idempotencyRetention).UnixMicro()
+	for old := range outcomes.Scan(t, "id") {
+		switch {
+		case old.Until < was.UnixMicro():
+			outcomes.Delete(t, old)
+		case old.Until > longest:
+			o := *old
+			o.Until = longest
+			outcomes.Put(t, &o)
+		}
+	}
+}
+
+// redate moves the times of all devices that are in the future back to the state's time, after the clock was set
+// back. A failed order for a slice is deleted, so that the GPU gets its next order soon.
+func (t deviceRules) redate() {
+	for old := range devices.Scan(t, "id") {
+		d := *old
+		d.EvictedAt, d.FaultySince = earliest(d.EvictedAt, t.at), earliest(d.FaultySince, t.at)
+		if o := d.SliceOrder; o != nil && (o.Ordered.After(t.at) || o.Failed.After(t.at)) {
+			order := *o
+			order.Ordered, order.Failed = earliest(o.Ordered, t.at), earliest(o.Failed, t.at)
+			d.SliceOrder = &order
+		}
+		if d.EvictedAt != old.EvictedAt || d.FaultySince != old.FaultySince || d.SliceOrder != old.SliceOrder {
+			t.put(&d)
+		}
+	}
+}
+
+func earliest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return b
+	}
+	return a
+}
+
+// ClockResets returns how often the state's time was set back. A leader must compute again what
+// it has derived from the time before.
+func (v View) ClockResets() uint64 { return positionOf(v.txn).ClockResets }

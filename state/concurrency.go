@@ -1,0 +1,145 @@
+package state
+
+import (
+	"fmt"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// activeLimit is a limit on the runs or GPUs that the active runs of a scope hold at a time.
+type activeLimit struct {
+	*model.Limit
+	scope RunScope
+	value int64
+}
+
+// activeLimitsOf returns the limits that apply to a user: those of the workspace, then those of the cluster.
+func activeLimitsOf(in memdb.Reader, w *model.Workspace, user string) (all []activeLimit) {
+	for _, of := range [...]struct {
+		workspace string
+		limits    *model.LimitValues
+	}{{w.ID, &w.Limits.LimitTable}, {"", &clusters.Get(in, "id", "cluster").Limits}} {
+		for _, l := range model.Limits {
+			if l.Holds == "" {
+				continue
+			}
+			scope := RunScope{Workspace: of.workspace}
+			if l.IsPerUser() {
+				scope.User = user
+			}
+			if value := *model.LimitIn(of.limits, l); value != nil {
+				all = append(all, activeLimit{l, scope, *value})
+			}
+		}
+	}
+	return all
+}
+
+// describe returns the holder of the limit, and the command that changes the limit.
+func (l activeLimit) describe(w *model.Workspace) (holder, command string) {
+	holder, command = "the cluster", "berth cluster set"
+	if l.scope.Workspace != "" {
+		holder, command = "workspace "+w.Slug, "berth workspace set "+w.Slug
+	}
+	if l.scope.User != "" {
+		holder = "user " + l.scope.User + " in " + holder
+	}
+	return holder, command + " --" + l.Flag + " NUMBER"
+}
+
+// checkSizeLimits denies a run or a gang that exceeds a limit by itself, so that no waiting helps.
+func checkSizeLimits(in memdb.Reader, q admissionRequest) *model.Error {
+	for _, l := range activeLimitsOf(in, q.workspace, q.user) {
+		needs := q.needs.milli(l.Limit) * int64(max(1, q.gangSize))
+		if needs <= l.value*1000 {
+			continue
+		}
+		subject, unit := "the run needs", "GPU"
+		if q.gangSize > 1 {
+			subject = "its gang needs"
+		}
+		if l.Holds == "runs" {
+			unit = "run"
+		}
+		holder, command := l.describe(q.workspace)
+		return model.Errorf(model.CodeConcurrency, "it can never start under this limit: %s may have %s at a time, and %s %g: ask for fewer, or ask an admin to raise the limit: %s",
+			holder, words.Count(int(l.value), unit), subject, float64(needs)/1000, command)
+	}
+	return nil
+}
+
+// checkActiveLimits checks the limits on runs and GPUs at a time. needs has the totals of one more run of a user;
+// held returns the present totals of a scope.
+func checkActiveLimits(in memdb.Reader, w *model.Workspace, user string, needs RunTotals, held func(RunScope) RunTotals) *model.Error {
+	for _, l := range activeLimitsOf(in, w, user) {
+		has, more := held(l.scope).milli(l.Limit), needs.milli(l.Limit)
+		if more == 0 || has+more <= l.value*1000 {
+			continue
+		}
+		what := "active or waiting runs"
+		if l.Holds == "gpus" {
+			what = fmt.Sprintf("GPUs, and the run needs %g", float64(more)/1000)
+		}
+		holder, command := l.describe(w)
+		return model.Errorf(model.CodeConcurrency, "%s has %g of %d %s: stop a run (berth ps), or ask an admin to raise the limit: %s",
+			holder, float64(has)/1000, l.value, what, command)
+	}
+	return nil
+}
+
+// WouldExceedLimits reports whether a limit on what active runs hold would deny one more run of a user, after other runs
+// were placed.
+func (v View) WouldExceedLimits(workspace, user string, needs *model.Resources, placed map[RunScope]RunTotals) bool {
+	w := v.Workspace(workspace)
+	return w != nil && checkActiveLimits(v.txn, w, user, runTotalsOf(needs), func(s RunScope) RunTotals {
+		return CountRuns(v.txn, s, RunsActive).plus(placed[s])
+	}) != nil
+}
+
+// GPUShortage says that the GPU limit of a workspace or of the cluster has room for small runs, but not for a larger run.
+type GPUShortage struct {
+	Workspace    string // empty: the limit of the cluster
+	MissingMilli int64
+}
+
+// FindGPUShortage returns the shortage that holds back a run with its whole gang. The result is nil if no limit holds
+// the run back, if the limit has no room at all, or if the end of other users' runs with GPUs wouldn't help.
+func FindGPUShortage(in memdb.Reader, run *model.Run) (shortage *GPUShortage) {
+	var needs RunTotals
+	needs.Add(&run.Resources, int64(max(1, run.Size)))
+	for _, l := range activeLimitsOf(in, workspaces.Get(in, "id", run.Workspace), run.User) {
+		room, more := l.value*1000-CountRuns(in, l.scope, RunsActive).milli(l.Limit), needs.milli(l.Limit)
+		switch {
+		case more == 0 || more <= room:
+		case l.Holds != "gpus" || l.IsPerUser() || room <= 0 || more > l.value*1000:
+			return nil
+		case shortage == nil:
+			shortage = &GPUShortage{l.scope.Workspace, more - room}
+		}
+	}
+	return shortage
+}
+
+// waitsForColleagues reports whether a GPU limit of the workspace or of the cluster denies a new run only because of the
+// jobs and the waiting runs of other users. An interactive run then waits for its turn. A refusal would last as long as
+// the array of a colleague, whose next member takes each GPU that becomes free.
+func (t runRules) waitsForColleagues(run *model.Run) bool {
+	return checkActiveLimits(t, t.workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
+		held := CountRuns(t, s, RunsActive).RunTotals
+		if s.Workspace != "" {
+			held.Runs += CountRuns(t, s, RunsWaiting).Runs
+			held.Resources.GPUMilli += CountRuns(t, RunScope{s.Workspace, run.User}, RunsWaiting).Resources.GPUMilli
+		}
+		if s.User != "" {
+			return held
+		}
+		for r := range runs.Scan(t, "node") {
+			if r.Kind == model.KindJob && r.Phase.IsActive() && r.User != run.User && (s.Workspace == "" || r.Workspace == s.Workspace) {
+				held.Resources.GPUMilli -= r.Resources.GPUMilli()
+			}
+		}
+		return held
+	}) == nil
+}

@@ -1,0 +1,32 @@
+package state
+
+import (
+	"berth/model"
+	"berth/state/billing"
+	"berth/state/memdb"
+)
+
+// denialCount counts the starts that an admission rule has denied in a workspace on a UTC day.
+type denialCount struct {
+	Workspace string     `cbor:"1,keyasint"`
+	Day       model.Day  `cbor:"2,keyasint"` // 0: the sum of all old days, see foldDenials
+	Code      model.Code `cbor:"3,keyasint"`
+	Count     int64      `cbor:"4,keyasint"`
+}
+
+var denials = memdb.NewTable("denials", func(d *denialCount) []byte {
+	return memdb.Key(d.Workspace, billing.DayKey(d.Day), string(d.Code))
+})
+
+// countDenial counts a denied start. Errors that aren't from admission don't count.
+func (t *entryTx) countDenial(workspace string, code model.Code) {
+	if workspace == "" || !code.IsAdmission() {
+		return
+	}
+	n := denialCount{Workspace: workspace, Day: model.DayOf(t.at), Code: code}
+	if old := denials.Get(t, "id", workspace, billing.DayKey(n.Day), string(code)); old != nil {
+		n.Count = old.Count
+	}
+	n.Count++
+	denials.Put(t, &n)
+}

@@ -1,0 +1,275 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// DrainDevice takes a GPU with its MIG slices out of use: no run starts there, and the remaining runs are stopped at a
+// deadline. A second command of the same user and source changes the drain of the first.
+type DrainDevice struct {
+	UUID            string    `cbor:"1,keyasint"`
+	Source          string    `cbor:"2,keyasint,omitempty"`
+	Reason          string    `cbor:"3,keyasint,omitempty"` // empty: an existing drain keeps its reason
+	DeadlineSeconds int64     `cbor:"4,keyasint,omitempty"` // until the runs are stopped; 0: stop them now
+	DurationSeconds int64     `cbor:"5,keyasint,omitempty"` // until the drain ends; 0: at Until
+	Until           time.Time `cbor:"6,keyasint,omitzero"`  // zero: no end
+}
+
+func (c *DrainDevice) apply(t *entryTx) error {
+	d, err := t.devices.requireDrainable(c.UUID)
+	if err != nil {
+		return err
+	}
+	request := model.DrainDeviceRequest{Source: c.Source, Reason: c.Reason, DeadlineSeconds: &c.DeadlineSeconds, DurationSeconds: c.DurationSeconds, Until: c.Until}
+	if err := request.Validate(t.at); err != nil {
+		return err
+	}
+	drain := gpu.Drain{By: t.env.Principal, Source: c.Source, Reason: c.Reason, Until: c.Until.UTC(), DeadlineSeconds: c.DeadlineSeconds,
+		Deadline: t.at.Add(time.Duration(c.DeadlineSeconds) * time.Second), IsRateLimited: !t.env.isClusterAdmin()}
+	if c.DurationSeconds > 0 {
+		drain.Until = t.at.Add(time.Duration(c.DurationSeconds) * time.Second)
+	}
+	isOwn := func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) }
+	limit := maxDrains
+	if drain.IsRateLimited { // programs must leave room for operators
+		limit /= 2
+	}
+	if len(d.Drains) >= limit && !slices.ContainsFunc(d.Drains, isOwn) {
+		return model.Errorf(model.CodeConflict, "%s has %d drains already, and gets no more: berth device get %s shows them", t.devices.name(d), len(d.Drains), d.UUID)
+	}
+	t.devices.drain(d, drain)
+	return nil
+}
+
+// maxDrains is the largest number of drains of one GPU.
+const maxDrains = 16
+
+// requireDrainable returns the GPU that a command names, if the caller may drain GPUs.
+func (t deviceRules) requireDrainable(uuid string) (*gpu.Device, error) {
+	if !t.env.isClusterAdmin() && t.env.Role != model.RoleDrainer {
+		return nil, t.deniedError("only a cluster admin, or a program with an API key of the kind drain, may do this")
+	}
+	return t.requireGPU(uuid, "a drain")
+}
+
+// drain adds a drain to a GPU, or replaces the drain of the same owner. A program may repeat its request any number of
+// times: a repetition doesn't postpone the deadline, and a later end alone causes no event.
+func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
+	n, isNews := *d, true
+	n.Drains, drain.Since = slices.Clone(d.Drains), t.at
+	if i := slices.IndexFunc(n.Drains, func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) }); i < 0 {
+		n.Drains = append(n.Drains, drain)
+	} else {
+		old := n.Drains[i]
+		drain.Since, drain.Reason = old.Since, cmp.Or(drain.Reason, old.Reason)
+		if drain.DeadlineSeconds == old.DeadlineSeconds && drain.Deadline.IsZero() == old.Deadline.IsZero() {
+			drain.Deadline, drain.DeadlinePassed = old.Deadline, old.DeadlinePassed
+		}
+		isNews = drain.Reason != old.Reason || !drain.Deadline.Equal(old.Deadline) || drain.Until.IsZero() != old.Until.IsZero() || drain.Until.Before(old.Until)
+		n.Drains[i] = drain
+	}
+	t.putDrained(&n)
+	if isNews {
+		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+" is drained "+drain.Describe())
+	}
+	t.enforceDeadlines(&n)
+}
+
+// putDrained writes a GPU whose drains have changed, and its slices, which have copies of the drains.
+func (t deviceRules) putDrained(d *gpu.Device) {
+	t.put(d)
+	for slice := range devices.Scan(t, "parent", d.UUID) {
+		t.put(new(*slice))
+	}
+}
+
+// inheritDrains gives a MIG slice the drains of its GPU.
+func (t deviceRules) inheritDrains(slice *gpu.Device) {
+	slice.Drains = nil
+	if parent := devices.Get(t, "id", slice.Parent); parent != nil && parent.Node == slice.Node && parent.Parent == "" {
+		slice.Drains = parent.Drains
+	}
+}
+
+// runsOnGPU returns the runs on a GPU or its slices that aren't being stopped.
+func runsOnGPU(in memdb.Reader, d *gpu.Device) (all []*model.Run) {
+	for _, h := range holdersOf(in, d) {
+		if run := runs.Get(in, "id", h.Run); run != nil && run.Node == d.Node && goesOn(run) && !slices.Contains(all, run) {
+			all = append(all, run)
+		}
+	}
+	return all
+}
+
+// describeDrain tells the users of a drained GPU when their runs are stopped.
+func describeDrain(in memdb.Reader, d *gpu.Device) string {
+	text := "its " + d.NameOn(nodeName(in, d.Node)) + " is " + d.DescribeDrains()
+	if deadline := d.DrainDeadline(); !deadline.IsZero() {
+		return text + ": the run is stopped at " + deadline.Format(model.TimeLayout) + ", unless it ends before"
+	}
+	return text + ": the run goes on there"
+}
+
+// GPUDrainMessage returns who has drained a GPU of an instance's run, and when the run is stopped. The result is empty
+// if no GPU is drained, or if a fault of a GPU matters more to the run.
+func GPUDrainMessage(v View, inst *model.Instance) string {
+	run := v.Run(inst.Run)
+	if run == nil || !goesOn(run) {
+		return ""
+	}
+	switch d, faulty := drainedGPUOf(v.txn, run), faultyDevicesOf(v.txn, run); {
+	case d == nil || len(faulty) > 0 && (d.DrainDeadline().IsZero() || wantsEviction(v.txn, run)):
+		return ""
+	case len(faulty) > 0:
+		return describeFault(v.txn, faulty[0]) + "; " + describeDrain(v.txn, d)
+	default:
+		return describeDrain(v.txn, d)
+	}
+}
+
+// drainedGPUOf returns the drained device of a run with the earliest deadline; nil: no device of the run is drained.
+func drainedGPUOf(in memdb.Reader, run *model.Run) (first *gpu.Device) {
+	for _, a := range run.Devices {
+		d := devices.Get(in, "id", a.UUID)
+		if d != nil && d.Node == run.Node && d.IsDrained() &&
+			(first == nil || !earliestKnown(first.DrainDeadline(), d.DrainDeadline()).Equal(first.DrainDeadline())) {
+			first = d
+		}
+	}
+	return first
+}
+
+// enforceDeadlines stops the runs of a GPU if the deadline of a drain has come. The desired state of their instances
+// stays "running", so they start again on other GPUs. A program that drains all GPUs by mistake must not empty the
+// cluster: the deadline of its drain moves to the time that evictionLimit allows.
+func (t deviceRules) enforceDeadlines(d *gpu.Device) {
+	n, active := *d, runsOnGPU(t, d)
+	n.Drains = slices.Clone(d.Drains)
+	for i := range n.Drains {
+		drain := &n.Drains[i]
+		if drain.DeadlinePassed || drain.Deadline.IsZero() || drain.Deadline.After(t.at) || drain.HasEnded(t.at) {
+			continue
+		}
+		if drain.IsRateLimited && len(active) > 0 {
+			emptied := emptiedGPUs(t, active...)
+			if at := newEvictionLimit(t, t.at).allowedAt(emptied); !at.IsZero() {
+				drain.Deadline = at
+				continue
+			}
+			t.markEmptied(emptied)
+			n.EvictedAt = t.at
+		}
+		drain.DeadlinePassed = true
+		for _, run := range active {
+			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonGPUDrained, "its "+t.name(d)+" is drained "+drain.Describe())
+		}
+		active = nil
+	}
+	if !slices.Equal(n.Drains, d.Drains) {
+		t.putDrained(&n)
+	}
+}
+
+// EnableDevice ends the drain of a GPU that the caller has made under the name of a source, or all drains.
+type EnableDevice struct {
+	UUID   string `cbor:"1,keyasint"`
+	Source string `cbor:"2,keyasint,omitempty"`
+	All    bool   `cbor:"3,keyasint,omitempty"`
+}
+
+func (c *EnableDevice) apply(t *entryTx) error {
+	d, err := t.devices.requireDrainable(c.UUID)
+	if err != nil {
+		return err
+	}
+	if c.All && !t.env.isClusterAdmin() {
+		return t.deniedError("only a cluster admin may end the drains of others")
+	}
+	if repaired := d.RepairDrain(); repaired != "" && c.All {
+		return model.Errorf(model.CodeConflict, "a repair keeps runs off %s: a cluster admin ends that with berth device repair %s --cancel", t.devices.name(d), repaired)
+	}
+	t.devices.endDrains(d, func(o gpu.Drain) bool { return c.All || o.HasOwner(t.env.Principal, c.Source) }, "was ended by "+t.env.Principal)
+	return nil
+}
+
+// endDrains removes the drains of a GPU for which isEnded is true. After the last drain, the node tests the GPU before
+// the next run. how is the end of the event's message, such as "has reached its end".
+func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how string) {
+	n, owners := *d, []string{}
+	n.Drains = nil
+	for _, drain := range d.Drains {
+		if isEnded(drain) {
+			owners = append(owners, drain.Owner())
+		} else {
+			n.Drains = append(n.Drains, drain)
+		}
+	}
+	if len(owners) == 0 {
+		return
+	}
+	t.putDrained(&n)
+	message := fmt.Sprintf("%s: the drain by %s %s", t.name(&n), strings.Join(owners, " and "), how)
+	if n.IsDrained() {
+		t.addEventOf("device.drained", &n, gpu.ReasonDrained, message+", but the GPU is still "+n.DescribeDrains())
+		return
+	}
+	for _, enabled := range slices.AppendSeq([]*gpu.Device{&n}, devices.Scan(t, "parent", d.UUID)) {
+		tested := *enabled
+		t.requireTest(&tested, 0)
+		t.put(&tested)
+	}
+	t.addEventOf("device.enabled", &n, "", message)
+}
+
+// drainDueAt returns when a Sweep has to stop the runs of a drained GPU, or to end a drain; zero: never.
+func drainDueAt(d *gpu.Device) time.Time {
+	if d.Parent != "" {
+		return time.Time{}
+	}
+	at := d.DrainDeadline()
+	for _, drain := range d.Drains {
+		at = earliestKnown(at, drain.Until)
+	}
+	return at
+}
+
+func (t deviceRules) sweepDrains() bool {
+	d := memdb.First(devices.ScanFrom(t, "drain_due"))
+	if d == nil || drainDueAt(d).After(t.at) {
+		return false
+	}
+	if isOver := func(o gpu.Drain) bool { return o.HasEnded(t.at) }; slices.ContainsFunc(d.Drains, isOver) {
+		t.endDrains(d, isOver, "has reached its end")
+	} else {
+		t.enforceDeadlines(d)
+	}
+	return true
+}
+
+// restoreDrains copies the drains, and the repairs that cause drains, from the present state into a restored state: a
+// restore doesn't repair hardware.
+func (t deviceRules) restoreDrains(present View) {
+	for current := range present.Devices() {
+		restored := devices.Get(t, "id", current.UUID)
+		if current.Parent != "" || !current.IsDrained() && (restored == nil || !restored.IsDrained()) {
+			continue
+		}
+		n := *cmp.Or(restored, current)
+		if restored == nil {
+			n.Holders = nil
+		}
+		n.Drains, n.RepairOrder = slices.Clone(current.Drains), current.RepairOrder
+		for i := range n.Drains {
+			n.Drains[i].DeadlinePassed = false // the next sweep also stops runs that the restore brought back
+		}
+		t.putDrained(&n)
+	}
+}

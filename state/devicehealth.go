@@ -1,0 +1,101 @@
+package state
+
+import (
+	"slices"
+
+	"berth/gpu"
+	"berth/model"
+)
+
+// ClearDevice clears the faults of a device that are known only from past driver events or failed runs. The node of the
+// device carries out the order. Faults that the driver still shows stay.
+type ClearDevice struct {
+	UUID string `cbor:"1,keyasint"`
+}
+
+func (c *ClearDevice) apply(t *entryTx) error {
+	old, err := t.devices.require(c.UUID)
+	if err != nil {
+		return err
+	}
+	d := *old
+	d.Cleared = t.epoch()
+	d.SliceOrder = d.SliceOrder.WithoutFailure()
+	t.devices.put(&d)
+	t.devices.resume(&d)
+	t.addEventOf("device.cleared", &d, "",
+		t.devices.name(&d)+": its earlier faults were cleared by "+t.env.Principal)
+	return nil
+}
+
+// setHealth stores the health of a device as its node has judged it.
+func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
+	d := devices.Get(t, "id", h.Device)
+	if d == nil || d.Node != node {
+		return
+	}
+	d = t.setNotices(d, joinNotices(d.Notices, h.Notices))
+	n := *d
+	if h.Verification != nil {
+		result := *h.Verification
+		result.At = t.at
+		n.Verification = &result
+	}
+	n.Health, n.Reason, n.Message, n.Severity, n.Repair = h.Health, h.Reason, h.Message, h.Severity, h.Repair
+	// A test is no fault, but a device with a fault stays unhealthy until the end of its test.
+	hadFault := d.Health != gpu.Healthy && (d.IsBeingTested() || !gpu.IsRoutine(d.Reason))
+	if n.IsBeingTested() && !hadFault {
+		n.Health = gpu.Healthy
+	}
+	if d.Health == n.Health && d.Reason == h.Reason && d.Severity == h.Severity {
+		if d.Message != h.Message || d.Repair != h.Repair || h.Verification != nil { // more is known about the same fault
+			t.put(&n)
+		}
+		return
+	}
+	n.Since = t.at
+	t.put(&n)
+	t.explainBroken(&n)
+	message := t.name(&n) + ": " + h.Message
+	if h.Health == gpu.Healthy {
+		message = t.name(&n) + " works again"
+	}
+	if !gpu.IsRoutine(h.Reason) && (hadFault || h.Health != gpu.Healthy) {
+		t.addEventOf("device."+string(h.Health), &n, h.Reason, message)
+	}
+	t.addRunFaults(&n)
+}
+
+// setNotices stores the notices of a device, and returns the new row. A notice with a new reason gets an event.
+func (t deviceRules) setNotices(d *gpu.Device, notices []gpu.Notice) *gpu.Device {
+	if slices.Equal(d.Notices, notices) {
+		return d
+	}
+	n := *d
+	n.Notices = notices
+	t.put(&n)
+	for _, notice := range notices {
+		if !slices.ContainsFunc(d.Notices, func(old gpu.Notice) bool { return old.Reason == notice.Reason }) {
+			t.addEventOf("device.notice", &n, notice.Reason, t.name(&n)+": "+notice.Message)
+		}
+	}
+	return &n
+}
+
+// setBlocked marks the devices that quarantined containers use. The order in which a node
+// reports devices and containers doesn't matter.
+func (t deviceRules) setBlocked(node string, orphans []model.Orphan) {
+	by := map[string]string{}
+	for _, o := range orphans {
+		for _, uuid := range o.Devices {
+			by[uuid] = o.Container
+		}
+	}
+	for d := range devices.Scan(t, "node", node) {
+		if d.Blocked != by[d.UUID] {
+			n := *d
+			n.Blocked = by[d.UUID]
+			t.put(&n)
+		}
+	}
+}

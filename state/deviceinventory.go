@@ -1,0 +1,133 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"berth/gpu"
+	"berth/model"
+)
+
+// setInventory stores the devices that the driver of a node lists. A device that isn't listed
+// any more stays, marked as missing, since a run may hold it. A device of another node stays
+// there, unless it has left its host.
+func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
+	listed, added := map[string]bool{}, map[string]string{}
+	var foreign, moved []string
+	from := ""
+	for _, info := range inv.Devices {
+		listed[info.UUID] = true
+		n := gpu.Device{Info: info, Node: node.ID, Health: gpu.Healthy, Since: t.at, Unaccepted: node.Role == model.NodeWorker}
+		switch old := devices.Get(t, "id", info.UUID); {
+		case old == nil:
+			added[info.PCIBusID] = info.UUID
+		case old.Node == node.ID:
+			n = *old
+			n.Info, n.Missing, n.LeftHost, n.ReplacedBy = info, false, false, ""
+		case old.LeftHost && len(old.Holders) == 0:
+			moved, from = append(moved, info.UUID), old.Node
+			n.Drains = old.Drains // a move to another host repairs no card
+			t.nodes.revokeGPU(old)
+			added[info.PCIBusID] = info.UUID
+		default:
+			foreign = append(foreign, info.UUID)
+			continue
+		}
+		if n.ListedAtBoot != node.Stamp.BootID {
+			n.SliceOrder = n.SliceOrder.WithoutFailure()
+		}
+		n.ListedAtBoot = node.Stamp.BootID
+		t.applySliceable(&n, inv.Sliceable)
+		t.put(&n)
+	}
+	if len(moved) > 0 {
+		t.addEvent(model.Event{Type: "device.moved", Object: moved[0], Node: node.ID,
+			Message: fmt.Sprintf("%s moved from node %s to node %s", shortList(moved), nodeName(t, from), node.Name)})
+	}
+	if len(foreign) > 0 {
+		t.addConflictEvent(node, foreign)
+	}
+	t.markMissing(node, listed, added)
+	t.deleteMissing(node)
+}
+
+// addConflictEvent tells the operator that a node lists devices of other nodes.
+func (t deviceRules) addConflictEvent(node *model.Node, uuids []string) {
+	owner := nodeName(t, devices.Get(t, "id", uuids[0]).Node)
+	t.addEvent(model.Event{Type: "device.conflict", Object: uuids[0], Node: node.ID, Reason: "on_another_node",
+		Message: fmt.Sprintf("node %s lists %s of node %s: nothing was changed. If the hardware was moved: boot %s with at least one other GPU, or run berth node remove %s. Then restart berthd on %s",
+			node.Name, shortList(uuids), owner, owner, owner, node.Name)})
+}
+
+// markMissing marks the devices of a node that aren't listed. A GPU leaves a host only while the
+// host is off. So a device has left its host if the driver doesn't list it after a boot. An empty
+// list doesn't count: the driver may not work. added has the GPUs that are new on the node, by PCI
+// address.
+func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added map[string]string) {
+	var missing []*gpu.Device
+	var names []string
+	for d := range devices.Scan(t, "node", node.ID) {
+		hasLeft := len(listed) > 0 && d.ListedAtBoot != node.Stamp.BootID
+		if listed[d.UUID] || d.Missing && d.LeftHost == hasLeft {
+			continue
+		}
+		n := *d
+		n.Missing, n.LeftHost = true, hasLeft
+		if hasLeft && d.Parent == "" && d.PCIBusID != "" {
+			n.ReplacedBy = added[d.PCIBusID]
+		}
+		t.put(&n)
+		t.explainBroken(&n)
+		switch {
+		case n.ReplacedBy != "":
+			t.nodes.revokeGPU(&n)
+			t.addEvent(model.Event{Type: "device.replaced", Object: n.ReplacedBy, Node: node.ID,
+				Message: fmt.Sprintf("%s was replaced: %s is in the place of %s", t.name(&n), n.ReplacedBy, n.UUID)})
+		case !d.Missing && devices.Get(t, "id", d.UUID) != nil:
+			missing, names = append(missing, &n), append(names, t.name(&n))
+		}
+	}
+	if len(missing) == 0 {
+		return
+	}
+	t.addEventOf("device.missing", missing[0], gpu.ReasonMissing, "the driver doesn't list "+shortList(names)+" any more")
+	t.addRunFaults(missing...)
+}
+
+// deleteMissing deletes missing devices while a node has more than model.MaxNodeDevices. New MIG
+// slices have new UUIDs, and a node may invent any number. Devices in use stay.
+func (t deviceRules) deleteMissing(node *model.Node) {
+	all := slices.Collect(devices.Scan(t, "node", node.ID))
+	excess := len(all) - model.MaxNodeDevices
+	for _, d := range all {
+		if excess > 0 && d.Missing && len(d.Holders) == 0 && d.Blocked == "" {
+			devices.Delete(t, d)
+			excess--
+		}
+	}
+}
+
+// ForgetDevice deletes a device that was taken out of its host.
+type ForgetDevice struct {
+	UUID string `cbor:"1,keyasint"`
+}
+
+func (c *ForgetDevice) apply(t *entryTx) error {
+	d, err := t.devices.require(c.UUID)
+	if err != nil {
+		return err
+	}
+	name := t.devices.name(d)
+	switch {
+	case !d.Missing:
+		return model.Errorf(model.CodeConflict, "%s is still there: take it out of the host first, or exclude it with [gpu] exclude in the configuration of the host", name)
+	case len(d.Holders) > 0 || t.devices.isParentOrSliceHeld(d):
+		return model.Errorf(model.CodeConflict, "a run still holds %s: stop the run, or reboot the host; berth device get %s shows the run", name, d.UUID)
+	case d.Blocked != "":
+		return model.Errorf(model.CodeConflict, "the quarantined container %s still holds %s: berth node reap %s %s", d.Blocked, name, nodeName(t, d.Node), d.Blocked)
+	}
+	devices.Delete(t, d)
+	t.nodes.revokeGPU(d)
+	t.addEventOf("device.forgotten", d, "", name+" was removed from the list by "+t.env.Principal)
+	return nil
+}

@@ -1,0 +1,77 @@
+package state
+
+import (
+	"fmt"
+	"time"
+
+	"berth/model"
+	"berth/state/fit"
+)
+
+// updateRuns warns or stops the runs that are in the way of a reservation, and withdraws the warnings of other runs.
+func (t calendarRules) updateRuns() (hasChanged bool) {
+	isSeen, isInTheWay := map[string]bool{}, map[string]bool{} // by node, and by run
+	for r := range Reservations(t) {
+		for _, h := range r.Hosts {
+			node := nodes.Get(t, "id", h.Node)
+			if node == nil || isSeen[h.Node] {
+				continue
+			}
+			isSeen[h.Node] = true
+			for _, d := range CalendarOf(t, node).Displacements(t.at) {
+				isInTheWay[d.Run] = true
+				hasChanged = t.displace(runs.Get(t, "id", d.Run), d) || hasChanged
+			}
+		}
+	}
+	for run := range runs.Scan(t, "displaced") {
+		if !isInTheWay[run.ID] {
+			n := *run
+			n.InTheWayOf, hasChanged = "", true
+			t.runs.withdrawWarning(&n, model.ReasonReserved, "it is in the way of no reservation any more")
+		}
+	}
+	return hasChanged
+}
+
+// displace warns a run in the way at once, and again endWarning before its end. Then displace stops the run, so that the
+// grace time ends when the reservation begins.
+func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged bool) {
+	w := model.Warning{Reason: model.ReasonReserved, EndsAt: d.At, Message: fmt.Sprintf("reservation %s needs the resources of this run on %s", d.For.Name, nodeName(t, run.Node))}
+	w.Message += describeGrace(stopGrace(run))
+	if !t.at.Before(d.At.Add(-endWarning)) {
+		w.Message += ": save your work now"
+	}
+	isDue := !t.at.Before(d.At.Add(-stopGrace(run)))
+	if isDue {
+		w.EndsAt = t.at.Add(stopGrace(run))
+	}
+	n := *run
+	n.Warnings, n.InTheWayOf = n.Warnings.With(w), d.For.ID
+	switch old := run.Warnings.Of(model.ReasonReserved); {
+	case old == nil || old.Message != w.Message || !isDue && !old.EndsAt.Equal(w.EndsAt) || run.InTheWayOf != d.For.ID:
+		t.runs.warn(&n, w)
+	case !isDue:
+		return false
+	}
+	if isDue {
+		t.runs.stop(&n, model.ReasonReserved, fmt.Sprintf("it is stopped for reservation %s, %s", d.For.Name, d.For.Period()))
+	}
+	return true
+}
+
+// displacedAt returns when a Sweep stops a run for a reservation; zero: never.
+func displacedAt(run *model.Run) time.Time {
+	if run.Warnings.Of(model.ReasonReserved) == nil || !goesOn(run) {
+		return time.Time{}
+	}
+	return run.Warnings.Of(model.ReasonReserved).EndsAt.Add(-stopGrace(run))
+}
+
+// restartDisplaced starts a run again that was stopped for a reservation. Jobs always go back to the queue. For other
+// instances the stop counts as a loss of the node.
+func (t restarter) restartDisplaced(inst *model.Instance, ended *model.Run, policy model.RestartPolicy) {
+	if inst.Kind == model.KindJob || policy.ShouldRestart(model.PhaseLost) {
+		t.requeue(inst, ended, "for a reservation")
+	}
+}

@@ -1,0 +1,75 @@
+package state
+
+import (
+	"strings"
+
+	"berth/model"
+)
+
+// eventReaders says who may read events of a type.
+type eventReaders int
+
+const (
+	readByAdmins   eventReaders = iota // cluster admins
+	readByManagers                     // owners and admins of the event's workspace
+	readByMembers                      // members of the event's workspace
+	readByAll                          // everybody; if the event has a workspace, its members
+)
+
+// readersOf says who may read each event type. A caller may read an event only if the caller may also list the changed
+// object and all other objects that the message names. Events of other types are for cluster admins.
+var readersOf = func() map[string]eventReaders {
+	all := map[string]eventReaders{}
+	for _, row := range []struct {
+		readers        eventReaders
+		object, events string
+	}{
+		{readByAll, "cluster", "clock_reset recovered restored updated"},
+		{readByAll, "device", "cleared conflict drained enabled forgotten healthy missing moved notice replaced slice_failed slicing unhealthy"},
+		{readByAll, "device", "repair_canceled repair_failed repair_started repaired"},
+		{readByAll, "image", "named unnamed"},
+		{readByAll, "kill_switch", "off on"},
+		{readByAll, "node", "cordoned drained draining fenced identified not_ready reachable ready rebooted rebooting removed"},
+		{readByAll, "node", "disk_freed disk_low faster_interface uncordoned undrained unreachable updated"},
+		{readByAll, "price", "removed set"},
+		{readByAll, "template", "deleted installed kept updated"},
+		{readByMembers, "array", "ended"},
+		{readByMembers, "instance", "asked created deleted ends_soon entered expires_soon extended given gone in_the_way never_starts updated"},
+		{readByMembers, "member", "added blocked changed removed unblocked"},
+		{readByMembers, "project", "created deleted updated"},
+		{readByMembers, "reservation", "created deleted ended incomplete moved started"},
+		{readByMembers, "run", "assigned ends_soon failed gpu_faulty lost pending program_error pulling renewed"},
+		{readByMembers, "run", "restarts_exhausted running starting stop_requested stopped stopping"},
+		{readByMembers, "run", "shortage shortage_ended succeeded volume_replaced waiting"},
+		{readByMembers, "secret", "removed set"},
+		{readByMembers, "volume", "attached created detached given lost purge_soon purge_waits purged purging retained"},
+		{readByMembers, "workspace", "archived created deleted updated"},
+		{readByManagers, "key", "created revoked rotated"},
+		{readByManagers, "run", "cost_refused"},
+		// The messages name runs of all workspaces, quarantined containers, shares, logins or join tokens.
+		{readByAdmins, "device", "released stuck"},
+		{readByAdmins, "node", "adopted hardware_accepted hardware_waiting joined role_changed role_ordered reaped reaping"},
+		{readByAdmins, "registry", "removed set"},
+		{readByAdmins, "token", "created revoked"},
+		{readByAdmins, "user", "removed"},
+	} {
+		for event := range strings.FieldsSeq(row.events) {
+			all[row.object+"."+event] = row.readers
+		}
+	}
+	return all
+}()
+
+// MayRead reports whether a caller may read an event.
+func (v View) MayRead(by Caller, e *model.Event) bool {
+	role := v.RoleOf(by, e.Workspace)
+	switch readersOf[e.Type] {
+	case readByAll:
+		return e.Workspace == "" || role != ""
+	case readByMembers:
+		return role != ""
+	case readByManagers:
+		return role.IsManager()
+	}
+	return role == model.RoleClusterAdmin
+}

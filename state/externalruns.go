@@ -1,0 +1,160 @@
+package state
+
+import (
+	"cmp"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/billing"
+)
+
+// An external run is a process that another program runs elsewhere: without a node, devices or an agent. The run counts
+// for the limits, and has a lease by the cluster's clock. Only its steps, such as calls of a language model, cost
+// money.
+
+// StartExternal asks for an external run. An admitted run is running at once. A denied run
+// stays visible for a day, as failed with the denial's code as the reason.
+type StartExternal struct {
+	Run       string `cbor:"1,keyasint"` // id
+	Workspace string `cbor:"2,keyasint"`
+	User      string `cbor:"3,keyasint,omitempty"` // empty: the caller
+}
+
+func (c *StartExternal) apply(t *entryTx) error {
+	w, err := t.requireMember(c.Workspace)
+	if err != nil {
+		return err
+	}
+	if c.User != "" {
+		if err := model.ValidateUser(c.User); err != nil {
+			return err
+		}
+	}
+	if err := t.runs.checkNewID(c.Run); err != nil {
+		return err
+	}
+	if c.User != "" && c.User != t.env.Principal {
+		if _, err := t.requireWorkspaceAdmin(c.Workspace); err != nil {
+			return err
+		}
+	}
+	run := &model.Run{ID: c.Run, Workspace: w.ID, User: cmp.Or(c.User, t.env.Principal), Kind: model.KindExternal, Attempt: 1,
+		Phase: model.PhasePending, Desired: model.RunDesiredRunning, Since: t.at, ExpiresAt: t.at.Add(model.ExternalLease)}
+	run.IsUserUnverified = run.User != t.env.Principal && !t.env.isClusterAdmin()
+	run.Times.SetPhaseTime(model.PhasePending, t.at)
+	t.result.Object, t.result.Run = run.ID, run.ID
+	t.claimBooks(run)
+	denial := t.admit(admissionRequest{workspace: w, user: run.User, at: t.at, needs: runTotalsOf(&run.Resources), countsWaiting: true})
+	if denial = cmp.Or(denial, t.checkExternalRuns(run, w)); denial != nil {
+		t.countDenial(w.ID, denial.Code)
+		t.skipOutcome = true
+		t.runs.setPhase(run, model.PhaseFailed, string(denial.Code), denial.Message)
+		return nil
+	}
+	t.countRun(run)
+	t.countExternalRun(run)
+	billing.Meters.Put(t, billing.NewMeter(run, nil, billing.Quote{}))
+	t.runs.setPhase(run, model.PhaseRunning, "running", "admitted; it runs elsewhere")
+	return nil
+}
+
+// RenewExternal renews the lease of an external run.
+type RenewExternal struct {
+	Run string `cbor:"1,keyasint"`
+}
+
+func (c *RenewExternal) apply(t *entryTx) error {
+	run, err := t.requireExternalRun(c.Run)
+	if err != nil {
+		return err
+	}
+	t.result.Object, t.result.Run = run.ID, run.ID
+	w := t.workspace(run.Workspace)
+	if denial := cmp.Or(checkKillSwitch(t, w), checkArchived(w)); denial != nil {
+		return denial
+	}
+	n := *run
+	n.ExpiresAt = t.at.Add(model.ExternalLease)
+	t.runs.put(&n)
+	return nil
+}
+
+// EndExternal reports the end of an external run.
+type EndExternal struct {
+	Run   string      `cbor:"1,keyasint"`
+	Phase model.Phase `cbor:"2,keyasint"` // succeeded or failed
+}
+
+func (c *EndExternal) apply(t *entryTx) error {
+	run, err := t.requireExternalRun(c.Run)
+	if err != nil {
+		return err
+	}
+	if c.Phase != model.PhaseSucceeded && c.Phase != model.PhaseFailed {
+		return model.InvalidField("phase", "%.40q is neither succeeded nor failed", c.Phase)
+	}
+	t.result.Object, t.result.Run = run.ID, run.ID
+	t.runs.end(run, c.Phase, string(c.Phase), "reported by "+t.env.Principal)
+	return nil
+}
+
+// requireExternalRun returns an external run that the caller may change and that hasn't ended.
+// The error doesn't tell runs of other workspaces from unknown runs.
+func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
+	run := runs.Get(t, "id", id)
+	// A deleted workspace counts too: its runs must be able to end.
+	if run == nil || run.Kind != model.KindExternal || roleOf(t, t.env.Caller, run.Workspace) == "" {
+		return nil, model.Errorf(model.CodeNotFound, "there is no external run %.40q", id)
+	}
+	if err := checkOwner(t, t.env.Caller, run); err != nil {
+		return nil, err
+	}
+	if run.Phase.IsTerminal() {
+		return nil, model.Errorf(model.CodeConflict, "external run %s has ended: it is %s (%s)", id, run.Phase, words.Reason(run.Reason))
+	}
+	return run, nil
+}
+
+// An external run is a process outside of the cluster, and berth can't verify that this process exists. So the external
+// runs of a member get at most half of what other runs leave of a workspace's limit, and all external runs together at
+// most half of what other runs leave of the cluster's limit. billing.Claim has the same rule for money.
+
+// claimOf returns which limits the caller may use only half of, for an external run.
+func (t *entryTx) claimOf(run *model.Run) billing.Claim {
+	role := roleOf(t, t.env.Caller, run.Workspace)
+	return billing.Claim{Workspace: run.Workspace, User: run.User, HalfOfWorkspace: !role.IsManager(), HalfOfCluster: role != model.RoleClusterAdmin}
+}
+
+// checkExternalRuns refuses one more external run if the caller would take more than half.
+func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.Error {
+	claim, month := t.claimOf(run), model.Month(t.at)
+	if limit := w.Limits.MaxConcurrentRuns; claim.HalfOfWorkspace && limit != nil {
+		own, left := CountRuns(t, RunScope{w.ID, run.User}, RunsActive).External, *limit-runCountOf(t, w.ID, RunsActive)-runCountOf(t, w.ID, RunsWaiting)
+		if own >= left {
+			return halfError(model.CodeConcurrency, "user "+run.User, own, left, "end an external run")
+		}
+	}
+	if limit := monthlyLimit(w); claim.HalfOfWorkspace && limit != nil {
+		own, left := monthlyRuns(t, w.ID, run.User, month), *limit-monthlyRuns(t, w.ID, "", month)
+		if own >= left {
+			return halfError(model.CodeMonthlyRuns, "user "+run.User, own, left, "wait for the next month")
+		}
+	}
+	limit := t.cluster().Limits.MaxConcurrentRuns
+	if all := CountRuns(t, RunScope{}, RunsActive); claim.HalfOfCluster && limit != nil && all.External >= *limit-all.Runs {
+		return halfError(model.CodeConcurrency, "the cluster", all.External, *limit-all.Runs, "wait until an external run ends")
+	}
+	return nil
+}
+
+func halfError(code model.Code, who string, own, left int64, remedy string) *model.Error {
+	return model.Errorf(code, "%s has %d external runs, and only %d runs are left for all: external runs get at most half of what the others leave; %s, or ask an admin to start the run",
+		who, own, left, remedy)
+}
+
+// countExternalRun counts an external run of a member for the month.
+func (t *entryTx) countExternalRun(run *model.Run) {
+	if t.claimOf(run).HalfOfWorkspace {
+		months.Put(t, &month{Workspace: run.Workspace, User: run.User, Month: run.Month, Runs: monthlyRuns(t, run.Workspace, run.User, run.Month) + 1})
+	}
+}

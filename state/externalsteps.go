@@ -1,0 +1,125 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/billing"
+)
+
+// A step is a part of an external run that costs money, such as a call of a language model. The
+// program asks for permission before the step, and reports the cost afterwards.
+
+// StartStep asks for permission for a step of an external run. The estimated cost is reserved
+// until EndStep, until the run ends, or for model.StepReservation.
+type StartStep struct {
+	Run      string `cbor:"1,keyasint"`
+	ID       string `cbor:"2,keyasint"`
+	Model    string `cbor:"3,keyasint"`           // what the step calls: a language model or a tool
+	Estimate int64  `cbor:"4,keyasint,omitempty"` // micro-USD
+}
+
+func (c *StartStep) apply(t *entryTx) error {
+	run, err := t.requireExternalRun(c.Run)
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(model.ValidateModelName(c.Model), model.ValidateRange("estimated_cost_micro_usd", c.Estimate, 0, model.MaxStepCost)); err != nil {
+		return err
+	}
+	w := t.workspace(run.Workspace)
+	t.deniedWorkspace = w.ID
+	if denial := checkBlocked(t, w, run.User); denial != nil {
+		return denial
+	}
+	m := billing.Meters.Get(t, run.ID)
+	if err := checkNewID("step", c.ID, m.FindStep(c.ID)); err != nil {
+		return err
+	}
+	if len(m.Steps) >= model.MaxOpenSteps {
+		return model.Errorf(model.CodeConflict, "external run %s has %d open steps, which is the limit: report the cost of finished steps first", run.ID, len(m.Steps))
+	}
+	// Check the storage quota (checkSpace) now: EndStep may add a ledger entry, and the quota must not refuse it.
+	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})
+	t.result.Object, t.result.Run = c.ID, run.ID
+	if denial := t.claimBooks(run).StartStep(run.ID, c.ID, c.Model, c.Estimate); denial != nil {
+		return denial
+	}
+	if c.Estimate > 0 && run.StepsExpireAt.IsZero() {
+		t.runs.setStepsExpiry(run, t.at.Add(model.StepReservation))
+	}
+	return nil
+}
+
+func (t runRules) setStepsExpiry(run *model.Run, at time.Time) {
+	n := *run
+	n.StepsExpireAt = at
+	t.put(&n)
+}
+
+// EndStep reports what a step has used. The cost is charged even if a budget is exhausted or a
+// kill switch is on, because the money is already spent. checkReportedCost has the exceptions.
+type EndStep struct {
+	Run              string `cbor:"1,keyasint"`
+	ID               string `cbor:"2,keyasint"`
+	Cost             *int64 `cbor:"3,keyasint,omitempty"` // micro-USD; nil: the price of the tokens
+	PromptTokens     int64  `cbor:"4,keyasint,omitempty"`
+	CompletionTokens int64  `cbor:"5,keyasint,omitempty"`
+}
+
+func (c *EndStep) apply(t *entryTx) error {
+	run, err := t.requireExternalRun(c.Run)
+	if err != nil {
+		return err
+	}
+	if err := c.validate(); err != nil {
+		return err
+	}
+	s := billing.Meters.Get(t, run.ID).FindStep(c.ID)
+	if s == nil {
+		return model.Errorf(model.CodeNotFound, "external run %s has no open step %.40q: the cost of a step can be reported once", run.ID, c.ID)
+	}
+	used := model.StepUsage{PromptTokens: c.PromptTokens, CompletionTokens: c.CompletionTokens}
+	if c.Cost != nil {
+		used.Cost = *c.Cost
+	} else if p := billing.ModelPrices.Get(t, "id", s.Model); p != nil {
+		used.Cost = p.Cost(c.PromptTokens, c.CompletionTokens)
+	}
+	if err := t.checkReportedCost(run, s, used.Cost); err != nil {
+		return err
+	}
+	t.result.Object, t.result.Run, t.result.Cost = c.ID, run.ID, used.Cost
+	t.books().EndStep(run.ID, s, used)
+	return nil
+}
+
+// checkReportedCost refuses a cost that is far above the estimate, or that takes more than half of the rest of a shared
+// budget. Both limits apply to ordinary members; claimOf has the exceptions for admins. After a refusal, the cost of
+// the step can be reported again.
+func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64) error {
+	most := t.claimBooks(run).MaxCost(s)
+	if t.claimOf(run).HalfOfWorkspace {
+		most = min(most, model.MaxReportedCost(s.Estimate()))
+	}
+	if cost <= most {
+		return nil
+	}
+	t.deniedWorkspace = run.Workspace
+	t.refusalEvent = &model.Event{Type: "run.cost_refused", Object: run.ID, Workspace: run.Workspace, Run: run.ID, Reason: string(model.CodeCostTooHigh),
+		Message: fmt.Sprintf("user %s has reported that a step of external run %s has cost %s, with an estimate of %s: the report was refused",
+			t.env.Principal, run.ID, words.ExactMoney(cost), words.ExactMoney(s.Estimate()))}
+	return model.Errorf(model.CodeCostTooHigh, "a cost of %s is too high for step %s, whose estimated cost was %s: %s may report up to %s for this step. "+
+		"Check the unit of the amount. If the amount is right, ask an owner or admin of the workspace, or a cluster admin, to report the cost",
+		words.ExactMoney(cost), s.ID, words.ExactMoney(s.Estimate()), t.env.Principal, words.ExactMoney(most))
+}
+
+func (c *EndStep) validate() error {
+	return cmp.Or(
+		model.ValidateRange("cost_micro_usd", *cmp.Or(c.Cost, new(int64)), 0, model.MaxStepCost),
+		model.ValidateRange("prompt_tokens", c.PromptTokens, 0, model.MaxStepTokens),
+		model.ValidateRange("completion_tokens", c.CompletionTokens, 0, model.MaxStepTokens),
+	)
+}

@@ -1,0 +1,146 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state/fit"
+	"berth/state/memdb"
+)
+
+// A job that starts again by itself leaves its volume behind if the node of the volume is out of use. The placement
+// replaces the volume (volumeRules.replace), so a job that finds no other place keeps its volume.
+
+// isPendingJobRestart reports whether a run of a job is pending, and was created by the restart policy. Among pending
+// runs, only such restarts have CountedForMonth set.
+func isPendingJobRestart(run *model.Run) bool {
+	return run.Kind == model.KindJob && run.Phase == model.PhasePending && run.CountedForMonth
+}
+
+// replaceableVolume returns the volume of a run if the instance is a job and the volume was created for this job; nil:
+// the run has no volume, or the volume may have a person's work.
+func replaceableVolume(in memdb.Reader, run *model.Run) *model.Volume {
+	if v := instanceVolume(in, run); v != nil && v.Job != "" {
+		return v
+	}
+	return nil
+}
+
+// FailsOver reports whether the restart of an active run leaves the volume behind if the node is drained or lacks
+// working GPUs.
+func FailsOver(in memdb.Reader, run *model.Run) bool {
+	return replaceableVolume(in, run) != nil && instances.Get(in, "id", run.Instance).HasFailover()
+}
+
+// whyVolumeIsLeft says why a pending run doesn't wait for the node of its volume, as the end of a sentence about the
+// node; empty: the run waits.
+func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
+	if !isPendingJobRestart(run) {
+		return ""
+	}
+	v := replaceableVolume(in, run)
+	if v == nil {
+		return ""
+	}
+	node, due := nodes.Get(in, "id", v.Node), failoverDueAt(in, run)
+	switch {
+	case node == nil:
+		return "was removed from the cluster"
+	case !node.FencedAt.IsZero():
+		return "is fenced"
+	case !FailsOver(in, run):
+	case v.IsLost():
+		return "has lost the volume"
+	case node.Draining || node.Cordoned:
+		return "takes no new runs"
+	case !mayRunOn(in, run, node):
+		return NodeRuleOf(in, run.Workspace, &run.Resources).Describe(fit.SettingsOf(node))
+	case !due.IsZero() && !isFailoverAhead(run, due) && node.Reachable:
+		return "isn't ready"
+	case !due.IsZero() && !isFailoverAhead(run, due):
+		return "is unreachable"
+	case lacksWorkingGPUs(in, run, node):
+		return "has too few working GPUs"
+	}
+	return ""
+}
+
+// failoverDueAt returns when the node with the volume of a run has been unreachable, or not ready, for the failover
+// time; zero: the node works, or the run doesn't fail over.
+func failoverDueAt(in memdb.Reader, run *model.Run) time.Time {
+	if !FailsOver(in, run) {
+		return time.Time{}
+	}
+	inst, node := instances.Get(in, "id", run.Instance), nodes.Get(in, "id", instanceVolume(in, run).Node)
+	if node == nil || node.Reachable && node.Ready {
+		return time.Time{}
+	}
+	return node.Since.Add(time.Duration(inst.FailoverAfter) * time.Second)
+}
+
+// isFailoverAhead reports whether a run still needs a Sweep at the time "due".
+func isFailoverAhead(run *model.Run, due time.Time) bool {
+	return due.After(run.Times.Created) && due.After(run.FailoverCheckedAt)
+}
+
+// nextFailover returns the pending run with the earliest end of a failover time, and the time of this end; nil: no such run.
+func nextFailover(in memdb.Reader) (next *model.Run, at time.Time) {
+	for run := range runs.Scan(in, "restarting") {
+		if due := failoverDueAt(in, run); isFailoverAhead(run, due) && (next == nil || due.Before(at)) {
+			next, at = run, due
+		}
+	}
+	return next, at
+}
+
+// sweepFailover records in a pending run that its failover time has passed. The write wakes the scheduler.
+func (t runRules) sweepFailover() bool {
+	run, due := nextFailover(t)
+	if run == nil || due.After(t.at) {
+		return false
+	}
+	n := *run
+	n.FailoverCheckedAt = t.at
+	t.put(&n)
+	return true
+}
+
+// lacksWorkingGPUs reports whether a GPU of the previous run is broken or drained, and the other GPUs of the node are too
+// few for the run and for the members of its gang with volumes on the node. After a reboot, missing GPUs may only be late.
+func lacksWorkingGPUs(in memdb.Reader, run *model.Run, node *model.Node) bool {
+	previous := runs.Get(in, "id", run.Replaces)
+	if previous == nil || previous.Phase == model.PhaseLost || blamedGPUOf(in, previous) == nil && drainedGPUOf(in, previous) == nil {
+		return false
+	}
+	members := memdb.Count(slices.Values(gangMembers(in, instances.Get(in, "id", run.Instance))), func(m *model.Instance) bool {
+		v := volumes.Get(in, "id", m.Volume)
+		return v != nil && v.Node == node.ID
+	})
+	working := memdb.Count(devices.Scan(in, "node", node.ID), func(d *gpu.Device) bool {
+		return d.Problem().Severity == "" && !d.IsDrained() && fit.CheckHardware(&d.Info, &run.Resources) == 0
+	})
+	return int64(working)*gpu.MilliPerDevice < int64(members)*run.Resources.GPUMilli()
+}
+
+// MayFollowGang reports whether a pending member of a gang may leave its volume behind because another member does.
+// Otherwise the gang would wait for the nodes of the surviving members, which other runs may have taken.
+func MayFollowGang(in memdb.Reader, run *model.Run) bool {
+	if run.Group == "" || !isPendingJobRestart(run) || replaceableVolume(in, run) == nil || isReleasing(in, runs.Get(in, "id", run.Replaces)) {
+		return false
+	}
+	return slices.ContainsFunc(gangMembers(in, instances.Get(in, "id", run.Instance)), func(m *model.Instance) bool {
+		other := runs.Get(in, "id", m.Run)
+		return other.ReplacedVolume != "" || whyVolumeIsLeft(in, other) != "" // the entry may have placed the member already
+	})
+}
+
+// isReleasing reports whether the GPUs of an ended run will soon be free: a node confirms the release, or reports a GPU
+// as stuck, only some time after the end of the run. run may be nil.
+func isReleasing(in memdb.Reader, run *model.Run) bool {
+	return run != nil && slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool {
+		d := devices.Get(in, "id", a.UUID)
+		return d != nil && slices.ContainsFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == run.ID && !h.Stuck })
+	})
+}

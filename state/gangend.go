@@ -1,0 +1,78 @@
+package state
+
+import (
+	"fmt"
+
+	"berth/model"
+)
+
+// endsGang reports whether a run has ended or is stopping so that the other members can't go
+// on. A run that has succeeded doesn't end the gang.
+func endsGang(run *model.Run) bool {
+	if run.Phase.IsTerminal() {
+		return run.Phase != model.PhaseSucceeded
+	}
+	return run.Desired == model.RunDesiredStopped || run.Phase == model.PhaseStopping
+}
+
+// isSucceededLauncher reports whether a run is the launcher of its gang, and has succeeded.
+func isSucceededLauncher(run *model.Run) bool {
+	return run.HasLauncher && run.Rank == 0 && run.Phase == model.PhaseSucceeded
+}
+
+// stopsOtherMembers reports whether the other members of a run's gang must stop.
+func stopsOtherMembers(run *model.Run) bool { return endsGang(run) || isSucceededLauncher(run) }
+
+// stopGangs stops the other members of each gang that this entry has ended. It is called after
+// the command, whose own reasons for stopping a run have precedence.
+func (t instanceRules) stopGangs() {
+	for len(t.gangEndingRuns) > 0 {
+		run := runs.Get(t, "id", t.gangEndingRuns[0])
+		t.gangEndingRuns = t.gangEndingRuns[1:]
+		how := "is stopping"
+		if run.Phase.IsTerminal() {
+			how = "has ended (" + string(run.Phase) + ")"
+		}
+		for other := range instances.Scan(t, "gang", run.Group) {
+			r := t.latestRun(other)
+			switch {
+			case r.Attempt != run.Attempt || endsGang(r) || r.Phase.IsTerminal():
+			case r.Phase == model.PhasePending: // all members were waiting, so they get the same reason
+				t.runs.end(r, run.Phase, run.Reason, run.Message)
+			case isSucceededLauncher(run):
+				t.runs.stop(r, model.ReasonLauncherEnded, "the command in member 0 of its gang has succeeded")
+			default:
+				t.runs.stop(r, model.ReasonGangMemberEnded, fmt.Sprintf("it can't go on without member %d of its gang, which %s: %s", run.Rank, how, run.Message))
+			}
+		}
+	}
+}
+
+// gangEndCause returns the run whose end decides whether the gang restarts: the first run that
+// ended by itself and didn't succeed, or the last run if all have succeeded. It returns nil
+// until the last member has ended, and if a member is deleted or stopped for good. A lost member
+// comes before a failed process: the other members often fail before the cluster notices the loss.
+func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *model.Run {
+	if inst.Group == "" {
+		return last
+	}
+	members, cause := gangMembers(t, inst), last
+	var lost *model.Run
+	for _, m := range members {
+		r := t.latestRun(m)
+		if m.Desired != model.DesiredRunning || !r.Phase.IsTerminal() || len(members) != inst.Size {
+			return nil
+		}
+		if endsGang(r) && r.StopReason != model.ReasonGangMemberEnded &&
+			(!endsGang(cause) || cause.StopReason == model.ReasonGangMemberEnded || r.Times.Ended.Before(cause.Times.Ended)) {
+			cause = r
+		}
+		if isLostJobRun(m, r) {
+			lost = r
+		}
+	}
+	if lost != nil && cause.Phase == model.PhaseFailed && model.IsProcessFailure(cause.Reason) {
+		return lost
+	}
+	return cause
+}

@@ -1,0 +1,167 @@
+package state
+
+import (
+	"fmt"
+	"time"
+
+	"berth/model"
+	"berth/state/billing"
+	"berth/state/fit"
+)
+
+// placeGang places all members of a gang. If one member can't be placed, none is, and the runs
+// of all members wait with the reason.
+func (t placer) placeGang(members []Placement) {
+	reason, message := t.checkGangPaths(members)
+	if reason == "" {
+		reason, message = t.withSavepoint(func() (string, string) { return t.tryPlaceGang(members, t.place) })
+	}
+	for i := 0; i < len(members) && reason != ""; i++ {
+		t.runs.setWaiting(runs.Get(t, "id", members[i].Run), reason, message)
+	}
+	if reason == "" {
+		t.connectGang(members)
+	}
+}
+
+// checkGangPaths returns why the suggested nodes can't exchange the packets of a gang; empty: no conflict between the
+// nodes is known.
+func (t placer) checkGangPaths(members []Placement) (reason, message string) {
+	var hosts []fit.GangHost
+	for i := range members {
+		if node := nodes.Get(t, "id", members[i].Suggestion.Node); node != nil {
+			hosts = append(hosts, fit.GangHostOf(node))
+		}
+	}
+	if conflict := fit.FindGangConflict(hosts, t.at); conflict != nil {
+		return model.ReasonGangUnreachable, conflict.Message
+	}
+	return "", ""
+}
+
+// connectGang gives each member of a placed gang a VXLAN network identifier (VNI) and the places of all members.
+func (t placer) connectGang(placements []Placement) {
+	members, vnis := make([]model.PlacedMember, len(placements)), t.takeVNIs(len(placements))
+	for i := range placements {
+		run := runs.Get(t, "id", placements[i].Run)
+		node := nodes.Get(t, "id", run.Node)
+		members[run.Rank] = model.PlacedMember{Run: run.ID, Name: instanceName(t, run), Node: node.ID, NodeName: node.Name,
+			Address: node.Facts.GangAddress, VNI: vnis[run.Rank]}
+	}
+	rdma := t.commonRDMA(members)
+	for i := range members {
+		n := *runs.Get(t, "id", members[i].Run)
+		n.Members, n.GangWait, n.RDMA = members, model.GangAwaitsContainers, rdma
+		t.runs.put(&n)
+	}
+}
+
+// commonRDMA returns the kind of RDMA that the nodes of all members give to the workspace of a gang; empty: none.
+func (t placer) commonRDMA(members []model.PlacedMember) model.RDMALink {
+	w := workspaces.Get(t, "id", runs.Get(t, "id", members[0].Run).Workspace)
+	link := nodes.Get(t, "id", members[0].Node).RDMAFor(w)
+	for _, m := range members[1:] {
+		if nodes.Get(t, "id", m.Node).RDMAFor(w) != link {
+			return ""
+		}
+	}
+	return link
+}
+
+// takeVNIs returns the next values of the cluster's counter. A free VNI isn't used again before the counter wraps
+// around, because a container that the state has given up may still send to the VNI. After the wrap-around, the counter
+// skips every VNI to which a live member can send.
+func (t placer) takeVNIs(count int) (vnis []uint32) {
+	isLive := map[uint32]bool{}
+	for run := range runs.Scan(t, "connected") {
+		for i := range run.Members {
+			isLive[run.Members[i].VNI] = true
+		}
+	}
+	c := *t.cluster()
+	for len(vnis) < count {
+		vni := uint32((c.VNICounter+(c.Incarnation-1)*vnisPerIncarnation)%model.MaxMemberVNI + 1) // #nosec G115 -- 24 bits
+		if c.VNICounter++; !isLive[vni] {
+			vnis = append(vnis, vni)
+		}
+	}
+	clusters.Put(t, &c)
+	return vnis
+}
+
+// vnisPerIncarnation is how many VNIs each new incarnation skips. After a loss of log entries the incarnation rises by
+// incarnationGap, so a million VNIs are skipped: the gangs of the lost entries may still run in quarantine.
+const vnisPerIncarnation = 1024
+
+// placeFunc places a run, or returns why the run can't be placed.
+type placeFunc func(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string)
+
+// tryPlaceGang places one member after another. It returns the reason at the first that can't
+// be placed; the caller must roll back the others.
+func (t placer) tryPlaceGang(members []Placement, place placeFunc) (reason, message string) {
+	first := runs.Get(t, "id", members[0].Run)
+	if len(members) != first.Size {
+		return model.ReasonWaitingForGang, fmt.Sprintf("there is a place for %d of the %d members of its gang", len(members), first.Size)
+	}
+	laterRate := int64(0) // price per hour of the members that aren't placed yet
+	for i := range members {
+		laterRate += quoteFor(t, &first.Resources, &members[i].Suggestion).Rate
+	}
+	for i := range members {
+		s, run := &members[i].Suggestion, t.pendingRun(&members[i])
+		if run == nil || s.Node == "" || len(s.Preempt) > 0 { // a run that is named twice isn't pending any more
+			return model.ReasonWaitingForGang, fmt.Sprintf("there is no place for all %d members of its gang", first.Size)
+		}
+		request := newAdmissionRequest(t, run, s, t.at)
+		laterRate -= request.quote.Rate
+		request.quote.OtherMembersRate = laterRate
+		if denial := t.admit(request); denial != nil {
+			reason, message = string(denial.Code), denial.Message
+		} else {
+			reason, message = place(run, s, request.quote)
+		}
+		if reason != "" {
+			return reason, fmt.Sprintf("all %d members of its gang start together; %d of them could be placed, but not the next: %s", run.Size, i, message)
+		}
+	}
+	return "", ""
+}
+
+// leadingGangSize returns how many of the first placements belong to one gang, if at least one of them has a node. It
+// returns 0 otherwise: the placements then assign no run to a node, and are applied one by one.
+func (t placer) leadingGangSize(placements []Placement) (n int) {
+	group, placed := "", false
+	for i := range placements {
+		run := t.pendingRun(&placements[i])
+		if run == nil || run.Group == "" || i > 0 && run.Group != group {
+			break
+		}
+		group, n = run.Group, i+1
+		s := &placements[i].Suggestion
+		placed = placed || s.Node != "" && len(s.Preempt) == 0
+	}
+	if !placed {
+		return 0
+	}
+	return n
+}
+
+// GangRefusal returns why the next entry would refuse to place a gang on these nodes and
+// devices; empty: it would place the gang. With ignoresDevices the devices needn't be free yet, and only
+// limits are checked.
+func (v View) GangRefusal(members []Placement, now time.Time, ignoresDevices bool) (reason, message string) {
+	t := forkAt(v, now)
+	if reason, message = t.placer.checkGangPaths(members); reason != "" {
+		return reason, message
+	}
+	if ignoresDevices {
+		return t.placer.tryPlaceGang(members, t.placer.assignWithoutDevices)
+	}
+	return t.placer.tryPlaceGang(members, t.placer.place)
+}
+
+// assignWithoutDevices is a placeFunc that counts and charges a run, but reserves no devices.
+func (t placer) assignWithoutDevices(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string) {
+	t.assign(run, nodes.Get(t, "id", s.Node), s, q, t.epoch(), nil)
+	return "", ""
+}

@@ -1,0 +1,140 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// Runs whose GPU has failed start again, and this restart doesn't count for max_restarts.
+
+// restartAfterGPUFailure starts an instance again whose run has ended because a GPU failed. It returns false if the
+// restart policy decides as after any other failure: the program of the run may be the cause, or the next run may
+// start on the same GPU.
+func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run) bool {
+	if !hasGPUFailed(t, inst, ended) || !mayRunAgain(inst, ended) {
+		return false
+	}
+	counts := failureCounts{ended.Restarts, gpuFailuresUntil(ended, ended.Times.Ended)}
+	if hasStarted(ended) {
+		counts.gpuFailures++
+	}
+	isEvicted := ended.StopReason == model.ReasonGPUFailed
+	if node := nodes.Get(t, "id", ended.Node); !isEvicted && (counts.gpuFailures > maxGPUFailures || node == nil || node.Facts.OnFault.AcceptsFaults(ended.Spec.OnFault)) {
+		return false
+	}
+	notBefore, when := t.delayAfterUnusableGPUs(ended)
+	t.addNextRuns(inst, ended, counts, notBefore, fmt.Sprintf("it starts again on another GPU%s: run %d ended because a GPU failed", when, ended.Attempt))
+	return true
+}
+
+// gpuFailuresUntil returns how many runs in a row before this run have ended because a GPU failed. The count is 0 if
+// this run has run long (hasRunLong) by the time "at".
+func gpuFailuresUntil(run *model.Run, at time.Time) int {
+	if hasRunLong(run, at) {
+		return 0
+	}
+	return run.GPUFailures
+}
+
+// delayAfterUnusableGPUs returns when the next run may start, and the time as text, if the latest runs of an instance
+// have ended before their start because of their GPUs. The first such end causes no delay. Without the later delays, a
+// node that accepts runs and fails them at once could cause a fast, endless loop of placements.
+func (t restarter) delayAfterUnusableGPUs(ended *model.Run) (notBefore time.Time, text string) {
+	count := 0
+	for run := ended; run != nil && count < maxUnusableGPUs && hasEndedBeforeStart(run); run = runs.Get(t, "id", run.Replaces) {
+		count++
+	}
+	if count < 2 {
+		return notBefore, ""
+	}
+	notBefore = t.at.Add(model.RestartDelay(count - 1))
+	return notBefore, " at " + notBefore.Format("15:04:05 UTC")
+}
+
+// maxUnusableGPUs is the number of unusable GPUs in a row after which the delay has reached [model.MaxRestartDelay].
+const maxUnusableGPUs = 8
+
+// hasEndedBeforeStart reports whether a run has ended before its start because its place couldn't be used.
+func hasEndedBeforeStart(run *model.Run) bool {
+	return isRefusedByNode(run) || !hasStarted(run) && run.StopReason == model.ReasonGPUFailed
+}
+
+// isRefusedByNode reports whether the node of a run has given the run back before its start, because of a fault of a
+// GPU, the host or the network.
+func isRefusedByNode(run *model.Run) bool {
+	return !hasStarted(run) && slices.Contains([]string{model.ReasonGPUNotReady, model.ReasonHostNotReady, model.ReasonGangUnreachable}, run.Reason)
+}
+
+// hasGPUFailed reports whether a run, or a member of its gang, has ended because a GPU failed. The failure of one GPU
+// often ends the process of another member first.
+func hasGPUFailed(in memdb.Reader, inst *model.Instance, ended *model.Run) bool {
+	isProcessFailure := ended.Phase == model.PhaseFailed && model.IsProcessFailure(ended.Reason)
+	return slices.ContainsFunc(gangMembers(in, inst), func(member *model.Instance) bool {
+		run := runs.Get(in, "id", member.Run)
+		return run.StopReason == model.ReasonGPUFailed || run.Phase == model.PhaseFailed && run.Reason == model.ReasonGPUFailed ||
+			isProcessFailure && blamedGPUOf(in, run) != nil
+	})
+}
+
+// brokenGPUOf returns the broken GPU of a run with the most serious fault; nil: no GPU of the run is broken.
+func brokenGPUOf(in memdb.Reader, run *model.Run) *gpu.Device {
+	if faulty := faultyDevicesOf(in, run); len(faulty) > 0 && faulty[0].Problem().Severity.IsBroken() {
+		return faulty[0]
+	}
+	return nil
+}
+
+// blamedGPUOf returns the GPU that explains a failure of a run: a broken GPU, or for a run with several GPUs, a GPU
+// whose copies to other GPUs fail; nil: there is none.
+func blamedGPUOf(in memdb.Reader, run *model.Run) *gpu.Device {
+	if d := brokenGPUOf(in, run); d != nil {
+		return d
+	}
+	for _, a := range run.Devices {
+		if d := devices.Get(in, "id", a.UUID); d != nil && d.Node == run.Node && len(run.Devices) > 1 && d.Reason == gpu.ReasonPeerCopiesFail {
+			return d
+		}
+	}
+	return nil
+}
+
+// findFailureCause returns the reason and the message of a reported end. If the process of the run failed while a GPU
+// of the run was broken, the GPU is the reason.
+func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, message string) {
+	if r.Phase != model.PhaseFailed {
+		return r.Reason, r.Message
+	}
+	if d := blamedGPUOf(t, run); d != nil && model.IsProcessFailure(r.Reason) {
+		return model.ReasonGPUFailed, describeFault(t, d) + ": " + r.Message
+	}
+	if run.Shortage() != "" && r.Reason == model.ReasonExited { // the shortage may be gone at the exit, if the program has deleted its files
+		return r.Reason, explainFailure(run, r.Message+"; before, "+run.Message, t.at)
+	}
+	return r.Reason, explainFailure(run, r.Message, t.at)
+}
+
+// addRunFaults tells the users of devices that the devices have a new fault, with one event for each run.
+func (t deviceRules) addRunFaults(faulty ...*gpu.Device) {
+	isTold := map[string]bool{}
+	for _, d := range faulty {
+		for _, h := range d.Holders {
+			run := runs.Get(t, "id", h.Run)
+			if d.ShownProblem().Severity == "" || run == nil || !run.Phase.IsActive() || isTold[run.ID] {
+				continue
+			}
+			message := describeFault(t, d)
+			if d.Problem().Severity == "" {
+				message = describeMultiGPUFault(t, run)
+			}
+			if message != "" {
+				isTold[run.ID] = true
+				t.addEventOf("run.gpu_faulty", run, d.ShownProblem().Reason, message)
+			}
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"berth/gpu"
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/fit"
+	"berth/state/memdb"
+)
+
+// describeFault says since when a GPU has a fault, for the users of its runs.
+func describeFault(in memdb.Reader, d *gpu.Device) string {
+	name, since, problem := d.NameOn(nodeName(in, d.Node)), d.FaultySince.Format(model.TimeLayout), d.ShownProblem()
+	switch {
+	case problem.Reason == gpu.ReasonDriverUnresponsive:
+		return fmt.Sprintf("the driver of its %s doesn't answer since %s", name, since)
+	case d.FaultySince.IsZero(): // the fault concerns only runs with several GPUs
+		return fmt.Sprintf("its %s needs a repair (%s)", name, words.Reason(problem.Reason))
+	case d.IsLost():
+		return fmt.Sprintf("its %s is lost since %s", name, since)
+	case problem.Severity.IsBroken():
+		return fmt.Sprintf("its %s is broken since %s (%s)", name, since, words.Reason(problem.Reason))
+	}
+	return fmt.Sprintf("its %s needs a repair since %s (%s)", name, since, words.Reason(problem.Reason))
+}
+
+// describeSharedGPU returns which GPU of a run a process outside of berth uses too; empty: none.
+func describeSharedGPU(in memdb.Reader, run *model.Run) string {
+	for _, a := range run.Devices {
+		if d := devices.Get(in, "id", a.UUID); d != nil && d.Node == run.Node && d.Problem().Reason == gpu.ReasonHeldByOther {
+			return fmt.Sprintf("a process that no run has started also uses its %s since %s, so the run may lack GPU memory or speed: ask an admin of the cluster to stop the process",
+				d.NameOn(nodeName(in, d.Node)), d.FaultySince.Format(model.TimeLayout))
+		}
+	}
+	return ""
+}
+
+// describeMultiGPUFault returns which GPU of a run doesn't work together with the other GPUs of the run; empty: none.
+func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
+	for _, a := range run.Devices {
+		if d := devices.Get(in, "id", a.UUID); d != nil && fit.IsKeptOff(d, run, model.FaultExclude) && !gpu.IsRoutine(d.Reason) {
+			return fmt.Sprintf("its %s doesn't work well together with other GPUs (%s), so the run may be slow or hang",
+				d.NameOn(nodeName(in, d.Node)), words.Reason(d.Reason))
+		}
+	}
+	return ""
+}
+
+// GPUFaultMessage returns since when a GPU of an instance's run has a fault, and what will happen to the run; empty:
+// the GPUs have no fault. canMove reports whether another place could hold a run.
+func GPUFaultMessage(v View, inst *model.Instance, now time.Time, canMove func(*model.Run) bool) string {
+	run := v.Run(inst.Run)
+	if run == nil || !run.Phase.IsActive() || run.Desired != model.RunDesiredRunning {
+		return ""
+	}
+	faulty := faultyDevicesOf(v.txn, run)
+	if len(faulty) == 0 {
+		return cmp.Or(describeSharedGPU(v.txn, run), describeMultiGPUFault(v.txn, run))
+	}
+	return describeFault(v.txn, faulty[0]) + ": " + evictionOutlook(v, inst, run, faulty, now, canMove)
+}
+
+// evictionOutlook says what will happen to a run on a faulty GPU.
+func evictionOutlook(v View, inst *model.Instance, run *model.Run, faulty []*gpu.Device, now time.Time, canMove func(*model.Run) bool) string {
+	node := v.Node(run.Node)
+	switch {
+	case hasFailingGPUs(run, faulty):
+		return fmt.Sprintf("the run goes on there, because the GPUs of the %d runs before failed too: the program may be the cause", run.GPUFailures)
+	case node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault):
+		return "the run goes on there"
+	case !canMove(run):
+		return "the run goes on there, because no other place could hold it"
+	case wantsEviction(v.txn, run):
+		if at := newEvictionLimit(v.txn, now).allowedAt(emptiedGPUs(v.txn, run)); !at.IsZero() {
+			return fmt.Sprintf("the run starts again on another GPU after %s, because %s", at.Format("15:04 UTC"), EvictionLimitMessage)
+		}
+		return "the run starts again on another GPU"
+	case inst.Group == "" && inst.Spec.Stoppable:
+		return fmt.Sprintf("the run goes on there; berth restart %s starts it again on another GPU", inst.Name)
+	}
+	return "the run goes on there"
+}
+
+// explainBroken stores in the meters of the runs on a broken device why these runs aren't charged. The node measures
+// and reports for how long the device is broken.
+func (t deviceRules) explainBroken(d *gpu.Device) {
+	if !d.Problem().Severity.IsBroken() {
+		return
+	}
+	reason := t.name(d) + " was lost"
+	switch {
+	case d.Reason == gpu.ReasonDriverUnresponsive:
+		reason = "the driver of " + t.name(d) + " didn't answer"
+	case !d.IsLost():
+		reason = fmt.Sprintf("%s was broken (%s)", t.name(d), words.Reason(d.Reason))
+	}
+	for _, h := range holdersOf(t, d) {
+		t.books().SetBrokenReason(h.Run, reason)
+	}
+}

@@ -1,0 +1,378 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state/fit"
+	"berth/state/memdb"
+)
+
+// Run.Guaranteed marks the runs within the guarantee of their workspace (model/limits.go explains guarantees). These runs
+// never have more GPUs than the guarantee, and keep the mark until their end, unless the guarantee is lowered.
+
+// GuaranteedGPUs returns the sum of the guarantees of all workspaces.
+func GuaranteedGPUs(in memdb.Reader) (sum int64) {
+	for w := range workspaces.Scan(in, "guaranteed") {
+		sum += *w.Limits.GuaranteedGPUs
+	}
+	return sum
+}
+
+// IsWholeGPU reports whether a device counts as one of the cluster's GPUs.
+func IsWholeGPU(d *gpu.Device) bool { return d.Parent == "" && !d.Missing && !d.Unaccepted }
+
+// GuaranteeLeft returns the thousandths of GPUs that further runs of a workspace may reclaim: the guarantee without the
+// GPUs of all active runs, and of the runs that reclaim GPUs already.
+func GuaranteeLeft(in memdb.Reader, workspace string) int64 {
+	left := workspaces.Get(in, "id", workspace).GuaranteedMilli()
+	if left == 0 {
+		return 0
+	}
+	_, pending := guaranteedMilli(in, workspace)
+	return max(0, left-pending-CountRuns(in, RunScope{Workspace: workspace}, RunsActive).Resources.GPUMilli)
+}
+
+// guaranteedMilli returns the thousandths of GPUs of the active and of the pending runs within a workspace's guarantee.
+func guaranteedMilli(in memdb.Reader, workspace string) (active, pending int64) {
+	for r := range runs.Scan(in, "guaranteed", workspace) {
+		if r.Phase.IsActive() {
+			active += r.Resources.GPUMilli()
+		} else {
+			pending += r.Resources.GPUMilli()
+		}
+	}
+	return active, pending
+}
+
+// otherOwner returns the id of another workspace with a guarantee; empty: there is none.
+func otherOwner(in memdb.Reader, workspace string) string {
+	for w := range workspaces.Scan(in, "guaranteed") {
+		if w.ID != workspace {
+			return w.ID
+		}
+	}
+	return ""
+}
+
+// IsLent reports whether another workspace may reclaim the GPUs of a run.
+func IsLent(in memdb.Reader, run *model.Run) bool {
+	owner := otherOwner(in, run.Workspace)
+	return owner != "" && run.IsReclaimableBy(owner)
+}
+
+// GuaranteeUsageOf returns the guaranteed and the lent GPUs of a workspace's runs; nil: no workspace has a guarantee.
+func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage {
+	hasLender := otherOwner(in, w.ID) != ""
+	if !hasLender && w.GuaranteedMilli() == 0 {
+		return nil
+	}
+	u := &model.GuaranteeUsage{}
+	u.GuaranteedMilli, _ = guaranteedMilli(in, w.ID)
+	if hasLender {
+		u.LentMilli = CountRuns(in, RunScope{Workspace: w.ID}, RunsActive).Resources.GPUMilli - u.GuaranteedMilli
+	}
+	return u
+}
+
+// noteGuaranteeChange remembers the workspace of a written row, if the write may change which runs are guaranteed.
+func (t *entryTx) noteGuaranteeChange(was, row any) {
+	workspace := ""
+	switch n := row.(type) {
+	case *model.Workspace:
+		workspace = n.ID
+	case *model.Run:
+		old, _ := was.(*model.Run)
+		// A stop counts too: the rest of a gang may fit into the guarantee.
+		isStopped := old != nil && old.Desired != n.Desired
+		if n.Resources.GPUCount > 0 && (isStopped || n.Phase.IsActive() != (old != nil && old.Phase.IsActive())) || old != nil && old.Guaranteed && !old.Phase.IsActive() {
+			workspace = n.Workspace
+		}
+	}
+	if workspace != "" && !slices.Contains(t.staleGuarantees, workspace) {
+		t.staleGuarantees = append(t.staleGuarantees, workspace)
+	}
+}
+
+// applyGuarantees updates Run.Guaranteed in the workspaces that this entry has changed.
+func (t runRules) applyGuarantees() {
+	for _, workspace := range t.staleGuarantees {
+		left := t.workspace(workspace).GuaranteedMilli()
+		for _, gang := range t.competingRuns(workspace, left > 0) {
+			first := gang[0]
+			needs := first.Resources.GPUMilli() * int64(len(gang))
+			isWanted := first.Phase.IsActive() || len(gang) == max(1, first.Size) &&
+				!slices.ContainsFunc(gang, func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForLentGPUs })
+			fits := isWanted && needs <= left
+			if fits {
+				left -= needs
+			}
+			for _, r := range gang {
+				t.setGuaranteed(r, fits)
+			}
+		}
+	}
+	t.staleGuarantees = nil
+}
+
+// competingRuns returns the runs that compete for the guarantee of a workspace, each gang as one item: first the
+// guaranteed runs, then the other active runs with GPUs if includesOthers is set. Runs that were placed earlier come first.
+func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs [][]*model.Run) {
+	all := slices.Collect(runs.Scan(t, "guaranteed", workspace))
+	if includesOthers {
+		for r := range runs.Scan(t, "live", workspace, RunsActive) {
+			if !r.Guaranteed && r.Resources.GPUCount > 0 && r.Desired == model.RunDesiredRunning {
+				all = append(all, r)
+			}
+		}
+	}
+	rank := func(r *model.Run) int {
+		switch {
+		case !r.Guaranteed:
+			return 2
+		case !r.Phase.IsActive():
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(all, func(a, b *model.Run) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), a.Times.Assigned.Compare(b.Times.Assigned))
+	})
+	positions := map[string]int{} // in gangs, by group
+	for _, r := range all {
+		if at, isKnown := positions[r.Group]; isKnown && r.Group != "" {
+			gangs[at] = append(gangs[at], r)
+			continue
+		}
+		positions[r.Group], gangs = len(gangs), append(gangs, []*model.Run{r})
+	}
+	return gangs
+}
+
+func (t runRules) setGuaranteed(run *model.Run, is bool) {
+	if run.Guaranteed == is {
+		return
+	}
+	n := *run
+	n.Guaranteed = is
+	if is && n.Warnings.Of(model.ReasonReclaimed) != nil {
+		t.withdrawWarning(&n, model.ReasonReclaimed, "its GPUs aren't reclaimed: the run is within the guarantee of its workspace now")
+		return
+	}
+	t.put(&n)
+}
+
+// A pending run within the guarantee of its workspace reclaims lent GPUs in two steps. The first suggestion warns the
+// runs in the way, the victims. A suggestion after the end of the warning stops the victims. Both steps check the whole
+// rule. If no run needs the GPUs any more, the second suggestion doesn't come, and a Sweep removes the warning.
+
+// leadingReclaimSize returns how many of the first placements reclaim GPUs for one pending run or one gang.
+func (t placer) leadingReclaimSize(placements []Placement) (n int) {
+	for group := ""; n < len(placements) && placements[n].Suggestion.Reclaims; n++ {
+		run := t.pendingRun(&placements[n])
+		if run == nil || n > 0 && (group == "" || run.Group != group) {
+			break
+		}
+		group = run.Group
+	}
+	return n
+}
+
+// reclaim warns or stops the victims of a run, or of all members of a gang. If the rule doesn't allow the stop of all
+// victims, the entry touches no victim.
+func (t placer) reclaim(members []Placement) {
+	t.runs.applyGuarantees() // earlier placements of the entry count
+	victims, reason, message := t.checkReclaim(members)
+	for i := range members {
+		t.setBlockers(members[i].Run, nil)
+		run := runs.Get(t, "id", members[i].Run)
+		if reason != "" {
+			t.runs.setWaiting(run, reason, message)
+			continue
+		}
+		t.runs.setWaitingReason(run, model.ReasonWaitingForLentGPUs, members[i].Suggestion.Message, true)
+		t.runs.setGuaranteed(runs.Get(t, "id", run.ID), true)
+	}
+	switch end, areWarned := ReclaimEnd(victims, t.at); {
+	case !areWarned:
+		for _, v := range victims {
+			t.runs.warnReclaimed(v, end)
+		}
+	case !end.After(t.at):
+		for _, v := range victims {
+			t.runs.stopReclaimed(v)
+		}
+	}
+}
+
+// ReclaimEnd returns when the victims of a run are stopped, and whether all victims have a warning already. All
+// victims are stopped together, so that no run is stopped in vain.
+func ReclaimEnd(victims []*model.Run, now time.Time) (end time.Time, areWarned bool) {
+	for _, v := range victims {
+		w := v.Warnings.Of(model.ReasonReclaimed)
+		if w == nil {
+			return now.Add(model.ReclaimWarningTime), false
+		}
+		if w.EndsAt.After(end) {
+			end = w.EndsAt
+		}
+	}
+	return end, true
+}
+
+// checkReclaim returns the victims of a run or a gang, with all members of their gangs, or why the run may stop no run.
+func (t placer) checkReclaim(members []Placement) (victims []*model.Run, reason, message string) {
+	const refused = "reclaim_refused"
+	var planned []*model.Run // the members so far, as if they were placed
+	added := int64(0)        // thousandths of GPUs that don't count for the guarantee yet
+	for i := range members {
+		run, s := *runs.Get(t, "id", members[i].Run), &members[i].Suggestion
+		if len(members) != max(1, run.Size) || slices.ContainsFunc(planned, func(r *model.Run) bool { return r.ID == run.ID }) {
+			return nil, "waiting_for_gang", fmt.Sprintf("there is no place for all %d members of its gang", run.Size)
+		}
+		if !run.Guaranteed {
+			added += run.Resources.GPUMilli()
+		}
+		if run.Resources.GPUCount == 0 || added > GuaranteeLeft(t, run.Workspace) {
+			return nil, refused, "the run isn't within the guaranteed GPUs of its workspace"
+		}
+		request := newAdmissionRequest(t, &run, s, t.at)
+		request.needs.Add(&run.Resources, int64(i))
+		request.gangSize = 0 // needs has the members so far
+		if denial := t.admit(request); denial != nil {
+			return nil, string(denial.Code), denial.Message
+		}
+		named, isAllowed := t.victimsOf(&run, s)
+		if !isAllowed {
+			return nil, refused, "the runs in its way may not be stopped"
+		}
+		victims = WithGangs(t, append(victims, named...))
+		run.Node, run.Devices = s.Node, s.Devices
+		if !t.fitsWithout(&run, victims, planned) {
+			return nil, refused, "the run wouldn't fit after the stop of the runs on lent GPUs"
+		}
+		leaving := slices.AppendSeq(slices.Clone(victims), runs.Scan(t, "reclaimed"))
+		if reason, message = t.calendar.check(&run, nodes.Get(t, "id", s.Node), s.Devices, leaving...); reason != "" {
+			return nil, reason, message
+		}
+		planned = append(planned, &run)
+	}
+	return victims, "", ""
+}
+
+// victimsOf returns the runs that a suggestion names, except for runs that end anyway, and whether the pending run
+// may stop these victims.
+func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, isAllowed bool) {
+	for _, id := range s.Preempt {
+		switch v := runs.Get(t, "id", id); {
+		case v == nil || v.Phase.IsTerminal() || v.Desired == model.RunDesiredStopped:
+		case v.Node != s.Node || !v.IsReclaimableBy(run.Workspace):
+			return nil, false
+		default:
+			victims = append(victims, v)
+		}
+	}
+	return victims, run.Resources.MayStopAll(victims)
+}
+
+// WithGangs returns the runs that end if some active runs are stopped: these runs, and the other members of their gangs.
+func WithGangs(in memdb.Reader, stopped []*model.Run) (all []*model.Run) {
+	for _, run := range stopped {
+		for _, member := range gangMembers(in, instances.Get(in, "id", run.Instance)) {
+			if r := runs.Get(in, "id", member.Run); r.Phase.IsActive() && r.Desired == model.RunDesiredRunning && !slices.Contains(all, r) {
+				all = append(all, r)
+			}
+		}
+	}
+	return all
+}
+
+// fitsWithout reports whether a run will fit on its node and devices beside the planned runs, when the victims, the
+// stopping runs and the warned victims of other runs have ended.
+func (t placer) fitsWithout(run *model.Run, victims, planned []*model.Run) bool {
+	node := nodes.Get(t, "id", run.Node)
+	if node == nil || fit.NodeStatus(node) != 0 || !mayRunOn(t, run, node) || !matchesRequest(run, run.Devices) {
+		return false
+	}
+	cpu, memory, held := node.Facts.CPUMilli, node.Facts.MemoryMiB, map[string]int{}
+	for _, r := range slices.Concat(slices.Collect(runs.Scan(t, "node", node.ID)), planned, []*model.Run{run}) {
+		if r.Node != node.ID || r.Desired == model.RunDesiredStopped || r.Phase.IsTerminal() ||
+			r.Warnings.Of(model.ReasonReclaimed) != nil || slices.Contains(victims, r) {
+			continue
+		}
+		cpu, memory = cpu-r.Resources.CPUMilli, memory-r.Resources.MemoryMiB
+		for _, a := range r.Devices {
+			held[a.UUID] += a.Milli
+		}
+	}
+	return cpu >= 0 && memory >= 0 && !slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool {
+		d := devices.Get(t, "id", a.UUID)
+		return d == nil || d.Node != node.ID || held[a.UUID] > gpu.MilliPerDevice || fit.IsKeptOff(d, run, node.Facts.OnFault) ||
+			(fit.DeviceStatus(d)|fit.CheckHardware(&d.Info, &run.Resources))&^(fit.DeviceReleasing|fit.DeviceFaulty) != 0
+	})
+}
+
+const reclaimCause = "its GPUs are lent, and another workspace needs its guaranteed GPUs; "
+
+// reclaimOutlook describes the state of an instance after its GPUs are reclaimed. An interactive instance stays stopped,
+// unless the instance is preemptible, isn't stoppable, or has the restart policy always.
+func reclaimOutlook(inst *model.Instance) (text string, returnsToQueue bool) {
+	switch {
+	case inst.Kind == model.KindJob || inst.Preemptible || !inst.Spec.Stoppable || inst.RestartPolicy.Mode == model.RestartAlways:
+		return "it goes back to the queue", true
+	case inst.Volume != "":
+		return "its files are kept, and berth start " + inst.Name + " starts it again", false
+	}
+	return "it has no volume that keeps its files, and berth start " + inst.Name + " starts it again", false
+}
+
+func (t runRules) warnReclaimed(run *model.Run, end time.Time) {
+	if w := run.Warnings.Of(model.ReasonReclaimed); w != nil && w.EndsAt.Equal(end) {
+		return
+	}
+	outlook, _ := reclaimOutlook(instances.Get(t, "id", run.Instance))
+	t.warn(run, model.Warning{Reason: model.ReasonReclaimed, EndsAt: end, Message: reclaimCause + outlook})
+}
+
+func (t runRules) stopReclaimed(run *model.Run) {
+	inst := instances.Get(t, "id", run.Instance)
+	if outlook, returnsToQueue := reclaimOutlook(inst); returnsToQueue {
+		t.stop(run, model.ReasonReclaimed, reclaimCause+outlook)
+	} else {
+		t.instances.stop(inst, model.ReasonReclaimed, reclaimCause+outlook)
+	}
+}
+
+// reclaimSlack is how long after the end of a warning the scheduler can still stop a run without a new warning.
+const reclaimSlack = 30 * time.Second
+
+// reclaimExpiresAt returns when a Sweep removes the warning of a victim that wasn't stopped; zero: never.
+func reclaimExpiresAt(r *model.Run) time.Time {
+	if r.Warnings.Of(model.ReasonReclaimed) == nil || !r.Phase.IsActive() || r.Desired == model.RunDesiredStopped {
+		return time.Time{}
+	}
+	return r.Warnings.Of(model.ReasonReclaimed).EndsAt.Add(reclaimSlack)
+}
+
+func (t runRules) sweepReclaim() bool {
+	r := memdb.First(runs.ScanFrom(t, "reclaimed"))
+	if r == nil || reclaimExpiresAt(r).After(t.at) {
+		return false
+	}
+	t.withdrawWarning(r, model.ReasonReclaimed, "its lent GPUs aren't needed any more, so it goes on")
+	return true
+}
+
+// NextReclaimEnd returns the first end of a warning about lent GPUs after a time; zero: there is none.
+func NextReclaimEnd(in memdb.Reader, after time.Time) time.Time {
+	for r := range runs.Scan(in, "reclaimed") {
+		if end := r.Warnings.Of(model.ReasonReclaimed).EndsAt; end.After(after) {
+			return end
+		}
+	}
+	return time.Time{}
+}

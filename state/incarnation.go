@@ -1,0 +1,76 @@
+package state
+
+import (
+	"fmt"
+	"time"
+
+	"berth/model"
+)
+
+// incarnationGap is how far the incarnation is raised when later incarnations may have existed
+// that the state doesn't know. Nodes that have seen them refuse lower numbers.
+const incarnationGap = 1000
+
+// nextIncarnation returns the incarnation after a restore. If the snapshot is of another
+// cluster, that cluster may have had later incarnations.
+func nextIncarnation(current, saved *model.Cluster) uint64 {
+	if current.ID != saved.ID {
+		return max(current.Incarnation, saved.Incarnation) + incarnationGap
+	}
+	return max(current.Incarnation, saved.Incarnation) + 1
+}
+
+// beginIncarnation makes the state wait for new reports of all nodes, since entries that the
+// nodes know may be missing here. Nothing is placed on a node before its report. All leases are
+// granted again, as after a reboot: a later entry, now lost, may have extended a lease, and the
+// old end would stop the run too early. A lease counts as expired only after the node has
+// confirmed the new end.
+func (t restorer) beginIncarnation(number uint64) {
+	c := *t.cluster()
+	c.Incarnation, c.IncarnationSince, c.ModifyIndex = number, t.at, t.index
+	clusters.Put(t, &c)
+	for old := range nodes.Scan(t, "id") {
+		n := *old
+		t.markUnreported(&n)
+		nodes.Put(t, &n)
+	}
+	t.books().ResetDeadlines()
+	t.retention.repeatWarnings()
+	for old := range runs.Scan(t, "connected") { // the gang may have started; otherwise the next report sets a new deadline
+		n := *old
+		n.GangDeadline, n.ModifyIndex = time.Time{}, t.index
+		runs.Put(t, &n)
+	}
+}
+
+// markUnreported keeps new runs off a node until its agent reports again. The caller writes the node.
+func (t restorer) markUnreported(n *model.Node) {
+	n.Ready, n.Reason, n.Since, n.ModifyIndex = false, "restored", t.at, t.index
+	n.Message = "its agent hasn't reported since the cluster was restored"
+}
+
+// RaiseIncarnation is the first entry after a recovery from the data of one server
+// (Store.Recover).
+type RaiseIncarnation struct {
+	RaftGroup model.RaftGroup `cbor:"1,keyasint,omitzero"` // which begins with the recovery
+}
+
+func (c *RaiseIncarnation) apply(t *entryTx) error {
+	parts.DeleteAll(t, "id")
+	t.restorer.beginIncarnation(t.cluster().Incarnation + incarnationGap)
+	n := *t.cluster()
+	n.RaftGroup = c.RaftGroup
+	clusters.Put(t, &n)
+	t.addEventOf("cluster.recovered", t.cluster(), "", fmt.Sprintf(
+		"the cluster was recovered from the data of one server; its incarnation is %d now", t.cluster().Incarnation))
+	return nil
+}
+
+// Recover applies an entry that isn't in a log. A new log begins with the resulting state.
+func (s *Store) Recover(entry []byte) (Result, error) {
+	p := meta.Get(s.db.Load().Read(), "id", metaKey)
+	if p == nil {
+		return Result{}, fmt.Errorf("there is nothing in the state yet")
+	}
+	return s.applyOne(Entry{Index: p.logIndex(), Data: entry}, 1)
+}

@@ -1,0 +1,40 @@
+package state
+
+import "berth/model"
+
+func hasProcess(run *model.Run) bool {
+	return run.Phase == model.PhaseRunning || run.Phase == model.PhaseStopping
+}
+
+// deriveStatus returns the status of an instance, with a reason. The status follows from the
+// desired state and the latest run.
+func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason, message string) {
+	switch {
+	case inst.Desired == model.DesiredDeleted:
+		return model.StatusDeleted, "deleting", "its container is being removed"
+	case inst.JobArray != nil:
+		return inst.ArrayStatus()
+	case run == nil:
+		return model.StatusStopped, "never_started", "it was created without a start"
+	}
+	reason, message = run.Reason, run.Message
+	switch isStopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
+	case isStopping && inst.NextRun != "":
+		return model.StatusPending, "restarting", "it starts again when its container has ended"
+	case inst.NextRun != "":
+		return model.StatusPending, "restarting", "it starts again when the other members of its gang have ended"
+	case isStopping:
+		reason = "stopping"
+	case hasProcess(run) && run.ProgramError != nil:
+		message += "; at " + run.ProgramError.At.Format("15:04:05 UTC") + ", " + run.ProgramError.Message
+	}
+	switch {
+	case hasProcess(run):
+		return model.StatusRunning, reason, message
+	case !run.Phase.IsTerminal():
+		return model.StatusPending, reason, message
+	case run.Phase == model.PhaseFailed, run.Phase == model.PhaseLost:
+		return model.StatusFailed, reason, message
+	}
+	return model.StatusStopped, reason, message
+}

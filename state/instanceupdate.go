@@ -1,0 +1,382 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/billing"
+)
+
+// UpdateInstance changes the settings of an instance. A nil or unset field stays as it is. model.InstanceFields says
+// which fields can change, and which of them an active run gets. The members of a gang change together.
+type UpdateInstance struct {
+	ID            string                    `cbor:"1,keyasint"`
+	ToBeDeletedAt model.Optional[time.Time] `cbor:"2,keyasint,omitzero"` // null: the instance isn't deleted by time
+	Name          *string                   `cbor:"3,keyasint,omitempty"`
+	Description   *string                   `cbor:"4,keyasint,omitempty"`
+	Project       *string                   `cbor:"5,keyasint,omitempty"` // id; empty: none
+	Resources     model.ResourceRequest     `cbor:"6,keyasint,omitzero"`
+	Spec          model.Spec                `cbor:"7,keyasint,omitzero"`
+	Policies      model.PolicyRequest       `cbor:"8,keyasint,omitzero"`
+	After         *[]model.Dependency       `cbor:"200,keyasint,omitempty"`
+	Budget        model.Optional[int64]     `cbor:"180,keyasint,omitzero"`
+	Impossible    *model.Error              `cbor:"210,keyasint,omitempty"` // why no node could ever run the new resources; nil: one could
+	Visitors      *[]string                 `cbor:"310,keyasint,omitempty"`
+	Keep          *bool                     `cbor:"600,keyasint,omitempty"`
+}
+
+func (c *UpdateInstance) apply(t *entryTx) error {
+	old, err := t.instances.require(c.ID)
+	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err == nil && c.After != nil {
+		old, err = t.dependencies.replace(old, *c.After)
+	}
+	if err != nil {
+		return err
+	}
+	t.result.Object = c.ID
+	return c.changeWithMembers(t, old)
+}
+
+// This file has the rules of UpdateInstance.
+
+// changeWithMembers changes an instance and the members of its gang or array, and then their runs.
+func (c *UpdateInstance) changeWithMembers(t *entryTx, named *model.Instance) error {
+	shared := *c
+	if c.ID == named.ID { // only the id of a whole gang changes these fields of all members
+		shared.Name, shared.Description, shared.ToBeDeletedAt = nil, nil, model.Optional[time.Time]{}
+	}
+	if err := c.change(t, named); err != nil {
+		return err
+	}
+	if named.JobArray != nil {
+		return c.changeMembers(t, instances.Get(t, "id", named.ID))
+	}
+	for _, member := range gangMembers(t, named) {
+		if member.ID == named.ID || member.Desired == model.DesiredDeleted {
+			continue
+		}
+		if err := shared.change(t, member); err != nil {
+			return err
+		}
+	}
+	return c.changeRuns(t, gangMembers(t, instances.Get(t, "id", named.ID)))
+}
+
+// changeMembers passes the settings of an array on to the members that are in the queue or on nodes.
+func (c *UpdateInstance) changeMembers(t *entryTx, array *model.Instance) error {
+	layout := array.JobArray.Layout()
+	for old := range storedMembers(t, array.ID) {
+		position, _ := layout.Position(old.ID)
+		n, fresh := *old, array.Member(layout, position)
+		n.Name, n.Project, n.Resources, n.Policies = fresh.Name, fresh.Project, fresh.Resources, fresh.Policies
+		n.IsChangedByOwner = array.IsChangedByOwner
+		n.Spec.CopyChangeable(new(array.MemberSpec(layout.Values(position))), true)
+		if len(old.ChangedFields(&n)) > 0 {
+			t.instances.put(&n)
+		}
+		if err := c.changeRuns(t, []*model.Instance{&n}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// change checks the changes of one instance, and writes the instance.
+func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
+	n := c.merge(old, t.workspace(old.Workspace))
+	changed := old.ChangedFields(n)
+	err := cmp.Or(t.instances.checkChangeable(old, n, changed), n.Validate(), c.checkIdleTimeout(old, n), t.instances.checkUpdate(old, n))
+	switch {
+	case err != nil || len(changed) == 0:
+		return err
+	case n.Resources != old.Resources && c.Impossible != nil: // a pending run would fail, and a restart would end a working run
+		return c.Impossible
+	}
+	if err := t.instances.checkNextGPUs(old, n); err != nil {
+		return err
+	}
+	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
+		n.Warning = nil
+	}
+	if n.Spec.Page != old.Spec.Page {
+		n.PageChangedBy = t.keys.peopleBehindCaller()
+	}
+	n.IsChangedByOwner = n.IsChangedByOwner || t.env.Principal == n.Owner
+	switch { // another user may have asked for the next runs, with the old settings
+	case t.env.Principal != n.Owner:
+	case n.NextRun != "":
+		n.NextUser = n.Owner
+	case n.JobArray != nil:
+		n.JobArray = n.JobArray.Clone()
+		n.JobArray.User = n.Owner
+	}
+	if n.HasFailover() && !old.HasFailover() && n.RestartPolicy.Mode == model.RestartNever {
+		t.result.Notice = "its restart policy is never, so the job ends after the failover time; to let it start elsewhere: berth set " + n.Name + " --restart on-loss"
+	}
+	t.instances.put(n)
+	t.volumes.followInstance(n)
+	t.instances.addUpdateEvents(old, n, changed)
+	return nil
+}
+
+// checkNextGPUs checks more GPUs for an instance with an active run, because a restart ends this run before the limits
+// are checked. GPUs that a limit never allows are refused. GPUs that a limit doesn't allow now cause a notice.
+func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
+	run := t.latestRun(old)
+	if run == nil || !run.Phase.IsActive() || n.Resources.GPUMilli() <= old.Resources.GPUMilli() {
+		return nil
+	}
+	next := *run
+	next.Resources = n.Resources
+	if denial := checkSizeLimits(t, newAdmissionRequest(t, &next, nil, t.at)); denial != nil {
+		return denial
+	}
+	if denial := checkLimitsWithout(t.view(), &next, run); denial != nil {
+		t.result.Notice = "after a restart, the instance couldn't start now: " + denial.Message
+	}
+	return nil
+}
+
+// NextRequest returns a pending run with the settings that an instance would have after the command. The result is nil
+// if the command doesn't change the resources, or if the state will refuse the resources.
+func (c *UpdateInstance) NextRequest(v View) *model.Run {
+	old := v.Instance(c.ID)
+	if old == nil {
+		return nil
+	}
+	n := c.merge(old, v.Workspace(old.Workspace))
+	if n.Resources == old.Resources || n.Resources.Validate() != nil {
+		return nil
+	}
+	return &model.Run{Instance: n.ID, Workspace: n.Workspace, User: n.Owner, Kind: n.Kind, Phase: model.PhasePending, Resources: n.Resources, Spec: n.Spec}
+}
+
+// merge returns a copy of an instance with the changes. An instance that gets its first GPU gets the idle timeout of
+// the workspace, as a new instance does. An instance without GPUs has no idle timeout.
+func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.Instance {
+	n := *old
+	n.Name, n.Description, n.Project = *cmp.Or(c.Name, &n.Name), *cmp.Or(c.Description, &n.Description), *cmp.Or(c.Project, &n.Project)
+	if c.ToBeDeletedAt.Set {
+		n.ToBeDeletedAt = cmp.Or(c.ToBeDeletedAt.Value, &time.Time{}).UTC()
+	}
+	n.Keep = *cmp.Or(c.Keep, &n.Keep)
+	if c.Budget.Set {
+		n.Budget = c.Budget.Value
+	}
+	if c.Visitors != nil {
+		n.Visitors = slices.Compact(slices.Sorted(slices.Values(*c.Visitors)))
+	}
+	if count := c.Resources.GPUCount; count != nil && *count != 1 && old.Resources.IsShared() {
+		n.Resources.GPUShare = 0 // only a single GPU can be shared
+	}
+	model.Overlay(&n.Resources, &c.Resources)
+	switch had, has := old.Resources.GPUCount > 0, n.Resources.GPUCount > 0; {
+	case had && !has:
+		n.Spec.IdleTimeout, n.Spec.IdleWarn = 0, 0
+	case has && !had && n.Kind == model.KindInteractive && n.Spec.Stoppable && n.Spec.IdleTimeout == 0:
+		n.Spec.IdleTimeout, n.Spec.IdleWarn = w.IdleTimeout, w.IdleWarn
+	}
+	model.Overlay(&n.Spec, &c.Spec)
+	model.Overlay(&n.Policies, &c.Policies)
+	return &n
+}
+
+// checkIdleTimeout checks only the idle settings that the command changes. An instance can inherit settings that have no
+// effect from its template or workspace, and a client may send these settings back.
+func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
+	requested := c.Spec
+	if n.Spec.IdleWarn == old.Spec.IdleWarn {
+		requested.IdleWarn = nil
+	}
+	if n.Spec.IdleTimeout == old.Spec.IdleTimeout && n.Resources.GPUCount == old.Resources.GPUCount {
+		requested.IdleTimeout = nil
+	}
+	return n.Spec.CheckIdleTimeout(&requested, n.Resources.GPUCount)
+}
+
+// checkChangeable refuses changes that the instance doesn't allow, or that the caller may not make.
+// n is the instance with the changes.
+func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.InstanceField) error {
+	for _, field := range changed {
+		switch {
+		case !field.CanChange:
+			return model.InvalidField(field.Name, "can't be changed: delete the instance, and create a new instance with the volume of the old instance (berth up --recreate does both)")
+		case old.Group != "" && (field.Name == "name" || field.Name == "preemptible"):
+			return model.InvalidField(field.Name, "can't be changed, because instance %s is a member of a gang: submit a new gang", old.Name)
+		case field.Name == "keep" && old.Kind != model.KindJob:
+			return model.InvalidField(field.Name, "only jobs are deleted after their end, and %s is an interactive instance", old.Name)
+		case field.Name == "secrets" && t.env.Principal != old.Owner:
+			return t.deniedError("only " + old.Owner + " may choose the secrets of instance " + old.Name)
+		case field.Name == "secrets":
+			if err := t.checkSecrets(n); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkUpdate checks the changed fields of an instance by the rules for a new instance.
+func (t instanceRules) checkUpdate(old, n *model.Instance) error {
+	w := t.workspace(n.Workspace)
+	if other := instanceOrGangByName(t, n.Workspace, n.Name); other != nil && other.ID != n.ID {
+		return t.nameTakenError(w, other)
+	}
+	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
+		return shrinkError(v, n.Resources.StorageMiB)
+	}
+	problems := []error{t.arrays.checkBudgetChange(n), t.checkVisitors(w, old, n), t.checkLogin(&old.Spec, &n.Spec)}
+	if n.Project != old.Project {
+		problems = append(problems, t.checkProject(w, n.Project))
+	}
+	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
+		problems = append(problems, t.checkLifetime(n))
+	}
+	return cmp.Or(append(problems, t.checkChangeAtPriority(old, n))...)
+}
+
+// checkChangeAtPriority refuses a priority above 0 that no cluster admin has granted. An admin grants a priority for
+// certain resources and a certain time, so only cluster admins may then change Resources, Preemptible, MaxDuration
+// and IdleTimeout.
+func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
+	denial := t.checkPriority(n.Priority)
+	switch {
+	case denial == nil || n.Priority != old.Priority:
+		return denial
+	case n.Resources == old.Resources && n.Preemptible == old.Preemptible && n.Spec.MaxDuration == old.Spec.MaxDuration && n.Spec.IdleTimeout == old.Spec.IdleTimeout:
+		return nil
+	}
+	return t.deniedError(fmt.Sprintf("instance %s has the priority %d, so only cluster admins may change its resources, its time limits and whether it is preemptible: "+
+		"ask a cluster admin, or also set the priority to 0", old.Name, old.Priority))
+}
+
+// checkProject refuses a project that isn't in the workspace. An empty id means no project.
+func (t instanceRules) checkProject(w *model.Workspace, id string) error {
+	if p := projects.Get(t, "id", id); id != "" && (p == nil || p.Workspace != w.ID) {
+		return model.InvalidField("project", "there is no project %.40q in workspace %s: berth project ls shows them", id, w.Slug)
+	}
+	return nil
+}
+
+// addUpdateEvents reports a new time of deletion, and the names of the other changed fields.
+func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.InstanceField) {
+	var names []string
+	for _, field := range changed {
+		switch {
+		case field.Name == "name":
+			names = append(names, "name (was "+old.Name+")")
+		case field.Name != "to_be_deleted_at":
+			names = append(names, words.Field(field.Name))
+		case n.ToBeDeletedAt.IsZero():
+			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" isn't deleted by time any more, changed by "+t.env.Principal)
+		default:
+			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" is deleted at "+n.ToBeDeletedAt.Format(model.TimeLayout)+", changed by "+t.env.Principal)
+		}
+	}
+	if len(names) > 0 {
+		t.addEventOf("instance.updated", n, "", "instance "+n.Name+": "+strings.Join(names, ", ")+" changed by "+t.env.Principal)
+	}
+}
+
+// changeRuns gives the runs of changed instances the settings that the runs can take now. The runs of a gang get
+// another max duration together or not at all.
+func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
+	blocker := ""
+	for _, inst := range gang {
+		if run := t.latestRun(inst); run != nil && run.Phase.IsActive() && run.Desired == model.RunDesiredRunning {
+			blocker = cmp.Or(blocker, MaxDurationBlocker(t.view(), run, inst.Spec.MaxDuration, t.env.Caller, t.at))
+		}
+	}
+	if blocker != "" && c.Spec.MaxDuration != nil {
+		t.result.Notice = "the active run keeps its max duration, because " + blocker
+	}
+	for _, inst := range gang {
+		old := t.latestRun(inst)
+		if old == nil || old.Phase.IsTerminal() {
+			continue
+		}
+		n := old.WithSettingsOf(inst)
+		n.InheritOnFault(t.workspace(inst.Workspace))
+		if blocker != "" || c.Spec.MaxDuration == nil { // a refused time doesn't arrive with the next change of another setting
+			n.Spec.MaxDuration = old.Spec.MaxDuration
+		}
+		if n.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil { // only the next run has no GPUs
+			n.Spec.IdleTimeout, n.Spec.IdleWarn = old.Spec.IdleTimeout, old.Spec.IdleWarn
+		}
+		if reflect.DeepEqual(n, old) {
+			continue
+		}
+		n.Revision++
+		if old.Phase != model.PhasePending {
+			t.runs.changeActive(old, n)
+		} else if err := t.runs.changePending(inst, old, n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changePending writes a pending run with new settings. The run keeps its id, and so its age in the queue.
+func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
+	if t.env.Principal == inst.Owner { // another user has asked for the run with the old settings
+		n.User = inst.Owner
+	}
+	if !n.Resources.IsWithin(&old.Resources) || n.Priority < old.Priority { // the place was reserved for the old settings
+		n.PlaceReserved = false
+	}
+	if n.Resources != old.Resources || n.Spec.MaxDuration != old.Spec.MaxDuration { // the right to reclaim GPUs is checked again
+		n.Guaranteed = false
+	}
+	if n.Kind == model.KindInteractive && ResourceTotalsOf(&n.Resources).GPUMilli > ResourceTotalsOf(&old.Resources).GPUMilli {
+		if denial := checkLimitsWithout(t.view(), n, old); denial != nil { // as at a start: only jobs wait for a limit
+			return denial
+		}
+	}
+	t.put(n)
+	return nil
+}
+
+// checkLimitsWithout checks the limits on runs and GPUs at a time for a run that takes the place of another run.
+func checkLimitsWithout(v View, run, replaced *model.Run) *model.Error {
+	return checkActiveLimits(v, v.Workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
+		held := CountRuns(v, s, RunsActive).RunTotals
+		if replaced.Phase.IsActive() {
+			held.Add(&replaced.Resources, -1)
+		}
+		return held
+	})
+}
+
+// changeActive writes an active run with new settings, and removes the warnings that followed from the old settings.
+// The sweep, the next renewal of the lease and the node warn again if the run still ends soon.
+func (t runRules) changeActive(old, n *model.Run) {
+	t.books().RaiseGrace(n.ID, n.Spec.StopGrace)
+	if n.Spec.MaxDuration != old.Spec.MaxDuration {
+		t.books().SetMaxDuration(n.ID, n.Spec.MaxDuration)
+		n.Warnings = n.Warnings.Without(model.ReasonAnyBudget).Without(model.ReasonMaxDuration)
+	}
+	if n.Spec.IdleTimeout != old.Spec.IdleTimeout {
+		n.Warnings = n.Warnings.Without(model.ReasonIdle)
+	}
+	t.put(n)
+	if node := nodes.Get(t, "id", n.Node); !node.Reachable && !reflect.DeepEqual(n.Spec, old.Spec) {
+		t.result.Notice = "node " + node.Name + " is unreachable: the run keeps its old time limits until the node is back"
+	}
+}
+
+func isLarger(a, b *model.Run) bool { return a.Size > 0 || !a.Resources.IsWithin(&b.Resources) }
+
+// ChangesAtNextStart returns the settings of an instance that its active run doesn't have.
+func ChangesAtNextStart(v View, inst *model.Instance) []model.Change {
+	m := billing.Meters.Get(v, inst.Run)
+	if m == nil {
+		return nil
+	}
+	return inst.ChangesSince(v.Run(inst.Run), int(m.FailoverMS/1000))
+}

@@ -1,0 +1,112 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// tokens has the join tokens. Invalid tokens stay for a while, so that their users are told why
+// they were refused.
+var tokens = memdb.NewTable("tokens", func(j *model.JoinToken) []byte { return memdb.Key(j.ID) })
+
+// tokenRetention is how long an expired join token is stored.
+const tokenRetention = 30 * 24 * time.Hour
+
+// CreateToken creates a join token. The state gets only a hash of the secret.
+type CreateToken struct {
+	ID         string            `cbor:"1,keyasint"`
+	Role       string            `cbor:"2,keyasint"`
+	Hash       string            `cbor:"3,keyasint"`
+	Uses       int               `cbor:"4,keyasint,omitempty"` // 0: model.DefaultJoinTokenUses
+	TTLSeconds int64             `cbor:"5,keyasint,omitempty"` // 0: model.DefaultJoinTokenTTL
+	Labels     map[string]string `cbor:"530,keyasint,omitempty"`
+	NoRuns     bool              `cbor:"531,keyasint,omitempty"`
+}
+
+func (c *CreateToken) apply(t *entryTx) error {
+	uses := cmp.Or(c.Uses, model.DefaultJoinTokenUses)
+	ttl := cmp.Or(c.TTLSeconds, int64(model.DefaultJoinTokenTTL.Seconds()))
+	most := int64(model.MaxJoinTokenTTL.Seconds())
+	switch {
+	case !isNodeRole(c.Role):
+		return invalidRole(c.Role)
+	case uses < 1 || uses > model.MaxJoinTokenUses:
+		return model.InvalidField("uses", "%d; a token admits 1 to %d hosts", c.Uses, model.MaxJoinTokenUses)
+	case ttl < 1 || ttl > most:
+		return model.InvalidField("ttl_seconds", "%s", words.OutOfRange("ttl_seconds", c.TTLSeconds, 1, most))
+	case c.Hash == "":
+		return model.InvalidField("hash", "is required: a token without a secret would let anyone in")
+	}
+	b := model.Bounds{ExpiresAt: t.at.Add(time.Duration(ttl) * time.Second)}
+	if err := cmp.Or(model.ValidateNodeLabels("labels", c.Labels), t.keys.confine("the join token", &b), checkNewID("join token", c.ID, tokens.Get(t, "id", c.ID))); err != nil {
+		return err
+	}
+	for old := range tokens.Scan(t, "id") {
+		if old.ExpiresAt.Add(tokenRetention).Before(t.at) {
+			tokens.Delete(t, old)
+		}
+	}
+	n := &model.JoinToken{ID: c.ID, Role: c.Role, Hash: c.Hash, UsesLeft: uses, ExpiresAt: b.ExpiresAt, AllowedIPs: b.AllowedIPs, IssuedWith: b.IssuedWith,
+		IssuedBy: b.IssuedBy, Labels: c.Labels, NoRuns: c.NoRuns, CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index}
+	tokens.Put(t, n)
+	t.result.Object = n.ID
+	t.addEventOf("token.created", n, "", fmt.Sprintf("join token %s created by %s: for %s until %s",
+		n.ID, n.CreatedBy, words.Count(n.UsesLeft, n.Role), n.ExpiresAt.Format(model.TimeLayout)))
+	return nil
+}
+
+// countedForm returns a number with the singular or the plural of some words: "1 run ends", "2 runs end".
+func countedForm(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
+// RevokeToken makes a join token invalid. Nodes that joined with the token stay.
+type RevokeToken struct {
+	ID string `cbor:"1,keyasint"`
+}
+
+func (c *RevokeToken) apply(t *entryTx) error {
+	old := tokens.Get(t, "id", c.ID)
+	if old == nil {
+		return model.Errorf(model.CodeNotFound, "there is no join token %.40q: berth cluster token ls lists them", c.ID)
+	}
+	t.result.Object = old.ID
+	if old.RevokedAt.IsZero() {
+		t.nodes.revokeToken(old)
+	}
+	return nil
+}
+
+func (t nodeRules) revokeToken(old *model.JoinToken) {
+	n := *old
+	n.RevokedAt, n.ModifyIndex = t.at, t.index
+	tokens.Put(t, &n)
+	t.addEventOf("token.revoked", &n, "", "join token "+n.ID+" revoked by "+t.env.Principal)
+}
+
+// revokeTokens revokes each join token for which isRevoked is true, and returns the number of revoked
+// tokens. Tokens that are used up are revoked too, because their hosts can repeat the join.
+func (t nodeRules) revokeTokens(isRevoked func(*model.JoinToken) bool) (count int) {
+	for j := range tokens.Scan(t, "id") {
+		if j.RevokedAt.IsZero() && j.ExpiresAt.After(t.at) && isRevoked(j) {
+			t.revokeToken(j)
+			count++
+		}
+	}
+	return count
+}
+
+// Token returns a join token, also an invalid one; nil when there is none.
+func (v View) Token(id string) *model.JoinToken { return tokens.Get(v.txn, "id", id) }
+
+// Tokens returns all join tokens by id, also invalid ones.
+func (v View) Tokens() iter.Seq[*model.JoinToken] { return tokens.Scan(v.txn, "id") }

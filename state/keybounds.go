@@ -1,0 +1,69 @@
+package state
+
+import (
+	"fmt"
+	"strings"
+
+	"berth/model"
+)
+
+// callerBounds returns the bounds of the caller's credential. IssuedWith is the caller's API key.
+func (t keyRules) callerBounds() *model.Bounds {
+	if k := keys.Get(t, "id", t.env.Key); k != nil {
+		return &model.Bounds{ExpiresAt: k.ExpiresAt, AllowedIPs: k.AllowedIPs, IssuedWith: []string{k.ID}}
+	}
+	return &model.Bounds{ExpiresAt: t.env.GrantsUntil.UTC()}
+}
+
+// callerCredential names the caller's credential in messages.
+func (t keyRules) callerCredential() string {
+	if t.env.Key != "" {
+		return "your API key"
+	}
+	return "your sign-in at the identity provider (auth.key_days)"
+}
+
+// confine limits a new credential to the bounds of the caller. Every command that creates a credential calls confine. A
+// later expiry is shortened, and a credential without AllowedIPs gets the caller's AllowedIPs; Result.Notice reports
+// both. Addresses outside the caller's AllowedIPs are an error. The parameter what names the new credential in messages,
+// such as "the API key".
+func (t keyRules) confine(what string, b *model.Bounds) error {
+	own := t.callerBounds()
+	if own.HasExpired(t.at) {
+		return model.Errorf(model.CodeUnauthorized, "your sign-in has expired: sign in again")
+	}
+	var limits []string
+	if b.Outlasts(own) {
+		b.ExpiresAt = own.ExpiresAt
+		limits = append(limits, "until "+own.ExpiresAt.Format("2006-01-02 15:04:05 UTC"))
+	}
+	if len(b.AllowedIPs) == 0 && len(own.AllowedIPs) > 0 {
+		b.AllowedIPs = own.AllowedIPs
+		limits = append(limits, "for clients at "+describeNetworks(own.AllowedIPs))
+	}
+	if len(limits) > 0 {
+		t.result.Notice = what + " is valid only " + strings.Join(limits, " and ") + ", the limit of " + t.callerCredential()
+	}
+	b.IssuedWith, b.IssuedBy = own.IssuedWith, t.peopleBehindCaller()
+	return t.checkBounds(what, b)
+}
+
+// checkBounds refuses a credential that is valid longer, or for more clients, than the caller's credential.
+func (t keyRules) checkBounds(what string, b *model.Bounds) error {
+	switch own := t.callerBounds(); {
+	case b.Outlasts(own):
+		return t.deniedError(what + " is valid longer than " + t.callerCredential() + ", which ends on " + own.ExpiresAt.Format(model.TimeLayout))
+	case !own.Covers(b.AllowedIPs):
+		return t.deniedError(what + " can't be valid for more clients than your API key, which is for " + describeNetworks(own.AllowedIPs))
+	}
+	return nil
+}
+
+// describeNetworks returns the first addresses and networks of a list.
+func describeNetworks(all []string) string {
+	const shown = 3
+	if len(all) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(all[:shown], ", "), len(all)-shown)
+	}
+	return strings.Join(all, ", ")
+}

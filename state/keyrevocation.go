@@ -1,0 +1,137 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// RevokeKey revokes an API key and the credentials that were issued with the key, directly or through other keys;
+// findRevocable has the exceptions. Revoking a revoked key is no error.
+type RevokeKey struct {
+	ID         string `cbor:"1,keyasint"`
+	KeepIssued bool   `cbor:"2,keyasint,omitempty"` // only the key itself becomes invalid
+}
+
+func (c *RevokeKey) apply(t *entryTx) error {
+	old, err := t.keys.require(c.ID)
+	if err != nil {
+		return err
+	}
+	t.result.Object = old.ID
+	if c.KeepIssued {
+		t.keys.revoke(old)
+		return nil
+	}
+	family, endedKeys := t.keys.findRevocable(old), 0
+	for _, k := range family {
+		if k != old && k.Status(t.at) == "valid" {
+			endedKeys++
+		}
+		t.keys.revoke(k)
+	}
+	sshKeys, joinTokens, endedTargets := t.keys.endIssuedWith(family)
+	t.result.Notice = t.keys.describeRevocation(old, endedKeys, sshKeys, joinTokens, endedTargets)
+	return nil
+}
+
+// endIssuedWith ends the credentials other than API keys that were issued with some API keys, and returns their numbers.
+func (t keyRules) endIssuedWith(issuers []*model.Key) (sshKeys, joinTokens, endedTargets int) {
+	isIssuer := map[string]bool{}
+	for _, k := range issuers {
+		isIssuer[k.ID] = true
+	}
+	isIssued := func(with []string) bool {
+		return slices.ContainsFunc(with, func(id string) bool { return isIssuer[id] })
+	}
+	return t.removeSSHKeys(isIssued) + t.instances.expireSSHKeys(issuers),
+		t.nodes.revokeTokens(func(j *model.JoinToken) bool { return isIssued(j.IssuedWith) }),
+		t.removeTargets(func(n *model.NotificationTarget) bool { return isIssued(n.IssuedWith) })
+}
+
+// findRevocable returns the keys of first.Family that are revoked together with first. Two kinds of keys are left out,
+// with the keys that they have issued: keys that the caller may not revoke, so that a former admin can't lock a team
+// out, and the caller's own key, so that a new key can revoke the key that has created it.
+func (t keyRules) findRevocable(first *model.Key) []*model.Key {
+	return first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool {
+		_, err := t.require(k.ID)
+		return err == nil && k.ID != t.env.Key
+	}))
+}
+
+// describeRevocation says what has ended with a key, and how many keys stay because the caller may not revoke them.
+func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTokens, endedTargets int) string {
+	var sentences []string
+	if apiKeys+sshKeys+joinTokens > 0 {
+		sentences = append(sentences, fmt.Sprintf("what was issued with API key %s has ended too: %s, %s, %s", first.ID,
+			words.Count(apiKeys, "API key"), words.Count(sshKeys, "SSH key"), words.Count(joinTokens, "join token")))
+	}
+	if sshKeys > 0 {
+		sentences = append(sentences, "To use an SSH key again, its user stores the key again with berth ssh-key add FILE.pub")
+	}
+	if endedTargets > 0 {
+		sentences = append(sentences, "The revocation has removed "+words.Count(endedTargets, "notification target")+": to get notifications again, run berth notify add")
+	}
+	others := first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool { return k.ID != t.env.Key }))[1:]
+	if n := memdb.Count(slices.Values(others), func(k *model.Key) bool { return k.Status(t.at) == "valid" }); n > 0 {
+		sentences = append(sentences, fmt.Sprintf("API key %s has issued %s that you may not revoke. If the key was stolen, ask a cluster admin to run berth key revoke %[1]s",
+			first.ID, words.Count(n, "valid key")))
+	}
+	return strings.Join(sentences, ". ")
+}
+
+// findIssuers returns the ids of the API keys with which valid credentials were issued, directly or through other keys.
+func (t keyRules) findIssuers() map[string]bool {
+	var ids []string
+	add := func(isValid bool, issuedWith []string) {
+		if isValid {
+			ids = append(ids, issuedWith...)
+		}
+	}
+	for k := range keys.Scan(t, "id") {
+		add(k.Status(t.at) == "valid", k.IssuedWith)
+	}
+	for a := range authorizedKeys.Scan(t, "id") {
+		for i := range a.Keys {
+			add(!a.Keys[i].HasExpired(t.at), a.Keys[i].IssuedWith)
+		}
+	}
+	for inst := range instances.Scan(t, "issuer") {
+		add(inst.DeletedAt.IsZero() && !inst.SSHKeyBounds.HasExpired(t.at), inst.SSHKeyBounds.IssuedWith)
+	}
+	for n := range targets.Scan(t, "id") {
+		add(!n.HasExpired(t.at), n.IssuedWith)
+	}
+	for j := range tokens.Scan(t, "id") {
+		add(j.RevokedAt.IsZero() && j.ExpiresAt.After(t.at), j.IssuedWith)
+	}
+	isIssuer := map[string]bool{}
+	for i := 0; i < len(ids); i++ {
+		if k := keys.Get(t, "id", ids[i]); k != nil && !isIssuer[k.ID] {
+			isIssuer[k.ID], ids = true, append(ids, k.IssuedWith...)
+		}
+	}
+	return isIssuer
+}
+
+func (t keyRules) revoke(old *model.Key) {
+	if !old.RevokedAt.IsZero() {
+		return
+	}
+	n := *old
+	n.RevokedAt, n.ModifyIndex = t.at, t.index
+	keys.Put(t, &n)
+	t.addKeyEvent(&n, "revoked")
+	t.removeServiceUser(&n)
+}
+
+// removeServiceUser ends the membership of the user of a service key. Its runs go on, as after the end of any key.
+func (t keyRules) removeServiceUser(k *model.Key) {
+	if m := members.Get(t, "id", k.Workspace, k.User); k.Service && m != nil && m.Role != "" {
+		newRemoval(t.entryTx).endMembership(t.workspace(k.Workspace), k.User)
+	}
+}

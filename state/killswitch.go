@@ -1,0 +1,51 @@
+package state
+
+import (
+	"berth/model"
+	"berth/state/memdb"
+)
+
+func checkKillSwitch(in memdb.Reader, w *model.Workspace) *model.Error {
+	switch {
+	case clusters.Get(in, "id", "cluster").KillSwitch:
+		return model.Errorf(model.CodeKillSwitch,
+			"the cluster's kill switch is on: ask a cluster admin to switch it off: berth cluster kill-switch off")
+	case w.KillSwitch:
+		return model.Errorf(model.CodeKillSwitch,
+			"the kill switch of workspace %s is on: ask an owner or admin to switch it off: berth workspace kill-switch off %s", w.Slug, w.Slug)
+	}
+	return nil
+}
+
+// checkKillSwitchChange checks a change of the kill switch. Only some plans may switch it on; every plan may switch it off.
+func checkKillSwitchChange(old, w *model.Workspace) error {
+	if w.KillSwitch && !old.KillSwitch && !w.Plan.Includes(model.PlanScale) {
+		return model.Errorf(model.CodeDenied, "kill switch: plan %s doesn't have it, it needs plan scale or higher", w.Plan)
+	}
+	return nil
+}
+
+// stopRuns stops all active runs of a workspace. Waiting runs stay pending. Stopped
+// runs don't start again by themselves.
+func (t workspaceRules) stopRuns(workspace, reason, message string) {
+	for r := range runs.Scan(t, "live", workspace, RunsActive) {
+		if inst := instanceOfLatest(t, r); inst != nil && inst.Desired == model.DesiredRunning {
+			t.instances.stop(inst, reason, message)
+			continue
+		}
+		t.runs.stop(r, reason, message)
+	}
+}
+
+// killSwitchEvent adds an event if a kill switch was switched on or off.
+func killSwitchEvent(t *entryTx, object, workspace, owner string, before, after bool) {
+	if before == after {
+		return
+	}
+	e := model.Event{Type: "kill_switch.off", Object: object, Workspace: workspace,
+		Message: "the kill switch of " + owner + " is off: waiting runs may start, stopped runs stay stopped"}
+	if after {
+		e.Type, e.Message = "kill_switch.on", "the kill switch of "+owner+" is on: active runs stop, and no run can start"
+	}
+	t.addEvent(e)
+}

@@ -1,0 +1,62 @@
+package state
+
+import (
+	"fmt"
+	"strings"
+
+	"berth/model"
+)
+
+// limitGap returns why a price or a budget has no effect on an active run, though it was set;
+// empty: there is no such reason.
+func (m Money) limitGap(run *model.Run) string {
+	if !run.Phase.IsActive() || run.Kind == model.KindExternal {
+		return ""
+	}
+	hasBudget := m.HasBudget(run.Workspace, run.User)
+	meter, node := m.Meter(run.ID), m.Node(run.Node)
+	now := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node, Devices: run.Devices})
+	withoutGPUs := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node})
+	switch {
+	case run.Rate == 0 && now.Rate > 0 && hasBudget:
+		return "started before the price was set: free until the next start, and no budget ends it"
+	case run.Rate == 0 && now.Rate > 0:
+		return "started before the price was set: free until the next start"
+	case run.Rate == withoutGPUs.Rate && run.Rate < now.Rate:
+		return "started before the price of the GPUs was set: they are free until the next start"
+	case run.Rate > 0 && hasBudget && meter != nil && !meter.DeadlineConfirmed && node != nil && !node.Reachable:
+		return fmt.Sprintf("node %s was unreachable when the budget was set: the run may go on there after the money is used up", node.Name)
+	case run.Rate == 0 && now.UnpricedType != "" && hasBudget:
+		return fmt.Sprintf("GPU type %s has no price, so no budget ends the run: berth price set gpu %s AMOUNT, then restart the instance",
+			now.UnpricedType, model.ShellWord(now.UnpricedType))
+	}
+	return ""
+}
+
+// maxGapNames limits the names in one warning.
+const maxGapNames = 5
+
+// LimitGaps returns warnings about the active runs of a workspace on which a price or a budget has
+// no effect. Each warning names the instances with the same reason.
+func (m Money) LimitGaps(workspace string) (warnings []string) {
+	var reasons []string
+	names := map[string][]string{} // by reason
+	for r := range m.ActiveRuns(workspace) {
+		gap := m.limitGap(r)
+		if gap == "" {
+			continue
+		}
+		if names[gap] == nil {
+			reasons = append(reasons, gap)
+		}
+		names[gap] = append(names[gap], instanceName(m, r))
+	}
+	for _, reason := range reasons {
+		list := names[reason]
+		if more := len(list) - maxGapNames; more > 0 {
+			list = append(list[:maxGapNames], fmt.Sprintf("%d more", more))
+		}
+		warnings = append(warnings, strings.Join(list, ", ")+": "+reason)
+	}
+	return warnings
+}

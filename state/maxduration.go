@@ -1,0 +1,94 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/fit"
+	"berth/state/memdb"
+)
+
+// MaxDurationBlocker returns why a caller can't change the max duration (in seconds) of an active run now; empty: the
+// change is allowed. More time is checked like a new start. A run must not delay a run that it has passed.
+func MaxDurationBlocker(v View, run *model.Run, seconds int64, by Caller, now time.Time) string {
+	n := *run
+	n.Spec.MaxDuration = seconds
+	switch old, end := run.Spec.MaxDuration, n.LatestEnd(); {
+	case seconds == old:
+		return ""
+	case seconds != 0 && (old == 0 || seconds < old):
+		if !end.IsZero() && !end.Add(-n.Spec.MaxDurationGrace()).After(now) {
+			return "the shorter time is over already, and would end the run without a grace time"
+		}
+		return ""
+	case run.User != by.Principal && !roleOf(v, by, run.Workspace).IsManager():
+		return run.User + " has started the run and pays for it"
+	}
+	if denial := cmp.Or(checkBlocked(v, v.Workspace(run.Workspace), run.User), checkLimitsWithout(v, run, run)); denial != nil {
+		return "the run couldn't start now (" + words.Reason(string(denial.Code)) + ")"
+	}
+	if r := findCrossedReservation(v, &n, now); r != nil {
+		return fmt.Sprintf("the run would overlap reservation %s, %s; a max duration that ends before is possible", r.Name, r.Period())
+	}
+	const later = "; the same command gives it more time when the other run has started"
+	switch {
+	case run.IsBackfill && hasPassed(v, run, func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }):
+		return "it has passed a waiting run by its early end" + later
+	case run.IsPlacedByPriority && !by.isClusterAdmin() && hasPassed(v, run, func(*model.Run) bool { return true }):
+		return "it has passed a waiting run by a priority that was granted for its present time" + later
+	}
+	return ""
+}
+
+// findCrossedReservation returns a reservation for which a run would have to be stopped only because an active run gets
+// more time; nil: there is none. extended is the active run with its new max duration.
+func findCrossedReservation(v View, extended *model.Run, now time.Time) *model.Reservation {
+	c := CalendarOf(v, v.Node(extended.Node))
+	if c == nil {
+		return nil
+	}
+	before := c.Displacements(now)
+	for i := range c.Runs {
+		if c.Runs[i].Run == extended.ID {
+			c.Runs[i] = occupantOf(v, extended, extended.Times.Assigned)
+		}
+	}
+	for _, d := range c.Displacements(now) {
+		if !slices.ContainsFunc(before, func(old fit.Displacement) bool { return old.Run == d.Run }) {
+			return d.For
+		}
+	}
+	return nil
+}
+
+// ExtensionCommand returns the command that doubles the max duration of an active run; empty: the caller can't extend
+// the run now.
+func ExtensionCommand(v View, run *model.Run, by Caller, now time.Time) string {
+	seconds := min(2*run.Spec.MaxDuration, model.LongestMaxDuration)
+	if seconds == run.Spec.MaxDuration || run.Priority > 0 && !by.isClusterAdmin() || MaxDurationBlocker(v, run, seconds, by, now) != "" {
+		return ""
+	}
+	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.Array, run.Instance)).Name, model.FormatSeconds(seconds))
+}
+
+// hasPassed reports whether a matching run has waited since before an active run got its place, for hardware or for
+// GPUs under a limit that it shares with other users.
+func hasPassed(v View, active *model.Run, matches func(waiting *model.Run) bool) bool {
+	return memdb.First(memdb.Filter(v.PendingRuns(), func(waiting *model.Run) bool {
+		return !waiting.Times.Created.After(active.Times.Assigned) && matches(waiting) &&
+			(!model.Code(waiting.Reason).IsAdmission() || waitsForGPUsOf(v, waiting, active))
+	})) != nil
+}
+
+// waitsForGPUsOf reports whether a run waits under a GPU limit of a workspace or of the cluster for which an active run counts.
+func waitsForGPUsOf(v View, waiting, active *model.Run) bool {
+	needs := waiting.Resources.GPUMilli() * int64(max(1, waiting.Size))
+	return active.Resources.GPUCount > 0 && slices.ContainsFunc(activeLimitsOf(v, v.Workspace(waiting.Workspace), waiting.User), func(l activeLimit) bool {
+		isShared := l.Holds == "gpus" && !l.IsPerUser() && (l.scope.Workspace == "" || l.scope.Workspace == active.Workspace)
+		return isShared && needs <= l.value*1000 && needs+CountRuns(v, l.scope, RunsActive).milli(l.Limit) > l.value*1000
+	})
+}

@@ -1,0 +1,115 @@
+package state
+
+import (
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// CordonNode stops the placement of new runs on a node, or allows new runs again, also on a
+// fenced node. Runs on the node go on.
+type CordonNode struct {
+	Node string `cbor:"1,keyasint"`
+	On   bool   `cbor:"2,keyasint,omitempty"`
+}
+
+func (c *CordonNode) apply(t *entryTx) error {
+	old, err := t.nodes.require(c.Node)
+	if err != nil {
+		return err
+	}
+	if !c.On && old.Draining {
+		return model.Errorf(model.CodeConflict, "node %s is being drained: berth node undrain %s ends that", old.Name, old.Name)
+	}
+	if old.Cordoned == c.On && old.CordonReason == "" && (c.On || old.FencedAt.IsZero() && len(old.FailedPaths) == 0) {
+		return nil
+	}
+	if old.CordonReason != "" {
+		t.devices.requireTests(old.ID, 0)
+	}
+	n := *old
+	resumeNode(&n)
+	n.Cordoned = c.On
+	kind, message := "node.cordoned", "takes no new runs, cordoned by "
+	if !c.On {
+		n.FencedAt = time.Time{}
+		kind, message = "node.uncordoned", "takes new runs again, uncordoned by "
+	}
+	t.nodes.put(&n)
+	t.addEventOf(kind, &n, "", "node "+n.Name+" "+message+t.env.Principal)
+	return nil
+}
+
+// DrainNode empties a node. New runs go to other nodes. Runs on the node have some time to end,
+// then they are stopped and start again elsewhere if possible. Off ends the drain.
+type DrainNode struct {
+	Node    string `cbor:"1,keyasint"`
+	Off     bool   `cbor:"2,keyasint,omitempty"`
+	Seconds int64  `cbor:"3,keyasint,omitempty"` // until the runs are stopped; 0: stop them now
+}
+
+func (c *DrainNode) apply(t *entryTx) error {
+	old, err := t.nodes.require(c.Node)
+	if err != nil {
+		return err
+	}
+	if c.Off && old.IsDrainedForRepair {
+		return model.Errorf(model.CodeConflict, "node %s is drained for the repair of a GPU: berth device ls --node %[1]s shows the GPU, and berth device repair GPU --cancel ends the drain", old.Name)
+	}
+	n := *old
+	n.IsDrainedForRepair = false // the drain of an operator stays after the repair
+	if c.Off {
+		if old.Draining {
+			n.Draining, n.DrainDeadline, n.DrainDeadlinePassed = false, time.Time{}, false
+			t.nodes.put(&n)
+			t.addEventOf("node.undrained", &n, "", "node "+n.Name+" isn't drained any more, changed by "+t.env.Principal)
+		}
+		return nil
+	}
+	if most := int64(model.MaxDrainTimeout.Seconds()); c.Seconds < 0 || c.Seconds > most {
+		return model.InvalidField("deadline_seconds", "%s", words.OutOfRange("deadline_seconds", c.Seconds, 0, most))
+	}
+	n.Draining, n.DrainDeadline, n.DrainDeadlinePassed = true, t.at.Add(time.Duration(c.Seconds)*time.Second), false
+	t.nodes.put(&n)
+	until := "now"
+	if c.Seconds > 0 {
+		until = "at " + n.DrainDeadline.Format(model.TimeLayout)
+	}
+	t.addEventOf("node.draining", &n, "", "node "+n.Name+" is drained by "+t.env.Principal+": its runs are stopped "+until)
+	if c.Seconds == 0 {
+		t.nodes.endDrain(&n)
+	}
+	return nil
+}
+
+// nodeDueAt returns when a Sweep has to stop the runs of a drained node; zero: never.
+func nodeDueAt(n *model.Node) time.Time {
+	if !n.Draining || n.DrainDeadlinePassed {
+		return time.Time{}
+	}
+	return n.DrainDeadline
+}
+
+func (t nodeRules) sweep() bool {
+	n := memdb.First(nodes.ScanFrom(t, "due"))
+	if n == nil || nodeDueAt(n).After(t.at) {
+		return false
+	}
+	t.endDrain(n)
+	return true
+}
+
+// endDrain stops the remaining runs of a drained node. The desired state of their instances stays "running", so
+// instances.afterRunEnded starts them on other nodes.
+func (t nodeRules) endDrain(old *model.Node) {
+	n := *old
+	n.DrainDeadlinePassed = true
+	t.put(&n)
+	for run := range runs.Scan(t, "node", n.ID) {
+		if run.Phase.IsActive() {
+			t.runs.stop(run, model.ReasonNodeDrained, "its node "+n.Name+" is drained, and the deadline for its end has passed")
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package state
+
+import "berth/model"
+
+// FenceNode records an operator's statement that a host is off and its runs have ended. A node whose heartbeats still
+// reach the leader can't be fenced.
+type FenceNode struct {
+	Node string `cbor:"1,keyasint"`
+}
+
+func (c *FenceNode) apply(t *entryTx) error {
+	old, err := t.nodes.require(c.Node)
+	if err != nil {
+		return err
+	}
+	if old.Reachable {
+		return model.Errorf(model.CodeConflict,
+			"node %s is reachable, so its runs may be active: to empty it, run berth node drain %s; to remove the host, switch it off first, and fence the node when berth node ls shows it as unreachable (after about 10 s)",
+			old.Name, old.Name)
+	}
+	if !old.FencedAt.IsZero() {
+		return nil // no run was placed there since the first fence
+	}
+	n := *old
+	n.FencedAt = t.at
+	t.nodes.put(&n)
+	t.addEventOf("node.fenced", &n, model.ReasonNodeFenced, "node "+n.Name+" was fenced by "+t.env.Principal+": its runs have ended")
+	t.nodes.endRuns(&n, model.ReasonNodeFenced, "its node "+n.Name+" was fenced by "+t.env.Principal)
+	return nil
+}
+
+// endRuns ends all runs of a host that is or was off, and frees its devices. A device of a quarantined container stays
+// blocked, since the container may be there again when the host is back.
+func (t nodeRules) endRuns(n *model.Node, reason, message string) {
+	for run := range runs.Scan(t, "node", n.ID) {
+		if run.Phase.IsActive() {
+			t.runs.end(run, model.PhaseLost, reason, message)
+		}
+	}
+	for old := range devices.Scan(t, "node", n.ID) {
+		d := *old
+		d.Holders = nil
+		if len(n.Orphans) == 0 {
+			d.Blocked = ""
+		}
+		if len(old.Holders) == 0 && d.Blocked == old.Blocked {
+			continue
+		}
+		t.devices.put(&d)
+		for _, h := range old.Holders {
+			t.devices.updateUnreleased(runs.Get(t, "id", h.Run))
+		}
+	}
+}

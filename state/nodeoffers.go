@@ -1,0 +1,120 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state/fit"
+)
+
+// AcceptNode lets runs use the new or changed hardware of a worker.
+type AcceptNode struct {
+	Node string `cbor:"1,keyasint"`
+	// IfIndex is the WaitingIndex of the offers that the caller has seen; 0: any offers.
+	IfIndex uint64 `cbor:"2,keyasint,omitempty"`
+}
+
+func (c *AcceptNode) apply(t *entryTx) error {
+	n, err := t.nodes.require(c.Node)
+	if err != nil || !n.HasWaitingHardware() {
+		return err
+	}
+	if c.IfIndex != 0 && c.IfIndex != n.Offers.WaitingIndex {
+		return model.Errorf(model.CodeConflict, "node %s has reported other hardware meanwhile, so nothing was accepted: berth node get %s shows the hardware", n.Name, n.Name)
+	}
+	t.nodes.acceptOffers(n, "by "+t.env.Principal)
+	return nil
+}
+
+// acceptOffers accepts all waiting offers of a worker. by says in the event who has accepted them.
+func (t nodeRules) acceptOffers(n *model.Node, by string) {
+	t.addAcceptedEvent(n, by, n.Offers.Waiting)
+	t.storeOffers(n, *n.Offers, model.AllReportParts)
+}
+
+func (t nodeRules) addAcceptedEvent(n *model.Node, by string, offers []model.Offer) {
+	t.addEventOf("node.hardware_accepted", n, "", fmt.Sprintf("hardware of node %s was accepted %s: %s", n.Name, by, shortList(model.DescribeOffers(offers))))
+}
+
+// reviewOffers compares a worker with its accepted offers, after the report was applied to the node and its devices.
+func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
+	// A report with only the readiness counts too: a restore brings back old rows of devices, and the node gets runs
+	// again after such a report.
+	if n.Role != model.NodeWorker || r.Parts() == 0 && r.Ready == nil {
+		return
+	}
+	old := *cmp.Or(n.Offers, &model.Offers{})
+	offers, policy := old, t.cluster().AutoAccept
+	if r.Facts != nil {
+		offers.Facts = new(n.Facts)
+	}
+	if r.Shares != nil {
+		offers.Shares = n.Shares
+	}
+	// A worker must not delay a first report to get later hardware accepted. So each part is accepted automatically only
+	// once, and only until the worker is ready.
+	var first model.ReportParts
+	if policy != model.AutoAcceptNever && !t.at.After(n.CreatedAt.Add(model.JoiningTime)) {
+		first = offers.Unreported & r.Parts()
+	}
+	offers.Unreported &^= r.Parts()
+	if n.Ready {
+		offers.Unreported = 0
+	}
+	n = t.storeOffers(n, offers, first)
+	if joined := fit.NewAccepted(old.Accepted).Uncovered(n.Offers.Accepted); len(joined) > 0 {
+		t.addAcceptedEvent(n, "with its join", joined)
+	}
+	added := slices.DeleteFunc(slices.Clone(n.Offers.Waiting), fit.NewAccepted(old.Waiting).Covers)
+	switch {
+	case n.HasWaitingHardware() && policy == model.AutoAcceptAlways:
+		t.acceptOffers(n, "automatically")
+	case len(added) > 0:
+		t.addEventOf("node.hardware_waiting", n, gpu.ReasonUnaccepted, fmt.Sprintf("node %s reports new or changed hardware, which gets no runs yet: %s. If the host has this hardware: berth node accept %s",
+			n.Name, shortList(model.DescribeOffers(added)), n.Name))
+	}
+}
+
+// storeOffers accepts the offers from some parts of a worker's reports. Then storeOffers writes the node and its devices
+// so that runs fit only on accepted hardware, and returns the new row of the node.
+func (t nodeRules) storeOffers(old *model.Node, offers model.Offers, accept model.ReportParts) *model.Node {
+	n, own := *old, slices.Collect(devices.Scan(t, "node", old.ID))
+	present := fit.OffersOf(offers.Facts, offers.Shares, own)
+	if accept != 0 {
+		more := slices.DeleteFunc(slices.Clone(present), func(o model.Offer) bool { return o.Kind.Part()&accept == 0 })
+		offers.Accepted = fit.Accept(offers.Accepted, more, present)
+	}
+	accepted := fit.NewAccepted(offers.Accepted)
+	if waiting := accepted.Uncovered(present); !slices.Equal(waiting, offers.Waiting) {
+		offers.Waiting, offers.WaitingIndex = waiting, t.index
+	}
+	n.Offers, n.Shares = &offers, accepted.LimitShares(offers.Shares)
+	if offers.Facts != nil {
+		n.Facts = accepted.LimitFacts(*offers.Facts)
+	}
+	t.put(&n)
+	uncovered := accepted.UncoveredDevices(own)
+	for _, d := range own {
+		if !d.Missing && d.Unaccepted != uncovered[d.UUID] {
+			changed := *d
+			changed.Unaccepted = !d.Unaccepted
+			t.devices.put(&changed)
+		}
+	}
+	return &n
+}
+
+// revokeGPU ends the acceptance of a GPU that has left its node for good.
+func (t nodeRules) revokeGPU(d *gpu.Device) {
+	old := nodes.Get(t, "id", d.Node)
+	if old.Offers == nil {
+		return
+	}
+	n, offers := *old, *old.Offers
+	offers.Accepted = slices.DeleteFunc(slices.Clone(offers.Accepted), func(o model.Offer) bool { return o.GPU == d.UUID })
+	n.Offers = &offers
+	t.put(&n)
+}

@@ -1,0 +1,135 @@
+package state
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// RemoveNode removes a node from the cluster for good. The node must have no runs. Its volumes
+// are lost with the node if the caller allows that.
+type RemoveNode struct {
+	Node        string `cbor:"1,keyasint"`
+	LoseVolumes bool   `cbor:"2,keyasint,omitempty"`
+}
+
+func (c *RemoveNode) apply(t *entryTx) error {
+	n, err := t.nodes.require(c.Node)
+	if err != nil {
+		return err
+	}
+	if err := t.nodes.checkRemoval(n, c.LoseVolumes); err != nil {
+		return err
+	}
+	t.nodes.drop(n)
+	t.addEventOf("node.removed", n, "", "node "+n.Name+" was removed from the cluster by "+t.env.Principal)
+	return nil
+}
+
+// drop deletes a node without active runs, its devices and its volumes, and refuses its id from
+// now on.
+func (t nodeRules) drop(n *model.Node) {
+	for v := range volumes.Scan(t, "node", n.ID) {
+		t.volumes.drop(v, n)
+	}
+	devices.DeleteAll(t, "node", n.ID)
+	reapOrders.DeleteAll(t, "id", n.ID)
+	for r := range runs.Scan(t, "expiring", n.ID) {
+		updated := *r
+		updated.Log = model.LogDeleted
+		t.runs.put(&updated)
+	}
+	nodes.Delete(t, n)
+	removedNodes.Put(t, &removedNode{Node: n.ID, Name: n.Name, At: t.at})
+	t.cards.noteRemovedNode(n.ID)
+}
+
+// checkRemoval returns what prevents the removal of a node, and how to solve that.
+func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
+	if isStayingServer(n) && memdb.Count(nodes.Scan(t, "id"), isStayingServer) == 1 {
+		return model.Errorf(model.CodeConflict,
+			"node %s is the last server: the cluster's state is there. Let another server join first (berth cluster token create --role server)", n.Name)
+	}
+	live, releasing := countNodeRuns(t, n.ID)
+	empty := fmt.Sprintf(": berth node drain %s --now --wait empties it", n.Name)
+	if !n.Reachable {
+		empty = fmt.Sprintf(" and is unreachable: if the host is off, run berth node fence %s", n.Name)
+	}
+	switch {
+	case live > 0:
+		return model.Errorf(model.CodeConflict, "node %s has %s%s", n.Name, words.Count(live, "live run"), empty)
+	case releasing > 0:
+		return model.Errorf(model.CodeConflict, "node %s hasn't released the GPUs of %s: wait for that (berth device ls), or switch the host off and fence the node",
+			n.Name, words.Count(releasing, "ended run"))
+	}
+	if lost := t.volumes.describeOn(n.ID); len(lost) > 0 && !loseVolumes {
+		return model.Errorf(model.CodeConflict,
+			"node %s has %s with data, which would be lost: %s. If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host repairs it, and the volumes stay. "+
+				"Only if the host is gone for good, or you have copied the data (berth cp INSTANCE:PATH DIRECTORY), run berth node remove %s --lose-volumes",
+			n.Name, words.Count(len(lost), "volume"), shortList(lost), n.Name)
+	}
+	return nil
+}
+
+// describeOn returns the volumes with data on a node, also detached ones, by the names of their instances and with
+// their sizes.
+func (t volumeRules) describeOn(node string) (all []string) {
+	for v := range volumes.Scan(t, "node", node) {
+		if v.OnDisk {
+			all = append(all, v.Name+" ("+words.Size(v.SizeMiB)+")")
+		}
+	}
+	return all
+}
+
+// shortList joins the first three names, and counts the rest.
+func shortList(names []string) string {
+	const most = 3
+	if len(names) <= most {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+}
+
+// drop deals with a volume whose node is removed. If an instance has its data on the volume,
+// the volume is marked as lost and the instance waits for a decision of its owner. Otherwise
+// the volume is deleted.
+func (t volumeRules) drop(v *model.Volume, node *model.Node) {
+	if v.MayHaveData() && !v.Detached {
+		n := *v
+		n.OnDisk, n.Reason, n.Message = false, model.ReasonVolumeLost, "node "+node.Name+" was removed from the cluster"
+		t.put(&n)
+		t.addEventOf("volume.lost", &n, n.Reason, "the volume of instance "+n.Name+" was lost with node "+node.Name+", which was removed from the cluster")
+		return
+	}
+	t.removeFromInstance(v)
+	volumes.Delete(t, v)
+	if v.MayHaveData() {
+		t.addEventOf("volume.lost", v, model.ReasonVolumeLost, "the detached volume of instance "+v.Name+" was lost with node "+node.Name+", which was removed from the cluster")
+	}
+}
+
+// removedNode is the permanent record of a node that was removed from the cluster. Reports of
+// such a node are refused.
+type removedNode struct {
+	Node string    `cbor:"1,keyasint"`
+	Name string    `cbor:"2,keyasint,omitempty"`
+	At   time.Time `cbor:"3,keyasint"`
+}
+
+var removedNodes = memdb.NewTable("departures", func(d *removedNode) []byte { return memdb.Key(d.Node) })
+
+// checkNotRemoved refuses the id of a removed node.
+func checkNotRemoved(in memdb.Reader, node string) error {
+	d := removedNodes.Get(in, "id", node)
+	if d == nil {
+		return nil
+	}
+	return model.Errorf(model.CodeDenied,
+		"node %s (%s) was removed from the cluster on %s, and its id can't be used again: to use the host as a new node, stop berthd there, run berthd clear --move-files, start berthd, and join the cluster again",
+		d.Name, d.Node, d.At.Format(model.TimeLayout))
+}

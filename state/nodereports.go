@@ -1,0 +1,177 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"berth/model"
+)
+
+// maxPastBoots is how many earlier boot ids of a node are stored, to recognise late reports.
+const maxPastBoots = 8
+
+// Report is a message of a node's agent about the host, its devices, runs and volumes. A report
+// may be applied twice. Parts about another node, or about an earlier placement, change
+// nothing.
+type Report struct {
+	model.Report `cbor:"1,keyasint"`
+}
+
+func (c *Report) apply(t *entryTx) error {
+	if t.env.Role != model.RoleNode || t.env.Principal != c.Node {
+		return t.deniedError("a node may report for itself only")
+	}
+	if err := cmp.Or(c.Validate(), checkNotRemoved(t, c.Node)); err != nil {
+		return err
+	}
+	old := nodes.Get(t, "id", c.Node)
+	if old != nil && slices.Contains(old.PastBoots, c.Stamp.BootID) {
+		// A report of an earlier boot would look like a reboot, and would free the devices of
+		// active runs.
+		return model.Errorf(model.CodeConflict, "the report is of an earlier boot (%s) of node %s, which is at boot %s now",
+			c.Stamp.BootID, c.Node, old.Stamp.BootID)
+	}
+	late := old != nil && old.Stamp.BootID == c.Stamp.BootID && old.Stamp.BoottimeMS > c.Stamp.BoottimeMS
+	if !late {
+		t.nodes.applyHostReport(old, &c.Report)
+		if c.Idle != nil {
+			for i := range *c.Idle {
+				t.runs.applyIdle(c.Node, &(*c.Idle)[i])
+			}
+		}
+	}
+	// The following parts are applied even if a newer report was applied before, since the node may send them only
+	// once. A part about a run is ignored if its epoch, which identifies the placement, isn't the current one.
+	for i := range c.ProgramErrors {
+		t.runs.applyProgramError(c.Node, &c.ProgramErrors[i])
+	}
+	for i := range c.Runs {
+		t.runs.applyReport(c.Node, &c.Runs[i], late)
+	}
+	t.runs.advanceGangs(c.Node)
+	for i := range c.Released {
+		t.devices.release(c.Node, &c.Released[i])
+	}
+	for i := range c.Volumes {
+		t.volumes.applyReport(c.Node, &c.Volumes[i], late)
+	}
+	for _, id := range c.Expired {
+		t.runs.markLogDeleted(c.Node, id)
+	}
+	t.result.Object = c.Node
+	return nil
+}
+
+// applyHostReport applies the parts of a report about the node and its devices.
+func (t nodeRules) applyHostReport(old *model.Node, r *model.Report) {
+	t.applyReport(old, r)
+	if old != nil && r.Facts != nil && r.Facts.DriverVersion != old.Facts.DriverVersion {
+		t.devices.resumeAll(r.Node)
+	}
+	if r.Devices != nil {
+		t.devices.setInventory(nodes.Get(t, "id", r.Node), r.Devices)
+	}
+	for i := range r.Health {
+		h := r.Health[i].WithNodeName(nodeName(t, r.Node))
+		t.devices.setHealth(r.Node, &h)
+		t.devices.applyVerification(r.Node, &h)
+		t.devices.applyRepairResult(r.Node, h.Device, h.RepairResult)
+	}
+	if r.Orphans != nil || r.Devices != nil {
+		t.devices.setBlocked(r.Node, nodes.Get(t, "id", r.Node).Orphans)
+	}
+	t.reviewOffers(nodes.Get(t, "id", r.Node), r)
+}
+
+// applyReport updates the row of a node. The first report of the cluster's first server creates
+// the row.
+func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
+	n := model.Node{ID: r.Node, Role: model.NodeServer, Reachable: true, CreatedAt: t.at}
+	if old != nil {
+		n = *old
+	}
+	first := old == nil || old.Stamp == model.BootTimestamp{}
+	rebooted := !first && old.Stamp.BootID != r.Stamp.BootID
+	if first || rebooted { // reports of an earlier boot are out of date
+		n.Ready, n.Reason, n.Message, n.Since = false, "starting", "its agent hasn't reported that it is ready", t.at
+	}
+	if rebooted {
+		n.Orphans, n.FencedAt = nil, time.Time{}
+		resumeNode(&n)
+		past := append(slices.Clone(n.PastBoots), old.Stamp.BootID)
+		n.PastBoots = past[max(0, len(past)-maxPastBoots):]
+	}
+	n.Stamp, n.UpdatedAt, n.ModifyIndex = r.Stamp, t.at, t.index
+	if r.BasicFacts != nil {
+		t.setBasicFacts(&n, r.BasicFacts)
+	}
+	if r.Facts != nil {
+		t.setFacts(&n, r.Facts)
+		n.RDMAWorkspaces = r.RDMAWorkspaces
+	}
+	if r.Devices != nil {
+		n.Links = r.Devices.Links
+	}
+	if r.Images != nil {
+		n.Images = *r.Images
+	}
+	if r.Orphans != nil {
+		n.Orphans = *r.Orphans
+	}
+	if r.Shares != nil {
+		n.Shares = *r.Shares
+	}
+	if r.Ready != nil && (n.Ready != r.Ready.Ready || n.Reason != r.Ready.Reason || n.Message != r.Ready.Message) {
+		n.Ready, n.Reason, n.Message, n.Since = r.Ready.Ready, r.Ready.Reason, r.Ready.Message, t.at
+		kind := "node.not_ready"
+		if n.Ready {
+			kind = "node.ready"
+		}
+		t.addEventOf(kind, &n, n.Reason, n.Message)
+	}
+	nodes.Put(t, &n)
+	if rebooted { // no process of the earlier boot is left
+		t.addEventOf("node.rebooted", &n, "new_boot_id", "node "+n.Name+" was rebooted: its runs are lost")
+		t.endRuns(&n, "node_rebooted", "its node "+n.Name+" was rebooted")
+		t.devices.resumeAll(n.ID)
+	}
+	if rebooted || r.Orphans != nil {
+		t.orphans.pruneReapOrders(&n)
+	}
+}
+
+// setFacts replaces the facts of a node, and adds events about problems that have begun or ended.
+func (t nodeRules) setFacts(n *model.Node, facts *model.NodeFacts) {
+	t.addDiskEvent(n, facts.DiskProblem)
+	knownFaster := n.Facts.FasterInterface.Name
+	n.Name, n.Facts = t.chooseName(n, facts.Name), *facts
+	n.Facts.Name = n.Name
+	if faster := facts.FasterInterface.Name; faster != "" && faster != knownFaster {
+		t.addEventOf("node.faster_interface", n, "", n.Facts.GangNetworkProblem())
+	}
+}
+
+// setBasicFacts names a node that has no name yet. It also changes the facts in the offers of a worker, from which
+// Node.Facts is derived.
+func (t nodeRules) setBasicFacts(n *model.Node, v *model.BasicFacts) {
+	if n.Name == "" {
+		n.Name = t.chooseName(n, v.Name)
+	}
+	n.Facts.Version, n.Facts.ClusterVersion = v.Version, v.ClusterVersion
+	if n.Offers != nil && n.Offers.Facts != nil {
+		offers, facts := *n.Offers, *n.Offers.Facts
+		facts.Version, facts.ClusterVersion = v.Version, v.ClusterVersion
+		offers.Facts, n.Offers = &facts, &offers
+	}
+}
+
+// addDiskEvent reports that the disk of a node is nearly full, or has space again. n has the facts before the report.
+func (t nodeRules) addDiskEvent(n *model.Node, problem string) {
+	switch wasLow := n.Facts.DiskProblem != ""; {
+	case !wasLow && problem != "":
+		t.addEventOf("node.disk_low", n, "", problem)
+	case wasLow && problem == "":
+		t.addEventOf("node.disk_freed", n, "", "the disk of node "+n.Name+" has free space again")
+	}
+}

@@ -1,0 +1,141 @@
+package state
+
+import (
+	"fmt"
+	"strings"
+	"unicode"
+
+	"berth/model"
+)
+
+// SetNodeRole orders that a worker becomes a server, or a server a worker. The node keeps its role until PromoteNode
+// or DemoteNode. The present role of the node cancels an order.
+type SetNodeRole struct {
+	Node string `cbor:"1,keyasint"`
+	Role string `cbor:"2,keyasint"`
+}
+
+func (c *SetNodeRole) apply(t *entryTx) error {
+	old, err := t.nodes.require(c.Node)
+	if err != nil {
+		return err
+	}
+	n, news := *old, " becomes a "
+	n.NextRole, n.RoleProblem = c.Role, ""
+	switch {
+	case !isNodeRole(c.Role):
+		return invalidRole(c.Role)
+	case c.Role == old.Role:
+		n.NextRole, news = "", " stays a "
+	case c.Role == model.NodeWorker:
+		err = t.nodes.checkDemotion(old)
+	case !old.Reachable:
+		err = model.Errorf(model.CodeConflict, "node %s is unreachable, so it can't become a server: start berthd there first", old.Name)
+	}
+	if err != nil || n.NextRole == old.NextRole && old.RoleProblem == "" {
+		return err
+	}
+	t.nodes.put(&n)
+	t.addEventOf("node.role_ordered", &n, "", "node "+n.Name+news+c.Role+", by order of "+t.env.Principal)
+	return nil
+}
+
+// HasLeftServers reports whether a node was removed from the cluster, or has stopped being a server.
+func HasLeftServers(v View, node string) bool {
+	n := v.Node(node)
+	return removedNodes.Get(v.txn, "id", node) != nil || n != nil && !isServer(n) && !n.DemotedAt.IsZero()
+}
+
+// isStayingServer reports whether a node is a server without an order to become a worker.
+func isStayingServer(n *model.Node) bool { return isServer(n) && n.NextRole == "" }
+
+// checkDemotion returns an error unless most of the servers that stay are reachable.
+func (t nodeRules) checkDemotion(leaving *model.Node) error {
+	staying, unreachable := 0, []string{}
+	for n := range nodes.Scan(t, "id") {
+		if n.ID == leaving.ID || !isStayingServer(n) {
+			continue
+		}
+		if staying++; !n.Reachable {
+			unreachable = append(unreachable, n.Name)
+		}
+	}
+	switch {
+	case staying == 0:
+		return model.Errorf(model.CodeConflict, "node %s is the last server: the cluster's state is there. Make another node a server first (berth node set NODE --role server)", leaving.Name)
+	case 2*len(unreachable) >= staying:
+		return model.Errorf(model.CodeConflict, "without node %s, the reachable servers would be no majority: first start berthd on %s, or make another node a server (berth node set NODE --role server)",
+			leaving.Name, shortList(unreachable))
+	}
+	return nil
+}
+
+// PromoteNode makes a worker a server after SetNodeRole, when the host asks for the keys. If the host has a problem,
+// the order ends instead.
+type PromoteNode struct {
+	Node    string `cbor:"1,keyasint"`
+	Key     string `cbor:"2,keyasint"` // hash of the host's public key
+	Address string `cbor:"3,keyasint,omitempty"`
+	Problem string `cbor:"4,keyasint,omitempty"` // why the host can't be a server
+}
+
+// maxRoleProblem limits PromoteNode.Problem in characters, because the text comes from a worker.
+const maxRoleProblem = 300
+
+func (c *PromoteNode) apply(t *entryTx) error {
+	old, err := t.nodes.require(c.Node)
+	if err != nil {
+		return err
+	}
+	if old.NextRole != model.NodeServer || old.Key != c.Key {
+		return model.Errorf(model.CodeDenied, "no cluster admin has ordered that node %s with this key becomes a server", old.Name)
+	}
+	problem := c.Problem
+	if _, err := model.NormalizeServerAddresses("its address", []string{c.Address}); err != nil && problem == "" {
+		problem = model.ErrorOf(err).Message
+	}
+	if problem != "" {
+		n := *old
+		n.NextRole, n.RoleProblem = "", fmt.Sprintf("%.*s", maxRoleProblem, strings.Join(strings.FieldsFunc(problem, unicode.IsControl), " "))
+		t.nodes.put(&n)
+		t.addEventOf("node.role_ordered", &n, "", "node "+n.Name+" stays a worker, because it can't be a server: "+n.RoleProblem)
+		return nil
+	}
+	if old.HasWaitingHardware() {
+		t.nodes.acceptOffers(old, "because the node becomes a server")
+	}
+	n := *nodes.Get(t, "id", c.Node)
+	n.Role, n.NextRole, n.Address, n.Offers = model.NodeServer, "", c.Address, nil
+	t.nodes.put(&n)
+	t.addEventOf("node.role_changed", &n, "", "node "+n.Name+" is a server now, at "+n.Address+", and has the keys for all secrets")
+	return nil
+}
+
+// DemoteNode makes a server a worker after SetNodeRole, when the server has left Raft's configuration. The present
+// hardware of the node counts as accepted.
+type DemoteNode struct {
+	Node string `cbor:"1,keyasint"`
+}
+
+func (c *DemoteNode) apply(t *entryTx) error {
+	old, err := t.nodes.require(c.Node)
+	if err != nil {
+		return err
+	}
+	if old.NextRole != model.NodeWorker {
+		return model.Errorf(model.CodeConflict, "no cluster admin has ordered that node %s becomes a worker", old.Name)
+	}
+	n := *old
+	n.Role, n.NextRole, n.Address, n.DemotedAt = model.NodeWorker, "", "", t.at
+	worker := t.nodes.storeOffers(&n, model.Offers{Facts: new(old.Facts), Shares: old.Shares}, model.AllReportParts)
+	t.addEventOf("node.role_changed", worker, "", "node "+n.Name+" is a worker now")
+	return nil
+}
+
+func isNodeRole(role string) bool {
+	return role == model.NodeServer || role == model.NodeWorker
+}
+
+func invalidRole(role string) error {
+	return model.InvalidField("role", "%.40q; a node is a %s or a %s", role, model.NodeServer, model.NodeWorker)
+}

@@ -1,0 +1,198 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"berth/gpu"
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// NodeOrders returns what a node has to do apart from its runs.
+func (v View) NodeOrders(node string) model.NodeOrders {
+	orders := model.NodeOrders{ClearedDevices: map[string]gpu.Epoch{}, TestOrders: map[string]gpu.TestOrder{}, SliceOrders: map[string]gpu.SliceOrder{}}
+	orders.RepairOrders = map[string]gpu.RepairOrder{}
+	for d := range v.NodeDevices(node) {
+		if d.Cleared != (gpu.Epoch{}) {
+			orders.ClearedDevices[d.UUID] = d.Cleared
+		}
+		if d.TestOrder != (gpu.TestOrder{}) {
+			orders.TestOrders[d.UUID] = d.TestOrder
+		}
+		if d.RepairOrder.IsForNode() {
+			orders.RepairOrders[d.UUID] = *d.RepairOrder
+		}
+		if d.SliceOrder.IsPending() {
+			orders.SliceOrders[d.UUID] = *d.SliceOrder
+		}
+	}
+	for x := range v.NodeVolumes(node) {
+		if x.Purging && volumeUser(v, x) == nil {
+			orders.PurgeVolumes = append(orders.PurgeVolumes, x.ID)
+		} else if x.TrimIndex != 0 && volumeUser(v, x) == nil {
+			orders.TrimVolumes = append(orders.TrimVolumes, model.TrimOrder{Volume: x.ID, Index: x.TrimIndex, DeletesData: x.Policy == "delete"})
+		}
+	}
+	orders.DeleteLogs = logOrders(v, node)
+	for r := range reapOrders.Scan(v, "id", node) {
+		orders.KillOrphans = append(orders.KillOrphans, r.Container)
+	}
+	if n := v.Node(node); n != nil {
+		if n.Role == model.NodeServer {
+			for _, upload := range NeededUploads(v) {
+				orders.Uploads = append(orders.Uploads, upload.ID)
+			}
+		}
+		if n.HasWaitingHardware() {
+			orders.AcceptCommand = "berth node accept " + n.Name
+		}
+		for _, image := range n.Images {
+			if isObsolete(v, image) {
+				orders.DeleteImages = append(orders.DeleteImages, image.Reference)
+			}
+		}
+	}
+	return orders
+}
+
+// DescribeNode returns a node as the API shows it, with the runs on the node, and with what
+// will happen to them if the node is drained, unreachable or fenced.
+func (v View) DescribeNode(n *model.Node) *model.Node {
+	shown := *n
+	shown.Waiting = n.WaitingHardware()
+	for r := range v.NodeRuns(n.ID) {
+		shown.Runs = append(shown.Runs, describeNodeRun(v, n, r))
+	}
+	used, f := UsedCapacity(v, n.ID), &n.Facts // more than the node has, if its capacity was lowered
+	shown.Free = model.FreeCapacity{CPUMilli: max(0, f.CPUMilli-used.CPUMilli), MemoryMiB: max(0, f.MemoryMiB-used.MemoryMiB), StorageMiB: max(0, f.StorageMiB-used.StorageMiB)}
+	if n.NoRuns {
+		shown.Free = model.FreeCapacity{}
+	}
+	shown.Orphans = slices.Clone(n.Orphans)
+	for i := range shown.Orphans {
+		shown.Orphans[i].Reaping = reapOrders.Get(v, "id", n.ID, shown.Orphans[i].Container) != nil
+	}
+	if !n.Reachable { // the last report of the node is out of date
+		shown.Reason = model.ReasonNodeUnreachable
+		shown.Message = "the leader gets no heartbeat from it: the host is off, its network is broken, or berthd isn't running there"
+	}
+	shown.RunsMessage = strings.Trim(drainOutlook(v, n)+"; "+unreachableOutlook(&shown), "; ")
+	return &shown
+}
+
+func describeNodeRun(v View, n *model.Node, r *model.Run) model.NodeRun {
+	hasDisk := r.Volume != ""
+	x := model.NodeRun{Run: r.ID, Instance: r.Instance, Workspace: r.Workspace, Phase: r.Phase, User: r.User, Kind: r.Kind, HasDisk: &hasDisk}
+	inst := v.Instance(r.Instance)
+	if inst != nil {
+		x.Name = inst.Name
+	}
+	if inst != nil && n.Reachable && r.Phase.IsActive() {
+		x.EndsAt, _ = inst.EarliestEnd(r)
+		x.AfterStop = afterDrain(v, inst, r)
+	}
+	if m := v.Meter(r.ID); !n.Reachable && m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
+		x.EndsAt = m.Lease.PaidUntil
+	}
+	return x
+}
+
+// afterDrain returns what follows when a drain stops a run, as restarter.restartDrained decides.
+func afterDrain(v View, inst *model.Instance, run *model.Run) model.AfterStop {
+	switch {
+	case inst.Desired != model.DesiredRunning || !inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost):
+		return model.AfterStopNone
+	case run.Volume != "" && !FailsOver(v, run):
+		return model.AfterStopWaits
+	}
+	return model.AfterStopMoves
+}
+
+// drainOutlook returns what a drain waits for; empty: the node isn't drained.
+func drainOutlook(v View, n *model.Node) string {
+	if !n.Draining {
+		return ""
+	}
+	switch live, releasing := countNodeRuns(v, n.ID); {
+	case live > 0 && n.DrainDeadline.IsZero():
+		return "the reboot that repairs a GPU waits for the end of " + words.Count(live, "run")
+	case live == 1 && !n.DrainDeadlinePassed:
+		return fmt.Sprintf("1 run may go on until %s, then is stopped", n.DrainDeadline.Format(model.TimeLayout))
+	case live > 1 && !n.DrainDeadlinePassed:
+		return fmt.Sprintf("%d runs may go on until %s, then are stopped", live, n.DrainDeadline.Format(model.TimeLayout))
+	case live > 0:
+		return countedForm(live, "run is", "runs are") + " being stopped"
+	case releasing > 0:
+		return fmt.Sprintf("the GPUs of %s aren't released yet", words.Count(releasing, "run"))
+	}
+	return "nothing runs there any more"
+}
+
+// unreachableOutlook returns what will happen to the runs of an unreachable node; empty: the node
+// is reachable.
+func unreachableOutlook(n *model.Node) string {
+	if !n.FencedAt.IsZero() {
+		return fmt.Sprintf("fenced at %s: it takes new runs after its next boot, or after berth node uncordon %s", n.FencedAt.Format(model.TimeLayout), n.Name)
+	}
+	if n.Reachable {
+		return ""
+	}
+	since := "no heartbeat since " + n.Since.Format(model.TimeLayout)
+	var lasting, ending int
+	var last model.NodeRun
+	for _, r := range n.Runs {
+		switch {
+		case !r.Phase.IsActive():
+		case r.EndsAt.IsZero():
+			lasting++
+		default:
+			ending++
+			if r.EndsAt.After(last.EndsAt) {
+				last = r
+			}
+		}
+	}
+	var fate []string
+	if ending > 0 {
+		fate = append(fate, fmt.Sprintf("%s there with the lease, by %s", countedForm(ending, "run ends", "runs end"), last.EndsAt.Format(model.TimeLayout)))
+	}
+	if lasting > 0 {
+		fate = append(fate, fmt.Sprintf("%s on until the node is reachable again, or is fenced because the host is off (berth node fence %s)", countedForm(lasting, "run goes", "runs go"), n.Name))
+	}
+	return since + ": " + cmp.Or(strings.Join(fate, ", "), "no run is there")
+}
+
+// countNodeRuns counts the active runs of a node, and the ended runs whose devices the node hasn't
+// released.
+func countNodeRuns(in memdb.Reader, node string) (live, releasing int) {
+	for r := range runs.Scan(in, "node", node) {
+		if r.Phase.IsActive() {
+			live++
+		} else {
+			releasing++
+		}
+	}
+	return live, releasing
+}
+
+// UnreachableMessage returns since when the node of an instance's run is unreachable, and what
+// will happen to the run; empty: the node is reachable.
+func (v View) UnreachableMessage(inst *model.Instance) (message string) {
+	run := v.Run(inst.Run)
+	if run == nil || !run.Phase.IsActive() {
+		return ""
+	}
+	n := v.Node(run.Node)
+	if n == nil || n.Reachable {
+		return ""
+	}
+	fate := fmt.Sprintf("it goes on there; if the host is off, a cluster admin can fence the node (berth node fence %s), and the instance can start elsewhere", n.Name)
+	if m := v.Meter(run.ID); m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
+		fate = fmt.Sprintf("it ends there with its lease, by %s", m.Lease.PaidUntil.Format(model.TimeLayout))
+	}
+	return fmt.Sprintf("its node %s is unreachable since %s: %s", n.Name, n.Since.Format(model.TimeLayout), fate)
+}

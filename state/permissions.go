@@ -1,0 +1,131 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// The server that authenticated the caller writes the caller's role into the log entry (Envelope). The functions below
+// decide what the caller may do, when the entry is applied.
+
+// isClusterAdmin reports whether the caller is a cluster admin, or one of the cluster's own servers.
+func (c *Caller) isClusterAdmin() bool {
+	return c.Role == model.RoleClusterAdmin || c.Role == model.RoleSystem
+}
+
+func (t *entryTx) requireSystem() error {
+	if t.env.Role != model.RoleSystem {
+		return t.deniedError("only the cluster's own servers may do this")
+	}
+	return nil
+}
+
+func (t *entryTx) requireAdmin() error {
+	if !t.env.isClusterAdmin() {
+		return t.deniedError("only a cluster admin may do this")
+	}
+	return nil
+}
+
+// roleOf returns the role of a caller in a workspace; empty: the caller isn't a member. Cluster
+// admins and the cluster's own servers are RoleClusterAdmin in all workspaces. What counts is the
+// membership, not the role in the envelope.
+func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
+	switch {
+	case by.isClusterAdmin():
+		return model.RoleClusterAdmin
+	case !by.Role.IsMember() || by.Workspace != "" && by.Workspace != workspaceID:
+		return ""
+	}
+	m := members.Get(in, "id", workspaceID, by.Principal)
+	if m == nil {
+		return ""
+	}
+	return m.Role // empty for a user who is only blocked
+}
+
+// checkOwner refuses callers who may not change an object or read its contents. Members have access to their own
+// objects; owners and admins of the workspace have access to all objects. A user who isn't a member any more has no
+// access, not even to the user's own objects. Commands and readers share this rule.
+func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
+	o := x.Ownership()
+	role := roleOf(in, by, o.Workspace)
+	if role.IsManager() || role != "" && o.Owner == by.Principal && !isOfFormerUser(in, x) {
+		return nil
+	}
+	return model.Errorf(model.CodeDenied, "%s belongs to %s: only this user, and owners and admins of the workspace, may change it and read its contents; you are %s",
+		o.Object, cmp.Or(o.Owner, "nobody"), by.Principal)
+}
+
+// isOfFormerUser reports whether an object is a run of a user who was removed since. A run keeps the name of its user
+// for the ledger, and another person may have this name now.
+func isOfFormerUser(in memdb.Reader, x model.Owned) bool {
+	run, isRun := x.(*model.Run)
+	return isRun && (run.IsUserRemoved ||
+		run.Phase.IsTerminal() && WasRemovedSince(in, Caller{Principal: run.User, Workspace: run.Workspace}, run.Times.Created))
+}
+
+// RoleOf returns the role of a caller in a workspace; empty: the caller isn't a member. Cluster
+// admins have the role RoleClusterAdmin in all workspaces.
+func (v View) RoleOf(by Caller, workspaceID string) model.Role {
+	return roleOf(v.txn, by, workspaceID)
+}
+
+// CheckOwner refuses callers who may not read the contents of an object. The same rule applies to
+// changes of the object.
+func (v View) CheckOwner(by Caller, x model.Owned) error { return checkOwner(v.txn, by, x) }
+
+// requireMember returns a workspace in which the caller may create objects.
+func (t *entryTx) requireMember(id string) (*model.Workspace, error) {
+	if !t.isMemberOf(id) { // only members may learn that the workspace exists
+		return nil, model.Errorf(model.CodeNotFound, "there is no workspace %q", id)
+	}
+	return t.workspace(id), nil
+}
+
+// isMemberOf reports whether a workspace exists, and the caller has a role there.
+func (t *entryTx) isMemberOf(id string) bool {
+	w := t.workspace(id)
+	return w != nil && w.DeletedAt.IsZero() && roleOf(t, t.env.Caller, id) != ""
+}
+
+// requireWorkspaceAdmin returns a workspace if the caller may change its settings, not only the
+// objects in the workspace.
+func (t *entryTx) requireWorkspaceAdmin(id string) (*model.Workspace, error) {
+	return t.requireRole(id, "only owners and admins of the workspace may do this", model.RoleOwner, model.RoleAdmin)
+}
+
+// requireWorkspaceOwner returns a workspace if the caller may archive or delete it.
+func (t *entryTx) requireWorkspaceOwner(id string) (*model.Workspace, error) {
+	return t.requireRole(id, "only owners of the workspace may archive or delete it", model.RoleOwner)
+}
+
+// requireRole returns a workspace if the caller is a cluster admin or has one of the roles there.
+// why is the reason of a refusal.
+func (t *entryTx) requireRole(id, why string, allowed ...model.Role) (*model.Workspace, error) {
+	w, err := t.requireMember(id)
+	if err != nil {
+		return nil, err
+	}
+	if role := roleOf(t, t.env.Caller, id); role != model.RoleClusterAdmin && !slices.Contains(allowed, role) {
+		return nil, model.Errorf(model.CodeDenied, "%s; you are %s (%s)", why, t.env.Principal, role)
+	}
+	return w, nil
+}
+
+// checkPriority refuses a priority above 0 unless a cluster admin asks for it: such runs go
+// before the runs of all workspaces, and may preempt them.
+func (t *entryTx) checkPriority(priority int) error {
+	if priority > 0 && !t.env.isClusterAdmin() {
+		return t.deniedError(fmt.Sprintf("only cluster admins may set a priority above 0 (here %d), because such runs go before those of all workspaces: ask a cluster admin, or leave the priority out", priority))
+	}
+	return nil
+}
+
+func (t *entryTx) deniedError(why string) error {
+	return model.Errorf(model.CodeDenied, "%s; you are %s (%s)", why, t.env.Principal, t.env.Role)
+}

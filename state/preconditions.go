@@ -1,0 +1,98 @@
+package state
+
+import (
+	"reflect"
+	"slices"
+
+	"berth/model"
+)
+
+// Precondition makes a command depend on the modify index of its object, as If-Match and If-None-Match do in HTTP.
+type Precondition struct {
+	Match     *IndexSet `cbor:"1,keyasint,omitempty"` // the object must be in the set
+	NoneMatch *IndexSet `cbor:"2,keyasint,omitempty"` // the object must not be in the set
+}
+
+// IndexSet is a set of versions of an object. A missing object is in no set.
+type IndexSet struct {
+	Any     bool     `cbor:"1,keyasint,omitempty"`
+	Indexes []uint64 `cbor:"2,keyasint,omitempty"`
+}
+
+func (s *IndexSet) contains(index uint64) bool {
+	return index != 0 && (s.Any || slices.Contains(s.Indexes, index))
+}
+
+// Check returns an error with CodeVersionMismatch if the precondition is false for an object with this modify index.
+// The index of a missing object is 0.
+func (p *Precondition) Check(index uint64) error {
+	switch {
+	case p.Match != nil && index == 0:
+		return model.Errorf(model.CodeVersionMismatch, "If-Match: the object doesn't exist: send the request without If-Match to create the object")
+	case p.Match != nil && !p.Match.contains(index):
+		return model.Errorf(model.CodeVersionMismatch, `If-Match: the object has changed since you read it, and its ETag is "%d" now: read it again`, index)
+	case p.NoneMatch != nil && p.NoneMatch.contains(index):
+		return model.Errorf(model.CodeVersionMismatch, `If-None-Match: the object exists, and its ETag is "%d"`, index)
+	}
+	return nil
+}
+
+// checkPrecondition checks the precondition of the entry, before the command is applied.
+func (t *entryTx) checkPrecondition(cmd Command) error {
+	if t.env.Precondition == nil {
+		return nil
+	}
+	row := reflect.ValueOf(t.rowOf(cmd))
+	switch {
+	case !row.IsValid():
+		return model.Errorf(model.CodeVersionMismatch, "%s changes no object with an ETag: send the request without If-Match and If-None-Match", auditActions[typeOf(cmd)])
+	case row.IsNil():
+		return t.env.Precondition.Check(0)
+	}
+	return t.env.Precondition.Check(row.Elem().FieldByName("ModifyIndex").Uint())
+}
+
+// rowOf returns the row with a modify index that a command changes: a nil pointer if the row is missing, and nil if
+// the command has no such row. The first field of most commands is the key of the row (commandTarget).
+func (t *entryTx) rowOf(cmd Command) any {
+	id := commandTarget(cmd)
+	secret := func(workspace string, isShared bool) *model.NamedSecret {
+		if isShared {
+			return secrets.Get(t, "id", workspace, "", id)
+		}
+		return secrets.Get(t, "id", workspace, t.env.Principal, id)
+	}
+	switch c := cmd.(type) {
+	case *UpdateCluster:
+		return t.cluster()
+	case *UpdateWorkspace, *ArchiveWorkspace, *DeleteWorkspace:
+		return workspaces.Get(t, "id", id)
+	case *UpdateProject, *DeleteProject:
+		return projects.Get(t, "id", id)
+	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *AskOwner, *GiveInstance, *DeleteInstance:
+		return instanceOrGang(t, id)
+	case *KeepVolume, *GiveVolume, *RemoveVolume:
+		return volumes.Get(t, "id", id)
+	case *UpdateNode, *AcceptNode, *CordonNode, *DrainNode, *FenceNode, *ResetNodeKey, *SetNodeRole, *RemoveNode, *ReapOrphan, *AdoptOrphan:
+		return nodes.Get(t, "id", id)
+	case *RotateKey, *RevokeKey:
+		return keys.Get(t, "id", id)
+	case *DeleteReservation:
+		return reservations.Get(t, "id", id)
+	case *RemoveTarget, *TestTarget:
+		return targets.Get(t, "id", id)
+	case *RevokeToken:
+		return tokens.Get(t, "id", id)
+	case *PutTemplate:
+		return templates.Get(t, "id", c.Template.Name)
+	case *DeleteTemplate:
+		return templates.Get(t, "id", id)
+	case *SetRegistry, *RemoveRegistry:
+		return t.view().Registry(id)
+	case *SetSecret:
+		return secret(c.Workspace, c.Shared)
+	case *RemoveSecret:
+		return secret(c.Workspace, c.Shared)
+	}
+	return nil
+}

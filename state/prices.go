@@ -1,0 +1,93 @@
+package state
+
+import (
+	"iter"
+
+	"berth/gpu"
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/billing"
+)
+
+// SetPrice sets the price of an hour of a resource. Runs that are placed already keep their
+// rate.
+type SetPrice model.Price
+
+func (c *SetPrice) apply(t *entryTx) error {
+	p := (*model.Price)(c)
+	if err := p.Validate(); err != nil {
+		return err
+	}
+	if c.Node != "" && nodes.Get(t, "id", c.Node) == nil {
+		return model.InvalidField("node", "there is no node %.40q", c.Node)
+	}
+	billing.Prices.Put(t, p)
+	t.addEvent(model.Event{Type: "price.set", Object: p.Label(), Node: p.Node,
+		Message: "an hour of " + p.Label() + " costs " + words.ExactMoney(p.Amount) + " from now on"})
+	return nil
+}
+
+// RemovePrice deletes a price.
+type RemovePrice struct {
+	Resource string `cbor:"1,keyasint"`
+	GPUType  string `cbor:"2,keyasint,omitempty"`
+	Node     string `cbor:"3,keyasint,omitempty"` // id; empty: the price of all nodes
+}
+
+func (c *RemovePrice) apply(t *entryTx) error {
+	old := billing.Prices.Get(t, "id", c.Resource, c.Node, gpu.TypeKey(c.GPUType))
+	if old == nil {
+		missing := &model.Price{Resource: c.Resource, GPUType: c.GPUType, Node: c.Node}
+		return model.Errorf(model.CodeNotFound, "there is no price for %s: berth price ls lists all prices", missing.Label())
+	}
+	billing.Prices.Delete(t, old)
+	t.addEvent(model.Event{Type: "price.removed", Object: old.Label(), Node: old.Node, Message: "an hour of " + old.Label() + " has no price from now on"})
+	return nil
+}
+
+// Prices returns the price book, ordered by resource, node and GPU type.
+func (v View) Prices() []model.Price { return valuesOf(billing.Prices.Scan(v, "id")) }
+
+// ModelPrices returns the prices of language models, ordered by name.
+func (v View) ModelPrices() []model.ModelPrice { return valuesOf(billing.ModelPrices.Scan(v, "id")) }
+
+func valuesOf[T any](rows iter.Seq[*T]) []T {
+	all := []T{}
+	for row := range rows {
+		all = append(all, *row)
+	}
+	return all
+}
+
+// SetModelPrice sets the price of a language model for steps that end later.
+type SetModelPrice struct {
+	Model  string `cbor:"1,keyasint"`
+	Input  int64  `cbor:"2,keyasint,omitempty"` // micro-USD per million tokens
+	Output int64  `cbor:"3,keyasint,omitempty"`
+}
+
+func (c *SetModelPrice) apply(t *entryTx) error {
+	p := &model.ModelPrice{Model: c.Model, Input: c.Input, Output: c.Output}
+	if err := p.Validate(); err != nil {
+		return err
+	}
+	billing.ModelPrices.Put(t, p)
+	t.addEvent(model.Event{Type: "price.set", Object: p.Model, Message: "a million tokens of model " + p.Model + " cost " +
+		words.ExactMoney(p.Input) + " (prompt) and " + words.ExactMoney(p.Output) + " (completion) from now on"})
+	return nil
+}
+
+// RemoveModelPrice deletes the price of a language model.
+type RemoveModelPrice struct {
+	Model string `cbor:"1,keyasint"`
+}
+
+func (c *RemoveModelPrice) apply(t *entryTx) error {
+	old := billing.ModelPrices.Get(t, "id", c.Model)
+	if old == nil {
+		return model.Errorf(model.CodeNotFound, "there is no price of model %.40q", c.Model)
+	}
+	billing.ModelPrices.Delete(t, old)
+	t.addEvent(model.Event{Type: "price.removed", Object: old.Model, Message: "model " + old.Model + " has no price from now on"})
+	return nil
+}

@@ -1,0 +1,50 @@
+package state
+
+import (
+	"time"
+
+	"berth/model"
+)
+
+// applyProgramError tells the users of a run that the driver of a GPU has reported an error of a program. The report
+// may arrive after the end of the run.
+func (t runRules) applyProgramError(node string, r *model.RunProgramError) {
+	run := runs.Get(t, "id", r.Run)
+	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Kind == model.KindExternal {
+		return
+	}
+	hasEnded := run.Phase.IsTerminal()
+	if hasEnded && (run.Phase != model.PhaseFailed || t.at.Sub(run.Times.Ended) > model.ProgramErrorFailureGap || hasRecentProgramError(run, run.Times.Ended)) {
+		return
+	}
+	n := *run
+	n.ProgramError = &model.ProgramError{Reason: r.Reason, Message: r.Message, At: t.at}
+	if run.ProgramError != nil {
+		n.ProgramError.Events = run.ProgramError.Events
+	}
+	if hasEnded {
+		n.ProgramError.At = run.Times.Ended
+		n.Message = explainFailure(&n, run.Message, run.Times.Ended)
+	}
+	hasEvent := n.ProgramError.Events < model.MaxProgramErrorEvents
+	if hasEvent {
+		n.ProgramError.Events++
+	}
+	t.put(&n)
+	if hasEvent {
+		t.addEventOf("run.program_error", &n, r.Reason, r.Message)
+	}
+}
+
+// hasRecentProgramError reports whether the driver reported an error of a program shortly before a time.
+func hasRecentProgramError(run *model.Run, at time.Time) bool {
+	return run.ProgramError != nil && at.Sub(run.ProgramError.At) <= model.ProgramErrorFailureGap
+}
+
+// explainFailure adds the probable cause to the message of a run that failed at a time.
+func explainFailure(run *model.Run, message string, at time.Time) string {
+	if !hasRecentProgramError(run, at) {
+		return message
+	}
+	return message + "; shortly before, " + run.ProgramError.Message
+}

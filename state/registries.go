@@ -1,0 +1,70 @@
+package state
+
+import (
+	"iter"
+
+	"berth/model"
+	"berth/runtime/oci"
+	"berth/state/memdb"
+)
+
+// registries has the logins to image registries by canonical host name. The passwords are
+// encrypted in the log and in snapshots.
+var registries = memdb.NewTable("registries", func(r *model.Registry) []byte { return memdb.Key(r.Host) })
+
+// SetRegistry creates or replaces the login to a registry.
+type SetRegistry struct {
+	Host     string             `cbor:"1,keyasint"`
+	Username string             `cbor:"2,keyasint"`
+	Password model.SealedSecret `cbor:"3,keyasint"`
+}
+
+func (c *SetRegistry) apply(t *entryTx) error {
+	host, err := oci.ParseRegistry(c.Host)
+	if err != nil {
+		return model.InvalidField("host", "%v", err)
+	}
+	n := &model.Registry{Host: host, Username: c.Username, Password: c.Password,
+		CreatedAt: t.at, UpdatedAt: t.at, ModifyIndex: t.index}
+	if err := n.Validate(); err != nil {
+		return err
+	}
+	if len(c.Password.Ciphertext) == 0 {
+		return model.InvalidField("password", "is required")
+	}
+	if old := registries.Get(t, "id", n.Host); old != nil {
+		n.CreatedAt = old.CreatedAt
+	}
+	registries.Put(t, n)
+	t.result.Object = n.Host
+	t.addEvent(model.Event{Type: "registry.set", Object: n.Host, Message: "login to registry " + n.Host + " set, as " + n.Username})
+	return nil
+}
+
+// RemoveRegistry deletes the login to a registry.
+type RemoveRegistry struct {
+	Host string `cbor:"1,keyasint"`
+}
+
+func (c *RemoveRegistry) apply(t *entryTx) error {
+	old := t.view().Registry(c.Host)
+	if old == nil {
+		return model.Errorf(model.CodeNotFound, "there is no login to registry %.80q", c.Host)
+	}
+	registries.Delete(t, old)
+	t.result.Object = old.Host
+	t.addEvent(model.Event{Type: "registry.removed", Object: old.Host, Message: "login to registry " + old.Host + " removed"})
+	return nil
+}
+
+// Registry returns the login to a registry, by any name of its host; nil when there is none.
+func (v View) Registry(host string) *model.Registry {
+	name, err := oci.ParseRegistry(host)
+	if err != nil {
+		return nil
+	}
+	return registries.Get(v.txn, "id", name)
+}
+
+// Registries returns all logins by host.
+func (v View) Registries() iter.Seq[*model.Registry] { return registries.Scan(v.txn, "id") }

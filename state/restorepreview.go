@@ -1,0 +1,55 @@
+package state
+
+import "berth/model"
+
+// PreviewRestore returns what a restore of the saved state would change.
+func PreviewRestore(present, saved View) *model.RestoreResult {
+	r := &model.RestoreResult{
+		Incarnation: nextIncarnation(present.Cluster(), saved.Cluster()),
+		Index:       present.Index(), ReplacedAt: present.At(), Replaced: present.Contents(),
+		LostWorkspaces: []string{}, LostVolumes: []string{}, Quarantined: []model.StoppedRun{},
+		LostInstances: missingInstances(present, saved), RestoredInstances: missingInstances(saved, present),
+	}
+	for w := range present.Workspaces("") {
+		if saved.Workspace(w.ID) == nil && w.DeletedAt.IsZero() && !w.IsDefault {
+			r.LostWorkspaces = append(r.LostWorkspaces, w.Slug)
+		}
+	}
+	for v := range volumes.Scan(present.txn, "id") {
+		switch {
+		case saved.Volume(v.ID) != nil || v.Purging:
+		case saved.Workspace(v.Workspace) == nil:
+			r.LostVolumes = append(r.LostVolumes, v.ID)
+		default:
+			r.DetachedVolumes = append(r.DetachedVolumes, v.ID)
+		}
+	}
+	for n := range present.Nodes() {
+		for _, o := range OrphansAfterRestore(present, saved, n.ID) {
+			r.Quarantined = append(r.Quarantined, orphanedRun(present, n, o.Container))
+		}
+	}
+	return r
+}
+
+// missingInstances returns the instances of one state that another state doesn't have.
+func missingInstances(in, from View) []string {
+	names := []string{}
+	for i := range undeletedInstances(in) {
+		if other := from.Instance(i.ID); other == nil || other.Desired == model.DesiredDeleted {
+			names = append(names, in.Workspace(i.Workspace).Slug+"/"+i.Name)
+		}
+	}
+	return names
+}
+
+func orphanedRun(v View, n *model.Node, container string) model.StoppedRun {
+	s := model.StoppedRun{Run: container, Node: n.ID, NodeName: n.Name}
+	if r := v.Run(container); r != nil {
+		s.Instance, s.User = r.Instance, r.User
+		if i := v.Instance(r.Instance); i != nil {
+			s.Name = i.Name
+		}
+	}
+	return s
+}

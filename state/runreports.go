@@ -1,0 +1,68 @@
+package state
+
+import (
+	"reflect"
+
+	"berth/model"
+	"berth/state/billing"
+)
+
+// applyReport applies the phase of a run that its node has reported. late means that a newer report was applied before.
+func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
+	run := runs.Get(t, "id", r.Run)
+	if run == nil || run.Node != node || run.Kind == model.KindExternal || run.Epoch != r.Epoch || !r.Phase.IsReportedByAgent() || run.Phase.IsTerminal() {
+		return
+	}
+	lived, unused := billing.Meters.Get(t, run.ID).ClampTimes(r.LivedMS, r.Unused, t.at)
+	t.books().Charge(run.ID, lived, unused)
+	n := *run
+	switch {
+	case run.Phase == r.Phase && late && awaitsGang(run): // an outdated reason would make the gang wait for a ready member
+	case run.Phase == r.Phase:
+		if inst := instanceOfLatest(t, run); !late && inst != nil && len(inst.Access) > 0 && !reflect.DeepEqual(inst.Access, r.Access) {
+			t.publishAccess(&n, r) // the address of the host has changed
+		}
+		if run.Reason != r.Reason || run.Message != r.Message {
+			n.Reason, n.Message = r.Reason, r.Message
+			t.put(&n)
+			t.addShortageEvent(run, &n)
+		}
+	case !run.Phase.CanBecome(r.Phase):
+	case r.Phase.IsTerminal():
+		n.ExitCode, n.OOM = r.ExitCode, r.OOM
+		if r.HasNoVolume {
+			t.volumes.discardUncreated(run.Volume)
+		}
+		t.noteFailedPaths(run, r)
+		reason, message := t.findFailureCause(run, r)
+		phase := r.Phase
+		if phase == model.PhaseSucceeded && run.ServesLauncher() && run.StopReason == "" { // a success would let the launcher wait for ever
+			phase, reason, message = model.PhaseFailed, model.ReasonEndedBeforeLauncher, "its container has ended before the command in member 0 of its gang"
+		}
+		t.endAt(&n, lived, phase, reason, message)
+	default:
+		t.publishAccess(&n, r)
+		t.setPhase(&n, r.Phase, r.Reason, r.Message)
+	}
+}
+
+// addShortageEvent reports that the container of a running run lacks a resource, or lacks none any more.
+func (t runRules) addShortageEvent(before, after *model.Run) {
+	switch {
+	case after.Shortage() != "":
+		t.addEventOf("run.shortage", after, after.Reason, after.Message)
+	case before.Shortage() != "":
+		t.addEventOf("run.shortage_ended", after, after.Reason, after.Message)
+	}
+}
+
+// publishAccess stores on the instance how users reach its running container.
+func (t runRules) publishAccess(run *model.Run, r *model.RunReport) {
+	inst := instanceOfLatest(t, run)
+	if inst == nil || r.Phase != model.PhaseRunning || len(r.Access) == 0 {
+		return
+	}
+	n := *inst
+	n.Access = r.Access
+	instances.Put(t, &n)
+}

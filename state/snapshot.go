@@ -1,0 +1,101 @@
+package state
+
+import (
+	"fmt"
+	"io"
+	"iter"
+	"maps"
+	"slices"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// Snapshot returns the state of this view.
+func (v View) Snapshot() *Snapshot { return &Snapshot{v.txn} }
+
+// Contents counts the objects in the state.
+func (v View) Contents() (c model.StateCounts) {
+	money := v.Money(v.At())
+	for w := range v.Workspaces("") {
+		if w.DeletedAt.IsZero() {
+			c.Workspaces++
+		}
+		c.SpentMicroUSD += money.Account(w.ID).Spent
+	}
+	c.Instances, c.Nodes, c.Volumes = countRows(undeletedInstances(v)), countRows(v.Nodes()), countRows(volumes.Scan(v.txn, "id"))
+	c.LiveRuns = int(runCountOf(v.txn, "", RunsActive))
+	return c
+}
+
+func undeletedInstances(v View) iter.Seq[*model.Instance] {
+	return memdb.Filter(instances.Scan(v.txn, "id"), func(i *model.Instance) bool { return i.Desired != model.DesiredDeleted })
+}
+
+func countRows[T any](rows iter.Seq[T]) int { return len(slices.Collect(rows)) }
+
+// SealingKeys returns the ids of the keys that encrypt the secrets in the state.
+func (v View) SealingKeys() []string {
+	ids := map[string]bool{}
+	for i := range instances.Scan(v.txn, "id") {
+		for _, name := range slices.Sorted(maps.Keys(i.Secrets)) {
+			ids[i.Secrets[name].KeyID] = true
+		}
+	}
+	for r := range registries.Scan(v.txn, "id") {
+		ids[r.Password.KeyID] = true
+	}
+	for s := range secrets.Scan(v.txn, "id") {
+		ids[s.Value.KeyID] = true
+	}
+	for n := range Targets(v) {
+		ids[n.URL.KeyID] = true
+	}
+	return slices.Sorted(maps.Keys(ids))
+}
+
+// Snapshot is the state at one index. Taking one costs nothing, and Apply goes on while a
+// snapshot is written.
+type Snapshot struct{ txn *memdb.Txn }
+
+// Snapshot returns the present state.
+func (s *Store) Snapshot() *Snapshot { return &Snapshot{s.db.Load().Read()} }
+
+// Write writes the snapshot to a file. Equal states give equal bytes.
+func (s *Snapshot) Write(w io.Writer) error {
+	version := uint64(1)
+	if c := (View{txn: s.txn}).Cluster(); c != nil {
+		version = c.Version
+	}
+	return schema.WriteSnapshot(w, s.txn, version)
+}
+
+// Restore replaces the whole state by that of a snapshot file, and wakes all watchers. After
+// an error the state is unchanged.
+func (s *Store) Restore(r io.Reader) error {
+	db := newDatabase()
+	txn := db.Begin()
+	if err := schema.ReadSnapshot(r, txn); err != nil {
+		return fmt.Errorf("restore snapshot: %w", err)
+	}
+	rebuildDerived(txn)
+	db.Commit(txn)
+	s.db.Swap(db).Close()
+	v := s.View()
+	for row := range events.Scan(v.txn, "id") {
+		s.exportEvents(row, announceState{View: v})
+	}
+	return nil
+}
+
+// ReadRaftGroup returns the Raft group in a snapshot file. It reads only the beginning of the file.
+func ReadRaftGroup(r io.Reader) (model.RaftGroup, error) {
+	txn := newDatabase().Begin()
+	if err := schema.ReadSnapshotUntil(clusters, r, txn); err != nil {
+		return model.RaftGroup{}, fmt.Errorf("read the Raft group of a snapshot: %w", err)
+	}
+	if c := (View{txn: txn}).Cluster(); c != nil {
+		return c.RaftGroup, nil
+	}
+	return model.RaftGroup{}, nil
+}

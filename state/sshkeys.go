@@ -1,0 +1,173 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// authorizedKeys has a row for each user with SSH keys in a workspace.
+var authorizedKeys = memdb.NewTable("authorized_keys", func(a *model.AuthorizedKeys) []byte {
+	return memdb.Key(a.Workspace, a.User)
+})
+
+// AddAuthorizedKey stores an SSH key of the caller. The key permits SSH logins to the caller's instances in the
+// workspace, also to running instances, within the bounds of the caller. If the same public key is stored with an
+// earlier expiry, the new key replaces it. The caller's expired keys are deleted.
+type AddAuthorizedKey struct {
+	ID        string `cbor:"1,keyasint"`
+	Workspace string `cbor:"2,keyasint"`
+	Name      string `cbor:"3,keyasint"`
+	PublicKey string `cbor:"4,keyasint"`
+}
+
+func (c *AddAuthorizedKey) apply(t *entryTx) error {
+	w, err := t.requireMember(c.Workspace)
+	if err != nil {
+		return err
+	}
+	if w.IsArchived() {
+		return model.Errorf(model.CodeConflict, "workspace %s is archived: SSH keys can't be added in it any more", w.Slug)
+	}
+	n := model.SSHKey{ID: c.ID, Name: c.Name, PublicKey: c.PublicKey, CreatedAt: t.at}
+	if err := cmp.Or(n.Validate(), t.keys.confine("the SSH key", &n.Bounds)); err != nil {
+		return err
+	}
+	all := model.AuthorizedKeys{Workspace: w.ID, User: t.env.Principal}
+	if old := authorizedKeys.Get(t, "id", w.ID, t.env.Principal); old != nil {
+		all.Keys = slices.DeleteFunc(slices.Clone(old.Keys), func(k model.SSHKey) bool {
+			return k.HasExpired(t.at) || k.PublicKey == n.PublicKey && n.Outlasts(&k.Bounds)
+		})
+	}
+	for _, old := range all.Keys {
+		switch {
+		case old.Name == n.Name:
+			return model.Errorf(model.CodeExists, "you have an SSH key %q in workspace %s: choose another name, or delete the key first", n.Name, w.Slug)
+		case old.PublicKey == n.PublicKey:
+			return model.Errorf(model.CodeExists, "this SSH key is stored in workspace %s, with the name %q", w.Slug, old.Name)
+		}
+	}
+	if len(all.Keys) >= model.MaxSSHKeys {
+		return model.Errorf(model.CodeConflict, "you have %d SSH keys in workspace %s, the most that are stored: delete one first", len(all.Keys), w.Slug)
+	}
+	if err := checkNewID("SSH key", c.ID, findSSHKey(&all, c.ID)); err != nil {
+		return err
+	}
+	all.Keys = append(all.Keys, n)
+	authorizedKeys.Put(t, &all)
+	t.result.Object = n.ID
+	return nil
+}
+
+// RemoveAuthorizedKey deletes an SSH key of the caller.
+type RemoveAuthorizedKey struct {
+	ID        string `cbor:"1,keyasint"`
+	Workspace string `cbor:"2,keyasint"`
+}
+
+func (c *RemoveAuthorizedKey) apply(t *entryTx) error {
+	w, err := t.requireMember(c.Workspace)
+	if err != nil {
+		return err
+	}
+	old := authorizedKeys.Get(t, "id", w.ID, t.env.Principal)
+	if old == nil || findSSHKey(old, c.ID) == nil {
+		return model.Errorf(model.CodeNotFound, "you have no SSH key %.40q in workspace %s: berth ssh-key ls shows them", c.ID, w.Slug)
+	}
+	t.result.Object = c.ID
+	t.keys.removeSSHKeysOf(old, func(k model.SSHKey) bool { return k.ID == c.ID })
+	return nil
+}
+
+// removeSSHKeysOf deletes some SSH keys of a user, and returns their number.
+func (t keyRules) removeSSHKeysOf(old *model.AuthorizedKeys, isRemoved func(model.SSHKey) bool) int {
+	if !slices.ContainsFunc(old.Keys, isRemoved) {
+		return 0
+	}
+	n := *old
+	if n.Keys = slices.DeleteFunc(slices.Clone(old.Keys), isRemoved); len(n.Keys) == 0 {
+		authorizedKeys.Delete(t, old)
+	} else {
+		authorizedKeys.Put(t, &n)
+	}
+	return len(old.Keys) - len(n.Keys)
+}
+
+// removeSSHKeys deletes each stored SSH key for which isIssued(key.IssuedWith) is true, and returns the number of
+// deleted keys.
+func (t keyRules) removeSSHKeys(isIssued func(with []string) bool) (count int) {
+	for a := range authorizedKeys.Scan(t, "id") {
+		count += t.removeSSHKeysOf(a, func(k model.SSHKey) bool { return isIssued(k.IssuedWith) })
+	}
+	return count
+}
+
+// confineSSHKeys gives the bounds of the caller to the public keys in the environment of a new instance.
+func (t instanceRules) confineSSHKeys(inst *model.Instance) error {
+	if publicKeys, _ := inst.Spec.SplitSSHKeys(); len(publicKeys) == 0 {
+		return nil
+	}
+	return t.keys.confine("the SSH key of the instance", &inst.SSHKeyBounds)
+}
+
+// expireSSHKeys makes the public keys of instances expire now if one of the issuers has created the instance. The result
+// is the number of changed instances.
+func (t instanceRules) expireSSHKeys(issuers []*model.Key) (count int) {
+	for _, k := range issuers {
+		for inst := range instances.Scan(t, "issuer", k.ID) {
+			if !inst.SSHKeyBounds.HasExpired(t.at) {
+				n := *inst
+				n.SSHKeyBounds.ExpiresAt = t.at
+				t.put(&n)
+				count++
+			}
+		}
+	}
+	return count
+}
+
+func findSSHKey(in *model.AuthorizedKeys, id string) *model.SSHKey {
+	if i := slices.IndexFunc(in.Keys, func(k model.SSHKey) bool { return k.ID == id }); i >= 0 {
+		return &in.Keys[i]
+	}
+	return nil
+}
+
+// restoreSSHKeys replaces the SSH keys of a snapshot by the keys of the state before the restore: a key that was
+// deleted after the snapshot must not permit a login again. The same applies to the public key of an instance whose
+// issuing API key was revoked. If the snapshot is of another cluster, the keys of the snapshot stay.
+func (t restorer) restoreSSHKeys(present View) {
+	if present.Cluster().ID != t.cluster().ID {
+		return
+	}
+	authorizedKeys.DeleteAll(t, "id")
+	for a := range authorizedKeys.Scan(present.txn, "id") {
+		if w := t.workspace(a.Workspace); w != nil && w.DeletedAt.IsZero() {
+			authorizedKeys.Put(t, a)
+		}
+	}
+	for inst := range instances.Scan(t, "issuer") {
+		n := *inst
+		if current := present.Instance(inst.ID); current != nil {
+			n.SSHKeyBounds = current.SSHKeyBounds
+		} else if k := present.Key(inst.SSHKeyBounds.IssuedWith[0]); k == nil || !k.RevokedAt.IsZero() {
+			n.SSHKeyBounds.ExpiresAt = t.at
+		}
+		if !n.SSHKeyBounds.ExpiresAt.Equal(inst.SSHKeyBounds.ExpiresAt) {
+			t.instances.put(&n)
+		}
+	}
+}
+
+// UsersOfSSHKey returns the rows that contain a public key: the users who have stored the key, with the workspaces.
+func (v View) UsersOfSSHKey(publicKey string) iter.Seq[*model.AuthorizedKeys] {
+	return memdb.Filter(authorizedKeys.Scan(v.txn, "id"), func(a *model.AuthorizedKeys) bool { return a.Find(publicKey) != nil })
+}
+
+// AuthorizedKeys returns the SSH keys of a user in a workspace; nil when there are none.
+func (v View) AuthorizedKeys(workspaceID, user string) *model.AuthorizedKeys {
+	return authorizedKeys.Get(v.txn, "id", workspaceID, user)
+}

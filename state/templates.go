@@ -1,0 +1,95 @@
+package state
+
+import (
+	"bytes"
+	"time"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// templates has the templates of instances, which all workspaces share.
+var templates = memdb.NewTable("templates", func(t *model.Template) []byte { return memdb.Key(t.Name) })
+
+// PutTemplate creates or replaces a template. Existing instances don't change.
+type PutTemplate struct {
+	Template model.Template `cbor:"1,keyasint"`
+}
+
+func (c *PutTemplate) apply(t *entryTx) error {
+	if err := c.Template.Validate(); err != nil {
+		return err
+	}
+	if old := templates.Get(t, "id", c.Template.Name); old != nil && old.BuiltIn {
+		return model.Errorf(model.CodeConflict, "template %q is built in and can't be replaced: use another name", old.Name)
+	}
+	t.putTemplate(&c.Template, false)
+	t.result.Object = c.Template.Name
+	t.addEvent(model.Event{Type: "template.updated", Object: c.Template.Name,
+		Message: "template " + c.Template.Name + " written"})
+	return nil
+}
+
+func (t *entryTx) putTemplate(from *model.Template, builtIn bool) {
+	n := *from
+	n.BuiltIn, n.CreatedAt, n.UpdatedAt, n.ModifyIndex = builtIn, t.at, t.at, t.index
+	if old := templates.Get(t, "id", n.Name); old != nil {
+		n.CreatedAt = old.CreatedAt
+	}
+	templates.Put(t, &n)
+}
+
+// DeleteTemplate deletes a template. Its instances stay.
+type DeleteTemplate struct {
+	Name string `cbor:"1,keyasint"`
+}
+
+func (c *DeleteTemplate) apply(t *entryTx) error {
+	old := templates.Get(t, "id", c.Name)
+	switch {
+	case old == nil:
+		return model.Errorf(model.CodeNotFound, "there is no template %q", c.Name)
+	case old.BuiltIn:
+		return model.Errorf(model.CodeConflict, "template %q is built in and can't be deleted", c.Name)
+	}
+	templates.Delete(t, old)
+	t.result.Object = c.Name
+	t.addEvent(model.Event{Type: "template.deleted", Object: c.Name, Message: "template " + c.Name + " deleted"})
+	return nil
+}
+
+// InstallTemplates updates the built-in templates. The leader proposes the missing and the
+// changed ones. A user's template with the same name stays.
+type InstallTemplates struct {
+	Templates []model.Template `cbor:"1,keyasint"`
+}
+
+func (c *InstallTemplates) apply(t *entryTx) error {
+	for i := range c.Templates {
+		n := &c.Templates[i]
+		if err := n.Validate(); err != nil {
+			return err
+		}
+		old := templates.Get(t, "id", n.Name)
+		switch {
+		case old != nil && !old.BuiltIn:
+			t.addEvent(model.Event{Type: "template.kept", Object: n.Name, Reason: "name_taken",
+				Message: "template " + n.Name + " of this cluster hides the built-in template with the same name: delete it to install the built-in one"})
+		case old != nil && SameTemplate(old, n):
+		default:
+			t.putTemplate(n, true)
+			t.addEvent(model.Event{Type: "template.installed", Object: n.Name, Message: "template " + n.Name + " installed (built in)"})
+		}
+	}
+	return nil
+}
+
+// SameTemplate reports whether two templates have the same content, apart from their times and
+// origin.
+func SameTemplate(a, b *model.Template) bool {
+	content := func(t model.Template) []byte {
+		t.BuiltIn, t.CreatedAt, t.UpdatedAt, t.ModifyIndex = false, time.Time{}, time.Time{}, 0
+		return must(memdb.Marshal(t))
+	}
+	return bytes.Equal(content(*a), content(*b))
+}

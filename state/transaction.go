@@ -1,0 +1,193 @@
+package state
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state/billing"
+	"berth/state/memdb"
+)
+
+// entryTx is the transaction that applies one log entry.
+type entryTx struct {
+	*memdb.Txn
+	rules
+
+	// Set before the command is applied:
+	env      Envelope
+	index    uint64
+	term     uint64
+	at       time.Time
+	position *position // after this entry
+
+	auditClass auditClass // empty: the audit records of the caller have no limit
+
+	// Collected while the command is applied, and dropped if the command is refused:
+	result          Result
+	events          []model.Event
+	changedNodes    []string
+	grown           []spaceUse     // of rows that this entry has added or made larger, for checkSpace
+	openBooks       *billing.Books // cached budgets and totals; see entryTx.books
+	deletedRows     []any          // instances, volumes and reservations, for the notifications about their deletion
+	derivedIDs      uint64         // number of ids from derivedID
+	staleDependents idQueue        // instances whose dependencies may have another state now, for dependencyRules.updateAll
+	gangEndingRuns  []string       // runs whose end also ends their gangs, for stopGangs
+	staleArrays     []string       // arrays that the entry has touched, for arrayRules.updateAll
+	staleJobs       idQueue        // jobs and whole gangs that may have ended or started again, for retentionRules.updateAll
+	staleImages     idQueue        // digests of images that have lost a user, for dropReplacedImages
+	staleCards      []cardKey      // GPUs whose devices the entry has written, for cardRules.updateAll
+	staleGuarantees []string       // ids of the workspaces whose guaranteed runs may change, for applyGuarantees
+	staleWarnings   []string       // ids of nodes, for runRules.updatePlaceWarnings
+
+	// Set by the command, and read after the command has returned:
+	deniedWorkspace string       // in which admission has refused the command
+	refusalEvent    *model.Event // is added if the command is refused and the refusal has an audit record
+	skipOutcome     bool         // a retry must be decided again, though the command succeeded
+	replacement     *database    // restored database that replaces the present one; nil: none
+	minEventSeq     uint64       // after a restore: number of all events of the replaced database
+	fatal           error        // why this server can't follow the log
+
+	storedEvents *eventRow // set by finish; nil: the entry has no events
+}
+
+// view returns the state with the writes of this entry so far.
+func (t *entryTx) view() View { return View{txn: t.Txn} }
+
+// PutRow writes a row and updates what is derived from the rows of its table.
+func (t *entryTx) PutRow(to memdb.AnyTable, row any) (was any) {
+	if row = t.fitRow(row); row == nil {
+		return nil
+	}
+	if t.openBooks != nil && (to == workspaces || to == clusters) {
+		t.openBooks.LimitsChanged()
+	}
+	was = t.Txn.PutRow(to, row)
+	t.noteWrite(to, was, row)
+	return was
+}
+
+// DeleteRow removes a row, if it exists, and updates what is derived from the rows of its
+// table.
+func (t *entryTx) DeleteRow(in memdb.AnyTable, row any) (was any) {
+	if was = t.Txn.DeleteRow(in, row); was != nil {
+		t.noteWrite(in, was, nil)
+	}
+	return was
+}
+
+// noteWrite updates the counts of runs, the used space and the list of changed nodes after a write.
+func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
+	// Usage and ledger entries are written when a run or a step ends, which no limit may prevent.
+	if s := updateSpace(t.Txn, was, row); s.kind != "" && to != billing.UsageSums && to != billing.Ledger && !slices.Contains(t.grown, s) {
+		t.grown = append(t.grown, s)
+	}
+	if to == runs {
+		old, _ := was.(*model.Run)
+		now, _ := row.(*model.Run)
+		updateRunCounts(t.Txn, old, now)
+	}
+	if to == instances {
+		old, _ := was.(*model.Instance)
+		now, _ := row.(*model.Instance)
+		t.dependencies.noteInstance(old, now)
+		t.arrays.noteInstance(cmp.Or(now, old))
+		t.noteImageUse(old, now)
+		t.retention.noteInstance(cmp.Or(now, old))
+	}
+	if to == devices {
+		old, _ := was.(*gpu.Device)
+		now, _ := row.(*gpu.Device)
+		t.cards.noteDevice(old, now)
+	}
+	t.noteGuaranteeChange(was, row)
+	t.noteWarningChange(was, row)
+	if row == nil && (to == instances || to == volumes || to == reservations) {
+		t.deletedRows = append(t.deletedRows, was)
+	}
+	t.noteNodeChange(was)
+	t.noteNodeChange(row)
+}
+
+// The rules of the state are methods of these types, one type for each kind of object. Each has
+// access to the whole transaction and to the rules of the other kinds.
+type (
+	runRules        struct{ *entryTx }
+	placer          struct{ *entryTx } // puts runs on nodes
+	restarter       struct{ *entryTx } // makes the next runs of instances
+	instanceRules   struct{ *entryTx }
+	dependencyRules struct{ *entryTx }
+	deviceRules     struct{ *entryTx }
+	volumeRules     struct{ *entryTx }
+	nodeRules       struct{ *entryTx }
+	orphanRules     struct{ *entryTx } // containers without a run
+	keyRules        struct{ *entryTx }
+	workspaceRules  struct{ *entryTx }
+	restorer        struct{ *entryTx }
+	arrayRules      struct{ *entryTx }
+	calendarRules   struct{ *entryTx } // reservations
+	cardRules       struct{ *entryTx } // histories of GPUs
+	retentionRules  struct{ *entryTx } // the deletion of ended jobs
+)
+
+// rules has the rules for all kinds of objects.
+type rules struct {
+	runs         runRules
+	placer       placer
+	restarter    restarter
+	instances    instanceRules
+	dependencies dependencyRules
+	devices      deviceRules
+	volumes      volumeRules
+	nodes        nodeRules
+	orphans      orphanRules
+	keys         keyRules
+	workspaces   workspaceRules
+	restorer     restorer
+	arrays       arrayRules
+	calendar     calendarRules
+	cards        cardRules
+	retention    retentionRules
+}
+
+// withRules gives a transaction its rules.
+func withRules(t *entryTx) *entryTx {
+	t.rules = rules{
+		runRules{t}, placer{t}, restarter{t}, instanceRules{t}, dependencyRules{t}, deviceRules{t}, volumeRules{t},
+		nodeRules{t}, orphanRules{t}, keyRules{t}, workspaceRules{t}, restorer{t}, arrayRules{t}, calendarRules{t},
+		cardRules{t}, retentionRules{t},
+	}
+	return t
+}
+
+// withSavepoint calls a function, and rolls back its writes if it returns a reason.
+func (t *entryTx) withSavepoint(do func() (reason, message string)) (reason, message string) {
+	t.flushBooks() // changes from before the savepoint must survive the rollback
+	savepoint, events, nodes, enders := t.Savepoint(), len(t.events), len(t.changedNodes), len(t.gangEndingRuns)
+	if reason, message = do(); reason != "" {
+		t.RollbackTo(savepoint)
+		t.openBooks = nil
+		t.events, t.changedNodes, t.gangEndingRuns = t.events[:events], t.changedNodes[:nodes], t.gangEndingRuns[:enders]
+	}
+	return reason, message
+}
+
+// derivedID returns an id for a run that the entry creates without a request, such as a
+// restart. All servers derive the same id. It is a UUIDv8 (RFC 9562 §5.8) of the entry's time
+// in ms, so that it sorts among the leader's UUIDv7s, and a hash of the cluster, the
+// incarnation, the index of the entry and the number of earlier ids in the entry.
+func (t *entryTx) derivedID() string {
+	c := t.cluster()
+	sum := sha256.Sum256(memdb.Key(c.ID, c.Incarnation, t.index, t.derivedIDs))
+	t.derivedIDs++
+	ms := uint64(max(0, t.at.UnixMilli())) // #nosec G115 -- not negative
+	id := append(binary.BigEndian.AppendUint64(nil, ms<<16)[:6], sum[:10]...)
+	id[6] = id[6]&0x0f | 0x80 // version 8
+	id[8] = id[8]&0x3f | 0x80 // variant of RFC 9562
+	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
+}

@@ -1,0 +1,70 @@
+package state
+
+import (
+	"fmt"
+
+	"berth/model"
+	"berth/state/billing"
+)
+
+// WorkspaceUsage returns what a workspace has used of each limit, nil for an unknown workspace.
+func (m Money) WorkspaceUsage(id string) *model.WorkspaceUsage {
+	w := m.Workspace(id)
+	if w == nil {
+		return nil
+	}
+	a, month := m.Account(id), model.Month(m.at)
+	u := &model.WorkspaceUsage{Workspace: id, Slug: w.Slug, At: m.at, Spent: a.Spent, Reserved: a.Reserved,
+		Concurrency: m.concurrencyUsage(w), DeniedToday: m.Denials(id, model.DayOf(m.at)), Budgets: m.BudgetUsages(w),
+		MonthlyRuns: model.MonthlyUsage{Month: month, Limit: monthlyLimit(w), ResetsAt: monthEnd(m.at),
+			Runs: m.MonthlyRuns(id)}}
+	if m.HasBudget(id, "") && !billing.HasPrices(m) {
+		u.Warnings = []string{fmt.Sprintf(
+			"budget_never_binds: workspace %s has a budget, but nothing has a price above 0, so that only external runs can reach it (berth price set gpu TYPE AMOUNT)", w.Slug)}
+	}
+	u.Warnings = append(u.Warnings, m.LimitGaps(id)...)
+	switch {
+	case m.Cluster().KillSwitch:
+		u.KillSwitch = "cluster"
+	case w.KillSwitch:
+		u.KillSwitch = "workspace"
+	}
+	return u
+}
+
+func (m Money) concurrencyUsage(w *model.Workspace) model.ConcurrencyUsage {
+	u := model.ConcurrencyUsage{Limit: w.Limits.MaxConcurrentRuns, Waiting: int(runCountOf(m, w.ID, RunsWaiting)),
+		Holders: []model.ConcurrencyHolder{}}
+	for r := range m.ActiveRuns(w.ID) {
+		h := model.ConcurrencyHolder{Run: r.ID, Instance: r.Instance, User: r.User, Kind: r.Kind, Phase: r.Phase,
+			Node: r.Node, Since: r.Times.Assigned, Rate: r.Rate}
+		if inst := m.Instance(r.Instance); inst != nil {
+			h.Name = inst.Name
+		}
+		if r.Kind == model.KindExternal {
+			h.Since = r.Times.Running
+		}
+		if meter := m.Meter(r.ID); meter != nil && meter.Lease.IsDeadline {
+			h.PaidUntil = meter.Lease.PaidUntil
+		}
+		u.Holders = append(u.Holders, h)
+	}
+	u.Active = len(u.Holders)
+	return u
+}
+
+// MonthlyRuns returns the number of runs of a workspace that were first placed this month.
+func (m Money) MonthlyRuns(workspace string) int64 {
+	return monthlyRuns(m, workspace, "", model.Month(m.at))
+}
+
+// Denials returns how often admission has refused a start in a workspace on a day; 0: on all days.
+func (m Money) Denials(workspace string, day model.Day) map[model.Code]int64 {
+	all := map[model.Code]int64{}
+	for d := range denials.Scan(m, "id", workspace) {
+		if day == 0 || d.Day == day {
+			all[d.Code] += d.Count
+		}
+	}
+	return all
+}

@@ -1,0 +1,366 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// This file has the removal of users (docs/domain.md, users). Each kind of row through which a user has access, or
+// receives something, must end in a method of removal.
+
+// TopicRemovals changes when a user is removed from a workspace or from the cluster.
+const TopicRemovals Topic = "removed_users"
+
+// removedUser is the latest removal of a user from a scope. The row ends the sessions and tokens of the user, which no
+// server stores, and lets a restore repeat the removal.
+type removedUser struct {
+	User  string    `cbor:"1,keyasint"`
+	Scope string    `cbor:"2,keyasint"` // id of a workspace, scopeMember or scopeCluster
+	At    time.Time `cbor:"3,keyasint"`
+	Index uint64    `cbor:"4,keyasint"`
+}
+
+const (
+	scopeMember  = "member"  // the last membership has ended; the rights of a cluster admin stay
+	scopeCluster = "cluster" // RemoveUser
+)
+
+var removedUsers = memdb.NewTable(TopicRemovals, func(r *removedUser) []byte { return memdb.Key(r.User, r.Scope) })
+
+// WasRemovedSince reports whether a removal has ended the rights that a caller had at a time.
+func WasRemovedSince(in memdb.Reader, by Caller, since time.Time) bool {
+	scopes := []string{scopeCluster}
+	if !by.isClusterAdmin() {
+		scopes = append(scopes, scopeMember, by.Workspace)
+	}
+	return slices.ContainsFunc(scopes, func(scope string) bool {
+		r := removedUsers.Get(in, "id", by.Principal, scope)
+		return r != nil && !r.At.Before(since)
+	})
+}
+
+// RemoveMember ends the access and the work of a user in a workspace. The user's last membership takes the user's other
+// credentials with it, except those of a cluster admin. A blocked user stays blocked.
+type RemoveMember struct {
+	Workspace string `cbor:"1,keyasint"`
+	User      string `cbor:"2,keyasint"`
+}
+
+func (c *RemoveMember) apply(t *entryTx) error {
+	w, err := t.requireWorkspaceAdmin(c.Workspace)
+	if err != nil {
+		return err
+	}
+	old := members.Get(t, "id", w.ID, c.User)
+	if old == nil || old.Role == "" {
+		return notMemberError(w, c.User)
+	}
+	if err := t.workspaces.checkRoleChange(w, c.User, old.Role, ""); err != nil {
+		return err
+	}
+	r := newRemoval(t)
+	removed := r.record(c.User, w.ID)
+	r.leaveWorkspace(w, c.User)
+	r.revokeKeysOf(c.User, func(k *model.Key) bool { return k.Workspace == w.ID })
+	r.endIssuedBy(removed)
+	others := t.workspacesOf(c.User)
+	if len(others) == 0 {
+		r.record(c.User, scopeMember)
+		r.revokeKeysOf(c.User, func(k *model.Key) bool { return k.Kind == model.KeyUser || k.Workspace != "" })
+		r.removeTargetsOf(c.User, func(n *model.NotificationTarget) bool { return !n.IsAdmin })
+	}
+	if validKeys := t.keys.countValid(c.User); t.env.isClusterAdmin() && len(others)+validKeys > 0 {
+		r.notes = append(r.notes, fmt.Sprintf("%s still has %s and %s; to end all access, run berth user rm %s",
+			c.User, words.Count(len(others), "workspace"), words.Count(validKeys, "API key"), model.ShellWord(c.User)))
+	}
+	r.finish(c.User)
+	return nil
+}
+
+// RemoveUser ends all access and all work of a user, also of a cluster admin and of the last owner of a workspace. The
+// keys that the user has issued for others end too, because the user has seen their secrets.
+type RemoveUser struct {
+	User       string `cbor:"1,keyasint"`
+	KeepIssued bool   `cbor:"2,keyasint,omitempty"` // the keys of other users and of programs stay valid
+}
+
+func (c *RemoveUser) apply(t *entryTx) error {
+	if err := model.ValidateUser(c.User); err != nil {
+		return err
+	}
+	if c.User == t.env.Principal {
+		return t.deniedError("nobody removes themselves: ask another cluster admin")
+	}
+	// The event comes first, so that the audit record belongs to no workspace.
+	t.addEvent(model.Event{Type: "user.removed", Object: c.User, Message: c.User + " was removed from the cluster by " + t.env.Principal})
+	r := newRemoval(t)
+	removed := r.record(c.User, scopeCluster)
+	r.add("membership", t.workspacesOf(c.User)...)
+	for w := range workspaces.Scan(t, "id") {
+		r.leaveWorkspace(w, c.User)
+	}
+	r.revokeKeysOf(c.User, func(*model.Key) bool { return true })
+	r.removeTargetsOf(c.User, func(*model.NotificationTarget) bool { return true })
+	r.count("join token", t.nodes.revokeTokens(func(j *model.JoinToken) bool { return j.CreatedBy == c.User }))
+	if !c.KeepIssued {
+		r.endIssuedBy(removed)
+	}
+	if len(r.kinds)+r.keptVolumes == 0 { // no error: the state doesn't know a cluster admin of the identity provider
+		r.notes = append(r.notes, "The cluster had nothing else of "+c.User+": check the name with berth user ls")
+	}
+	r.finish(c.User)
+	return nil
+}
+
+// removal ends what users have, and collects the list for the caller.
+type removal struct {
+	*entryTx
+	kinds       []string // keys of counts and names, in the order of their first use
+	counts      map[string]int
+	names       map[string][]string
+	keptVolumes int
+	notes       []string
+}
+
+func newRemoval(t *entryTx) *removal {
+	return &removal{entryTx: t, counts: map[string]int{}, names: map[string][]string{}}
+}
+
+func (r *removal) record(user, scope string) *removedUser {
+	row := &removedUser{User: user, Scope: scope, At: r.at, Index: r.index}
+	removedUsers.Put(r, row)
+	return row
+}
+
+// leaveWorkspace ends all that a user has in a workspace, except API keys. The user needn't be a member, because cluster
+// admins work without a membership.
+func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
+	r.endMembership(w, user)
+	r.reapOrphans(w, user)
+	why := user + " was removed from the workspace"
+	for old := range instances.Scan(r, "workspace", w.ID) {
+		if inst := instances.Get(r, "id", old.ID); inst != nil && inst.Owner == user { // a stop can change other instances
+			r.retireInstance(inst, why)
+		} else if inst != nil {
+			r.closePage(inst, &removedUser{User: user, Scope: w.ID})
+		}
+	}
+	r.disownRuns(w, user)
+	for run := range runs.Scan(r, "live", w.ID, RunsActive) {
+		if run.Kind == model.KindExternal && run.User == user {
+			r.runs.end(run, model.PhaseStopped, reasonUserRemoved, why)
+			r.count("external run", 1)
+		}
+	}
+	for old := range volumes.Scan(r, "workspace", w.ID) {
+		if old.Owner == user {
+			r.keepVolume(*old)
+		}
+	}
+	for old := range imageNames.Scan(r, "workspace", w.ID) {
+		if n := *old; n.Owner == user {
+			n.Owner = model.FormerUserPrefix + user
+			imageNames.Put(r, &n)
+		}
+	}
+}
+
+// reapOrphans ends the quarantined containers on the volumes of a user. A restore may have lost the user's membership.
+func (r *removal) reapOrphans(w *model.Workspace, user string) {
+	for n := range nodes.Scan(r, "id") {
+		for _, o := range n.Orphans {
+			if v := volumes.Get(r, "id", o.Volume); v != nil && v.Workspace == w.ID && strings.TrimPrefix(v.Owner, model.FormerUserPrefix) == user {
+				reapOrders.Put(r, &ReapOrphan{Node: n.ID, Container: o.Container})
+				r.add("quarantined container", o.Container)
+			}
+		}
+	}
+}
+
+const reasonUserRemoved = "user_removed"
+
+// disownRuns separates the name of a user from the runs that go on, because the user has started them for colleagues.
+// They don't pass to the owner of the instance, whose limits an admin could use up in this way. An active run keeps the
+// name under which its money is reserved.
+func (r *removal) disownRuns(w *model.Workspace, user string) {
+	former := model.FormerUserPrefix + user
+	for old := range instances.Scan(r, "workspace", w.ID) {
+		if n := *old; n.NextUser == user {
+			n.NextUser = former
+			r.instances.put(&n)
+		} else if n.JobArray != nil && n.JobArray.User == user {
+			n.JobArray = n.JobArray.Clone()
+			n.JobArray.User = former
+			r.instances.put(&n)
+		}
+		if run := r.latestRun(old); run != nil && run.User == user && !run.Phase.IsTerminal() {
+			n := *run
+			if n.IsUserRemoved = n.Phase.IsActive(); !n.IsUserRemoved {
+				n.User = former
+			}
+			r.runs.put(&n)
+		}
+	}
+}
+
+// userOfRestart returns the user of the runs that follow an ended run. In a gang, this run may have ended before the
+// removal of its user.
+func (t restarter) userOfRestart(inst *model.Instance, ended *model.Run) string {
+	for _, member := range gangMembers(t, inst) {
+		if run := t.latestRun(member); run.IsUserRemoved {
+			return model.FormerUserPrefix + run.User
+		}
+	}
+	return ended.User
+}
+
+// endMembership ends the role of a user in a workspace, and what the user has stored or was granted there.
+func (r *removal) endMembership(w *model.Workspace, user string) {
+	if m := r.workspaces.copyMember(w, user); m.Role != "" {
+		if r.workspaces.isLastOwner(w, m.Role) && w.DeletedAt.IsZero() {
+			r.notes = append(r.notes, "Workspace "+w.Slug+" has no owner now")
+		}
+		m.Role, m.IsConfirmed = "", false
+		r.workspaces.putMember(&m)
+		r.addEvent(model.Event{Type: "member.removed", Object: user, Workspace: w.ID, Message: user + " was removed from workspace " + w.Slug})
+	}
+	r.count("secret", countRows(secrets.Scan(r, "id", w.ID, user)))
+	secrets.DeleteAll(r, "id", w.ID, user)
+	if all := authorizedKeys.Get(r, "id", w.ID, user); all != nil {
+		r.count("SSH key", len(all.Keys))
+		authorizedKeys.Delete(r, all)
+	}
+	r.count("page invitation", r.instances.removeVisitor(w.ID, user))
+	r.count("reservation", r.calendar.deleteOf(w.ID, user, "the user has left the workspace"))
+	r.removeTargetsOf(user, func(n *model.NotificationTarget) bool { return n.Workspace == w.ID })
+	r.arrays.stopAllOf(w.ID, user)
+}
+
+// retireInstance stops an instance, and keeps the instance for a hand-over.
+func (r *removal) retireInstance(old *model.Instance, why string) {
+	n := *old
+	n.Owner, n.ToBeDeletedAt, n.Warning = model.FormerUserPrefix+old.Owner, time.Time{}, nil
+	n.Spec.Page, n.Visitors = model.PageOwner, nil
+	if publicKeys, _ := n.Spec.SplitSSHKeys(); len(publicKeys) > 0 && !n.SSHKeyBounds.HasExpired(r.at) {
+		n.SSHKeyBounds.ExpiresAt = r.at
+		r.count("SSH key", len(publicKeys))
+	}
+	run := r.latestRun(old)
+	isLive := n.NextRun != "" || run != nil && !run.Phase.IsTerminal() || n.JobArray != nil && !n.JobArray.HasEnded()
+	if !isLive || n.Desired != model.DesiredRunning || n.Array != "" { // an array stops its members
+		r.instances.put(&n)
+		return
+	}
+	r.instances.stop(&n, reasonUserRemoved, why)
+	r.add("running or waiting instance", n.Name)
+}
+
+// keepVolume keeps a volume for a hand-over. A detached volume loses its time of deletion, of which nobody would be warned.
+func (r *removal) keepVolume(v model.Volume) {
+	v.Owner = model.FormerUserPrefix + v.Owner
+	if v.Detached && !v.Purging && !v.PurgeAt.IsZero() {
+		v.Policy, v.PurgeAt, v.PurgeAnnounced = "retain", time.Time{}, false
+	}
+	if !v.Purging {
+		r.keptVolumes++
+	}
+	r.volumes.put(&v)
+}
+
+func (r *removal) revokeKeysOf(user string, isEnded func(*model.Key) bool) {
+	for k := range keys.Scan(r, "id") {
+		if k.User == user && isEnded(k) {
+			r.revokeKey(k.ID)
+		}
+	}
+}
+
+func (r *removal) revokeKey(id string) {
+	if k := keys.Get(r, "id", id); k.Status(r.at) == "valid" {
+		r.keys.revoke(k)
+		r.add("API key", k.ID+" of "+k.User)
+	}
+}
+
+func (r *removal) removeTargetsOf(user string, isEnded func(*model.NotificationTarget) bool) {
+	for n := range memdb.Filter(targets.Scan(r, "user", user), isEnded) {
+		r.removeTarget(n)
+		r.count("notification target", 1)
+	}
+}
+
+// count adds ended objects to the list, without their names.
+func (r *removal) count(kind string, n int) {
+	if r.counts[kind] == 0 && n > 0 {
+		r.kinds = append(r.kinds, kind)
+	}
+	r.counts[kind] += n
+}
+
+// add adds ended objects to the list.
+func (r *removal) add(kind string, names ...string) {
+	r.count(kind, len(names))
+	r.names[kind] = append(r.names[kind], names...)
+}
+
+// finish tells the caller what has ended.
+func (r *removal) finish(user string) {
+	ended := []string{"open sessions and connections"}
+	for _, kind := range r.kinds {
+		text := words.Count(r.counts[kind], kind)
+		if names := r.names[kind]; len(names) > 0 {
+			text += " (" + shortList(names) + ")"
+		}
+		ended = append(ended, text)
+	}
+	sentences := []string{"ended for " + user + ": " + strings.Join(ended, ", ")}
+	if r.keptVolumes > 0 {
+		sentences = append(sentences, fmt.Sprintf("Kept for a hand-over: %s of %s (berth instance give NAME --to USER)",
+			words.Count(r.keptVolumes, "volume"), model.FormerUserPrefix+user))
+	}
+	r.result.Object, r.result.Notice = user, strings.Join(append(sentences, r.notes...), ". ")
+	r.grown = nil // a full workspace must not prevent a removal
+}
+
+// checkStartable refuses the start of an instance that needs a missing secret, or whose owner was removed: that user may
+// know the tokens of the instance.
+func (t instanceRules) checkStartable(inst *model.Instance) error {
+	return cmp.Or(checkOwnerIsPresent(inst), t.checkSecrets(inst))
+}
+
+func checkOwnerIsPresent(inst *model.Instance) error {
+	if user, isFormer := strings.CutPrefix(inst.Owner, model.FormerUserPrefix); isFormer {
+		return model.Errorf(model.CodeConflict, "instance %s can't start, because its owner %s was removed: "+
+			"hand it over with berth instance give %[1]s --to USER", inst.JobName(), user)
+	}
+	return nil
+}
+
+// repeatRemovals removes the users from a restored state who were removed after the snapshot. Credentials need no
+// repetition, because a restore takes them from the present state.
+func (t restorer) repeatRemovals(present View) {
+	if present.Cluster().ID != t.cluster().ID {
+		return
+	}
+	r := newRemoval(t.entryTx)
+	for row := range removedUsers.Scan(present.txn, "id") {
+		if saved := removedUsers.Get(t, "id", row.User, row.Scope); saved != nil && saved.Index >= row.Index {
+			continue
+		}
+		removedUsers.Put(t, row)
+		for w := range workspaces.Scan(t, "id") {
+			// After the last membership, the user may still have one in a workspace that the restore brings back.
+			if row.Scope == w.ID || row.Scope == scopeCluster || row.Scope == scopeMember && members.Get(t, "id", w.ID, row.User) != nil {
+				r.leaveWorkspace(w, row.User)
+			}
+		}
+		r.closeInstances(row)
+	}
+}

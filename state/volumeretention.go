@@ -1,0 +1,207 @@
+package state
+
+import (
+	"fmt"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+)
+
+// releaseSpace frees the storage that is reserved for a volume, unless the volume may have data. If the node has created
+// the volume after all, the node reports the occupied space later.
+func (t volumeRules) releaseSpace(id string) {
+	if v := volumes.Get(t, "id", id); v != nil && !v.MayHaveData() {
+		n := *v
+		n.IdleMiB = 1 // 0 would mean that a run may use the volume
+		t.put(&n)
+	}
+}
+
+// discardUncreated deletes a volume that its node has never created. The next run of the instance gets a new volume, on
+// any node. As for each deletion, the row stays until the node has confirmed the deletion.
+func (t volumeRules) discardUncreated(id string) {
+	t.releaseSpace(id)
+	v := volumes.Get(t, "id", id)
+	if v == nil || v.MayHaveData() || v.Purging {
+		return
+	}
+	t.discard(v, "its run has ended before the node has created it")
+}
+
+// discardUnused deletes the new volume of an ended member whose gang has never started, so that the volume doesn't bind
+// the next run to the node. A run from before a restore, even a pending run, may have started without the state knowing.
+func (t volumeRules) discardUnused(run *model.Run) {
+	if c := t.cluster(); run.Epoch.Incarnation != c.Incarnation || !run.Times.Created.After(c.IncarnationSince) {
+		return
+	}
+	if v := volumes.Get(t, "id", run.Volume); run.GangWait != "" && !hasStarted(run) && run.ExitCode == nil && v != nil && v.ID == run.ID && !v.Detached {
+		t.discard(v, "its gang has ended before the start, and is placed again")
+	}
+}
+
+func (t volumeRules) discard(v *model.Volume, why string) {
+	t.removeFromInstance(v)
+	if removedNodes.Get(t, "id", v.Node) != nil { // no node can delete the volume
+		volumes.Delete(t, v)
+		return
+	}
+	n := *v
+	n.Detached = true
+	t.purge(&n, why)
+}
+
+// removeFromInstance makes the instance of a volume forget the volume, so that its next run gets a new one.
+func (t volumeRules) removeFromInstance(v *model.Volume) {
+	if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
+		n := *inst
+		n.Volume = ""
+		t.instances.put(&n)
+	}
+}
+
+// detach detaches the volume of an instance, and returns in words what will happen to the
+// volume. The caller writes inst.
+func (t volumeRules) detach(inst *model.Instance) (fate string) {
+	v := volumes.Get(t, "id", inst.Volume)
+	inst.Volume = ""
+	if v == nil {
+		return ""
+	}
+	if removedNodes.Get(t, "id", v.Node) != nil { // no node can delete it
+		volumes.Delete(t, v)
+		return "was lost before, with node " + nodeName(t, v.Node)
+	}
+	return t.release(v, inst)
+}
+
+// release gives the volume of an instance a time of deletion by the storage policy, and returns that time in words. Unless
+// a user has chosen the policy, a volume that was created for a job doesn't outlast the retention of the job.
+func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string) {
+	n := *v
+	n.Detached, n.Policy = true, storagePolicy(inst)
+	if inst.Desired != model.DesiredDeleted && v.Array == "" { // the job goes on without the volume
+		n.Job = ""
+	}
+	end := t.retention.filesExpireAt(inst)
+	if byPolicy, _ := model.PurgeTime(n.Policy, t.at); n.Job == "" || inst.StoragePolicy != "" || !end.Before(byPolicy) {
+		fate = t.setPurgeTime(&n)
+	} else {
+		fate = t.expireWithJob(&n, end)
+	}
+	if n.IsLost() {
+		fate = "which is missing on its node, " + fate
+	}
+	t.addDetachedEvent(&n, fate)
+	return fate
+}
+
+// expireWithJob deletes the volume of a deleted job at the end of the job's retention, and returns that time in words.
+func (t volumeRules) expireWithJob(v *model.Volume, end time.Time) (fate string) {
+	v.PurgeAt, v.Purging = end, !end.After(t.at)
+	v.PurgeAnnounced = end.Sub(t.at) < model.PurgeWarning // by the event about the deletion of the job
+	if t.put(v); v.Purging {
+		return "is deleted now"
+	}
+	return fmt.Sprintf("is kept until %s (retention of the job)", end.Format(model.TimeLayout))
+}
+
+func (t volumeRules) addDetachedEvent(v *model.Volume, fate string) {
+	t.addEventOf("volume.detached", v, "",
+		fmt.Sprintf("the volume of instance %s on node %s, %s, %s", v.Name, nodeName(t, v.Node), words.Size(v.SizeMiB), fate))
+}
+
+// setPurgeTime sets when a detached volume is deleted by its storage policy, and returns that
+// time in words.
+func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
+	v.PurgeAnnounced = false
+	v.PurgeAt, v.Purging = model.PurgeTime(v.Policy, t.at)
+	t.put(v)
+	switch {
+	case v.Purging:
+		return "is deleted now (storage policy delete)"
+	case v.PurgeAt.IsZero():
+		return fmt.Sprintf("is kept until a user removes it (storage policy %s)", v.Policy)
+	}
+	return fmt.Sprintf("is kept until %s (storage policy %s)", v.PurgeAt.Format(model.TimeLayout), v.Policy)
+}
+
+// detachForEmptyVolume detaches the volume of an instance, so that the next run gets a new volume.
+func (t volumeRules) detachForEmptyVolume(inst *model.Instance) (*model.Instance, error) {
+	if run := t.latestRun(inst); run != nil && run.Phase.IsActive() {
+		return nil, model.Errorf(model.CodeConflict, "instance %s has a run that uses its volume: stop the instance first", inst.Name)
+	}
+	n := *inst
+	t.detach(&n)
+	t.instances.put(&n)
+	return instances.Get(t, "id", inst.ID), nil
+}
+
+// Commands for detached volumes, and their deletion by time.
+
+// RemoveVolume deletes a detached volume now.
+type RemoveVolume struct {
+	ID string `cbor:"1,keyasint"`
+}
+
+func (c *RemoveVolume) apply(t *entryTx) error {
+	v, err := t.volumes.requireDetached(c.ID)
+	if err != nil {
+		return err
+	}
+	t.result.Object = v.ID
+	if !v.Purging {
+		t.volumes.purge(v, "removed by "+t.env.Principal)
+	}
+	return nil
+}
+
+// KeepVolume changes the storage policy of a detached volume. The retention time counts from
+// now.
+type KeepVolume struct {
+	ID     string `cbor:"1,keyasint"`
+	Policy string `cbor:"2,keyasint"`
+}
+
+func (c *KeepVolume) apply(t *entryTx) error {
+	v, err := t.volumes.requireDetached(c.ID)
+	if err != nil {
+		return err
+	}
+	n := *v
+	n.Policy, n.Job = c.Policy, ""
+	if err := n.Validate(); err != nil {
+		return err
+	}
+	if v.Array != "" {
+		array, _, _ := model.SplitMemberRef(v.Name)
+		return model.Errorf(model.CodeConflict, "volume %s is deleted with its array. To keep the array: berth job keep %s", v.ID, array)
+	}
+	if v.Purging {
+		return model.Errorf(model.CodeConflict, "volume %s is being deleted: its policy can't be changed any more", v.ID)
+	}
+	t.result.Object = v.ID
+	fate := t.volumes.setPurgeTime(&n)
+	t.addEventOf("volume.retained", &n, "", fmt.Sprintf("the volume of instance %s %s, changed by %s", n.Name, fate, t.env.Principal))
+	return nil
+}
+
+// purge tells the node to delete a volume. The row stays until the node has confirmed that.
+func (t volumeRules) purge(v *model.Volume, why string) {
+	n := *v
+	n.Purging = true
+	t.put(&n)
+	t.addEventOf("volume.purging", &n, "", fmt.Sprintf("the volume of instance %s on node %s is deleted: %s", n.Name, nodeName(t, n.Node), why))
+}
+
+// volumeDueAt returns when a Sweep has to warn of the deletion of a volume, or to delete it;
+// zero: never.
+func volumeDueAt(v *model.Volume) time.Time {
+	switch {
+	case !v.Detached || v.Purging || v.PurgeAt.IsZero():
+		return time.Time{}
+	case !v.PurgeAnnounced:
+		return v.PurgeAt.Add(-model.PurgeWarning)
+	}
+	return v.PurgeAt
+}

@@ -1,0 +1,36 @@
+package state
+
+import "context"
+
+// Topic is a table whose changes can be waited for.
+type Topic = string
+
+// The topics.
+const (
+	TopicWorkspaces Topic = "workspaces"
+	TopicInstances  Topic = "instances"
+	TopicRuns       Topic = "runs"
+	TopicNodes      Topic = "nodes"
+	TopicDevices    Topic = "devices"
+	TopicEvents     Topic = "events"
+	TopicVolumes    Topic = "volumes"
+	TopicMeters     Topic = "meters"
+	TopicCluster    Topic = "cluster"
+	TopicMembers    Topic = "members"
+	TopicKeys       Topic = "keys"
+	TopicPrices     Topic = "prices"
+	TopicReaps      Topic = "reaps"
+	TopicImageNames Topic = "image_names"
+
+	TopicAuthorizedKeys Topic = "authorized_keys"
+	TopicReservations   Topic = "reservations"
+)
+
+// Wait blocks until a topic has changed since this view, the cluster was restored, or ctx ends. Wait returns an error
+// only if ctx ends.
+func (v View) Wait(ctx context.Context, topics ...Topic) error {
+	return v.db.Wait(ctx, v.txn, topics...)
+}
+
+// Changed reports whether a topic has changed since this view.
+func (v View) Changed(topics ...Topic) bool { return v.db.Changed(v.txn, topics...) }
