@@ -230,7 +230,7 @@ func (w *worker) recordStart(at time.Time) error {
 		start = w.toBootClock(at)
 	}
 	l.StartedMS = (start + time.Millisecond - 1).Milliseconds() // rounded up, so that a part of a millisecond isn't charged
-	logStart(w)
+	w.logStart()
 	return w.saveLifecycle(l)
 }
 

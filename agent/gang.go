@@ -41,9 +41,9 @@ func (in *input) gangReason() (reason, message string) {
 }
 
 // awaitGang executes an action of stepAwaitGang.
-func awaitGang(ctx context.Context, w *worker, do verb, in input) {
+func (w *worker) awaitGang(ctx context.Context, do verb, in input) {
 	if do == doPingGang {
-		pingGang(ctx, w)
+		w.pingGang(ctx)
 		return
 	}
 	reason, message := in.gangReason()
@@ -51,14 +51,14 @@ func awaitGang(ctx context.Context, w *worker, do verb, in input) {
 }
 
 // pingGang starts a job that pings the other members. If a member doesn't answer, the gang goes back to the queue.
-func pingGang(ctx context.Context, w *worker) {
+func (w *worker) pingGang(ctx context.Context) {
 	w.startJob(ctx, &w.prepareJob, pingTimeout+actionTimeout, func(ctx context.Context) func(input) {
 		unreachable, err := w.agent.cfg.Networks.PingGang(ctx, w.run, pingTimeout)
-		return func(in input) { finishPing(w, in, unreachable, err) }
+		return func(in input) { w.finishPing(in, unreachable, err) }
 	})
 }
 
-func finishPing(w *worker, in input, unreachable []int, err error) {
+func (w *worker) finishPing(in input, unreachable []int, err error) {
 	switch {
 	case in.assignment.GangWait == "": // the gang has started: this node had reported the answers before a restart of berthd
 	case err != nil:

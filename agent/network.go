@@ -60,7 +60,7 @@ func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.
 
 // reportMovedAddress reports the ports of a running run again if they have moved to another address of the host. A
 // report since the start of this agent has had the new address already.
-func reportMovedAddress(w *worker, in *input) {
+func (w *worker) reportMovedAddress(in *input) {
 	if in.assignment == nil || w.progress.phase != "" || in.phase() != model.PhaseRunning || !in.isRunning() || in.mustStop() {
 		return
 	}

@@ -69,7 +69,7 @@ func (w *worker) finishPreparing(in input, resources *containerspec.Resources, m
 	for name, port := range moved {
 		message := fmt.Sprintf("its port %s is now published at %d, because another program on node %s uses the old host port",
 			name, port, w.agent.cfg.Facts.Name)
-		runLog(w).Warn("another program uses the host port of a run; the run gets a new one", "port", name, "host_port", port)
+		w.runLog().Warn("another program uses the host port of a run; the run gets a new one", "port", name, "host_port", port)
 		w.reportDelay(in, reasonPortMoved, message)
 		w.progress.movedPorts += "; " + message // repeated when the run is running, where its user sees it
 	}

@@ -10,7 +10,7 @@ import (
 
 // runLog returns the logger for the lines that tell what happens to a run. Each line has all names of the run, so that
 // one grep finds all lines.
-func runLog(w *worker) *slog.Logger {
+func (w *worker) runLog() *slog.Logger {
 	log := w.agent.cfg.Log.With("run", w.run)
 	if a := w.lastAssignment; a != nil {
 		log = log.With("instance", a.Name, "user", a.User, "workspace", a.WorkspaceName)
@@ -18,7 +18,7 @@ func runLog(w *worker) *slog.Logger {
 	return log.With("node", w.agent.cfg.Facts.Name)
 }
 
-func logStart(w *worker) {
+func (w *worker) logStart() {
 	var image string
 	var gpus []string
 	if a := w.lastAssignment; a != nil {
@@ -27,11 +27,11 @@ func logStart(w *worker) {
 			gpus = append(gpus, d.UUID)
 		}
 	}
-	runLog(w).Info("run started", "image", image, "gpus", strings.Join(gpus, ","))
+	w.runLog().Info("run started", "image", image, "gpus", strings.Join(gpus, ","))
 }
 
-func logEnd(w *worker, end *model.RunReport) {
-	log := runLog(w).With("phase", end.Phase, "reason", end.Reason)
+func (w *worker) logEnd(end *model.RunReport) {
+	log := w.runLog().With("phase", end.Phase, "reason", end.Reason)
 	if end.ExitCode != nil {
 		log = log.With("exit_code", *end.ExitCode)
 	}
@@ -40,7 +40,7 @@ func logEnd(w *worker, end *model.RunReport) {
 
 // logEndByCluster logs the end of a run whose end this node doesn't report, because the cluster has ended the run
 // already, as after the node was cut off.
-func logEndByCluster(w *worker, in input) {
+func (w *worker) logEndByCluster(in input) {
 	end := model.RunReport{Phase: model.PhaseLost, Reason: "ended_by_cluster", LivedMS: in.livedMS(),
 		Message: "the cluster had ended the run before; its container is removed"}
 	if in.assignment != nil {
@@ -49,5 +49,5 @@ func logEndByCluster(w *worker, in input) {
 	if c := in.container; c != nil && c.State == runtime.StateExited && c.Exit.Known {
 		end.ExitCode = &c.Exit.Code
 	}
-	logEnd(w, &end)
+	w.logEnd(&end)
 }

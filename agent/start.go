@@ -44,7 +44,7 @@ func (w *worker) execute(ctx context.Context, next action, in input) error {
 	case doAwaitLease:
 		w.reportDelay(in, reasonAwaitingLease, "everything is ready; the run waits until the cluster grants its lease")
 	case doAwaitGang, doPingGang:
-		awaitGang(ctx, w, next.do, in)
+		w.awaitGang(ctx, next.do, in)
 	case doSetDeadline:
 		return w.setDeadline(actionCtx, in)
 	case doStart:
@@ -69,7 +69,7 @@ func (w *worker) execute(ctx context.Context, next action, in input) error {
 	case doDelete:
 		return w.deleteContainer(actionCtx, next, in)
 	case doReportEnd:
-		reportEndAndFaults(ctx, w, next.end, in)
+		w.reportEndAndFaults(ctx, next.end, in)
 	case doDetach:
 		w.detachNetwork(actionCtx, in)
 	case doUnmount:
@@ -85,7 +85,7 @@ func (w *worker) execute(ctx context.Context, next action, in input) error {
 }
 
 // reportEndAndFaults reports the end of a run after the faults of its GPUs, which may have caused the end.
-func reportEndAndFaults(ctx context.Context, w *worker, end *model.RunReport, in input) {
+func (w *worker) reportEndAndFaults(ctx context.Context, end *model.RunReport, in input) {
 	w.agent.devices.ReportFaults(ctx, end, in.assignment.Devices)
 	if in.container == nil {
 		w.agent.devices.TestAfterEnd(ctx, end, in.assignment)

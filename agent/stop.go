@@ -134,7 +134,7 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 		return nil
 	}
 	if next.end == nil && (in.assignment == nil || in.assignment.Phase.IsTerminal()) {
-		logEndByCluster(w, in)
+		w.logEndByCluster(in)
 	}
 	w.failures = 0
 	w.clearDeadline(ctx)
@@ -165,7 +165,7 @@ func (w *worker) handleDeleteError(in input, err error) {
 func (w *worker) reportEnd(end *model.RunReport) {
 	w.progress.end, w.progress.endSent = end, true
 	w.progress.phase, w.progress.reason = end.Phase, end.Reason
-	logEnd(w, end)
+	w.logEnd(end)
 	w.agent.count(&w.agent.stats.Ends)
 	w.agent.reports.Add(model.Report{Runs: []model.RunReport{*end}})
 }

@@ -110,7 +110,7 @@ func (w *worker) observe(ctx context.Context) input {
 	in := w.input()
 	w.lastAssignment = cmp.Or(in.assignment, w.lastAssignment)
 	w.abortJobs(&in)
-	reportMovedAddress(w, &in)
+	w.reportMovedAddress(&in)
 	a.mu.Lock()
 	w.isStopping = in.assignment != nil && in.mustStop()
 	w.startup.isCounting = in.isStartingUp()
@@ -257,7 +257,7 @@ func (w *worker) retryLater(action string, err error) {
 // logFailure logs a failure. If the runtime is unavailable it also wakes
 // monitorHost, which reports the node as not ready.
 func (w *worker) logFailure(action string, err error) {
-	retry.Warn(runLog(w), "an action on a run failed; it will be tried again", w.redact(err), "action", action)
+	retry.Warn(w.runLog(), "an action on a run failed; it will be tried again", w.redact(err), "action", action)
 	if errors.Is(err, runtime.ErrUnavailable) {
 		retry.Notify(w.agent.hostCheckNow)
 	}
@@ -292,7 +292,7 @@ func (w *worker) reportReason(in input, phase model.Phase, reason, message strin
 
 func (w *worker) queueReport(a *model.Assignment, phase model.Phase, reason, message string) {
 	if w.progress.phase != phase || w.progress.reason != reason {
-		runLog(w).Info("run changed", "phase", phase, "reason", reason, "message", message)
+		w.runLog().Info("run changed", "phase", phase, "reason", reason, "message", message)
 	}
 	w.progress.phase, w.progress.reason = phase, reason
 	run := model.RunReport{Run: a.Run, Epoch: a.Epoch, Phase: phase, Reason: reason, Message: message}

@@ -201,7 +201,7 @@ func (a *autopilotLoop) change(next autopilot.Change) raft.Future {
 // are more recent than their reports in the state.
 func (a *autopilotLoop) raiseVersion(ctx context.Context, all []autopilot.Server) error {
 	view, supported := a.c.View(), a.supportedVersion(all)
-	if view.Cluster() == nil || supported <= view.Cluster().Version || state.VersionObstacles(view, supported) != "" {
+	if view.Cluster() == nil || supported <= view.Cluster().Version || view.VersionObstacles(supported) != "" {
 		return nil
 	}
 	_, err := a.c.Propose(ctx, &state.RaiseVersion{To: supported, Release: a.c.cfg.Version}, state.Caller{Role: model.RoleSystem})

@@ -118,13 +118,13 @@ func Open(cfg Config) (*Cluster, error) {
 	if cfg.Listen != "" {
 		c.tasks.Go(func() { c.network.mesh.renewIdentity(c.ctx, &c.network.identity, cfg.Now, c.network.renewIdentity) })
 		c.tasks.Go(c.network.disconnectRemovedNodes)
-		startMesh(c)
+		c.startMesh()
 	}
 	return c, nil
 }
 
 // startMesh keeps the sessions to the other servers, and follows changes of their addresses and of this host's role.
-func startMesh(c *Cluster) {
+func (c *Cluster) startMesh() {
 	search := &serverSearch{mesh: c.network.mesh, membership: c.membership, listed: c.listServers, isStranded: func() bool { return c.leader.route().leader == "" }}
 	role := &roleWatcher{mesh: c.network.mesh, membership: c.membership, isPromoted: func() bool { return false },
 		serverAddress: func() (string, error) { return c.Address(), nil }}

@@ -170,7 +170,7 @@ func (c *Cluster) checkMember(p trust.Peer, keyHash string) error {
 		return nil // servers issue their own certificates, for any key
 	case p.Role == trust.Server && !isReady:
 		return nil
-	case p.Role == trust.Server && hasLostLeader(c) && !state.HasLeftServers(c.View(), p.Node):
+	case p.Role == trust.Server && c.hasLostLeader() && !c.View().HasLeftServers(p.Node):
 		return nil // the leader may be a host that became a server while this server was cut off
 	case node == nil && !isReady:
 		return model.Errorf(model.CodeUnavailable, "this server doesn't know its cluster yet")
@@ -183,7 +183,7 @@ func (c *Cluster) checkMember(p trust.Peer, keyHash string) error {
 }
 
 // hasLostLeader reports whether Raft runs, and has had no contact to a leader for maxLeaderSilence.
-func hasLostLeader(c *Cluster) bool {
+func (c *Cluster) hasLostLeader() bool {
 	select {
 	case <-c.started:
 		return c.Status().SinceLeader > maxLeaderSilence

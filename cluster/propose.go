@@ -270,7 +270,7 @@ func (p *proposer) enqueue(proposal *proposal, entryTime time.Time) {
 // encode returns an entry that all servers of the cluster can read, also the servers with an older berthd. The view of
 // this server may lag, but the cluster version never falls.
 func (p *proposer) encode(cmd state.Command, caller state.Caller, entryTime time.Time) ([]byte, error) {
-	cmd, caller, err := state.FitToVersion(p.fsm.view(), cmd, caller)
+	cmd, caller, err := p.fsm.view().FitToVersion(cmd, caller)
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, e
 		return joinAnswer{}, err
 	}
 	if view.Node(peer.Node).NextRole == trust.Server {
-		if view, err = promoteWorker(ctx, c, peer.Node, key, &in); err != nil {
+		if view, err = c.promoteWorker(ctx, peer.Node, key, &in); err != nil {
 			return joinAnswer{}, err
 		}
 	}
@@ -63,7 +63,7 @@ func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, e
 
 // promoteWorker proposes the promotion of a worker, and returns a view in which the node is a server. The command also
 // succeeds if it ends the order because of a problem, so only the state afterwards says whether the host may get the keys.
-func promoteWorker(ctx context.Context, c *Cluster, node, key string, in *roleRequest) (view state.View, err error) {
+func (c *Cluster) promoteWorker(ctx context.Context, node, key string, in *roleRequest) (view state.View, err error) {
 	promote := &state.PromoteNode{Node: node, Key: key, Address: in.Address, Problem: in.Problem}
 	if err := in.check(c.View().Cluster().Version, c.cfg.Now()); err != nil {
 		promote.Problem = model.ErrorOf(err).Message

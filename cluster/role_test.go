@@ -245,7 +245,7 @@ func TestServerWithoutLeaderAcceptsNewServers(t *testing.T) {
 		eventually(t, "the demotion", func() bool { return c.View().Node(ids["demoted"]).Role == trust.Worker })
 		all[1].stop()
 		all[2].stop()
-		eventually(t, "the leader is lost", func() bool { return hasLostLeader(c.Cluster) })
+		eventually(t, "the leader is lost", func() bool { return c.hasLostLeader() })
 		for name, isAccepted := range map[string]bool{"joined": true, "promoted": true, "demoted": false, "removed": false} {
 			if err := c.checkMember(trust.Peer{Node: ids[name], Role: trust.Server}, ""); (err == nil) != isAccepted {
 				t.Errorf("%s: %v", name, err)

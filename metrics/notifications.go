@@ -2,8 +2,6 @@ package metrics
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
-
-	"berth/state"
 )
 
 var (
@@ -26,7 +24,7 @@ func (m *Metrics) collectNotifications(ch chan<- prometheus.Metric) {
 		return
 	}
 	var queued, failing float64
-	for t := range state.Targets(m.View()) {
+	for t := range m.View().Targets() {
 		queued += float64(t.Queued)
 		failing += boolValue(t.LastError != "")
 	}

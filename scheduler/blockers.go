@@ -35,9 +35,9 @@ func (r *round) findBlockers(request *Request) []*allocation {
 
 // findGangBlockers returns the runs that must end before all members of a gang fit.
 func (r *round) findGangBlockers(members []*model.Run) (all []*allocation) {
-	slots := connectedSlots(r, members, r.onlySoon(r.startWithoutPreemption))
+	slots := r.connectedSlots(members, r.onlySoon(r.startWithoutPreemption))
 	if slots == nil {
-		slots = connectedSlots(r, members, r.startWithoutPreemption)
+		slots = r.connectedSlots(members, r.startWithoutPreemption)
 	}
 	for _, res := range r.placesForSlots(slots) {
 		all = append(all, res.earliest.blockers...)

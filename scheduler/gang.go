@@ -99,10 +99,10 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 			return failure
 		}
 	}
-	failure := placeConnected(r, members, decisions)
+	failure := r.placeConnected(members, decisions)
 	if failure.fitting < len(members) {
 		if lifted := r.liftForBackfill(shape.member.TimeLimit); lifted != nil {
-			failure = placeConnected(r, members, decisions)
+			failure = r.placeConnected(members, decisions)
 			r.impose(lifted...)
 			for i := range decisions {
 				decisions[i].IsBackfill = failure.reason == nil

@@ -15,13 +15,13 @@ type gangSearch func() (nodes []string, isFound bool)
 // between two hosts, the search runs without the first host, and then without the second. If no attempt succeeds,
 // searchConnected returns the first conflict, preferably of hosts with addresses, and the caller must ignore the
 // result of the last attempt.
-func searchConnected(r *round, search gangSearch) (unsolved *fit.GangConflict) {
+func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) {
 	attempts := 0
 	var try func() bool
 	try = func() bool {
 		attempts++
 		nodes, isFound := search()
-		conflict := findConflict(r, nodes)
+		conflict := r.findConflict(nodes)
 		if conflict == nil {
 			return isFound
 		}
@@ -29,7 +29,7 @@ func searchConnected(r *round, search gangSearch) (unsolved *fit.GangConflict) {
 			unsolved = conflict
 		}
 		for _, avoided := range []*fit.GangHost{&conflict.A, &conflict.B} {
-			if attempts < maxPathAttempts && withoutHost(r, avoided, try) {
+			if attempts < maxPathAttempts && r.withoutHost(avoided, try) {
 				return true
 			}
 		}
@@ -41,7 +41,7 @@ func searchConnected(r *round, search gangSearch) (unsolved *fit.GangConflict) {
 	return unsolved
 }
 
-func findConflict(r *round, nodes []string) *fit.GangConflict {
+func (r *round) findConflict(nodes []string) *fit.GangConflict {
 	var hosts []fit.GangHost
 	for _, node := range nodes {
 		if at, ok := findHost(r.hosts, node); ok {
@@ -53,7 +53,7 @@ func findConflict(r *round, nodes []string) *fit.GangConflict {
 
 // withoutHost calls try while a host takes no runs. If the host has no address, all hosts without an address are
 // excluded.
-func withoutHost(r *round, avoided *fit.GangHost, try func() bool) bool {
+func (r *round) withoutHost(avoided *fit.GangHost, try func() bool) bool {
 	var excluded []int
 	for i := range r.hosts {
 		if h := &r.hosts[i]; !h.isExcluded && (h.node.ID == avoided.ID || !avoided.HasAddress() && !h.node.Gang.HasAddress()) {
@@ -69,8 +69,8 @@ func withoutHost(r *round, avoided *fit.GangHost, try func() bool) bool {
 }
 
 // placeConnected is placeMembers on hosts with working network paths between all pairs.
-func placeConnected(r *round, members []*model.Run, decisions []Decision) (failure gangFailure) {
-	conflict := searchConnected(r, func() (nodes []string, isFound bool) {
+func (r *round) placeConnected(members []*model.Run, decisions []Decision) (failure gangFailure) {
+	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
 		failure = r.placeMembers(members, decisions)
 		if failure.reason != nil && failure.reason.Code == CodeGangUnreachable {
 			for i := range decisions {
@@ -86,8 +86,8 @@ func placeConnected(r *round, members []*model.Run, decisions []Decision) (failu
 }
 
 // connectedSlots is slotsForMembers on hosts with working network paths between all pairs.
-func connectedSlots(r *round, members []*model.Run, startOn func(*host, *demand) *earliestStart) (slots []gangSlot) {
-	conflict := searchConnected(r, func() (nodes []string, isFound bool) {
+func (r *round) connectedSlots(members []*model.Run, startOn func(*host, *demand) *earliestStart) (slots []gangSlot) {
+	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
 		slots = r.slotsForMembers(members, startOn)
 		for i := range slots {
 			nodes = append(nodes, r.hosts[slots[i].host].node.ID)
@@ -101,8 +101,8 @@ func connectedSlots(r *round, members []*model.Run, startOn func(*host, *demand)
 }
 
 // planConnectedReclaim is planReclaim on hosts with working network paths between all pairs.
-func planConnectedReclaim(r *round, members []Request) (plans []*reclaimPlan) {
-	conflict := searchConnected(r, func() (nodes []string, isFound bool) {
+func (r *round) planConnectedReclaim(members []Request) (plans []*reclaimPlan) {
+	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
 		plans = r.planReclaim(members)
 		for _, p := range plans {
 			nodes = append(nodes, r.hosts[p.host].node.ID)

@@ -104,11 +104,11 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 // findGangSlots returns a slot for each member; nil: there aren't enough. Runs are preempted
 // only if all members can start at once then.
 func (r *round) findGangSlots(members []*model.Run) []gangSlot {
-	slots := connectedSlots(r, members, r.onlySoon(r.startWithoutPreemption))
+	slots := r.connectedSlots(members, r.onlySoon(r.startWithoutPreemption))
 	if !r.hasPreemptibleRuns() || r.areFreeNow(slots) {
 		return slots
 	}
-	if preempting := connectedSlots(r, members, r.earliestStartOn); r.areFreeNow(preempting) {
+	if preempting := r.connectedSlots(members, r.earliestStartOn); r.areFreeNow(preempting) {
 		return preempting
 	}
 	return slots

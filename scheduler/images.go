@@ -23,11 +23,11 @@ type importedImage struct {
 // importedImageOf returns the image of a run if the image was imported for the owner of the instance, so that only
 // some nodes can have the image. owner is empty if the owner isn't known yet.
 func importedImageOf(view state.View, workspace, owner string, spec *model.RunSpec) importedImage {
-	if spec.ImageDigest == "" || !state.IsImportedImage(view, spec.ImageDigest, workspace, owner) {
+	if spec.ImageDigest == "" || !view.IsImportedImage(spec.ImageDigest, workspace, owner) {
 		return importedImage{}
 	}
-	isCopyable := state.CanCopyImage(view, oci.Scope{Workspace: workspace, Owner: owner}, spec)
-	if isCopyable && state.IsImportedImage(view, spec.ImageDigest, "", "") { // imported for the whole cluster
+	isCopyable := view.CanCopyImage(oci.Scope{Workspace: workspace, Owner: owner}, spec)
+	if isCopyable && view.IsImportedImage(spec.ImageDigest, "", "") { // imported for the whole cluster
 		return importedImage{}
 	}
 	return importedImage{spec.Image, spec.ImageDigest, workspace, isCopyable}

@@ -110,7 +110,7 @@ func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 	if r.checkVolumes(members) != nil {
 		return false
 	}
-	slots := connectedSlots(r.round, members, r.onlySoon(r.startWithoutPreemption))
+	slots := r.round.connectedSlots(members, r.onlySoon(r.startWithoutPreemption))
 	if slots == nil {
 		return false
 	}

@@ -80,7 +80,7 @@ func (r *round) reclaim(members []Request) []Decision {
 	if !r.mayReclaim(&members[0], len(members)) {
 		return nil
 	}
-	plans := planConnectedReclaim(r, members)
+	plans := r.planConnectedReclaim(members)
 	if plans == nil {
 		r.reclaims.failed[reclaimShape(&members[0], len(members))] = true
 		return nil

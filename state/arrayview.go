@@ -70,7 +70,7 @@ func MembersOf(in memdb.Reader, array *model.Instance) iter.Seq[*model.Instance]
 }
 
 // StoredMembers returns the members of an array that are in the queue or on nodes.
-func StoredMembers(v View, array string) iter.Seq[*model.Instance] {
+func (v View) StoredMembers(array string) iter.Seq[*model.Instance] {
 	return storedMembers(v.txn, array)
 }
 

@@ -44,7 +44,7 @@ func (t runRules) limitStartup(r *model.RunLifetime) {
 }
 
 // UnchargedRuns returns the runs of a heartbeat that are on its node, and have time that isn't charged yet.
-func UnchargedRuns(v View, beat model.Heartbeat) (all []model.RunLifetime) {
+func (v View) UnchargedRuns(beat model.Heartbeat) (all []model.RunLifetime) {
 	for _, r := range beat.Runs {
 		m := billing.Meters.Get(v, r.Run)
 		if m == nil || m.Node != beat.Node {
@@ -60,22 +60,22 @@ func UnchargedRuns(v View, beat model.Heartbeat) (all []model.RunLifetime) {
 
 // UnchargedCost returns what a run has cost since its latest charge, in micro-USD, and by how much the cost grows an hour.
 // Both are 0 unless the run is active.
-func UnchargedCost(v View, run string, now time.Time) (cost, rate int64) {
+func (v View) UnchargedCost(run string, now time.Time) (cost, rate int64) {
 	m := billing.Meters.Get(v, run)
 	if m == nil {
 		return 0, 0
 	}
-	lifetime, rate := estimateLifetime(v, m, now)
+	lifetime, rate := v.estimateLifetime(m, now)
 	return m.Cost(m.ChargedMS, lifetime), rate
 }
 
 // LiveMoney is like View.Money, but all sums contain the time of the active runs until now. The charges are made in a
 // private copy of the state, so the ledger stays as it is. LiveMoney reads all active runs.
-func LiveMoney(v View, now time.Time) Money {
+func (v View) LiveMoney(now time.Time) Money {
 	live := View{txn: v.txn.Fork(), db: v.db}
-	books := billing.Open(live, live.txn, effectiveTime(v, now), v.Index())
+	books := billing.Open(live, live.txn, v.effectiveTime(now), v.Index())
 	for m := range billing.Meters.All(v) {
-		lifetime, _ := estimateLifetime(v, m, now)
+		lifetime, _ := v.estimateLifetime(m, now)
 		books.Charge(m.Run, lifetime, m.Unused)
 	}
 	books.Flush()

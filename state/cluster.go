@@ -90,7 +90,7 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	if c.RequiresLogin != nil && n.RequiresLogin {
 		t.result.Notice = t.runs.describePublishedPorts()
 	}
-	killSwitchEvent(t, n.ID, "", "the cluster", old.KillSwitch, n.KillSwitch)
+	t.addKillSwitchEvent(n.ID, "", "the cluster", old.KillSwitch, n.KillSwitch)
 	if n.KillSwitch && !old.KillSwitch {
 		for w := range workspaces.Scan(t, "id") {
 			t.workspaces.stopRuns(w.ID, model.ReasonKillSwitch, "the cluster's kill switch was switched on by "+t.env.Principal)

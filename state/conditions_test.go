@@ -122,7 +122,7 @@ func TestImportScope(t *testing.T) {
 		for i, s := range c.imports {
 			imageNames.Put(tx, &model.ImageName{Reference: fmt.Sprint(i), Digest: "d", Workspace: s.Workspace, Owner: s.Owner})
 		}
-		expectEqual(t, c.imports, ImportScope(tx.view(), "d", own), c.want)
+		expectEqual(t, c.imports, tx.view().ImportScope("d", own), c.want)
 	}
 }
 
@@ -317,10 +317,10 @@ func TestRestorableClusters(t *testing.T) {
 	} {
 		txn := empty.txn.Fork()
 		add(txn)
-		expectEqual(t, name, CheckRestorable(View{txn: txn}, &model.Cluster{ID: "other", Version: 1}) == nil, name == "")
+		expectEqual(t, name, View{txn: txn}.CheckRestorable(&model.Cluster{ID: "other", Version: 1}) == nil, name == "")
 	}
-	expectEqual(t, "no cluster", model.CodeOf(CheckRestorable(empty, nil)), model.CodeInvalid)
-	expectEqual(t, "newer version", model.CodeOf(CheckRestorable(empty, &model.Cluster{ID: "c1", Version: Version + 1})), model.CodeInvalid)
+	expectEqual(t, "no cluster", model.CodeOf(empty.CheckRestorable(nil)), model.CodeInvalid)
+	expectEqual(t, "newer version", model.CodeOf(empty.CheckRestorable(&model.Cluster{ID: "c1", Version: Version + 1})), model.CodeInvalid)
 }
 
 func TestRestoreWithLaterObjects(t *testing.T) {

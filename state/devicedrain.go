@@ -120,7 +120,7 @@ func describeDrain(in memdb.Reader, d *gpu.Device) string {
 
 // GPUDrainMessage returns who has drained a GPU of an instance's run, and when the run is stopped. The result is empty
 // if no GPU is drained, or if a fault of a GPU matters more to the run.
-func GPUDrainMessage(v View, inst *model.Instance) string {
+func (v View) GPUDrainMessage(inst *model.Instance) string {
 	run := v.Run(inst.Run)
 	if run == nil || !goesOn(run) {
 		return ""

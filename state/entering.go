@@ -31,7 +31,7 @@ type EnterInstance struct {
 }
 
 func (c *EnterInstance) apply(t *entryTx) error {
-	id, o := EnteredObject(t.view(), c.ID)
+	id, o := t.view().EnteredObject(c.ID)
 	if id == "" || roleOf(t, t.env.Caller, o.Workspace) == "" {
 		return model.Errorf(model.CodeNotFound, "there is no instance %.40q", c.ID)
 	}
@@ -46,7 +46,7 @@ func (c *EnterInstance) apply(t *entryTx) error {
 
 // EnteredObject returns what the audit log names for an instance or a volume: the instance of an attached volume, and
 // the array of a member. The id is empty for an unknown object.
-func EnteredObject(v View, objectID string) (id string, o model.Ownership) {
+func (v View) EnteredObject(objectID string) (id string, o model.Ownership) {
 	if volume := v.Volume(objectID); volume != nil {
 		id, o, objectID = volume.ID, volume.Ownership(), volume.Instance
 	}

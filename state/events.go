@@ -141,7 +141,7 @@ func parseEventID(after string) (index, n uint64, err error) {
 
 // HasDeletedEvents reports whether events after the one with this id may have been deleted. With an empty or malformed
 // id, the result is false.
-func HasDeletedEvents(v View, after string) bool {
+func (v View) HasDeletedEvents(after string) bool {
 	index, n, _ := parseEventID(after)
 	oldest := memdb.First(events.Scan(v.txn, "id"))
 	return n > 0 && oldest != nil && oldest.Seq > 0 && index < oldest.Index

@@ -166,7 +166,7 @@ type EvictionPlan struct {
 }
 
 // PlanEvictions returns the runs that leave their broken GPUs. canMove reports whether another place could hold a run.
-func PlanEvictions(v View, now time.Time, canMove func(*model.Run) bool) (plan EvictionPlan) {
+func (v View) PlanEvictions(now time.Time, canMove func(*model.Run) bool) (plan EvictionPlan) {
 	var limit *evictionLimit
 	isPlanned := map[string]bool{} // by gang
 	for _, run := range runsOnFaultyGPUs(v.txn) {

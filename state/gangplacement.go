@@ -150,7 +150,7 @@ func (t placer) leadingGangSize(placements []Placement) (n int) {
 // devices; empty: it would place the gang. With ignoresDevices the devices needn't be free yet, and only
 // limits are checked.
 func (v View) GangRefusal(members []Placement, now time.Time, ignoresDevices bool) (reason, message string) {
-	t := forkAt(v, now)
+	t := v.forkAt(now)
 	if reason, message = t.placer.checkGangPaths(members); reason != "" {
 		return reason, message
 	}

@@ -52,7 +52,7 @@ func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 
 // GPUFaultMessage returns since when a GPU of an instance's run has a fault, and what will happen to the run; empty:
 // the GPUs have no fault. canMove reports whether another place could hold a run.
-func GPUFaultMessage(v View, inst *model.Instance, now time.Time, canMove func(*model.Run) bool) string {
+func (v View) GPUFaultMessage(inst *model.Instance, now time.Time, canMove func(*model.Run) bool) string {
 	run := v.Run(inst.Run)
 	if run == nil || !run.Phase.IsActive() || run.Desired != model.RunDesiredRunning {
 		return ""
@@ -61,11 +61,11 @@ func GPUFaultMessage(v View, inst *model.Instance, now time.Time, canMove func(*
 	if len(faulty) == 0 {
 		return cmp.Or(describeSharedGPU(v.txn, run), describeMultiGPUFault(v.txn, run))
 	}
-	return describeFault(v.txn, faulty[0]) + ": " + evictionOutlook(v, inst, run, faulty, now, canMove)
+	return describeFault(v.txn, faulty[0]) + ": " + v.evictionOutlook(inst, run, faulty, now, canMove)
 }
 
 // evictionOutlook says what will happen to a run on a faulty GPU.
-func evictionOutlook(v View, inst *model.Instance, run *model.Run, faulty []*gpu.Device, now time.Time, canMove func(*model.Run) bool) string {
+func (v View) evictionOutlook(inst *model.Instance, run *model.Run, faulty []*gpu.Device, now time.Time, canMove func(*model.Run) bool) string {
 	node := v.Node(run.Node)
 	switch {
 	case hasFailingGPUs(run, faulty):

@@ -168,13 +168,13 @@ func describeLeftBehind(old, n *model.Instance) string {
 // checkGivable refuses the hand-over of an instance that is in use, or that the receiver could never start.
 func (t instanceRules) checkGivable(inst *model.Instance, to string) error {
 	digest := inst.Spec.ImageDigest
-	isPrivate := ImportScope(t.view(), digest, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}).Owner != ""
+	isPrivate := t.view().ImportScope(digest, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}).Owner != ""
 	switch run := t.latestRun(inst); {
 	case inst.JobArray != nil && !inst.JobArray.HasEnded():
 		return model.Errorf(model.CodeConflict, "array %s can be handed over only after its end: berth stop %[1]s --wait", inst.Name)
 	case run != nil && !run.Phase.IsTerminal():
 		return model.Errorf(model.CodeConflict, "instance %s can be handed over only while it is stopped, and its run is %s: berth stop %s --wait", inst.Name, run.Phase, inst.JobName())
-	case isPrivate && !IsImportedImage(t.view(), digest, inst.Workspace, to):
+	case isPrivate && !t.view().IsImportedImage(digest, inst.Workspace, to):
 		return model.Errorf(model.CodeConflict, "image %s was imported only for %s, so %s or an admin of the workspace must import it first%s",
 			inst.Spec.Image, inst.Owner, to, t.adviseOnlyFiles(inst, to))
 	}

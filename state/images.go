@@ -121,7 +121,7 @@ func (v View) ImageName(stored string) *model.ImageName { return imageNames.Get(
 // workspace; empty owner: for any member. Registries may not have such an image, so runs need a node that
 // has the image. Imports for other users don't count: otherwise a user could import a common image, and the
 // runs of other users with this image would wait for that node.
-func IsImportedImage(v View, digest, workspace, owner string) bool {
+func (v View) IsImportedImage(digest, workspace, owner string) bool {
 	for n := range imageNames.Scan(v.txn, "digest", digest) {
 		if n.Workspace == "" || n.Workspace == workspace && (n.Owner == "" || owner == "" || n.Owner == owner) {
 			return true
@@ -132,7 +132,7 @@ func IsImportedImage(v View, digest, workspace, owner string) bool {
 
 // ImportScope returns the scope in which an image was imported for a user: for the user alone, or for the
 // workspace. The zero value stands for the whole cluster, and for an image that nobody has imported.
-func ImportScope(v View, digest string, user oci.Scope) (found oci.Scope) {
+func (v View) ImportScope(digest string, user oci.Scope) (found oci.Scope) {
 	for n := range imageNames.Scan(v.txn, "digest", digest) {
 		switch {
 		case n.Workspace == "":
@@ -145,12 +145,12 @@ func ImportScope(v View, digest string, user oci.Scope) (found oci.Scope) {
 }
 
 // ImageScope returns the ImportScope of the image of a run for the owner of the run.
-func ImageScope(v View, run *model.Run) oci.Scope {
-	return ImportScope(v, run.Spec.ImageDigest, RunOwner(v, run))
+func (v View) ImageScope(run *model.Run) oci.Scope {
+	return v.ImportScope(run.Spec.ImageDigest, v.RunOwner(run))
 }
 
 // RunOwner returns the workspace and the owner of a run. Images that were imported for them count for the run.
-func RunOwner(v View, run *model.Run) oci.Scope {
+func (v View) RunOwner(run *model.Run) oci.Scope {
 	if inst := v.Instance(run.Instance); inst != nil {
 		return oci.Scope{Workspace: run.Workspace, Owner: inst.Owner}
 	}
@@ -158,28 +158,28 @@ func RunOwner(v View, run *model.Run) oci.Scope {
 }
 
 // ImageSources returns the reachable nodes that have an image and may send the image to other nodes for a run of owner.
-func ImageSources(v View, owner oci.Scope, spec *model.RunSpec) iter.Seq[*model.Node] {
+func (v View) ImageSources(owner oci.Scope, spec *model.RunSpec) iter.Seq[*model.Node] {
 	return memdb.Filter(v.Nodes(), func(n *model.Node) bool {
 		return n.Reachable && slices.ContainsFunc(n.Images, func(i model.NodeImage) bool { return i.CanBeCopied(owner, spec.Image, spec.ImageDigest) })
 	})
 }
 
 // CanCopyImage reports whether a reachable node has the image of a run of owner and may send the image to other nodes.
-func CanCopyImage(v View, owner oci.Scope, spec *model.RunSpec) bool {
-	return memdb.First(ImageSources(v, owner, spec)) != nil
+func (v View) CanCopyImage(owner oci.Scope, spec *model.RunSpec) bool {
+	return memdb.First(v.ImageSources(owner, spec)) != nil
 }
 
 // NodesGettingImage returns the reachable nodes that need the image of a run for runs of their own that haven't
 // started yet. The order is that in which the first of these runs was placed, so all servers return the same
 // order. An image that was imported for a member or a workspace counts only if the import is for the run too.
-func NodesGettingImage(v View, run *model.Run) []*model.Node {
+func (v View) NodesGettingImage(run *model.Run) []*model.Node {
 	var others []*model.Run
 	for other := range runs.Scan(v.txn, "node") {
 		needsImage := (other.Phase == model.PhaseAssigned || other.Phase == model.PhasePulling) && other.Desired == model.RunDesiredRunning
 		if !needsImage || !other.Spec.CanShareImage(&run.Spec) {
 			continue
 		}
-		if scope := ImageScope(v, other); scope == (oci.Scope{}) || scope == ImageScope(v, run) {
+		if scope := v.ImageScope(other); scope == (oci.Scope{}) || scope == v.ImageScope(run) {
 			others = append(others, other)
 		}
 	}

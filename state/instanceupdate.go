@@ -137,7 +137,7 @@ func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
 	if denial := checkSizeLimits(t, newAdmissionRequest(t, &next, nil, t.at)); denial != nil {
 		return denial
 	}
-	if denial := checkLimitsWithout(t.view(), &next, run); denial != nil {
+	if denial := t.view().checkLimitsWithout(&next, run); denial != nil {
 		t.result.Notice = "after a restart, the instance couldn't start now: " + denial.Message
 	}
 	return nil
@@ -290,7 +290,7 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 	blocker := ""
 	for _, inst := range gang {
 		if run := t.latestRun(inst); run != nil && run.Phase.IsActive() && run.Desired == model.RunDesiredRunning {
-			blocker = cmp.Or(blocker, MaxDurationBlocker(t.view(), run, inst.Spec.MaxDuration, t.env.Caller, t.at))
+			blocker = cmp.Or(blocker, t.view().MaxDurationBlocker(run, inst.Spec.MaxDuration, t.env.Caller, t.at))
 		}
 	}
 	if blocker != "" && c.Spec.MaxDuration != nil {
@@ -334,7 +334,7 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 		n.Guaranteed = false
 	}
 	if n.Kind == model.KindInteractive && ResourceTotalsOf(&n.Resources).GPUMilli > ResourceTotalsOf(&old.Resources).GPUMilli {
-		if denial := checkLimitsWithout(t.view(), n, old); denial != nil { // as at a start: only jobs wait for a limit
+		if denial := t.view().checkLimitsWithout(n, old); denial != nil { // as at a start: only jobs wait for a limit
 			return denial
 		}
 	}
@@ -343,7 +343,7 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 }
 
 // checkLimitsWithout checks the limits on runs and GPUs at a time for a run that takes the place of another run.
-func checkLimitsWithout(v View, run, replaced *model.Run) *model.Error {
+func (v View) checkLimitsWithout(run, replaced *model.Run) *model.Error {
 	return checkActiveLimits(v, v.Workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
 		held := CountRuns(v, s, RunsActive).RunTotals
 		if replaced.Phase.IsActive() {
@@ -373,7 +373,7 @@ func (t runRules) changeActive(old, n *model.Run) {
 func isLarger(a, b *model.Run) bool { return a.Size > 0 || !a.Resources.IsWithin(&b.Resources) }
 
 // ChangesAtNextStart returns the settings of an instance that its active run doesn't have.
-func ChangesAtNextStart(v View, inst *model.Instance) []model.Change {
+func (v View) ChangesAtNextStart(inst *model.Instance) []model.Change {
 	m := billing.Meters.Get(v, inst.Run)
 	if m == nil {
 		return nil

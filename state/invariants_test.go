@@ -258,7 +258,7 @@ func runsOfInstance(v View, i *model.Instance) error {
 		return fmt.Errorf("instance %s waits for nothing to make run %s", i.ID, i.NextRun)
 	case i.Desired != model.DesiredRunning && run != nil && run.Desired == model.RunDesiredRunning:
 		return fmt.Errorf("instance %s is wanted %s, its run %s wanted on", i.ID, i.Desired, run.ID)
-	case i.Desired == model.DesiredDeleted && (run == nil || run.Phase.IsTerminal()) && len(collect(StoredMembers(v, i.ID))) == 0:
+	case i.Desired == model.DesiredDeleted && (run == nil || run.Phase.IsTerminal()) && len(collect(v.StoredMembers(i.ID))) == 0:
 		return fmt.Errorf("instance %s is deleted, nothing of it is left, but it is still there", i.ID)
 	case i.Status != model.StatusRunning && len(i.Access) > 0:
 		return fmt.Errorf("instance %s is %s and can be reached", i.ID, i.Status)

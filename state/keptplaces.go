@@ -83,10 +83,10 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	case run.Spec.MaxDuration == 0:
 		return ""
 	case inst.Spec.MaxDuration == 0:
-		return MaxDurationBlocker(t.view(), run, 0, t.env.Caller, t.at)
+		return t.view().MaxDurationBlocker(run, 0, t.env.Caller, t.at)
 	}
 	total := int64(t.at.Sub(run.Times.Assigned)/time.Second) + inst.Spec.MaxDuration
-	return MaxDurationBlocker(t.view(), run, max(total, run.Spec.MaxDuration+1), t.env.Caller, t.at)
+	return t.view().MaxDurationBlocker(run, max(total, run.Spec.MaxDuration+1), t.env.Caller, t.at)
 }
 
 func needsMoreGPUs(inst *model.Instance, run *model.Run) bool {

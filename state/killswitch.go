@@ -37,8 +37,8 @@ func (t workspaceRules) stopRuns(workspace, reason, message string) {
 	}
 }
 
-// killSwitchEvent adds an event if a kill switch was switched on or off.
-func killSwitchEvent(t *entryTx, object, workspace, owner string, before, after bool) {
+// addKillSwitchEvent adds an event if a kill switch was switched on or off.
+func (t *entryTx) addKillSwitchEvent(object, workspace, owner string, before, after bool) {
 	if before == after {
 		return
 	}

@@ -135,7 +135,7 @@ func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
 		return run
 	}
 	n := *run
-	n.ChargedMS, _ = estimateLifetime(v, m, now)
+	n.ChargedMS, _ = v.estimateLifetime(m, now)
 	n.Cost, n.Unused, n.BrokenReason = m.Spent()+m.Cost(m.ChargedMS, n.ChargedMS), m.UnusedTime(), m.ExplainBrokenTime()
 	if m.Lease.IsDeadline {
 		n.Lease = new(m.Lease)
@@ -145,13 +145,13 @@ func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
 
 // estimateLifetime returns the time that a run would be charged for if its node reported now, in ms, and by how much
 // the cost grows, in micro-USD an hour. Runs are charged only once a minute.
-func estimateLifetime(v View, m *billing.Meter, now time.Time) (lifetime, rate int64) {
+func (v View) estimateLifetime(m *billing.Meter, now time.Time) (lifetime, rate int64) {
 	run := v.Run(m.Run)
 	if run.Times.Running.IsZero() || run.Kind == model.KindExternal {
 		return m.ChargedMS, 0
 	}
 	from := run.Times.Running
-	if d := UnchargedGPU(v, run); d != nil {
+	if d := v.UnchargedGPU(run); d != nil {
 		return m.EstimateLifetime(from, d.FaultySince), 0
 	}
 	for _, a := range run.Devices {
@@ -159,7 +159,7 @@ func estimateLifetime(v View, m *billing.Meter, now time.Time) (lifetime, rate i
 			from = d.Since
 		}
 	}
-	if lifetime = m.EstimateLifetime(from, effectiveTime(v, now)); lifetime == m.GrantedMS {
+	if lifetime = m.EstimateLifetime(from, v.effectiveTime(now)); lifetime == m.GrantedMS {
 		return lifetime, 0
 	}
 	return lifetime, m.Rate

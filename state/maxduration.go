@@ -14,7 +14,7 @@ import (
 
 // MaxDurationBlocker returns why a caller can't change the max duration (in seconds) of an active run now; empty: the
 // change is allowed. More time is checked like a new start. A run must not delay a run that it has passed.
-func MaxDurationBlocker(v View, run *model.Run, seconds int64, by Caller, now time.Time) string {
+func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now time.Time) string {
 	n := *run
 	n.Spec.MaxDuration = seconds
 	switch old, end := run.Spec.MaxDuration, n.LatestEnd(); {
@@ -28,17 +28,17 @@ func MaxDurationBlocker(v View, run *model.Run, seconds int64, by Caller, now ti
 	case run.User != by.Principal && !roleOf(v, by, run.Workspace).IsManager():
 		return run.User + " has started the run and pays for it"
 	}
-	if denial := cmp.Or(checkBlocked(v, v.Workspace(run.Workspace), run.User), checkLimitsWithout(v, run, run)); denial != nil {
+	if denial := cmp.Or(checkBlocked(v, v.Workspace(run.Workspace), run.User), v.checkLimitsWithout(run, run)); denial != nil {
 		return "the run couldn't start now (" + words.Reason(string(denial.Code)) + ")"
 	}
-	if r := findCrossedReservation(v, &n, now); r != nil {
+	if r := v.findCrossedReservation(&n, now); r != nil {
 		return fmt.Sprintf("the run would overlap reservation %s, %s; a max duration that ends before is possible", r.Name, r.Period())
 	}
 	const later = "; the same command gives it more time when the other run has started"
 	switch {
-	case run.IsBackfill && hasPassed(v, run, func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }):
+	case run.IsBackfill && v.hasPassed(run, func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }):
 		return "it has passed a waiting run by its early end" + later
-	case run.IsPlacedByPriority && !by.isClusterAdmin() && hasPassed(v, run, func(*model.Run) bool { return true }):
+	case run.IsPlacedByPriority && !by.isClusterAdmin() && v.hasPassed(run, func(*model.Run) bool { return true }):
 		return "it has passed a waiting run by a priority that was granted for its present time" + later
 	}
 	return ""
@@ -46,7 +46,7 @@ func MaxDurationBlocker(v View, run *model.Run, seconds int64, by Caller, now ti
 
 // findCrossedReservation returns a reservation for which a run would have to be stopped only because an active run gets
 // more time; nil: there is none. extended is the active run with its new max duration.
-func findCrossedReservation(v View, extended *model.Run, now time.Time) *model.Reservation {
+func (v View) findCrossedReservation(extended *model.Run, now time.Time) *model.Reservation {
 	c := CalendarOf(v, v.Node(extended.Node))
 	if c == nil {
 		return nil
@@ -67,9 +67,9 @@ func findCrossedReservation(v View, extended *model.Run, now time.Time) *model.R
 
 // ExtensionCommand returns the command that doubles the max duration of an active run; empty: the caller can't extend
 // the run now.
-func ExtensionCommand(v View, run *model.Run, by Caller, now time.Time) string {
+func (v View) ExtensionCommand(run *model.Run, by Caller, now time.Time) string {
 	seconds := min(2*run.Spec.MaxDuration, model.LongestMaxDuration)
-	if seconds == run.Spec.MaxDuration || run.Priority > 0 && !by.isClusterAdmin() || MaxDurationBlocker(v, run, seconds, by, now) != "" {
+	if seconds == run.Spec.MaxDuration || run.Priority > 0 && !by.isClusterAdmin() || v.MaxDurationBlocker(run, seconds, by, now) != "" {
 		return ""
 	}
 	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.Array, run.Instance)).Name, model.FormatSeconds(seconds))
@@ -77,15 +77,15 @@ func ExtensionCommand(v View, run *model.Run, by Caller, now time.Time) string {
 
 // hasPassed reports whether a matching run has waited since before an active run got its place, for hardware or for
 // GPUs under a limit that it shares with other users.
-func hasPassed(v View, active *model.Run, matches func(waiting *model.Run) bool) bool {
+func (v View) hasPassed(active *model.Run, matches func(waiting *model.Run) bool) bool {
 	return memdb.First(memdb.Filter(v.PendingRuns(), func(waiting *model.Run) bool {
 		return !waiting.Times.Created.After(active.Times.Assigned) && matches(waiting) &&
-			(!model.Code(waiting.Reason).IsAdmission() || waitsForGPUsOf(v, waiting, active))
+			(!model.Code(waiting.Reason).IsAdmission() || v.waitsForGPUsOf(waiting, active))
 	})) != nil
 }
 
 // waitsForGPUsOf reports whether a run waits under a GPU limit of a workspace or of the cluster for which an active run counts.
-func waitsForGPUsOf(v View, waiting, active *model.Run) bool {
+func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 	needs := waiting.Resources.GPUMilli() * int64(max(1, waiting.Size))
 	return active.Resources.GPUCount > 0 && slices.ContainsFunc(activeLimitsOf(v, v.Workspace(waiting.Workspace), waiting.User), func(l activeLimit) bool {
 		isShared := l.Holds == "gpus" && !l.IsPerUser() && (l.scope.Workspace == "" || l.scope.Workspace == active.Workspace)

@@ -143,7 +143,7 @@ func findOverlap(v View, all []*model.Reservation, run *model.Run) *model.Reserv
 // reservation are stopping, the runs of others leave its cores free, and runs without an end are warned.
 func calendarSwept(_, v View, _ Command) error {
 	all := collect(Reservations(v))
-	if len(all) == 0 || !calendarDueAt(v).After(v.At()) {
+	if len(all) == 0 || !v.calendarDueAt().After(v.At()) {
 		return nil
 	}
 	for _, r := range all {

@@ -94,7 +94,7 @@ func mayPurge(before, after View, v *model.Volume, cmd Command) bool {
 // oneClockHolds checks I43: a job has a clock exactly if the whole job has ended and nobody has exempted it, the clock
 // gives the whole retention, and no log expires before its job or stays without it.
 func oneClockHolds(_, v View, _ Command) error {
-	for job := range undeletedInstances(v) {
+	for job := range v.undeletedInstances() {
 		isLive := slices.ContainsFunc(gangMembers(v, job), func(m *model.Instance) bool {
 			return m.Desired != model.DesiredDeleted && (m.JobArray != nil && !m.JobArray.HasEnded() || m.Run != "" && !v.Run(m.Run).Phase.IsTerminal())
 		})

@@ -16,12 +16,12 @@ type Money struct {
 
 // Money returns the billing data at the time "now", or at the time of the last entry if that is later.
 func (v View) Money(now time.Time) Money {
-	at := effectiveTime(v, now)
+	at := v.effectiveTime(now)
 	return Money{v, billing.Read(v, at), at}
 }
 
 // effectiveTime returns the time that the next entry would have.
-func effectiveTime(v View, now time.Time) time.Time {
+func (v View) effectiveTime(now time.Time) time.Time {
 	if at := v.At(); at.After(now) {
 		return at
 	}

@@ -128,12 +128,12 @@ func showFaults(v View, stuck string) (out string) {
 	canMove := func(r *model.Run) bool { return r.ID != stuck }
 	for w := range v.Workspaces("") {
 		for inst := range v.Instances(w.ID, "") {
-			if message := cmp.Or(GPUDrainMessage(v, inst), GPUFaultMessage(v, inst, v.At(), canMove)); message != "" {
+			if message := cmp.Or(v.GPUDrainMessage(inst), v.GPUFaultMessage(inst, v.At(), canMove)); message != "" {
 				out += fmt.Sprintf("%s: %s\n", inst.Name, message)
 			}
 		}
 	}
-	plan := PlanEvictions(v, v.At(), canMove)
+	plan := v.PlanEvictions(v.At(), canMove)
 	out += fmt.Sprintf("evict now: %v", plan.Now)
 	if plan.Waiting > 0 {
 		out += fmt.Sprintf(", %d wait until %s", plan.Waiting, plan.Next.Format(time.RFC3339))

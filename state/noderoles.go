@@ -41,7 +41,7 @@ func (c *SetNodeRole) apply(t *entryTx) error {
 }
 
 // HasLeftServers reports whether a node was removed from the cluster, or has stopped being a server.
-func HasLeftServers(v View, node string) bool {
+func (v View) HasLeftServers(node string) bool {
 	n := v.Node(node)
 	return removedNodes.Get(v.txn, "id", node) != nil || n != nil && !isServer(n) && !n.DemotedAt.IsZero()
 }

@@ -51,7 +51,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 			orders.AcceptCommand = "berth node accept " + n.Name
 		}
 		for _, image := range n.Images {
-			if isObsolete(v, image) {
+			if v.isObsolete(image) {
 				orders.DeleteImages = append(orders.DeleteImages, image.Reference)
 			}
 		}
@@ -65,7 +65,7 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 	shown := *n
 	shown.Waiting = n.WaitingHardware()
 	for r := range v.NodeRuns(n.ID) {
-		shown.Runs = append(shown.Runs, describeNodeRun(v, n, r))
+		shown.Runs = append(shown.Runs, v.describeNodeRun(n, r))
 	}
 	used, f := UsedCapacity(v, n.ID), &n.Facts // more than the node has, if its capacity was lowered
 	shown.Free = model.FreeCapacity{CPUMilli: max(0, f.CPUMilli-used.CPUMilli), MemoryMiB: max(0, f.MemoryMiB-used.MemoryMiB), StorageMiB: max(0, f.StorageMiB-used.StorageMiB)}
@@ -80,11 +80,11 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 		shown.Reason = model.ReasonNodeUnreachable
 		shown.Message = "the leader gets no heartbeat from it: the host is off, its network is broken, or berthd isn't running there"
 	}
-	shown.RunsMessage = strings.Trim(drainOutlook(v, n)+"; "+unreachableOutlook(&shown), "; ")
+	shown.RunsMessage = strings.Trim(v.drainOutlook(n)+"; "+unreachableOutlook(&shown), "; ")
 	return &shown
 }
 
-func describeNodeRun(v View, n *model.Node, r *model.Run) model.NodeRun {
+func (v View) describeNodeRun(n *model.Node, r *model.Run) model.NodeRun {
 	hasDisk := r.Volume != ""
 	x := model.NodeRun{Run: r.ID, Instance: r.Instance, Workspace: r.Workspace, Phase: r.Phase, User: r.User, Kind: r.Kind, HasDisk: &hasDisk}
 	inst := v.Instance(r.Instance)
@@ -93,7 +93,7 @@ func describeNodeRun(v View, n *model.Node, r *model.Run) model.NodeRun {
 	}
 	if inst != nil && n.Reachable && r.Phase.IsActive() {
 		x.EndsAt, _ = inst.EarliestEnd(r)
-		x.AfterStop = afterDrain(v, inst, r)
+		x.AfterStop = v.afterDrain(inst, r)
 	}
 	if m := v.Meter(r.ID); !n.Reachable && m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
 		x.EndsAt = m.Lease.PaidUntil
@@ -102,7 +102,7 @@ func describeNodeRun(v View, n *model.Node, r *model.Run) model.NodeRun {
 }
 
 // afterDrain returns what follows when a drain stops a run, as restarter.restartDrained decides.
-func afterDrain(v View, inst *model.Instance, run *model.Run) model.AfterStop {
+func (v View) afterDrain(inst *model.Instance, run *model.Run) model.AfterStop {
 	switch {
 	case inst.Desired != model.DesiredRunning || !inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost):
 		return model.AfterStopNone
@@ -113,7 +113,7 @@ func afterDrain(v View, inst *model.Instance, run *model.Run) model.AfterStop {
 }
 
 // drainOutlook returns what a drain waits for; empty: the node isn't drained.
-func drainOutlook(v View, n *model.Node) string {
+func (v View) drainOutlook(n *model.Node) string {
 	if !n.Draining {
 		return ""
 	}

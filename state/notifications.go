@@ -226,7 +226,7 @@ func (t *entryTx) queueNotifications() {
 		}
 		for n := range receivers {
 			isWanted := slices.ContainsFunc(e.Notification.Kinds, func(k model.NotificationKind) bool { return slices.Contains(n.On, k) })
-			if isWanted && MayReceive(t.view(), n, e, t.at) {
+			if isWanted && t.view().MayReceive(n, e, t.at) {
 				t.enqueue(*n, &QueuedNotification{Target: n.ID, Place: QueuePlace{t.index, uint64(i)}, Event: *e})
 			}
 		}
@@ -247,7 +247,7 @@ func (t *entryTx) enqueue(n model.NotificationTarget, q *QueuedNotification) {
 
 // MayReceive reports whether a target may get the notification of an event at a time: the credential that added the
 // target could read the event then.
-func MayReceive(v View, n *model.NotificationTarget, e *model.Event, at time.Time) bool {
+func (v View) MayReceive(n *model.NotificationTarget, e *model.Event, at time.Time) bool {
 	by := Caller{Principal: n.User, Role: model.RoleMember, Workspace: n.Workspace}
 	if n.IsAdmin {
 		by.Role = model.RoleClusterAdmin
@@ -313,24 +313,24 @@ func (t restorer) restoreTargets(present View) {
 		return
 	}
 	t.removeTargets(func(*model.NotificationTarget) bool { return true })
-	for n := range Targets(present) {
+	for n := range present.Targets() {
 		if w := t.workspace(n.Workspace); n.Workspace != "" && (w == nil || !w.DeletedAt.IsZero()) {
 			continue
 		}
 		targets.Put(t, n)
-		for q := range QueueOf(present, n.ID) {
+		for q := range present.QueueOf(n.ID) {
 			notificationQueue.Put(t, q)
 		}
 	}
 }
 
 // Targets returns all notification targets, the oldest first.
-func Targets(v View) iter.Seq[*model.NotificationTarget] { return targets.Scan(v.txn, "id") }
+func (v View) Targets() iter.Seq[*model.NotificationTarget] { return targets.Scan(v.txn, "id") }
 
 // Target returns the notification target with an id; nil: the id is unknown.
-func Target(v View, id string) *model.NotificationTarget { return targets.Get(v.txn, "id", id) }
+func (v View) Target(id string) *model.NotificationTarget { return targets.Get(v.txn, "id", id) }
 
 // QueueOf returns the notifications that a target hasn't received yet, the oldest first.
-func QueueOf(v View, target string) iter.Seq[*QueuedNotification] {
+func (v View) QueueOf(target string) iter.Seq[*QueuedNotification] {
 	return notificationQueue.Scan(v.txn, "id", target)
 }

@@ -23,14 +23,14 @@ func buildAddTarget(l *line) Command {
 
 // showQueue shows the notifications that a target hasn't received.
 func showQueue(v View, id string) (out string) {
-	for q := range QueueOf(v, id) {
+	for q := range v.QueueOf(id) {
 		out += fmt.Sprintf("%s %v %s: %s\n", q.Event.ID, q.Event.Notification.Kinds, q.Event.Notification.Title, q.Event.Notification.Text)
 	}
-	return out + fmt.Sprintf("%d queued\n", Target(v, id).Queued)
+	return out + fmt.Sprintf("%d queued\n", v.Target(id).Queued)
 }
 
 func showTargets(v View) (out string) {
-	for n := range Targets(v) {
+	for n := range v.Targets() {
 		out += fmt.Sprintf("%s %q of %s in %q: %d queued\n", n.ID, n.Name, n.User, n.Workspace, n.Queued)
 	}
 	return out + "no more\n"
@@ -71,11 +71,11 @@ func TestLimitsOfTargets(t *testing.T) {
 	}
 	w.play("RemoveTarget ID=first by=mary\nnotify only name=only kind=ended by=mary")
 	for i := range model.MaxQueuedNotifications + 1 {
-		expectEqual(t, "dropped", Target(w.store.View(), "only").Dropped, 0)
+		expectEqual(t, "dropped", w.store.View().Target("only").Dropped, 0)
 		run("create i%d by=mary unstarted", i)
 		run("delete i%d", i)
 	}
-	target, queue := Target(w.store.View(), "only"), slices.Collect(QueueOf(w.store.View(), "only"))
+	target, queue := w.store.View().Target("only"), slices.Collect(w.store.View().QueueOf("only"))
 	expectEqual(t, "queued, rows, dropped", [3]int{target.Queued, len(queue), target.Dropped}, [3]int{model.MaxQueuedNotifications, model.MaxQueuedNotifications, 1})
 	expectEqual(t, "the oldest", queue[0].Event.Notification.Title, "instance i1 was deleted")
 }
@@ -102,7 +102,7 @@ func TestNearlyFullDiskIsAnnouncedOnce(t *testing.T) {
 		w.apply(&Report{model.Report{Node: "n1", Stamp: node.Stamp, Facts: &node.Facts}}, Caller{Principal: "n1", Role: model.RoleNode})
 	}
 	var got []string
-	for q := range QueueOf(w.store.View(), "operator") {
+	for q := range w.store.View().QueueOf("operator") {
 		got = append(got, q.Event.Notification.Title)
 	}
 	expectEqual(t, "titles", strings.Join(got, "; "), "host host-n1 has a nearly full disk; host host-n1 has disk space again")
@@ -119,7 +119,7 @@ func TestFasterInterfaceIsAnnouncedOnce(t *testing.T) {
 		w.apply(&Report{model.Report{Node: "n1", Stamp: node.Stamp, Facts: &node.Facts}}, Caller{Principal: "n1", Role: model.RoleNode})
 	}
 	var got []string
-	for q := range QueueOf(w.store.View(), "operator") {
+	for q := range w.store.View().QueueOf("operator") {
 		got = append(got, q.Event.Notification.Text)
 	}
 	expectEqual(t, "messages", strings.Join(got, "\n"), "gangs use eth0 (10.0.0.5, 1 Gbit/s, MTU 1500), but ib0 (10.1.0.5, 100 Gbit/s, MTU 4092) is faster; "+
@@ -130,7 +130,7 @@ func TestFasterInterfaceIsAnnouncedOnce(t *testing.T) {
 func (w arrayWorld) wantTitles(want ...string) {
 	w.t.Helper()
 	var got []string
-	for q := range QueueOf(w.store.View(), "all") {
+	for q := range w.store.View().QueueOf("all") {
 		got = append(got, q.Event.Notification.Title)
 	}
 	if !slices.Equal(got, want) {

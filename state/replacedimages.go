@@ -68,7 +68,7 @@ func (t *entryTx) dropReplacedImages() {
 
 // isObsolete reports whether a node has to delete an image: its workspace is deleted, or it is replaced and no instance
 // needs it. A node renames an image before the state knows of the import, so the old name protects the image too.
-func isObsolete(v View, image model.NodeImage) bool {
+func (v View) isObsolete(image model.NodeImage) bool {
 	if w := v.Workspace(oci.WorkspaceOf(image.Reference)); w != nil && !w.DeletedAt.IsZero() {
 		return true
 	}

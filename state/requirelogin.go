@@ -22,7 +22,7 @@ func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
 }
 
 // HasPublicPages reports whether the pages of an instance are open without a login.
-func HasPublicPages(v View, inst *model.Instance) bool {
+func (v View) HasPublicPages(inst *model.Instance) bool {
 	return inst.Spec.Page == model.PagePublic && !v.Cluster().RequiresLogin
 }
 

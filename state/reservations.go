@@ -103,16 +103,16 @@ func (c *CreateReservation) commandLine(t *entryTx, r *model.Reservation, w *mod
 }
 
 // TryReservation returns the state as it would be after a command, and changes nothing.
-func TryReservation(v View, c *CreateReservation, by Caller, now time.Time) (View, error) {
-	t := forkAt(v, now)
+func (v View) TryReservation(c *CreateReservation, by Caller, now time.Time) (View, error) {
+	t := v.forkAt(now)
 	t.env.Caller = by
 	err := c.apply(t)
 	return View{txn: t.Txn, db: v.db}, err
 }
 
 // forkAt returns a transaction for the next entry, whose writes are never committed.
-func forkAt(v View, now time.Time) *entryTx {
-	return withRules(&entryTx{Txn: v.txn.Fork(), at: effectiveTime(v, now), index: v.Index() + 1})
+func (v View) forkAt(now time.Time) *entryTx {
+	return withRules(&entryTx{Txn: v.txn.Fork(), at: v.effectiveTime(now), index: v.Index() + 1})
 }
 
 func (t calendarRules) checkNew(r *model.Reservation, w *model.Workspace) error {
@@ -276,12 +276,12 @@ func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
 }
 
 // calendarDueAt returns when a Sweep has something to do for reservations; zero: never.
-func calendarDueAt(v View) time.Time {
+func (v View) calendarDueAt() time.Time {
 	due := nextDueAt(v, runs, "displaced", displacedAt)
 	if due.IsZero() && memdb.First(Reservations(v)) == nil {
 		return due
 	}
-	if forkAt(v, v.At()).calendar.sweep() {
+	if v.forkAt(v.At()).calendar.sweep() {
 		return v.At()
 	}
 	for r := range Reservations(v) {

@@ -84,7 +84,7 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 		return t.fatal
 	}
 	present, saved := t.view(), View{txn: txn}
-	if err := CheckRestorable(present, saved.Cluster()); err != nil {
+	if err := present.CheckRestorable(saved.Cluster()); err != nil {
 		return err
 	}
 	t.restorer.replaceState(db, txn)
@@ -97,15 +97,15 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 }
 
 // CheckRestorable returns why a saved cluster can't replace the present state.
-func CheckRestorable(present View, saved *model.Cluster) error {
-	current := present.Cluster()
+func (v View) CheckRestorable(saved *model.Cluster) error {
+	current := v.Cluster()
 	switch {
 	case saved == nil:
 		return model.Errorf(model.CodeInvalid, "the snapshot has no cluster in it: there is nothing to restore")
 	case saved.Version > current.Version:
 		return model.Errorf(model.CodeInvalid, "the snapshot has cluster version %d, and this cluster has version %d. First %s",
-			saved.Version, current.Version, nextUpgradeStep(present, saved.Version))
-	case saved.ID != current.ID && !isPristine(present):
+			saved.Version, current.Version, v.nextUpgradeStep(saved.Version))
+	case saved.ID != current.ID && !v.isPristine():
 		return model.Errorf(model.CodeConflict, "the snapshot is of cluster %s (%s), this is %s (%s), which isn't empty: "+
 			"restore it into a new cluster, on another host or with another --data-dir of berthd", saved.Name, saved.ID, current.Name, current.ID)
 	}
@@ -113,7 +113,7 @@ func CheckRestorable(present View, saved *model.Cluster) error {
 }
 
 // isPristine reports whether nothing was created in the cluster yet.
-func isPristine(v View) bool {
+func (v View) isPristine() bool {
 	return countRows(v.Workspaces("")) == 1 && memdb.First(instances.Scan(v.txn, "id")) == nil && memdb.First(v.AllRuns()) == nil && memdb.First(volumes.Scan(v.txn, "id")) == nil
 }
 

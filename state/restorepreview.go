@@ -26,7 +26,7 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 	}
 	for n := range present.Nodes() {
 		for _, o := range OrphansAfterRestore(present, saved, n.ID) {
-			r.Quarantined = append(r.Quarantined, orphanedRun(present, n, o.Container))
+			r.Quarantined = append(r.Quarantined, present.orphanedRun(n, o.Container))
 		}
 	}
 	return r
@@ -35,7 +35,7 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 // missingInstances returns the instances of one state that another state doesn't have.
 func missingInstances(in, from View) []string {
 	names := []string{}
-	for i := range undeletedInstances(in) {
+	for i := range in.undeletedInstances() {
 		if other := from.Instance(i.ID); other == nil || other.Desired == model.DesiredDeleted {
 			names = append(names, in.Workspace(i.Workspace).Slug+"/"+i.Name)
 		}
@@ -43,7 +43,7 @@ func missingInstances(in, from View) []string {
 	return names
 }
 
-func orphanedRun(v View, n *model.Node, container string) model.StoppedRun {
+func (v View) orphanedRun(n *model.Node, container string) model.StoppedRun {
 	s := model.StoppedRun{Run: container, Node: n.ID, NodeName: n.Name}
 	if r := v.Run(container); r != nil {
 		s.Instance, s.User = r.Instance, r.User

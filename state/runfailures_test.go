@@ -307,7 +307,7 @@ func TestFailureWithAFaultyPeer(t *testing.T) {
 		p := newFailingPlace(t, "anna")
 		p.play(fmt.Sprintf("create i gpus=%d run=r on=n1/%s", strings.Count(devices, "GPU"), devices))
 		p.play("report n1 run=r:running health=GPU-0:unhealthy:" + gpu.ReasonPeerCopiesFail + ":single_gpu_only")
-		if v := p.store.View(); UnchargedGPU(v, v.Run(p.longNames("r"))) != nil {
+		if v := p.store.View(); v.UnchargedGPU(v.Run(p.longNames("r"))) != nil {
 			t.Errorf("on %s: the run is shown as free, but its node charges the time", devices)
 		}
 		out := p.play("report n1 run=r:failed reason=exited lived=1s")

@@ -34,14 +34,14 @@ func (m Money) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 
 // brokenNote says why an active run is free; empty: all its GPUs work, or the run accepts the fault.
 func (m Money) brokenNote(run *model.Run) string {
-	if d := UnchargedGPU(m.View, run); d != nil {
+	if d := m.UnchargedGPU(run); d != nil {
 		return "not charged: " + describeFault(m, d)
 	}
 	return ""
 }
 
 // UnchargedGPU returns the broken GPU because of which the time of an active run isn't charged; nil: the time is charged.
-func UnchargedGPU(v View, run *model.Run) *gpu.Device {
+func (v View) UnchargedGPU(run *model.Run) *gpu.Device {
 	if paysForBrokenGPU(v, run) {
 		return nil
 	}

@@ -23,12 +23,12 @@ func (v View) Contents() (c model.StateCounts) {
 		}
 		c.SpentMicroUSD += money.Account(w.ID).Spent
 	}
-	c.Instances, c.Nodes, c.Volumes = countRows(undeletedInstances(v)), countRows(v.Nodes()), countRows(volumes.Scan(v.txn, "id"))
+	c.Instances, c.Nodes, c.Volumes = countRows(v.undeletedInstances()), countRows(v.Nodes()), countRows(volumes.Scan(v.txn, "id"))
 	c.LiveRuns = int(runCountOf(v.txn, "", RunsActive))
 	return c
 }
 
-func undeletedInstances(v View) iter.Seq[*model.Instance] {
+func (v View) undeletedInstances() iter.Seq[*model.Instance] {
 	return memdb.Filter(instances.Scan(v.txn, "id"), func(i *model.Instance) bool { return i.Desired != model.DesiredDeleted })
 }
 
@@ -48,7 +48,7 @@ func (v View) SealingKeys() []string {
 	for s := range secrets.Scan(v.txn, "id") {
 		ids[s.Value.KeyID] = true
 	}
-	for n := range Targets(v) {
+	for n := range v.Targets() {
 		ids[n.URL.KeyID] = true
 	}
 	return slices.Sorted(maps.Keys(ids))

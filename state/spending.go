@@ -24,8 +24,8 @@ func (m Money) WithSpending(w *model.Workspace) *model.Workspace {
 func (m Money) Spending(workspaces []*model.Workspace, user string, queue []*model.QueueEntry) *model.Spending {
 	var expenses []billing.Expense
 	for meter := range billing.Meters.All(m) {
-		if run := m.Run(meter.Run); run.Rate > 0 && UnchargedGPU(m.View, run) == nil {
-			_, rate := estimateLifetime(m.View, meter, m.at)
+		if run := m.Run(meter.Run); run.Rate > 0 && m.UnchargedGPU(run) == nil {
+			_, rate := m.estimateLifetime(meter, m.at)
 			e := m.expenseOf(run, run.Rate, m.at)
 			e.IsCharging = rate > 0
 			expenses = append(expenses, e)

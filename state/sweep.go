@@ -56,7 +56,7 @@ func dueKey(at time.Time, id string) []byte {
 func (v View) NextSweepAt() time.Time {
 	_, proof := nextProof(v.txn)
 	_, failover := nextFailover(v.txn)
-	return earliestKnown(proof, failover, calendarDueAt(v), nextDueAt(v, volumes, "due", volumeDueAt), nextDueAt(v, runs, "due", runDueAt), nextDueAt(v, runs, "reclaimed", reclaimExpiresAt),
+	return earliestKnown(proof, failover, v.calendarDueAt(), nextDueAt(v, volumes, "due", volumeDueAt), nextDueAt(v, runs, "due", runDueAt), nextDueAt(v, runs, "reclaimed", reclaimExpiresAt),
 		nextDueAt(v, runs, "ending", runWarningDueAt), nextDueAt(v, instances, "due", instanceDueAt), nextDueAt(v, nodes, "due", nodeDueAt),
 		nextDueAt(v, devices, "drain_due", drainDueAt), nextDueAt(v, devices, "review", deviceReviewAt),
 		nextDueAt(v, instances, "expiring", jobDueAt))
@@ -170,7 +170,7 @@ func (t runRules) sweepWarning() bool {
 	if r == nil || runWarningDueAt(r).After(t.at) {
 		return false
 	}
-	t.warn(r, model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(), Fix: ExtensionCommand(t.view(), r, callerOf(r), t.at),
+	t.warn(r, model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(), Fix: t.view().ExtensionCommand(r, callerOf(r), t.at),
 		Message: fmt.Sprintf("its max duration of %s ends then", words.Seconds(r.Spec.MaxDuration)) + describeGrace(r.Spec.MaxDurationGrace())})
 	return true
 }

@@ -24,7 +24,7 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 	if c.To <= old.Version {
 		return nil
 	}
-	if obstacles := VersionObstacles(t.view(), c.To); obstacles != "" {
+	if obstacles := t.view().VersionObstacles(c.To); obstacles != "" {
 		return model.Errorf(model.CodeConflict, "the cluster can't have version %d yet: %s", c.To, obstacles)
 	}
 	// The obstacles come first: a refused entry must not end a server that was rolled back just before the entry.
@@ -48,7 +48,7 @@ func (t *entryTx) requireSupport(version uint64, release string) error {
 
 // VersionObstacles returns what an operator must do before the cluster can have a newer version; empty: nothing.
 // An unreachable node is an obstacle even with the version, because the node may have been rolled back since its report.
-func VersionObstacles(v View, version uint64) string {
+func (v View) VersionObstacles(version uint64) string {
 	var outdated, unreachable, steps []string
 	for n := range v.Nodes() {
 		if n.Facts.ClusterVersion < version {
@@ -81,7 +81,7 @@ func listNodes(names []string) string {
 }
 
 // DescribeUpgrade says what an unfinished upgrade waits for; empty: no node supports a newer version than the cluster has.
-func DescribeUpgrade(v View) string {
+func (v View) DescribeUpgrade() string {
 	var newest *model.Node
 	for n := range v.Nodes() {
 		if n.Facts.ClusterVersion > v.Cluster().Version && (newest == nil || n.Facts.ClusterVersion > newest.Facts.ClusterVersion) {
@@ -93,17 +93,17 @@ func DescribeUpgrade(v View) string {
 	}
 	to := newest.Facts.ClusterVersion
 	return fmt.Sprintf("the upgrade to berthd %s isn't finished: the cluster has version %d, so new features are off and a rollback is possible. For cluster version %d, %s",
-		newest.Facts.Version, v.Cluster().Version, to, nextUpgradeStep(v, to))
+		newest.Facts.Version, v.Cluster().Version, to, v.nextUpgradeStep(to))
 }
 
-func nextUpgradeStep(v View, version uint64) string {
-	return cmp.Or(VersionObstacles(v, version), "wait a moment")
+func (v View) nextUpgradeStep(version uint64) string {
+	return cmp.Or(v.VersionObstacles(version), "wait a moment")
 }
 
 // FitToVersion returns a command and its caller as the log of this cluster may have them: without the features of newer
 // cluster versions, at which an older server would stop. Such fields are removed from the commands of nodes and of the
 // system. A user gets an error, unless the field is optional. A command that is too new is an error for every caller.
-func FitToVersion(v View, cmd Command, by Caller) (Command, Caller, error) {
+func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 	cluster := v.Cluster()
 	if cluster == nil {
 		if _, isFirst := cmd.(*InitCluster); isFirst {
@@ -122,7 +122,7 @@ func FitToVersion(v View, cmd Command, by Caller) (Command, Caller, error) {
 			return nil, by, errNotInitialised()
 		}
 		return nil, by, model.Errorf(model.CodeConflict, "nothing was changed: %s needs cluster version %d, and the cluster has version %d. First %s",
-			f.Name, f.Since, cluster.Version, nextUpgradeStep(v, f.Since))
+			f.Name, f.Since, cluster.Version, v.nextUpgradeStep(f.Since))
 	}
 	return cmd, by, nil
 }

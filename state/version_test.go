@@ -39,11 +39,11 @@ func TestRaiseVersion(t *testing.T) {
 	wantObstacle := func(want string) {
 		t.Helper()
 		wantText(t, w.apply(raise, systemCaller).Err, "yet: "+want)
-		wantText(t, DescribeUpgrade(w.store.View()), want)
+		wantText(t, w.store.View().DescribeUpgrade(), want)
 	}
 	w.reportVersion("n1", Version)
 	w.reportVersion("n2", Version)
-	expectEqual(t, "no upgrade", DescribeUpgrade(w.store.View()), "")
+	expectEqual(t, "no upgrade", w.store.View().DescribeUpgrade(), "")
 	w.reportVersion("n1", Version+1)
 	wantObstacle("upgrade berthd on " + w.store.View().Node("n2").Name)
 	w.reportVersion("n2", Version+1)
@@ -76,7 +76,7 @@ func TestRestoreRaisesNoVersion(t *testing.T) {
 	w.play("init")
 	saved := *w.store.View().Cluster()
 	saved.Version++
-	wantText(t, CheckRestorable(w.store.View(), &saved), fmt.Sprintf("the snapshot has cluster version %d, and this cluster has version %d", Version+1, Version))
+	wantText(t, w.store.View().CheckRestorable(&saved), fmt.Sprintf("the snapshot has cluster version %d, and this cluster has version %d", Version+1, Version))
 }
 
 // The restore of a snapshot from before an upgrade doesn't lower the cluster version.
@@ -131,7 +131,7 @@ func TestFitToVersion(t *testing.T) {
 		"user with new command":    {&futureCommand{}, user, "futureCommand" + refusal},
 		"system with new command":  {&futureCommand{}, systemCaller, "futureCommand" + refusal},
 	} {
-		got, _, err := FitToVersion(view, c.cmd, c.by)
+		got, _, err := view.FitToVersion(c.cmd, c.by)
 		if c.wantErr != "" {
 			wantText(t, err, c.wantErr)
 		} else if err != nil || *got.(*futureFields) != (futureFields{Old: "a"}) {
@@ -168,7 +168,7 @@ func TestVersionsWithoutFacts(t *testing.T) {
 			t.Fatal(res.Err)
 		}
 		expectEqual(t, "version", w.store.View().Node("n2").Facts.Version, "v9")
-		expectEqual(t, "obstacle", VersionObstacles(w.store.View(), Version+1) != "", version == Version)
+		expectEqual(t, "obstacle", w.store.View().VersionObstacles(Version+1) != "", version == Version)
 	}
 }
 

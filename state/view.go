@@ -45,10 +45,10 @@ func (v View) At() time.Time {
 	return time.Time{}
 }
 
-// ViewAt returns a view whose time has advanced to now. In a quiet cluster, the last entry can be hours old.
-func ViewAt(v View, now time.Time) View {
+// WithTime returns a view whose time has advanced to now. In a quiet cluster, the last entry can be hours old.
+func (v View) WithTime(now time.Time) View {
 	p, txn := positionOf(v.txn), v.txn.Fork()
-	p.At = effectiveTime(v, now).UnixMicro()
+	p.At = v.effectiveTime(now).UnixMicro()
 	meta.Put(txn, &p)
 	return View{txn: txn, db: v.db}
 }

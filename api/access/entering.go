@@ -43,7 +43,7 @@ func (r *recentVisits) add(v visit, now time.Time) {
 // RecordEntering writes an audit record if the instance or volume with an id belongs to another user than the caller.
 // After an error, the caller must not enter. Owners need no record, so they can also enter without a leader.
 func (g *Gate) RecordEntering(ctx context.Context, caller Principal, objectID string, entrance state.Entrance) error {
-	id, o := state.EnteredObject(g.api.Cluster.View(), objectID)
+	id, o := g.api.Cluster.View().EnteredObject(objectID)
 	v := visit{caller.User, caller.Key, id, entrance}
 	if o.Owner == caller.User || g.visits.has(v, g.api.Now()) {
 		return nil

@@ -57,7 +57,7 @@ func isNavigation(r *http.Request) bool {
 
 // mayVisit reports whether a caller may open the pages of an instance.
 func mayVisit(v state.View, caller Principal, inst *model.Instance) bool {
-	return state.HasPublicPages(v, inst) || mayUsePage(v, caller, inst)
+	return v.HasPublicPages(inst) || mayUsePage(v, caller, inst)
 }
 
 // mayUsePage reports whether a caller could open the pages of an instance if they weren't public. Only such a caller
@@ -75,7 +75,7 @@ func mayUsePage(v state.View, caller Principal, inst *model.Instance) bool {
 // admitVisitor returns the request with its caller, if the caller may open the page. The error for an unknown
 // instance is the same as for an instance that the caller may not open.
 func (g *Gate) admitVisitor(r *http.Request, n pageName, inst *model.Instance) (*http.Request, error) {
-	if inst != nil && state.HasPublicPages(g.api.Cluster.View(), inst) {
+	if inst != nil && g.api.Cluster.View().HasPublicPages(inst) {
 		// The visitors of all public pages count as one client, so that they can't use up the connections of users.
 		if !connlimit.FromContext(r.Context()).SetClient("visitors of public pages", "visitors of instance "+inst.ID) {
 			return r, model.Errorf(model.CodeTooManyRequests, "this page has too many visitors: try again later")

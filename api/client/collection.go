@@ -41,7 +41,7 @@ func (c *Client) SSHKeys(workspace string) Collection[model.SSHKey] {
 }
 
 // Metrics returns what a job, or each member of an array, has written to $BERTH_RESULTS/metrics.json.
-func Metrics(c *Client, job string) Collection[jobmetrics.Report] {
+func (c *Client) Metrics(job string) Collection[jobmetrics.Report] {
 	return collection[jobmetrics.Report](c, "instances", job, "metrics")
 }
 

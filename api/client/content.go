@@ -67,11 +67,11 @@ func (c *Client) download(ctx context.Context, r request, w io.Writer) error {
 // copyBody writes the body of a response to w and closes the body.
 func (c *Client) copyBody(ctx context.Context, res *http.Response, w io.Writer) error {
 	defer res.Body.Close()
-	return interruptedError(ctx, c, stream.CopyBody(w, res))
+	return c.interruptedError(ctx, stream.CopyBody(w, res))
 }
 
 // interruptedError explains an error of a streamed response if the connection has broken.
-func interruptedError(ctx context.Context, c *Client, err error) error {
+func (c *Client) interruptedError(ctx context.Context, err error) error {
 	switch {
 	case !errors.Is(err, stream.ErrBroken):
 		return err
@@ -95,7 +95,7 @@ func (c *Client) PullImage(ctx context.Context, p model.PullImageRequest, progre
 	}
 	defer res.Body.Close()
 	image, err := stream.ReadPull(res, progress)
-	return image, interruptedError(ctx, c, err)
+	return image, c.interruptedError(ctx, err)
 }
 
 // PrefetchImage makes nodes get an image. each is called with the progress and the result of each node.

@@ -100,6 +100,6 @@ func readEvents(r io.Reader, handle func(model.Event) bool) error {
 }
 
 // AddTarget adds a notification target of the caller. Only this answer has the signing secret of a webhook.
-func AddTarget(ctx context.Context, c *Client, r model.AddTargetRequest) (*model.AddedTarget, error) {
+func (c *Client) AddTarget(ctx context.Context, r model.AddTargetRequest) (*model.AddedTarget, error) {
 	return Collection[model.AddedTarget](c.Targets).Create(ctx, r)
 }

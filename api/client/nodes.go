@@ -17,7 +17,7 @@ func (c *Client) DrainNode(ctx context.Context, ref string, timeout time.Duratio
 }
 
 // SetNodeRole orders that a node becomes a server or a worker. The node has NextRole until the change is complete.
-func SetNodeRole(ctx context.Context, c *Client, ref, role string) (*model.Node, error) {
+func (c *Client) SetNodeRole(ctx context.Context, ref, role string) (*model.Node, error) {
 	return requestObject[model.Node](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "role"), body: model.SetNodeRoleRequest{Role: role}})
 }
 

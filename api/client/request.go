@@ -100,7 +100,7 @@ func requestLines[T any](ctx context.Context, c *Client, r request, handle func(
 		case errors.Is(err, io.EOF):
 			return stream.EndError(res)
 		case err != nil:
-			return interruptedError(ctx, c, fmt.Errorf("%w: %w", stream.ErrBroken, err))
+			return c.interruptedError(ctx, fmt.Errorf("%w: %w", stream.ErrBroken, err))
 		case !handle(line):
 			return nil
 		}

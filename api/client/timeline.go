@@ -9,7 +9,7 @@ import (
 )
 
 // Timeline returns the runs, load and outages of each GPU in a period.
-func Timeline(ctx context.Context, c *Client, q timeline.Query) (*timeline.Timeline, error) {
+func (c *Client) Timeline(ctx context.Context, q timeline.Query) (*timeline.Timeline, error) {
 	query := params{"step": q.StepSeconds, "node": q.Node, "instance": q.Instance}
 	for name, at := range map[string]time.Time{"from": q.From, "to": q.To} {
 		if !at.IsZero() {

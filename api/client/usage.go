@@ -32,12 +32,12 @@ func (c *Client) Usage(ctx context.Context, q UsageQuery) (*model.UsageReport, e
 
 // FairShare returns the order of the users in the queue, with their scores. The report covers the same workspaces as
 // Usage with an empty query.
-func FairShare(ctx context.Context, c *Client) (*model.FairShare, error) {
+func (c *Client) FairShare(ctx context.Context) (*model.FairShare, error) {
 	return requestObject[model.FairShare](ctx, c, request{method: http.MethodGet, path: "/usage/fair"})
 }
 
 // Spending returns the costs of today and of this month with their forecasts, for the same workspaces as Usage with an empty query.
-func Spending(ctx context.Context, c *Client) (*model.Spending, error) {
+func (c *Client) Spending(ctx context.Context) (*model.Spending, error) {
 	return requestObject[model.Spending](ctx, c, request{method: http.MethodGet, path: "/spending"})
 }
 

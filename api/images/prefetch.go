@@ -15,7 +15,6 @@ import (
 	"berth/internal/stream"
 	"berth/model"
 	"berth/runtime/oci"
-	"berth/state"
 )
 
 const (
@@ -56,11 +55,11 @@ func prefetchImage(ctx context.Context, v *api.View, in *prefetchInput) (*huma.S
 	if source.Digest, err = Pin(ctx, v, owner.Workspace, owner.Owner, in.Body.Reference); err != nil {
 		return nil, model.InvalidField("reference", "%s", api.ProblemOf(err).Detail)
 	}
-	isImported := state.IsImportedImage(v.View, source.Digest, owner.Workspace, owner.Owner)
-	if isImported && !state.CanCopyImage(v.View, owner, &model.RunSpec{Image: source.Reference, ImageDigest: source.Digest}) {
+	isImported := v.IsImportedImage(source.Digest, owner.Workspace, owner.Owner)
+	if isImported && !v.CanCopyImage(owner, &model.RunSpec{Image: source.Reference, ImageDigest: source.Digest}) {
 		return nil, model.Errorf(model.CodeConflict, "image %s was imported, and no node that has the image can be reached: start the node, or import the image again", source.Reference)
 	}
-	source.Scope = state.ImportScope(v.View, source.Digest, owner)
+	source.Scope = v.ImportScope(source.Digest, owner)
 	return v.Stream(ctx, &in.RawConnection, api.NDJSON, "", true, func(ctx context.Context, d *stream.Response) error {
 		prefetchOn(ctx, v, nodes, source, owner, json.NewEncoder(d))
 		return ctx.Err()

@@ -52,7 +52,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	}
 	inst.Cost = v.Money(v.Now()).ArrayAccount(inst.ID).Spent
 	var first []model.Warning
-	for m := range state.StoredMembers(v.View, inst.ID) {
+	for m := range v.StoredMembers(inst.ID) {
 		addUnchargedCost(v, inst, m.Run)
 		inst.Lent = inst.Lent || state.IsLent(v.View, v.Run(m.Run))
 		for _, w := range warnings(v, m) {
@@ -75,7 +75,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 
 // nextMember returns the first member of an array in the queue; nil: no member is in the queue, or the instance is no array.
 func nextMember(v *api.View, array *model.Instance) *model.Instance {
-	for m := range state.StoredMembers(v.View, array.ID) {
+	for m := range v.StoredMembers(array.ID) {
 		if v.Run(m.Run).Phase == model.PhasePending {
 			return m
 		}

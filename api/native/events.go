@@ -129,7 +129,7 @@ func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object 
 		if err != nil {
 			return err
 		}
-		if state.HasDeletedEvents(v.View, after) {
+		if v.HasDeletedEvents(after) {
 			if err := s.event(&model.Event{ID: after, At: v.At(), Type: "stream.gap", Message: gapMessage}); err != nil {
 				return err
 			}

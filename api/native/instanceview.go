@@ -59,13 +59,13 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 
 // addUnchargedCost adds to the cost of an instance or an array what a run has cost since its latest charge.
 func addUnchargedCost(v *api.View, inst *model.Instance, run string) {
-	cost, rate := state.UnchargedCost(v.View, run, v.Now())
+	cost, rate := v.UnchargedCost(run, v.Now())
 	inst.Cost, inst.CostRate = inst.Cost+cost, inst.CostRate+rate
 }
 
 // addNextStart adds the settings that the active run of an instance doesn't have.
 func addNextStart(v *api.View, inst *model.Instance) {
-	inst.NextStart = state.ChangesAtNextStart(v.View, inst)
+	inst.NextStart = v.ChangesAtNextStart(inst)
 	title := func(id any) string {
 		if p := v.Project(fmt.Sprint(id)); p != nil {
 			return p.Title
@@ -102,11 +102,11 @@ func addRemedy(v *api.View, inst *model.Instance) {
 
 // addGPUFault replaces the message of an instance whose run uses a faulty or drained GPU.
 func addGPUFault(v *api.View, inst *model.Instance) {
-	message := state.GPUFaultMessage(v.View, inst, v.Now(), func(run *model.Run) bool { return v.CanMove(v.View, run) })
+	message := v.GPUFaultMessage(inst, v.Now(), func(run *model.Run) bool { return v.CanMove(v.View, run) })
 	if message != "" {
 		inst.Reason, inst.Message = model.ReasonGPUFaulty, message
 	}
-	if message := state.GPUDrainMessage(v.View, inst); message != "" {
+	if message := v.GPUDrainMessage(inst); message != "" {
 		inst.Reason, inst.Message = model.ReasonGPUDrained, message
 	}
 }
@@ -180,7 +180,7 @@ func runWarnings(v *api.View, run *model.Run) []model.Warning {
 		case w.Reason == model.ReasonIdle:
 			w.Fix = fmt.Sprintf("berth instance keep %s --for 4h", inst.Name)
 		case w.Reason == model.ReasonMaxDuration:
-			w.Fix = state.ExtensionCommand(v.View, run, v.Caller.StateCaller(), v.Now())
+			w.Fix = v.ExtensionCommand(run, v.Caller.StateCaller(), v.Now())
 		}
 	}
 	isDenied := run.Warnings.Of(model.ReasonAnyBudget) != nil

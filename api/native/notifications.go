@@ -36,7 +36,7 @@ func registerNotifications(r *api.Router) {
 }
 
 func visibleTargets(v *api.View) iter.Seq[*model.NotificationTarget] {
-	return api.Filter(state.Targets(v.View), func(t *model.NotificationTarget) bool { return state.MaySeeTarget(v.Caller.StateCaller(), t) })
+	return api.Filter(v.Targets(), func(t *model.NotificationTarget) bool { return state.MaySeeTarget(v.Caller.StateCaller(), t) })
 }
 
 func listTargets(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.NotificationTarget], error) {

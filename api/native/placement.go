@@ -33,7 +33,7 @@ func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *
 			if v.Forecaster != nil {
 				why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
 			}
-			p := v.Explain(state.ViewAt(v.View, v.Now()), run)
+			p := v.Explain(v.WithTime(v.Now()), run)
 			if q := why.Queue; q != nil && q.Node != "" && !p.Fits { // the queue has the only forecast
 				p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}
 			} else if p.Expected != nil {
@@ -91,7 +91,7 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, e
 	if w != nil && len(w.Pools) > 0 { // the workspace decides which nodes the run may use
 		run.Workspace = w.ID
 	}
-	answers := v.DryRun(state.ViewAt(v.View, v.Now()), run, count, excluded)
+	answers := v.DryRun(v.WithTime(v.Now()), run, count, excluded)
 	if w != nil {
 		run.Workspace, run.User = w.ID, v.Caller.User
 	}

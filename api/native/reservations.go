@@ -174,7 +174,7 @@ func findHoldersWorkspace(v *api.View, ref, user string) (*model.Workspace, erro
 // tryReservation answers a dry run. The answer has no id.
 func tryReservation(v *api.View, cmd *state.CreateReservation) (*model.Reservation, error) {
 	cmd.ID = "dry-run"
-	after, err := state.TryReservation(v.View, cmd, v.Caller.StateCaller(), v.Now())
+	after, err := v.TryReservation(cmd, v.Caller.StateCaller(), v.Now())
 	if err != nil {
 		return nil, err
 	}

@@ -157,7 +157,7 @@ func warnAboutGPUs(s *model.Overview, about model.StatusWarning, n *model.Node, 
 
 // warnAboutEvictions adds a warning if runs stay on broken GPUs because of the limit on evictions.
 func warnAboutEvictions(v *api.View, to *model.Overview) {
-	plan := state.PlanEvictions(v.View, v.Now(), func(run *model.Run) bool { return v.CanMove(v.View, run) })
+	plan := v.PlanEvictions(v.Now(), func(run *model.Run) bool { return v.CanMove(v.View, run) })
 	if plan.Waiting == 0 {
 		return
 	}

@@ -159,7 +159,7 @@ func (r *rig) plantAccess(k model.IssuedKey) (wantEnded func()) {
 		for what, isValid := range map[string]bool{
 			"stored SSH key":          v.AuthorizedKeys(workspace, k.User) != nil,
 			"SSH key of the instance": !v.Instance(inst.ID).SSHKeyBounds.HasExpired(v.At()),
-			"webhook":                 state.Target(v, hook.ID) != nil,
+			"webhook":                 v.Target(hook.ID) != nil,
 			"join token":              token.ID != "" && v.Token(token.ID).RevokedAt.IsZero(),
 		} {
 			if isValid {
@@ -222,7 +222,7 @@ func TestRemovalClosesInstancesOfOthers(t *testing.T) {
 		}
 		r.request("DELETE", path, "")
 		for name, want := range map[string]bool{"by-adam": false, "by-eve": true} {
-			if v := r.View(); state.HasPublicPages(v, v.InstanceByName(workspace, name)) != want {
+			if v := r.View(); v.HasPublicPages(v.InstanceByName(workspace, name)) != want {
 				t.Errorf("%s: the page of %s is public: %v", path, name, !want)
 			}
 		}

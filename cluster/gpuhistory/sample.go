@@ -108,7 +108,7 @@ func idleSpansOf(view state.View, d *gpu.Device, r *gpu.Reading, now time.Time) 
 	}
 	for _, holder := range d.Holders {
 		run := view.Run(holder.Run)
-		if run == nil || run.Times.Running.IsZero() || run.Phase.IsTerminal() || state.UnchargedGPU(view, run) != nil {
+		if run == nil || run.Times.Running.IsZero() || run.Phase.IsTerminal() || view.UnchargedGPU(run) != nil {
 			continue
 		}
 		from := later(at.Add(-r.At.Sub(r.IdleSince)), run.Times.Assigned)

@@ -30,7 +30,7 @@ func (m *leaseManager) charge(ctx context.Context, nodes ...*model.Node) error {
 	var all []model.RunLifetime
 	for _, node := range nodes {
 		if latest, ok := m.heartbeats.latest(node); ok {
-			all = append(all, state.UnchargedRuns(m.cluster.View(), latest.beat)...)
+			all = append(all, m.cluster.View().UnchargedRuns(latest.beat)...)
 		}
 	}
 	for runs := range slices.Chunk(all, maxChargesPerEntry) {

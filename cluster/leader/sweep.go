@@ -81,7 +81,7 @@ func (e *evictor) Run(ctx context.Context) error {
 // becomes due unless the state changes.
 func (e *evictor) RunOnce(ctx context.Context, view state.View) (next time.Duration, err error) {
 	now := e.cluster.Now()
-	plan := state.PlanEvictions(view, now, func(run *model.Run) bool { return e.canMove(view, run) })
+	plan := view.PlanEvictions(now, func(run *model.Run) bool { return e.canMove(view, run) })
 	if len(plan.Now) > 0 {
 		if err := e.cluster.Propose(ctx, &state.EvictRuns{Runs: plan.Now}); err != nil {
 			return 0, fmt.Errorf("evict %d runs from broken GPUs: %w", len(plan.Now), err)

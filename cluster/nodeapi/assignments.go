@@ -137,7 +137,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	a := model.Assignment{
 		Run: run.ID, Instance: run.Instance, Workspace: run.Workspace, Kind: run.Kind, Desired: run.Desired, StopReason: run.StopReason, StopMessage: run.StopMessage,
 		Phase: run.Phase, Epoch: run.Epoch, Devices: run.Devices, Resources: run.Resources, Spec: run.Spec,
-		Lease: hardLease(view, run), Unreleased: run.Unreleased, ImageScope: state.ImageScope(view, run), Gang: assignedGang(view, run), GangWait: run.GangWait,
+		Lease: hardLease(view, run), Unreleased: run.Unreleased, ImageScope: view.ImageScope(run), Gang: assignedGang(view, run), GangWait: run.GangWait,
 	}
 	if !canStart(run) { // the node needs command, environment and secrets only to create the container
 		a.Spec.Entrypoint, a.Spec.Command, a.Spec.Env = nil, nil, nil

@@ -64,9 +64,9 @@ func (s *Server) findNeededImage(view state.View, request *model.BlobRequest) (*
 	if run == nil || run.Node != s.node || run.Phase.IsTerminal() {
 		return nil, model.Errorf(model.CodeNotFound, "this node has no run %.80q", request.Run)
 	}
-	getting := state.NodesGettingImage(view, run)
+	getting := view.NodesGettingImage(run)
 	before := max(0, slices.IndexFunc(getting, func(n *model.Node) bool { return n.ID == s.node }))
-	return &neededImage{state.RunOwner(view, run), &run.Spec, getting[:before]}, nil
+	return &neededImage{view.RunOwner(run), &run.Spec, getting[:before]}, nil
 }
 
 func (s *Server) openPass(view state.View, sealed *model.SealedSecret) (*neededImage, error) {
@@ -117,7 +117,7 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 // don't count, because a worker may send false reports.
 func isUsableWithoutRegistry(view state.View, image *neededImage) bool {
 	digest := image.spec.ImageDigest
-	if state.IsImportedImage(view, digest, image.owner.Workspace, image.owner.Owner) {
+	if view.IsImportedImage(digest, image.owner.Workspace, image.owner.Owner) {
 		return true
 	}
 	for n := range view.Nodes() {
@@ -135,7 +135,7 @@ func isUsableWithoutRegistry(view state.View, image *neededImage) bool {
 // wait for each other, and one node at a time asks the registry.
 func (s *Server) blobSources(view state.View, image *neededImage) (sources []blobSource) {
 	var complete []*model.Node
-	for n := range state.ImageSources(view, image.owner, image.spec) {
+	for n := range view.ImageSources(image.owner, image.spec) {
 		if n.ID != s.node {
 			complete = append(complete, n)
 		}

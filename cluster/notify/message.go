@@ -41,8 +41,8 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 	}
 	var events []*model.Event
 	size := 0
-	for q := range state.QueueOf(view, t.ID) {
-		if state.MayReceive(view, t, &q.Event, now) {
+	for q := range view.QueueOf(t.ID) {
+		if view.MayReceive(t, &q.Event, now) {
 			if t.Dropped > 0 && mayReportDrops {
 				return droppedMessage(view, t, q, now), &state.RecordDelivery{Target: t.ID, Dropped: t.Dropped}
 			}

@@ -91,12 +91,12 @@ func (n *Notifier) Run(ctx context.Context, cluster Cluster) {
 	for {
 		view := cluster.View()
 		for id, stop := range stops {
-			if state.Target(view, id) == nil {
+			if view.Target(id) == nil {
 				stop()
 				delete(stops, id)
 			}
 		}
-		for t := range state.Targets(view) {
+		for t := range view.Targets() {
 			if stops[t.ID] == nil {
 				workerCtx, stop := context.WithCancel(ctx) // #nosec G118 -- called above, or ctx ends
 				stops[t.ID] = stop
@@ -131,7 +131,7 @@ type worker struct {
 func (w *worker) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		view := w.cluster.View()
-		t := state.Target(view, w.target)
+		t := view.Target(w.target)
 		if t == nil || t.Queued == 0 && t.PendingTest == 0 {
 			_ = view.Wait(ctx, state.TopicTargets) // the loop checks ctx
 		} else if delay := w.delay(t); delay > 0 {

@@ -172,13 +172,13 @@ func TestTargetThatIsDownForDays(t *testing.T) {
 		l.notify(model.MaxQueuedNotifications + 2)
 		index := l.View().Index()
 		l.wait(72 * time.Hour)
-		if target := state.Target(l.View(), "hook"); target.LastError != "status 503" || l.View().Index() != index || l.attempts > 350 {
+		if target := l.View().Target("hook"); target.LastError != "status 503" || l.View().Index() != index || l.attempts > 350 {
 			t.Errorf("error %q after %d attempts and %d log entries", target.LastError, l.attempts, l.View().Index()-index)
 		}
 		l.answer("hook", nil)
 		l.wait(maxRetryDelay)
 		l.expectTitles("hook", append([]string{"2 notifications were dropped"}, deleted(3, model.MaxQueuedNotifications+2)...)...)
-		if target := state.Target(l.View(), "hook"); target.LastError != "" || target.Queued+target.Dropped != 0 {
+		if target := l.View().Target("hook"); target.LastError != "" || target.Queued+target.Dropped != 0 {
 			t.Errorf("after the delivery: %+v", target)
 		}
 	})
@@ -195,7 +195,7 @@ func TestTestEndsThePause(t *testing.T) {
 		for _, want := range []string{"status 503", ""} {
 			l.apply(&state.TestTarget{ID: "chat"}, anna)
 			l.wait(minRetryDelay)
-			if target := state.Target(l.View(), "chat"); target.PendingTest != 0 || target.LastError != want {
+			if target := l.View().Target("chat"); target.PendingTest != 0 || target.LastError != want {
 				t.Errorf("want the result %q: %+v", want, target)
 			}
 			l.answer("chat", nil)
@@ -241,7 +241,7 @@ func TestOverflowingQueueMoves(t *testing.T) {
 			l.notify(1)
 			l.wait(messageInterval + time.Second)
 		}
-		if target := state.Target(l.View(), "chat"); target.Queued == model.MaxQueuedNotifications || target.Dropped > 0 {
+		if target := l.View().Target("chat"); target.Queued == model.MaxQueuedNotifications || target.Dropped > 0 {
 			t.Errorf("%d notifications wait, and %d drops aren't reported", target.Queued, target.Dropped)
 		}
 	})
@@ -295,7 +295,7 @@ func TestRightsAreCheckedAtTheDelivery(t *testing.T) {
 			endRights(l)
 			l.lead()
 			l.expectTitles(name)
-			if target := state.Target(l.View(), name); target.Queued != 0 || !target.DeliveredAt.IsZero() {
+			if target := l.View().Target(name); target.Queued != 0 || !target.DeliveredAt.IsZero() {
 				t.Errorf("%+v", target)
 			}
 		})

@@ -63,7 +63,7 @@ func (v *visit) instance(name string) *model.Instance {
 
 func (v *visit) timeline(from time.Time, step time.Duration) *timeline.Timeline {
 	v.t.Helper()
-	answer, err := client.Timeline(v.t.Context(), v.client, timeline.Query{From: from, To: v.wall.Add(2 * day), StepSeconds: int64(step.Seconds())})
+	answer, err := v.client.Timeline(v.t.Context(), timeline.Query{From: from, To: v.wall.Add(2 * day), StepSeconds: int64(step.Seconds())})
 	v.check(err)
 	return answer
 }
@@ -125,7 +125,7 @@ func (v *visit) checkHistory() {
 	owners := map[string]bool{}
 	for from := v.opening.Add(-past); from.Before(v.wall); from = from.Add(day) {
 		var held time.Duration
-		answer, err := client.Timeline(v.t.Context(), v.client, timeline.Query{From: from, To: from.Add(day), StepSeconds: 60})
+		answer, err := v.client.Timeline(v.t.Context(), timeline.Query{From: from, To: from.Add(day), StepSeconds: 60})
 		v.check(err)
 		for _, host := range answer.Hosts {
 			for _, run := range host.Runs {
@@ -213,7 +213,7 @@ func (v *visit) checkVisitorsChanges() {
 	if nb := v.instance("nb"); nb.Reason != model.ReasonIdle {
 		v.t.Errorf("the visitor's forgotten notebook is %s: %s", nb.Status, nb.Message)
 	}
-	if _, err = client.SetNodeRole(ctx, v.client, "a100-a", model.NodeWorker); model.CodeOf(err) != model.CodeConflict {
+	if _, err = v.client.SetNodeRole(ctx, "a100-a", model.NodeWorker); model.CodeOf(err) != model.CodeConflict {
 		v.t.Errorf("a change of the role, which would never end: %v", err)
 	}
 	_, err = v.client.DrainNode(ctx, "h100-a", 0)

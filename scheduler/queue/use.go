@@ -132,7 +132,7 @@ func (f *fairShare) readHardware() {
 			continue
 		}
 		for run := range f.view.NodeRuns(d.Node) {
-			f.hasBrokenGPU[run.ID] = state.UnchargedGPU(f.view, run) != nil
+			f.hasBrokenGPU[run.ID] = f.view.UnchargedGPU(run) != nil
 		}
 	}
 }

@@ -69,7 +69,7 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 	if h.Version > gate.Version {
 		return nil, model.Errorf(model.CodeInvalid, "nothing was changed: %v on all nodes", &gate.NewerDataError{Data: "the snapshot", Release: h.Release, Version: h.Version})
 	}
-	if err := state.CheckRestorable(present, &model.Cluster{ID: h.Cluster, Name: h.Name, Version: h.Version}); err != nil {
+	if err := present.CheckRestorable(&model.Cluster{ID: h.Cluster, Name: h.Name, Version: h.Version}); err != nil {
 		return nil, err
 	}
 	if missing, path := c.Missing(h.Keys); len(missing) > 0 {

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"berth/api/client"
 	"berth/model"
 	"berth/model/timeline"
 	testdaemon "berth/test/daemon"
@@ -50,7 +49,7 @@ func checkTimelineSurvivesRestart(t *testing.T, d *daemon) {
 	from := time.Now().Add(-10 * time.Minute)
 	await := func(what string, holds func(timeline.LaneRun, timeline.Lane) bool) {
 		d.Eventually(what, func(ctx context.Context) error {
-			answer, err := client.Timeline(ctx, d.Client, timeline.Query{From: from, StepSeconds: 60})
+			answer, err := d.Client.Timeline(ctx, timeline.Query{From: from, StepSeconds: 60})
 			if err != nil {
 				return err
 			}

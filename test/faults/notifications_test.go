@@ -70,7 +70,7 @@ func TestNotificationsSurviveLeaderFailure(t *testing.T) {
 		}
 	}
 	must("add", func(ctx context.Context) error {
-		_, err := client.AddTarget(ctx, anna, model.AddTargetRequest{URL: hook.URL, On: []model.NotificationKind{model.NotifyEnded}})
+		_, err := anna.AddTarget(ctx, model.AddTargetRequest{URL: hook.URL, On: []model.NotificationKind{model.NotifyEnded}})
 		return err
 	})
 	notify := func(name string) {

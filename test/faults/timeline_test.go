@@ -9,7 +9,6 @@ import (
 	"slices"
 	"testing"
 
-	"berth/api/client"
 	"berth/cluster/gpuhistory"
 	"berth/model/timeline"
 	"berth/test/hosts"
@@ -25,7 +24,7 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 	await := func(h *hosts.Host, what string, holds func(timeline.HostLanes) bool) {
 		t.Helper()
 		if err := hosts.Eventually(t.Context(), func(ctx context.Context) error {
-			answer, err := client.Timeline(ctx, h.Client(), timeline.Query{})
+			answer, err := h.Client().Timeline(ctx, timeline.Query{})
 			if err == nil && !slices.ContainsFunc(answer.Hosts, holds) {
 				err = fmt.Errorf("%+v", answer.Hosts)
 			}

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"berth/api/client"
 	"berth/cluster/gpuhistory"
 	"berth/cluster/notify/send"
 	"berth/model"
@@ -38,7 +37,7 @@ func TestNotificationsSurviveLeaderFailure(t *testing.T) {
 		other := Without(r.Hosts, leader)[0]
 		cordon(other, leader)
 		anna := other.AddMember("anna")
-		_, err := client.AddTarget(t.Context(), anna.Client(), model.AddTargetRequest{URL: "https://hook.example.org", On: []model.NotificationKind{model.NotifyEnded}})
+		_, err := anna.Client().AddTarget(t.Context(), model.AddTargetRequest{URL: "https://hook.example.org", On: []model.NotificationKind{model.NotifyEnded}})
 		r.Must(err)
 		notifyAnna := func(name string) {
 			submit(anna, name, "--", "sleep", "100")
@@ -74,7 +73,7 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 		await := func(at *Host, holds func(timeline.HostLanes) bool) {
 			t.Helper()
 			r.Within(2*time.Minute, func(ctx context.Context) error {
-				answer, err := client.Timeline(ctx, at.Client(), timeline.Query{})
+				answer, err := at.Client().Timeline(ctx, timeline.Query{})
 				if err == nil && !slices.ContainsFunc(answer.Hosts, holds) {
 					err = fmt.Errorf("%+v", answer.Hosts)
 				}

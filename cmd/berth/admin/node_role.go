@@ -18,7 +18,7 @@ const (
 
 // changeRole orders the role of a node, and waits until the node has the role.
 func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role string) (*model.Node, error) {
-	n, err := client.SetNodeRole(ctx, cl, ref, role)
+	n, err := cl.SetNodeRole(ctx, ref, role)
 	if err != nil || n.NextRole == "" {
 		return n, err
 	}

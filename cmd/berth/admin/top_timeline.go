@@ -40,7 +40,7 @@ func showTimeline(ctx context.Context, a *cli.App, cl *client.Client, flags time
 			width, _ = output.TerminalSize(a.Stdout)
 		}
 		from := time.Now().Add(-flags.span * 2 / 3)
-		lanes, err := client.Timeline(ctx, cl, timeline.Query{From: from, To: from.Add(flags.span), Node: flags.node})
+		lanes, err := cl.Timeline(ctx, timeline.Query{From: from, To: from.Add(flags.span), Node: flags.node})
 		if err != nil {
 			return err
 		}

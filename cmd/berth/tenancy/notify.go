@@ -136,7 +136,7 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 			if _, err := model.ChooseNotificationKinds(request.On, true); err != nil {
 				return err
 			}
-			t, err := client.AddTarget(c.Context(), cl, request)
+			t, err := cl.AddTarget(c.Context(), request)
 			if err != nil {
 				return err
 			}

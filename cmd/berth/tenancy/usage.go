@@ -131,7 +131,7 @@ func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model
 
 // showForecast prints what today and this month have cost and are expected to cost.
 func showForecast(ctx context.Context, a *cli.App, cl *client.Client) error {
-	s, err := client.Spending(ctx, cl)
+	s, err := cl.Spending(ctx)
 	if err != nil || s.Month.Forecast == 0 {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 
 // showFairShare prints whose turn is next, and why.
 func showFairShare(ctx context.Context, a *cli.App, cl *client.Client) error {
-	report, err := client.FairShare(ctx, cl)
+	report, err := cl.FairShare(ctx)
 	if err != nil {
 		return err
 	}

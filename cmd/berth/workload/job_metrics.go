@@ -22,7 +22,7 @@ const (
 
 // readMetrics returns the metrics of a job, or of all members of an array.
 func readMetrics(ctx context.Context, cl *client.Client, job string) ([]jobmetrics.Report, error) {
-	return cli.ListAll(ctx, client.Metrics(cl, job), client.ListOptions{})
+	return cli.ListAll(ctx, cl.Metrics(job), client.ListOptions{})
 }
 
 // columns returns a column for each metric.
