@@ -6,10 +6,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"berth/agent/checkpoint"
 	"berth/agent/containerspec"
 	"berth/agent/gc"
 	"berth/agent/guard"
@@ -152,5 +154,25 @@ func TestNoticesThatACrashLeftAreRemoved(t *testing.T) {
 		h.checkNoNotices(t)
 		d.stop(t)
 		h.cluster.check(t)
+	})
+}
+
+// The notice for the guard drops its warnings if it would be too long.
+func TestSizeOfTheNotice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &worker{agent: &Agent{cfg: Config{Boottime: func() time.Duration { return tableNow }}}}
+		encode := func(padding int) string {
+			a := limited(stampIn(60))
+			a.Warnings = []model.Warning{{Message: strings.Repeat("x", padding)}}
+			in := input{assignment: a, now: tableNow}
+			return w.expiryNotice(&in, checkpoint.Deadline{Kill: hourMS})
+		}
+		padding := guard.MaxNotice - len(encode(0))
+		if got := encode(padding); len(got) != guard.MaxNotice || !strings.Contains(got, "xxx") {
+			t.Errorf("at the limit: %d bytes", len(got))
+		}
+		if got := encode(padding + 1); strings.Contains(got, "xxx") {
+			t.Errorf("one byte beyond: %d bytes", len(got))
+		}
 	})
 }

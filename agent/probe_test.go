@@ -1,13 +1,17 @@
 package agent
 
 import (
+	"fmt"
 	"net"
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"berth/model"
+	"berth/runtime"
+	"berth/runtime/runtimetest"
 )
 
 func TestARunIsStartingUntilItIsReady(t *testing.T) {
@@ -180,4 +184,50 @@ func TestAProbesSecretIsNotTold(t *testing.T) {
 		d.stop(t)
 		c.check(t)
 	})
+}
+
+func TestSchemeOfTheProbe(t *testing.T) {
+	a := probed(model.PhaseStarting)
+	for port, want := range map[model.Port]string{
+		{Number: "80", Protocol: "HTTPS"}: "https", {Number: "81", Protocol: "HTTPS"}: "http", {Number: "80", Protocol: "HTTP"}: "http",
+	} {
+		a.Spec.Ports = []model.Port{port}
+		if got := probeURL(a, nil); got != want+"://127.0.0.1:80" {
+			t.Errorf("%+v: %s", port, got)
+		}
+	}
+}
+
+// Each limit is tested at its value and one beyond.
+
+func TestProbeInterval(t *testing.T) {
+	for waited, want := range map[time.Duration]time.Duration{
+		2*time.Second - 1: 10 * time.Millisecond, 2 * time.Second: 50 * time.Millisecond,
+		20*time.Second - 1: 50 * time.Millisecond, 20 * time.Second: 250 * time.Millisecond,
+		time.Minute - 1: 250 * time.Millisecond, time.Minute: time.Second,
+	} {
+		if got := probeInterval(waited); got != want {
+			t.Errorf("after %s: %s, want %s", waited, got, want)
+		}
+	}
+}
+
+func TestProbeStatus(t *testing.T) {
+	networks := runtimetest.NewFakeNetworks(t.TempDir())
+	if _, err := networks.Attach(t.Context(), runtime.NetworkSpec{ID: "run-1"}); err != nil {
+		t.Fatal(err)
+	}
+	a := &model.Assignment{Run: "run-1", Spec: model.RunSpec{Probe: &model.Probe{Port: "80", HTTPPath: "/"}}}
+	p := prober{networks: networks, assignment: a}
+	for status, isReady := range map[int]bool{http.StatusInternalServerError - 1: true, http.StatusInternalServerError: false} {
+		stop := networks.Serve("run-1", 80, func(conn net.Conn) {
+			defer conn.Close()
+			_, _ = conn.Read(make([]byte, 4096))
+			fmt.Fprintf(conn, "HTTP/1.1 %d x\r\nContent-Length: 0\r\n\r\n", status)
+		})
+		if err := p.once(t.Context()); (err == nil) != isReady {
+			t.Errorf("status %d: %v", status, err)
+		}
+		stop()
+	}
 }

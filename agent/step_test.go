@@ -487,3 +487,51 @@ func TestEndMessages(t *testing.T) {
 }
 
 func itoa(n uint64) string { return strconv.FormatUint(n, 10) }
+
+func TestStepDisplaced(t *testing.T) {
+	for _, test := range []struct {
+		assignment *model.Assignment
+		progress   progress
+		want       verb
+	}{
+		{wanted(model.PhaseAssigned), progress{}, doReportEnd},
+		{unreleased(model.PhaseAssigned), progress{endSent: true}, doNothing},
+		{wanted(model.PhaseFailed), progress{}, doNothing},
+		{unreleased(model.PhaseFailed), progress{}, doReleaseUnstarted},
+		{unreleased(model.PhaseFailed), progress{release: releaseProgress{isDone: true}}, doNothing},
+	} {
+		if got := stepDisplaced(input{assignment: test.assignment, progress: test.progress}).do; got != test.want {
+			t.Errorf("%s, unreleased %t: %s, want %s", test.assignment.Phase, test.assignment.Unreleased, got, test.want)
+		}
+	}
+}
+
+func TestStoppingRunGetsNoSecondContainer(t *testing.T) {
+	if in := (input{assignment: wanted(model.PhaseStopping)}); !in.isTerminal() {
+		t.Error("a run in phase stopping can get a container")
+	}
+}
+
+// While the guard is in back-off, step doesn't ask it again.
+func TestBackoffOfTheGuard(t *testing.T) {
+	a := limited(stampIn(60))
+	for name, c := range map[string]struct {
+		container *runtime.Container
+		progress  progress
+		want      verb
+	}{
+		"query":        {containerIn(runtime.StateRunning), runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.isQueried = false }), doQueryGuard},
+		"set":          {containerIn(runtime.StateRunning), runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.deadlineUnknown = true }), doSetDeadline},
+		"after exit":   {exited(runtime.Exit{Known: true}), changed(progress{}, func(p *progress) { withDeadline(30, 60)(p); p.guard.isQueried = false }), doQueryGuard},
+		"no container": {nil, runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.isQueried = false }), doQueryGuard},
+	} {
+		for retryAt, want := range map[time.Duration]verb{tableNow: c.want, tableNow + 1: doNothing} {
+			p := reported(a, c.progress)
+			p.guard.retryAt = retryAt
+			in := input{assignment: a, container: c.container, clusterID: "cluster-1", bootID: "boot-1", progress: p, now: tableNow}
+			if got := step(in); got.do != want {
+				t.Errorf("%s, retry in %s: %s, want %s", name, retryAt-tableNow, got.do, want)
+			}
+		}
+	}
+}

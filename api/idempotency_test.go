@@ -22,3 +22,12 @@ func TestHashedBodyWithTwoReaders(t *testing.T) {
 		t.Error("the hash isn't the hash of the archive")
 	}
 }
+
+// A body with text after its object isn't a repetition of the request with the object alone.
+func TestCanonicalJSON(t *testing.T) {
+	for body, want := range map[string]string{`{"b": 1, "a": 2}`: `{"a":2,"b":1}`, `{} {}`: `{} {}`, `{`: `{`} {
+		if got := string(canonicalJSON([]byte(body))); got != want {
+			t.Errorf("%s became %s", body, got)
+		}
+	}
+}

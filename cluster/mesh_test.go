@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"berth/cluster/link"
 	"berth/cluster/trust"
@@ -47,5 +49,24 @@ func TestSessionAfterHangingRequest(t *testing.T) {
 		first := <-sessions
 		tasks.Go(func() { _ = first.Close() })
 		eventually(t, "the next session", func() bool { return len(sessions) > 0 })
+	})
+}
+
+func TestWasConnected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &mesh{notifier: &notifier{}}
+		check := func(when string, want bool) {
+			if m.wasConnected("n", time.Minute) != want {
+				t.Errorf("%s: %t", when, !want)
+			}
+		}
+		check("before the session", false)
+		remove := m.add("n", &peerConn{})
+		check("during the session", true)
+		remove()
+		time.Sleep(time.Minute - 1)
+		check("within the time", true)
+		time.Sleep(time.Nanosecond)
+		check("after the time", false)
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -86,4 +87,26 @@ func TestWorkerRenewsAfterClockStep(t *testing.T) {
 		testRenewal(t, authority, clock, &w.identity)
 		cancel()
 	})
+}
+
+// A server replaces a certificate of another authority or of another node, although the certificate isn't due.
+func TestServerReplacesWrongCertificate(t *testing.T) {
+	authority, self := oldAuthority(t), trust.Peer{Node: testNode, Role: trust.Server}
+	for _, test := range []struct {
+		issuer *trust.Authority
+		peer   trust.Peer
+		isKept bool
+	}{{authority, self, true}, {oldAuthority(t), self, false}, {authority, trust.Peer{Node: "other", Role: trust.Server}, false}} {
+		n := &network{cfg: Config{Dir: t.TempDir(), NodeID: testNode, Now: time.Now, Log: slog.New(slog.DiscardHandler)}, authority: authority}
+		old, err := issueIdentity(test.issuer, nil, test.peer, time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := old.Save(filepath.Join(n.cfg.Dir, identityFile)); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.renewIdentity(t.Context()); err != nil || n.identity.Load().Certificate().Equal(old.Certificate()) != test.isKept {
+			t.Errorf("the certificate of %s, kept %t: %v", test.peer, test.isKept, err)
+		}
+	}
 }

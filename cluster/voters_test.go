@@ -210,3 +210,10 @@ func TestFailedLogEndsReplicatingLeader(t *testing.T) {
 		}
 	})
 }
+
+func TestVotersOf(t *testing.T) {
+	got := votersOf(raft.Configuration{Servers: []raft.Server{{ID: "a", Suffrage: raft.Nonvoter}, {ID: "b", Suffrage: raft.Voter}}})
+	if len(got) != 1 || got[0] != "b" {
+		t.Errorf("the voters are %v", got)
+	}
+}

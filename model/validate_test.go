@@ -2,12 +2,18 @@ package model
 
 import (
 	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"berth/gpu"
+	"berth/model/process"
 )
 
 // check expects an error about the given field, or nil if field is empty.
@@ -173,6 +179,125 @@ func TestJSONDepth(t *testing.T) {
 	} {
 		if err := validateSettings(json.RawMessage(settings)); (err == nil) != valid {
 			t.Errorf("%.60s…: %v, want valid %v", settings, err, valid)
+		}
+	}
+}
+
+func letters(n int64) string { return strings.Repeat("a", int(n)) }
+
+// noLeast is the lower limit of a length that may be 0.
+const noLeast = math.MinInt64
+
+// Each limit accepts the minimum and the maximum, and refuses minimum - 1 and maximum + 1.
+func TestLimitsOfValidation(t *testing.T) {
+	resources := func(change func(*Resources)) error {
+		r := Resources{GPUCount: 1, CPUMilli: 100, MemoryMiB: 100}
+		change(&r)
+		return r.Validate()
+	}
+	upload := strings.Repeat("0", 24) + "-" + strings.Repeat("0", 64)
+	for name, c := range map[string]struct {
+		least, most int64
+		validate    func(n int64) error
+	}{
+		"range":     {-3, 7, func(n int64) error { return ValidateRange("n", n, -3, 7) }},
+		"share":     {0, 1000, func(n int64) error { return resources(func(r *Resources) { r.GPUShare = int(n) }) }},
+		"cores":     {10, MaxCPUMilli, func(n int64) error { return resources(func(r *Resources) { r.CPUMilli = n }) }},
+		"price":     {0, MaxRate, func(n int64) error { return (&Price{Resource: "cpu", Amount: n}).Validate() }},
+		"GPU type":  {1, MaxSlug, func(n int64) error { return (&Price{Resource: "gpu", GPUType: letters(n)}).Validate() }},
+		"model":     {1, MaxName, func(n int64) error { return ValidateModelName(letters(n)) }},
+		"node":      {1, MaxName, func(n int64) error { return ValidateNodeName("name", letters(n)) }},
+		"variable":  {1, MaxName, func(n int64) error { return ValidateEnvName("env", letters(n)) }},
+		"port":      {1, 65535, func(n int64) error { return validatePort("port", fmt.Sprint(n)) }},
+		"probe":     {0, MaxProbeTimeout, func(n int64) error { return (&Probe{Timeout: int(n)}).validate() }},
+		"upload":    {0, MaxUploadBytes, func(n int64) error { return (&Upload{ID: upload, Size: n}).Validate() }},
+		"retention": {1, 336, func(n int64) error { return Retention{Unit: "hours", Value: int(n)}.Validate(14) }},
+		"days":      {1, MaxRetentionDays, func(n int64) error { return validateStoragePolicy(fmt.Sprint("retain:", n)) }},
+		"processes": {64, MaxPidsLimit, func(n int64) error { return checkOptions(&RunSpec{PidsLimit: n}) }},
+		"settings":  {noLeast, MaxSettings, func(n int64) error { return validateSettings([]byte(`{"":"` + letters(n-7) + `"}`)) }},
+		"domain":    {noLeast, 253, func(n int64) error { return ValidateDomain("domain", strings.Repeat("a.", 120)+letters(n-240)) }},
+		"decimals":  {1, 6, func(n int64) error { return errorOf(ParseUSD("usd", "1."+strings.Repeat("1", int(n)))) }},
+		"amount":    {0, MaxMoney, func(n int64) error { return errorOf(ParseUSD("usd", FormatUSD(n))) }},
+		"lease":     {0, 30 * 24 * 3600, func(n int64) error { return errorOf((&StartExternalRunRequest{LeaseSeconds: n}).Lease()) }},
+		"named team": {1, MaxName, func(n int64) error {
+			return (&Workspace{Slug: "a", Plan: PlanPro, Name: new(letters(n)), Retention: Retention{"days", 1}}).Validate()
+		}},
+		"spec": {noLeast, MaxSpecSize, func(n int64) error {
+			command := slices.Repeat([]string{letters(MaxArgumentSize)}, 7)
+			return (&RunSpec{Command: command, Env: []process.EnvVar{{Name: "AB", Value: letters(n - 7*MaxArgumentSize - 2)}}}).Validate()
+		}},
+		"uses of variables": {noLeast, MaxVariableUses, func(n int64) error {
+			return (&Template{Variables: []Variable{{Name: "a"}}, Spec: Spec{Command: []string{strings.Repeat("${a}", int(n))}}}).validatePlaceholders()
+		}},
+	} {
+		want := map[int64]bool{c.most: true, c.most + 1: false}
+		if c.least != noLeast {
+			want[c.least], want[c.least-1] = true, false
+		}
+		for n, isValid := range want {
+			if err := c.validate(n); (err == nil) != isValid {
+				t.Errorf("%s: %d gives %v", name, n, err)
+			}
+		}
+	}
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+// In each case, one condition decides whether a value is valid.
+func TestSingleConditions(t *testing.T) {
+	value := func(kind VariableType, text string) error { return (&Variable{Type: kind}).validateValue(text) }
+	health := func(h gpu.Health, s gpu.Severity) error {
+		return (&Report{Health: []DeviceHealth{{Health: h, Severity: s}}}).Validate()
+	}
+	template := func(s Spec) error {
+		s.Image = "demo"
+		return (&Template{Name: "a", Kind: KindJob, Spec: s}).Validate()
+	}
+	for what, c := range map[string]struct {
+		err   error
+		field string
+	}{
+		"hyphen first":        {ValidateLabel("name", "-a", 9), "name"},
+		"domain without dot":  {ValidateDomain("domain", "lab"), "domain"},
+		"domain with a dot":   {ValidateDomain("domain", "gpu.lab"), ""},
+		"false":               {value(VarBool, "false"), ""},
+		"no truth value":      {value(VarBool, "no"), "template.variables."},
+		"hardware key":        {value(VarPublicKey, "sk-x"), ""},
+		"ECDSA key":           {value(VarPublicKey, "ecdsa-x"), ""},
+		"generated text":      {(&Variable{Name: "a", Type: VarString, Generate: true}).validate(), "variables.a"},
+		"unhealthy":           {health(gpu.Unhealthy, gpu.Worn), ""},
+		"unknown health":      {health("sick", ""), "health"},
+		"unknown severity":    {health(gpu.Healthy, "bad"), "severity"},
+		"relative volume":     {template(Spec{VolumePath: "home"}), "volume_path"},
+		"option of a request": {template(Spec{WorkDir: "a"}), "work_dir"},
+		"probe without ports": {template(Spec{Probe: &Probe{}}), "probe.port"},
+		"option of a run":     {(&Spec{FreshRoot: true}).validateRequest(), "fresh_root"},
+		"idle but no stop":    {(&RunSpec{IdleTimeout: 300}).Validate(), "idle_timeout_seconds"},
+		"target with dots":    {ShareMount{Name: "a", Target: "/a/../etc"}.Validate(), "shares"},
+		"line in a GPU type":  {(&Price{Resource: "gpu", GPUType: "a\nb"}).Validate(), "gpu_type"},
+		"no storage policy":   {(&Volume{}).Validate(), "storage_policy"},
+		"path as upload":      {(&Upload{ID: strings.Repeat("/", 24) + "-" + strings.Repeat("0", 64)}).Validate(), "upload.id"},
+		"other form of host":  {(&Registry{Host: "index.docker.io", Username: "me"}).Validate(), "host"},
+	} {
+		check(t, what, c.err, c.field)
+	}
+	image := func(digest string) *RunSpec { return &RunSpec{Image: "demo", ImageDigest: digest} }
+	keys := (&Template{Variables: []Variable{{Type: VarPublicKey, Required: true}, {Type: VarSecret, Required: true}}}).WithStoredKeys()
+	for what, c := range map[string]struct{ got, want bool }{
+		"same digest":           {image("a").CanShareImage(image("a")), true},
+		"other digest":          {image("a").CanShareImage(image("b")), false},
+		"no digest":             {image("").CanShareImage(image("")), false},
+		"both observe":          {FaultObserve.AcceptsFaults(FaultObserve), true},
+		"the run evicts":        {FaultObserve.AcceptsFaults(FaultEvict), false},
+		"key is required":       {keys.Variables[0].Required, false},
+		"secret is required":    {keys.Variables[1].Required, true},
+		"text of the limit":     {cutText("abcd", 4) == "abcd", true},
+		"later audit record":    {new(AuditVerifier).Verify(&AuditRecord{Number: 2}) == nil, true},
+		"container without run": {new(Instance).CheckContainer(nil) == nil, false},
+	} {
+		if c.got != c.want {
+			t.Errorf("%s: %v, want %v", what, c.got, c.want)
 		}
 	}
 }

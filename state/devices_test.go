@@ -33,3 +33,30 @@ func TestDevicesLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestDevicesInUseStay(t *testing.T) {
+	newTx := scratch(t)
+	for container, stays := range map[string]bool{"": false, "c1": true} {
+		tx := newTx()
+		tx.devices.put(changeRow(tx, devices, "MIG-1", func(d *gpu.Device) { d.Missing, d.Blocked = true, container }))
+		expectEqual(t, "missing slice of "+container, tx.view().Device("MIG-1") != nil, stays)
+	}
+
+	tx := newTx()
+	changeRow(tx, devices, "GPU-1", func(d *gpu.Device) { d.Missing = true })
+	changeRow(tx, devices, "MIG-1", func(d *gpu.Device) { d.Holders = []gpu.Holder{{Run: "r2"}} })
+	expectEqual(t, "GPU with a held slice", model.CodeOf((&ForgetDevice{UUID: "GPU-1"}).apply(tx)), model.CodeConflict)
+
+	changeRow(tx, devices, "GPU-0", func(d *gpu.Device) { d.LeftHost = true })
+	tx.devices.setInventory(&model.Node{ID: "n2"}, &gpu.Inventory{Devices: []gpu.Info{{UUID: "GPU-0"}}})
+	expectEqual(t, "node of a held GPU that has left its host", tx.view().Device("GPU-0").Node, "n1")
+
+	tx = newTx()
+	changeRow(tx, devices, "GPU-1", func(d *gpu.Device) { d.Missing, d.Blocked = true, "c1" })
+	for i := range model.MaxNodeDevices {
+		devices.Put(tx.Txn, &gpu.Device{Info: gpu.Info{UUID: fmt.Sprint("X", i)}, Node: "n1", Missing: true})
+	}
+	tx.devices.deleteMissing(tx.view().Node("n1"))
+	expectEqual(t, "devices of the node", countRows(tx.view().NodeDevices("n1")), model.MaxNodeDevices)
+	expectEqual(t, "the blocked GPU stays", tx.view().Device("GPU-1") != nil, true)
+}

@@ -43,8 +43,6 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 	return c.changeWithMembers(t, old)
 }
 
-// This file has the rules of UpdateInstance.
-
 // changeWithMembers changes an instance and the members of its gang or array, and then their runs.
 func (c *UpdateInstance) changeWithMembers(t *entryTx, named *model.Instance) error {
 	shared := *c

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"berth/gpu"
-
 	"berth/model"
 )
 
@@ -314,5 +313,26 @@ func TestFailureWithAFaultyPeer(t *testing.T) {
 		if !strings.Contains(out, "run.failed") || strings.Contains(out, "(gpu_failed)") != isCause || strings.Contains(out, "0001-01-01") {
 			t.Errorf("on %s: %s", devices, out)
 		}
+	}
+}
+
+func TestRunsThatShowAFault(t *testing.T) {
+	tx := scratch(t)()
+	failed := changeRow(tx, runs, "r1", func(r *model.Run) { r.Times.Ended = tx.at })
+	place := runPlace{node: &model.Node{ID: "n1", RunFailures: gpu.RunFailures{{Run: "r1"}}}}
+	for name, change := range map[string]func(*model.Run){
+		"":              func(r *model.Run) { r.Times.Running = failed.Times.Assigned },
+		"other image":   func(r *model.Run) { r.Spec.Image = "other" },
+		"earlier start": func(r *model.Run) { r.Times.Running = failed.Times.Assigned.Add(-1) },
+	} {
+		works := *failed
+		works.Node = "n2"
+		change(&works)
+		expectEqual(t, name, showsFaultOf(tx, place, &works, failed), name == "")
+	}
+	keys.Put(tx, &model.Key{ID: "program", Service: true})
+	keys.Put(tx, &model.Key{ID: "person"})
+	for user, want := range map[string]bool{"key-program": true, "program": false, "key-person": false, "key-none": false} {
+		expectEqual(t, user, isServiceUser(tx, user), want)
 	}
 }

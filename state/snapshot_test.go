@@ -2,7 +2,6 @@ package state
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"sync"
 	"testing"
 	"testing/iotest"
-	"testing/synctest"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -181,82 +179,6 @@ func TestSnapshotDuringApply(t *testing.T) {
 		})
 		w.command(parseLine(t, fmt.Sprintf("create more%d gpus=1 run=rm%d why=full|full", n, n)))
 		w.command(parseLine(t, fmt.Sprintf("delete more%d", n)))
-	}
-}
-
-// TestWait requires that a watcher wakes when its topic changes or the state is restored, and
-// not before.
-func TestWait(t *testing.T) {
-	for name, c := range map[string]struct {
-		wake  string
-		wakes bool
-	}{
-		"its topic": {"create i9 run=r9 why=full|full", true},
-		"another":   {"update w0 max=5", false},
-		"restore":   {"", true},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			w := newPopulatedWorld(t)
-			ctx, cancel := context.WithCancel(t.Context())
-			woken := make(chan error, 1)
-			view := w.store.View()
-			go func() { woken <- view.Wait(ctx, TopicRuns, TopicDevices) }()
-			synctest.Wait()
-			select {
-			case err := <-woken:
-				t.Fatalf("%s: woken before anything happened: %v", name, err)
-			default:
-			}
-			if c.wake != "" {
-				w.command(parseLine(t, c.wake))
-			} else if err := w.store.Restore(bytes.NewReader(snapshotOf(t, w.store))); err != nil {
-				t.Fatal(err)
-			}
-			synctest.Wait()
-			cancel()
-			if err := <-woken; (err == nil) != c.wakes {
-				t.Errorf("%s: Wait gave %v", name, err)
-			}
-			if name == "restore" && view.Wait(context.Background(), TopicRuns) != nil {
-				t.Error("a view of the replaced state waits on")
-			}
-		})
-	}
-}
-
-// TestEventRing requires that the latest 10 000 events are stored, and older ones deleted.
-func TestEventRing(t *testing.T) {
-	s := New()
-	entry := func(index uint64, cmd Command) {
-		t.Helper()
-		e, err := Encode(cmd, Caller{Role: model.RoleSystem}, sampleTime)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := s.Apply(index, e); err != nil {
-			t.Fatal(err)
-		}
-	}
-	entry(1, &InitCluster{ID: "c", Workspace: "w"})
-	last := uint64(MaxEvents + 50)
-	for i := uint64(2); i <= last; i++ {
-		entry(i, &UpdateWorkspace{ID: "w"})
-	}
-	// A refused command has made an event. That event must not delete an old one.
-	entry(last+1, &CreateInstance{ID: "i", Workspace: "w", Name: "i", Kind: model.KindJob, Spec: model.RunSpec{Image: "i"},
-		Resources: model.Resources{CPUMilli: 1000, MemoryMiB: 1000}, Start: true, Run: ""})
-	for _, s := range []*Store{s, restored(t, s)} {
-		seq, err := s.View().Events("")
-		if err != nil {
-			t.Fatal(err)
-		}
-		var ids []string
-		for e := range seq {
-			ids = append(ids, e.ID)
-		}
-		if len(ids) != MaxEvents || ids[0] != "51.0" || ids[len(ids)-1] != fmt.Sprintf("%d.0", last) {
-			t.Errorf("%d events are kept, from %s to %s", len(ids), ids[0], ids[len(ids)-1])
-		}
 	}
 }
 

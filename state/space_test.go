@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"berth/model"
 	"berth/model/process"
@@ -319,5 +320,26 @@ func TestRequestsWithForeignNames(t *testing.T) {
 	}
 	if err := spaceHolds(View{}, restored(t, w.store).View(), nil); err != nil {
 		t.Error(err)
+	}
+}
+
+// History deletes a run early if its workspace, or its member, uses more than half of the space for runs.
+func TestExcessRunsAtTheLimit(t *testing.T) {
+	tx := scratch(t)()
+	members.Put(tx, &model.Member{Workspace: "w0", User: "anna", Role: model.RoleMember})
+	ended := tx.at.Add(-minHistory - time.Second)
+	runs.Put(tx, &model.Run{ID: "old", Workspace: "w0", User: "anna", Phase: model.PhaseFailed, Times: model.RunTimes{Ended: ended}})
+	half := spaceLimits[spaceHistory].bytes / 2
+	for _, c := range []struct {
+		all, own int64
+		want     int
+	}{{half, half / memberDivisor, 0}, {half + 1, 0, 1}, {half, half/memberDivisor + 1, 1}} {
+		usedSpaces.Put(tx, &usedSpace{Owner: "w0", Kind: spaceHistory, Bytes: c.all})
+		usedSpaces.Put(tx, &usedSpace{Owner: "w0", User: "anna", Kind: spaceHistory, Bytes: c.own})
+		expectEqual(t, c, countRows(tx.view().ExcessRuns()), c.want)
+	}
+	for _, later := range []int64{0, 1} {
+		tx.runs.foldAll([]string{"old"}, ended.UnixMicro()+later)
+		expectEqual(t, "the run is deleted", tx.view().Run("old") == nil, later > 0)
 	}
 }

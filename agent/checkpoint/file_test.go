@@ -155,3 +155,13 @@ func TestPortsAreReused(t *testing.T) {
 		t.Errorf("on disk: %v, %v", again.data.Ports, err)
 	}
 }
+
+func TestFileGrows(t *testing.T) {
+	for size, want := range map[int]int{minFileSize: minFileSize, minFileSize + 1: 2 * minFileSize} {
+		path := filepath.Join(t.TempDir(), "agent.json")
+		err := replaceFile(path, make([]byte, size))
+		if text, _ := os.ReadFile(path); err != nil || len(text) != want {
+			t.Errorf("%d bytes are stored in %d: %v", size, len(text), err)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"berth/runtime/oci"
@@ -72,5 +73,17 @@ func testRemoveLogs(t *testing.T, ownerOf func(name string) oci.Scope) {
 	}
 	if got := strings.Join(names, " "); err != nil || got != "l3.log l3.log.1 q.log q.log.1" {
 		t.Errorf("the logs are %s, %v", got, err)
+	}
+}
+
+// An id from the cluster must not name other files than the logs of one run.
+func TestIDsOfLogs(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, fstest.MapFS{"other.log": {}, "logs/run-1.log": {}}); err != nil {
+		t.Fatal(err)
+	}
+	New(Config{LogDir: filepath.Join(dir, "logs")}).deleteLogs([]string{"", ".", "..", "*", "run", "../other"})
+	if err := fstest.TestFS(os.DirFS(dir), "other.log", "logs/run-1.log"); err != nil {
+		t.Error(err)
 	}
 }

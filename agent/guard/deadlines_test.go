@@ -379,3 +379,16 @@ func TestBounds(t *testing.T) {
 		}
 	})
 }
+
+// If an entry changes during the write of a new deadline, the entry is written again.
+func TestChangeDuringAWrite(t *testing.T) {
+	d := later("r")
+	moved := d
+	moved.Kill++
+	for i, stored := range []Entry{{Deadline: d}, {Deadline: moved}, {Deadline: d, Termed: 1}, {Deadline: d, Killed: 1}, {Deadline: d, Emptied: 1}} {
+		table := deadlineTable{now: func() int64 { return 1 }, timers: map[string]*runTimer{"r": {entry: Entry{Deadline: d}}}, unsaved: map[string]bool{}}
+		if err := table.commit(&d, false, &stored); err != nil || table.unsaved["r"] != (i > 0) {
+			t.Errorf("%+v is on disk: unsaved %t, %v", stored, table.unsaved["r"], err)
+		}
+	}
+}

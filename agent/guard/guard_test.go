@@ -79,3 +79,33 @@ func TestCgroupDirs(t *testing.T) {
 		}
 	}
 }
+
+// A deadline is valid at each limit. TestCheck tests one value beyond.
+func TestLimits(t *testing.T) {
+	cgroups := make([]string, maxCgroups)
+	for i := range cgroups {
+		cgroups[i] = "/sys/fs/cgroup/a"
+	}
+	long := "/" + strings.Repeat("x", maxPath-2)
+	d := Deadline{
+		Run: strings.Repeat("r", maxRun), BootID: "b", Term: 2, Kill: 2, Pid: 2, Cgroups: cgroups,
+		Notice: long, NoticeText: strings.Repeat("x", MaxNotice),
+	}
+	if err := d.Check(); err != nil {
+		t.Errorf("at the limits: %.200v", err)
+	}
+	d.Notice = long + "x"
+	if err := d.Check(); !errors.Is(err, ErrInvalid) {
+		t.Errorf("a path of %d bytes: %.200v", len(d.Notice), err)
+	}
+}
+
+func TestLimitsOfTheSignal(t *testing.T) {
+	for signal, isValid := range map[int]bool{-1: false, 0: true, maxSignal: true, maxSignal + 1: false} {
+		d := later("r")
+		d.Signal = signal
+		if err := d.Check(); (err == nil) != isValid {
+			t.Errorf("signal %d: %v", signal, err)
+		}
+	}
+}

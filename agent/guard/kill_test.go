@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/tier"
-
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
+
+	"berth/test/tier"
 )
 
 // Directories that can't be a run's cgroup are neither accepted nor killed.
@@ -128,5 +128,11 @@ func TestNotice(t *testing.T) {
 	}
 	if text, _ := os.ReadFile(file); string(text) != "ends" {
 		t.Errorf("the notice: %q", text)
+	}
+}
+
+func TestInvisibleProcess(t *testing.T) {
+	if err := sendSignal(&os.Process{}, 0); err == nil || !strings.Contains(err.Error(), "isn't visible") {
+		t.Errorf("process 0: %v", err)
 	}
 }

@@ -235,3 +235,16 @@ func TestSlowClient(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestLengthOfTheSocket(t *testing.T) {
+	dir := t.TempDir()
+	for n, isValid := range map[int]bool{maxSocketPath: true, maxSocketPath + 1: false} {
+		l, err := listen(filepath.Join(dir, strings.Repeat("s", n-len(dir)-1)))
+		if (err == nil) != isValid {
+			t.Errorf("a path of %d bytes: %v", n, err)
+		}
+		if l != nil {
+			l.Close()
+		}
+	}
+}

@@ -69,3 +69,13 @@ func TestReplace(t *testing.T) {
 		}
 	}
 }
+
+func TestReplacedTerm(t *testing.T) {
+	held := Entry{Deadline: Deadline{Run: "r", Term: 100, Kill: 200}, Termed: 105}
+	for term, want := range map[int64]int64{105: 105, 106: 0} {
+		got, err := ReplaceDeadline(&held, &Deadline{Run: "r", Term: term, Kill: 300}, false, 110)
+		if err != nil || got.Termed != want {
+			t.Errorf("a new SIGTERM at %d ms after one at 105: sent at %d, want %d (%v)", term, got.Termed, want, err)
+		}
+	}
+}

@@ -223,3 +223,26 @@ func TestAccessOfSharedPages(t *testing.T) {
 		}
 	}
 }
+
+// Members learn nothing about the contents of other members' instances from a dry run or from the runs.
+func TestContentsStayWithTheOwner(t *testing.T) {
+	r := newRig(t)
+	anna, eve := r.twoMembers()
+	r.createFor(anna, "default", "nb")
+	r.request("POST", "instances/nb/stop", "")
+	run := decode[model.Instance](t, r.request("POST", "instances/nb/start", ""), 200).Run // started by the cluster admin
+	for caller, isOwner := range map[access.Principal]bool{anna: true, eve: false} {
+		body := `{"name":"nb","template":{"name":"demo"},"resources":{"memory_mib":1024},"dry_run":true}`
+		plan := decode[model.Instance](t, r.requestAs(caller, "POST", "instances", body), 201).Plan
+		shown := decode[model.Run](t, r.requestAs(caller, "GET", "runs/"+run, ""), 200)
+		if (len(plan.Changes) > 0) != isOwner || (shown.Spec.ImageDigest != "") != isOwner {
+			t.Errorf("%s sees the changes %v and the digest %q", caller.User, plan.Changes, shown.Spec.ImageDigest)
+		}
+	}
+	wantProblem(t, r.requestAs(anna, "GET", "instances/nb/files?path=/a%00b", ""), 422, model.CodeInvalid, "path")
+	for query, want := range map[string]int{"actor=anna": 1, "actor=eve": 0, "action=stop_instance": 1, "actor=anna&action=stop_instance": 0} {
+		if got := decode[api.Page[model.AuditRecord]](t, r.request("GET", "audit?"+query, ""), 200).Items; len(got) != want {
+			t.Errorf("audit?%s: %d records, want %d", query, len(got), want)
+		}
+	}
+}

@@ -249,3 +249,49 @@ func TestStatusOfMoney(t *testing.T) {
 	f.As(model.RoleClusterAdmin, admin, &state.UpdateCluster{KillSwitch: new(true)})
 	f.want("warning kill_switch 0", "warning time_unpaid 0", "warning budget_nearly_used 0", "info starts_denied 0")
 }
+
+func TestStatus(t *testing.T) {
+	r := newRig(t)
+	r.Agent, r.now = &testAgent{}, func() time.Time { return r.At }
+	inst := r.instance("one")
+	waiting := r.instance("two")
+	r.instance("three")
+	r.Place(inst.Run)
+	r.Report(model.Report{Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Unhealthy, Reason: "xid_79", Message: "fell off the bus"}}})
+	s := decode[model.Overview](t, r.request("GET", "status", ""), 200)
+	since := r.View().Device(gpuUUID).FaultySince.Format("2006-01-02 15:04 UTC")
+	want := model.Overview{
+		Cluster: s.Cluster, User: "root", Server: nodeID, Version: "1.2.3", Leader: nodeID, Term: 3, Index: r.Store.Index,
+		Nodes: model.NodeCounts{Total: 1, Ready: 1}, Devices: map[string]int{"held": 1, "unhealthy": 1},
+		Runs: map[string]int{"pending": 2, "assigned": 1}, Instances: map[string]int{"PENDING": 3}, Workspaces: 1,
+		Warnings: []model.StatusWarning{
+			{Severity: model.SeverityError, Code: "device_unusable", Reason: "xid_79", Nodes: []string{"host1"},
+				Kind: "device", ID: gpuUUID, Name: "GPU 0 of host1 (A100-SXM4-80GB)", Command: "berth device get " + gpuUUID,
+				Message: "GPU 0 of host1 (A100-SXM4-80GB) can't be used since " + since + " (xid_79): fell off the bus"},
+			{Severity: model.SeverityInfo, Code: "gpus_simulated", Nodes: []string{"host1"}, Kind: "node", ID: nodeID, Name: "host1", Command: "berth node get host1",
+				Message: "node host1: its GPUs are SIMULATED, there is no hardware behind them"},
+		},
+		LongestWaiting: &model.WaitingRun{Run: waiting.Run, Instance: waiting.ID, Name: "two", Workspace: waiting.Workspace, User: admin,
+			Since: waiting.CreatedAt, Reason: waiting.Reason, Message: waiting.Message},
+	}
+	if diff := cmp.Diff(want, s); diff != "" {
+		t.Error(diff)
+	}
+	if s := decode[model.Overview](t, r.requestAs(access.Principal{User: "eve", Role: model.RoleMember}, "GET", "status", ""), 200); s.LongestWaiting != nil {
+		t.Errorf("a stranger sees the waiting run %+v", s.LongestWaiting)
+	}
+	facts := r.View().Node(nodeID).Facts
+	facts.GPUMessage, facts.DNSProblem = "[gpu] exclude names GPU-x", "no DNS server"
+	r.Report(model.Report{Facts: &facts})
+	s = decode[model.Overview](t, r.request("GET", "status", ""), 200)
+	for i, want := range []string{"no DNS server", "[gpu] exclude names GPU-x", "its GPUs are SIMULATED, there is no hardware behind them"} {
+		if got := s.Warnings[i+1].Message; got != "node host1: "+want {
+			t.Errorf("warning %q, want %q", got, want)
+		}
+	}
+	r.Report(model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Message: "containerd is gone"}})
+	s = decode[model.Overview](t, r.request("GET", "status", ""), 200)
+	if s.Nodes.Ready != 0 || !strings.Contains(fmt.Sprint(s.Warnings), "host1 is not ready (runtime unavailable): containerd is gone") {
+		t.Errorf("status %+v", s)
+	}
+}

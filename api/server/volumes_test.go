@@ -84,3 +84,22 @@ func TestRemoveVolume(t *testing.T) {
 	wantProblem(t, r.request("GET", "volumes/"+v.ID, ""), 404, model.CodeNotFound, "berth volume ls")
 	wantProblem(t, r.request("DELETE", "volumes/"+v.ID, ""), 404, model.CodeNotFound)
 }
+
+// A name selects the attached volume for reading, a detached one for changes, and never one of several.
+func TestVolumesOfOneName(t *testing.T) {
+	r := newRig(t)
+	r.putTemplate(model.Template{Name: "kept", Spec: model.Spec{Image: "demo", VolumePath: "/data"}, Kind: model.KindInteractive})
+	old := r.detached("one")
+	decode[model.Volume](t, r.request("GET", "volumes/one", ""), 200)
+	inst := decode[model.Instance](t, r.request("POST", "instances", `{"name":"one","template":{"name":"kept"}}`), 201)
+	r.Place(inst.Run)
+	r.SetPhase(inst.Run, model.PhaseRunning, "running")
+	attached := decode[model.Volume](t, r.request("GET", "volumes/one", ""), 200)
+	if kept := decode[model.Volume](t, r.request("POST", "volumes/one/keep", `{}`), 200); attached.ID == old.ID || kept.ID != old.ID {
+		t.Errorf("the detached volume is %s; the name shows %s and changes %s", old.ID, attached.ID, kept.ID)
+	}
+	r.Report(model.Report{Volumes: []model.VolumeReport{{ID: attached.ID, OnDisk: true}}})
+	r.request("DELETE", "instances/one", "")
+	r.SetPhase(inst.Run, model.PhaseStopped, "stop_requested")
+	wantProblem(t, r.request("DELETE", "volumes/one", ""), 409, model.CodeConflict, "2 deleted instances")
+}

@@ -349,3 +349,39 @@ func TestHistoryFollowsItsConfiguration(t *testing.T) {
 		}
 	})
 }
+
+// clockedState is a state whose leader has a fixed time.
+type clockedState struct {
+	*testState
+	now time.Time
+}
+
+func (c clockedState) Now() time.Time { return c.now }
+
+// Audit records older than a time are deleted, except the latest record.
+func TestExpiredAudits(t *testing.T) {
+	p := newTestHistory(t, "")
+	for len(auditTimes(p)) < maxAuditsPerEntry+2 {
+		p.apply(model.RoleClusterAdmin, "alice", &state.UpdateWorkspace{ID: "ws"})
+	}
+	times := auditTimes(p)
+	for name, c := range map[string]struct {
+		before time.Time
+		want   int
+	}{
+		"at a record's time": {times[3], 3},
+		"just after":         {times[3].Add(1), 4},
+		"all but the latest": {times[len(times)-1].Add(time.Hour), maxAuditsPerEntry},
+	} {
+		if got := len(expiredAudits(p.View(), c.before, maxAudits)); got != c.want {
+			t.Errorf("%s: %d records, want %d", name, got, c.want)
+		}
+	}
+}
+
+func auditTimes(p *testHistory) (times []time.Time) {
+	for r := range p.View().Audits(0) {
+		times = append(times, r.At)
+	}
+	return times
+}

@@ -366,3 +366,20 @@ func TestExpiryCountsFromTheTerm(t *testing.T) {
 		}
 	}
 }
+
+// RenewRecent renews leases by heartbeats that are at most maxHeartbeatAge old.
+func TestRenewRecent(t *testing.T) {
+	for age, renewed := range map[time.Duration]int{maxHeartbeatAge: 1, maxHeartbeatAge + 1: 0} {
+		c := newTestCluster(t, "n1")
+		h := c.newHeartbeats()
+		m := newTestLeaseManager(c, h)
+		c.run("a", "n1", 2*time.Minute)
+		c.now += time.Minute
+		c.beat(h, "n1", "a")
+		c.now += age
+		c.proposed = nil
+		if err := m.RenewRecent(t.Context()); err != nil || len(c.proposed) != renewed {
+			t.Errorf("heartbeat of %s ago: %d commands, %v", age, len(c.proposed), err)
+		}
+	}
+}

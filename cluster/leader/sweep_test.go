@@ -121,3 +121,18 @@ func TestSweeperFollowsReservations(t *testing.T) {
 		synctest.Wait()
 	})
 }
+
+// The sweeper proposes what is due exactly now, and waits for what is due later.
+func TestSweepIsDue(t *testing.T) {
+	l := newTestState(t)
+	l.instance("retain:3")
+	l.apply(model.RoleClusterAdmin, "root", &state.DeleteInstance{ID: "i"})
+	l.reportEnd("r", model.PhaseStopped)
+	due := l.View().NextSweepAt()
+	for early, want := range map[time.Duration]time.Duration{1: 1, 0: sweepRetry} {
+		next, err := (&sweeper{clockedState{l, due.Add(-early)}}).RunOnce(t.Context(), l.View())
+		if err != nil || next != want {
+			t.Errorf("%s before the time: next in %s, %v", early, next, err)
+		}
+	}
+}

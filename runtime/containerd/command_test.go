@@ -7,6 +7,7 @@ import (
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
 
 	"berth/model/process"
 	"berth/runtime"
@@ -83,5 +84,22 @@ func TestOnlyInitHasCapabilities(t *testing.T) {
 	other, err := execProcess([]byte(encoded), process.ExecSpec{Command: []string{"sh"}})
 	if err != nil || len(other.Capabilities.Ambient)+len(other.Capabilities.Inheritable) > 0 {
 		t.Errorf("another process has %+v, %v", other.Capabilities, err)
+	}
+}
+
+func TestLimitsOfCommands(t *testing.T) {
+	for text, want := range map[string]unix.Signal{"1": 1, "64": 64, "65": unix.SIGTERM, "-1": unix.SIGTERM} {
+		if got := stopSignalOf(ocispec.ImageConfig{StopSignal: text}); got != want {
+			t.Errorf("STOPSIGNAL %s: %d", text, got)
+		}
+	}
+	for _, command := range []string{"tini", "tini -g", "tini --"} {
+		if got := strings.Join(withoutSimpleInit(strings.Fields(command)), " "); got != command {
+			t.Errorf("%s becomes %q", command, got)
+		}
+	}
+	p := &specs.Process{Args: []string{runtime.HelperPath}, User: specs.User{UID: 1}, Capabilities: &specs.LinuxCapabilities{}}
+	if allowInit(p, false); len(p.Capabilities.Ambient) > 0 {
+		t.Errorf("a process that isn't the init gets %s", p.Capabilities.Ambient)
 	}
 }

@@ -58,3 +58,13 @@ func TestIDsOfTwoDaemons(t *testing.T) {
 		t.Errorf("claims: %q", claims)
 	}
 }
+
+func TestLimitsOfIDRanges(t *testing.T) {
+	for text, want := range map[string]bool{
+		"65536-131071": true, "65535-131071": false, "65536-131070": false, "65536-4294967294": true, "65536-4294967295": false,
+	} {
+		if _, err := ParseIDRange(text); (err == nil) != want {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}

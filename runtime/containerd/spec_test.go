@@ -3,10 +3,12 @@ package containerd
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 
+	"berth/model/process"
 	"berth/runtime"
 )
 
@@ -104,6 +106,38 @@ func TestOpenFiles(t *testing.T) {
 	for asked, want := range map[int64][2]uint64{0: {65_536, 100_000}, 1024: {1024, 1024}, 100_001: {100_000, 100_000}} {
 		if got := host.spec(asked)[0]; got.Soft != want[0] || got.Hard != want[1] {
 			t.Errorf("%d open files: %+v, want %v", asked, got, want)
+		}
+	}
+}
+
+func TestLimitsOfSpecs(t *testing.T) {
+	path := func(length int) string { return "/" + strings.Repeat("a", length-1) }
+	exec := func(spec process.ExecSpec) error {
+		spec.Command = []string{"true"}
+		return validateExec(spec)
+	}
+	runAs := func(user specs.User) error {
+		s := &specs.Spec{Process: &specs.Process{User: user}, Linux: &specs.Linux{}}
+		return setUserNamespace(s, runtime.Spec{}, idMapping{first: idsPerContainer})
+	}
+	workIn := func(dir string) error {
+		return checkMountPoints(t.TempDir(), &specs.Spec{Process: &specs.Process{Cwd: dir}})
+	}
+	mountFrom := func(source string) error {
+		return validateSpec(runtime.Spec{ID: "a", Mounts: []runtime.Mount{{Source: source, Target: "/data"}}})
+	}
+	for name, c := range map[string]struct{ allowed, refused error }{
+		"id":                {validateSpec(runtime.Spec{ID: strings.Repeat("a", maxIDLength)}), validateSpec(runtime.Spec{ID: strings.Repeat("a", maxIDLength+1)})},
+		"directory":         {validateSpec(runtime.Spec{ID: "a", Dir: path(maxPath)}), validateSpec(runtime.Spec{ID: "a", Dir: path(maxPath + 1)})},
+		"variable":          {validateSpec(runtime.Spec{ID: "a", Env: []string{"A="}}), validateSpec(runtime.Spec{ID: "a", Env: []string{"=1"}})},
+		"source of a mount": {mountFrom("/x"), mountFrom("x")},
+		"directory of exec": {exec(process.ExecSpec{Dir: path(maxPath)}), exec(process.ExecSpec{Dir: path(maxPath + 1)})},
+		"variable of exec":  {exec(process.ExecSpec{Env: []process.EnvVar{{Name: "A"}}}), exec(process.ExecSpec{Env: []process.EnvVar{{Value: "1"}}})},
+		"user":              {runAs(specs.User{UID: idsPerContainer - 1}), runAs(specs.User{UID: idsPerContainer})},
+		"working directory": {workIn("/process"), workIn("/proc")},
+	} {
+		if c.allowed != nil || !errors.Is(c.refused, runtime.ErrInvalid) {
+			t.Errorf("%s: at the limit: %v; beyond the limit: %v", name, c.allowed, c.refused)
 		}
 	}
 }

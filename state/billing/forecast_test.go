@@ -72,3 +72,18 @@ func TestForecastWithMaxDurations(t *testing.T) {
 		}
 	}
 }
+
+// The budget that is used up first decides, whatever its place in the list of budgets is.
+func TestForecastOfSeveralBudgets(t *testing.T) {
+	for _, limits := range [][2]int64{{1000, 2000}, {2000, 1000}} {
+		s := newFakeState()
+		s.setBudget(WorkspaceDaily, limits[0])
+		s.setBudget(ClusterDaily, limits[1])
+		if until, _ := firstShortfall(s, testRate); !until.Equal(noon.Add(time.Second)) {
+			t.Errorf("budgets %v pay until %s", limits, until)
+		}
+		if until, _ := firstShortfall(s, 0); !until.IsZero() {
+			t.Errorf("budgets %v pay for free runs until %s", limits, until)
+		}
+	}
+}

@@ -250,3 +250,29 @@ func TestRedate(t *testing.T) {
 		}
 	}
 }
+
+// The first lease ends by a heartbeat only if the heartbeat is of the node's present boot.
+func TestFirstLeaseNeedsPresentBoot(t *testing.T) {
+	for boot, want := range map[string]string{"now": "now", "earlier": ""} {
+		s := newFakeState()
+		m := &Meter{Run: "r", Workspace: "w1"}
+		Open(s, s, noon, 1).Start(m, &model.BootTimestamp{BootID: boot}, "now")
+		if m.Lease.End.BootID != want {
+			t.Errorf("heartbeat of boot %s: the lease ends at %+v", boot, m.Lease.End)
+		}
+	}
+}
+
+// A denied renewal changes the state once: with the denial, or when the lease becomes a deadline.
+func TestLeasesOfAHeartbeat(t *testing.T) {
+	for _, isDeadline := range []bool{false, true} {
+		s := newFakeState()
+		s.setBudget(WorkspaceDaily, 0)
+		Meters.Put(s, &Meter{Run: "own", Workspace: "w1", Node: "n1", Rate: testRate, DenialCode: model.CodeWorkspaceBudget, Lease: model.Lease{IsDeadline: isDeadline}})
+		Meters.Put(s, &Meter{Run: "foreign", Workspace: "w1", Node: "n2"})
+		all := Read(s, noon).Leases(model.Heartbeat{Node: "n1", Stamp: model.BootTimestamp{BootID: "b"}, Runs: []model.RunLifetime{{Run: "own"}, {Run: "foreign"}}})
+		if len(all) != 1 || all[0].ChangesState == isDeadline {
+			t.Errorf("deadline %v: %+v", isDeadline, all)
+		}
+	}
+}

@@ -52,3 +52,17 @@ func TestQuote(t *testing.T) {
 		t.Errorf("rate %d, want the maximum %d", q.Rate, model.MaxRate)
 	}
 }
+
+func TestLongestTypeHasThePrice(t *testing.T) {
+	s := newFakeState()
+	ModelPrices.Put(s, &model.ModelPrice{Model: "free"})
+	if HasPrices(s) {
+		t.Error("a price of 0 counts as a price")
+	}
+	for amount, name := range []string{"*", "A100", "A100-SXM4"} {
+		Prices.Put(s, &model.Price{Resource: gpuResource, GPUType: name, Amount: int64(amount)})
+	}
+	if got, _ := FindGPUPrice(s, &gpu.Device{Info: gpu.Info{Type: "A100-SXM4-80GB"}}); got != 2 {
+		t.Errorf("the GPU has the price %d", got)
+	}
+}

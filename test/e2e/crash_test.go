@@ -1,10 +1,14 @@
 package e2e
 
 import (
+	"context"
+	"fmt"
 	"slices"
+	"sync"
 	"testing"
 
 	"berth/agent"
+	"berth/api/client"
 	"berth/model"
 	testdaemon "berth/test/daemon"
 	"berth/test/tier"
@@ -97,4 +101,57 @@ func (d *daemon) stopAndCheck(name string) {
 		d.T.Fatal(err)
 	}
 	d.WaitFor(name, "running")
+}
+
+// TestNoAcknowledgedWriteIsLost checks that every acknowledged write is present after kill -9
+// of the daemon (docs/domain.md, I8).
+func TestNoAcknowledgedWriteIsLost(t *testing.T) {
+	tier.Invariant(t)
+	t.Parallel()
+	const writers = 16
+	d := newDaemon(t)
+	d.Up()
+	acknowledged := make([][]string, writers)
+	var group sync.WaitGroup
+	reached := make(chan struct{}, 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	for i := range writers {
+		group.Go(func() {
+			for n := 0; ; n++ {
+				w, err := d.Client.Workspaces.Create(ctx, model.CreateWorkspaceRequest{Slug: fmt.Sprintf("w-%d-%d", i, n)})
+				if err != nil {
+					return // the daemon was killed
+				}
+				acknowledged[i] = append(acknowledged[i], w.ID)
+				if n == 20 {
+					select {
+					case reached <- struct{}{}:
+					default:
+					}
+				}
+			}
+		})
+	}
+	<-reached
+	d.Kill()
+	cancel()
+	group.Wait()
+	d.Up()
+	there := map[string]bool{}
+	for w, err := range client.All(t.Context(), d.Client.Workspaces, client.ListOptions{}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		there[w.ID] = true
+	}
+	total := 0
+	for _, ids := range acknowledged {
+		for _, id := range ids {
+			total++
+			if !there[id] {
+				t.Errorf("the acknowledged workspace %s is lost", id)
+			}
+		}
+	}
+	t.Logf("%d writes were acknowledged, %d workspaces are there", total, len(there))
 }

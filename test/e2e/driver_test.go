@@ -11,9 +11,11 @@ import (
 	"testing"
 	"time"
 
+	"berth/api/client"
 	"berth/gpu"
 	"berth/gpu/gputest"
 	"berth/gpu/nvml"
+	"berth/model"
 	"berth/runtime"
 	"berth/runtime/containerd"
 	"berth/runtime/crilog"
@@ -198,4 +200,29 @@ func output(t *testing.T, r *containerd.Runtime, spec runtime.Spec) (code int, s
 		t.Fatal(err)
 	}
 	return exit.Code, string(raw)
+}
+
+// TestHostWithoutGPUs checks that a host without a GPU driver reports the missing driver, and
+// still runs instances without GPUs.
+func TestHostWithoutGPUs(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t, "--simulate-gpus", "")
+	d.Up()
+	d.Prepare()
+	nodes, err := d.Client.Nodes.List(t.Context(), client.ListOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if facts := nodes.Items[0].Facts; facts.GPUSource != "none" {
+		t.Errorf("GPUs come from %q", facts.GPUSource)
+	} else {
+		wantText(t, facts.GPUMessage, "NVIDIA driver")
+	}
+	if _, err := d.Client.Instances.Create(t.Context(), testdaemon.NewInstance("plain", "demo", 0)); err != nil {
+		t.Fatal(err)
+	}
+	d.WaitFor("plain", "running")
+	if _, err := d.Client.Instances.Create(t.Context(), testdaemon.NewInstance("gpu", "demo", 1)); model.CodeOf(err) != model.CodeGPUKindAbsent {
+		t.Errorf("an instance with a GPU: %v", err)
+	}
 }

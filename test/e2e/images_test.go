@@ -3,6 +3,8 @@ package e2e
 import (
 	"testing"
 
+	"berth/model"
+	testdaemon "berth/test/daemon"
 	"berth/test/images"
 )
 
@@ -33,5 +35,22 @@ func TestImagesOfUsers(t *testing.T) {
 		d.importImage(test.image)
 		d.submitSmall(test.name, test.image, append([]string{"--logs"}, test.args...)...)
 		equal(t, test.name, d.Run("logs", test.name), test.want)
+	}
+}
+
+func TestImageInUse(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	d.Create("box", "demo")
+	d.WaitFor("box", "running")
+	err := d.Client.RemoveImage(t.Context(), testdaemon.ImageName, "", "")
+	if model.CodeOf(err) != model.CodeConflict {
+		t.Fatalf("the removal of an image in use: %v", err)
+	}
+	wantText(t, err.Error(), testdaemon.ImageName)
+	if err := d.Client.RemoveImage(t.Context(), "nowhere:1", "", ""); model.CodeOf(err) != model.CodeNotFound {
+		t.Errorf("the removal of a missing image: %v", err)
 	}
 }

@@ -89,3 +89,13 @@ func TestRegistryConfig(t *testing.T) {
 		t.Errorf("allowed registries: %+v, %v", c, err)
 	}
 }
+
+func TestURLsOfMirrors(t *testing.T) {
+	for text, want := range map[string]string{
+		"https://m.lab": "/v2", "https://m.lab/v2": "/v2", "https://m.lab/v2/a": "/v2/a", "https://m.lab/a": "/a/v2", "https://m.lab?a": "", "https:///a": "",
+	} {
+		if got, err := parseMirror(text); got.path != want || (err != nil) != (want == "") {
+			t.Errorf("%s: %+v, %v", text, got, err)
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/containerd/containerd/v2/core/remotes"
 	"github.com/containerd/errdefs"
+	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"berth/runtime"
@@ -104,3 +105,25 @@ func (b *slowBody) Read(p []byte) (int, error) {
 func (b *slowBody) Seek(offset int64, _ int) (int64, error) { return offset, nil }
 
 func (b *slowBody) Close() error { return nil }
+
+func TestTypeOfPeerDocuments(t *testing.T) {
+	for text, want := range map[string]string{
+		`{"mediaType":"own"}`: "own", `{"manifests":[]}`: ocispec.MediaTypeImageIndex, `{}`: ocispec.MediaTypeImageManifest,
+	} {
+		if got, err := checkPeerDocument(digest.FromString(text).String(), []byte(text)); got != want || err != nil {
+			t.Errorf("%s: %s, %v", text, got, err)
+		}
+	}
+}
+
+// TestSizeOfPeerParts checks that another host can send neither too large parts nor an early end.
+func TestSizeOfPeerParts(t *testing.T) {
+	for size, want := range map[int]bool{0: false, oci.MaxBlobPart: true, oci.MaxBlobPart + 1: false} {
+		p := &peers{read: func(_ context.Context, _ string, offset int64, _ int) (oci.BlobPart, error) {
+			return oci.BlobPart{Size: offset, Data: make([]byte, size)}, nil
+		}}
+		if _, err := (&peerBody{ctx: t.Context(), peers: p, offset: 1}).next(); (err == nil) != want {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+	}
+}

@@ -1,0 +1,29 @@
+package guard
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestLengthOfARun(t *testing.T) {
+	b := newTestTable(t, t.TempDir(), time.Now())
+	defer b.end()
+	for n, isValid := range map[int]bool{maxRun: true, maxRun + 1: false} {
+		if err := b.remove(strings.Repeat("r", n)); (err == nil) != isValid {
+			t.Errorf("a run of %d characters: %.200v", n, err)
+		}
+	}
+}
+
+func TestFileOfAnotherRun(t *testing.T) {
+	s := store{dir: t.TempDir()}
+	if err := s.write(&Entry{Deadline: later("a")}); err != nil {
+		t.Fatal(err)
+	}
+	for run, isValid := range map[string]bool{"a": true, "b": false} {
+		if _, err := readEntry(s.path("a"), run); (err == nil) != isValid {
+			t.Errorf("as the entry of %s: %v", run, err)
+		}
+	}
+}

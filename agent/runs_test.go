@@ -1,0 +1,34 @@
+package agent
+
+import (
+	"testing"
+
+	"berth/model"
+	"berth/runtime"
+)
+
+// The results of a run must stay while the run has a container or can get one.
+func TestHasContainer(t *testing.T) {
+	for _, test := range []struct {
+		assignment *model.Assignment
+		state      runtime.State
+		want       bool
+	}{{nil, "", false}, {nil, runtime.StateExited, true}, {wanted(model.PhasePulling), "", true}, {wanted(model.PhaseFailed), "", false}} {
+		w := newIdleWorker(t, test.assignment)
+		w.containerState = test.state
+		if got := (hostRuns{w.agent}).HasContainer(w.run); got != test.want {
+			t.Errorf("%+v: %t", test, got)
+		}
+	}
+}
+
+func TestImageOfAnAssignmentIsInUse(t *testing.T) {
+	a := wanted(model.PhasePulling)
+	a.Spec.ImageDigest = "1"
+	runs := hostRuns{newIdleWorker(t, a).agent}
+	for image, want := range map[runtime.Image]bool{{Reference: "demo", Digest: "2"}: true, {Reference: "x", Digest: "1"}: true, {Reference: "x", Digest: "2"}: false} {
+		if runs.UsesImage(image) != want {
+			t.Errorf("%+v: want %t", image, want)
+		}
+	}
+}

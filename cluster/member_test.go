@@ -1,0 +1,48 @@
+package cluster
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"berth/cluster/trust"
+	"berth/state"
+	"berth/state/statetest"
+)
+
+// A valid certificate isn't enough: the state must have the node with the same role, and a worker with the same key.
+func TestCheckMember(t *testing.T) {
+	store, key, otherKey := statetest.New(), strings.Repeat("a", 64), strings.Repeat("b", 64)
+	store.MustPropose(t, initCluster(), system, time.Now())
+	for _, role := range []string{trust.Server, trust.Worker} {
+		store.MustPropose(t, &state.IdentifyNode{Node: role, Name: role, Role: role, Key: key}, system, time.Now())
+	}
+	for _, test := range []struct {
+		node, role, key string
+		isReady         bool
+		want            string // in the error
+	}{
+		{"worker", trust.Worker, key, true, ""},
+		{"worker", trust.Worker, otherKey, true, "uses another key"},
+		{"worker", trust.Worker, otherKey, false, "uses another key"},
+		{"worker", trust.Server, key, true, "now has the role worker"},
+		{"server", trust.Server, otherKey, true, ""},
+		{"server", trust.Worker, key, true, "now has the role server"},
+		{"unknown", trust.Server, key, false, ""},
+		{"unknown", trust.Server, key, true, "isn't a member"},
+		{"unknown", trust.Worker, key, false, "doesn't know its cluster yet"},
+		{"unknown", trust.Worker, key, true, "isn't a member"},
+	} {
+		c := &Cluster{lifecycle: newLifecycle(), fsm: &fsm{store: store.Store}}
+		if test.isReady {
+			c.setReady()
+		}
+		err := c.checkMember(trust.Peer{Node: test.node, Role: test.role}, test.key)
+		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+			t.Errorf("%+v: %v", test, err)
+		}
+	}
+	if admitServers(trust.Peer{Role: trust.Server}, "") != nil || admitServers(trust.Peer{Role: trust.Worker}, "") == nil {
+		t.Error("a worker must accept servers, and only servers")
+	}
+}

@@ -1,0 +1,20 @@
+package volume
+
+import (
+	"cmp"
+	"errors"
+	"testing"
+
+	"berth/runtime"
+)
+
+func TestLargestVolume(t *testing.T) {
+	v := &Volumes{dir: t.TempDir()}
+	_, total, err := v.FreeSpace()
+	if err := cmp.Or(err, v.checkFreeSpace(total/mebibyte)); err != nil {
+		t.Errorf("as large as the disk: %v", err)
+	}
+	if err := v.checkFreeSpace(total/mebibyte + 1); !errors.Is(err, runtime.ErrNoSpace) {
+		t.Errorf("larger than the disk: %v", err)
+	}
+}
