@@ -26,16 +26,21 @@ func TestRulesOnTrees(t *testing.T) {
 		want  string
 	}{
 		{"allowed edge", checkImports, files("agent/a.go", `package agent; import "berth/runtime"`), ""},
-		{"unlisted edge", checkImports, files("agent/a.go", `package agent; import "berth/state"`), "agent may not import state"},
+		{"edge within a layer", checkImports, files("agent/a.go", `package agent; import "berth/state"`), "agent may not import state"},
 		{"edge behind a build tag", checkImports, files("gpu/a.go", "//go:build mutant_x\n\npackage gpu\nimport \"berth/model\""), "gpu may not import model"},
 		{"edge of a test", checkImports, files("agent/a_test.go", `package agent; import "berth/cluster"`), "agent may not import cluster"},
-		{"unlisted package", checkImports, files("queue/a.go", `package queue`), "queue: no row"},
-		{"unlisted subpackage", checkImports, files("state/log/a.go", `package log`), "state/log: no row"},
-		{"package at the root", checkImports, files("a.go", `package berth`), ".: no row"},
+		{"unlisted package", checkImports, files("queue/a.go", `package queue`), "queue: the folder is missing"},
+		{"new subpackage", checkImports, files("state/log/a.go", `package log; import "berth/model"`), ""},
+		{"leaf of a higher folder", checkImports, files("gpu/a.go", `package gpu; import "berth/model/message"`), ""},
+		{"driver", checkImports, files("agent/a.go", `package agent; import "berth/gpu/nvml"`), "only berthd imports drivers"},
+		{"indirect import", checkIndependence, files(
+			"api/a.go", `package api; import "berth/internal/doctor"`,
+			"internal/doctor/a.go", `package doctor; import "berth/agent/guard"`), "api → internal/doctor → agent/guard"},
+		{"package at the root", checkImports, files("a.go", `package berth`), ".: the folder is missing"},
 		{"fake in a test", checkImports, files("agent/a_test.go", `package agent; import "berth/gpu/gputest"`), ""},
 		{"own fake in a test", checkImports, files("gpu/a_test.go", `package gpu_test; import ("berth/gpu"; "berth/gpu/gputest")`), ""},
 		{"fake in the daemon", checkImports, files("cmd/berthd/a.go", `package main; import "berth/gpu/gputest"`), "cmd/berthd may not import gpu/gputest"},
-		{"foreign fake in a test", checkImports, files("api/client/a_test.go", `package client; import "berth/runtime/runtimetest"`), "api/client may not import runtime/runtimetest"},
+		{"foreign fake in a test", checkImports, files("api/client/a_test.go", `package client; import "berth/state/statetest"`), "api/client may not import state/statetest"},
 		{"test tool in a test", checkImports, files("runtime/containerd/a_test.go", `package containerd; import "berth/test/image"`), ""},
 		{"test tool in the client", checkImports, files("cmd/berth/a.go", `package main; import "berth/test/image"`), "cmd/berth may not import test/image"},
 		{"everything in test", checkImports, files("test/cluster/a.go", `package cluster; import ("berth/state"; "berth/agent"; "berth/gpu/gputest")`), ""},
@@ -100,11 +105,6 @@ func expect(t *testing.T, problems []string, want string) {
 	if !strings.Contains(all, want) {
 		t.Errorf("the rule says %q, want something with %q", all, want)
 	}
-}
-
-func TestImportMapRule(t *testing.T) {
-	expect(t, checkImportMap(map[string][]string{"gpu": {}, "gpu/nvml": {"gpu"}, "state": {"gpu/nvml"}}), "")
-	expect(t, checkImportMap(map[string][]string{"gpu": {}, "gpu/nvml": {"gpu", "state"}, "state": {"gpu"}}), "gpu/nvml may import state, which is part of a cycle")
 }
 
 func TestPurityRule(t *testing.T) {

@@ -25,7 +25,7 @@ func TestEnums(t *testing.T) {
 	}
 	values := map[string][]string{}
 	for _, folder := range source.folders {
-		if folder.dir == "api/native" || slices.Contains(importMap["api/native"], folder.dir) {
+		if folder.dir == "api/native" || slices.Contains(source.imports("api/native"), folder.dir) {
 			addStringConstants(values, folder)
 		}
 	}

@@ -2,8 +2,6 @@ package rules
 
 import (
 	"fmt"
-	"maps"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,143 +9,38 @@ import (
 
 const module = "berth/"
 
-// everything in a row allows imports of all packages of the module except fakes.
-const everything = "*"
-
-// importMap lists for each package the packages of this module that the package may import.
-// Every new package needs a row; docs/architecture.md explains the rows. All folders below
-// test/ share one row.
-var importMap = map[string][]string{
-	"runtime/containerd": {"runtime/diagnose", "internal/durablefile", "runtime/crilog", "model/process", "gpu", "runtime", "runtime/advisory", "runtime/tenantfiles", "runtime/oci",
-		"runtime/containerd/cgroup", "runtime/containerd/connection", "runtime/containerd/imagestore", "runtime/containerd/registry", "runtime/containerd/socketfilter"},
-	"runtime/containerd/socketfilter": {"runtime/containerd/cgroup"},
-	"runtime/containerd/cgroup":       {"runtime"},
-	"runtime/containerd/connection":   {"runtime"},
-	"runtime/containerd/imagestore":   {"runtime", "internal/keylock", "runtime/oci", "runtime/containerd/connection", "runtime/containerd/registry"},
-	"runtime/containerd/registry":     {"runtime", "runtime/oci"},
-
-	"model":                 {"model/label", "runtime/jobmetrics", "gpu", "runtime/listing", "runtime/oci", "model/process"},
-	"model/label":           {},
-	"model/timeline":        {"model"},
-	"runtime/oci":           {},
-	"runtime/diagnose":      {},
-	"internal/words":        {},
-	"model/process":         {},
-	"runtime/crilog":        {},
-	"gpu":                   {},
-	"gpu/plausible":         {"gpu"},
-	"gpu/nvml":              {"gpu", "gpu/plausible", "gpu/nvml/faults", "gpu/nvml/kernellog"},
-	"gpu/nvml/kernellog":    {"gpu/nvml/faults"},
-	"gpu/nvml/faults":       {"gpu"},
-	"gpu/simulated":         {"gpu"},
-	"gpu/cuda":              {"gpu"},
-	"gpu/gputest":           {"gpu", "gpu/nvml/faults"},
-	"runtime":               {"gpu", "runtime/oci", "model/process", "runtime/advisory", "runtime/tenantfiles"},
-	"runtime/rdma":          {"gpu", "runtime"},
-	"runtime/network":       {"runtime", "internal/durablefile"},
-	"runtime/volume":        {"runtime", "internal/durablefile", "internal/keylock"},
-	"internal/keylock":      {},
-	"runtime/runtimetest":   {"gpu", "runtime/crilog", "model/process", "runtime", "runtime/oci"},
-	"runtime/tenantfiles":   {},
-	"packaging":             {"model"}, // only in tests
-	"internal/stream":       {"model", "model/process", "runtime/oci"},
-	"state/fit":             {"model/label", "model", "gpu"},
-	"state":                 {"internal/gate", "model/label", "state/announce", "model", "model/process", "runtime/oci", "gpu", "state/fit", "state/billing", "state/memdb"},
-	"state/billing":         {"model", "gpu", "state/memdb"},
-	"state/announce":        {"model"},
-	"state/memdb":           {"internal/gate"},
-	"internal/gate":         {},
-	"state/statetest":       {"model", "state"},
-	"scheduler":             {"model", "gpu", "state/fit", "runtime/oci", "state", "scheduler/mig", "scheduler/queue", "scheduler/score", "scheduler/topology"},
-	"scheduler/mig":         {"gpu", "model", "scheduler/score"},
-	"scheduler/queue":       {"model", "gpu", "state", "state/billing"},
-	"scheduler/score":       {"model", "gpu", "state/fit"},
-	"scheduler/topology":    {"gpu"},
-	"cluster/leader":        {"internal/durablefile", "model", "model/process", "gpu", "state", "scheduler"},
-	"agent":                 {"internal/gate", "runtime/jobmetrics", "agent/results", "runtime/crilog", "model", "model/process", "runtime/oci", "gpu", "runtime/listing", "runtime", "runtime/tenantfiles", "agent/checkpoint", "agent/containerspec", "agent/devices", "agent/filecontainer", "agent/gc", "agent/guard", "agent/hostcheck", "agent/images", "agent/locks", "agent/pathprobe", "agent/readings", "agent/redact", "agent/reports", "internal/retry", "agent/runio", "agent/shortage", "agent/uploads", "agent/verifier"},
-	"agent/checkpoint":      {"internal/durablefile", "model", "gpu"},
-	"agent/containerspec":   {"model", "gpu", "runtime", "model/process"},
-	"agent/devices":         {"model", "gpu", "runtime", "agent/checkpoint", "agent/readings", "agent/reports", "internal/retry", "agent/systemd", "agent/verifier"},
-	"agent/filecontainer":   {"model", "model/process", "runtime", "agent/containerspec", "agent/locks", "internal/retry"},
-	"agent/gc":              {"model", "runtime/oci", "runtime", "runtime/tenantfiles", "agent/containerspec", "agent/guard", "agent/locks", "internal/retry"},
-	"agent/hostcheck":       {"model", "runtime", "agent/containerspec", "agent/reports", "internal/retry"},
-	"agent/images":          {"model", "runtime/oci", "runtime", "agent/redact", "agent/reports", "agent/verifier"},
-	"agent/locks":           {},
-	"agent/pathprobe":       {"model", "runtime", "agent/locks", "internal/retry"},
-	"agent/readings":        {"model", "gpu", "runtime", "internal/retry"},
-	"agent/redact":          {"model"},
-	"agent/reports":         {"model", "internal/retry", "gpu"}, // gpu only in tests
-	"agent/results":         {"runtime/jobmetrics", "runtime/tenantfiles"},
-	"internal/retry":        {},
-	"agent/shortage":        {"model", "runtime", "agent/containerspec", "internal/retry"},
-	"agent/runio":           {"runtime/crilog", "model", "model/process", "runtime/listing", "runtime", "internal/retry"},
-	"agent/systemd":         {},
-	"agent/uploads":         {"model"},
-	"agent/verifier":        {"runtime/crilog", "model", "gpu", "runtime", "agent/containerspec"},
-	"agent/guard/guardtest": {"agent/guard", "runtime"},
-	"agent/guard":           {"internal/durablefile", "internal/retry"},
-	"cluster": {"cluster/eventlog", "internal/gate", "cluster/gpuhistory", "model", "runtime/listing", "runtime/oci", "gpu", "state", "internal/stream", "internal/connlimit", "cluster/autopilot", "cluster/digest", "internal/durablefile", "cluster/keyring", "cluster/link",
-		"cluster/nodeapi", "cluster/raftstore", "cluster/trust"},
-	"cluster/autopilot":     {},
-	"cluster/eventlog":      {"model", "state", "internal/durablefile"},
-	"cluster/uploadcopy":    {"model", "state"},
-	"cluster/gpuhistory":    {"model", "model/timeline", "gpu", "state", "state/billing", "internal/durablefile"},
-	"cluster/digest":        {"model", "state"},
-	"internal/durablefile":  {},
-	"cluster/keyring":       {"model", "internal/durablefile", "cluster/trust"},
-	"cluster/link":          {"runtime/jobmetrics", "model", "model/process", "runtime/oci", "gpu", "runtime/listing", "internal/stream", "internal/connlimit", "cluster/trust"},
-	"cluster/nodeapi":       {"cluster/uploadcopy", "model", "model/process", "runtime/oci", "gpu", "state", "cluster/link"},
-	"cluster/notify":        {"model", "state", "cluster/notify/send"},
-	"cluster/notify/send":   {"model", "runtime"},
-	"cluster/raftstore":     {"internal/durablefile"},
-	"cluster/trust":         {"model", "internal/durablefile"},
-	"state/backup":          {"internal/gate", "internal/durablefile", "model", "state"},
-	"internal/connlimit":    {},
-	"api/sshgateway":        {"model", "model/process", "internal/connlimit"},
-	"metrics":               {"model", "gpu", "state", "state/billing", "state/fit", "internal/connlimit"},
-	"api/access":            {"model", "state", "internal/connlimit", "api", "api/server"}, // api and api/server only in tests
-	"api":                   {"cluster/gpuhistory", "cluster/notify/send", "api/access", "api/openapi", "model", "state", "internal/stream"},
-	"api/openapi":           {"model"},
-	"api/images":            {"api", "model", "runtime/oci", "state", "internal/stream"},
-	"api/pathverify":        {"model"},
-	"api/health":            {"api", "api/access", "gpu", "model", "state"},
-	"api/native":            {"api/health", "api/pathverify", "cluster/uploadcopy", "runtime/jobmetrics", "cluster/gpuhistory", "model/timeline", "cluster/notify/send", "scheduler/queue", "api", "api/access", "api/images", "model", "model/process", "runtime/oci", "gpu", "runtime/archive", "runtime/listing", "state", "state/backup", "internal/stream"},
-	"api/server":            {"runtime/jobmetrics", "cluster/gpuhistory", "scheduler", "model/timeline", "api", "api/access", "api/images", "api/native", "api/openapi", "model", "model/process", "runtime/oci", "gpu", "runtime/archive", "runtime/listing", "state", "state/backup", "internal/stream", "internal/connlimit"},
-	"api/acme":              {"internal/connlimit"},
-	"api/oidc":              {"model", "api/access"},
-	"api/apitest":           {"model", "model/process", "gpu", "state"},
-	"api/dialects":          {"model", "model/process", "runtime/oci", "gpu", "state", "api", "api/access", "api/server", "api/dialects/boltz", "api/dialects/crud", "api/dialects/exalsius", "api/dialects/policy"},
-	"api/dialects/boltz":    {"model", "state", "api", "api/native"},
-	"api/dialects/crud":     {"model", "state", "api", "api/native"},
-	"api/dialects/exalsius": {"model", "gpu", "state", "api", "api/native"},
-	"api/dialects/policy":   {"model", "state", "api", "api/native"},
-	"api/client":            {"runtime/jobmetrics", "model/timeline", "model", "model/process", "runtime/oci", "gpu", "runtime/listing", "internal/stream"},
-	"runtime/advisory":      {},
-	"web":                   {},
-	"runtime/archive":       {},
-	"runtime/jobmetrics":    {},
-	"runtime/listing":       {},
-	"internal/doctor":       {"agent/guard", "model", "runtime/advisory"},
-	"cmd/berth":             {"runtime/archive", "runtime/listing", "model", "model/process", "runtime/oci", "gpu", "agent/guard", "api/client", "internal/doctor", "runtime", "internal/stream", "state", "state/backup", "cmd/berth/commands", "cmd/berth/cli", "cmd/berth/folder", "cmd/berth/input", "cmd/berth/output", "cmd/berth/quantity", "cmd/berth/tenancy", "cmd/berth/workload"},
-	"cmd/berth/admin":       {"model/label", "model/timeline", "internal/durablefile", "model", "runtime/oci", "gpu", "agent/guard", "api/client", "internal/doctor", "runtime", "state/backup", "cmd/berth/cli", "cmd/berth/output", "cmd/berth/quantity"},
-	"cmd/berth/commands":    {"model", "api/client", "cmd/berth/admin", "cmd/berth/cli", "cmd/berth/tenancy", "cmd/berth/workload"},
-	"cmd/berth/input":       {"model", "model/process", "cmd/berth/output"},
-	"cmd/berth/folder":      {"cmd/berth/output", "runtime/archive"},
-	"cmd/berth/cli":         {"model", "gpu", "api/client", "cmd/berth/input", "cmd/berth/output", "cmd/berth/quantity"},
-	"cmd/berth/output":      {"internal/durablefile", "model"},
-	"cmd/berth/quantity":    {"model/label", "model"},
-	"cmd/berth/tenancy":     {"model/label", "internal/durablefile", "model", "gpu", "api/client", "cmd/berth/cli", "cmd/berth/output", "cmd/berth/quantity"},
-	"cmd/berth/workload":    {"runtime/jobmetrics", "runtime/archive", "runtime/listing", "model", "model/process", "gpu", "api/client", "cmd/berth/cli", "cmd/berth/folder", "cmd/berth/input", "cmd/berth/output", "cmd/berth/quantity"},
-	"cmd/berth-helper":      {"internal/durablefile", "runtime/crilog", "runtime/diagnose", "agent/guard", "internal/retry", "runtime/archive", "runtime/listing"},
-	"cmd/berthd":            {everything},
-	"test":                  {everything},
-
-	"daemon": {"agent", "api", "api/dialects", "api/health", "api/server", "cluster", "cluster/eventlog", "cluster/gpuhistory", "cluster/leader", "cluster/notify",
-		"cluster/notify/send", "cluster/trust", "cluster/uploadcopy", "gpu", "metrics", "model", "packaging", "scheduler", "state", "state/backup", "web"},
-	"internal/demo": {"api", "api/access", "api/native", "api/server", "cluster/gpuhistory", "cluster/leader", "cluster/notify", "cluster/notify/send", "daemon", "internal/demo/simhost", "gpu", "model", "state",
-		"api/client", "model/timeline"}, // the last two only in tests
-	"internal/demo/simhost": {"cluster/gpuhistory", "gpu", "gpu/simulated", "model", "runtime", "runtime/jobmetrics", "runtime/listing", "runtime/oci", "model/process", "state"},
+// layers is the order of the folders, from the bottom to the top. A package may import its own folder and the folders of
+// the lines before its own. A package belongs to the folder with the longest name that contains it.
+var layers = [][]string{
+	{"internal", "web"},
+	{"model/message", "model/process", "runtime/oci", "runtime/listing", "runtime/jobmetrics"},
+	{"gpu"},
+	{"model", "runtime"},
+	{"internal/stream", "packaging"},
+	{"agent", "state", "api/client"},
+	{"scheduler", "metrics", "internal/doctor"},
+	{"cluster"},
+	{"api"},
+	{"daemon"},
+	{"internal/demo"},
+	{"cmd/berth", "cmd/berth-helper"},
+	{"cmd/berthd"},
+	{"test"},
 }
+
+// independent has the folders that a folder may not import although they are below it, not even through other packages.
+// Tests are exempt.
+var independent = map[string][]string{
+	"state":            {"runtime"},
+	"scheduler":        {"runtime", "agent"},
+	"metrics":          {"runtime", "agent"},
+	"cluster":          {"agent"},
+	"api":              {"agent"},
+	"cmd/berth-helper": {"model", "gpu"}, // the helper runs in each container and must stay small
+}
+
+// drivers are the packages that work with the real host. Only berthd imports them; all other packages use interfaces.
+var drivers = []string{"gpu/cuda", "gpu/nvml", "runtime/containerd", "runtime/network", "runtime/rdma", "runtime/volume"}
 
 // adapters lists libraries that only one package and its subpackages may import, so that all
 // other packages can be tested without the library. The daemon and the packages below test/ are
@@ -163,31 +56,99 @@ var adapters = map[string]string{ // import path prefix → package
 	"github.com/vishvananda/netlink":      "runtime/network",
 }
 
-func row(dir string) (allowed []string, ok bool) {
-	if strings.HasPrefix(dir, "test/") {
-		dir = "test"
+// isWithin reports whether dir is the folder or is below it.
+func isWithin(dir, folder string) bool { return strings.HasPrefix(dir+"/", folder+"/") }
+
+// findLayer returns the folder in layers that a package belongs to, or "", and the index of the folder's line.
+func findLayer(dir string) (folder string, layer int) {
+	for i, line := range layers {
+		for _, candidate := range line {
+			if isWithin(dir, candidate) && len(candidate) > len(folder) {
+				folder, layer = candidate, i
+			}
+		}
 	}
-	allowed, ok = importMap[dir]
-	return allowed, ok
+	return folder, layer
 }
 
-// checkImports checks every import between packages of this module against importMap.
+// checkImports checks every import between packages of this module.
 func checkImports(t *tree) []string {
 	var problems []string
 	for _, folder := range t.folders {
-		allowed, ok := row(folder.dir)
-		if !ok {
-			problems = append(problems, fmt.Sprintf("%s: no row in the import map: say in test/rules what it may import", folder.dir))
+		if name, _ := findLayer(folder.dir); name == "" {
+			problems = append(problems, folder.dir+": the folder is missing in the layers of test/rules")
 			continue
 		}
 		for _, f := range folder.files {
 			for _, spec := range f.ast.Imports {
-				target, ours := strings.CutPrefix(importPath(spec.Path.Value), module)
-				if !ours || mayImport(folder.dir, allowed, target, f.isTest()) {
-					continue
+				target, isOurs := strings.CutPrefix(importPath(spec.Path.Value), module)
+				if why := whyForbidden(folder.dir, target, f.isTest()); isOurs && why != "" {
+					problems = append(problems, fmt.Sprintf("%s: %s may not import %s: %s", t.place(spec), folder.dir, target, why))
 				}
-				problems = append(problems, fmt.Sprintf("%s: %s may not import %s (import map in test/rules)", t.place(spec), folder.dir, target))
 			}
+		}
+	}
+	return problems
+}
+
+// isForTests reports whether a package has fakes or tools for tests.
+func isForTests(dir string) bool { return isWithin(dir, "test") || strings.HasSuffix(dir, "test") }
+
+// whyForbidden returns the rule that forbids the package in dir to import target, or "".
+func whyForbidden(dir, target string, isTestFile bool) string {
+	from, fromLayer := findLayer(dir)
+	to, toLayer := findLayer(target)
+	switch {
+	case isForTests(target) && !isTestFile && !isForTests(dir):
+		return "only tests import fakes and tools for tests"
+	case from == "test" || to == "test":
+		return ""
+	case from != to && fromLayer <= toLayer:
+		return "see the layers in test/rules"
+	case slices.Contains(drivers, target) && !isWithin(dir, target) && dir != "cmd/berthd":
+		return "only berthd imports drivers"
+	}
+	return ""
+}
+
+// imports returns the packages of this module that the package in dir imports outside its tests.
+func (t *tree) imports(dir string) (targets []string) {
+	i := slices.IndexFunc(t.folders, func(f folder) bool { return f.dir == dir })
+	if i < 0 {
+		return nil
+	}
+	for _, f := range t.folders[i].files {
+		for _, spec := range f.ast.Imports {
+			if target, isOurs := strings.CutPrefix(importPath(spec.Path.Value), module); isOurs && !f.isTest() {
+				targets = append(targets, target)
+			}
+		}
+	}
+	return targets
+}
+
+// checkIndependence follows the imports of the folders in independent.
+func checkIndependence(t *tree) []string {
+	var problems []string
+	for _, folder := range t.folders {
+		from, _ := findLayer(folder.dir)
+		isVisited := map[string]bool{}
+		var visit func(dir, chain string)
+		visit = func(dir, chain string) {
+			if isVisited[dir] {
+				return
+			}
+			isVisited[dir] = true
+			if to, _ := findLayer(dir); slices.Contains(independent[from], to) {
+				problems = append(problems, fmt.Sprintf("%s must be independent of %s: %s", from, to, chain))
+				return
+			}
+			for _, target := range t.imports(dir) {
+				visit(target, chain+" → "+target)
+			}
+		}
+		if independent[from] != nil {
+			visit(folder.dir, folder.dir)
 		}
 	}
 	return problems
@@ -201,71 +162,6 @@ func importPath(literal string) string {
 	return unquoted
 }
 
-// mayImport reports whether the package in dir may import target. Only tests may import fakes
-// and test tools. A test may import the fakes of every package that the tested package may
-// import.
-func mayImport(dir string, allowed []string, target string, fromTest bool) bool {
-	fromTest = fromTest || strings.HasPrefix(dir, "test/") || strings.HasSuffix(dir, "test")
-	if target == dir {
-		return fromTest // an external test package may import its own package; the compiler refuses other self-imports
-	}
-	if target == "internal/words" { // imports no other package
-		return true
-	}
-	if strings.HasPrefix(target, "test/") {
-		return fromTest
-	}
-	if strings.HasSuffix(target, "test") {
-		fakeOf := path.Dir(target)
-		return fromTest && (fakeOf == dir || slices.Contains(allowed, fakeOf) || slices.Contains(allowed, everything))
-	}
-	return slices.Contains(allowed, target) || slices.Contains(allowed, everything)
-}
-
-// checkImportMap checks that the import map has no cycle between rooms. A room is a top-level folder with its
-// subfolders.
-func checkImportMap(rows map[string][]string) []string {
-	imports := map[string]map[string]string{} // room → imported room → an import that the map allows
-	for dir, allowed := range rows {
-		for _, target := range allowed {
-			from, to := room(dir), room(target)
-			if from == to || target == everything {
-				continue
-			}
-			if imports[from] == nil {
-				imports[from] = map[string]string{}
-			}
-			imports[from][to] = dir + " may import " + target
-		}
-	}
-	// Rooms that import no remaining room are removed until only cycles remain.
-	for isRemoved := true; isRemoved; {
-		isRemoved = false
-		for from, targets := range imports {
-			maps.DeleteFunc(targets, func(to, _ string) bool { return imports[to] == nil })
-			if len(targets) == 0 {
-				delete(imports, from)
-				isRemoved = true
-			}
-		}
-	}
-	var problems []string
-	for _, targets := range imports {
-		for _, allowed := range targets {
-			problems = append(problems, "import map: "+allowed+", which is part of a cycle between rooms")
-		}
-	}
-	return problems
-}
-
-func room(dir string) string {
-	if strings.HasPrefix(dir, "internal/") || dir == "model/process" {
-		return dir
-	}
-	top, _, _ := strings.Cut(dir, "/")
-	return top
-}
-
 // checkAdapters checks that only the packages in adapters import the listed libraries.
 func checkAdapters(t *tree) []string {
 	var problems []string
@@ -276,7 +172,7 @@ func checkAdapters(t *tree) []string {
 		for _, f := range folder.files {
 			for _, spec := range f.ast.Imports {
 				for prefix, adapter := range adapters {
-					if strings.HasPrefix(importPath(spec.Path.Value), prefix) && folder.dir != adapter && !strings.HasPrefix(folder.dir, adapter+"/") {
+					if strings.HasPrefix(importPath(spec.Path.Value), prefix) && !isWithin(folder.dir, adapter) {
 						problems = append(problems, fmt.Sprintf("%s: only %s imports %s", t.place(spec), adapter, prefix))
 					}
 				}

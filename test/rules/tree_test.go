@@ -108,7 +108,7 @@ func TestTree(t *testing.T) {
 	rules := map[string]func(*tree) []string{
 		"imports":          checkImports,
 		"words for people": checkWords,
-		"import map":       func(*tree) []string { return checkImportMap(importMap) },
+		"independence":     checkIndependence,
 		"adapters":         checkAdapters,
 		"import names":     checkImportNames,
 		"package comment":  checkPackageComments,
