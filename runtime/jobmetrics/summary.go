@@ -124,6 +124,7 @@ func (s *Summary) Merge(second Summary) {
 	s.addProblem(second.Problem)
 }
 
+// addProblem appends a text to Problem.
 func (s *Summary) addProblem(problem string) {
 	if s.Problem != "" && problem != "" {
 		s.Problem += "; "
@@ -161,7 +162,7 @@ const Suffix = ".metrics"
 func Save(path string, s Summary) error {
 	var text bytes.Buffer
 	lines := json.NewEncoder(&text)
-	err := errors.Join(lines.Encode(s.withoutCurves()), lines.Encode(s.Files))
+	err := errors.Join(lines.Encode(s.WithCurve("")), lines.Encode(s.Files)) // no metric has an empty name
 	for _, m := range s.Metrics {
 		err = errors.Join(err, lines.Encode(m.Curve))
 	}
@@ -173,9 +174,6 @@ func Save(path string, s Summary) error {
 	}
 	return os.Rename(path+".new", path)
 }
-
-// withoutCurves relies on the rule that no metric has an empty name.
-func (s Summary) withoutCurves() Summary { return s.WithCurve("") }
 
 // Load returns the summary that Save has written, reduced as by WithCurve(curve).
 func Load(path, curve string) (s Summary, err error) {

@@ -17,11 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Limits for the size of a Listing.
-const (
-	MaxEntries = 5000
-	maxText    = 512 << 10 // bytes of all names and targets; as JSON, a byte needs up to 6 bytes
-)
+// MaxEntries limits the entries of a Listing.
+const MaxEntries = 5000
 
 // Type is the type of a file.
 type Type string
@@ -54,6 +51,9 @@ type Listing struct {
 	Truncated bool   `json:"truncated,omitempty" doc:"the directory has more files than the entries"`
 }
 
+// maxText limits the bytes of all names and targets in a listing. As JSON, a byte needs up to 6 bytes.
+const maxText = 512 << 10
+
 // Read describes a file or directory. If the path is a link, Read describes the file to which the link
 // leads.
 func Read(name string) (*Listing, error) {
@@ -76,7 +76,7 @@ func Read(name string) (*Listing, error) {
 		return nil, err
 	}
 	defer dir.Close()
-	if err := l.addEntries(dir); err != nil {
+	if err := addEntries(l, dir); err != nil {
 		return nil, err
 	}
 	slices.SortFunc(l.Entries, func(a, b File) int { return cmp.Compare(a.Name, b.Name) })
@@ -84,7 +84,7 @@ func Read(name string) (*Listing, error) {
 }
 
 // addEntries adds the files of a directory, in any order, up to MaxEntries and maxText.
-func (l *Listing) addEntries(dir *os.File) error {
+func addEntries(l *Listing, dir *os.File) error {
 	for text := 0; ; {
 		found, err := dir.ReadDir(256)
 		if errors.Is(err, io.EOF) {
@@ -100,7 +100,7 @@ func (l *Listing) addEntries(dir *os.File) error {
 			}
 			file := describe(info)
 			if file.Type == TypeLink {
-				file.followLink(filepath.Join(dir.Name(), file.Name))
+				followLink(&file, filepath.Join(dir.Name(), file.Name))
 			}
 			text += len(file.Name) + len(file.Target)
 			if len(l.Entries) == MaxEntries || text > maxText {
@@ -133,7 +133,7 @@ func typeOf(info fs.FileInfo) Type {
 }
 
 // followLink adds where a link leads.
-func (f *File) followLink(name string) {
+func followLink(f *File, name string) {
 	f.Target, _ = os.Readlink(name) // empty if the link was deleted meanwhile
 	if info, err := os.Stat(name); err == nil {
 		f.TargetType = typeOf(info)

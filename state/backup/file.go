@@ -53,13 +53,21 @@ func New(view state.View, term uint64, now time.Time) (*File, error) {
 		TakenAt: now.UTC().Truncate(time.Second), Keys: append([]string{}, view.SealingKeys()...), Contents: view.Contents(),
 		Bytes: size.n, SHA256: hex.EncodeToString(sum.Sum(nil)),
 	}
-	text, err := json.Marshal(f.Header)
+	var err error
+	if f.headerLines, err = encodeHeader(f.Header); err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// encodeHeader returns the three lines before the state.
+func encodeHeader(header model.SnapshotHeader) ([]byte, error) {
+	text, err := json.Marshal(header)
 	if err != nil {
 		return nil, fmt.Errorf("encode the header of a snapshot: %w", err)
 	}
-	f.headerLines = fmt.Appendf(nil, "%s%s\n%s\n", fileType, format, text)
-	f.headerLines = fmt.Appendf(f.headerLines, "%x\n", sha256.Sum256(f.headerLines))
-	return f, nil
+	lines := fmt.Appendf(nil, "%s%s\n%s\n", fileType, format, text)
+	return fmt.Appendf(lines, "%x\n", sha256.Sum256(lines)), nil
 }
 
 // releaseOf returns the release of a server's berthd. During an upgrade, the server with the oldest formats counts.
@@ -126,6 +134,7 @@ func Open(r io.Reader) (*Reader, error) {
 	return s, nil
 }
 
+// invalidFile returns an error about the content of a snapshot file.
 func invalidFile(format string, args ...any) error {
 	return model.Errorf(model.CodeInvalid, "can't use the snapshot file: "+format, args...)
 }
