@@ -34,8 +34,8 @@ import (
 	"berth/gpu"
 	"berth/internal/retry"
 	"berth/model"
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
 )
 
 // ClusterClient is the agent's connection to the servers: the local state on a server, the node protocol on a node

@@ -21,8 +21,8 @@ import (
 	"berth/gpu"
 	"berth/gpu/gputest"
 	"berth/model"
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
 	"berth/runtime/runtimetest"
 )
 

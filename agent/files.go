@@ -7,8 +7,8 @@ import (
 
 	"berth/agent/filecontainer"
 	"berth/model"
+	"berth/model/listing"
 	"berth/runtime"
-	"berth/runtime/listing"
 )
 
 // Errors for the users of a file container that must end. A file container is a short-lived container through which

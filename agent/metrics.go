@@ -8,8 +8,8 @@ import (
 	"berth/agent/containerspec"
 	"berth/agent/locks"
 	"berth/model"
+	"berth/model/jobmetrics"
 	"berth/runtime"
-	"berth/runtime/jobmetrics"
 )
 
 // RunMetrics implements model.NodeService.

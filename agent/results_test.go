@@ -11,8 +11,8 @@ import (
 
 	"berth/agent/gc"
 	"berth/model"
+	"berth/model/jobmetrics"
 	"berth/runtime"
-	"berth/runtime/jobmetrics"
 )
 
 // waitFinished returns when run-1 has ended and left output, results on a volume,

@@ -15,11 +15,11 @@ import (
 
 	"berth/agent/runio"
 	"berth/model"
+	"berth/model/listing"
+	"berth/model/oci"
 	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/crilog"
-	"berth/runtime/listing"
-	"berth/runtime/oci"
 	"berth/runtime/runtimetest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"berth/agent/hostcheck"
 	"berth/agent/images"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 // startup measures the time before the start of a run's process, which the cluster charges and limits (model/startup.go).

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"berth/model/jobmetrics"
 	"berth/model/process"
-	"berth/runtime/jobmetrics"
 )
 
 // MemberRef returns the name or the id of a member, from the name or the id of its array. No other instance has such a

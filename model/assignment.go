@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"berth/gpu"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 // Assignment describes a run to the agent of its node. An agent learns nothing else of a run.

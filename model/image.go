@@ -3,7 +3,7 @@ package model
 import (
 	"time"
 
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 // CanBeCopied reports whether other nodes may copy the image for a run. owner is the owner of the run; reference and

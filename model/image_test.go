@@ -3,7 +3,7 @@ package model
 import (
 	"testing"
 
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 func TestImageCanBeCopied(t *testing.T) {

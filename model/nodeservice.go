@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/model/jobmetrics"
+	"berth/model/listing"
+	"berth/model/oci"
 	"berth/model/process"
-	"berth/runtime/jobmetrics"
-	"berth/runtime/listing"
-	"berth/runtime/oci"
 )
 
 // NodeService is the interface of a node's agent for the servers. Calls and streams use the

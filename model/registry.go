@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 // Registry is the login for an image registry. The password is encrypted and no answer contains

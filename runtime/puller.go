@@ -3,7 +3,7 @@ package runtime
 import (
 	"context"
 
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 // Puller pulls images from registries. It is part of Runtime.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/scheduler/score"
 	"berth/state"
 	"berth/state/fit"

@@ -15,7 +15,7 @@ import (
 	"berth/gpu"
 	"berth/gpu/gputest"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/scheduler"
 	"berth/state"
 	"berth/state/statetest"

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 var boundaryAdmin = Caller{Principal: "root", Role: model.RoleClusterAdmin}

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"berth/model"
+	"berth/model/oci"
 	"berth/model/process"
-	"berth/runtime/oci"
 )
 
 // GiveInstance hands a stopped instance with its volume over to another member of the workspace. The receiver gets a

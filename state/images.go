@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/state/memdb"
 )
 

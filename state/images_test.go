@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 func TestImportScope(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 // A node deletes only the images of deleted workspaces, and only the containers that an operator has named.

@@ -4,7 +4,7 @@ import (
 	"iter"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/state/memdb"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
 )
 
 // maxUnusedImages limits the number of unused pulled images, even if the disk has space, because each host reports the

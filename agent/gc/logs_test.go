@@ -9,7 +9,7 @@ import (
 	"testing/fstest"
 	"time"
 
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 func TestLogsToRemove(t *testing.T) {

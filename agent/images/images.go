@@ -12,8 +12,8 @@ import (
 	"berth/agent/reports"
 	"berth/agent/verifier"
 	"berth/model"
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
 )
 
 // ErrMissing reports that no local image has the digest.

@@ -9,8 +9,8 @@ import (
 
 	"berth/agent/reports"
 	"berth/model"
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
 	"berth/runtime/runtimetest"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"berth/agent/verifier"
 	"berth/model"
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
 )
 
 const (

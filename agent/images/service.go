@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"berth/model"
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
 )
 
 // Service answers the requests of the cluster for the images of one host; it implements a part of model.NodeService. All

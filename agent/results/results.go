@@ -16,7 +16,8 @@ import (
 	"sync"
 	"time"
 
-	"berth/runtime/jobmetrics"
+	"berth/model/jobmetrics"
+	"berth/runtime/metricsfile"
 	"berth/runtime/tenantfiles"
 )
 
@@ -65,7 +66,7 @@ func (s *Store) Get(ctx context.Context, request jobmetrics.Request, dirs map[st
 			summary = s.readLive(ctx, run, dir).WithCurve(request.Curve)
 		}
 		// The saved summary is read last, because the run may have ended in the meantime.
-		if saved, err := jobmetrics.Load(s.logPath(run)+jobmetrics.Suffix, request.Curve); err == nil {
+		if saved, err := metricsfile.Load(s.logPath(run)+metricsfile.Suffix, request.Curve); err == nil {
 			summary = saved
 			s.Forget(run)
 		} else if !errors.Is(err, fs.ErrNotExist) {
@@ -110,7 +111,7 @@ func versionOf(dir string) (version string, size int64) {
 		}
 		_ = file.Close() // nothing was written
 		version += fmt.Sprintln(info.Size(), info.ModTime().UnixNano())
-		size += min(info.Size(), jobmetrics.MaxBytes)
+		size += min(info.Size(), metricsfile.MaxBytes)
 	}
 	return version, size
 }
@@ -123,12 +124,12 @@ func (s *Store) Save(run, dir string) error {
 	if summary.IsEmpty() {
 		return nil
 	}
-	return jobmetrics.Save(s.logPath(run)+jobmetrics.Suffix, summary)
+	return metricsfile.Save(s.logPath(run)+metricsfile.Suffix, summary)
 }
 
 // IsSaved reports whether Save has stored a summary of the run.
 func (s *Store) IsSaved(run string) bool {
-	_, err := os.Stat(s.logPath(run) + jobmetrics.Suffix)
+	_, err := os.Stat(s.logPath(run) + metricsfile.Suffix)
 	return err == nil
 }
 
@@ -146,7 +147,7 @@ func readMetrics(dir string, isFinished bool) (all jobmetrics.Summary) {
 			all.Merge(jobmetrics.Summary{Problem: explain(dir, name, err)})
 			continue
 		}
-		all.Merge(jobmetrics.Read(name, pathless{file}, info.Size(), isFinished))
+		all.Merge(metricsfile.Read(name, pathless{file}, info.Size(), isFinished))
 		_ = file.Close() // nothing was written
 	}
 	return all

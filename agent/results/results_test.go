@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/runtime/jobmetrics"
+	"berth/model/jobmetrics"
 )
 
 func newStore(t *testing.T) (s *Store, dir string, get func() jobmetrics.Summary) {

@@ -10,9 +10,9 @@ import (
 	"sync"
 
 	"berth/model"
+	"berth/model/listing"
 	"berth/model/process"
 	"berth/runtime"
-	"berth/runtime/listing"
 )
 
 // maxHelperError limits the error text of a helper in a container, in bytes.

@@ -8,7 +8,7 @@ import (
 	"net/url"
 
 	"berth/model"
-	"berth/runtime/jobmetrics"
+	"berth/model/jobmetrics"
 )
 
 // Collection has the objects below one path of the API. Not every collection supports every method.

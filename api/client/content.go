@@ -8,8 +8,8 @@ import (
 
 	"berth/internal/stream"
 	"berth/model"
-	"berth/runtime/listing"
-	"berth/runtime/oci"
+	"berth/model/listing"
+	"berth/model/oci"
 )
 
 // LogOptions select the output of an instance. The zero value selects all output of the latest run.

@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 func TestLogsAndFiles(t *testing.T) {

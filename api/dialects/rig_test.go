@@ -16,7 +16,7 @@ import (
 	"berth/api/dialects"
 	"berth/api/server"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/state"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/runtime/imagearchive"
 )
 
 // storeArchive stores the images of an archive on a node, and returns the images. If the node is a worker, this server
@@ -25,7 +25,7 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 	case err != nil:
 		return nil, err
 	case archiveErr != nil:
-		return nil, model.Errorf(model.CodeInvalid, "%s", strings.TrimPrefix(archiveErr.Error(), oci.ErrInvalid.Error()+": "))
+		return nil, model.Errorf(model.CodeInvalid, "%s", strings.TrimPrefix(archiveErr.Error(), imagearchive.ErrInvalid.Error()+": "))
 	}
 	images := make([]model.NodeImage, len(found))
 	for i, image := range found {
@@ -43,17 +43,17 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 // parseWhileReading returns a reader of the archive that also passes the content to a parser. readImages
 // returns the images after the whole archive has been read. The caller must call readImages, which
 // ends the parser.
-func parseWhileReading(archive io.Reader, name string) (copied io.Reader, readImages func() ([]oci.Image, error)) {
+func parseWhileReading(archive io.Reader, name string) (copied io.Reader, readImages func() ([]imagearchive.Image, error)) {
 	reader, writer := io.Pipe()
-	var found []oci.Image
+	var found []imagearchive.Image
 	var err error
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		found, err = new(oci.Archive).Read(reader, name)
+		found, err = new(imagearchive.Archive).Read(reader, name)
 		_, _ = io.Copy(io.Discard, reader) // drain the pipe, or the TeeReader would block after a parse error
 	}()
-	return io.TeeReader(archive, writer), func() ([]oci.Image, error) {
+	return io.TeeReader(archive, writer), func() ([]imagearchive.Image, error) {
 		_ = writer.Close() // never fails
 		<-done
 		return found, err

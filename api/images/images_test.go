@@ -10,7 +10,8 @@ import (
 	"berth/api"
 	"berth/api/apitest"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
+	"berth/runtime/imagearchive"
 	"berth/test/image/ociarchive"
 )
 
@@ -32,7 +33,7 @@ func TestImportOnWorker(t *testing.T) {
 	if err := ociarchive.Write(&archive, ociarchive.Options{Name: "lab/train:1", Busybox: "/bin/true"}); err != nil { // the image never runs
 		t.Fatal(err)
 	}
-	found, err := new(oci.Archive).Read(bytes.NewReader(archive.Bytes()), "")
+	found, err := new(imagearchive.Archive).Read(bytes.NewReader(archive.Bytes()), "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"berth/api"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 // The first source that knows the name of an image decides which image an instance gets:

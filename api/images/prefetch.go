@@ -14,7 +14,7 @@ import (
 	"berth/api"
 	"berth/internal/stream"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"berth/api"
 	"berth/internal/stream"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 type pullInput struct {

@@ -7,7 +7,7 @@ import (
 
 	"berth/api"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 // scopesOf returns the scopes (namespaces of image names) in which the image of an instance is looked up, in this

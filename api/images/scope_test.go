@@ -7,7 +7,7 @@ import (
 	"berth/api"
 	"berth/api/apitest"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/state"
 )
 

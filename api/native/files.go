@@ -14,8 +14,8 @@ import (
 	"berth/api"
 	"berth/internal/stream"
 	"berth/model"
+	"berth/model/listing"
 	"berth/runtime/archive"
-	"berth/runtime/listing"
 	"berth/state"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"berth/api"
 	"berth/model"
-	"berth/runtime/jobmetrics"
+	"berth/model/jobmetrics"
 	"berth/state"
 )
 

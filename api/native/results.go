@@ -15,8 +15,8 @@ import (
 	"berth/api"
 	"berth/internal/stream"
 	"berth/model"
+	"berth/model/jobmetrics"
 	"berth/runtime/archive"
-	"berth/runtime/jobmetrics"
 	"berth/state"
 )
 

@@ -8,7 +8,7 @@ import (
 	"berth/api"
 	"berth/internal/words"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/state"
 )
 

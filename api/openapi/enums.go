@@ -306,16 +306,16 @@ var enums = map[string][]string{
 	"berth/model.WaitPolicy": {
 		"ask",
 	},
-	"berth/model/timeline.OutageKind": {
-		"broken",
-		"down",
-		"maintenance",
-	},
-	"berth/runtime/listing.Type": {
+	"berth/model/listing.Type": {
 		"file",
 		"directory",
 		"link",
 		"other",
+	},
+	"berth/model/timeline.OutageKind": {
+		"broken",
+		"down",
+		"maintenance",
 	},
 	"berth/state.Entrance": {
 		"exec",

@@ -10,9 +10,10 @@ import (
 
 	"berth/api"
 	"berth/model"
+	"berth/model/jobmetrics"
 	"berth/model/process"
 	"berth/runtime/archive"
-	"berth/runtime/jobmetrics"
+	"berth/runtime/metricsfile"
 	"berth/state"
 )
 
@@ -69,7 +70,7 @@ func TestMetricsOfAnArray(t *testing.T) {
 		batches = append(batches, len(request.Runs))
 		summaries := []jobmetrics.Summary{{Run: "of another node", Problem: "forged"}}
 		for _, run := range request.Runs {
-			s := jobmetrics.Parse([]byte(`{"loss": [2, 1], "accuracy": [0, 1]}`)).WithCurve(request.Curve)
+			s := metricsfile.Parse([]byte(`{"loss": [2, 1], "accuracy": [0, 1]}`)).WithCurve(request.Curve)
 			s.Run = run
 			summaries = append(summaries, s)
 		}

@@ -11,8 +11,8 @@ import (
 	"berth/api/access"
 	"berth/api/apitest"
 	"berth/model"
+	"berth/model/listing"
 	"berth/model/process"
-	"berth/runtime/listing"
 )
 
 // Each way into the instance of another user leaves an audit record, and is closed while no record can be written.

@@ -12,8 +12,8 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/model"
+	"berth/model/listing"
 	"berth/runtime/archive"
-	"berth/runtime/listing"
 	"berth/state"
 )
 

@@ -7,7 +7,7 @@ import (
 	"berth/api"
 	"berth/gpu"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/state"
 )
 

@@ -20,10 +20,10 @@ import (
 	"berth/api"
 	"berth/gpu"
 	"berth/model"
+	"berth/model/jobmetrics"
+	"berth/model/listing"
+	"berth/model/oci"
 	"berth/model/process"
-	"berth/runtime/jobmetrics"
-	"berth/runtime/listing"
-	"berth/runtime/oci"
 )
 
 // testAgent is a node's agent whose methods tests can replace.

@@ -11,7 +11,7 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/state"
 )
 

@@ -17,7 +17,7 @@ import (
 	"berth/api/apitest"
 	"berth/gpu"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/state"
 )
 

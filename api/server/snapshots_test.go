@@ -8,8 +8,8 @@ import (
 
 	"berth/api"
 	"berth/api/access"
+	"berth/internal/snapshotfile"
 	"berth/model"
-	"berth/state/backup"
 )
 
 // Only cluster admins can save and restore a snapshot.
@@ -17,7 +17,7 @@ func TestSnapshots(t *testing.T) {
 	r := newRig(t)
 	r.instance("kept")
 	file := r.request("GET", "cluster/snapshot", "")
-	head, err := backup.Verify(strings.NewReader(string(file.Body)))
+	head, err := snapshotfile.Verify(strings.NewReader(string(file.Body)))
 	if file.Status != 200 || err != nil || head.Contents.Instances != 1 || head.Term != 3 {
 		t.Fatalf("status %d, head %+v, %v", file.Status, head, err)
 	}

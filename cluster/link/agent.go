@@ -16,10 +16,10 @@ import (
 	"berth/gpu"
 	"berth/internal/stream"
 	"berth/model"
+	"berth/model/jobmetrics"
+	"berth/model/listing"
+	"berth/model/oci"
 	"berth/model/process"
-	"berth/runtime/jobmetrics"
-	"berth/runtime/listing"
-	"berth/runtime/oci"
 )
 
 // Agent returns the agent of the node at the other end of a session. The node must answer with

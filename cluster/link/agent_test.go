@@ -20,9 +20,9 @@ import (
 	"berth/cluster/trust"
 	"berth/internal/stream"
 	"berth/model"
+	"berth/model/jobmetrics"
+	"berth/model/oci"
 	"berth/model/process"
-	"berth/runtime/jobmetrics"
-	"berth/runtime/oci"
 )
 
 // An agent behaves the same over a session and in the same process.

@@ -12,9 +12,9 @@ import (
 	"berth/gpu"
 	"berth/internal/stream"
 	"berth/model"
-	"berth/runtime/jobmetrics"
-	"berth/runtime/listing"
-	"berth/runtime/oci"
+	"berth/model/jobmetrics"
+	"berth/model/listing"
+	"berth/model/oci"
 )
 
 // ServeAgent answers the requests of Agent on paths below /agent/. The caller must make sure

@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 func TestBodyLimit(t *testing.T) {

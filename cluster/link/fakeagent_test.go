@@ -12,10 +12,11 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/jobmetrics"
+	"berth/model/listing"
+	"berth/model/oci"
 	"berth/model/process"
-	"berth/runtime/jobmetrics"
-	"berth/runtime/listing"
-	"berth/runtime/oci"
+	"berth/runtime/metricsfile"
 )
 
 // fakeAgent behaves as the arguments of its callers say. started and ended get the calls that
@@ -241,7 +242,7 @@ func (a *fakeAgent) Readings(context.Context) ([]gpu.Reading, error) {
 }
 
 func (a *fakeAgent) RunMetrics(_ context.Context, in jobmetrics.Request) ([]jobmetrics.Summary, error) {
-	s := jobmetrics.Parse([]byte(`{"loss": [2, NaN], "accuracy": [0.5, 0.6]}`)).WithCurve(in.Curve)
+	s := metricsfile.Parse([]byte(`{"loss": [2, NaN], "accuracy": [0.5, 0.6]}`)).WithCurve(in.Curve)
 	s.Run = in.Runs[0]
 	return []jobmetrics.Summary{s}, nil
 }

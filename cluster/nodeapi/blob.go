@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/state"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/state"
 )
 

@@ -12,12 +12,12 @@ import (
 	"path/filepath"
 
 	"berth/runtime/archive"
-	"berth/runtime/listing"
+	"berth/runtime/listdir"
 )
 
 // runList writes a listing.Listing of a file or directory to w.
 func runList(path string, w io.Writer) error {
-	l, err := listing.Read(path)
+	l, err := listdir.Read(path)
 	if err != nil {
 		return fmt.Errorf("list files: %w", err)
 	}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 func calledCommand(ts *testscript.TestScript, neg bool, args []string) {

@@ -15,7 +15,7 @@ import (
 
 	"berth/cmd/berth/output"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	"berth/test/fakecluster"
 )
 

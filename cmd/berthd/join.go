@@ -18,8 +18,8 @@ import (
 	"berth/cluster"
 	"berth/cluster/eventlog"
 	"berth/cluster/trust"
-	"berth/cmd/berth/input"
 	"berth/daemon"
+	"berth/internal/prompt"
 	"berth/state"
 )
 
@@ -84,7 +84,7 @@ func checkCommandLine(cmd *cobra.Command) error {
 
 // readJoinToken reads and checks a join token. Before that, nothing may change on this host.
 func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
-	console := input.Console{Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr(), Interrupted: cmd.Context().Done()}
+	console := prompt.Console{Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr(), Interrupted: cmd.Context().Done()}
 	token, err := console.ReadSecret("Join token for the cluster at "+address+": ", file)
 	if errors.Is(err, context.Canceled) {
 		return "", errors.New("interrupted: nothing was changed")

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/cluster"
-	"berth/cmd/berth/input"
+	"berth/internal/prompt"
 	"berth/model"
 )
 
@@ -47,7 +47,7 @@ The command refuses while berthd answers on another server of the cluster.`,
 		if err := r.CheckOthersStopped(cmd.Context()); err != nil {
 			return err
 		}
-		console := input.Console{Stdin: cmd.InOrStdin(), Stderr: out, Interrupted: cmd.Context().Done()}
+		console := prompt.Console{Stdin: cmd.InOrStdin(), Stderr: out, Interrupted: cmd.Context().Done()}
 		if !*yes && console.Confirm("Continue with this server alone?") != nil {
 			return errors.New("not confirmed, nothing was changed; use --yes to skip the question")
 		}

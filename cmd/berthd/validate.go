@@ -20,9 +20,9 @@ import (
 	"berth/gpu/nvml"
 	"berth/metrics"
 	"berth/model"
+	"berth/model/oci"
 	"berth/runtime/containerd"
 	"berth/runtime/network"
-	"berth/runtime/oci"
 	"berth/state/backup"
 )
 

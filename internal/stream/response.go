@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 // errorTrailer is the HTTP trailer for an error after the first byte of a response. Its value is a model.Error as JSON,

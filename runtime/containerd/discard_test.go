@@ -8,10 +8,10 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"berth/model/oci"
 	"berth/runtime"
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/containerd/registry"
-	"berth/runtime/oci"
 	"berth/test/image/ociarchive"
 )
 

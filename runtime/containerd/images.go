@@ -26,7 +26,7 @@ type imageDetails struct {
 }
 
 // maxDetails is the largest number of images whose details are cached. The details of one image have at
-// most oci.MaxDocument bytes.
+// most imagearchive.MaxDocument bytes.
 const maxDetails = 128
 
 // findImage returns an image on this host and its details. If wanted isn't empty, the image must

@@ -19,8 +19,9 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sys/unix"
 
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
+	"berth/runtime/imagearchive"
 	"berth/test/image/ociarchive"
 )
 
@@ -125,7 +126,7 @@ func removeReplacedImages(t *testing.T, r *Runtime) {
 func TestImportBoundsDocuments(t *testing.T) {
 	r := shared.open(t)
 	layer, diffID := zeroLayer(t, mib)
-	long := strings.Repeat(" ", oci.MaxDocument)
+	long := strings.Repeat(" ", imagearchive.MaxDocument)
 	elements := strings.Repeat("{},", 20_000) + "{}"
 	for name, archive := range map[string]io.Reader{
 		"large manifest":                 imageArchive(t, "", long, layer, diffID),

@@ -21,10 +21,11 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sys/unix"
 
+	"berth/model/oci"
 	"berth/runtime"
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/containerd/registry"
-	"berth/runtime/oci"
+	"berth/runtime/imagearchive"
 	"berth/runtime/runtimetest"
 )
 
@@ -96,7 +97,7 @@ func TestPullBounds(t *testing.T) {
 	})
 	t.Run("large manifest", func(t *testing.T) {
 		image := imageOf(t, "amd64", layer)
-		image.manifest = append(image.manifest, strings.Repeat(" ", oci.MaxDocument)...)
+		image.manifest = append(image.manifest, strings.Repeat(" ", imagearchive.MaxDocument)...)
 		server.push(t, "bad", "manifest", image)
 		wantPullError(t, r, imageSource(server.host, "bad:manifest"), runtime.ErrInvalid, "any image needs")
 	})

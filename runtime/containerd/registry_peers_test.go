@@ -14,9 +14,9 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/model/oci"
 	"berth/runtime"
 	"berth/runtime/containerd/registry"
-	"berth/runtime/oci"
 )
 
 // readWhole reads a blob part by part.

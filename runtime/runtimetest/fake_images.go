@@ -11,8 +11,9 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
+	"berth/runtime/imagearchive"
 )
 
 func digestOf(content []byte) string { return digest.FromBytes(content).String() }
@@ -23,7 +24,7 @@ func (f *Fake) Import(ctx context.Context, stream io.Reader, name string, _ ...s
 		return nil, err
 	}
 	stored := blobs{}
-	archive := oci.Archive{StoreBlob: stored.store}
+	archive := imagearchive.Archive{StoreBlob: stored.store}
 	found, err := archive.Read(stream, name)
 	if err != nil {
 		return nil, err

@@ -9,8 +9,8 @@ import (
 	"github.com/google/uuid"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
 )
 
 // Remote is an image in a registry.

@@ -12,7 +12,7 @@ import (
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"berth/runtime/oci"
+	"berth/runtime/imagearchive"
 )
 
 // rewrite copies a tar archive without the entries for which keep returns false. keep may
@@ -129,7 +129,7 @@ func withoutUniqueNames(t *testing.T, index []byte) []byte {
 func dockerArchive(t *testing.T, archive []byte) []byte {
 	t.Helper()
 	stored := blobs{}
-	found, err := (&oci.Archive{StoreBlob: stored.store}).Read(bytes.NewReader(archive), "")
+	found, err := (&imagearchive.Archive{StoreBlob: stored.store}).Read(bytes.NewReader(archive), "")
 	if err != nil {
 		t.Fatal(err)
 	}

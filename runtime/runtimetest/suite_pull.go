@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
 )
 
 // pulls tests the methods for registries. The tests start and end without images, and are

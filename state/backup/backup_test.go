@@ -14,6 +14,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"berth/internal/snapshotfile"
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
@@ -94,7 +95,7 @@ func TestSaveAndRestore(t *testing.T) {
 		c.create(t, name)
 	}
 	file := c.save(t)
-	head, err := Verify(iotest.OneByteReader(bytes.NewReader(file)))
+	head, err := snapshotfile.Verify(iotest.OneByteReader(bytes.NewReader(file)))
 	if err != nil || head.Index != 3 || head.Term != 3 || head.Contents.Instances != 2 || strings.Join(head.Keys, " ") != "k1" {
 		t.Errorf("the head is %+v, %v", head, err)
 	}
@@ -189,7 +190,7 @@ func TestDamagedFile(t *testing.T) {
 		if bytes.Equal(bad, file) {
 			return // flipped back
 		}
-		_, err := Verify(bytes.NewReader(bad))
+		_, err := snapshotfile.Verify(bytes.NewReader(bad))
 		if model.CodeOf(err) != model.CodeInvalid {
 			t.Fatalf("a damaged file gave %v", err)
 		}
@@ -197,22 +198,22 @@ func TestDamagedFile(t *testing.T) {
 	for i := range file { // bit 5 turns a lower-case letter into upper case
 		bad := bytes.Clone(file)
 		bad[i] ^= 0x20
-		if _, err := Verify(bytes.NewReader(bad)); err == nil {
+		if _, err := snapshotfile.Verify(bytes.NewReader(bad)); err == nil {
 			t.Errorf("byte %d flipped: it was accepted", i)
 		}
 	}
-	const negative = fileType + "1\n" + `{"bytes":-1}` + "\n"
+	const negative = snapshotfile.FileType + "1\n" + `{"bytes":-1}` + "\n"
 	for name, test := range map[string]struct{ file, want string }{
 		"empty":         {"", "the file is empty"},
 		"foreign":       {"PK\x03\x04 some archive", "not a snapshot of berth"},
-		"newer":         {fileType + "2\n{}\n", "use a newer berth"},
+		"newer":         {snapshotfile.FileType + "2\n{}\n", "use a newer berth"},
 		"cut off":       {string(file[:len(file)-7]), "bytes of the state"},
-		"endless":       {fileType + "1\n" + strings.Repeat("x", maxHeaderLine), "the header has no end"},
+		"endless":       {snapshotfile.FileType + "1\n" + strings.Repeat("x", snapshotfile.MaxHeaderLine), "the header has no end"},
 		"negative size": {fmt.Sprintf("%s%x\n", negative, sha256.Sum256([]byte(negative))), "the state is damaged"},
 		"head":          {string(file[:90]), "within the header"},
 		"longer":        {string(file) + "x", "more data than the header says"},
 	} {
-		if _, err := Verify(strings.NewReader(test.file)); err == nil || !strings.Contains(err.Error(), test.want) {
+		if _, err := snapshotfile.Verify(strings.NewReader(test.file)); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: %v, want %q", name, err, test.want)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"berth/internal/gate"
+	"berth/internal/snapshotfile"
 	"berth/model"
 	"berth/state"
 )
@@ -54,7 +55,7 @@ func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*m
 // checkFile checks whether the cluster can be restored from a snapshot file, and copies
 // the state in the file to a writer.
 func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*model.RestoreResult, error) {
-	r, err := Open(file)
+	r, err := snapshotfile.Open(file)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +83,7 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 		if fileErr, ok := errors.AsType[*model.Error](err); ok { // of Reader, or of the cluster
 			return nil, fileErr
 		}
-		return nil, invalidFile("%v", err)
+		return nil, snapshotfile.Errorf("%v", err)
 	}
 	plan := state.PreviewRestore(present, saved.View())
 	plan.Snapshot = h

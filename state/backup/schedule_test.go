@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"berth/internal/snapshotfile"
 )
 
 func newTestSchedule(c *fakeCluster, dir string) *Schedule {
@@ -58,7 +60,7 @@ func TestScheduledSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if header, err := Verify(f); err != nil || header.Term != 7 || header.Cluster != "c" {
+	if header, err := snapshotfile.Verify(f); err != nil || header.Term != 7 || header.Cluster != "c" {
 		t.Errorf("the latest is %+v, %v", header, err)
 	}
 	if info, err := f.Stat(); err != nil || info.Mode().Perm() != 0o600 {

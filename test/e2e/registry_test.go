@@ -28,7 +28,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 	testdaemon "berth/test/daemon"
 )
 

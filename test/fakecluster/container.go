@@ -20,11 +20,12 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/jobmetrics"
+	"berth/model/listing"
+	"berth/model/oci"
 	"berth/model/process"
 	"berth/runtime/archive"
-	"berth/runtime/jobmetrics"
-	"berth/runtime/listing"
-	"berth/runtime/oci"
+	"berth/runtime/listdir"
 	"berth/state"
 )
 
@@ -309,7 +310,7 @@ func (c *cluster) CopyFrom(_ context.Context, _, name string, w io.Writer) error
 
 // ListFiles describes a file or directory.
 func (c *cluster) ListFiles(_ context.Context, _, name string) (*listing.Listing, error) {
-	l, err := listing.Read(filepath.Join(c.containers.dir, name))
+	l, err := listdir.Read(filepath.Join(c.containers.dir, name))
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "in the container: %s doesn't exist", name)
 	}

@@ -13,18 +13,17 @@ const module = "berth/"
 // the lines before its own. A package belongs to the folder with the longest name that contains it.
 var layers = [][]string{
 	{"internal", "web"},
-	{"model/message", "model/process", "runtime/oci", "runtime/listing", "runtime/jobmetrics"},
+	{"model/message", "model/process", "model/oci", "model/listing", "model/jobmetrics"},
 	{"gpu"},
 	{"model", "runtime"},
-	{"internal/stream", "packaging"},
+	{"internal/snapshotfile", "internal/stream", "packaging"},
 	{"agent", "state", "api/client"},
 	{"scheduler", "metrics", "internal/doctor"},
 	{"cluster"},
 	{"api"},
 	{"daemon"},
 	{"internal/demo"},
-	{"cmd/berth", "cmd/berth-helper"},
-	{"cmd/berthd"},
+	{"cmd/berth", "cmd/berth-helper", "cmd/berthd"},
 	{"test"},
 }
 
@@ -36,6 +35,7 @@ var independent = map[string][]string{
 	"metrics":          {"runtime", "agent"},
 	"cluster":          {"agent"},
 	"api":              {"agent"},
+	"cmd/berth":        {"state"},
 	"cmd/berth-helper": {"model", "gpu"}, // the helper runs in each container and must stay small
 }
 

@@ -14,7 +14,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 func imagePullCommand(a *cli.App) *cobra.Command {

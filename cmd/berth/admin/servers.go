@@ -13,6 +13,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/prompt"
 	"berth/model"
 	"berth/model/label"
 )
@@ -102,7 +103,7 @@ users of a host can read: berthd join reads it from standard input.`,
 			if err != nil {
 				return err
 			}
-			if !a.IsForPeople() || !output.IsTerminal(a.Stdout) {
+			if !a.IsForPeople() || !prompt.IsTerminal(a.Stdout) {
 				return a.PrintResult(made, made.ID, "%s", made.Token)
 			}
 			printJoinLines(a, made)

@@ -16,8 +16,8 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/internal/durablefile"
+	"berth/internal/snapshotfile"
 	"berth/model"
-	"berth/state/backup"
 )
 
 func SnapshotCommand(a *cli.App) *cobra.Command {
@@ -81,7 +81,7 @@ func verifyWritten(w io.Writer) (head model.SnapshotHeader, err error) {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return head, fmt.Errorf("read %s again: %w", f.Name(), err)
 	}
-	return backup.Verify(f)
+	return snapshotfile.Verify(f)
 }
 
 func printSaved(a *cli.App, file string, head *model.SnapshotHeader) error {
@@ -113,7 +113,7 @@ daemon. The exit code is 1 if the file is damaged.`,
 				return err
 			}
 			defer f.Close()
-			head, err := backup.Verify(f)
+			head, err := snapshotfile.Verify(f)
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"berth/cmd/berth/output"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/timeline"
 )
@@ -91,7 +91,7 @@ func (r row) fill(char rune, s style) {
 // label writes the first of the texts that leaves at least one cell of the row visible.
 func (r row) label(s style, texts ...string) {
 	for _, text := range texts {
-		if chars := []rune(output.Sanitize(text)); len(chars) < len(r) {
+		if chars := []rune(words.Sanitize(text)); len(chars) < len(r) {
 			for i, char := range chars {
 				r[i] = cell{char, s}
 			}
@@ -268,7 +268,7 @@ func (c *chart) writeWrapped(s style, parts []string, separator string) {
 		c.out.WriteString(c.paint(s, string(line)) + "\n")
 	}
 	for i, part := range parts {
-		switch chars := []rune(output.Sanitize(part)); {
+		switch chars := []rune(words.Sanitize(part)); {
 		case i == 0:
 			line = chars
 		case len(line)+len(separator)+len(chars) > c.width:

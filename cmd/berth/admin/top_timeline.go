@@ -12,6 +12,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/prompt"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/timeline"
@@ -36,7 +37,7 @@ func showTimeline(ctx context.Context, a *cli.App, cl *client.Client, flags time
 	}
 	return cli.Repeat(ctx, a, once, topInterval, func(screen *output.Screen) error {
 		width := 120 // of output for a file or a pipe
-		if output.IsTerminal(a.Stdout) {
+		if prompt.IsTerminal(a.Stdout) {
 			width, _ = output.TerminalSize(a.Stdout)
 		}
 		from := time.Now().Add(-flags.span * 2 / 3)

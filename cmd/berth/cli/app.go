@@ -14,13 +14,14 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/input"
 	"berth/cmd/berth/output"
+	"berth/internal/prompt"
 	"berth/model"
 )
 
 // App is the context of a command: the streams, the printer and the global flags.
 type App struct {
 	*output.Printer
-	input.Console
+	prompt.Console
 
 	// FixedOptions names the daemon and the caller in place of flags, environment and logins. Only tests set the field.
 	FixedOptions *client.Options

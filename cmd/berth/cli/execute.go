@@ -16,6 +16,8 @@ import (
 
 	"berth/cmd/berth/input"
 	"berth/cmd/berth/output"
+	"berth/internal/prompt"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -30,7 +32,7 @@ func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, st
 // ExecuteContext is Execute without signals: the end of ctx cancels the command.
 func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
 	out := &checkedFile{File: stdout}
-	a := &App{Printer: &output.Printer{Stdout: out}, Console: input.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()}}
+	a := &App{Printer: &output.Printer{Stdout: out}, Console: prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()}}
 	root := newRoot(a)
 	a.root, a.args, a.CompleteCommands = root, args, a.completeCommands
 	root.Args, root.RunE = cobra.ArbitraryArgs, helpOrUnknown
@@ -155,12 +157,12 @@ func printError(w io.Writer, err error, request *input.Document) {
 		return
 	}
 	for _, field := range slices.Sorted(maps.Keys(e.Fields)) {
-		value := output.Sanitize(e.Fields[field])
+		value := words.Sanitize(e.Fields[field])
 		if !strings.Contains(text, value) {
-			fmt.Fprintf(w, "  %s: %s\n", output.Sanitize(field), value)
+			fmt.Fprintf(w, "  %s: %s\n", words.Sanitize(field), value)
 		}
 		if place := request.Place(field); place != "" {
-			fmt.Fprintf(w, "  %s is in %s\n", output.Sanitize(field), output.Sanitize(place))
+			fmt.Fprintf(w, "  %s is in %s\n", words.Sanitize(field), words.Sanitize(place))
 		}
 	}
 }
@@ -176,7 +178,7 @@ func ErrorText(err error) string {
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		text = strings.Replace(text, e.Error(), e.Message, 1)
 	}
-	return output.Sanitize(text)
+	return words.Sanitize(text)
 }
 
 // ProcessExitError is the exit code of a process that berth ran in a container; berth exits with

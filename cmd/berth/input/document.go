@@ -1,6 +1,5 @@
-// Package input reads what people write: files of YAML and JSON, secrets, and answers on the terminal. The type of
-// a field decides how its value is read: 3.10 without quotes is a text in a text field. Errors name file, line and
-// field.
+// Package input reads the files that people write, in YAML and JSON. The type of a field decides how its value is
+// read: 3.10 without quotes is a text in a text field. Errors name file, line and field.
 package input
 
 import (

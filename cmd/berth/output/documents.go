@@ -11,6 +11,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"berth/internal/words"
 )
 
 // NewJSONEncoder returns an encoder that also escapes the control characters that encoding/json
@@ -37,7 +39,7 @@ func (e escapingWriter) Write(p []byte) (int, error) {
 func escapeControls(document []byte) []byte {
 	var out []byte
 	for _, c := range string(document) {
-		if c >= 0x7f && isControl(c) {
+		if c >= 0x7f && words.IsControl(c) {
 			out = fmt.Appendf(out, `\u%04x`, c)
 		} else {
 			out = utf8.AppendRune(out, c)
@@ -70,7 +72,7 @@ func marshalYAML(v any) ([]byte, error) {
 // useBlockStyle removes the brackets and quotes of JSON. A text with control characters keeps its quotes:
 // escapeControls needs them, and some of these texts would change if they were written as a YAML block and read again.
 func useBlockStyle(n *yaml.Node) {
-	if !strings.ContainsFunc(n.Value, isControl) {
+	if !strings.ContainsFunc(n.Value, words.IsControl) {
 		n.Style = 0
 	}
 	for _, child := range n.Content {

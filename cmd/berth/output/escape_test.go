@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"berth/internal/words"
 )
 
 // TestNoControlCharacters checks that texts that others have chosen can't control the reader's
@@ -20,7 +22,7 @@ func TestNoControlCharacters(t *testing.T) {
 		if err := PrintList(&Printer{Stdout: &b, Format: format}, view, []map[string]string{{"k": evil}}); err != nil {
 			t.Fatal(err)
 		}
-		if strings.ContainsFunc(b.String(), func(c rune) bool { return c != '\n' && isControl(c) }) {
+		if strings.ContainsFunc(b.String(), func(c rune) bool { return c != '\n' && words.IsControl(c) }) {
 			t.Errorf("%s: %q", format, b.String())
 		}
 		var back []map[string]string
@@ -48,7 +50,7 @@ func TestCSVHasNoFormulas(t *testing.T) {
 }
 
 func TestSanitize(t *testing.T) {
-	if got := Sanitize("a\tb\nc\xffd\x7fé"); got != "a b c?d?é" {
+	if got := words.Sanitize("a\tb\nc\xffd\x7fé"); got != "a b c?d?é" {
 		t.Errorf("%q", got)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
+
+	"berth/internal/words"
 )
 
 // View describes how objects of one type are shown. JSON and YAML show the object itself.
@@ -150,7 +152,7 @@ func (p *Printer) PrintLine(format string, args ...any) {
 	if p.IsForPeople() {
 		text = p.Sprintf("%s", text)
 	}
-	fmt.Fprintln(p.Stdout, Sanitize(text))
+	fmt.Fprintln(p.Stdout, words.Sanitize(text))
 }
 
 // WriteSections writes the page of an object.

@@ -5,8 +5,9 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"unicode"
 	"unicode/utf8"
+
+	"berth/internal/words"
 )
 
 // Column is one column of a table.
@@ -89,25 +90,8 @@ func writeAligned(w io.Writer, widths []int, lines [][]string, paint func(string
 	fmt.Fprint(w, b.String())
 }
 
-// Sanitize replaces control characters, so that a name or message can't send commands to the
-// terminal or change the order of the text around it.
-func Sanitize(text string) string {
-	return strings.Map(func(c rune) rune {
-		switch {
-		case c == '\n' || c == '\t':
-			return ' '
-		case isControl(c) || c == utf8.RuneError:
-			return '?'
-		}
-		return c
-	}, text)
-}
-
-// isControl reports whether a terminal obeys a character instead of showing it.
-func isControl(c rune) bool { return unicode.IsControl(c) || unicode.Is(unicode.Bidi_Control, c) }
-
 // cellText returns a cell without control characters, or "-" for an empty cell.
-func cellText(cell string) string { return cmp.Or(Sanitize(cell), "-") }
+func cellText(cell string) string { return cmp.Or(words.Sanitize(cell), "-") }
 
 // YesOrNothing returns the table cell for a boolean: "yes" or "".
 func YesOrNothing(isSet bool) string {

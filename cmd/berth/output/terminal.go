@@ -10,27 +10,21 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/term"
+
+	"berth/internal/prompt"
+	"berth/internal/words"
 )
-
-// FileDescriptor is a stream with a descriptor of the operating system.
-type FileDescriptor interface{ Fd() uintptr }
-
-// IsTerminal reports whether the stream is a terminal.
-func IsTerminal(stream any) bool {
-	f, ok := stream.(FileDescriptor)
-	return ok && term.IsTerminal(int(f.Fd()))
-}
 
 // TerminalSize returns the size of a terminal in characters, or 80 by 24 if the size is unknown.
 func TerminalSize(stream any) (width, height int) {
-	if f, ok := stream.(FileDescriptor); ok {
+	if f, ok := stream.(prompt.FileDescriptor); ok {
 		width, height, _ = term.GetSize(int(f.Fd()))
 	}
 	return cmp.Or(width, 80), cmp.Or(height, 24)
 }
 
 // supportsANSI reports whether the stream is a terminal that can show colours and move the cursor.
-func supportsANSI(stream any) bool { return IsTerminal(stream) && os.Getenv("TERM") != "dumb" }
+func supportsANSI(stream any) bool { return prompt.IsTerminal(stream) && os.Getenv("TERM") != "dumb" }
 
 // HasColours reports whether the stream is a terminal on which colours aren't switched off (https://no-color.org).
 func HasColours(stream any) bool { return os.Getenv("NO_COLOR") == "" && supportsANSI(stream) }
@@ -69,7 +63,7 @@ func NewProgress(w io.Writer) *Progress {
 
 // Show writes a line unless it equals the previous line.
 func (p *Progress) Show(line string) {
-	line = Sanitize(line)
+	line = words.Sanitize(line)
 	if line == p.last {
 		return
 	}
@@ -106,7 +100,7 @@ const ProgressStep = 4 << 20
 // isn't cut if it is too long for the terminal: the text is wrapped and stays on the screen, so that people can read
 // it.
 func (p *Progress) ShowState(reason, text string) {
-	text = Sanitize(text)
+	text = words.Sanitize(text)
 	isNew := reason != p.reason
 	p.reason = reason
 	width, _ := TerminalSize(p.w)

@@ -13,6 +13,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/prompt"
 	"berth/model"
 )
 
@@ -113,7 +114,7 @@ func showKey(ctx context.Context, a *cli.App, cl *client.Client, made *model.Iss
 	switch {
 	case err != nil:
 		return err
-	case a.IsForPeople() && output.IsTerminal(a.Stdout) && made.Kind != model.KeyMetrics && made.Kind != model.KeyDrain:
+	case a.IsForPeople() && prompt.IsTerminal(a.Stdout) && made.Kind != model.KeyMetrics && made.Kind != model.KeyDrain:
 		return printLogin(ctx, a, cl, made, workspace)
 	}
 	return a.PrintResult(made, made.ID, "%s", made.Secret)

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/input"
 	"berth/cmd/berth/output"
+	"berth/internal/prompt"
 )
 
 func TestCopyPaths(t *testing.T) {
@@ -61,7 +61,7 @@ func TestTransferNotes(t *testing.T) {
 		count, lines int
 	}{{tar.TypeSymlink, maxCopyNotes, maxCopyNotes}, {tar.TypeReg, maxCopyNotes + 1, maxCopyNotes + 1}, {tar.TypeReg, 100, maxCopyNotes + 1}} {
 		var notes strings.Builder
-		copying := newTransfer(&cli.App{Printer: &output.Printer{Stdout: io.Discard}, Console: input.Console{Stderr: &notes}})
+		copying := newTransfer(&cli.App{Printer: &output.Printer{Stdout: io.Discard}, Console: prompt.Console{Stderr: &notes}})
 		copying.skip(&tar.Header{Typeflag: c.first}, "reason")
 		for range c.count - 1 {
 			copying.skip(&tar.Header{Typeflag: tar.TypeSymlink}, "reason")

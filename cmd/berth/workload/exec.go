@@ -16,6 +16,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/prompt"
 	"berth/model"
 	"berth/model/process"
 )
@@ -97,7 +98,7 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 	if len(command) == 0 {
 		command = process.ShellCommand()
 		if !e.sendStdin && !e.allocateTTY {
-			e.sendStdin = a.IsInteractive() && output.IsTerminal(a.Stdout)
+			e.sendStdin = a.IsInteractive() && prompt.IsTerminal(a.Stdout)
 			e.allocateTTY = e.sendStdin
 		}
 	}
@@ -140,7 +141,7 @@ func execOnTerminal(ctx context.Context, a *cli.App, cl *client.Client, instance
 	if !a.IsInteractive() {
 		return 0, cli.Usagef("-t requires a terminal on standard input: use only -i")
 	}
-	fd := int(a.Stdin.(output.FileDescriptor).Fd())
+	fd := int(a.Stdin.(prompt.FileDescriptor).Fd())
 	before, err := term.MakeRaw(fd)
 	if err != nil {
 		return 0, fmt.Errorf("set the terminal to raw mode: %w", err)

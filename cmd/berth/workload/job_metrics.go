@@ -9,8 +9,9 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/words"
 	"berth/model"
-	"berth/runtime/jobmetrics"
+	"berth/model/jobmetrics"
 )
 
 const (
@@ -65,7 +66,7 @@ func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[m
 // problemNotes returns why metrics of a job are missing or incomplete.
 func (m *memberMetrics) problemNotes(job *model.Instance) []string {
 	if problem := m.summaries[job.ID].Problem; problem != "" {
-		return []string{job.Name + ": " + output.Sanitize(problem)}
+		return []string{job.Name + ": " + words.Sanitize(problem)}
 	}
 	return nil
 }
@@ -95,7 +96,7 @@ curves.`,
 			for i := range reports {
 				if r := &reports[i]; r.Problem != "" && a.IsForPeople() {
 					hasProblem = true
-					a.PrintNote("%s: %s", r.Name, output.Sanitize(r.Problem))
+					a.PrintNote("%s: %s", r.Name, words.Sanitize(r.Problem))
 				}
 			}
 			if len(names) == 0 && !hasProblem && a.IsForPeople() {
@@ -106,4 +107,4 @@ curves.`,
 	}
 }
 
-func metricTitle(name string) string { return output.Sanitize(strings.ToUpper(name)) }
+func metricTitle(name string) string { return words.Sanitize(strings.ToUpper(name)) }

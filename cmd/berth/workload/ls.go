@@ -7,7 +7,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
-	"berth/runtime/listing"
+	"berth/model/listing"
 )
 
 func ListFilesCommand(a *cli.App) *cobra.Command {

@@ -8,7 +8,7 @@ import (
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
-	"berth/cmd/berth/input"
+	"berth/internal/prompt"
 	"berth/model"
 )
 
@@ -61,7 +61,7 @@ func TestGrantsOfFile(t *testing.T) {
 }
 
 func TestLongestGrant(t *testing.T) {
-	a := &cli.App{Console: input.Console{Stderr: io.Discard}}
+	a := &cli.App{Console: prompt.Console{Stderr: io.Discard}}
 	for length, isShown := range map[int]bool{maxGrantText: true, maxGrantText + 1: false} {
 		err := new(upFlags).showGrants(a, "image", []grant{{"secrets", []string{strings.Repeat("x", length)}}}, false)
 		if (err == nil) != isShown {

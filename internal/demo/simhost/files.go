@@ -13,10 +13,11 @@ import (
 	"strings"
 
 	"berth/model"
+	"berth/model/jobmetrics"
+	"berth/model/listing"
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/jobmetrics"
-	"berth/runtime/listing"
-	"berth/runtime/oci"
+	"berth/runtime/metricsfile"
 )
 
 var errNoDisk = model.Errorf(model.CodeConflict, "the simulated hosts of the demo have no disks, so files and images can't be added or removed: start berthd without --demo")
@@ -115,7 +116,7 @@ func (h *Host) CopyFrom(_ context.Context, run, name string, w io.Writer) error 
 func (h *Host) RunMetrics(_ context.Context, request jobmetrics.Request) (summaries []jobmetrics.Summary, err error) {
 	for _, run := range request.Runs {
 		if c, ok := h.container(run); ok && c.hasMetrics() {
-			s := jobmetrics.Parse([]byte(c.metricsAt(c.ageAt(h.Now()))))
+			s := metricsfile.Parse([]byte(c.metricsAt(c.ageAt(h.Now()))))
 			s.Run = run
 			summaries = append(summaries, s.WithCurve(request.Curve))
 		}

@@ -18,7 +18,7 @@ import (
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/registry"
-	"berth/runtime/oci"
+	"berth/runtime/imagearchive"
 )
 
 const maxNesting = 4 // longest chain of indexes, including the manifest at its end
@@ -135,7 +135,7 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 
 // fetchDocument fetches a document and checks it before it is decoded.
 func (p *pull) fetchDocument(ctx context.Context, d ocispec.Descriptor) error {
-	if err := oci.CheckSize("blob "+d.Digest.String(), d.Size); err != nil {
+	if err := imagearchive.CheckSize("blob "+d.Digest.String(), d.Size); err != nil {
 		return err
 	}
 	p.meter.addBlob(d, false)

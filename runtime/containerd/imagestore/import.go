@@ -13,9 +13,10 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/model/oci"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
-	"berth/runtime/oci"
+	"berth/runtime/imagearchive"
 )
 
 // Import implements runtime.Runtime. The archive is read once, as a stream. The images get their
@@ -76,9 +77,9 @@ func acquireSlot(ctx context.Context, slots chan struct{}) (leave func(), err er
 	}
 }
 
-// readArchive stores the blobs of an archive and returns its images. name and reserve are as in oci.Archive.
+// readArchive stores the blobs of an archive and returns its images. name and reserve are as in imagearchive.Archive.
 func (s *Store) readArchive(ctx context.Context, stream io.Reader, name string, reserve func(size int64) error) (found []images.Image, err error) {
-	archive := oci.Archive{Reserve: reserve, StoreBlob: s.newBlobStore(ctx)}
+	archive := imagearchive.Archive{Reserve: reserve, StoreBlob: s.newBlobStore(ctx)}
 	all, err := archive.Read(stream, name)
 	for _, image := range all {
 		found = append(found, images.Image{Name: image.Name, Target: image.Target})
@@ -111,7 +112,7 @@ func (s *Store) newBlobStore(ctx context.Context) func(digest.Digest, int64, io.
 		case ctx.Err() != nil:
 			return s.client.WrapError(err, "store the archive")
 		case source.err != nil:
-			return oci.NewTarError(source.err)
+			return imagearchive.NewTarError(source.err)
 		case errdefs.IsFailedPrecondition(kind) || errdefs.IsInvalidArgument(kind):
 			return fmt.Errorf("%w: blob %s of the archive is damaged: %w", runtime.ErrInvalid, name, err)
 		}
@@ -216,14 +217,14 @@ func checkDocument(ctx context.Context, store content.Store, descriptor ocispec.
 	if err != nil {
 		return err
 	}
-	if err := oci.CheckSize("blob "+descriptor.Digest.String(), info.Size); err != nil {
+	if err := imagearchive.CheckSize("blob "+descriptor.Digest.String(), info.Size); err != nil {
 		return err
 	}
 	document, err := content.ReadBlob(ctx, store, descriptor)
 	if err != nil {
 		return err
 	}
-	return oci.CheckElements("blob "+descriptor.Digest.String(), document)
+	return imagearchive.CheckElements("blob "+descriptor.Digest.String(), document)
 }
 
 // nameImages stores the names of imported images, which replace earlier images of the same names. Labels on the

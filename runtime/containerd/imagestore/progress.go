@@ -7,7 +7,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 // progressInterval is the time between two calls of a pull's progress function.

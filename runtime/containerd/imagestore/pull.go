@@ -12,10 +12,10 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/model/oci"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/registry"
-	"berth/runtime/oci"
 )
 
 // labelPulled is the label of images from a registry. Its value is the time of the pull.

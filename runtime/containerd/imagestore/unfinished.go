@@ -14,7 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 // unfinishedImage is an image whose manifest and configuration are stored and whose layers are being fetched. Other

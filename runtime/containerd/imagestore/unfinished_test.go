@@ -6,7 +6,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"berth/runtime/oci"
+	"berth/model/oci"
 )
 
 // TestSkippedLayer checks that a host marks the layers that its pull doesn't fetch, because the host has

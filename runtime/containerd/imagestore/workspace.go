@@ -16,8 +16,8 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"berth/internal/words"
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
 )
 
 // labelSpace is the label of images that belong to a workspace (a tenant; see oci.Scope). Its value is the number of

@@ -14,8 +14,8 @@ import (
 
 	"github.com/containerd/containerd/v2/core/remotes/docker"
 
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
 )
 
 // Config is the configuration of a registry.

@@ -13,8 +13,9 @@ import (
 	"github.com/containerd/containerd/v2/core/remotes/docker"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
+	"berth/runtime/imagearchive"
 )
 
 // Image is an image in a registry, in the mirrors of the registry, and on other hosts of the cluster.
@@ -196,7 +197,7 @@ func (m *Image) askForDescriptor(ctx context.Context) (ocispec.Descriptor, error
 			return fmt.Errorf("it answers with %.50q, which isn't an image", target.MediaType)
 		}
 		found = PlainDescriptor(target)
-		return oci.CheckSize("manifest "+target.Digest.String(), target.Size)
+		return imagearchive.CheckSize("manifest "+target.Digest.String(), target.Size)
 	})
 	if err != nil {
 		return ocispec.Descriptor{}, fmt.Errorf("image %s: %w", m.name, err)

@@ -18,8 +18,9 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
+	"berth/runtime/imagearchive"
 )
 
 // peerHost is the host in the URLs of blobs on other hosts of the cluster. peers.RoundTrip answers all requests for
@@ -121,7 +122,7 @@ func checkPeerDocument(name string, text []byte) (mediaType string, err error) {
 		MediaType string            `json:"mediaType"`
 		Manifests []json.RawMessage `json:"manifests"`
 	}
-	if err := oci.CheckElements(name, text); err != nil {
+	if err := imagearchive.CheckElements(name, text); err != nil {
 		return "", err
 	}
 	if err := json.Unmarshal(text, &document); err != nil {

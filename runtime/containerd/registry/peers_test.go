@@ -13,8 +13,8 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/oci"
 )
 
 const mib = 1 << 20 // bytes

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"berth/runtime"
-	"berth/runtime/oci"
+	"berth/runtime/imagearchive"
 )
 
 // Limits for registries that don't answer.
@@ -196,7 +196,7 @@ type limitedTransport struct {
 func (s limitedTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	response, err := s.RoundTripper.RoundTrip(request)
 	if err == nil {
-		response.Body = http.MaxBytesReader(nil, response.Body, oci.MaxDocument)
+		response.Body = http.MaxBytesReader(nil, response.Body, imagearchive.MaxDocument)
 	}
 	return response, err
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"berth/runtime"
-	"berth/runtime/oci"
+	"berth/runtime/imagearchive"
 )
 
 // TestLoginAfterRedirect checks that only the first server gets a login, and that redirects end.
@@ -43,7 +43,7 @@ func (size sizedAnswers) RoundTrip(*http.Request) (*http.Response, error) {
 }
 
 func TestSizeOfDocuments(t *testing.T) {
-	for size, want := range map[sizedAnswers]bool{oci.MaxDocument: true, oci.MaxDocument + 1: false} {
+	for size, want := range map[sizedAnswers]bool{imagearchive.MaxDocument: true, imagearchive.MaxDocument + 1: false} {
 		response, _ := limitedTransport{size}.RoundTrip(nil)
 		_, err := io.ReadAll(response.Body)
 		if (err == nil) != want || err != nil && !errors.Is(new(endpoint).explainError(err), runtime.ErrInvalid) {

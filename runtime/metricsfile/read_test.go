@@ -1,4 +1,4 @@
-package jobmetrics
+package metricsfile
 
 import (
 	"bytes"
@@ -9,10 +9,12 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"berth/model/jobmetrics"
 )
 
 // describe returns the metrics as a text such as "loss=1 step[10:2 20:1]".
-func describe(s Summary) string {
+func describe(s jobmetrics.Summary) string {
 	var parts []string
 	for _, m := range s.Metrics {
 		text := m.Name + "=" + s.Format(m.Name, -1)
@@ -48,8 +50,8 @@ var files = []struct{ text, want, problem string }{
 	{strings.Repeat(`{"a":`, 100_000), "", "isn't valid JSON"},
 	{strings.Repeat("[", 100_000), "", "isn't valid JSON"},
 	{`{"a": "\`, "", "ends in the middle"},
-	{`{"` + strings.Repeat("k", maxName+1) + `": 1, "` + strings.Repeat("k", maxName) + `": 2}`, strings.Repeat("k", maxName) + "=2", "only the first"},
-	{`{"a": "` + strings.Repeat("t", maxText+1) + `"}`, "a=" + strings.Repeat("t", maxText) + "…", ""},
+	{`{"` + strings.Repeat("k", jobmetrics.MaxName+1) + `": 1, "` + strings.Repeat("k", jobmetrics.MaxName) + `": 2}`, strings.Repeat("k", jobmetrics.MaxName) + "=2", "only the first"},
+	{`{"a": "` + strings.Repeat("t", jobmetrics.MaxText+1) + `"}`, "a=" + strings.Repeat("t", jobmetrics.MaxText) + "…", ""},
 }
 
 func TestParse(t *testing.T) {
@@ -74,7 +76,7 @@ func FuzzParse(f *testing.F) {
 		if err := Save(path, s); err != nil {
 			t.Fatal(err)
 		}
-		for _, curve := range []string{Everything, "loss", ""} {
+		for _, curve := range []string{jobmetrics.Everything, "loss", ""} {
 			if loaded, err := Load(path, curve); err != nil || !cmp.Equal(loaded, s.WithCurve(curve)) {
 				t.Errorf("with curve %q, saved %+v and loaded %+v: %v", curve, s, loaded, err)
 			}
@@ -86,11 +88,11 @@ func FuzzParse(f *testing.F) {
 func TestLargestAnswer(t *testing.T) {
 	text := "{"
 	for i := range 2000 {
-		text += fmt.Sprintf(`"%04d%s": "%s",`, i, strings.Repeat("<", maxName-4), strings.Repeat("<", 200))
+		text += fmt.Sprintf(`"%04d%s": "%s",`, i, strings.Repeat("<", jobmetrics.MaxName-4), strings.Repeat("<", 200))
 	}
 	s := Parse([]byte(text + `"last": 1}`))
 	encoded, _ := json.Marshal(s)
-	if len(s.Metrics) != MaxMetrics || !strings.Contains(s.Problem, "first 100 keys") || MaxRuns*len(encoded) > 7<<19 {
+	if len(s.Metrics) != jobmetrics.MaxMetrics || !strings.Contains(s.Problem, "first 100 keys") || jobmetrics.MaxRuns*len(encoded) > 7<<19 {
 		t.Errorf("%d metrics in %d bytes, with the problem %q", len(s.Metrics), len(encoded), s.Problem)
 	}
 }
@@ -108,11 +110,11 @@ func (f *endlessLines) ReadAt(p []byte, offset int64) (int, error) {
 }
 
 func TestLongFiles(t *testing.T) {
-	for _, lines := range []int64{MaxPoints + 1, 10_000, 1 << 34} {
+	for _, lines := range []int64{jobmetrics.MaxPoints + 1, 10_000, 1 << 34} {
 		file := &endlessLines{}
 		s := Read("f", file, 64*lines, true)
 		c := s.Metrics[1].Curve
-		if n := len(c.Steps); file.bytesRead > MaxBytes || n > MaxPoints || n < MaxPoints-2 || c.Steps[0] != 0 || c.Steps[n-1] != float64(lines-1) || *s.Metrics[1].Value != float64(1-lines) {
+		if n := len(c.Steps); file.bytesRead > MaxBytes || n > jobmetrics.MaxPoints || n < jobmetrics.MaxPoints-2 || c.Steps[0] != 0 || c.Steps[n-1] != float64(lines-1) || *s.Metrics[1].Value != float64(1-lines) {
 			t.Errorf("%d lines: read %d bytes, and got the steps %v", lines, file.bytesRead, c.Steps)
 		}
 		if middle := c.Steps[len(c.Steps)/2] / float64(lines); middle < 0.45 || middle > 0.55 {

@@ -1,10 +1,14 @@
-package jobmetrics
+// Package metricsfile turns the JSON that a job writes to $BERTH_RESULTS/metrics.json into a small summary. The file is
+// hostile input, so time, memory and the size of the summary have limits that don't depend on the file.
+package metricsfile
 
 import (
 	"bytes"
 	"errors"
 	"fmt"
 	"io"
+
+	"berth/model/jobmetrics"
 )
 
 // Of a file with more than MaxBytes, Read takes the end, and evenly spaced samples of the rest.
@@ -16,36 +20,36 @@ const (
 )
 
 // Parse returns the summary of a finished metrics.json.
-func Parse(text []byte) Summary {
+func Parse(text []byte) jobmetrics.Summary {
 	return Read("metrics.json", bytes.NewReader(text), int64(len(text)), true)
 }
 
 // Read returns the summary of a file with JSON objects. name is for messages. Unless isFinished is set, the job may
 // still write the file, so an incomplete last object isn't a problem.
-func Read(name string, file io.ReaderAt, size int64, isFinished bool) Summary {
+func Read(name string, file io.ReaderAt, size int64, isFinished bool) jobmetrics.Summary {
 	p := &parser{table: newTable()}
 	read := p.readAll
 	if size > MaxBytes {
 		read = p.readSamples
 	}
 	if err := read(file, size); err != nil {
-		return Summary{Problem: fmt.Sprintf("%s can't be read: %v", name, err)}
+		return jobmetrics.Summary{Problem: fmt.Sprintf("%s can't be read: %v", name, err)}
 	}
-	s := Summary{Metrics: p.table.metrics()}
+	s := jobmetrics.Summary{Metrics: p.table.metrics()}
 	switch {
 	case size > MaxBytes && len(s.Metrics) == 0:
-		s.addProblem(fmt.Sprintf("%s has more than %d MB and no lines with a JSON object: write one object on each line", name, MaxBytes>>20))
+		s.AddProblem(fmt.Sprintf("%s has more than %d MB and no lines with a JSON object: write one object on each line", name, MaxBytes>>20))
 	case size > MaxBytes:
-		s.addProblem(fmt.Sprintf("%s has more than %d MB, so the curves come from samples of the file", name, MaxBytes>>20))
+		s.AddProblem(fmt.Sprintf("%s has more than %d MB, so the curves come from samples of the file", name, MaxBytes>>20))
 	case p.badLines > 0 && len(s.Metrics) == 0:
-		s.addProblem(fmt.Sprintf(`line %d of %s isn't valid JSON: write one object such as {"loss": 0.3}, or one object on each line`, p.firstBadLine, name))
+		s.AddProblem(fmt.Sprintf(`line %d of %s isn't valid JSON: write one object such as {"loss": 0.3}, or one object on each line`, p.firstBadLine, name))
 	case p.badLines > 0:
-		s.addProblem(fmt.Sprintf("line %d of %s isn't a JSON object, and all such lines are left out", p.firstBadLine, name))
+		s.AddProblem(fmt.Sprintf("line %d of %s isn't a JSON object, and all such lines are left out", p.firstBadLine, name))
 	case p.isCut && isFinished:
-		s.addProblem(name + " ends in the middle of a JSON object, which is left out")
+		s.AddProblem(name + " ends in the middle of a JSON object, which is left out")
 	}
 	if p.table.isIncomplete {
-		s.addProblem(fmt.Sprintf("only the first %d keys of %s with names of up to %d bytes are shown", MaxMetrics, name, maxName))
+		s.AddProblem(fmt.Sprintf("only the first %d keys of %s with names of up to %d bytes are shown", jobmetrics.MaxMetrics, name, jobmetrics.MaxName))
 	}
 	return s
 }

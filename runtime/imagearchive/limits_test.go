@@ -1,4 +1,4 @@
-package oci
+package imagearchive
 
 import (
 	"bytes"
@@ -8,6 +8,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"berth/model/oci"
 )
 
 func TestValuesAtLimits(t *testing.T) {
@@ -31,10 +33,10 @@ func TestValuesAtLimits(t *testing.T) {
 	}
 	scoped := func(length int) error {
 		const name = "r.lab/a:1"
-		return addScope(strings.Repeat("w", length-len(scopeEnd+name)), []Image{{Name: name}})
+		return addScope(strings.Repeat("w", length-len(oci.ScopeEnd+name)), []Image{{Name: name}})
 	}
 	withDigest := func(algorithm digest.Algorithm) error {
-		_, err := Reference{}.WithDigest(string(algorithm) + ":" + strings.Repeat("0", 2*algorithm.Size()))
+		_, err := oci.Reference{}.WithDigest(string(algorithm) + ":" + strings.Repeat("0", 2*algorithm.Size()))
 		return err
 	}
 	commas := bytes.Repeat([]byte(","), maxElements+1)
@@ -44,14 +46,14 @@ func TestValuesAtLimits(t *testing.T) {
 		"images":             {images(maxImages), images(maxImages + 1)},
 		"images of Docker":   {dockerImages(maxImages), dockerImages(maxImages + 1)},
 		"version":            {layout(ocispec.ImageLayoutVersion), layout("2.0.0")},
-		"name with a scope":  {scoped(maxReference), scoped(maxReference + 1)},
+		"name with a scope":  {scoped(oci.MaxReference), scoped(oci.MaxReference + 1)},
 		"digest":             {withDigest(digest.SHA256), withDigest(digest.SHA512)},
 	} {
 		if c.allowed != nil || c.refused == nil {
 			t.Errorf("%s: at the limit: %v; beyond the limit: %v", name, c.allowed, c.refused)
 		}
 	}
-	if (Scope{}).MayUse("demo") {
+	if (oci.Scope{}).MayUse("demo") {
 		t.Error("an image of the cluster counts as imported for a workspace")
 	}
 }

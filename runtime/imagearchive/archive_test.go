@@ -1,4 +1,4 @@
-package oci
+package imagearchive
 
 import (
 	"archive/tar"
@@ -11,6 +11,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 )
+
+var sum = "sha256:" + strings.Repeat("ab", 32)
 
 // tarArchive returns a tar archive with the given headers. content has the contents of the files by
 // name; other files are empty.

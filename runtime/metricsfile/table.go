@@ -1,10 +1,12 @@
-package jobmetrics
+package metricsfile
 
 import (
 	"math"
 	"slices"
 	"strconv"
 	"strings"
+
+	"berth/model/jobmetrics"
 )
 
 // axisKeys are the keys that say how far a job has come, the best key first.
@@ -39,7 +41,7 @@ func (r *record) add(s *series, key []byte, v value) {
 	if rank >= 0 && v.isNumber && isFinite(v.number) && (r.axis == "" || rank < slices.Index(axisKeys, r.axis)) {
 		r.axis, r.step = axisKeys[rank], v.number
 	}
-	if s != nil && len(r.entries) < 2*MaxMetrics { // an object can repeat a key
+	if s != nil && len(r.entries) < 2*jobmetrics.MaxMetrics { // an object can repeat a key
 		s.isAxis = rank >= 0
 		r.entries = append(r.entries, entry{s, v})
 	}
@@ -59,7 +61,7 @@ func (t *table) find(name []byte) *series {
 	if s := t.byName[string(name)]; s != nil || len(name) == 0 {
 		return s
 	}
-	if len(t.all) == MaxMetrics || len(name) > maxName {
+	if len(t.all) == jobmetrics.MaxMetrics || len(name) > jobmetrics.MaxName {
 		t.isIncomplete = true
 		return nil
 	}
@@ -94,14 +96,14 @@ func (t *table) skip(factor float64) {
 	}
 }
 
-func (t *table) metrics() (metrics []Metric) {
+func (t *table) metrics() (metrics []jobmetrics.Metric) {
 	for _, s := range t.all {
-		m := Metric{Name: strings.ToValidUTF8(s.name, "?")}
+		m := jobmetrics.Metric{Name: strings.ToValidUTF8(s.name, "?")}
 		switch v := s.last; {
 		case v.isNull():
 			continue // the key was only in an incomplete object
-		case !v.isNumber && len(v.text) > maxText:
-			m.Text = strings.ToValidUTF8(string(v.text[:maxText]), "") + "…"
+		case !v.isNumber && len(v.text) > jobmetrics.MaxText:
+			m.Text = strings.ToValidUTF8(string(v.text[:jobmetrics.MaxText]), "") + "…"
 		case !v.isNumber:
 			m.Text = strings.ToValidUTF8(string(v.text), "?")
 		case isFinite(v.number):
@@ -157,7 +159,7 @@ func (s *series) add(v value, axis string, step float64) {
 }
 
 // curve returns points that are evenly spaced along the axis; nil: the series has fewer than two numbers.
-func (s *series) curve() *Curve {
+func (s *series) curve() *jobmetrics.Curve {
 	if s.isAxis || len(s.points) < 2 {
 		return nil
 	}
@@ -165,7 +167,7 @@ func (s *series) curve() *Curve {
 	if s.skipped > 0 {
 		points = append(points, s.newest)
 	}
-	c, stepOf := &Curve{Axis: s.axis}, func(p point) float64 { return p.step }
+	c, stepOf := &jobmetrics.Curve{Axis: s.axis}, func(p point) float64 { return p.step }
 	if length := s.newest.step - points[0].step; s.axis == "" || length == 0 || !isFinite(length) {
 		c.Axis, stepOf = "", func(p point) float64 { return p.count }
 	}
@@ -173,11 +175,11 @@ func (s *series) curve() *Curve {
 	next := first
 	for i, p := range points {
 		isLast := i == len(points)-1
-		if !isLast && len(points) > MaxPoints && (stepOf(p) < next || len(c.Steps) == MaxPoints-1) {
+		if !isLast && len(points) > jobmetrics.MaxPoints && (stepOf(p) < next || len(c.Steps) == jobmetrics.MaxPoints-1) {
 			continue
 		}
 		c.Steps, c.Values = append(c.Steps, stepOf(p)), append(c.Values, rounded(p.value))
-		distance := (last - first) / (MaxPoints - 1)
+		distance := (last - first) / (jobmetrics.MaxPoints - 1)
 		next = first + distance*(math.Floor((stepOf(p)-first)/distance)+1)
 	}
 	return c

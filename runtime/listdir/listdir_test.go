@@ -1,4 +1,4 @@
-package listing
+package listdir
 
 import (
 	"errors"
@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"berth/model/listing"
 )
 
 func noErrors(t *testing.T, errs ...error) {
@@ -25,7 +27,7 @@ func TestRead(t *testing.T) {
 		os.WriteFile(name("line\nbreak\x1b[31m"), nil, 0o600), os.Symlink("b dir", name("to-dir")), os.Symlink("/nothing", name("to-nothing")), unix.Mkfifo(name("zpipe"), 0o600))
 	l, err := Read(dir)
 	noErrors(t, err)
-	if l.Type != TypeDirectory || l.Name != filepath.Base(dir) || l.Path != dir || l.Truncated {
+	if l.Type != listing.TypeDirectory || l.Name != filepath.Base(dir) || l.Path != dir || l.Truncated {
 		t.Errorf("the directory is %+v", l)
 	}
 	var got []string
@@ -41,16 +43,16 @@ func TestRead(t *testing.T) {
 	if strings.Join(got, "|") != strings.Join(want, "|") {
 		t.Errorf("entries\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	if l, err = Read(name("to-dir")); err != nil || l.Type != TypeDirectory || l.Name != "to-dir" {
+	if l, err = Read(name("to-dir")); err != nil || l.Type != listing.TypeDirectory || l.Name != "to-dir" {
 		t.Errorf("a link to a directory: %+v, %v", l, err)
 	}
 	if l, err = Read(name("b dir")); err != nil || l.Entries == nil {
 		t.Errorf("an empty directory: %+v, %v", l, err)
 	}
-	if l, err = Read(name("a")); err != nil || l.Type != TypeFile || *l.Size != 4 || l.Entries != nil {
+	if l, err = Read(name("a")); err != nil || l.Type != listing.TypeFile || *l.Size != 4 || l.Entries != nil {
 		t.Errorf("a file: %+v, %v", l, err)
 	}
-	if l, err = Read(name("zpipe")); err != nil || l.Type != TypeOther {
+	if l, err = Read(name("zpipe")); err != nil || l.Type != listing.TypeOther {
 		t.Errorf("a pipe: %+v, %v", l, err)
 	}
 	if _, err = Read(name("none")); err == nil || err.Error() != name("none")+" doesn't exist" {
@@ -61,14 +63,14 @@ func TestRead(t *testing.T) {
 // TestLimits checks the largest listing, and a directory with one file more.
 func TestLimits(t *testing.T) {
 	dir := t.TempDir()
-	for i := range MaxEntries {
+	for i := range listing.MaxEntries {
 		noErrors(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), nil, 0o600))
 	}
-	if l, err := Read(dir); err != nil || len(l.Entries) != MaxEntries || l.Truncated {
+	if l, err := Read(dir); err != nil || len(l.Entries) != listing.MaxEntries || l.Truncated {
 		t.Errorf("%d entries, truncated: %v, %v", len(l.Entries), l.Truncated, err)
 	}
 	noErrors(t, os.WriteFile(filepath.Join(dir, "more"), nil, 0o600))
-	if l, err := Read(dir); err != nil || len(l.Entries) != MaxEntries || !l.Truncated {
+	if l, err := Read(dir); err != nil || len(l.Entries) != listing.MaxEntries || !l.Truncated {
 		t.Errorf("%d entries, truncated: %v, %v", len(l.Entries), l.Truncated, err)
 	}
 	long := t.TempDir()

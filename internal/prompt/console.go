@@ -1,4 +1,5 @@
-package input
+// Package prompt asks a person or a script for confirmations and secrets.
+package prompt
 
 import (
 	"bufio"
@@ -9,9 +10,7 @@ import (
 	"os"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
-	"berth/cmd/berth/output"
+	"berth/internal/words"
 )
 
 // Console has the streams through which a person or a script answers a command.
@@ -57,12 +56,12 @@ func (c *Console) ReadSecret(prompt, file string) (string, error) {
 
 // askSecret asks for a secret on the terminal and hides the answer.
 func (c *Console) askSecret(prompt string) (string, error) {
-	show, err := hideInput(c.Stdin.(output.FileDescriptor))
+	show, err := hideInput(c.Stdin.(FileDescriptor))
 	if err != nil {
 		return "", fmt.Errorf("read from the terminal: %w", err)
 	}
 	defer show()
-	fmt.Fprint(c.Stderr, output.Sanitize(prompt))
+	fmt.Fprint(c.Stderr, words.Sanitize(prompt))
 	typed, err := c.readLine()
 	if errors.Is(err, context.Canceled) {
 		return "", err
@@ -76,7 +75,7 @@ func (c *Console) askSecret(prompt string) (string, error) {
 
 // Confirm asks a question. Any answer but yes is an error.
 func (c *Console) Confirm(format string, args ...any) error {
-	fmt.Fprintf(c.Stderr, "%s [y/N] ", output.Sanitize(fmt.Sprintf(format, args...)))
+	fmt.Fprintf(c.Stderr, "%s [y/N] ", words.Sanitize(fmt.Sprintf(format, args...)))
 	answer, err := c.readLine()
 	if errors.Is(err, context.Canceled) {
 		return err
@@ -112,22 +111,9 @@ func (c *Console) wait(read func() (string, error)) (string, error) {
 }
 
 // IsInteractive reports whether standard input is a terminal, so that a question can be answered.
-func (c *Console) IsInteractive() bool { return output.IsTerminal(c.Stdin) }
+func (c *Console) IsInteractive() bool { return IsTerminal(c.Stdin) }
 
 // PrintNote writes a line to standard error, apart from the command's result.
 func (c *Console) PrintNote(format string, args ...any) {
-	fmt.Fprintln(c.Stderr, output.Sanitize(fmt.Sprintf(format, args...)))
-}
-
-// hideInput makes a terminal hide what is typed, until the returned function is called.
-func hideInput(terminal output.FileDescriptor) (show func(), err error) {
-	fd := int(terminal.Fd())
-	before, err := unix.IoctlGetTermios(fd, unix.TCGETS)
-	if err != nil {
-		return nil, err
-	}
-	hidden := *before
-	hidden.Lflag = hidden.Lflag&^unix.ECHO | unix.ICANON | unix.ISIG
-	hidden.Iflag |= unix.ICRNL
-	return func() { _ = unix.IoctlSetTermios(fd, unix.TCSETS, before) }, unix.IoctlSetTermios(fd, unix.TCSETS, &hidden)
+	fmt.Fprintln(c.Stderr, words.Sanitize(fmt.Sprintf(format, args...)))
 }

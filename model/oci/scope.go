@@ -3,7 +3,6 @@ package oci
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"fmt"
 	"strings"
 )
 
@@ -14,9 +13,9 @@ type Scope struct {
 	Owner     string // only instances of this user may use the name; empty: all instances of the workspace
 }
 
-// scopeEnd ends the scope in the name of a stored image. No valid reference contains it, so no user can
+// ScopeEnd ends the scope in the name of a stored image. No valid reference contains it, so no user can
 // request the image of another scope by its name.
-const scopeEnd = "="
+const ScopeEnd = "="
 
 // String returns the scope as in the names of stored images. The owner is hashed, so that the length of the result is
 // bounded.
@@ -33,7 +32,7 @@ func (s Scope) StoredName(reference string) string {
 	if s == (Scope{}) {
 		return reference
 	}
-	return s.String() + scopeEnd + reference
+	return s.String() + ScopeEnd + reference
 }
 
 // Has reports whether a stored image has this scope.
@@ -50,7 +49,7 @@ func (s Scope) MayUse(stored string) bool {
 // CutScope splits the name of a stored image into its scope and the reference. The scope is empty for an
 // image of the whole cluster.
 func CutScope(stored string) (scope, reference string) {
-	scope, reference, hasScope := strings.Cut(stored, scopeEnd)
+	scope, reference, hasScope := strings.Cut(stored, ScopeEnd)
 	if !hasScope {
 		return "", stored
 	}
@@ -68,19 +67,4 @@ func WorkspaceOf(stored string) string {
 func SplitScope(scope string) (workspace, ownerHash string) {
 	workspace, ownerHash, _ = strings.Cut(scope, ".")
 	return workspace, ownerHash
-}
-
-// addScope adds a scope to the names of images.
-func addScope(scope string, images []Image) error {
-	for i := range images {
-		reference, err := ParseReference(images[i].Name)
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrInvalid, err)
-		}
-		images[i].Name = scope + scopeEnd + reference.String()
-		if len(images[i].Name) > maxReference {
-			return fmt.Errorf("%w: the name %.100s of an image is too long; give it a shorter name (--name)", ErrInvalid, reference)
-		}
-	}
-	return nil
 }

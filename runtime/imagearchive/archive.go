@@ -1,4 +1,5 @@
-package oci
+// Package imagearchive reads tar archives of container images, which are hostile input.
+package imagearchive
 
 import (
 	"archive/tar"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"berth/model/oci"
 )
 
 // ErrInvalid reports that an archive or a document of an image is invalid or too large.
@@ -59,7 +62,7 @@ type Image struct {
 // which gets this name. name may begin with a scope, as in Scope.StoredName; then all images get this scope. If nothing
 // follows the scope, the images keep their names from the archive.
 func (a *Archive) Read(stream io.Reader, name string) ([]Image, error) {
-	scope, name := CutScope(name)
+	scope, name := oci.CutScope(name)
 	plain, closePlain, err := decompress(stream)
 	if err != nil {
 		return nil, err
@@ -208,11 +211,11 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 		index.Manifests = index.Manifests[:1]
 	}
 	var found []Image
-	taken := map[Reference]bool{}
+	taken := map[oci.Reference]bool{}
 	for _, manifest := range index.Manifests {
 		image := Image{Name: cmp.Or(name, manifest.Annotations[annotationName], manifest.Annotations[ocispec.AnnotationRefName]), Target: manifest}
 		image.Target.Annotations = nil
-		parsed, err := ParseReference(image.Name)
+		parsed, err := oci.ParseReference(image.Name)
 		switch {
 		case image.Name == "":
 			return nil, fmt.Errorf("%w: the archive contains an image without a name; give it a name such as demo:latest (--name)", ErrInvalid)
@@ -249,6 +252,21 @@ func CheckSize(name string, size int64) error {
 func CheckElements(name string, document []byte) error {
 	if elements := bytes.Count(document, []byte(",")); elements > maxElements {
 		return fmt.Errorf("%w: %s has %d elements, more than the %d that any image needs", ErrInvalid, name, elements, maxElements)
+	}
+	return nil
+}
+
+// addScope adds a scope to the names of images.
+func addScope(scope string, images []Image) error {
+	for i := range images {
+		reference, err := oci.ParseReference(images[i].Name)
+		if err != nil {
+			return fmt.Errorf("%w: %w", ErrInvalid, err)
+		}
+		images[i].Name = scope + oci.ScopeEnd + reference.String()
+		if len(images[i].Name) > oci.MaxReference {
+			return fmt.Errorf("%w: the name %.100s of an image is too long; give it a shorter name (--name)", ErrInvalid, reference)
+		}
 	}
 	return nil
 }

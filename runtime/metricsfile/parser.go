@@ -1,10 +1,12 @@
-package jobmetrics
+package metricsfile
 
 import (
 	"bytes"
 	"encoding/json"
 	"errors"
 	"strconv"
+
+	"berth/model/jobmetrics"
 )
 
 // maxDepth limits the nesting of objects and lists.
@@ -105,7 +107,7 @@ func (p *parser) parseObject(depth int, r *record) bool {
 		if outer > 0 {
 			p.name = append(p.name, '.')
 		}
-		p.name = append(p.name, key[:min(len(key), maxName+1)]...)
+		p.name = append(p.name, key[:min(len(key), jobmetrics.MaxName+1)]...)
 		if !p.parseValue(depth+1, r, key) {
 			return false
 		}

@@ -1,13 +1,7 @@
-// Package jobmetrics turns the JSON that a job writes to $BERTH_RESULTS/metrics.json into a small summary: the last value
-// of each metric, and a curve with few points. The file is hostile input, so time, memory and the size of the summary have
-// limits that don't depend on the file.
+// Package jobmetrics describes the metrics of a job: the last value of each metric, and a curve with few points.
 package jobmetrics
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
-	"os"
 	"slices"
 	"strconv"
 )
@@ -17,8 +11,8 @@ const (
 	MaxMetrics = 100
 	MaxPoints  = 60
 	MaxFiles   = 50
-	maxName    = 80 // bytes of the name of a metric
-	maxText    = 80 // bytes of a value that is a text
+	MaxName    = 80 // bytes of the name of a metric
+	MaxText    = 80 // bytes of a value that is a text
 	// MaxRuns limits the runs of a Request, so that the largest answer of a node has less than 4 MiB.
 	MaxRuns = 32
 )
@@ -121,11 +115,11 @@ func (s *Summary) Merge(second Summary) {
 			s.Metrics = append(s.Metrics, m)
 		}
 	}
-	s.addProblem(second.Problem)
+	s.AddProblem(second.Problem)
 }
 
-// addProblem appends a text to Problem.
-func (s *Summary) addProblem(problem string) {
+// AddProblem appends a text to Problem.
+func (s *Summary) AddProblem(problem string) {
 	if s.Problem != "" && problem != "" {
 		s.Problem += "; "
 	}
@@ -152,46 +146,4 @@ func ByInstance(reports []Report) map[string]Summary {
 		summaries[reports[i].Instance] = reports[i].Summary
 	}
 	return summaries
-}
-
-// Suffix is appended to the path of a run's log to get the path of the run's saved summary.
-const Suffix = ".metrics"
-
-// Save writes a summary to a file. The first line has the last values, the second line the files, and each further line
-// one curve, so that Load decodes only the lines that a request needs.
-func Save(path string, s Summary) error {
-	var text bytes.Buffer
-	lines := json.NewEncoder(&text)
-	err := errors.Join(lines.Encode(s.WithCurve("")), lines.Encode(s.Files)) // no metric has an empty name
-	for _, m := range s.Metrics {
-		err = errors.Join(err, lines.Encode(m.Curve))
-	}
-	if err != nil {
-		return err
-	}
-	if err := os.WriteFile(path+".new", text.Bytes(), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
-}
-
-// Load returns the summary that Save has written, reduced as by WithCurve(curve).
-func Load(path, curve string) (s Summary, err error) {
-	text, err := os.ReadFile(path) // #nosec G304 -- a file of the agent
-	if err != nil {
-		return s, err
-	}
-	lines := bytes.Split(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
-	if err := json.Unmarshal(lines[0], &s); err != nil || len(lines) != 2+len(s.Metrics) {
-		return Summary{}, errors.New("the saved summary is damaged")
-	}
-	if curve == Everything {
-		err = json.Unmarshal(lines[1], &s.Files)
-	}
-	for i := range s.Metrics {
-		if m := &s.Metrics[i]; curve == Everything || curve == m.Name {
-			err = errors.Join(err, json.Unmarshal(lines[2+i], &m.Curve))
-		}
-	}
-	return s, err
 }

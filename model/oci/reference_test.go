@@ -29,7 +29,7 @@ func TestParseReference(t *testing.T) {
 		"a:b:c":                                "",
 		"":                                     "",
 		strings.Repeat("ab", 32):               "",
-		strings.Repeat("a", maxReference+1):    "",
+		strings.Repeat("a", MaxReference+1):    "",
 		"busybox@sha256:12":                    "",
 		"a@sha512:" + strings.Repeat("a", 128): "",
 	} {

@@ -1,4 +1,4 @@
-package oci
+package imagearchive
 
 import (
 	"archive/tar"

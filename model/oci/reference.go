@@ -1,5 +1,5 @@
-// Package oci reads references and archives of container images. All other packages use these
-// parsers, so that a reference means the same everywhere.
+// Package oci has the references, scopes and blobs of container images. All other packages use this
+// parser, so that a reference means the same everywhere.
 package oci
 
 import (
@@ -14,8 +14,8 @@ import (
 // DefaultRegistry is the registry of a reference that names none.
 const DefaultRegistry = "docker.io"
 
-// maxReference limits the length of a reference in bytes.
-const maxReference = 512
+// MaxReference limits the length of a reference in bytes.
+const MaxReference = 512
 
 // Reference is a parsed image reference. References are equal if they name the same image: "demo",
 // "demo:latest" and "docker.io/library/demo" give the same Reference.
@@ -28,8 +28,8 @@ type Reference struct {
 // ParseReference parses an image reference, such as busybox:1 or ghcr.io/lab/train:1. A tag is
 // ignored if there is a digest too.
 func ParseReference(text string) (Reference, error) {
-	if len(text) > maxReference {
-		return Reference{}, newReferenceError(text, fmt.Sprintf("it is longer than %d characters", maxReference))
+	if len(text) > MaxReference {
+		return Reference{}, newReferenceError(text, fmt.Sprintf("it is longer than %d characters", MaxReference))
 	}
 	named, err := reference.ParseNormalizedNamed(text)
 	if err != nil {

@@ -1,0 +1,38 @@
+// Package listing describes the files of a directory in a container.
+package listing
+
+import "time"
+
+// MaxEntries limits the entries of a Listing.
+const MaxEntries = 5000
+
+// Type is the type of a file.
+type Type string
+
+// The types. TypeOther is a device, a pipe or a socket.
+const (
+	TypeFile      Type = "file"
+	TypeDirectory Type = "directory"
+	TypeLink      Type = "link"
+	TypeOther     Type = "other"
+)
+
+// File describes a file or directory. All texts come from the owner of the files: names and targets may
+// have any character.
+type File struct {
+	Name       string    `json:"name"`
+	Type       Type      `json:"type" enum:"file,directory,link,other"`
+	Size       *int64    `json:"size_bytes,omitempty" doc:"only of files"`
+	Mode       string    `json:"mode" doc:"permissions in octal digits, such as 0644"`
+	ModifiedAt time.Time `json:"modified_at"`
+	Target     string    `json:"target,omitempty" doc:"only of links: the path that the link contains"`
+	TargetType Type      `json:"target_type,omitempty" enum:"file,directory,other" doc:"only of links: the type of the file to which the link leads; absent: the link leads nowhere"`
+}
+
+// Listing describes a file or directory and, for a directory, the files in the directory.
+type Listing struct {
+	File
+	Path      string `json:"path"`
+	Entries   []File `json:"entries,omitzero" doc:"in order of name; absent for a file"`
+	Truncated bool   `json:"truncated,omitempty" doc:"the directory has more files than the entries"`
+}
