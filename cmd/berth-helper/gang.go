@@ -46,6 +46,7 @@ type gangStart struct {
 	command    []string
 }
 
+// parseGang parses the arguments of `berth-helper gang`.
 func parseGang(args []string) (g gangStart, ok bool) {
 	if len(args) < 4 || args[0] != "--port" {
 		return g, false
@@ -73,7 +74,8 @@ func runGang(g gangStart) int {
 	}
 	// The server starts after the files are written, because a session may use ssh at once, as Open MPI does.
 	if err := startGangServer(g.port); err != nil {
-		return exitCodeOf(fmt.Errorf("berth: the SSH server for the other members of the gang can't start: %w", err))
+		fmt.Fprintln(os.Stderr, "berth: the SSH server for the other members of the gang can't start:", err)
+		return 1
 	}
 	_ = os.Unsetenv(gangSecretVariable)
 	if g.isLauncher {
@@ -147,13 +149,8 @@ func runGangServer() error {
 	if err := errors.Join(err, socket.Close()); err != nil {
 		return err
 	}
-	server := &sshServer{explicit: []authorizedKey{{PublicKey: signerOf(gangKey(secret, clientRole)).PublicKey()}}}
-	if err := server.prepare(signerOf(gangKey(secret, hostRole)), &ssh.ServerConfig{PublicKeyCallback: server.checkKey}); err != nil {
-		return err
-	}
-	server.logins = make(chan struct{}, maxGangLogins)
-	server.serve(ctx, listener)
-	return nil
+	host, client := signerOf(gangKey(secret, hostRole)), signerOf(gangKey(secret, clientRole))
+	return serveKey(ctx, listener, host, client.PublicKey(), maxGangLogins)
 }
 
 // The roles of the SSH keys of a gang.

@@ -87,7 +87,7 @@ func run(args []string) int {
 	case len(args) == 2 && args[0] == "sshd" && args[1] == "--gang":
 		return exitCodeOf(runGangServer())
 	case len(args) == 1 && args[0] == "ssh":
-		return exitCodeOf(runSSH(&stdioConn{Reader: os.Stdin, Writer: os.Stdout}))
+		return exitCodeOf(runSSH())
 	case len(args) == 2 && args[0] == "terminal":
 		return exitCodeOf(endTerminal(args[1]))
 	case len(args) > 2 && args[0] == "terminal":
@@ -102,6 +102,14 @@ func run(args []string) int {
 	}
 	fmt.Fprintln(os.Stderr, usage)
 	return 2
+}
+
+func runSSHD(port, dir string) int {
+	if number, err := strconv.Atoi(port); err != nil || number < 0 || number > 65535 {
+		fmt.Fprintf(os.Stderr, "berth-helper sshd: %q is not a port\n", port)
+		return 2
+	}
+	return exitCodeOf(serveSSH(port, dir))
 }
 
 // exitCodeOf prints an error and returns 1, or returns 0 for nil.

@@ -59,6 +59,7 @@ type windowSize struct {
 	Columns, Rows, Width, Height uint32
 }
 
+// apply sets the size of a pseudoterminal.
 func (w windowSize) apply(master *os.File) error {
 	return withFD(master, func(fd int) error {
 		return unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{

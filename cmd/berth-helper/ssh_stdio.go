@@ -19,7 +19,8 @@ import (
 //
 // The host key comes from the client, too: the first line of stdin is the seed of an Ed25519 key in
 // hexadecimal digits. So each client sees the same host key on all instances, and the container stores no key.
-func runSSH(conn *stdioConn) error {
+func runSSH() error {
+	conn := &stdioConn{Reader: os.Stdin, Writer: os.Stdout}
 	debug.SetGCPercent(20) // saves memory: the server is idle most of the time
 	host, err := readHostKey(conn)
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 	"os/signal"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -32,22 +31,18 @@ const (
 	keyCheckInterval = time.Second // for open connections
 )
 
-// runSSHD serves SSH until SIGTERM or SIGINT. Every client becomes the user of this
+// serveSSH serves SSH until SIGTERM or SIGINT. Every client becomes the user of this
 // process, whatever login name the client sends.
-func runSSHD(port, dir string) int {
+func serveSSH(port, dir string) error {
 	// Save memory: the server is idle most of the time.
 	debug.SetGCPercent(20)
-	if number, err := strconv.Atoi(port); err != nil || number < 0 || number > 65535 {
-		fmt.Fprintf(os.Stderr, "berth-helper sshd: %q is not a port\n", port)
-		return 2
-	}
 	server, err := newSSHServer(os.Getenv(explicitKeysVariable), os.Getenv(storedKeysVariable), dir)
 	if err != nil {
-		return exitCodeOf(err)
+		return err
 	}
 	listener, err := listenForSSH(port)
 	if err != nil {
-		return exitCodeOf(err)
+		return err
 	}
 	// Handling SIGHUP gives child processes the default action for SIGHUP. Otherwise they would inherit "ignore" from a
 	// server that was started with nohup.
@@ -58,9 +53,21 @@ func runSSHD(port, dir string) int {
 		fmt.Fprintln(os.Stderr, "berth: nobody can log in yet: add your SSH key with berth ssh-key add FILE.pub")
 	}
 	server.serve(ctx, listener)
-	return 0
+	return nil
 }
 
+// serveKey serves SSH to the clients that have one key, until ctx ends. logins limits the clients that log in at once.
+func serveKey(ctx context.Context, listener net.Listener, host ssh.Signer, client ssh.PublicKey, logins int) error {
+	s := &sshServer{explicit: []authorizedKey{{PublicKey: client}}}
+	if err := s.prepare(host, &ssh.ServerConfig{PublicKeyCallback: s.checkKey}); err != nil {
+		return err
+	}
+	s.logins = make(chan struct{}, logins)
+	s.serve(ctx, listener)
+	return nil
+}
+
+// listenForSSH opens a port for an SSH server.
 func listenForSSH(port string) (net.Listener, error) {
 	// -1 selects the kernel's defaults for keep-alives, as in OpenSSH, so that a terminal survives hours without a
 	// network.

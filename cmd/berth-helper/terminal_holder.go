@@ -182,7 +182,7 @@ func (h *holder) resize(size []byte, extraRows uint32) {
 
 // hangUp closes the terminal, so that the kernel sends SIGHUP, and waits for the end of the shell.
 func (h *holder) hangUp() {
-	closeFiles(h.master)
+	_ = h.master.Close() // os.ErrInvalid for nil
 	select {
 	case <-h.shellEnded:
 	case <-time.After(hangUpGrace):

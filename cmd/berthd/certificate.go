@@ -46,8 +46,8 @@ func metricsCertificate(c MetricsConfig) *certificateFiles {
 
 // forAPI returns the value of cluster.Config.WebCertificate. A client that asks for a name without a certificate by
 // ACME gets the certificate of the node, so logins at an IP address never depend on ACME.
-func (c *certificates) forAPI(config TLSConfig) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	if !config.API {
+func (c *certificates) forAPI(settings TLSConfig) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if !settings.API {
 		return nil
 	}
 	return func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {

@@ -128,7 +128,7 @@ func clearVolumes(ctx context.Context, c Config, log *slog.Logger) error {
 }
 
 func clearNetworks(ctx context.Context, c Config, log *slog.Logger) error {
-	networks, err := network.New(networkConfig(c, log))
+	networks, err := network.New(c.containerNetwork(log))
 	if err != nil {
 		return err
 	}

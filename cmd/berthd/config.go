@@ -255,8 +255,8 @@ func defaultConfig() Config {
 }
 
 // loadConfig applies defaults, file, environment and flags, in this order. A missing file is an
-// error only if the user has named the file.
-func loadConfig(path string, named bool, lookup func(string) (string, bool), flags map[string]string) (Config, error) {
+// error only if the user has named the file. version is that of berthd, for errors.
+func loadConfig(version, path string, named bool, lookup func(string) (string, bool), flags map[string]string) (Config, error) {
 	c := defaultConfig()
 	raw, err := os.ReadFile(path) // #nosec G304 -- the operator names it
 	switch {
@@ -264,7 +264,7 @@ func loadConfig(path string, named bool, lookup func(string) (string, bool), fla
 	case err != nil:
 		return c, fmt.Errorf("config: %w", err)
 	default:
-		if err := readTOML(path, raw, &c); err != nil {
+		if err := readTOML(version, path, raw, &c); err != nil {
 			return c, err
 		}
 	}
@@ -284,7 +284,7 @@ func loadConfig(path string, named bool, lookup func(string) (string, bool), fla
 }
 
 // readTOML returns an error for unknown keys, with key and line.
-func readTOML(path string, raw []byte, c *Config) error {
+func readTOML(version, path string, raw []byte, c *Config) error {
 	dec := toml.NewDecoder(strings.NewReader(string(raw))).DisallowUnknownFields()
 	err := dec.Decode(c)
 	var strict *toml.StrictMissingError

@@ -24,7 +24,7 @@ func load(t *testing.T, file string, env, flags map[string]string) (Config, erro
 		t.Fatal(err)
 	}
 	lookup := func(name string) (string, bool) { v, ok := env[name]; return v, ok }
-	return loadConfig(path, true, lookup, flags)
+	return loadConfig("dev", path, true, lookup, flags)
 }
 
 func TestConfigPrecedence(t *testing.T) {
@@ -180,10 +180,10 @@ func TestConfigLimits(t *testing.T) {
 func TestConfigFileMayBeAbsentOnlyByDefault(t *testing.T) {
 	none := func(string) (string, bool) { return "", false }
 	missing := filepath.Join(t.TempDir(), "berthd.toml")
-	if _, err := loadConfig(missing, false, none, nil); err != nil {
+	if _, err := loadConfig("dev", missing, false, none, nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := loadConfig(missing, true, none, nil); err == nil || !strings.Contains(err.Error(), missing) {
+	if _, err := loadConfig("dev", missing, true, none, nil); err == nil || !strings.Contains(err.Error(), missing) {
 		t.Fatalf("a named file that isn't there: %v", err)
 	}
 }
@@ -300,7 +300,9 @@ func TestOverlapWithSubordinateIDs(t *testing.T) {
 		"anna:900:100": false, "anna:900:101": true, "anna:1999:5": true, "anna:2000:5": false,
 		"berth:1000:1000": false, "anna:1000": false, "anna:x:5000": false,
 	} {
-		writeTestFile(t, path, "ben:1:2\n"+line+"\n")
+		if err := os.WriteFile(path, []byte("ben:1:2\n"+line+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
 		if err := checkOverlap(path, ids); (err != nil) != overlaps {
 			t.Errorf("%s: %v", line, err)
 		}

@@ -92,7 +92,7 @@ func recordedDir(file string) string {
 // mounts their files as root.
 func makePrivateDirs(c Config) error {
 	for _, dir := range []string{
-		filepath.Join(c.DataDir, "logs"), filepath.Join(c.DataDir, "notices"), networkDir(c), volumesDir(c), networkRunDir(c),
+		filepath.Join(c.DataDir, "logs"), filepath.Join(c.DataDir, "notices"), c.networkDir(), volumesDir(c), c.networkRunDir(),
 	} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err

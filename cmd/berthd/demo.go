@@ -39,7 +39,7 @@ func runDemo(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	config, err := loadConfig("", false, func(string) (string, bool) { return "", false }, flags)
+	config, err := loadConfig(version, "", false, func(string) (string, bool) { return "", false }, flags)
 	if err != nil {
 		return err
 	}

@@ -71,24 +71,26 @@ func openRuntime(ctx context.Context, c Config, log *slog.Logger) (*containerd.H
 
 // imageConfig returns the runtime's settings for images.
 func imageConfig(c Config) containerd.Config {
-	policy, _ := network.ParsePolicy(networkConfig(c, nil)) // prepareConfig reports the error
+	policy, _ := network.ParsePolicy(c.containerNetwork(nil)) // prepareConfig reports the error
 	return containerd.Config{
 		MaxImport: c.Images.MaxGiB << 30, MaxWorkspaceBytes: c.Images.WorkspaceGiB << 30, MaxMemberBytes: c.Images.MemberGiB << 30,
 		Registries: c.registries(), Allowed: c.Images.AllowedRegistries, Denied: policy.DenyList(),
 	}
 }
 
-func volumesDir(c Config) string    { return filepath.Join(c.DataDir, "volumes") }
-func networkDir(c Config) string    { return filepath.Join(c.DataDir, "network") }
-func networkRunDir(c Config) string { return filepath.Join(c.RunDir, "net") }
+func volumesDir(c Config) string { return filepath.Join(c.DataDir, "volumes") }
+
+func (c *Config) networkDir() string    { return filepath.Join(c.DataDir, "network") }
+func (c *Config) networkRunDir() string { return filepath.Join(c.RunDir, "net") }
 
 func openVolumes(c Config, isThin bool, log *slog.Logger) (*volume.Volumes, error) {
 	return volume.New(volume.Config{Dir: volumesDir(c), Thin: isThin, Log: log})
 }
 
-func networkConfig(c Config, log *slog.Logger) network.Config {
+// containerNetwork returns the settings of package network.
+func (c *Config) containerNetwork(log *slog.Logger) network.Config {
 	return network.Config{
-		Dir: networkDir(c), RunDir: networkRunDir(c),
+		Dir: c.networkDir(), RunDir: c.networkRunDir(),
 		Bridge: c.Network.Bridge, Subnet: c.Network.Subnet, DNS: c.Network.DNS, Deny: c.Network.Deny, Allow: c.Network.Allow,
 		GangPort: int(c.Network.GangPort), Log: log,
 	}
@@ -97,7 +99,7 @@ func networkConfig(c Config, log *slog.Logger) network.Config {
 // openNetworks prepares the containers' networks. If they can't work on this host, berthd
 // starts nevertheless; the log and the readiness of the node have the reason.
 func openNetworks(ctx context.Context, c Config, log *slog.Logger) (*network.Networks, error) {
-	config := networkConfig(c, log)
+	config := c.containerNetwork(log)
 	m, _ := cluster.LoadMembership(c.DataDir) // daemon.Open reports a damaged file
 	for _, server := range m.Servers {
 		if address, err := netip.ParseAddrPort(server.Address); err == nil {

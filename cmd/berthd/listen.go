@@ -89,7 +89,7 @@ func listenMetrics(c MetricsConfig, log *slog.Logger) (*metrics.Server, error) {
 	if c.Listen == "" {
 		return nil, nil
 	}
-	config, err := c.load()
+	config, err := loadMetrics(c)
 	if err != nil {
 		return nil, err
 	}
@@ -97,8 +97,8 @@ func listenMetrics(c MetricsConfig, log *slog.Logger) (*metrics.Server, error) {
 	return metrics.Listen(config)
 }
 
-// load reads the files that the settings name.
-func (m *MetricsConfig) load() (c metrics.ServerConfig, err error) {
+// loadMetrics reads the files that the settings name.
+func loadMetrics(m MetricsConfig) (c metrics.ServerConfig, err error) {
 	c = metrics.ServerConfig{Address: m.Listen, BearerFile: m.BearerFile}
 	if m.TLSCert != "" {
 		if c.Certificate, err = loadCertificate(m.TLSCert, m.TLSKey); err != nil {

@@ -87,12 +87,12 @@ func runCommand() *cobra.Command {
 		hangUps := make(chan os.Signal, 1) // keeps a signal that arrives during the start
 		signal.Notify(hangUps, syscall.SIGHUP)
 		load := configLoader(cmd)
-		config, err := load()
+		c, err := load()
 		if err != nil {
 			return err
 		}
-		live := newLiveConfig(config, load, hangUps)
-		return serveWithRestarts(cmd.Context(), live, newLogWithLevel(config, &live.level, cmd.ErrOrStderr()))
+		live := newLiveConfig(c, load, hangUps)
+		return serveWithRestarts(cmd.Context(), live, newLogWithLevel(c, &live.level, cmd.ErrOrStderr()))
 	}
 	return withDemo(cmd)
 }
@@ -118,12 +118,12 @@ func groupCommand(name, summary string) *cobra.Command {
 func configCommand() *cobra.Command {
 	cmd := groupCommand("config", "Check the configuration")
 	check := &cobra.Command{Use: "check", Short: "Check the configuration and the files that it names, and print its values", Args: cobra.NoArgs}
-	withConfig(check, func(cmd *cobra.Command, config Config) error {
-		if err := checkConfigFiles(config); err != nil {
+	withConfig(check, func(cmd *cobra.Command, c Config) error {
+		if err := checkConfigFiles(c); err != nil {
 			return err
 		}
 		defaults := configKeys(new(defaultConfig()))
-		for i, k := range configKeys(&config) {
+		for i, k := range configKeys(&c) {
 			if !k.isHidden || k.String() != defaults[i].String() {
 				cmd.Printf("%s = %v\n", k.path, k)
 			}
@@ -150,11 +150,11 @@ func withConfig(cmd *cobra.Command, run runFunc) *cobra.Command {
 	}
 	cmd.Flags().Lookup("config").Usage += "; the flags of berthd run override its keys here too"
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		config, err := configLoader(cmd)()
+		c, err := configLoader(cmd)()
 		if err != nil {
 			return err
 		}
-		return run(cmd, config)
+		return run(cmd, c)
 	}
 	return cmd
 }
@@ -177,7 +177,7 @@ func configLoader(cmd *cobra.Command) func() (Config, error) {
 	return func() (Config, error) {
 		_, err := os.Stat(path)
 		isRequired = isRequired || err == nil
-		return loadConfig(path, isRequired, os.LookupEnv, flags)
+		return loadConfig(version, path, isRequired, os.LookupEnv, flags)
 	}
 }
 

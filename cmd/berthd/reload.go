@@ -161,7 +161,7 @@ func prepareConfig(c Config, isServer bool) (out preparedConfig, err error) {
 	if out.images, err = imageConfig(c).ImagePolicy(); err != nil {
 		return out, fmt.Errorf("config: %w", err)
 	}
-	if out.network, err = network.ParsePolicy(networkConfig(c, nil)); err != nil || !isServer {
+	if out.network, err = network.ParsePolicy(c.containerNetwork(nil)); err != nil || !isServer {
 		return out, err
 	}
 	out.server = daemon.ServerSettings{History: c.History.leaderConfig(), Snapshots: c.snapshotSchedule()}
@@ -176,7 +176,7 @@ func prepareConfig(c Config, isServer bool) (out preparedConfig, err error) {
 // findFileProblems reads the files that a configuration names, and returns the errors with which berthd wouldn't start.
 func findFileProblems(c Config, isServer bool) []error {
 	_, reloaded := prepareConfig(c, isServer)
-	_, scrapes := c.Metrics.load()
+	_, scrapes := loadMetrics(c.Metrics)
 	problems := []error{reloaded, scrapes}
 	if isServer {
 		_, acme := c.ACME.load()

@@ -130,7 +130,7 @@ func (g *GPUConfig) validate() error {
 }
 
 func (c *Config) validateNetwork() error {
-	if _, err := network.New(networkConfig(*c, nil)); err != nil {
+	if _, err := network.New(c.containerNetwork(nil)); err != nil {
 		return fmt.Errorf("config: %w", err)
 	}
 	if _, err := netip.ParseAddr(c.Network.PublishAddress); err != nil && c.Network.PublishAddress != "" {
