@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent/guard"
+	"berth/internal/logwriter"
 )
 
 type guardArgs struct {
@@ -67,8 +68,8 @@ func runGuardServer(a guardArgs) error {
 	if a.detached {
 		cgroupErr = guard.EnterOwnCgroup()
 		defer func() { _ = guard.LeaveOwnCgroup() }()
-		file := &cappedFile{path: guardLog(a.dir), limit: guardLogMax}
-		defer file.close()
+		file := &logwriter.CappedFile{Path: guardLog(a.dir), Limit: guardLogMax}
+		defer file.Close()
 		out = file
 	}
 	protection.RecordCgroup(cgroupErr)

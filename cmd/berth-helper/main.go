@@ -17,6 +17,11 @@ import (
 	"os"
 	"strconv"
 
+	"berth/internal/gangssh"
+	"berth/internal/logwriter"
+	"berth/internal/pid1"
+	"berth/internal/sshd"
+	"berth/internal/terminal"
 	"berth/runtime/diagnose"
 )
 
@@ -54,19 +59,19 @@ func main() {
 func run(args []string) int {
 	switch {
 	case len(args) > 1 && args[0] == "init":
-		if stop, command, ok := parseInit(args[1:]); ok {
-			return runInit(stop, command)
+		if stop, command, ok := pid1.ParseArgs(args[1:]); ok {
+			return pid1.Run(stop, command)
 		}
 	case len(args) > 1 && args[0] == "gang":
-		if g, ok := parseGang(args[1:]); ok {
-			return runGang(g)
+		if g, ok := gangssh.ParseArgs(args[1:]); ok {
+			return gangssh.Run(g)
 		}
 	case len(args) == 2 && args[0] == "log":
-		return runLog(args[1])
+		return logwriter.Run(args[1])
 	case len(args) == 1 && args[0] == "pause":
-		return runPause("waiting for SIGTERM")
+		return pid1.Pause("waiting for SIGTERM")
 	case len(args) == 2 && args[0] == "pause":
-		return runPause(args[1])
+		return pid1.Pause(args[1])
 	case len(args) > 0 && args[0] == "sh":
 		return runShell(args[1:])
 	case len(args) == 2 && args[0] == "user":
@@ -85,15 +90,15 @@ func run(args []string) int {
 	case len(args) == 5 && args[0] == "sshd" && args[1] == "--port" && args[3] == "--dir":
 		return runSSHD(args[2], args[4])
 	case len(args) == 2 && args[0] == "sshd" && args[1] == "--gang":
-		return exitCodeOf(runGangServer())
+		return exitCodeOf(gangssh.RunServer())
 	case len(args) == 1 && args[0] == "ssh":
-		return exitCodeOf(runSSH())
+		return exitCodeOf(sshd.ServeStdio())
 	case len(args) == 2 && args[0] == "terminal":
-		return exitCodeOf(endTerminal(args[1]))
+		return exitCodeOf(terminal.End(args[1]))
 	case len(args) > 2 && args[0] == "terminal":
-		return exitCodeOf(runTerminal(args[1], args[2:]))
+		return exitCodeOf(terminal.Run(args[1], args[2:]))
 	case len(args) > 3 && args[0] == "terminal-holder":
-		return exitCodeOf(runHolder(args[1], args[2], args[3:]))
+		return exitCodeOf(terminal.RunHolder(args[1], args[2], args[3:]))
 	case len(args) > 1 && args[0] == "guard":
 		return exitCodeOf(runGuard(args[1:]))
 	case len(args) == 1 && args[0] == "version":
@@ -109,7 +114,7 @@ func runSSHD(port, dir string) int {
 		fmt.Fprintf(os.Stderr, "berth-helper sshd: %q is not a port\n", port)
 		return 2
 	}
-	return exitCodeOf(serveSSH(port, dir))
+	return exitCodeOf(sshd.Serve(port, dir))
 }
 
 // exitCodeOf prints an error and returns 1, or returns 0 for nil.

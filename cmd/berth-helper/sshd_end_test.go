@@ -20,6 +20,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/sys/unix"
 
+	"berth/internal/account"
 	"berth/test/ports"
 )
 
@@ -112,15 +113,15 @@ func TestLostConnections(t *testing.T) {
 }
 
 // sshServers returns the servers to compare: berth's and, if the host has one, OpenSSH's.
-func sshServers() map[string]func(t *testing.T, dir, keys string) *sshd {
-	servers := map[string]func(t *testing.T, dir, keys string) *sshd{"berth": startSSHD}
+func sshServers() map[string]func(t *testing.T, dir, keys string) *testServer {
+	servers := map[string]func(t *testing.T, dir, keys string) *testServer{"berth": startSSHD}
 	if _, err := exec.LookPath("sshd"); err == nil {
 		servers["OpenSSH"] = startOpenSSH
 	}
 	return servers
 }
 
-func startOpenSSH(t *testing.T, dir, keys string) *sshd {
+func startOpenSSH(t *testing.T, dir, keys string) *testServer {
 	t.Helper()
 	path, err := exec.LookPath("sshd") // sshd needs its absolute path
 	noErrors(t, err)
@@ -132,7 +133,7 @@ func startOpenSSH(t *testing.T, dir, keys string) *sshd {
 	host, _, _, _, err := ssh.ParseAuthorizedKey(public)
 	noErrors(t, err)
 	_, port, _ := net.SplitHostPort(ports.Reserve(t))
-	s := &sshd{address: "127.0.0.1:" + port, hostKey: ssh.FingerprintSHA256(host), user: currentAccount().name}
+	s := &testServer{address: "127.0.0.1:" + port, hostKey: ssh.FingerprintSHA256(host), user: account.Current().Name}
 	s.cmd = exec.Command(path, "-D", "-e", "-f", "/dev/null", "-h", private, "-p", port, "-o", "ListenAddress=127.0.0.1",
 		"-o", "AuthorizedKeysFile="+filepath.Join(dir, "keys"), "-o", "StrictModes=no", "-o", "PermitRootLogin=yes", "-o", "PidFile=none")
 	noErrors(t, s.cmd.Start())

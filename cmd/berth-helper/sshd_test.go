@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"berth/internal/sshd"
 	"berth/test/need"
 
 	"github.com/pkg/sftp"
@@ -46,8 +47,8 @@ func authorized(keys ...ssh.Signer) string {
 	return strings.Join(lines, "\n# a comment\n")
 }
 
-// sshd is a running server.
-type sshd struct {
+// testServer is a running server.
+type testServer struct {
 	cmd            *exec.Cmd
 	address        string
 	hostKey        string // fingerprint
@@ -57,16 +58,16 @@ type sshd struct {
 }
 
 // storedKeys returns the path of the file with the stored keys.
-func (s *sshd) storedKeys() string { return filepath.Join(s.home, "authorized_keys") }
+func (s *testServer) storedKeys() string { return filepath.Join(s.home, "authorized_keys") }
 
 var listens = regexp.MustCompile(`listens on .*:(\d+), its host key is (\S+)`)
 
-func startSSHD(t *testing.T, dir, keys string) *sshd {
+func startSSHD(t *testing.T, dir, keys string) *testServer {
 	t.Helper()
-	s := &sshd{home: t.TempDir(), user: "anybody"}
+	s := &testServer{home: t.TempDir(), user: "anybody"}
 	s.cmd = exec.Command(os.Args[0], "sshd", "--port", "0", "--dir", dir)
 	s.cmd.Env = helper(t).Env
-	s.cmd.Env = append(s.cmd.Env, explicitKeysVariable+"="+keys, storedKeysVariable+"="+s.storedKeys(), "HOME="+s.home, "OF_CONTAINER=yes")
+	s.cmd.Env = append(s.cmd.Env, sshd.ExplicitKeysVariable+"="+keys, sshd.StoredKeysVariable+"="+s.storedKeys(), "HOME="+s.home, "OF_CONTAINER=yes")
 	stderr, err := s.cmd.StderrPipe()
 	noErrors(t, err, s.cmd.Start())
 	line, err := bufio.NewReader(stderr).ReadString('\n')
@@ -86,7 +87,7 @@ func startSSHD(t *testing.T, dir, keys string) *sshd {
 	return s
 }
 
-func (s *sshd) dial(key ssh.Signer) (*ssh.Client, error) {
+func (s *testServer) dial(key ssh.Signer) (*ssh.Client, error) {
 	return ssh.Dial("tcp", s.address, &ssh.ClientConfig{
 		User: s.user, Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, Timeout: time.Minute,
 		HostKeyCallback: func(_ string, _ net.Addr, host ssh.PublicKey) error {
@@ -98,7 +99,7 @@ func (s *sshd) dial(key ssh.Signer) (*ssh.Client, error) {
 	})
 }
 
-func (s *sshd) login(t *testing.T, key ssh.Signer) *ssh.Client {
+func (s *testServer) login(t *testing.T, key ssh.Signer) *ssh.Client {
 	t.Helper()
 	client, err := s.dial(key)
 	noErrors(t, err)
@@ -142,7 +143,7 @@ func TestSSHAccess(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if info, err := os.Stat(filepath.Join(dir, hostKeyName)); err != nil || info.Mode() != 0o600 {
+	if info, err := os.Stat(filepath.Join(dir, sshd.HostKeyName)); err != nil || info.Mode() != 0o600 {
 		t.Errorf("the host key is %v, %v", info, err)
 	}
 	if second := startSSHD(t, dir, authorized(one)); second.hostKey != first.hostKey {
@@ -239,7 +240,7 @@ func TestSSHKeyExpires(t *testing.T) {
 
 func TestSSHDRefuses(t *testing.T) {
 	broken := t.TempDir()
-	noErrors(t, os.WriteFile(filepath.Join(broken, hostKeyName), []byte("broken"), 0o600))
+	noErrors(t, os.WriteFile(filepath.Join(broken, sshd.HostKeyName), []byte("broken"), 0o600))
 	good := authorized(newKey(t))
 	for name, test := range map[string]struct {
 		keys, port, dir, message string
@@ -255,7 +256,7 @@ func TestSSHDRefuses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cmd := helper(t, "sshd", "--port", test.port, "--dir", test.dir)
-			cmd.Env = append(cmd.Env, explicitKeysVariable+"="+test.keys)
+			cmd.Env = append(cmd.Env, sshd.ExplicitKeysVariable+"="+test.keys)
 			var stderr bytes.Buffer
 			cmd.Stderr = &stderr
 			if err := cmd.Run(); cmd.ProcessState.ExitCode() != test.code || !strings.Contains(stderr.String(), test.message) {
@@ -263,7 +264,7 @@ func TestSSHDRefuses(t *testing.T) {
 			}
 		})
 	}
-	if content, _ := os.ReadFile(filepath.Join(broken, hostKeyName)); string(content) != "broken" {
+	if content, _ := os.ReadFile(filepath.Join(broken, sshd.HostKeyName)); string(content) != "broken" {
 		t.Error("the broken key was replaced")
 	}
 }

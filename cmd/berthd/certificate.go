@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"berth/api/acme"
+	"berth/internal/config"
 )
 
 // certificates are the certificates for HTTPS clients. Connections between nodes use none of them.
@@ -26,7 +27,7 @@ type certificates struct {
 }
 
 // loadAPICertificate returns nil if tls.certificate is empty.
-func loadAPICertificate(c TLSConfig) (*certificateFiles, error) {
+func loadAPICertificate(c config.TLS) (*certificateFiles, error) {
 	if c.Certificate == "" {
 		return nil, nil
 	}
@@ -37,7 +38,7 @@ func loadAPICertificate(c TLSConfig) (*certificateFiles, error) {
 	return f, nil
 }
 
-func metricsCertificate(c MetricsConfig) *certificateFiles {
+func metricsCertificate(c config.Metrics) *certificateFiles {
 	if c.TLSCert == "" {
 		return nil
 	}
@@ -46,7 +47,7 @@ func metricsCertificate(c MetricsConfig) *certificateFiles {
 
 // forAPI returns the value of cluster.Config.WebCertificate. A client that asks for a name without a certificate by
 // ACME gets the certificate of the node, so logins at an IP address never depend on ACME.
-func (c *certificates) forAPI(settings TLSConfig) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (c *certificates) forAPI(settings config.TLS) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if !settings.API {
 		return nil
 	}

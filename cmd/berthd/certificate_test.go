@@ -8,13 +8,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"berth/internal/config"
 )
 
 // TestCertificateWarnings checks what an operator reads about a certificate that is valid for the next hour.
 func TestCertificateWarnings(t *testing.T) {
 	cert, key := writeCertificate(t, t.TempDir(), 1)
-	c := defaultConfig()
-	c.TLS = TLSConfig{API: true, Certificate: cert, Key: key}
+	c := config.Default()
+	c.TLS = config.TLS{API: true, Certificate: cert, Key: key}
 	c.Metrics.Listen, c.Metrics.TLSCert, c.Metrics.TLSKey = ":9000", cert, key
 	files, err := loadAPICertificate(c.TLS)
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"berth/agent"
 	"berth/agent/guard"
 	"berth/cluster"
+	"berth/internal/config"
 	"berth/runtime/containerd"
 	"berth/runtime/containerd/cgroup"
 	"berth/runtime/network"
@@ -39,15 +40,15 @@ volumes/images of that folder, as files with a file system (mount -o loop FILE D
 		Example: "  berthd clear\n  berthd clear --move-files",
 	}
 	move := cmd.Flags().Bool("move-files", false, "also move all files, so that the host can become a new node")
-	return withConfig(cmd, whileStopped(func(cmd *cobra.Command, config Config) error {
-		if err := clearHost(cmd.Context(), config, newLog(config, cmd.ErrOrStderr())); err != nil {
+	return withConfig(cmd, whileStopped(func(cmd *cobra.Command, cfg config.Config) error {
+		if err := clearHost(cmd.Context(), cfg, newLog(cfg, cmd.ErrOrStderr())); err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "No container, mount or network of %s is left.\n", config.DataDir)
+		fmt.Fprintf(cmd.OutOrStdout(), "No container, mount or network of %s is left.\n", cfg.DataDir)
 		if !*move {
 			return nil
 		}
-		to, err := moveFiles(config.DataDir)
+		to, err := moveFiles(cfg.DataDir)
 		if err != nil {
 			return err
 		}
@@ -79,7 +80,7 @@ func moveFiles(dir string) (to string, err error) {
 
 // clearHost ends the containers and removes everything else that berth has created on the host,
 // except files. After an error it continues, so that as much as possible is removed.
-func clearHost(ctx context.Context, c Config, log *slog.Logger) error {
+func clearHost(ctx context.Context, c config.Config, log *slog.Logger) error {
 	c, err := withOwnRunDir(c)
 	if err != nil {
 		return err
@@ -96,7 +97,7 @@ func clearHost(ctx context.Context, c Config, log *slog.Logger) error {
 }
 
 // withOwnRunDir returns the configuration with the run directory that the last berthd of the data directory has used.
-func withOwnRunDir(c Config) (Config, error) {
+func withOwnRunDir(c config.Config) (config.Config, error) {
 	recorded := recordedDir(filepath.Join(c.DataDir, runDirFile))
 	c.RunDir = cmp.Or(recorded, c.RunDir)
 	owner := recordedDir(filepath.Join(c.RunDir, dataDirFile))
@@ -119,7 +120,7 @@ func withOwnRunDir(c Config) (Config, error) {
 // unmountTimeout is the time that the kernel gets to release the volumes of the killed containers.
 const unmountTimeout = 10 * time.Second
 
-func clearVolumes(ctx context.Context, c Config, log *slog.Logger) error {
+func clearVolumes(ctx context.Context, c config.Config, log *slog.Logger) error {
 	volumes, err := openVolumes(c, false /* isThin */, log)
 	if err != nil {
 		return err
@@ -127,15 +128,15 @@ func clearVolumes(ctx context.Context, c Config, log *slog.Logger) error {
 	return errors.Join(volumes.UnmountAll(ctx, unmountTimeout), volumes.Close())
 }
 
-func clearNetworks(ctx context.Context, c Config, log *slog.Logger) error {
-	networks, err := network.New(c.containerNetwork(log))
+func clearNetworks(ctx context.Context, c config.Config, log *slog.Logger) error {
+	networks, err := network.New(c.ContainerNetwork(log))
 	if err != nil {
 		return err
 	}
 	return networks.Clear(ctx)
 }
 
-func clearContainers(ctx context.Context, c Config, log *slog.Logger) error {
+func clearContainers(ctx context.Context, c config.Config, log *slog.Logger) error {
 	choice, err := containerd.ReadChoice(c.DataDir)
 	if err != nil || choice == nil {
 		return err
@@ -165,7 +166,7 @@ func clearContainers(ctx context.Context, c Config, log *slog.Logger) error {
 
 // lastClusterID returns the last cluster of this host's agent, from the agent's checkpoint;
 // empty: none.
-func lastClusterID(c Config) (string, error) {
+func lastClusterID(c config.Config) (string, error) {
 	text, err := os.ReadFile(filepath.Join(c.DataDir, "agent.json"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
@@ -177,27 +178,4 @@ func lastClusterID(c Config) (string, error) {
 		err = json.Unmarshal(text, &checkpoint)
 	}
 	return checkpoint.Cluster, err
-}
-
-// containerdCommand manages the containerd that berthd has started, a process that outlives berthd.
-func containerdCommand() *cobra.Command {
-	cmd := groupCommand("containerd", "Manage the containerd that berthd has started itself")
-	stop := &cobra.Command{Use: "stop", Short: "Stop berth's own containerd; containers go on", Args: cobra.NoArgs}
-	withConfig(stop, whileStopped(func(cmd *cobra.Command, config Config) error {
-		choice, err := containerd.ReadChoice(config.DataDir)
-		if err != nil {
-			return err
-		}
-		if choice == nil {
-			cmd.Printf("nothing to stop: berthd has never run on %s\n", config.DataDir)
-			return nil
-		}
-		if !choice.Own {
-			cmd.Printf("nothing to stop: %s uses the containerd at %s, which berthd didn't start\n", config.DataDir, choice.Address)
-			return nil
-		}
-		return containerd.Stop(cmd.Context(), containerd.OwnDir(config.DataDir))
-	}))
-	cmd.AddCommand(stop)
-	return cmd
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"berth/internal/config"
 	"berth/internal/durablefile"
 )
 
@@ -52,13 +53,13 @@ func lockDir(dir string) (unlock func(), err error) {
 // whileStopped returns a function that calls run with the lock of the data directory, so berthd must not run.
 // The data may be of a newer version, so that any berthd can clear a host.
 func whileStopped(run runFunc) runFunc {
-	return func(cmd *cobra.Command, config Config) error {
-		unlock, err := lockDir(config.DataDir)
+	return func(cmd *cobra.Command, cfg config.Config) error {
+		unlock, err := lockDir(cfg.DataDir)
 		if err != nil {
 			return fmt.Errorf("stop berthd first: %w", err)
 		}
 		defer unlock()
-		return run(cmd, config)
+		return run(cmd, cfg)
 	}
 }
 
@@ -71,7 +72,7 @@ const (
 )
 
 // recordDirs writes runDirFile and dataDirFile.
-func recordDirs(c Config) error {
+func recordDirs(c config.Config) error {
 	var errs []error
 	for file, dir := range map[string]string{filepath.Join(c.DataDir, runDirFile): c.RunDir, filepath.Join(c.RunDir, dataDirFile): c.DataDir} {
 		if recordedDir(file) != dir {
@@ -90,9 +91,9 @@ func recordedDir(file string) string {
 // makePrivateDirs creates the directories whose files only berthd and the containers of a run may read.
 // The data directory itself may be open to all users of the host. Mode 0700 doesn't lock containers out, because runc
 // mounts their files as root.
-func makePrivateDirs(c Config) error {
+func makePrivateDirs(c config.Config) error {
 	for _, dir := range []string{
-		filepath.Join(c.DataDir, "logs"), filepath.Join(c.DataDir, "notices"), c.networkDir(), volumesDir(c), c.networkRunDir(),
+		filepath.Join(c.DataDir, "logs"), filepath.Join(c.DataDir, "notices"), c.NetworkDir(), volumesDir(c), c.NetworkRunDir(),
 	} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err

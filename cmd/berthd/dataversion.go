@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"berth/internal/config"
 	"berth/internal/durablefile"
 	"berth/internal/gate"
 )
@@ -44,11 +45,11 @@ func readDataVersion(dir string) (dataVersion, error) {
 
 // withReadableData returns a function that calls run unless this berthd is too old for the data directory.
 func withReadableData(run runFunc) runFunc {
-	return func(cmd *cobra.Command, config Config) error {
-		if _, err := readDataVersion(config.DataDir); err != nil {
+	return func(cmd *cobra.Command, cfg config.Config) error {
+		if _, err := readDataVersion(cfg.DataDir); err != nil {
 			return err
 		}
-		return run(cmd, config)
+		return run(cmd, cfg)
 	}
 }
 

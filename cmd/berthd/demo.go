@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"berth/internal/config"
 	"berth/internal/demo"
 )
 
@@ -39,7 +40,7 @@ func runDemo(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	config, err := loadConfig(version, "", false, func(string) (string, bool) { return "", false }, flags)
+	cfg, err := config.Load(version, "", false, func(string) (string, bool) { return "", false }, flags)
 	if err != nil {
 		return err
 	}
@@ -48,7 +49,7 @@ func runDemo(cmd *cobra.Command) (err error) {
 		return fmt.Errorf("%w: without --http-listen, the demo chooses a free port", err)
 	}
 	defer listener.Close()
-	log, listeners := newLog(config, cmd.ErrOrStderr()), []net.Listener{listener}
+	log, listeners := newLog(cfg, cmd.ErrOrStderr()), []net.Listener{listener}
 	if address := otherLoopback(listener.Addr().String()); address != "" {
 		if other, err := listenOrWait("http_listen", address, log); err == nil { // fails on a host without IPv6
 			defer other.Close()

@@ -1,14 +1,18 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"berth/internal/config"
+)
 
 func TestGuardHasUnit(t *testing.T) {
 	t.Setenv("INVOCATION_ID", "")
-	if hasGuardUnit(Config{RunDir: guardUnitRunDir}) {
+	if hasGuardUnit(config.Config{RunDir: guardUnitRunDir}) {
 		t.Error("without systemd the guard has a unit")
 	}
 	t.Setenv("INVOCATION_ID", "x")
-	if hasGuardUnit(Config{RunDir: "/elsewhere"}) {
+	if hasGuardUnit(config.Config{RunDir: "/elsewhere"}) {
 		t.Error("with another run directory the guard has the package's unit")
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"berth/cluster"
+	"berth/internal/config"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 
 // sourceAddress finds the address at which the other hosts of the cluster reach this host.
 type sourceAddress struct {
-	config Config
+	config config.Config
 
 	mu       sync.Mutex
 	address  string

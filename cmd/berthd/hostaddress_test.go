@@ -3,11 +3,13 @@ package main
 import (
 	"slices"
 	"testing"
+
+	"berth/internal/config"
 )
 
 // test/attacks.TestGangNetwork checks the default address of a server and of a worker.
 func TestGangAddress(t *testing.T) {
-	c := defaultConfig()
+	c := config.Default()
 	c.DataDir, c.TLSAdvertise = t.TempDir(), "10.0.0.5"
 	if got := (&sourceAddress{config: c}).destinations(); !slices.Equal(got, []string{"10.0.0.5", "", ":7181", "192.0.2.1"}) {
 		t.Errorf("the destinations are %q", got)

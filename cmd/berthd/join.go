@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,6 +17,7 @@ import (
 	"berth/cluster/eventlog"
 	"berth/cluster/trust"
 	"berth/daemon"
+	"berth/internal/config"
 	"berth/internal/prompt"
 	"berth/state"
 )
@@ -48,15 +47,15 @@ nothing: it doesn't use the token, which may be used up or expired, and berthd r
 		return cmp.Or(checkCommandLine(cmd), cobra.ExactArgs(1)(cmd, args))
 	}
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return cmp.Or(checkCommandLine(cmd), err) })
-	return withConfig(cmd, func(cmd *cobra.Command, config Config) error {
+	return withConfig(cmd, func(cmd *cobra.Command, cfg config.Config) error {
 		token, err := readJoinToken(cmd, cmd.Flags().Arg(0), tokenFile)
 		if err != nil {
 			return err
 		}
-		if isMember, err := reportMembership(cmd, config, token); isMember || err != nil {
+		if isMember, err := reportMembership(cmd, cfg, token); isMember || err != nil {
 			return err
 		}
-		joined, err := joinHost(cmd, config, token)
+		joined, err := joinHost(cmd, cfg, token)
 		if err != nil {
 			return err
 		}
@@ -97,7 +96,7 @@ func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 
 // reportMembership reports whether this host is in the cluster of the token already, and then prints so. For a host in
 // another cluster with other hosts, reportMembership returns an error. berthd may run meanwhile.
-func reportMembership(cmd *cobra.Command, c Config, token string) (isMember bool, err error) {
+func reportMembership(cmd *cobra.Command, c config.Config, token string) (isMember bool, err error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), joinTimeout)
 	defer cancel()
 	member, err := cluster.FindMember(ctx, cluster.JoinConfig{Dir: c.DataDir, Server: cmd.Flags().Arg(0), Token: token})
@@ -126,7 +125,7 @@ func reportMembership(cmd *cobra.Command, c Config, token string) (isMember bool
 
 // joinHost calls cluster.Join, or without a token cluster.Rejoin, while berthd doesn't use the data directory. The
 // argument of the command is the address of a server.
-func joinHost(cmd *cobra.Command, c Config, token string) (joined cluster.JoinResult, err error) {
+func joinHost(cmd *cobra.Command, c config.Config, token string) (joined cluster.JoinResult, err error) {
 	join := func() (err error) {
 		joined, err = joinStoppedHost(cmd, c, token)
 		return err
@@ -139,7 +138,7 @@ func joinHost(cmd *cobra.Command, c Config, token string) (joined cluster.JoinRe
 	return joined, err
 }
 
-func joinStoppedHost(cmd *cobra.Command, c Config, token string) (joined cluster.JoinResult, err error) {
+func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined cluster.JoinResult, err error) {
 	unlock, err := lockDataDir(c.DataDir)
 	if err != nil {
 		return joined, fmt.Errorf("stop berthd first: %w", err)
@@ -161,46 +160,15 @@ func joinStoppedHost(cmd *cobra.Command, c Config, token string) (joined cluster
 	if err != nil || isSameCluster {
 		return joined, err
 	}
-	if err := eventlog.SetAside(c.eventsDir()); err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s still has the events of this host's old cluster: stop berthd, and delete these files: %v\n", c.eventsDir(), err)
+	if err := eventlog.SetAside(c.EventsDir()); err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s still has the events of this host's old cluster: stop berthd, and delete these files: %v\n", c.EventsDir(), err)
 	}
 	return joined, forgetDataVersion(c.DataDir)
 }
 
-// usesUnit reports whether the systemd unit of berthd runs with the data directory of a configuration.
-func usesUnit(ctx context.Context, c Config) bool {
-	_, err := os.Stat("/run/systemd/system")
-	return err == nil && c.DataDir == defaultConfig().DataDir && isUnitRunning(ctx)
-}
-
-// withUnitStopped stops the units of berthd, calls work, and starts the units again. The units also start after a failed
-// or interrupted stop, because systemd completes the stop without systemctl.
-func withUnitStopped(ctx context.Context, work func() error) error {
-	err := controlUnit(ctx, "stop")
-	if err == nil {
-		err = work()
-	}
-	return errors.Join(err, controlUnit(context.WithoutCancel(ctx), "start"))
-}
-
-// controlUnit starts or stops the units of berthd.
-func controlUnit(ctx context.Context, verb string) error {
-	if out, err := exec.CommandContext(ctx, "systemctl", verb, "berthd.socket", "berthd.service").CombinedOutput(); err != nil {
-		return fmt.Errorf("%s berthd: %w: %s", verb, err, out)
-	}
-	return nil
-}
-
-// isUnitRunning reports whether the unit of berthd has a process. A unit that is still starting uses the data
-// directory too, but systemctl is-active ends with an error for it.
-func isUnitRunning(ctx context.Context) bool {
-	state, _ := exec.CommandContext(ctx, "systemctl", "is-active", "berthd.service").Output()
-	return !slices.Contains([]string{"inactive", "failed", "unknown", ""}, strings.TrimSpace(string(state)))
-}
-
 // checkMayJoin returns an error for a host that is in a cluster with other hosts. The exception is a host without its
 // key, which joins again as the same node: see berth node reset-key.
-func checkMayJoin(c Config) (isSameNode bool, err error) {
+func checkMayJoin(c config.Config) (isSameNode bool, err error) {
 	m, err := cluster.LoadMembership(c.DataDir)
 	if err != nil || m.IsAlone() {
 		return false, err
@@ -215,7 +183,7 @@ func checkMayJoin(c Config) (isSameNode bool, err error) {
 
 // checkOwnClusterEmpty returns an error if joining another cluster would lose anything of this host's own cluster,
 // which berthd creates at its first start.
-func checkOwnClusterEmpty(ctx context.Context, c Config, log *slog.Logger) error {
+func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger) error {
 	if isSameNode, err := checkMayJoin(c); isSameNode || err != nil {
 		return err
 	}
@@ -254,30 +222,4 @@ func describeContents(view state.View) string {
 		return fmt.Sprintf("%d instances and %d volumes", counts.Instances, counts.Volumes)
 	}
 	return ""
-}
-
-// rejoinCommand returns berthd rejoin, which repairs the membership of a host after damage of berthd's own files.
-func rejoinCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "rejoin [ADDRESS]", Short: "Connect this host to its cluster again after its Raft log was damaged or lost", Args: cobra.MaximumNArgs(1),
-		Long: `Connects this host to its cluster again after its Raft log, secret.key or cluster.json was
-damaged or lost, or after a recovery of the cluster from another server. The host keeps
-its id and its volumes, its containers go on, and nothing is deleted: the old files are
-moved to a folder. The host needs no join token, because node.pem proves which node it is.
-
-ADDRESS is any other server of the cluster, and is needed only if this host doesn't know
-one. The other servers must have a leader: then they have everything that was ever
-acknowledged. If berthd runs as a systemd unit, it is stopped and started again; else stop
-berthd first and start it afterwards.`,
-		Example: "  berthd rejoin\n  berthd rejoin 10.0.0.1:7181",
-	}
-	return withConfig(cmd, func(cmd *cobra.Command, config Config) error {
-		joined, err := joinHost(cmd, config, "")
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(cmd.OutOrStdout(), "This host is a %s of cluster %s again, with its id, volumes and containers.\n"+
-			"Its old files are in %s and can be deleted when berthd works again.\n", joined.Role, joined.Cluster, joined.MovedTo)
-		return nil
-	})
 }

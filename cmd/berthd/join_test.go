@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/cluster/trust"
+	"berth/internal/config"
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
@@ -110,7 +111,7 @@ func TestMemberMayNotJoin(t *testing.T) {
 		if test.hasKey {
 			writeTestFile(t, filepath.Join(dir, "node.pem"), "key")
 		}
-		if err := checkOwnClusterEmpty(t.Context(), Config{DataDir: dir}, nil); (err == nil) != test.mayJoin {
+		if err := checkOwnClusterEmpty(t.Context(), config.Config{DataDir: dir}, nil); (err == nil) != test.mayJoin {
 			t.Errorf("%+v: %v", test, err)
 		}
 	}

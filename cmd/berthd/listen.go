@@ -2,16 +2,15 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"berth/api/access"
 	"berth/daemon"
+	"berth/internal/config"
 	"berth/metrics"
 	"berth/model"
 )
@@ -23,7 +22,7 @@ type listeners struct {
 	ssh     net.Listener    // the SSH gateway; nil: none
 }
 
-func listen(c Config, log *slog.Logger) (_ *listeners, err error) {
+func listen(c config.Config, log *slog.Logger) (_ *listeners, err error) {
 	l := &listeners{}
 	defer func() {
 		if err != nil {
@@ -85,7 +84,7 @@ func listenOrWait(key, address string, log *slog.Logger) (net.Listener, error) {
 }
 
 // listenMetrics returns nil if the configuration has no address for scrapes.
-func listenMetrics(c MetricsConfig, log *slog.Logger) (*metrics.Server, error) {
+func listenMetrics(c config.Metrics, log *slog.Logger) (*metrics.Server, error) {
 	if c.Listen == "" {
 		return nil, nil
 	}
@@ -98,7 +97,7 @@ func listenMetrics(c MetricsConfig, log *slog.Logger) (*metrics.Server, error) {
 }
 
 // loadMetrics reads the files that the settings name.
-func loadMetrics(m MetricsConfig) (c metrics.ServerConfig, err error) {
+func loadMetrics(m config.Metrics) (c metrics.ServerConfig, err error) {
 	c = metrics.ServerConfig{Address: m.Listen, BearerFile: m.BearerFile}
 	if m.TLSCert != "" {
 		if c.Certificate, err = loadCertificate(m.TLSCert, m.TLSKey); err != nil {
@@ -141,55 +140,3 @@ func identifyCaller(log *slog.Logger) func(context.Context, net.Conn) context.Co
 		return access.WithPrincipal(ctx, access.Principal{User: caller.name, Role: model.RoleClusterAdmin})
 	}
 }
-
-// lateListener opens its address as soon as no other program uses it. Every user of the host can take
-// a port above 1023 while berthd is stopped, and must not keep berthd from starting. Accept is for one goroutine.
-type lateListener struct {
-	address net.Addr
-	retry   <-chan time.Time
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-	open    net.Listener // nil: the address is in use
-}
-
-// listenLate opens a TCP address. If the address is in use, the listener tries again at each tick of
-// retry, and isLate is true.
-func listenLate(address string, retry <-chan time.Time) (l net.Listener, isLate bool, err error) {
-	l, err = net.Listen("tcp", address)
-	if !errors.Is(err, syscall.EADDRINUSE) {
-		return l, false, err
-	}
-	resolved, err := net.ResolveTCPAddr("tcp", address)
-	if err != nil {
-		return nil, false, err
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	return &lateListener{address: resolved, retry: retry, ctx: ctx, cancel: cancel}, true, nil
-}
-
-func (l *lateListener) Accept() (net.Conn, error) {
-	for l.open == nil {
-		open, err := net.Listen("tcp", l.address.String())
-		if err == nil {
-			l.open = open
-			context.AfterFunc(l.ctx, func() { _ = open.Close() })
-			break
-		}
-		if !errors.Is(err, syscall.EADDRINUSE) {
-			return nil, err
-		}
-		select {
-		case <-l.retry:
-		case <-l.ctx.Done():
-			return nil, net.ErrClosed
-		}
-	}
-	return l.open.Accept()
-}
-
-func (l *lateListener) Close() error {
-	l.cancel()
-	return nil
-}
-
-func (l *lateListener) Addr() net.Addr { return l.address }

@@ -18,6 +18,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"berth/internal/config"
 )
 
 // writeCertificate writes a certificate for 127.0.0.1 with a serial number, and its key, and
@@ -61,7 +63,7 @@ func writeTestFile(t *testing.T, path, text string) {
 }
 
 // startMetricsServer returns the address of a running server for scrapes.
-func startMetricsServer(t *testing.T, c MetricsConfig) string {
+func startMetricsServer(t *testing.T, c config.Metrics) string {
 	t.Helper()
 	c.Listen = "127.0.0.1:0"
 	log := slog.New(slog.DiscardHandler)
@@ -118,7 +120,7 @@ func TestRemoteScrape(t *testing.T) {
 	cert, key := writeCertificate(t, dir, 1)
 	token := filepath.Join(dir, "token")
 	writeTestFile(t, token, "s3cret\n")
-	address := startMetricsServer(t, MetricsConfig{TLSCert: cert, TLSKey: key, BearerFile: token})
+	address := startMetricsServer(t, config.Metrics{TLSCert: cert, TLSKey: key, BearerFile: token})
 	trust := trustCertificate(t, cert)
 	for _, tc := range []struct {
 		method, path, authorization string
@@ -166,7 +168,7 @@ func TestRemoteScrapeFollowsItsFiles(t *testing.T) {
 	cert, key := writeCertificate(t, dir, 1)
 	token := filepath.Join(dir, "token")
 	writeTestFile(t, token, "one")
-	address := startMetricsServer(t, MetricsConfig{TLSCert: cert, TLSKey: key, BearerFile: token})
+	address := startMetricsServer(t, config.Metrics{TLSCert: cert, TLSKey: key, BearerFile: token})
 	status := func(authorization string) (int, int64) {
 		t.Helper()
 		res, err := sendRequest(t, "GET", "https://"+address+"/metrics", authorization, &tls.Config{InsecureSkipVerify: true})
@@ -196,7 +198,7 @@ func TestRemoteScrapeFollowsItsFiles(t *testing.T) {
 }
 
 func TestRemoteScrapeWithoutTLSAndToken(t *testing.T) {
-	address := startMetricsServer(t, MetricsConfig{})
+	address := startMetricsServer(t, config.Metrics{})
 	if res, err := sendRequest(t, "GET", "http://"+address+"/metrics", "", nil); err != nil || res.StatusCode != 200 {
 		t.Errorf("%v %v", res, err)
 	}
@@ -211,7 +213,7 @@ func TestRemoteScrapeNeedsItsFiles(t *testing.T) {
 	cert, key := writeCertificate(t, dir, 1)
 	empty := filepath.Join(dir, "empty")
 	writeTestFile(t, empty, "\n")
-	for name, c := range map[string]MetricsConfig{
+	for name, c := range map[string]config.Metrics{
 		"tls_cert":    {TLSCert: filepath.Join(dir, "none"), TLSKey: key},
 		"tls_key":     {TLSCert: cert, TLSKey: empty},
 		"no token":    {BearerFile: empty},
@@ -225,7 +227,7 @@ func TestRemoteScrapeNeedsItsFiles(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if l, err := listenMetrics(MetricsConfig{}, nil); l != nil || err != nil {
+	if l, err := listenMetrics(config.Metrics{}, nil); l != nil || err != nil {
 		t.Errorf("off by default: %v %v", l, err)
 	}
 }

@@ -3,11 +3,12 @@ package main
 import (
 	"testing"
 
+	"berth/internal/config"
 	"berth/model"
 )
 
 func TestWebhooksObeyTheDenyList(t *testing.T) {
-	c := defaultConfig()
+	c := config.Default()
 	c.Network.Deny, c.Network.Allow, c.Notify.Allow = []string{"9.9.9.0/24"}, []string{"9.9.9.1/32", "10.0.0.0/8"}, []string{"9.9.9.2"}
 	prepared, err := prepareConfig(c, true)
 	if err != nil {

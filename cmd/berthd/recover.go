@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/cluster"
+	"berth/internal/config"
 	"berth/internal/prompt"
 	"berth/model"
 )
@@ -31,14 +32,14 @@ The command refuses while berthd answers on another server of the cluster.`,
 		Example: "  berthd recover\n  berthd recover --data-dir /var/lib/berth --yes",
 	}
 	yes := cmd.Flags().BoolP("yes", "y", false, "don't ask for confirmation")
-	return withConfig(cmd, withReadableData(whileStopped(func(cmd *cobra.Command, config Config) (err error) {
-		r, err := cluster.OpenRecovery(config.DataDir, "", newLog(config, cmd.ErrOrStderr()))
+	return withConfig(cmd, withReadableData(whileStopped(func(cmd *cobra.Command, cfg config.Config) (err error) {
+		r, err := cluster.OpenRecovery(cfg.DataDir, "", newLog(cfg, cmd.ErrOrStderr()))
 		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, r.Close()) }()
 		out := cmd.OutOrStdout()
-		for _, line := range describeRecovery(r, config.DataDir) {
+		for _, line := range describeRecovery(r, cfg.DataDir) {
 			fmt.Fprintln(out, line)
 		}
 		if r.IsOnlyVoter() {

@@ -18,37 +18,38 @@ import (
 	"berth/cluster"
 	"berth/cluster/trust"
 	"berth/daemon"
+	"berth/internal/config"
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/network"
 )
 
 // liveConfig is the configuration of a running daemon. A reload changes the keys with the tag reload, all or none.
 type liveConfig struct {
-	load    func() (Config, error)
+	load    func() (config.Config, error)
 	hangUps <-chan os.Signal // each signal asks for a reload
 	level   slog.LevelVar    // of the log
 
 	mu          sync.Mutex
-	active      Config
+	active      config.Config
 	refusal     error    // of the latest reload; nil: the reload has worked
 	restartKeys []string // keys whose values in the file differ from active
 }
 
-func newLiveConfig(c Config, load func() (Config, error), hangUps <-chan os.Signal) *liveConfig {
+func newLiveConfig(c config.Config, load func() (config.Config, error), hangUps <-chan os.Signal) *liveConfig {
 	l := &liveConfig{active: c, load: load, hangUps: hangUps}
-	l.level.Set(c.logLevel())
+	l.level.Set(c.SlogLevel())
 	return l
 }
 
 // current returns the values that are in effect.
-func (l *liveConfig) current() Config {
+func (l *liveConfig) current() config.Config {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.active
 }
 
 // run reloads after each signal, until ctx ends. apply must change nothing if it returns an error.
-func (l *liveConfig) run(ctx context.Context, log *slog.Logger, apply func(context.Context, Config) error) error {
+func (l *liveConfig) run(ctx context.Context, log *slog.Logger, apply func(context.Context, config.Config) error) error {
 	for {
 		select {
 		case <-l.hangUps:
@@ -59,7 +60,7 @@ func (l *liveConfig) run(ctx context.Context, log *slog.Logger, apply func(conte
 	}
 }
 
-func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(context.Context, Config) error) {
+func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(context.Context, config.Config) error) {
 	next, changedKeys, restartKeys, err := l.loadNext()
 	if err == nil {
 		err = apply(ctx, next)
@@ -70,7 +71,7 @@ func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(co
 	}
 	l.mu.Lock()
 	l.active, l.refusal, l.restartKeys = next, nil, restartKeys
-	l.level.Set(next.logLevel())
+	l.level.Set(next.SlogLevel())
 	l.mu.Unlock()
 	log.Info("the configuration is reloaded", "changed", strings.Join(changedKeys, ", "))
 	if len(restartKeys) > 0 {
@@ -99,24 +100,24 @@ func (l *liveConfig) checkNextStart(log *slog.Logger) bool {
 }
 
 // loadNext returns the active configuration with the new values of the keys that can be reloaded.
-func (l *liveConfig) loadNext() (next Config, changedKeys, restartKeys []string, err error) {
+func (l *liveConfig) loadNext() (next config.Config, changedKeys, restartKeys []string, err error) {
 	loaded, err := l.load()
 	if err != nil {
 		return next, nil, nil, err
 	}
 	next = l.current()
-	from := allKeys(&loaded)
-	for i, k := range allKeys(&next) {
+	from := config.AllKeys(&loaded)
+	for i, k := range config.AllKeys(&next) {
 		switch {
-		case hasSameValue(k.value, from[i].value):
-		case k.isReloaded:
-			k.value.Set(from[i].value)
-			changedKeys = append(changedKeys, k.path)
+		case hasSameValue(k.Value, from[i].Value):
+		case k.IsReloaded:
+			k.Value.Set(from[i].Value)
+			changedKeys = append(changedKeys, k.Path)
 		default:
-			restartKeys = append(restartKeys, k.path)
+			restartKeys = append(restartKeys, k.Path)
 		}
 	}
-	if err := next.validate(); err != nil {
+	if err := next.Validate(); err != nil {
 		return next, nil, nil, fmt.Errorf("the changes of %s depend on %s, which can change only with a restart of berthd",
 			strings.Join(changedKeys, ", "), strings.Join(restartKeys, ", "))
 	}
@@ -157,15 +158,15 @@ type preparedConfig struct {
 }
 
 // prepareConfig reads the files that the reloaded keys name.
-func prepareConfig(c Config, isServer bool) (out preparedConfig, err error) {
+func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err error) {
 	if out.images, err = imageConfig(c).ImagePolicy(); err != nil {
 		return out, fmt.Errorf("config: %w", err)
 	}
-	if out.network, err = network.ParsePolicy(c.containerNetwork(nil)); err != nil || !isServer {
+	if out.network, err = network.ParsePolicy(c.ContainerNetwork(nil)); err != nil || !isServer {
 		return out, err
 	}
-	out.server = daemon.ServerSettings{History: c.History.leaderConfig(), Snapshots: c.snapshotSchedule()}
-	if out.server.Sender, err = c.Notify.sender(); err != nil {
+	out.server = daemon.ServerSettings{History: c.History.LeaderConfig(), Snapshots: c.SnapshotSchedule()}
+	if out.server.Sender, err = c.Notify.Sender(); err != nil {
 		return out, err
 	}
 	out.server.Sender.Denied = out.network.DenyList()
@@ -174,20 +175,20 @@ func prepareConfig(c Config, isServer bool) (out preparedConfig, err error) {
 }
 
 // findFileProblems reads the files that a configuration names, and returns the errors with which berthd wouldn't start.
-func findFileProblems(c Config, isServer bool) []error {
+func findFileProblems(c config.Config, isServer bool) []error {
 	_, reloaded := prepareConfig(c, isServer)
 	_, scrapes := loadMetrics(c.Metrics)
 	problems := []error{reloaded, scrapes}
 	if isServer {
-		_, acme := c.ACME.load()
-		_, proxy := c.Proxy.load()
-		problems = append(problems, acme, proxy, c.Auth.configure(&api.Config{}))
+		_, acme := c.ACME.Load()
+		_, proxy := c.Proxy.Load()
+		problems = append(problems, acme, proxy, c.Auth.Configure(&api.Config{}))
 	}
 	return problems
 }
 
 // checkConfigFiles is findFileProblems for a command, which runs outside the unit of berthd.
-func checkConfigFiles(c Config) error {
+func checkConfigFiles(c config.Config) error {
 	m, err := cluster.LoadMembership(c.DataDir) // fails for users other than root, who can't read secret files either
 	problems := findFileProblems(c, err == nil && m.Role == trust.Server)
 	return errors.Join(slices.DeleteFunc(problems, func(err error) bool {
@@ -197,7 +198,7 @@ func checkConfigFiles(c Config) error {
 }
 
 // applyConfig gives the values of the keys with the tag reload to the components.
-func (p *components) applyConfig(ctx context.Context, c Config) error {
+func (p *components) applyConfig(ctx context.Context, c config.Config) error {
 	prepared, err := prepareConfig(c, p.daemon.Server != nil)
 	if err != nil {
 		return err
@@ -216,9 +217,12 @@ func (p *components) applyConfig(ctx context.Context, c Config) error {
 	return nil
 }
 
-func agentSettings(c Config) agent.Settings {
+func agentSettings(c config.Config) agent.Settings {
 	return agent.Settings{
-		Shares: c.shares(), Tolerate: c.GPU.Tolerate, MaxLogBytes: c.Logs.MaxMiB << 20, RefusesMemberImages: c.Images.WorkspaceGiB == 0,
+		Shares: c.OfferedShares(), Tolerate: c.GPU.Tolerate, MaxLogBytes: c.Logs.MaxMiB << 20, RefusesMemberImages: c.Images.WorkspaceGiB == 0,
 		Images: gc.ImagePolicy{High: imagesHighWater, Low: imagesLowWater, Keep: c.Images.Keep},
 	}
 }
+
+// Above imagesHighWater percent of their disk, unused pulled images are removed, down to imagesLowWater.
+const imagesHighWater, imagesLowWater = 85, 75

@@ -15,6 +15,8 @@ import (
 	"berth/daemon"
 
 	"github.com/spf13/cobra"
+
+	"berth/internal/config"
 )
 
 // reloadRig has the configuration of a daemon without components.
@@ -46,14 +48,14 @@ func newReloadRig(t *testing.T, file string, args ...string) *reloadRig {
 }
 
 // reload writes the file, or removes the file if the text is empty.
-func (r *reloadRig) reload(text string) Config {
+func (r *reloadRig) reload(text string) config.Config {
 	if text != "" {
 		writeTestFile(r.t, r.path, text)
 	} else if err := os.Remove(r.path); err != nil {
 		r.t.Fatal(err)
 	}
 	r.log.Reset()
-	r.live.reload(r.t.Context(), slog.New(slog.NewTextHandler(&r.log, nil)), func(context.Context, Config) error {
+	r.live.reload(r.t.Context(), slog.New(slog.NewTextHandler(&r.log, nil)), func(context.Context, config.Config) error {
 		r.applied++
 		return r.applyErr
 	})
@@ -136,7 +138,7 @@ auth = {audience = 'berth', issuer = 'https://a.lab', client_id = 'berth', clien
 
 // TestACMEAndRoles checks that a worker with wrong settings stays a worker, and that a former server deletes its keys.
 func TestACMEAndRoles(t *testing.T) {
-	c := defaultConfig()
+	c := config.Default()
 	c.DataDir, c.ACME.CAFile = t.TempDir(), "/nowhere"
 	if err := checkServerConfig(c); err == nil || !strings.Contains(err.Error(), "acme.ca_file") {
 		t.Errorf("the check before a promotion: %v", err)
@@ -152,9 +154,9 @@ func TestACMEAndRoles(t *testing.T) {
 
 func TestReloadReplacesTheCertificate(t *testing.T) {
 	var all certificates
-	get := all.forAPI(TLSConfig{API: true})
+	get := all.forAPI(config.TLS{API: true})
 	for _, number := range []int64{1, 2, 0} {
-		var config TLSConfig
+		var config config.TLS
 		if number > 0 {
 			config.Certificate, config.Key = writeCertificate(t, t.TempDir(), number)
 		}
@@ -181,20 +183,20 @@ func TestReloadMarks(t *testing.T) {
 		switch match := entry.FindStringSubmatch(line); {
 		case match == nil:
 		case match[3] != "":
-			isMarked[table+match[3]] = strings.HasSuffix(line, reloadMark+"\n")
+			isMarked[table+match[3]] = strings.HasSuffix(line, config.ReloadMark+"\n")
 		default:
 			table = match[1] + match[2] + "."
-			isMarked[match[2]] = strings.HasSuffix(line, reloadMark+"\n")
+			isMarked[match[2]] = strings.HasSuffix(line, config.ReloadMark+"\n")
 		}
 	}
 	cmd := runCommand()
-	for _, k := range allKeys(new(Config)) {
-		isInHelp := strings.Contains(cmd.Long, "[["+k.path+"]]")
-		if !k.isArrayOfTables() {
-			isInHelp = strings.HasSuffix(cmd.Flags().Lookup(k.flag()).Usage, reloadMark)
+	for _, k := range config.AllKeys(new(config.Config)) {
+		isInHelp := strings.Contains(cmd.Long, "[["+k.Path+"]]")
+		if !k.IsArrayOfTables() {
+			isInHelp = strings.HasSuffix(cmd.Flags().Lookup(k.Flag()).Usage, config.ReloadMark)
 		}
-		if isMarked[k.path] != k.isReloaded || isInHelp != k.isReloaded {
-			t.Errorf("%s reloads: %t; marked in the sample file: %t; in the help: %t", k.path, k.isReloaded, isMarked[k.path], isInHelp)
+		if isMarked[k.Path] != k.IsReloaded || isInHelp != k.IsReloaded {
+			t.Errorf("%s reloads: %t; marked in the sample file: %t; in the help: %t", k.Path, k.IsReloaded, isMarked[k.Path], isInHelp)
 		}
 	}
 }

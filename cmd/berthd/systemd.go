@@ -2,14 +2,19 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
+	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 	"golang.org/x/sync/errgroup"
 
+	"berth/internal/config"
 	"berth/runtime"
 )
 
@@ -85,4 +90,35 @@ func stopContainers(ctx context.Context, r runtime.Runtime, log *slog.Logger) {
 	if err := group.Wait(); err != nil {
 		log.Warn("the host shuts down, and not all containers have ended gracefully", "error", err)
 	}
+}
+
+// usesUnit reports whether the systemd unit of berthd runs with the data directory of a configuration.
+func usesUnit(ctx context.Context, c config.Config) bool {
+	_, err := os.Stat("/run/systemd/system")
+	return err == nil && c.DataDir == config.Default().DataDir && isUnitRunning(ctx)
+}
+
+// withUnitStopped stops the units of berthd, calls work, and starts the units again. The units also start after a failed
+// or interrupted stop, because systemd completes the stop without systemctl.
+func withUnitStopped(ctx context.Context, work func() error) error {
+	err := controlUnit(ctx, "stop")
+	if err == nil {
+		err = work()
+	}
+	return errors.Join(err, controlUnit(context.WithoutCancel(ctx), "start"))
+}
+
+// controlUnit starts or stops the units of berthd.
+func controlUnit(ctx context.Context, verb string) error {
+	if out, err := exec.CommandContext(ctx, "systemctl", verb, "berthd.socket", "berthd.service").CombinedOutput(); err != nil {
+		return fmt.Errorf("%s berthd: %w: %s", verb, err, out)
+	}
+	return nil
+}
+
+// isUnitRunning reports whether the unit of berthd has a process. A unit that is still starting uses the data
+// directory too, but systemctl is-active ends with an error for it.
+func isUnitRunning(ctx context.Context) bool {
+	state, _ := exec.CommandContext(ctx, "systemctl", "is-active", "berthd.service").Output()
+	return !slices.Contains([]string{"inactive", "failed", "unknown", ""}, strings.TrimSpace(string(state)))
 }

@@ -4,16 +4,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/signal"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"berth/agent/verifier"
 	"berth/gpu/cuda"
-	"berth/gpu/nvml"
 )
 
 // Commands that test GPUs. berthd starts verifyGPUs in a container, and verifyGPUs starts verifyChild.
@@ -52,18 +49,5 @@ func verifyChildCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: verifyChild, Short: "Test one GPU for berthd", Hidden: true,
 		RunE: func(cmd *cobra.Command, args []string) error { return cuda.ChildMain(args, cmd.OutOrStdout()) },
-	}
-}
-
-const nvmlChild = "nvml-child"
-
-// nvmlChildCommand talks to berthd on standard input and output; it isn't for users.
-func nvmlChildCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: nvmlChild, Short: "Ask the GPU driver for berthd", Hidden: true, Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			signal.Ignore(syscall.SIGHUP) // pkill -HUP berthd also reaches this process
-			return nvml.ChildMain(os.Stdin, os.Stdout)
-		},
 	}
 }

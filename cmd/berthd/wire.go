@@ -11,6 +11,7 @@ import (
 	"berth/cluster"
 	"berth/daemon"
 	"berth/gpu"
+	"berth/internal/config"
 	"berth/metrics"
 	"berth/model"
 	"berth/runtime/containerd"
@@ -20,7 +21,7 @@ import (
 
 // components are the daemon and the parts of the real host, in the order in which open creates them.
 type components struct {
-	config  Config // at the start; live has the current values of the keys that a reload changes
+	config  config.Config // at the start; live has the current values of the keys that a reload changes
 	live    *liveConfig
 	log     *slog.Logger
 	node    string
@@ -88,7 +89,7 @@ const raftLogSpace = 64 << 20
 func (p *components) daemonConfig() daemon.Config {
 	c := p.config
 	return daemon.Config{
-		Dir: c.DataDir, NodeID: p.node, Name: nodeName(c), Version: version, Log: p.log, Now: wallClock, Boottime: boottime, EventsDir: c.eventsDir(),
+		Dir: c.DataDir, NodeID: p.node, Name: nodeName(c), Version: version, Log: p.log, Now: wallClock, Boottime: boottime, EventsDir: c.EventsDir(),
 		Cluster: cluster.Config{
 			Listen: c.TLSListen, Advertise: c.TLSAdvertise, WebCertificate: p.certificates.forAPI(c.TLS), MaxConnections: int(c.Limits.Connections),
 			LogSpace: raftLogSpace, RaftMultiplier: int(c.Cluster.RaftMultiplier),
@@ -105,7 +106,7 @@ func (p *components) daemonConfig() daemon.Config {
 // agentConfig also moves the published ports of running containers to the present address of the host.
 func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (agent.Config, error) {
 	c, settings := p.config, agentSettings(p.config)
-	ports, err := c.Network.portRange()
+	ports, err := c.Network.ParsePortRange()
 	if err != nil {
 		return agent.Config{}, err
 	}
@@ -130,7 +131,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 		},
 		Facts: facts, Storage: p.storage.offer, DiskSpace: diskSpace,
 		Shares:      settings.Shares,
-		RDMA:        c.RDMA.forAgent(),
+		RDMA:        c.RDMA.ForAgent(),
 		GangAddress: (&sourceAddress{config: c}).forGangs, GangPort: int(c.Network.GangPort),
 		Publish:     agent.PublishRange{Address: publish.get, Replace: replace, First: ports[0], Last: ports[1]},
 		Images:      settings.Images,

@@ -17,19 +17,23 @@ import (
 )
 
 // keptFolders have the code that writes files, labels containers, or talks to processes of other versions.
-var keptFolders = []string{"agent", "cluster", "cmd/berth/cli", "cmd/berth-helper", "cmd/berthd", "daemon", "gpu", "model", "runtime", "state/backup"}
+var keptFolders = []string{
+	"agent", "cluster", "cmd/berth/cli", "cmd/berth-helper", "cmd/berthd", "daemon", "gpu", "model", "runtime", "state/backup",
+	"internal/config", "internal/durablefile", "internal/gangssh", "internal/logwriter", "internal/pid1", "internal/snapshotfile",
+	"internal/sshd", "internal/stream", "internal/terminal",
+}
 
 // TestKeptFiles requires that the JSON of files and protocols, the keys of berthd.toml, and the names of files, labels and
 // paths between nodes stay as in all releases. Most of these types aren't exported, so the test reads the source.
 func TestKeptFiles(t *testing.T) {
 	now := describeSource(t, os.DirFS("../.."), keptFolders)
-	wantParts(t, now, "json model.Assignment.run", "json cmd/berthd.dataVersion.cluster_version", "toml cmd/berthd.Config.data_dir",
+	wantParts(t, now, "json model.Assignment.run", "json cmd/berthd.dataVersion.cluster_version", "toml internal/config.Config.data_dir",
 		`constant "dev.berth/run"`, `constant "/node/report"`, `constant "cluster.json"`)
 	store.Check(t, "files", now)
 }
 
 // keptConstant matches the names of constants whose texts are outside of the program.
-var keptConstant = regexp.MustCompile(`^([lL]abel|path|protocol)[A-Z]|(Label|File|Folder|Dir|Name|Prefix|Suffix|Magic|Layout)$|^(fileType|magic)$`)
+var keptConstant = regexp.MustCompile(`^([lL]abel|path|protocol)[A-Z]|(Label|File|Folder|Dir|Name|Prefix|Suffix|Magic|Layout)$|^(FileType|magic)$`)
 
 type sourceDescriber struct {
 	types map[string]ast.Expr // by folder and name

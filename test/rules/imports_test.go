@@ -18,11 +18,11 @@ var layers = [][]string{
 	{"model", "runtime"},
 	{"internal/snapshotfile", "internal/stream", "packaging"},
 	{"agent", "state", "api/client"},
-	{"scheduler", "metrics", "internal/doctor"},
-	{"cluster"},
+	{"scheduler", "metrics", "internal/doctor", "internal/logwriter", "internal/pid1", "internal/sshd", "internal/terminal"},
+	{"cluster", "internal/gangssh"},
 	{"api"},
 	{"daemon"},
-	{"internal/demo"},
+	{"internal/config", "internal/demo"},
 	{"cmd/berth", "cmd/berth-helper", "cmd/berthd"},
 	{"test"},
 }
@@ -39,7 +39,7 @@ var independent = map[string][]string{
 	"cmd/berth-helper": {"model", "gpu"}, // the helper runs in each container and must stay small
 }
 
-// drivers are the packages that work with the real host. Only berthd imports them; all other packages use interfaces.
+// drivers are the packages that work with the real host. Only berthd and its configuration import them.
 var drivers = []string{"gpu/cuda", "gpu/nvml", "runtime/containerd", "runtime/network", "runtime/rdma", "runtime/volume"}
 
 // adapters lists libraries that only one package and its subpackages may import, so that all
@@ -105,7 +105,7 @@ func whyForbidden(dir, target string, isTestFile bool) string {
 		return ""
 	case from != to && fromLayer <= toLayer:
 		return "see the layers in test/rules"
-	case slices.Contains(drivers, target) && !isWithin(dir, target) && dir != "cmd/berthd":
+	case slices.Contains(drivers, target) && !isWithin(dir, target) && dir != "cmd/berthd" && dir != "internal/config":
 		return "only berthd imports drivers"
 	}
 	return ""

@@ -1,0 +1,18 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"syscall"
+
+	"berth/internal/account"
+	"berth/runtime/diagnose"
+)
+
+// runShell replaces this process by the shell of FindShell. runShell returns only after an error.
+func runShell(args []string) int {
+	shell := account.FindShell()
+	err := syscall.Exec(shell, append([]string{shell}, args...), os.Environ()) // #nosec G204 -- the user's command in the user's container
+	fmt.Fprintf(os.Stderr, "berth: the image has no shell that can run (%s: %v): name a program and its arguments as separate words\n", shell, err)
+	return diagnose.ExitNotFound
+}

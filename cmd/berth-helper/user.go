@@ -1,0 +1,19 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+
+	"github.com/moby/sys/user"
+)
+
+// runUser looks up USER or USER:GROUP as Docker does. runUser prints a user.ExecUser as JSON, or the error.
+func runUser(spec string) int {
+	found, err := user.GetExecUserPath(spec, &user.ExecUser{Home: "/"}, "/etc/passwd", "/etc/group")
+	if err != nil {
+		fmt.Println(err)
+		return 1
+	}
+	return exitCodeOf(json.NewEncoder(os.Stdout).Encode(found))
+}

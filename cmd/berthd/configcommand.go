@@ -1,0 +1,41 @@
+package main
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"berth/internal/config"
+)
+
+func configCommand() *cobra.Command {
+	cmd := groupCommand("config", "Check the configuration")
+	check := &cobra.Command{Use: "check", Short: "Check the configuration and the files that it names, and print its values", Args: cobra.NoArgs}
+	withConfig(check, func(cmd *cobra.Command, c config.Config) error {
+		if err := checkConfigFiles(c); err != nil {
+			return err
+		}
+		defaults := config.Keys(new(config.Default()))
+		for i, k := range config.Keys(&c) {
+			if !k.IsHidden || k.String() != defaults[i].String() {
+				cmd.Printf("%s = %v\n", k.Path, k)
+			}
+		}
+		return nil
+	})
+	keys := &cobra.Command{
+		Use: "keys", Short: "List all keys with flag, environment variable and default", Args: cobra.NoArgs,
+		Run: func(cmd *cobra.Command, _ []string) { listKeys(cmd.OutOrStdout()) },
+	}
+	cmd.AddCommand(check, keys)
+	return cmd
+}
+
+func listKeys(w io.Writer) {
+	for _, k := range config.Keys(new(config.Default())) {
+		if !k.IsHidden {
+			fmt.Fprintf(w, "%s (default %q)\n    --%s  %s\n    %s\n", k.Path, k.String(), k.Flag(), k.Env(), k.Description())
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"berth/internal/config"
+	"berth/runtime/containerd"
+	"berth/runtime/network"
+)
+
+func openRuntime(ctx context.Context, c config.Config, log *slog.Logger) (*containerd.HostRuntime, error) {
+	helper, err := findHelper()
+	if err != nil {
+		return nil, err
+	}
+	ids, err := containerd.ParseIDRange(c.Isolation.IDRange)
+	if err != nil {
+		return nil, err
+	}
+	cfg := imageConfig(c)
+	cfg.Address, cfg.CgroupParent, cfg.Namespace = c.Containerd.Address, c.Containerd.CgroupParent, c.Containerd.Namespace
+	cfg.Helper, cfg.HostDirs, cfg.RunDir = helper, []string{c.DataDir}, c.RunDir
+	cfg.UserNamespaces, cfg.IDs = containerd.UserNamespaces(c.Isolation.UserNamespace), ids
+	cfg.AllowInsecure, cfg.Log = c.Containerd.AllowInsecure, log
+	return containerd.OpenHost(ctx, c.DataDir, cfg)
+}
+
+// imageConfig returns the runtime's settings for images.
+func imageConfig(c config.Config) containerd.Config {
+	policy, _ := network.ParsePolicy(c.ContainerNetwork(nil)) // prepareConfig reports the error
+	return containerd.Config{
+		MaxImport: c.Images.MaxGiB << 30, MaxWorkspaceBytes: c.Images.WorkspaceGiB << 30, MaxMemberBytes: c.Images.MemberGiB << 30,
+		Registries: c.RegistryAccess(), Allowed: c.Images.AllowedRegistries, Denied: policy.DenyList(),
+	}
+}
+
+// findHelper looks for berth-helper beside berthd, and in PATH.
+func findHelper() (string, error) {
+	if self, err := os.Executable(); err == nil {
+		beside := filepath.Join(filepath.Dir(self), "berth-helper")
+		if _, err := os.Stat(beside); err == nil {
+			return beside, nil
+		}
+	}
+	path, err := exec.LookPath("berth-helper")
+	if err != nil {
+		return "", errors.New("berth-helper is neither beside berthd nor in PATH: put it into the directory of berthd")
+	}
+	return filepath.Abs(path)
+}
+
+// containerdCommand manages the containerd that berthd has started, a process that outlives berthd.
+func containerdCommand() *cobra.Command {
+	cmd := groupCommand("containerd", "Manage the containerd that berthd has started itself")
+	stop := &cobra.Command{Use: "stop", Short: "Stop berth's own containerd; containers go on", Args: cobra.NoArgs}
+	withConfig(stop, whileStopped(func(cmd *cobra.Command, cfg config.Config) error {
+		choice, err := containerd.ReadChoice(cfg.DataDir)
+		if err != nil {
+			return err
+		}
+		if choice == nil {
+			cmd.Printf("nothing to stop: berthd has never run on %s\n", cfg.DataDir)
+			return nil
+		}
+		if !choice.Own {
+			cmd.Printf("nothing to stop: %s uses the containerd at %s, which berthd didn't start\n", cfg.DataDir, choice.Address)
+			return nil
+		}
+		return containerd.Stop(cmd.Context(), containerd.OwnDir(cfg.DataDir))
+	}))
+	cmd.AddCommand(stop)
+	return cmd
+}

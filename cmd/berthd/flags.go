@@ -1,0 +1,53 @@
+package main
+
+import (
+	"os"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"berth/internal/config"
+)
+
+// runFunc is the work of a command that has a configuration.
+type runFunc func(*cobra.Command, config.Config) error
+
+// withConfig makes a command load the configuration and call run. The command accepts the flags of all keys, but its
+// help leaves them out, because they would bury the command's own flags.
+func withConfig(cmd *cobra.Command, run runFunc) *cobra.Command {
+	addConfigFlags(cmd)
+	for _, k := range config.Keys(new(config.Config)) {
+		cmd.Flags().Lookup(k.Flag()).Hidden = k.Path != "data_dir"
+	}
+	cmd.Flags().Lookup("config").Usage += "; the flags of berthd run override its keys here too"
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c, err := configLoader(cmd)()
+		if err != nil {
+			return err
+		}
+		return run(cmd, c)
+	}
+	return cmd
+}
+
+// addConfigFlags adds --config and a flag for each key to a command.
+func addConfigFlags(cmd *cobra.Command) {
+	cmd.Flags().String("config", config.DefaultFile, "configuration file (TOML)")
+	for _, k := range config.Keys(new(config.Default())) {
+		cmd.Flags().String(k.Flag(), k.String(), k.Description())
+		cmd.Flags().Lookup(k.Flag()).Hidden = k.IsHidden
+	}
+}
+
+// configLoader returns a function that loads the configuration with the flags of a command. A file that has
+// disappeared since an earlier call is an error, so that a reload doesn't replace all settings by their defaults.
+func configLoader(cmd *cobra.Command) func() (config.Config, error) {
+	flags := map[string]string{}
+	cmd.Flags().Visit(func(f *pflag.Flag) { flags[f.Name] = f.Value.String() })
+	path, isRequired := cmd.Flags().Lookup("config").Value.String(), cmd.Flags().Changed("config")
+	return func() (config.Config, error) {
+		_, err := os.Stat(path)
+		isRequired = isRequired || err == nil
+		return config.Load(version, path, isRequired, os.LookupEnv, flags)
+	}
+}

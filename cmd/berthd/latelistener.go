@@ -1,0 +1,61 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"net"
+	"syscall"
+	"time"
+)
+
+// lateListener opens its address as soon as no other program uses it. Every user of the host can take
+// a port above 1023 while berthd is stopped, and must not keep berthd from starting. Accept is for one goroutine.
+type lateListener struct {
+	address net.Addr
+	retry   <-chan time.Time
+	ctx     context.Context // ends with Close
+	cancel  context.CancelFunc
+	open    net.Listener // nil: the address is in use
+}
+
+// listenLate opens a TCP address. If the address is in use, the listener tries again at each tick of
+// retry, and isLate is true.
+func listenLate(address string, retry <-chan time.Time) (l net.Listener, isLate bool, err error) {
+	l, err = net.Listen("tcp", address)
+	if !errors.Is(err, syscall.EADDRINUSE) {
+		return l, false, err
+	}
+	resolved, err := net.ResolveTCPAddr("tcp", address)
+	if err != nil {
+		return nil, false, err
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	return &lateListener{address: resolved, retry: retry, ctx: ctx, cancel: cancel}, true, nil
+}
+
+func (l *lateListener) Accept() (net.Conn, error) {
+	for l.open == nil {
+		open, err := net.Listen("tcp", l.address.String())
+		if err == nil {
+			l.open = open
+			context.AfterFunc(l.ctx, func() { _ = open.Close() })
+			break
+		}
+		if !errors.Is(err, syscall.EADDRINUSE) {
+			return nil, err
+		}
+		select {
+		case <-l.retry:
+		case <-l.ctx.Done():
+			return nil, net.ErrClosed
+		}
+	}
+	return l.open.Accept()
+}
+
+func (l *lateListener) Close() error {
+	l.cancel()
+	return nil
+}
+
+func (l *lateListener) Addr() net.Addr { return l.address }

@@ -1,0 +1,54 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+
+	"berth/agent/pathprobe"
+	"berth/cluster"
+	"berth/internal/config"
+	"berth/model"
+	"berth/runtime/network"
+)
+
+// openNetworks prepares the containers' networks. If they can't work on this host, berthd
+// starts nevertheless; the log and the readiness of the node have the reason.
+func openNetworks(ctx context.Context, c config.Config, log *slog.Logger) (*network.Networks, error) {
+	config := c.ContainerNetwork(log)
+	m, _ := cluster.LoadMembership(c.DataDir) // daemon.Open reports a damaged file
+	for _, server := range m.Servers {
+		if address, err := netip.ParseAddrPort(server.Address); err == nil {
+			config.Servers = append(config.Servers, address.Addr())
+		}
+	}
+	n, err := network.New(config)
+	if err != nil {
+		return nil, err
+	}
+	warnings, err := n.Check(ctx)
+	if err != nil {
+		log.Warn("containers have no network on this host", "error", err)
+	}
+	for _, w := range warnings {
+		log.Warn("the containers' networks have a problem", "warning", w)
+	}
+	return n, nil
+}
+
+// findInterfaces returns the interface with the gang address, and a faster interface.
+func findInterfaces(gangAddress string) (used, faster model.NetworkInterface, err error) {
+	address, _ := netip.ParseAddr(gangAddress) // without a gang address, no interface is found
+	u, f, err := network.FindInterfaces(address)
+	return model.NetworkInterface(u), model.NetworkInterface(f), err
+}
+
+func pathProbeHost(c config.Config) pathprobe.Host {
+	return pathprobe.Host{
+		GangPort: int(c.Network.GangPort), InNetNS: network.InNetNS,
+		Route: func(from, to netip.Addr) (model.NetworkInterface, error) {
+			i, err := network.FindRoute(from, to)
+			return model.NetworkInterface(i), err
+		},
+	}
+}

@@ -1,0 +1,90 @@
+package main
+
+import (
+	"errors"
+	"log/slog"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"berth/agent/hostcheck"
+	"berth/internal/config"
+	"berth/runtime/volume"
+)
+
+// minStorageStep is the smallest change of the offered storage that is reported to the cluster, in MiB.
+const minStorageStep = 64
+
+// storage is the disk space that the node offers to runs. It shrinks while other files fill the disk
+// with the data directory.
+type storage struct {
+	volumes string // directory of the volumes
+	offered int64  // by the configuration and the size of the disk, in MiB
+	reserve int64  // for the host, in MiB
+	isThin  bool   // offered is more than the host has, which is possible with simulated GPUs only
+}
+
+func newStorage(c config.Config, offered int64) (storage, error) {
+	s := storage{volumes: volumesDir(c), offered: offered}
+	if c.Node.StorageMiB == 0 {
+		s.reserve = c.Reserve.StorageMiB
+	}
+	available, err := s.available()
+	s.isThin = c.SimulateGPUs != "" && c.Node.StorageMiB > available
+	return s, err
+}
+
+// offer returns the space for all volumes together in MiB, rounded down so that small changes don't
+// change the result.
+func (s storage) offer() (int64, error) {
+	if s.isThin {
+		return s.offered, nil
+	}
+	available, err := s.available()
+	if err != nil || available >= s.offered {
+		return s.offered, err
+	}
+	step := int64(minStorageStep)
+	for step < available/256 {
+		step *= 2
+	}
+	return available / step * step, nil
+}
+
+// available returns the space for all volumes in MiB: the free space of the disk, plus the space that volumes already
+// occupy, minus the reserve.
+func (s storage) available() (int64, error) {
+	mib, err := volume.AvailableMiB(s.volumes)
+	return max(0, mib-s.reserve), err
+}
+
+// diskSpace returns the function with which the agent watches the space for volumes, or nil if the space of mounted
+// volumes is reserved on the disk, so that other files can't take that space.
+func (p *components) diskSpace() (func() (hostcheck.DiskSpace, error), error) {
+	if isReserved, err := p.volumes.ReservesSpace(); isReserved || err != nil {
+		return nil, err
+	}
+	return func() (hostcheck.DiskSpace, error) {
+		free, total, err := p.volumes.FreeSpace()
+		unwritten, unwrittenErr := p.runtime.UnwrittenBytes()
+		return hostcheck.DiskSpace{Free: free - unwritten, Total: total}, errors.Join(err, unwrittenErr)
+	}, nil
+}
+
+// watchDisk returns the function with which the agent learns that the disk of a directory is nearly full.
+func watchDisk(dir string) func() string {
+	var watch hostcheck.SpaceWatch
+	return func() string {
+		var stat unix.Statfs_t
+		if unix.Statfs(dir, &stat) != nil {
+			return ""
+		}
+		return watch.Problem(dir, hostcheck.DiskSpace{Free: int64(stat.Bavail) * stat.Bsize, Total: int64(stat.Blocks) * stat.Bsize}) // #nosec G115 -- a host's disk
+	}
+}
+
+func volumesDir(c config.Config) string { return filepath.Join(c.DataDir, "volumes") }
+
+func openVolumes(c config.Config, isThin bool, log *slog.Logger) (*volume.Volumes, error) {
+	return volume.New(volume.Config{Dir: volumesDir(c), Thin: isThin, Log: log})
+}

@@ -1,0 +1,35 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/runtime"
+	"berth/runtime/advisory"
+)
+
+func versionCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "version", Short: "Print the versions of berthd and of the containerd and runc that it starts", Args: cobra.NoArgs,
+		Run: func(cmd *cobra.Command, _ []string) {
+			fmt.Fprintln(cmd.OutOrStdout(), "berthd", version)
+			for _, program := range []string{"containerd", "runc"} {
+				fmt.Fprintln(cmd.OutOrStdout(), program, programVersion(cmd.Context(), program))
+			}
+		},
+	}
+}
+
+// programVersion asks a program that belongs to this installation for its version.
+func programVersion(ctx context.Context, name string) string {
+	output, err := exec.CommandContext(ctx, filepath.Join(runtime.ProgramDir(), name), "--version").Output()
+	if err != nil {
+		return "unknown: " + err.Error()
+	}
+	return strings.TrimPrefix(advisory.ParseVersion(string(output)), "v")
+}

@@ -1,0 +1,69 @@
+// Package account finds the name, the home directory and the shell of the user in a container.
+package account
+
+import (
+	"cmp"
+	"os"
+	"os/exec"
+	"path"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+const defaultShell = "/bin/sh"
+
+// FindShell returns the path of bash, or of sh if the image has no bash. People write their command lines for bash: the
+// sh of Debian and Ubuntu doesn't even know "source".
+func FindShell() string {
+	for _, name := range []string{"/bin/bash", "bash", defaultShell, "sh"} {
+		if found, err := exec.LookPath(name); err == nil {
+			return found
+		}
+	}
+	return defaultShell
+}
+
+// Account is the user of this process, and so of all its children and SSH sessions.
+type Account struct {
+	Name, Home, Shell string
+}
+
+// Current reads /etc/passwd of the image. HOME of the environment takes precedence,
+// because it may be on the volume.
+func Current() Account {
+	uid := strconv.Itoa(os.Getuid())
+	var entry Account
+	passwd, _ := os.ReadFile("/etc/passwd") // an image needn't have the file
+	for line := range strings.Lines(string(passwd)) {
+		if fields := strings.Split(strings.TrimSpace(line), ":"); len(fields) == 7 && fields[2] == uid && line[0] != '#' {
+			entry = Account{Name: fields[0], Home: fields[5], Shell: fields[6]}
+			break
+		}
+	}
+	if !isUsableShell(entry.Shell) || entry.Shell == defaultShell { // useradd writes /bin/sh if nobody chooses a shell
+		entry.Shell = FindShell()
+	}
+	return Account{Name: cmp.Or(entry.Name, os.Getenv("USER"), uid), Home: cmp.Or(os.Getenv("HOME"), entry.Home, "/"), Shell: entry.Shell}
+}
+
+// isUsableShell reports whether a shell can be started. Images often give service
+// users nologin or false, but a client with a valid key gets a shell.
+func isUsableShell(shell string) bool {
+	return path.Base(shell) != "nologin" && path.Base(shell) != "false" && unix.Access(shell, unix.X_OK) == nil
+}
+
+// Environment returns the container's environment with the variables of a login.
+func (a Account) Environment() []string {
+	return append(os.Environ(), "USER="+a.Name, "LOGNAME="+a.Name, "HOME="+a.Home, "SHELL="+a.Shell)
+}
+
+// Directory returns the working directory of new sessions: the home directory if the user can enter it. Clients rely on
+// this rule of OpenSSH: scp sends ~/x as the relative path x.
+func (a Account) Directory() string {
+	if unix.Access(a.Home+"/.", unix.X_OK) == nil {
+		return a.Home
+	}
+	return "/"
+}

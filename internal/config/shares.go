@@ -1,0 +1,50 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+
+	"berth/model"
+)
+
+// Share is a directory of this host that the containers of several instances can use.
+type Share struct {
+	Name       string   `toml:"name"`
+	Path       string   `toml:"path"`       // without symbolic links
+	ReadOnly   *bool    `toml:"read_only"`  // default: true
+	Workspaces []string `toml:"workspaces"` // ids or slugs; empty: all
+}
+
+// validateShares checks names and paths. The agent checks the directories while berthd runs, because their
+// file systems may be mounted later.
+func (c *Config) validateShares() error {
+	if len(c.Shares) > model.MaxShares {
+		return fmt.Errorf("config: there are %d [[share]]; at most %d", len(c.Shares), model.MaxShares)
+	}
+	seen := map[string]bool{}
+	for _, s := range c.Shares {
+		if err := model.ValidateLabel("name", s.Name, model.MaxSlug); err != nil || seen[s.Name] {
+			return fmt.Errorf("config: [[share]] name %q: want a name that no other [[share]] has, of a-z, 0-9 and hyphens, such as imagenet", s.Name)
+		}
+		seen[s.Name] = true
+		if !isBelowRoot(s.Path) {
+			return fmt.Errorf("config: [[share]] %s: path %q: want the absolute path of a directory, such as /srv/imagenet", s.Name, s.Path)
+		}
+		for _, own := range []string{c.DataDir, c.RunDir} {
+			if strings.HasPrefix(own+"/", s.Path+"/") || strings.HasPrefix(s.Path+"/", own+"/") {
+				return fmt.Errorf("config: [[share]] %s: path %q: containers must not see %s, which has the files of berthd: choose another directory", s.Name, s.Path, own)
+			}
+		}
+		if len(s.Workspaces) > model.MaxShareWorkspaces {
+			return fmt.Errorf("config: [[share]] %s: %d workspaces; at most %d", s.Name, len(s.Workspaces), model.MaxShareWorkspaces)
+		}
+	}
+	return nil
+}
+
+func (c *Config) OfferedShares() (all []model.Share) {
+	for _, s := range c.Shares {
+		all = append(all, model.Share{Name: s.Name, Path: s.Path, ReadOnly: s.ReadOnly == nil || *s.ReadOnly, Workspaces: s.Workspaces})
+	}
+	return all
+}

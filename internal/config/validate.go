@@ -1,0 +1,79 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"regexp"
+	"slices"
+
+	"berth/gpu/simulated"
+	"berth/model"
+)
+
+// containerdNamespace is containerd's syntax of a namespace.
+var containerdNamespace = regexp.MustCompile(`^[A-Za-z0-9]+([._-][A-Za-z0-9]+)*$`)
+
+func (c *Config) Validate() error {
+	if c.DataDir == "" || c.Socket == "" {
+		return errors.New("config: data_dir and socket can't be empty")
+	}
+	for _, p := range []*string{&c.DataDir, &c.RunDir, &c.Socket} {
+		abs, err := filepath.Abs(*p)
+		if err != nil {
+			return fmt.Errorf("config: %w", err)
+		}
+		*p = abs
+	}
+	if p := c.Containerd.CgroupParent; !isBelowRoot(p) {
+		return fmt.Errorf("config: containerd.cgroup_parent %q: want a path below the root of the cgroups, such as /berth", p)
+	}
+	if n := c.Containerd.Namespace; !containerdNamespace.MatchString(n) {
+		return fmt.Errorf("config: containerd.namespace %q: want letters and digits, with single . _ - between them", n)
+	}
+	if err := errors.Join(validateHTTPListen(c.HTTPListen), validateListenPort("tls_listen", c.TLSListen),
+		validateListenPort("ssh_listen", c.SSHListen)); err != nil {
+		return err
+	}
+	if c.SimulateGPUs != "" {
+		if _, err := simulated.Parse(c.SimulateGPUs); err != nil {
+			return fmt.Errorf("config: simulate_gpus: %w", err)
+		}
+	}
+	if !slices.Contains([]string{"debug", "info", "warn", "error"}, c.LogLevel) {
+		return fmt.Errorf("config: log_level %q is none of debug, info, warn, error", c.LogLevel)
+	}
+	if c.LogFormat != "text" && c.LogFormat != "json" {
+		return fmt.Errorf("config: log_format %q is neither text nor json", c.LogFormat)
+	}
+	if p := c.Cluster.RaftMultiplier; p < 1 || p > 20 {
+		return fmt.Errorf("config: cluster.raft_multiplier %d is outside 1 to 20", p)
+	}
+	if c.Name != "" {
+		if err := model.ValidateNodeName("name", c.Name); err != nil {
+			return fmt.Errorf("config: %w", err)
+		}
+	}
+	for _, s := range []Sizes{c.Node, c.Reserve} {
+		if s.CPUMilli < 0 || s.MemoryMiB < 0 || s.StorageMiB < 0 {
+			return errors.New("config: [node] and [reserve] sizes can't be negative")
+		}
+	}
+	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.validateACME(), c.validateProxy(), c.Auth.validate(), c.GPU.validate(), c.validateNetwork(),
+		c.Images.validate(), c.Logs.validate(), c.History.validate(), c.Snapshots.validate(), c.Metrics.validate(),
+		validateRegistries(c.Registries), c.validateShares(), c.RDMA.validate())
+}
+
+func isHTTPURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http")
+}
+
+// isBelowRoot reports whether a path is absolute, clean, and not the root itself.
+func isBelowRoot(path string) bool {
+	return filepath.IsAbs(path) && filepath.Clean(path) == path && path != "/"
+}
+
+// maxSize is the largest size in MiB or GiB. Much larger numbers overflow as bytes, and would allow nothing.
+const maxSize = 1_000_000_000

@@ -1,0 +1,104 @@
+// Package gangssh lets the members of a gang log in to each other with SSH, as MPI and DeepSpeed do.
+package gangssh
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	goruntime "runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"berth/internal/pid1"
+	"berth/runtime/diagnose"
+)
+
+// Environment variables of a member of a gang.
+const (
+	gangSecretVariable = "BERTH_GANG_SECRET" // #nosec G101 -- the name; all members derive their SSH keys from the value
+	hostsVariable      = "BERTH_HOSTS"       // names of all members, separated by blanks
+	hostFileVariable   = "BERTH_HOSTFILE"    // path of the host file
+)
+
+const (
+	// maxGangLogins lets all members of the largest gang log in to one member at the same moment, several times each.
+	maxGangLogins = 512
+	// memberDialInterval is the time between two attempts to reach the SSH server of a member.
+	memberDialInterval = 100 * time.Millisecond
+	// memberWaitNotice is the time after which the log says for which member the launcher waits.
+	memberWaitNotice = 10 * time.Second
+)
+
+// Args has the arguments of `berth-helper gang`.
+type Args struct {
+	port       string // of the SSH servers of all members
+	isLauncher bool   // the command needs the SSH servers of all members
+	command    []string
+}
+
+// ParseArgs parses the arguments of `berth-helper gang`.
+func ParseArgs(args []string) (g Args, ok bool) {
+	if len(args) < 4 || args[0] != "--port" {
+		return g, false
+	}
+	g.port, args = args[1], args[2:]
+	if g.isLauncher = args[0] == "--launcher"; g.isLauncher {
+		args = args[1:]
+	}
+	g.command = args[1:]
+	return g, args[0] == "--" && len(g.command) > 0
+}
+
+// Run is the first process in a member of a gang. Run configures the SSH client, starts the SSH server for the
+// other members, and replaces this process by the command. Run returns only after an error or SIGTERM.
+func Run(g Args) int {
+	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
+	defer stop()
+	members := findMembers("/", strings.Fields(os.Getenv(hostsVariable)))
+	// The next steps change files of the image. Most commands need none of these files, so an error is only printed.
+	if err := configureSSHClient("/", members, g.port, os.Getenv(gangSecretVariable)); err != nil {
+		fmt.Fprintln(os.Stderr, "berth: ssh to the other members of the gang won't work:", err)
+	}
+	if err := linkHostFile("/", os.Getenv(hostFileVariable)); err != nil {
+		fmt.Fprintf(os.Stderr, "berth: DeepSpeed needs --hostfile $%s: %v\n", hostFileVariable, err)
+	}
+	// The server starts after the files are written, because a session may use ssh at once, as Open MPI does.
+	if err := startGangServer(g.port); err != nil {
+		fmt.Fprintln(os.Stderr, "berth: the SSH server for the other members of the gang can't start:", err)
+		return 1
+	}
+	_ = os.Unsetenv(gangSecretVariable)
+	if g.isLauncher {
+		awaitMembers(ctx, members, g.port)
+	}
+	if ctx.Err() != nil {
+		return 128 + int(unix.SIGTERM)
+	}
+	return execCommand(g.command)
+}
+
+// execCommand replaces this process by a command, and returns only after an error. Only `berth-helper init`
+// inherits the capabilities of this process: other subcommands, such as sh, would pass the capabilities on to the
+// programs of the user.
+func execCommand(command []string) int {
+	goruntime.LockOSThread() // capabilities are per thread
+	var err error
+	if isInit := len(command) > 1 && command[0] == os.Args[0] && command[1] == "init"; !isInit {
+		err = pid1.DropCapabilities()
+	}
+	path, lookErr := exec.LookPath(command[0])
+	if err = errors.Join(err, lookErr); err == nil {
+		err = syscall.Exec(path, command, os.Environ()) // #nosec G204 -- the user's command in the user's container
+	}
+	fmt.Fprintf(os.Stderr, "berth: cannot run %q: %v\n", command[0], err)
+	if lookErr != nil {
+		return diagnose.ExitNotFound
+	}
+	return diagnose.ExitCannotRun
+}

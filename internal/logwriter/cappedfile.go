@@ -1,0 +1,147 @@
+package logwriter
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"berth/runtime/crilog"
+)
+
+// CappedFile is a log of limited size with one rotated file (".1"). Write never
+// returns an error: output that can't be stored is dropped, and a note about the
+// gap follows later.
+type CappedFile struct {
+	Path  string
+	Limit int64
+
+	mu      sync.Mutex
+	file    *os.File
+	size    int64
+	midLine bool  // the last record is partial
+	dropped int64 // bytes since the last successful write
+	dropErr error // why the latest write has failed
+
+	hasRateNote bool // the current file has rateNote
+}
+
+func (c *CappedFile) Write(p []byte) (int, error) {
+	c.record(crilog.Stderr, p)
+	return len(p), nil
+}
+
+// record writes a part of the output of a stream.
+func (c *CappedFile) record(stream string, output []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	stored := 0
+	if c.writeDropNote() {
+		stored = c.store(stream, output)
+	}
+	c.dropped += int64(len(output) - stored)
+}
+
+// writeDropNote writes a note if output was dropped. writeDropNote returns false if
+// the note can't be written yet.
+func (c *CappedFile) writeDropNote() bool {
+	if c.dropped == 0 {
+		return true
+	}
+	if !c.writeNote(fmt.Sprintf("berth: %d bytes of output are missing here: %v", c.dropped, c.dropErr)) {
+		return false
+	}
+	c.dropped = 0
+	return true
+}
+
+// writeRateNote writes rateNote once to each file.
+func (c *CappedFile) writeRateNote() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.hasRateNote = c.hasRateNote || c.writeNote(rateNote)
+}
+
+// writeNote writes a line of berth's own between the lines of the container.
+func (c *CappedFile) writeNote(text string) bool {
+	text += "\n"
+	if c.midLine {
+		text = "\n" + text
+	}
+	return c.store(crilog.Stderr, []byte(text)) == len(text)
+}
+
+// store returns the number of bytes of the output that were written.
+func (c *CappedFile) store(stream string, output []byte) (stored int) {
+	var records []byte
+	now := time.Now()
+	for line := range bytes.Lines(output) {
+		complete := len(records)
+		records = crilog.Append(records, now, stream, line)
+		if complete > 0 && (c.size+int64(len(records)) > c.Limit || complete > logChunkSize) {
+			stored += c.write(records[:complete])
+			records = records[complete:]
+		}
+	}
+	return stored + c.write(records)
+}
+
+// write writes as many of the records as possible, and returns the size of their output.
+func (c *CappedFile) write(records []byte) (output int) {
+	if c.file == nil {
+		c.open()
+	}
+	if c.file != nil && c.size > 0 && c.size+int64(len(records)) > c.Limit {
+		c.rotate()
+	}
+	if c.file == nil {
+		return 0
+	}
+	n, err := c.file.Write(records)
+	if err != nil {
+		c.dropErr = err
+		n = bytes.LastIndexByte(records[:n], '\n') + 1
+		_ = c.file.Truncate(c.size + int64(n)) // removes an incomplete record
+	}
+	c.size += int64(n)
+	for line := range bytes.Lines(records[:n]) {
+		record := crilog.Parse(line)
+		output += len(record.Text)
+		c.midLine = record.IsPartial
+	}
+	return output
+}
+
+func (c *CappedFile) open() {
+	file, err := os.OpenFile(c.Path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
+	if err != nil {
+		c.dropErr = err
+		return
+	}
+	c.file, c.size = file, 0
+	if info, err := file.Stat(); err == nil {
+		c.size = info.Size()
+	}
+}
+
+func (c *CappedFile) rotate() {
+	if err := os.Rename(c.Path, c.Path+".1"); err != nil {
+		// The size must never exceed the limit, so a file that can't be renamed is truncated.
+		_ = c.file.Truncate(0)
+		c.size = 0
+		return
+	}
+	_ = c.file.Close()
+	c.file, c.hasRateNote = nil, false
+	c.open()
+}
+
+func (c *CappedFile) Close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_ = c.writeDropNote()
+	if c.file != nil {
+		_ = c.file.Close()
+	}
+}

@@ -1,0 +1,62 @@
+// Package logwriter writes the output of a container to a file, with limits for size and rate.
+package logwriter
+
+import (
+	"fmt"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"berth/runtime/crilog"
+)
+
+// File descriptors that containerd's shim passes to its logger: the container's
+// stdout and stderr, and a pipe. The shim starts the container when the logger
+// closes the pipe.
+const (
+	fdStdout = 3
+	fdStderr = 4
+	fdReady  = 5
+)
+
+// logChunkSize is the size of a read and of a write.
+const logChunkSize = 32 << 10
+
+// Run copies the container's output to a file until both streams end. The
+// streams are read even if the file can't be written, because a container without a
+// reader blocks or dies.
+func Run(target string) int {
+	limit, path, err := parseTarget(target)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 2
+	}
+	file := &CappedFile{Path: path, Limit: limit}
+	file.open() // a container without output has an empty log
+	defer file.Close()
+	// The shim sends SIGTERM when the container is deleted, but the last lines may still be in the pipe.
+	signal.Ignore(unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
+
+	var streams sync.WaitGroup
+	limiter := newOutputLimiter()
+	streams.Go(func() { limiter.copyOutput(file, crilog.Stdout, os.NewFile(fdStdout, "output")) })
+	streams.Go(func() { limiter.copyOutput(file, crilog.Stderr, os.NewFile(fdStderr, "output")) })
+	_ = os.NewFile(fdReady, "ready").Close()
+	streams.Wait()
+	return 0
+}
+
+// parseTarget parses MAXBYTES:FILE. Both values are in one argument, because the
+// shim takes the logger's arguments from the query of a URI, which has no order.
+func parseTarget(target string) (limit int64, path string, err error) {
+	size, path, ok := strings.Cut(target, ":")
+	limit, err = strconv.ParseInt(size, 10, 64)
+	if !ok || err != nil || limit <= 0 || path == "" {
+		return 0, "", fmt.Errorf("berth-helper log: %q is not MAXBYTES:FILE", target)
+	}
+	return limit, path, nil
+}

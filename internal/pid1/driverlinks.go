@@ -1,0 +1,36 @@
+package pid1
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// driverLibraries is the directory of the GPU driver's libraries, as in gpu.DriverLibDir.
+const driverLibraries = "/.berth/driver"
+
+// debianDirs has Debian's directory of libraries for each architecture. An image with a cross compiler has several.
+var debianDirs = map[string]string{"amd64": "usr/lib/x86_64-linux-gnu", "arm64": "usr/lib/aarch64-linux-gnu"}
+
+// linkDriver adds links to the libraries of the GPU driver to the directory of the dynamic loader below root. Without
+// the links, programs lose the driver when a user replaces LD_LIBRARY_PATH, and under sudo and su, which reset the
+// variable. Existing files stay. In a later run without a GPU the links lead nowhere, and the loader ignores them.
+// Errors are ignored, because LD_LIBRARY_PATH contains the directory of the driver too.
+func linkDriver(root, architecture string) {
+	libraries, err := os.ReadDir(filepath.Join(root, driverLibraries))
+	if err != nil {
+		return // the container has no GPU
+	}
+	// glibc and compilers search these directories without any setting. Debian has the directory of Red Hat too.
+	loaderDirs := []string{debianDirs[architecture], "usr/lib64"}
+	dir := slices.IndexFunc(loaderDirs, func(dir string) bool {
+		_, err := os.Stat(filepath.Join(root, dir))
+		return err == nil
+	})
+	if dir < 0 {
+		return
+	}
+	for _, library := range libraries {
+		_ = os.Symlink(filepath.Join(driverLibraries, library.Name()), filepath.Join(root, loaderDirs[dir], library.Name()))
+	}
+}

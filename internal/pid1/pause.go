@@ -1,0 +1,21 @@
+package pid1
+
+import (
+	"fmt"
+	"os"
+	"os/signal"
+
+	"golang.org/x/sys/unix"
+)
+
+// Pause prints a note and waits for SIGTERM or SIGINT, so that a container without another program keeps
+// running. As PID 1, Pause also reaps orphaned processes.
+func Pause(note string) int {
+	signals := make(chan os.Signal, 8)
+	signal.Notify(signals, unix.SIGTERM, unix.SIGINT, unix.SIGCHLD)
+	fmt.Println("berth:", note)
+	for <-signals == unix.SIGCHLD {
+		reap(func(int, unix.WaitStatus) {})
+	}
+	return 0
+}

@@ -1,0 +1,109 @@
+package pid1
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"berth/agent/guard"
+	"berth/runtime/diagnose"
+)
+
+// process is a process of the container, as proc(5) describes it.
+type process struct {
+	guard.ProcessStat
+	pid             int
+	isShell         bool
+	isSessionServer bool // an SSH server, or a process of a kept terminal
+	// handled is the signal for which the program has a handler: the container's stop signal, or else SIGTERM; 0:
+	// neither.
+	handled      unix.Signal
+	ignoresTerm  bool
+	readsPipe    bool // the standard input is a pipe
+	isBackground bool // ignores SIGINT or SIGQUIT, like a background job of a shell without job control
+}
+
+// leadsTerminal reports whether the process leads the session of a terminal.
+func (p *process) leadsTerminal() bool { return p.HasTerminal && p.Session == p.pid }
+
+// seesOwnProcesses reports whether /proc shows the processes of this PID namespace, and whether
+// this process is PID 1 there. Otherwise the PIDs in /proc may belong to processes outside of the
+// container.
+func seesOwnProcesses() bool {
+	self, err := os.Readlink("/proc/self")
+	return err == nil && self == "1" && os.Getpid() == 1
+}
+
+// readProcesses returns the processes of /proc except this one, ordered by PID.
+func readProcesses(stop unix.Signal) []process {
+	names, _ := filepath.Glob("/proc/[0-9]*")
+	var all []process
+	for _, name := range names {
+		pid, err := strconv.Atoi(filepath.Base(name))
+		if err != nil || pid == os.Getpid() {
+			continue
+		}
+		if p, err := readProcess(pid, stop); err == nil { // otherwise the process has just ended
+			all = append(all, p)
+		}
+	}
+	slices.SortFunc(all, func(a, b process) int { return a.pid - b.pid })
+	return all
+}
+
+func readProcess(pid int, stop unix.Signal) (process, error) {
+	dir := fmt.Sprintf("/proc/%d/", pid)
+	stat, statErr := guard.ReadStat(pid)
+	status, statusErr := os.ReadFile(dir + "status")
+	command, commandErr := os.ReadFile(dir + "cmdline")
+	if err := errors.Join(statErr, statusErr, commandErr); err != nil {
+		return process{}, err
+	}
+	p := process{pid: pid, ProcessStat: stat}
+	p.readCommand(string(command))
+	p.readSignals(string(status), stop)
+	input, _ := os.Readlink(dir + "fd/0") // fails for processes of other users
+	p.readsPipe = strings.HasPrefix(input, "pipe:")
+	return p, nil
+}
+
+// readSignals reads the signal masks of /proc/PID/status. A blocked signal counts as handled, because
+// programs that wait with sigwait or signalfd block the signal. Two kinds of processes block signals only for
+// a moment, so their blocked signals don't count: a process that blocks even SIGSEGV is between fork and exec,
+// and a shell blocks SIGTERM while it starts a program.
+func (p *process) readSignals(status string, stop unix.Signal) {
+	masks := map[string]uint64{}
+	for line := range strings.Lines(status) {
+		if name, value, ok := strings.Cut(line, ":"); ok && strings.HasPrefix(name, "Sig") {
+			masks[name], _ = strconv.ParseUint(strings.TrimSpace(value), 16, 64)
+		}
+	}
+	has := func(mask uint64, s unix.Signal) bool { return mask&(1<<(s-1)) != 0 }
+	handled := masks["SigCgt"]
+	if !p.isShell && !has(masks["SigBlk"], unix.SIGSEGV) {
+		handled |= masks["SigBlk"]
+	}
+	for _, s := range []unix.Signal{stop, unix.SIGTERM} {
+		if has(handled, s) {
+			p.handled = s
+			break
+		}
+	}
+	p.ignoresTerm = has(masks["SigIgn"], unix.SIGTERM)
+	p.isBackground = has(masks["SigIgn"], unix.SIGINT) || has(masks["SigIgn"], unix.SIGQUIT)
+}
+
+// readCommand recognizes shells and SSH servers by /proc/PID/cmdline.
+func (p *process) readCommand(command string) {
+	name, rest, _ := strings.Cut(command, "\x00")
+	name = path.Base(strings.TrimPrefix(name, "-")) // a login shell begins with a minus sign
+	p.isShell = diagnose.IsShell(name)
+	p.isSessionServer = strings.HasPrefix(name, "sshd") || name == "helper" && (strings.HasPrefix(rest, "sshd\x00") || strings.HasPrefix(rest, "terminal"))
+}

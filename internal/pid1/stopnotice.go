@@ -1,0 +1,52 @@
+package pid1
+
+import (
+	"encoding/json"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"unicode"
+
+	"golang.org/x/sys/unix"
+)
+
+// Paths in a container.
+const (
+	noticePath = "/run/berth/notice.json" // written by the agent before SIGTERM
+	terminals  = "/dev/pts/[0-9]*"
+)
+
+// notifyTerminals writes the reason of the stop to all terminals of the container, because the shells in
+// the terminals end without a message.
+func notifyTerminals(noticePath, terminals string) {
+	text := "berth: " + readStopReason(noticePath)
+	names, _ := filepath.Glob(terminals)
+	for _, name := range names {
+		// Without O_NONBLOCK, a terminal whose output is stopped would block init.
+		terminal, err := os.OpenFile(name, os.O_WRONLY|unix.O_NONBLOCK|unix.O_NOCTTY, 0)
+		if err != nil {
+			continue // the terminal has ended, or belongs to another user
+		}
+		_, _ = io.WriteString(terminal, "\r\n"+text+"\r\n")
+		terminal.Close()
+	}
+}
+
+func readStopReason(path string) string {
+	var notice struct {
+		Stopping struct {
+			Message string `json:"message"`
+		} `json:"stopping"`
+	}
+	content, err := os.ReadFile(path)
+	if err != nil || json.Unmarshal(content, &notice) != nil || notice.Stopping.Message == "" {
+		return "the container stops"
+	}
+	return "the container stops: " + strings.Map(func(c rune) rune {
+		if unicode.IsControl(c) {
+			return ' '
+		}
+		return c
+	}, notice.Stopping.Message)
+}

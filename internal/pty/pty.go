@@ -1,0 +1,85 @@
+// Package pty starts programs in pseudoterminals.
+package pty
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+
+	"golang.org/x/sys/unix"
+)
+
+// openPTY opens a pseudoterminal. When the caller closes the master, blocked reads of the master
+// end.
+func openPTY() (master, terminal *os.File, err error) {
+	master, err = os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, nil, err
+	}
+	var number int
+	err = WithFD(master, func(fd int) error {
+		if err := unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err != nil {
+			return err
+		}
+		number, err = unix.IoctlGetInt(fd, unix.TIOCGPTN)
+		return err
+	})
+	if err == nil {
+		terminal, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|unix.O_NOCTTY, 0)
+	}
+	if err != nil {
+		master.Close()
+		return nil, nil, fmt.Errorf("open a pseudoterminal: %w", err)
+	}
+	return master, terminal, nil
+}
+
+// Start starts the leader of a new session in a new pseudoterminal. If nameVariable isn't empty, the process
+// gets the path of the terminal in this environment variable.
+func Start(cmd *exec.Cmd, size WindowSize, nameVariable string) (master *os.File, err error) {
+	master, terminal, err := openPTY()
+	if err != nil {
+		return nil, err
+	}
+	defer terminal.Close()
+	_ = size.Apply(master)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = terminal, terminal, terminal
+	if nameVariable != "" {
+		cmd.Env = append(cmd.Env, nameVariable+"="+terminal.Name())
+	}
+	cmd.SysProcAttr.Setctty = true
+	if err := cmd.Start(); err != nil {
+		master.Close()
+		return nil, err
+	}
+	return master, nil
+}
+
+// WindowSize is a terminal size as in RFC 4254, sections 6.2 and 6.7.
+type WindowSize struct {
+	Columns, Rows, Width, Height uint32
+}
+
+// Apply sets the size of a pseudoterminal.
+func (w WindowSize) Apply(master *os.File) error {
+	return WithFD(master, func(fd int) error {
+		return unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{
+			Row: uint16(w.Rows), Col: uint16(w.Columns), Xpixel: uint16(w.Width), Ypixel: uint16(w.Height),
+		})
+	})
+}
+
+// WithFD calls action with the file descriptor. Unlike File.Fd, WithFD keeps the file in
+// non-blocking mode. Without this mode, deadlines have no effect and Close doesn't end blocked
+// reads.
+func WithFD(file *os.File, action func(fd int) error) error {
+	raw, err := file.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var failure error
+	if err := raw.Control(func(fd uintptr) { failure = action(int(fd)) }); err != nil {
+		return err
+	}
+	return failure
+}

@@ -1,0 +1,88 @@
+package sshd
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/crypto/ssh"
+)
+
+// The options of authorized_keys that berth uses to restrict a key. The options mean the same as in OpenSSH.
+const (
+	expiryOption = "expiry-time"
+	fromOption   = "from"
+)
+
+// authorizedKey is a line of authorized_keys.
+type authorizedKey struct {
+	ssh.PublicKey
+	expiresAt time.Time      // zero: never
+	from      []netip.Prefix // of the clients that may use the key; empty: all clients
+}
+
+// parseKeys parses lines of authorized_keys. parseKeys rejects options that the server can't enforce. After an error, the
+// result has the keys before the faulty line.
+func parseKeys(text string) ([]authorizedKey, error) {
+	var keys []authorizedKey
+	for rest := bytes.TrimSpace([]byte(text)); len(rest) > 0; {
+		public, _, options, after, err := ssh.ParseAuthorizedKey(rest)
+		if err != nil {
+			return keys, fmt.Errorf("key %d isn't a public key: %w", len(keys)+1, err)
+		}
+		key := authorizedKey{PublicKey: public}
+		for _, option := range options {
+			if !key.setOption(option) {
+				return keys, fmt.Errorf("options such as %s are not supported", option)
+			}
+		}
+		keys, rest = append(keys, key), bytes.TrimSpace(after)
+	}
+	return keys, nil
+}
+
+// setOption returns false for an option that is unknown, repeated, or not in the form that berth writes.
+func (k *authorizedKey) setOption(option string) bool {
+	name, value, _ := strings.Cut(option, "=")
+	value = strings.Trim(value, `"`)
+	switch {
+	case name == expiryOption && k.expiresAt.IsZero():
+		var err error
+		k.expiresAt, err = time.Parse("20060102150405Z", value)
+		return err == nil
+	case name == fromOption && k.from == nil:
+		for text := range strings.SplitSeq(value, ",") {
+			if ip, err := netip.ParseAddr(text); err == nil {
+				text = netip.PrefixFrom(ip, ip.BitLen()).String()
+			}
+			network, err := netip.ParsePrefix(text)
+			if err != nil {
+				return false
+			}
+			k.from = append(k.from, network)
+		}
+		return true
+	}
+	return false
+}
+
+func (k *authorizedKey) hasExpired() bool {
+	return !k.expiresAt.IsZero() && !k.expiresAt.After(time.Now())
+}
+
+// explainRefusal says why the client at an address can't use the key; empty: the client can use the key.
+func (k *authorizedKey) explainRefusal(address net.Addr) string {
+	client, _ := netip.ParseAddrPort(address.String()) // an invalid address is in no network
+	switch {
+	case k.hasExpired():
+		return "your SSH key has expired on " + k.expiresAt.Format("2006-01-02 15:04:05 UTC") +
+			", with the API key or sign-in that has stored the key. Log in to berth and store the key again: berth ssh-key add FILE.pub"
+	case len(k.from) > 0 && !slices.ContainsFunc(k.from, func(network netip.Prefix) bool { return network.Contains(client.Addr()) }):
+		return "your SSH key isn't valid for a client at " + client.Addr().String() + ", because an API key with allowed_ips has stored the key"
+	}
+	return ""
+}

@@ -1,0 +1,65 @@
+package sshd
+
+import (
+	"context"
+	"crypto/ed25519"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"runtime/debug"
+	"time"
+
+	"golang.org/x/crypto/ssh"
+)
+
+// ServeStdio serves SSH to a single client on stdin and stdout. The client needs no key, because only berthd
+// starts this program, for callers who may run processes in the container.
+//
+// The host key comes from the client, too: the first line of stdin is the seed of an Ed25519 key in
+// hexadecimal digits. So each client sees the same host key on all instances, and the container stores no key.
+func ServeStdio() error {
+	conn := &stdioConn{Reader: os.Stdin, Writer: os.Stdout}
+	debug.SetGCPercent(20) // saves memory: the server is idle most of the time
+	host, err := readHostKey(conn)
+	if err != nil {
+		return fmt.Errorf("read the host key: %w", err)
+	}
+	server := &sshServer{}
+	if err := server.prepare(host, &ssh.ServerConfig{NoClientAuth: true}); err != nil {
+		return err
+	}
+	client, channels, requests, err := ssh.NewServerConn(conn, server.config)
+	if err != nil {
+		return fmt.Errorf("begin the SSH connection: %w", err)
+	}
+	server.serveClient(context.Background(), client, channels, requests)
+	return nil
+}
+
+// readHostKey reads the line with the seed of the host key, and no byte of the SSH connection after the line.
+func readHostKey(r io.Reader) (ssh.Signer, error) {
+	line := make([]byte, hex.EncodedLen(ed25519.SeedSize)+1)
+	if _, err := io.ReadFull(r, line); err != nil {
+		return nil, err
+	}
+	seed, err := hex.DecodeString(string(line[:len(line)-1]))
+	if err != nil {
+		return nil, err
+	}
+	return ssh.NewSignerFromKey(ed25519.NewKeyFromSeed(seed))
+}
+
+// stdioConn is a connection without addresses and deadlines.
+type stdioConn struct {
+	io.Reader
+	io.Writer
+}
+
+func (*stdioConn) Close() error                     { return os.Stdin.Close() }
+func (*stdioConn) LocalAddr() net.Addr              { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)} }
+func (*stdioConn) RemoteAddr() net.Addr             { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)} }
+func (*stdioConn) SetDeadline(time.Time) error      { return nil }
+func (*stdioConn) SetReadDeadline(time.Time) error  { return nil }
+func (*stdioConn) SetWriteDeadline(time.Time) error { return nil }
