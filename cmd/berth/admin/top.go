@@ -24,9 +24,7 @@ import (
 const topInterval = 5 * time.Second
 
 func TopCommand(a *cli.App) *cobra.Command {
-	var once, instances, isTimeline bool
-	var span *time.Duration
-	var node string
+	var once, instances bool
 	c := &cobra.Command{
 		Use:   "top",
 		Short: "Show how busy each GPU is, and who uses it",
@@ -34,23 +32,12 @@ func TopCommand(a *cli.App) *cobra.Command {
 GPU with their owners, and for how long they have left it idle. You don't see the names
 in workspaces of which you aren't a member. On a terminal the values change in place
 until Ctrl-C. A dash means that a value can't be measured or that the node doesn't answer.
-
---timeline draws who had which GPU when, with load, idle time and faults, and what comes
-next: ends of runs, expected starts, reservations and the queue. Two thirds of the span
-are the past. A " means the same run as in the line above.`,
+berth ui shows who had which GPU when.`,
 		Example: `  berth top
   berth top --instances     # CPU, memory and GPUs of each running instance
-  berth top --timeline --span 7d
   berth top --once -o json`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			switch {
-			case isTimeline && instances:
-				return cli.Usagef("--timeline and --instances can't be combined")
-			case isTimeline:
-				return showTimeline(c.Context(), a, cl, timelineFlags{*cmp.Or(span, new(24*time.Hour)), node}, once)
-			case span != nil || node != "":
-				return cli.Usagef("--span and --node need --timeline")
-			case instances:
+			if instances {
 				return cli.ShowLive(c.Context(), a, cl, once, topInterval, fetchInstanceLoad, instanceLoadView)
 			}
 			return cli.ShowLive(c.Context(), a, cl, once, topInterval, fetchGPULoad, gpuLoadView)
@@ -58,9 +45,6 @@ are the past. A " means the same run as in the line above.`,
 	}
 	c.Flags().BoolVar(&once, "once", false, "print the values once, also on a terminal")
 	c.Flags().BoolVar(&instances, "instances", false, "show the running instances of the workspace instead of the GPUs")
-	c.Flags().BoolVar(&isTimeline, "timeline", false, "draw the past and the expected use of each GPU")
-	c.Flags().Var(quantity.DurationFlag(&span), "span", "length of the timeline, from 1h to 35d (default 24h)")
-	c.Flags().StringVar(&node, "node", "", "name or id of the only node in the timeline")
 	return c
 }
 

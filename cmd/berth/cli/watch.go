@@ -112,7 +112,7 @@ func notifyOnEvents(ctx context.Context, cl *client.Client) (wake <-chan struct{
 // set, or if the output isn't a table on a terminal, ShowLive prints the list once.
 func ShowLive[T any](ctx context.Context, a *App, cl *client.Client, once bool, interval time.Duration,
 	fetch Fetcher[T], newView ViewFunc[T]) error {
-	return Repeat(ctx, a, once, interval, func(screen *output.Screen) error {
+	show := func(screen *output.Screen) error {
 		items, err := fetch(ctx, cl)
 		if err != nil {
 			return err
@@ -123,12 +123,7 @@ func ShowLive[T any](ctx context.Context, a *App, cl *client.Client, once bool, 
 		}
 		output.ShowList(screen, view, items)
 		return nil
-	})
-}
-
-// Repeat calls show after each interval until ctx ends. If once is set or the output isn't for a terminal, Repeat calls
-// show once, without a screen.
-func Repeat(ctx context.Context, a *App, once bool, interval time.Duration, show func(*output.Screen) error) error {
+	}
 	screen := output.NewScreen(a.Printer)
 	if once || screen == nil {
 		return show(nil)

@@ -26,12 +26,12 @@ func TerminalSize(stream any) (width, height int) {
 // supportsANSI reports whether the stream is a terminal that can show colours and move the cursor.
 func supportsANSI(stream any) bool { return prompt.IsTerminal(stream) && os.Getenv("TERM") != "dumb" }
 
-// HasColours reports whether the stream is a terminal on which colours aren't switched off (https://no-color.org).
-func HasColours(stream any) bool { return os.Getenv("NO_COLOR") == "" && supportsANSI(stream) }
+// hasColours reports whether the stream is a terminal on which colours aren't switched off (https://no-color.org).
+func hasColours(stream any) bool { return os.Getenv("NO_COLOR") == "" && supportsANSI(stream) }
 
 // stateColorizer returns a function that colours states such as RUNNING, or nil if the stream has no colours.
 func stateColorizer(stream io.Writer) func(string) string {
-	if !HasColours(stream) {
+	if !hasColours(stream) {
 		return nil
 	}
 	return func(cell string) string {
