@@ -25,7 +25,7 @@ func TestGPUsAreCheckedBeforeAStart(t *testing.T) {
 	}{
 		"idle":            {func(*host) {}, ""},
 		"a little memory": {func(h *host) { h.gpus.SetReadings(memoryOf(uuid(0), 3+64)) }, ""},
-		"leftover":        {func(h *host) { h.gpus.SetReadings(memoryOf(uuid(0), 3+65)) }, "68 MB of the memory of GPU 0 (" + uuid(0) + ") are in use"},
+		"leftover":        {func(h *host) { h.gpus.SetReadings(memoryOf(uuid(0), 3+65)) }, "68 MiB of the memory of GPU 0 (" + uuid(0) + ") are in use"},
 		"another GPU": {func(h *host) {
 			h.gpus.SetProcesses(processOn(uuid(1), 7))
 			h.gpus.SetReadings(memoryOf(uuid(1), 40960))
@@ -39,7 +39,7 @@ func TestGPUsAreCheckedBeforeAStart(t *testing.T) {
 		"beside tolerated": {func(h *host) {
 			h.gpus.SetProcesses(gpu.Process{UUID: uuid(0), PID: 8, UsedMiB: 500})
 			h.gpus.SetReadings(memoryOf(uuid(0), 1503))
-		}, "1003 MB of the memory"},
+		}, "1003 MiB of the memory"},
 		"no CUDA": {func(h *host) {
 			inventory, _ := h.gpus.Inventory(h.t.Context())
 			inventory.Faults = map[string]gpu.Fault{uuid(0): {Reason: "cuda_unavailable", Message: "/dev/nvidia-uvm is missing"}}
@@ -125,7 +125,7 @@ func TestMemoryThatARunLeaves(t *testing.T) {
 					t.Errorf("held %v, stuck %v: %s", r.held, r.stuck, r.stuckBy)
 				}
 				if test.isHeld {
-					if !strings.Contains(r.stuckBy, "B of the memory of GPU 0 ("+uuid(0)+") are in use") || !strings.Contains(r.stuckBy, "3 MB are normal") {
+					if !strings.Contains(r.stuckBy, "B of the memory of GPU 0 ("+uuid(0)+") are in use") || !strings.Contains(r.stuckBy, "3 MiB are normal") {
 						t.Errorf("message: %s", r.stuckBy)
 					}
 					test.solve(h)

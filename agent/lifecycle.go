@@ -138,7 +138,7 @@ func (in *input) expiryReport() *model.RunReport {
 	}
 	message := "its lease has ended and wasn't renewed"
 	if a.Lease != nil && !a.Lease.PaidUntil.IsZero() {
-		message += "; its time was paid until " + a.Lease.PaidUntil.UTC().Format("2006-01-02 15:04:05 UTC")
+		message += "; its time was paid until " + words.ExactTime(a.Lease.PaidUntil)
 	}
 	return newEndReport(a, model.PhaseStopped, model.ReasonLeaseExpired, message)
 }

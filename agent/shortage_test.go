@@ -27,7 +27,7 @@ func TestShortagesAreReported(t *testing.T) {
 		}
 		want(time.Minute, "running", "running")
 		h.SetShortages("run-1", runtime.Shortages{OOMKills: 1})
-		want(shortage.Interval, "child_oom_killed", " UTC it exceeded its memory limit of 512 MB", "--memory")
+		want(shortage.Interval, "child_oom_killed", " UTC it exceeded its memory limit of 512 MiB", "--memory")
 		h.SetShortages("run-1", runtime.Shortages{OOMKills: 1, Disk: runtime.DiskOutOfInodes})
 		want(time.Minute, "storage_full", "inodes", "--storage", "--memory")
 		h.SetShortages("run-1", runtime.Shortages{OOMKills: 1})

@@ -15,6 +15,7 @@ import (
 
 	"berth/api/access"
 	"berth/internal/stream"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -155,7 +156,7 @@ func (raw *RawConnection) CheckArchive() error {
 
 func (u *Upload) checkRate() error {
 	if u.HasMinRate && u.waited > time.Minute && u.received < int64(u.waited.Seconds())*minUploadRate {
-		return model.Errorf(model.CodeUnavailable, "the archive is sent too slowly, less than %d KiB a second: try again over a faster connection, or ask a cluster admin to import it", minUploadRate>>10)
+		return model.Errorf(model.CodeUnavailable, "the archive is sent too slowly, less than %s a second: try again over a faster connection, or ask a cluster admin to import it", words.Bytes(minUploadRate))
 	}
 	return nil
 }

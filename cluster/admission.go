@@ -13,6 +13,7 @@ import (
 	"berth/cluster/link"
 	"berth/cluster/nodeapi"
 	"berth/cluster/trust"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -117,7 +118,7 @@ func (in *joinRequest) check(clusterVersion uint64, now time.Time) error {
 	}
 	if in.Now.Sub(now).Abs() > maxJoinClockSkew {
 		return model.Errorf(model.CodeConflict, "the host's clock shows %s, this server's clock shows %s: correct the wrong clock",
-			in.Now.UTC().Format(time.DateTime), now.UTC().Format(time.DateTime))
+			words.ExactTime(in.Now), words.ExactTime(now))
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"berth/model"
+	"berth/internal/words"
 )
 
 const (
@@ -53,7 +53,7 @@ func (p *PanicLog) Warning() string {
 		return ""
 	}
 	return fmt.Sprintf("%s has failed at %s because of a bug in berthd; other work goes on. "+
-		"Report the bug with the stack from the log: journalctl -u berthd -g 'a rule has failed'", p.latest, at.UTC().Format(model.TimeLayout))
+		"Report the bug with the stack from the log: journalctl -u berthd -g 'a rule has failed'", p.latest, words.Time(at))
 }
 
 // snapshotAfterPanics keeps refused entries from being applied again at the next start. A berthd without the bug would

@@ -10,6 +10,7 @@ import (
 	"berth/cluster/link"
 	"berth/cluster/nodeapi"
 	"berth/cluster/trust"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -153,7 +154,7 @@ func (c *Cluster) untilLeaderLost(ctx context.Context) (context.Context, context
 	go func() {
 		for sleep(ctx, time.Second) {
 			if s := c.Status(); s.SinceLeader > maxLeaderSilence {
-				cancel(model.Errorf(model.CodeUnavailable, "this server has had no contact with a leader for %s", s.SinceLeader.Round(time.Second)))
+				cancel(model.Errorf(model.CodeUnavailable, "this server has had no contact with a leader for %s", words.Duration(s.SinceLeader)))
 			}
 		}
 	}()

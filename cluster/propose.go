@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -220,7 +221,7 @@ func isOutcomeLost(err error) bool {
 
 func errLeaderless() error {
 	return model.Errorf(model.CodeUnavailable,
-		"nothing was done, because no leader answered within %s: try again, or see berth cluster status", leaderTimeout)
+		"nothing was done, because no leader answered within %s: try again, or see berth cluster status", words.Duration(leaderTimeout))
 }
 
 func errCanceled(ctx context.Context) error {

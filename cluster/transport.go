@@ -13,6 +13,7 @@ import (
 
 	"berth/cluster/autopilot"
 	"berth/cluster/link"
+	"berth/internal/words"
 )
 
 // fullTransport is a raft.Transport with the optional interfaces that Raft finds by type assertion.
@@ -96,7 +97,7 @@ func (p limitedPipeline) AppendEntries(in *raft.AppendEntriesRequest, out *raft.
 // Timers.DiskTimeout.
 func (c *Cluster) checkDisk() error {
 	if hanging := c.stores.Hanging(); hanging > c.cfg.Timers.DiskTimeout {
-		return fmt.Errorf("the disk with %s hasn't finished a write for %s", c.stores.Dir(), hanging.Round(time.Second))
+		return fmt.Errorf("the disk with %s hasn't finished a write for %s", c.stores.Dir(), words.Duration(hanging))
 	}
 	return nil
 }

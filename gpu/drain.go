@@ -3,6 +3,8 @@ package gpu
 import (
 	"strings"
 	"time"
+
+	"berth/internal/words"
 )
 
 // ReasonDrained is the reason why no run starts on a device with a Drain.
@@ -42,13 +44,11 @@ func (d *Drain) Owner() string {
 	return d.By + " (" + d.Source + ")"
 }
 
-const drainTimeLayout = "2006-01-02 15:04 UTC"
-
 // Describe returns the owner, the period and the reason of the drain, beginning with "by".
 func (d *Drain) Describe() string {
-	text := "by " + d.Owner() + " since " + d.Since.Format(drainTimeLayout)
+	text := "by " + d.Owner() + " since " + words.Time(d.Since)
 	if !d.Until.IsZero() {
-		text += " until " + d.Until.Format(drainTimeLayout)
+		text += " until " + words.Time(d.Until)
 	}
 	if d.Reason != "" {
 		text += `, reason "` + d.Reason + `"`

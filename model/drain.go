@@ -3,6 +3,8 @@ package model
 import (
 	"cmp"
 	"time"
+
+	"berth/internal/words"
 )
 
 // AfterStop says what follows when a drain of the node stops a run.
@@ -65,7 +67,7 @@ func (r *DrainDeviceRequest) Validate(now time.Time) error {
 	case r.DurationSeconds != 0:
 		return InvalidField("until", "can't be combined with duration_seconds")
 	case !r.Until.After(now) || r.Until.After(now.Add(MaxDrainDuration)):
-		return InvalidField("until", "%s isn't between now and %s", r.Until.Format(TimeLayout), now.Add(MaxDrainDuration).Format(TimeLayout))
+		return InvalidField("until", "%s isn't between now and %s", words.Time(r.Until), words.Time(now.Add(MaxDrainDuration)))
 	}
 	return cmp.Or(validateName("reason", r.Reason, maxDrainReason), validateName("source", r.Source, MaxName),
 		ValidateRange("deadline_seconds", *cmp.Or(r.DeadlineSeconds, new(int64)), 0, int64(MaxDrainTimeout.Seconds())),

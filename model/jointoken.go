@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"berth/internal/words"
 )
 
 const (
@@ -56,7 +58,7 @@ type JoinedHost struct {
 }
 
 func (h *JoinedHost) String() string {
-	return h.Name + " from " + h.From + " on " + h.At.UTC().Format(TimeLayout)
+	return h.Name + " from " + h.From + " on " + words.Time(h.At)
 }
 
 // Status returns "valid", "used up", "expired" or "revoked".

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"fmt"
 	"math"
 	"math/bits"
 	"strconv"
@@ -56,16 +55,6 @@ func MaxAffordableMS(rate, amount int64) int64 {
 	hi, lo := bits.Mul64(uint64(amount)+1, msPerHour)
 	lo, borrow := bits.Sub64(lo, 1, 0)
 	return divide128(hi-borrow, lo, uint64(rate))
-}
-
-// FormatUSD formats micro-USD as USD with two to six decimals, such as "12.50 USD".
-func FormatUSD(micro int64) string {
-	sign := ""
-	if micro < 0 {
-		sign, micro = "-", -micro
-	}
-	decimals := fmt.Sprintf("%06d", micro%microUSD)
-	return fmt.Sprintf("%s%d.%s%s USD", sign, micro/microUSD, decimals[:2], strings.TrimRight(decimals[2:], "0"))
 }
 
 // ParseUSD parses an amount in USD such as 12, 12.5, 0.000001 or "12.50 USD". Other currencies,

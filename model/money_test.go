@@ -29,11 +29,6 @@ func TestCost(t *testing.T) {
 }
 
 func TestAmountsAsText(t *testing.T) {
-	for micro, want := range map[int64]string{0: "0.00 USD", 1: "0.000001 USD", -12_500_000: "-12.50 USD", 1_234_000: "1.234 USD"} {
-		if got := FormatUSD(micro); got != want {
-			t.Errorf("FormatUSD(%d) = %q, want %q", micro, got, want)
-		}
-	}
 	for text, want := range map[string]int64{"2": 2_000_000, "2.5USD": 2_500_000, "2.5 USD": 2_500_000, "2 EUR": 0, "2USD USD": 0, "2.": 0, ".5": 0, "2.x": 0, "+2": 0} {
 		if got, err := ParseUSD("usd", text); got != want || (err != nil) != (want == 0) {
 			t.Errorf("ParseUSD(%q) = %d, %v; want %d", text, got, err, want)

@@ -10,7 +10,7 @@ import (
 
 // Price is the price of one hour of a resource in micro-USD.
 type Price struct {
-	Resource string `json:"resource" cbor:"1,keyasint" required:"true" enum:"gpu,cpu,memory" doc:"gpu (one device), cpu (one core) or memory (one GB)"`
+	Resource string `json:"resource" cbor:"1,keyasint" required:"true" enum:"gpu,cpu,memory" doc:"gpu (one device), cpu (one core) or memory (one GiB)"`
 	GPUType  string `json:"gpu_type,omitempty" cbor:"2,keyasint,omitempty" doc:"type of a gpu: the full name, its first words, or *"`
 	Node     string `json:"node,omitempty" cbor:"3,keyasint,omitempty" doc:"id of the only node with this price"`
 	Amount   int64  `json:"amount_micro_usd_per_hour" cbor:"4,keyasint" required:"true" minimum:"0" maximum:"1000000000000"`

@@ -10,7 +10,7 @@ import (
 type Remedy struct {
 	Field   string `json:"field" doc:"in the request that changes the instance, such as resources.memory_mib"`
 	Value   int64  `json:"value"`
-	Amount  string `json:"amount" doc:"the value for people, such as: 4 GB of memory"`
+	Amount  string `json:"amount" doc:"the value for people, such as: 4 GiB of memory"`
 	Command string `json:"command" doc:"changes the instance and starts it again"`
 }
 
@@ -28,15 +28,15 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts) *Remedy {
 	switch reason := run.Reason; {
 	case run.Phase != PhaseFailed && run.Shortage() == "":
 	case reason == ReasonShmFull && run.Spec.ShmMiB != 0 && run.Spec.ShmMiB < had.MemoryMiB:
-		double("shm_mib", "shm-size", "in /dev/shm", run.Spec.ShmMiB, i.Spec.ShmMiB, has.MemoryMiB, formatMiB)
+		double("shm_mib", "shm-size", "in /dev/shm", run.Spec.ShmMiB, i.Spec.ShmMiB, has.MemoryMiB, words.FlagSize)
 	case reason == ReasonOOM, reason == ReasonChildOOM, reason == ReasonShmFull && run.Spec.ShmMiB == 0:
-		double("resources.memory_mib", "memory", "of memory", had.MemoryMiB, has.MemoryMiB, node.MemoryMiB, formatMiB)
+		double("resources.memory_mib", "memory", "of memory", had.MemoryMiB, has.MemoryMiB, node.MemoryMiB, words.FlagSize)
 	case reason == ReasonStorageFull:
-		double("resources.storage_mib", "storage", "of storage", had.StorageMiB, has.StorageMiB, node.StorageMiB, formatMiB)
+		double("resources.storage_mib", "storage", "of storage", had.StorageMiB, has.StorageMiB, node.StorageMiB, words.FlagSize)
 	case reason == ReasonPidsLimit:
-		double("pids_limit", "pids-limit", "processes", run.Spec.MaxPids(had.CPUMilli), i.Spec.PidsLimit, MaxPidsLimit, func(n int64) string { return fmt.Sprint(n) })
+		double("pids_limit", "pids-limit", "processes", run.Spec.MaxPids(had.CPUMilli), i.Spec.PidsLimit, MaxPidsLimit, words.Number)
 	case reason == ReasonMaxDuration && i.Spec.MaxDuration != 0:
-		double("max_duration_seconds", "max-duration", "of time", run.Spec.MaxDuration, i.Spec.MaxDuration, LongestMaxDuration, FormatSeconds)
+		double("max_duration_seconds", "max-duration", "of time", run.Spec.MaxDuration, i.Spec.MaxDuration, LongestMaxDuration, words.FlagSeconds)
 	}
 	switch {
 	case r == nil:
@@ -50,22 +50,3 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts) *Remedy {
 
 // LongestMaxDuration is the largest max duration, in seconds.
 const LongestMaxDuration = 30 * 24 * 60 * 60
-
-// formatMiB returns a size as the value of a flag.
-func formatMiB(mib int64) string {
-	if mib%1024 == 0 {
-		return fmt.Sprintf("%dGiB", mib/1024)
-	}
-	return fmt.Sprintf("%dMiB", mib)
-}
-
-// FormatSeconds returns a duration as the value of a flag, in the largest unit that needs no fraction.
-func FormatSeconds(seconds int64) string {
-	switch {
-	case seconds%3600 == 0:
-		return fmt.Sprintf("%dh", seconds/3600)
-	case seconds%60 == 0:
-		return fmt.Sprintf("%dm", seconds/60)
-	}
-	return fmt.Sprintf("%ds", seconds)
-}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 	"time"
+
+	"berth/internal/words"
 )
 
 // Reservation keeps GPUs, with their part of the cores and memory of their hosts, for a period. The holder of a
@@ -86,13 +88,13 @@ func (r *Reservation) Validate(now time.Time) error {
 	const days = int(MaxReservationPeriod / (24 * time.Hour))
 	switch {
 	case r.From.Before(now.Add(-time.Minute)):
-		return InvalidField("from", "%s is in the past: choose a later start, or now", r.From.Format(TimeLayout))
+		return InvalidField("from", "%s is in the past: choose a later start, or now", words.Time(r.From))
 	case r.From.After(now.Add(MaxReservationPeriod)):
-		return InvalidField("from", "%s is more than %d days from now", r.From.Format(TimeLayout), days)
+		return InvalidField("from", "%s is more than %d days from now", words.Time(r.From), days)
 	case !r.Until.After(r.From) || !r.Until.After(now):
-		return InvalidField("until", "the end must be in the future, and after the start (%s)", r.From.Format(TimeLayout))
+		return InvalidField("until", "the end must be in the future, and after the start (%s)", words.Time(r.From))
 	case r.Until.After(r.From.Add(MaxReservationPeriod)):
-		return InvalidField("until", "%s is more than %d days after the start", r.Until.Format(TimeLayout), days)
+		return InvalidField("until", "%s is more than %d days after the start", words.Time(r.Until), days)
 	}
 	return cmp.Or(
 		ValidateLabel("name", r.Name, MaxSlug),
@@ -129,5 +131,5 @@ func (r *Reservation) Size() string {
 
 // Period returns the start and the end for messages.
 func (r *Reservation) Period() string {
-	return "from " + r.From.Format(TimeLayout) + " until " + r.Until.Format(TimeLayout)
+	return "from " + words.Time(r.From) + " until " + words.Time(r.Until)
 }

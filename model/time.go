@@ -33,6 +33,3 @@ func StoredTime(field string, at time.Time) (time.Time, error) {
 	}
 	return stored, nil
 }
-
-// TimeLayout is the form of a time in messages. The time must be in UTC.
-const TimeLayout = "2006-01-02 15:04 UTC"

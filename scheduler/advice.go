@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -91,7 +92,7 @@ func possibleChanges(run *model.Run, hosts []host) (kinds [][]change) {
 			fewerCores = append(fewerCores, change{fmt.Sprint("--cpus ", n), func(r *model.Run) { r.Resources.CPUMilli = 1000 * n }})
 		}
 		if n := needs.MemoryMiB * eighths / 8 / 1024; n > 0 && Code(run.Reason) == CodeWaitingForMemory {
-			lessMemory = append(lessMemory, change{fmt.Sprintf("--memory %dGiB", n), func(r *model.Run) { r.Resources.MemoryMiB = 1024 * n }})
+			lessMemory = append(lessMemory, change{"--memory " + words.FlagSize(1024*n), func(r *model.Run) { r.Resources.MemoryMiB = 1024 * n }})
 		}
 	}
 	kinds = [][]change{durations, counts, fewerCores, lessMemory}

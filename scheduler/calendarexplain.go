@@ -6,6 +6,7 @@ import (
 	"sort"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 	"berth/state/fit"
@@ -30,7 +31,7 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 	if first == nil {
 		return nil
 	}
-	return &Reason{Code: CodeWaitingForReservation, Message: fmt.Sprintf("it waits for its reservation %s, which begins at %s, or for other free GPUs", first.Name, first.From.Format(timeFormat))}
+	return &Reason{Code: CodeWaitingForReservation, Message: fmt.Sprintf("it waits for its reservation %s, which begins at %s, or for other free GPUs", first.Name, words.Time(first.From))}
 }
 
 // explainReservation returns the reason of a run that would start now without reservations, or that reservations keep
@@ -71,7 +72,7 @@ func describeObstacle(h *host, res *model.Reservation, now time.Time, isFree boo
 	text := fmt.Sprintf("it would overlap reservation %s on %s, %s", res.Name, h.node.Name, res.Period())
 	switch longest, _ := adviseDuration(res.From.Sub(now)); {
 	case longest == "":
-		text = fmt.Sprintf("the resources that it needs on %s belong to reservation %s until %s", h.node.Name, res.Name, res.Until.Format(timeFormat))
+		text = fmt.Sprintf("the resources that it needs on %s belong to reservation %s until %s", h.node.Name, res.Name, words.Time(res.Until))
 	case isFree:
 		text += "; with --max-duration " + longest + " it would start now"
 	default:

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/words"
 	"berth/scheduler/score"
 	"berth/state"
 	"berth/state/fit"
@@ -87,7 +88,7 @@ func (r *round) waitForOtherPlace(d *demand, h *host, chosen []int) *Reason {
 		return nil
 	}
 	return &Reason{Code: CodeWaitingForOtherPlace, Message: fmt.Sprintf(
-		"run %d failed on %s, so it waits for another place until %s; berth start %s starts it there now", failed.Latest.Attempt, where, until.Format(timeFormat), anyInstance)}
+		"run %d failed on %s, so it waits for another place until %s; berth start %s starts it there now", failed.Latest.Attempt, where, words.Time(until), anyInstance)}
 }
 
 // fitsElsewhere reports whether a run would fit on a host or on GPUs where its instance hasn't failed, if no other runs

@@ -360,7 +360,7 @@ func describeLack(f *filter, d *demand, free int64, areSeveral bool) string {
 	return "has no " + kind
 }
 
-// formatPair returns two amounts of cores, memory or storage that a message compares, such as "1 GB of memory" and "2 GB".
+// formatPair returns two amounts of cores, memory or storage that a message compares, such as "1 GiB of memory" and "2 GiB".
 func formatPair(f *filter, a, b int64) (string, string) {
 	if f == cpuFilter {
 		return words.Cores(a), words.Cores(b)

@@ -177,7 +177,7 @@ func firstFailedFilter(c candidate) *filter {
 	return nil
 }
 
-// kindText names the requested kind of GPU, such as "H100 or A100 with at least 40 GB" or "GPUs". n
+// kindText names the requested kind of GPU, such as "H100 or A100 with at least 40 GiB" or "GPUs". n
 // is the number in front of it, for the plural; 0: no number.
 func kindText(d *demand, n int) string {
 	r := &d.request.Resources

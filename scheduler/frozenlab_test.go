@@ -236,7 +236,7 @@ func TestSiblingsOfTheFrozenLab(t *testing.T) {
 		"memory": {freeze: func(l *lab) {
 			l.start("anna/nb", 1, 0, notebook, memory(1000))
 			l.start("bob/big", 1, 0, memory(640_000))
-		}, told: "625 GB of memory"},
+		}, told: "625 GiB of memory"},
 		"GPU shares": {freeze: func(l *lab) {
 			l.node("n1", 8, func(f *model.NodeFacts) { f.Sharing = "time" })
 			l.start("anna/nb", 1, 1, notebook, share(250))

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -96,7 +97,7 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	case e.byPreemption:
 		end = "; runs with a lower priority are being stopped for it"
 	case e.start.After(r.now):
-		end = ", at the latest " + e.start.Format(timeFormat)
+		end = ", at the latest " + words.Time(e.start)
 	}
 	return &Reason{Code: code, Message: fmt.Sprintf("%s (now %d)%s", text, fit, end), Summary: text + end}
 }

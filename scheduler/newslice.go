@@ -135,10 +135,10 @@ func (r *round) findSliceOptions(d *demand) (options []sliceOption, ordered *sli
 func (r *round) explainSliceFailure(order *gpu.SliceOrder, name string) string {
 	switch {
 	case order.IsPending() && !r.now.Before(order.Ordered.Add(sliceTimeout)):
-		return fmt.Sprintf("a %s slice was ordered on %s at %s, and doesn't exist yet", order.Profile, name, order.Ordered.UTC().Format("15:04 UTC"))
+		return fmt.Sprintf("a %s slice was ordered on %s at %s, and doesn't exist yet", order.Profile, name, words.Time(order.Ordered))
 	case order != nil && !order.IsPending() && r.now.Before(order.Failed.Add(sliceRetryInterval)):
 		return fmt.Sprintf("no %s slice could be made on %s, and the next attempt is after %s: %s",
-			order.Profile, name, order.Failed.Add(sliceRetryInterval).UTC().Format("15:04 UTC"), order.Message)
+			order.Profile, name, words.Time(order.Failed.Add(sliceRetryInterval)), order.Message)
 	}
 	return ""
 }

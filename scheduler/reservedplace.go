@@ -295,7 +295,7 @@ func (res *reservedPlace) reasonForOthers(now time.Time) *Reason {
 	if start := res.earliest.start; start.IsZero() {
 		text += "; it could start there now with a max duration"
 	} else if start.After(now) {
-		text += "; it could start there now with a max duration that ends before " + start.Format(timeFormat)
+		text += "; it could start there now with a max duration that ends before " + words.Time(start)
 	}
 	return &Reason{Code: CodeWaitingForTurn, Message: text}
 }
@@ -310,7 +310,7 @@ func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	}
 	text, end := fmt.Sprintf("%s %s reserved for it until %s", res.unreserved.node.Name, is, needed), ""
 	if start := res.earliest.start; start.After(now) {
-		end = ", at the latest " + start.Format(timeFormat)
+		end = ", at the latest " + words.Time(start)
 	}
 	if slices.ContainsFunc(res.earliest.expected, func(i int) bool { return res.unreserved.node.Devices[i].IsBeingTested() }) {
 		end += "; GPUs there are being tested"
@@ -342,5 +342,3 @@ func isOrAre(isSingular bool) string {
 	}
 	return "are"
 }
-
-const timeFormat = "2006-01-02 15:04 UTC"

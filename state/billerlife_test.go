@@ -273,6 +273,6 @@ func (l *billingSim) print() {
 		}
 	}
 	l.t.Logf("%d entries, %d runs (%d lost), %d ledger rows: %s for %s, and %s unpaid", l.index, len(l.biller.order), lost, len(rows),
-		model.FormatUSD(spent), ms(lived), ms(unpaid))
+		formatUSD(spent), ms(lived), ms(unpaid))
 	l.t.Logf("%v", l.counts)
 }

@@ -125,7 +125,7 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 	if waiting.Size > 0 {
 		what += fmt.Sprintf(" for each of %d members", waiting.Size)
 	}
-	text := fmt.Sprintf("%s is in the way of %s, which has waited for %s since %s", name, who, what, waiting.Since.UTC().Format("2006-01-02 15:04 UTC"))
+	text := fmt.Sprintf("%s is in the way of %s, which has waited for %s since %s", name, who, what, words.Time(waiting.Since))
 	if WaitPolicyOf(in, waiting) == model.WaitAsk {
 		text += fmt.Sprintf(", and its owner asks %s to make room: berth stop %s", blocker.User, name)
 	}
@@ -165,7 +165,7 @@ func (c *AskOwner) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "%s is yours. To give its resources back: berth stop %[1]s", inst.Name)
 	case isRecent(run):
 		return model.Errorf(model.CodeConflict, "%s has already asked %s about %s: the next question is possible at %s",
-			run.Asked.By, inst.Owner, inst.Name, run.Asked.At.Add(model.AskInterval).Format(model.TimeLayout))
+			run.Asked.By, inst.Owner, inst.Name, words.Time(run.Asked.At.Add(model.AskInterval)))
 	}
 	isAskedByCaller := func(r *model.Run) bool { return r.User == run.User && isRecent(r) && r.Asked.By == by }
 	if memdb.Count(t.view().ActiveRuns(inst.Workspace), isAskedByCaller) >= model.MaxAsksPerOwner {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/billing"
 )
@@ -38,7 +39,7 @@ func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 	for _, s := range short {
 		amount := min((max(s.Needed, s.Limit)+rate/60)/usd+1, model.MaxMoney/usd) * usd // with the shortest lease as a margin
 		if s.Array != nil {
-			ofArray = "berth set " + s.Array.Name + " --budget " + formatAmount(amount)
+			ofArray = "berth set " + s.Array.Name + " --budget " + words.FlagMoney(amount)
 			continue
 		}
 		if s.Kind == billing.SpendingLimit && s.EndsAt.Sub(short[0].EndsAt) > 24*time.Hour {
@@ -52,7 +53,7 @@ func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 		case ceiling != nil:
 			amount = min(amount, *ceiling)
 		}
-		if flag := " --" + l.Flag + " " + formatAmount(amount); s.Level == billing.ClusterLevel {
+		if flag := " --" + l.Flag + " " + words.FlagMoney(amount); s.Level == billing.ClusterLevel {
 			ofCluster = "berth cluster set" + flag
 		} else {
 			ofWorkspace = cmp.Or(ofWorkspace, "berth workspace set "+w.Slug) + flag
@@ -66,11 +67,6 @@ func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 		return command
 	}
 	return "ask " + cmp.Or(m.nameManagers(w.ID), "a cluster admin") + " to run " + command
-}
-
-// formatAmount returns micro-USD as the value of a flag.
-func formatAmount(micro int64) string {
-	return strings.TrimSuffix(strings.TrimSuffix(model.FormatUSD(micro), " USD"), ".00")
 }
 
 // nameManagers returns up to three owners or admins of a workspace, such as "anna or bob".

@@ -1,8 +1,6 @@
 package state
 
 import (
-	"fmt"
-
 	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
@@ -56,16 +54,13 @@ func checkSizeLimits(in memdb.Reader, q admissionRequest) *model.Error {
 		if needs <= l.value*1000 {
 			continue
 		}
-		subject, unit := "the run needs", "GPU"
+		subject := "the run needs"
 		if q.gangSize > 1 {
 			subject = "its gang needs"
 		}
-		if l.Holds == "runs" {
-			unit = "run"
-		}
 		holder, command := l.describe(q.workspace)
-		return model.Errorf(model.CodeConcurrency, "it can never start under this limit: %s may have %s at a time, and %s %g: ask for fewer, or ask an admin to raise the limit: %s",
-			holder, words.Count(int(l.value), unit), subject, float64(needs)/1000, command)
+		return model.Errorf(model.CodeConcurrency, "it can never start under this limit: %s may have %s at a time, and %s %s: ask for fewer, or ask an admin to raise the limit: %s",
+			holder, words.Count(l.value, l.Unit), subject, words.Milli(needs), command)
 	}
 	return nil
 }
@@ -78,13 +73,13 @@ func checkActiveLimits(in memdb.Reader, w *model.Workspace, user string, needs R
 		if more == 0 || has+more <= l.value*1000 {
 			continue
 		}
-		what := "active or waiting runs"
-		if l.Holds == "gpus" {
-			what = fmt.Sprintf("GPUs, and the run needs %g", float64(more)/1000)
+		what := l.Unit + "s, and the run needs " + words.Milli(more)
+		if l.Holds == "runs" {
+			what = "active or waiting runs"
 		}
 		holder, command := l.describe(w)
-		return model.Errorf(model.CodeConcurrency, "%s has %g of %d %s: stop a run (berth ps), or ask an admin to raise the limit: %s",
-			holder, float64(has)/1000, l.value, what, command)
+		return model.Errorf(model.CodeConcurrency, "%s has %s of %d %s: stop a run (berth ps), or ask an admin to raise the limit: %s",
+			holder, words.Milli(has), l.value, what, command)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -113,7 +114,7 @@ func runsOnGPU(in memdb.Reader, d *gpu.Device) (all []*model.Run) {
 func describeDrain(in memdb.Reader, d *gpu.Device) string {
 	text := "its " + d.NameOn(nodeName(in, d.Node)) + " is " + d.DescribeDrains()
 	if deadline := d.DrainDeadline(); !deadline.IsZero() {
-		return text + ": the run is stopped at " + deadline.Format(model.TimeLayout) + ", unless it ends before"
+		return text + ": the run is stopped at " + words.Time(deadline) + ", unless it ends before"
 	}
 	return text + ": the run goes on there"
 }

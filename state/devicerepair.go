@@ -78,7 +78,7 @@ func (c *CancelRepair) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "%s isn't being repaired", t.devices.name(d))
 	case t.at.Before(o.CancelableAt()) && nodes.Get(t, "id", d.Node).Reachable:
 		return model.Errorf(model.CodeConflict, "the repair of %s is at the step %s, which can't be interrupted: try again afterwards, or at %s if the step hangs",
-			t.devices.name(d), o.Step, o.CancelableAt().Format(model.TimeLayout))
+			t.devices.name(d), o.Step, words.Time(o.CancelableAt()))
 	}
 	t.devices.endRepair(d, *d.RepairOrder, gpu.RepairCanceled, "canceled by "+t.env.Principal)
 	return nil
@@ -229,7 +229,7 @@ func describeWait(node *model.Node, o *gpu.RepairOrder, runs int) string {
 	case o.Deadline.IsZero():
 		return "the end of " + words.Count(runs, "run")
 	}
-	return "the end of " + words.Count(runs, "run") + ", with a stop at " + o.Deadline.Format(model.TimeLayout)
+	return "the end of " + words.Count(runs, "run") + ", with a stop at " + words.Time(o.Deadline)
 }
 
 // updateRepairDrains gives the GPUs of a node the drains that follow from their repairs.

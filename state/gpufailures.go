@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -53,7 +54,7 @@ func (t restarter) delayAfterUnusableGPUs(ended *model.Run) (notBefore time.Time
 		return notBefore, ""
 	}
 	notBefore = t.at.Add(model.RestartDelay(count - 1))
-	return notBefore, " at " + notBefore.Format("15:04:05 UTC")
+	return notBefore, " at " + words.Clock(notBefore)
 }
 
 // maxUnusableGPUs is the number of unusable GPUs in a row after which the delay has reached [model.MaxRestartDelay].

@@ -14,7 +14,7 @@ import (
 
 // describeFault says since when a GPU has a fault, for the users of its runs.
 func describeFault(in memdb.Reader, d *gpu.Device) string {
-	name, since, problem := d.NameOn(nodeName(in, d.Node)), d.FaultySince.Format(model.TimeLayout), d.ShownProblem()
+	name, since, problem := d.NameOn(nodeName(in, d.Node)), words.Time(d.FaultySince), d.ShownProblem()
 	switch {
 	case problem.Reason == gpu.ReasonDriverUnresponsive:
 		return fmt.Sprintf("the driver of its %s doesn't answer since %s", name, since)
@@ -33,7 +33,7 @@ func describeSharedGPU(in memdb.Reader, run *model.Run) string {
 	for _, a := range run.Devices {
 		if d := devices.Get(in, "id", a.UUID); d != nil && d.Node == run.Node && d.Problem().Reason == gpu.ReasonHeldByOther {
 			return fmt.Sprintf("a process that no run has started also uses its %s since %s, so the run may lack GPU memory or speed: ask an admin of the cluster to stop the process",
-				d.NameOn(nodeName(in, d.Node)), d.FaultySince.Format(model.TimeLayout))
+				d.NameOn(nodeName(in, d.Node)), words.Time(d.FaultySince))
 		}
 	}
 	return ""
@@ -76,7 +76,7 @@ func (v View) evictionOutlook(inst *model.Instance, run *model.Run, faulty []*gp
 		return "the run goes on there, because no other place could hold it"
 	case wantsEviction(v.txn, run):
 		if at := newEvictionLimit(v.txn, now).allowedAt(emptiedGPUs(v.txn, run)); !at.IsZero() {
-			return fmt.Sprintf("the run starts again on another GPU after %s, because %s", at.Format("15:04 UTC"), EvictionLimitMessage)
+			return fmt.Sprintf("the run starts again on another GPU after %s, because %s", words.Time(at), EvictionLimitMessage)
 		}
 		return "the run starts again on another GPU"
 	case inst.Group == "" && inst.Spec.Stoppable:

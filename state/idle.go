@@ -82,7 +82,7 @@ func (c *KeepInstance) apply(t *entryTx) error {
 	case run.Spec.IdleTimeout == 0:
 		return model.Errorf(model.CodeConflict, "instance %s has no idle timeout, so it isn't stopped when it is idle", inst.Name)
 	case !c.Until.After(t.at) || c.Until.After(longest):
-		return model.InvalidField("until", "%s isn't between now and %s", c.Until.Format(time.RFC3339), longest.Format(time.RFC3339))
+		return model.InvalidField("until", "%s isn't between now and %s", words.ExactTime(c.Until), words.ExactTime(longest))
 	}
 	t.result.Object, t.result.Run = c.ID, run.ID
 	for named := range namedInstances(t, c.ID) {

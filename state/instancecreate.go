@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -107,5 +108,5 @@ func (t instanceRules) nameTakenError(w *model.Workspace, old *model.Instance) e
 		kind = "gang"
 	}
 	return model.Errorf(model.CodeExists, "%s %q exists in workspace %s: %s has it since %s, and it is %s; %s",
-		kind, old.Name, w.Slug, old.Owner, old.CreatedAt.Format(model.TimeLayout), strings.ToLower(string(old.Status)), remedy)
+		kind, old.Name, w.Slug, old.Owner, words.Time(old.CreatedAt), strings.ToLower(string(old.Status)), remedy)
 }

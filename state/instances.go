@@ -2,8 +2,8 @@ package state
 
 import (
 	"cmp"
-	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -246,7 +246,7 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 // checkLifetime refuses a time of deletion in the past.
 func (t instanceRules) checkLifetime(inst *model.Instance) error {
 	if at := inst.ToBeDeletedAt; !at.IsZero() && !at.After(t.at) {
-		return model.InvalidField("to_be_deleted_at", "%s has passed, it is %s", at.Format(time.RFC3339), t.at.Format(time.RFC3339))
+		return model.InvalidField("to_be_deleted_at", "%s has passed, it is %s", words.ExactTime(at), words.ExactTime(t.at))
 	}
 	return nil
 }

@@ -1,6 +1,9 @@
 package state
 
-import "berth/model"
+import (
+	"berth/internal/words"
+	"berth/model"
+)
 
 func hasProcess(run *model.Run) bool {
 	return run.Phase == model.PhaseRunning || run.Phase == model.PhaseStopping
@@ -26,7 +29,7 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 	case isStopping:
 		reason = "stopping"
 	case hasProcess(run) && run.ProgramError != nil:
-		message += "; at " + run.ProgramError.At.Format("15:04:05 UTC") + ", " + run.ProgramError.Message
+		message += "; at " + words.Clock(run.ProgramError.At) + ", " + run.ProgramError.Message
 	}
 	switch {
 	case hasProcess(run):

@@ -274,7 +274,7 @@ func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.I
 		case n.ToBeDeletedAt.IsZero():
 			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" isn't deleted by time any more, changed by "+t.env.Principal)
 		default:
-			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" is deleted at "+n.ToBeDeletedAt.Format(model.TimeLayout)+", changed by "+t.env.Principal)
+			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" is deleted at "+words.Time(n.ToBeDeletedAt)+", changed by "+t.env.Principal)
 		}
 	}
 	if len(names) > 0 {

@@ -57,7 +57,7 @@ func (c *CreateToken) apply(t *entryTx) error {
 	tokens.Put(t, n)
 	t.result.Object = n.ID
 	t.addEventOf("token.created", n, "", fmt.Sprintf("join token %s created by %s: for %s until %s",
-		n.ID, n.CreatedBy, words.Count(n.UsesLeft, n.Role), n.ExpiresAt.Format(model.TimeLayout)))
+		n.ID, n.CreatedBy, words.Count(n.UsesLeft, n.Role), words.Time(n.ExpiresAt)))
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -35,7 +36,7 @@ func (t keyRules) confine(what string, b *model.Bounds) error {
 	var limits []string
 	if b.Outlasts(own) {
 		b.ExpiresAt = own.ExpiresAt
-		limits = append(limits, "until "+own.ExpiresAt.Format("2006-01-02 15:04:05 UTC"))
+		limits = append(limits, "until "+words.ExactTime(own.ExpiresAt))
 	}
 	if len(b.AllowedIPs) == 0 && len(own.AllowedIPs) > 0 {
 		b.AllowedIPs = own.AllowedIPs
@@ -52,7 +53,7 @@ func (t keyRules) confine(what string, b *model.Bounds) error {
 func (t keyRules) checkBounds(what string, b *model.Bounds) error {
 	switch own := t.callerBounds(); {
 	case b.Outlasts(own):
-		return t.deniedError(what + " is valid longer than " + t.callerCredential() + ", which ends on " + own.ExpiresAt.Format(model.TimeLayout))
+		return t.deniedError(what + " is valid longer than " + t.callerCredential() + ", which ends on " + words.Time(own.ExpiresAt))
 	case !own.Covers(b.AllowedIPs):
 		return t.deniedError(what + " can't be valid for more clients than your API key, which is for " + describeNetworks(own.AllowedIPs))
 	}

@@ -72,7 +72,7 @@ func (v View) ExtensionCommand(run *model.Run, by Caller, now time.Time) string 
 	if seconds == run.Spec.MaxDuration || run.Priority > 0 && !by.isClusterAdmin() || v.MaxDurationBlocker(run, seconds, by, now) != "" {
 		return ""
 	}
-	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.Array, run.Instance)).Name, model.FormatSeconds(seconds))
+	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.Array, run.Instance)).Name, words.FlagSeconds(seconds))
 }
 
 // hasPassed reports whether a matching run has waited since before an active run got its place, for hardware or for

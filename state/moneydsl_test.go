@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -222,7 +223,7 @@ func (w *world) showMoney(l *line) (string, bool) {
 	switch l.words[0] {
 	case "prices":
 		for _, p := range v.Prices() {
-			fmt.Fprintf(&out, "%s: %s an hour\n", p.Label(), model.FormatUSD(p.Amount))
+			fmt.Fprintf(&out, "%s: %s an hour\n", p.Label(), formatUSD(p.Amount))
 		}
 	case "money": // of a run
 		out.WriteString(showMoney(v, v.Run(id)))
@@ -238,7 +239,7 @@ func (w *world) showMoney(l *line) (string, bool) {
 			if e.Model != "" {
 				what = fmt.Sprintf("%s, %d and %d tokens", e.Model, e.PromptTokens, e.CompletionTokens)
 			}
-			fmt.Fprintf(&out, "%s on %s, generation %d: %s for %s%s\n", e.Run, e.Day, e.Generation, model.FormatUSD(e.Amount),
+			fmt.Fprintf(&out, "%s on %s, generation %d: %s for %s%s\n", e.Run, e.Day, e.Generation, formatUSD(e.Amount),
 				what, map[bool]string{true: ", final"}[e.Final])
 		}
 	case "usage":
@@ -258,10 +259,10 @@ func (w *world) showMoney(l *line) (string, bool) {
 				tokens = fmt.Sprintf(", %d and %d tokens", r.PromptTokens, r.CompletionTokens)
 			}
 			if r.IdleGPUMS+r.BrokenGPUMS > 0 {
-				tokens += fmt.Sprintf(", GPUs idle for %s (%s) and broken for %s", ms(r.IdleGPUMS), model.FormatUSD(r.IdleSpent), ms(r.BrokenGPUMS))
+				tokens += fmt.Sprintf(", GPUs idle for %s (%s) and broken for %s", ms(r.IdleGPUMS), formatUSD(r.IdleSpent), ms(r.BrokenGPUMS))
 			}
 			fmt.Fprintf(&out, "%s: %s, %s, %s of GPUs, %d runs%s\n", strings.Join(strings.Fields(strings.Join(
-				[]string{r.Workspace, r.User, r.Project, day, r.GPUType, r.Model}, " ")), " "), model.FormatUSD(r.Spent), ms(r.MS), ms(r.GPUMS), r.Runs, tokens)
+				[]string{r.Workspace, r.User, r.Project, day, r.GPUType, r.Model}, " ")), " "), formatUSD(r.Spent), ms(r.MS), ms(r.GPUMS), r.Runs, tokens)
 		}
 	case "due-leases": // NODE r1:LIVED …
 		beat := model.Heartbeat{Node: id, Stamp: w.boots[id]}
@@ -296,8 +297,8 @@ func showMoney(v View, r *model.Run) string {
 		unused += fmt.Sprintf(", %s free: %s", ms(x.Unused.BrokenMS), x.BrokenReason)
 	}
 	if m == nil {
-		return fmt.Sprintf("%s %s at %s an hour: charged %s for %s, unpaid %s%s\n", r.ID, r.Phase, model.FormatUSD(r.Rate),
-			model.FormatUSD(r.Cost), ms(r.ChargedMS), ms(r.UnpaidMS), unused)
+		return fmt.Sprintf("%s %s at %s an hour: charged %s for %s, unpaid %s%s\n", r.ID, r.Phase, formatUSD(r.Rate),
+			formatUSD(r.Cost), ms(r.ChargedMS), ms(r.UnpaidMS), unused)
 	}
 	kind := "soft"
 	if m.Lease.IsDeadline {
@@ -308,7 +309,7 @@ func showMoney(v View, r *model.Run) string {
 		end = fmt.Sprintf("ends at %s+%s", m.Lease.End.BootID, ms(m.Lease.End.BoottimeMS))
 	}
 	out := fmt.Sprintf("%s %s at %s an hour: charged %s for %s, reserved %s up to %s; %s grant %d of %s, %s", r.ID, r.Phase,
-		model.FormatUSD(r.Rate), model.FormatUSD(m.Cost), ms(m.ChargedMS), model.FormatUSD(m.Reserved), ms(m.GrantedMS),
+		formatUSD(r.Rate), formatUSD(m.Cost), ms(m.ChargedMS), formatUSD(m.Reserved), ms(m.GrantedMS),
 		kind, m.Lease.GrantNumber, ms(m.Lease.GrantedMS), end)
 	out += unused
 	for _, w := range r.Warnings {
@@ -322,14 +323,14 @@ func showUsage(u *model.WorkspaceUsage) string {
 		return "no such workspace\n"
 	}
 	var out strings.Builder
-	fmt.Fprintf(&out, "%s has spent %s and reserved %s\n", u.Slug, model.FormatUSD(u.Spent), model.FormatUSD(u.Reserved))
+	fmt.Fprintf(&out, "%s has spent %s and reserved %s\n", u.Slug, formatUSD(u.Spent), formatUSD(u.Reserved))
 	for _, b := range u.Budgets {
 		limit := "unlimited"
 		if b.Limit != nil {
-			limit = fmt.Sprintf("%s of %s left", model.FormatUSD(*b.Left), model.FormatUSD(*b.Limit))
+			limit = fmt.Sprintf("%s of %s left", formatUSD(*b.Left), formatUSD(*b.Limit))
 		}
-		fmt.Fprintf(&out, "  %s: %s spent, %s reserved, %s\n", strings.TrimSpace(b.Budget+" "+b.User), model.FormatUSD(b.Spent),
-			model.FormatUSD(b.Reserved), limit)
+		fmt.Fprintf(&out, "  %s: %s spent, %s reserved, %s\n", strings.TrimSpace(b.Budget+" "+b.User), formatUSD(b.Spent),
+			formatUSD(b.Reserved), limit)
 	}
 	c := u.Concurrency
 	fmt.Fprintf(&out, "  concurrency: %d active, %d waiting of %s:", c.Active, c.Waiting, showCount(c.Limit))
@@ -375,3 +376,6 @@ func (w *world) addStamps(cmd Command, l *line) {
 		}
 	}
 }
+
+// formatUSD writes the amounts of transcripts, which must not be rounded.
+func formatUSD(micro int64) string { return words.DecimalMoney(micro) + " USD" }

@@ -3,6 +3,7 @@ package state
 import (
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -46,7 +47,7 @@ func checkMonthlyRuns(in memdb.Reader, q admissionRequest) *model.Error {
 	if n := monthlyRuns(in, q.workspace.ID, "", model.Month(q.at)); n >= *limit {
 		return model.Errorf(model.CodeMonthlyRuns,
 			"workspace %s has used up its %d runs a month (plan %s; %d runs so far): wait until %s", q.workspace.Slug, *limit,
-			q.workspace.Plan, n, monthEnd(q.at).Format(model.TimeLayout))
+			q.workspace.Plan, n, words.Time(monthEnd(q.at)))
 	}
 	return nil
 }

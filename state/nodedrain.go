@@ -75,7 +75,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	t.nodes.put(&n)
 	until := "now"
 	if c.Seconds > 0 {
-		until = "at " + n.DrainDeadline.Format(model.TimeLayout)
+		until = "at " + words.Time(n.DrainDeadline)
 	}
 	t.addEventOf("node.draining", &n, "", "node "+n.Name+" is drained by "+t.env.Principal+": its runs are stopped "+until)
 	if c.Seconds == 0 {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -101,10 +102,10 @@ func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToke
 	case token == nil || c.Secret == "" || token.Hash != c.Secret:
 		return nil, model.Errorf(model.CodeDenied, "this cluster has no such join token: check that it is complete and of this cluster, or "+createAnother)
 	case !token.RevokedAt.IsZero():
-		return nil, model.Errorf(model.CodeDenied, "join token %s was revoked on %s: %s", token.ID, token.RevokedAt.Format(model.TimeLayout), createAnother)
+		return nil, model.Errorf(model.CodeDenied, "join token %s was revoked on %s: %s", token.ID, words.Time(token.RevokedAt), createAnother)
 	case !token.ExpiresAt.After(at):
 		return nil, model.Errorf(model.CodeDenied, "join token %s expired on %s, it is %s: %s", token.ID,
-			token.ExpiresAt.Format("2006-01-02 15:04:05 UTC"), at.Format("15:04:05"), createAnother)
+			words.ExactTime(token.ExpiresAt), words.Clock(at), createAnother)
 	case !(&model.Bounds{AllowedIPs: token.AllowedIPs}).Covers([]string{c.From}):
 		return nil, model.Errorf(model.CodeDenied, "join token %s isn't valid for a host at %s, because an API key for certain addresses has created the token: on a server, %s",
 			token.ID, c.From, createAnother)

@@ -131,5 +131,5 @@ func checkNotRemoved(in memdb.Reader, node string) error {
 	}
 	return model.Errorf(model.CodeDenied,
 		"node %s (%s) was removed from the cluster on %s, and its id can't be used again: to use the host as a new node, stop berthd there, run berthd clear --move-files, start berthd, and join the cluster again",
-		d.Name, d.Node, d.At.Format(model.TimeLayout))
+		d.Name, d.Node, words.Time(d.At))
 }

@@ -121,9 +121,9 @@ func (v View) drainOutlook(n *model.Node) string {
 	case live > 0 && n.DrainDeadline.IsZero():
 		return "the reboot that repairs a GPU waits for the end of " + words.Count(live, "run")
 	case live == 1 && !n.DrainDeadlinePassed:
-		return fmt.Sprintf("1 run may go on until %s, then is stopped", n.DrainDeadline.Format(model.TimeLayout))
+		return fmt.Sprintf("1 run may go on until %s, then is stopped", words.Time(n.DrainDeadline))
 	case live > 1 && !n.DrainDeadlinePassed:
-		return fmt.Sprintf("%d runs may go on until %s, then are stopped", live, n.DrainDeadline.Format(model.TimeLayout))
+		return fmt.Sprintf("%d runs may go on until %s, then are stopped", live, words.Time(n.DrainDeadline))
 	case live > 0:
 		return countedForm(live, "run is", "runs are") + " being stopped"
 	case releasing > 0:
@@ -136,12 +136,12 @@ func (v View) drainOutlook(n *model.Node) string {
 // is reachable.
 func unreachableOutlook(n *model.Node) string {
 	if !n.FencedAt.IsZero() {
-		return fmt.Sprintf("fenced at %s: it takes new runs after its next boot, or after berth node uncordon %s", n.FencedAt.Format(model.TimeLayout), n.Name)
+		return fmt.Sprintf("fenced at %s: it takes new runs after its next boot, or after berth node uncordon %s", words.Time(n.FencedAt), n.Name)
 	}
 	if n.Reachable {
 		return ""
 	}
-	since := "no heartbeat since " + n.Since.Format(model.TimeLayout)
+	since := "no heartbeat since " + words.Time(n.Since)
 	var lasting, ending int
 	var last model.NodeRun
 	for _, r := range n.Runs {
@@ -158,7 +158,7 @@ func unreachableOutlook(n *model.Node) string {
 	}
 	var fate []string
 	if ending > 0 {
-		fate = append(fate, fmt.Sprintf("%s there with the lease, by %s", countedForm(ending, "run ends", "runs end"), last.EndsAt.Format(model.TimeLayout)))
+		fate = append(fate, fmt.Sprintf("%s there with the lease, by %s", countedForm(ending, "run ends", "runs end"), words.Time(last.EndsAt)))
 	}
 	if lasting > 0 {
 		fate = append(fate, fmt.Sprintf("%s on until the node is reachable again, or is fenced because the host is off (berth node fence %s)", countedForm(lasting, "run goes", "runs go"), n.Name))
@@ -192,7 +192,7 @@ func (v View) UnreachableMessage(inst *model.Instance) (message string) {
 	}
 	fate := fmt.Sprintf("it goes on there; if the host is off, a cluster admin can fence the node (berth node fence %s), and the instance can start elsewhere", n.Name)
 	if m := v.Meter(run.ID); m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
-		fate = fmt.Sprintf("it ends there with its lease, by %s", m.Lease.PaidUntil.Format(model.TimeLayout))
+		fate = fmt.Sprintf("it ends there with its lease, by %s", words.Time(m.Lease.PaidUntil))
 	}
-	return fmt.Sprintf("its node %s is unreachable since %s: %s", n.Name, n.Since.Format(model.TimeLayout), fate)
+	return fmt.Sprintf("its node %s is unreachable since %s: %s", n.Name, words.Time(n.Since), fate)
 }

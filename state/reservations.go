@@ -267,7 +267,7 @@ func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
 	r.ModifyIndex = t.index
 	reservations.Put(t, r)
 	if r.IsActive && !old.IsActive {
-		t.announce("started", r, fmt.Sprintf("has begun: %s until %s", t.describeGPUs(r), r.Until.Format(model.TimeLayout)))
+		t.announce("started", r, fmt.Sprintf("has begun: %s until %s", t.describeGPUs(r), words.Time(r.Until)))
 	}
 	if r.Problem != old.Problem && r.Problem != "" {
 		t.announce("incomplete", r, "is incomplete: "+r.Problem)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -91,7 +92,7 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 	t.restorer.reconcile(present)
 	t.addEventOf("cluster.restored", t.cluster(), "", fmt.Sprintf(
 		"the cluster was restored by %s from a snapshot of %s, index %d; its incarnation is %d now",
-		t.env.Principal, saved.At().Format("2006-01-02 15:04:05 UTC"), saved.Index(), t.cluster().Incarnation))
+		t.env.Principal, words.ExactTime(saved.At()), saved.Index(), t.cluster().Incarnation))
 	t.result.Object = t.cluster().ID
 	return nil
 }

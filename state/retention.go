@@ -98,7 +98,7 @@ func (t retentionRules) followWorkspace(id string) (notice string) {
 	if earlier == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s will be deleted earlier, from %s on", words.Count(earlier, "ended job"), first.Format(model.TimeLayout))
+	return fmt.Sprintf("%s will be deleted earlier, from %s on", words.Count(earlier, "ended job"), words.Time(first))
 }
 
 // repeatWarnings forgets all warnings of deletions, after a restore or a recovery. A user may have answered a warning
@@ -166,10 +166,10 @@ func DescribeExpiry(names []string, from time.Time) string {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	if len(names) == 1 {
 		return fmt.Sprintf("job %s is deleted on %s, with its files, logs and results. To keep it: berth job keep %[1]s",
-			names[0], from.Format(model.TimeLayout))
+			names[0], words.Time(from))
 	}
 	return fmt.Sprintf("jobs %s are deleted from %s on, with their files, logs and results. To see the dates: berth job ls -o wide. "+
-		"To keep a job: berth job keep NAME", shortList(names), from.Format(model.TimeLayout))
+		"To keep a job: berth job keep NAME", shortList(names), words.Time(from))
 }
 
 // expire deletes an ended job, whose files are deleted now. reason and why are for the event.

@@ -93,7 +93,7 @@ func newCrowdedWorld(t *testing.T) (w *world, fill func(by Caller, workspace str
 func TestObjectsOfAWorkspaceAreLimited(t *testing.T) {
 	w, fill := newCrowdedWorld(t)
 	n, refusal := fill(annCaller, "w0")
-	if refusal == nil || refusal.Code != model.CodeConflict || !strings.Contains(refusal.Message, "64 MB") || !strings.Contains(refusal.Message, "delete some") {
+	if refusal == nil || refusal.Code != model.CodeConflict || !strings.Contains(refusal.Message, "64 MiB") || !strings.Contains(refusal.Message, "delete some") {
 		t.Fatalf("after %d instances: %v", n, refusal)
 	}
 	if spent := n * 250 << 10; spent > 64<<20 || spent < 60<<20 {

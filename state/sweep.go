@@ -99,7 +99,7 @@ func (t volumeRules) sweep() bool {
 	t.put(&n)
 	t.addEventOf("volume.purge_soon", &n, "", fmt.Sprintf(
 		"the volume of instance %s on node %s is deleted on %s: berth volume keep %s keeps it", n.Name, nodeName(t, n.Node),
-		n.PurgeAt.Format(model.TimeLayout), n.ID))
+		words.Time(n.PurgeAt), n.ID))
 	return true
 }
 
@@ -196,17 +196,17 @@ func (t instanceRules) sweep() bool {
 	}
 	late := !i.ToBeDeletedAt.After(t.at)
 	if late && i.Warning != nil {
-		t.delete(i, "deleted: its lifetime is over since "+i.ToBeDeletedAt.Format(model.TimeLayout))
+		t.delete(i, "deleted: its lifetime is over since "+words.Time(i.ToBeDeletedAt))
 		return true
 	}
 	n := *i
 	why := ""
 	if late {
 		n.ToBeDeletedAt = t.at.Add(endWarning)
-		why = ", not at " + i.ToBeDeletedAt.Format(model.TimeLayout) + ", because there was no warning before"
+		why = ", not at " + words.Time(i.ToBeDeletedAt) + ", because there was no warning before"
 	}
 	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt, Message: fmt.Sprintf(
-		"it is deleted at %s%s: berth instance extend %s --by 1d changes that", n.ToBeDeletedAt.Format(model.TimeLayout), why, i.Name)}
+		"it is deleted at %s%s: berth instance extend %s --by 1d changes that", words.Time(n.ToBeDeletedAt), why, i.Name)}
 	t.put(&n)
 	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, "instance "+n.Name+": "+n.Warning.Message)
 	return true

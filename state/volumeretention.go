@@ -103,7 +103,7 @@ func (t volumeRules) expireWithJob(v *model.Volume, end time.Time) (fate string)
 	if t.put(v); v.Purging {
 		return "is deleted now"
 	}
-	return fmt.Sprintf("is kept until %s (retention of the job)", end.Format(model.TimeLayout))
+	return fmt.Sprintf("is kept until %s (retention of the job)", words.Time(end))
 }
 
 func (t volumeRules) addDetachedEvent(v *model.Volume, fate string) {
@@ -123,7 +123,7 @@ func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 	case v.PurgeAt.IsZero():
 		return fmt.Sprintf("is kept until a user removes it (storage policy %s)", v.Policy)
 	}
-	return fmt.Sprintf("is kept until %s (storage policy %s)", v.PurgeAt.Format(model.TimeLayout), v.Policy)
+	return fmt.Sprintf("is kept until %s (storage policy %s)", words.Time(v.PurgeAt), v.Policy)
 }
 
 // detachForEmptyVolume detaches the volume of an instance, so that the next run gets a new volume.

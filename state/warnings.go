@@ -25,7 +25,7 @@ func (t runRules) warn(run *model.Run, w model.Warning) {
 // putWarned writes a run, and adds the event about a warning.
 func (t runRules) putWarned(n *model.Run, w *model.Warning) {
 	t.put(n)
-	message := "it ends at " + w.EndsAt.Format("2006-01-02 15:04:05 UTC") + ": " + w.Message
+	message := "it ends at " + words.ExactTime(w.EndsAt) + ": " + w.Message
 	if w.Fix != "" {
 		message += "; to keep it running: " + w.Fix
 	}

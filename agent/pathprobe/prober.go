@@ -14,6 +14,7 @@ import (
 
 	"berth/agent/locks"
 	"berth/internal/retry"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
 )
@@ -94,7 +95,7 @@ func (p *Prober) open(ctx context.Context, r *model.PathTestRequest) (answer mod
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.current != nil {
-		return answer, model.Errorf(model.CodeConflict, "another test of a path is running there, for at most %d minutes: try again later", lifetime/time.Minute)
+		return answer, model.Errorf(model.CodeConflict, "another test of a path is running there, for at most %s: try again later", words.Duration(lifetime))
 	}
 	for p.locks.TryLock(networkID, locks.Network(networkID)) != "" { // the garbage collector removes a leftover
 		if retry.Sleep(ctx, lockInterval, nil); ctx.Err() != nil {

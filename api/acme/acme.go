@@ -26,6 +26,8 @@ import (
 	"github.com/caddyserver/certmagic"
 	acmez "github.com/mholt/acmez/v3/acme"
 	"go.uber.org/zap"
+
+	"berth/internal/words"
 )
 
 const (
@@ -241,7 +243,7 @@ func (m *Manager) Warning(now time.Time) string {
 			if !now.Before(c.Leaf.NotAfter) {
 				verb = "expired"
 			}
-			effect = fmt.Sprintf("the certificate for %s %s at %s", name, verb, c.Leaf.NotAfter.UTC().Format("2006-01-02 15:04 UTC"))
+			effect = fmt.Sprintf("the certificate for %s %s at %s", name, verb, words.Time(c.Leaf.NotAfter))
 		}
 		if err := failures[name]; err != nil {
 			return fmt.Sprintf("%s, and the order at %s failed (%v): berthd tries again by itself, and at once after systemctl reload berthd", effect, m.cfg.Directory, err)

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -42,7 +43,7 @@ func (c *Client) WaitDrained(ctx context.Context, ref string, timeout time.Durat
 			progress(n)
 		}
 		if time.Until(deadline) <= 0 {
-			return n, model.Errorf(model.CodeUnavailable, "node %s still has runs after %s: %s", n.Name, timeout, n.RunsMessage)
+			return n, model.Errorf(model.CodeUnavailable, "node %s still has runs after %s: %s", n.Name, words.Duration(timeout), n.RunsMessage)
 		}
 	}
 }

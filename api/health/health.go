@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"berth/api"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -37,7 +38,7 @@ func aboutNode(n *model.Node, severity model.Severity, code, reason string) mode
 func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.StatusWarning {
 	var all, ofServers findings
 	if server.Leader == "" {
-		all.add(aboutCluster(model.SeverityError, codeNoLeader, ""), "changes have waited for %s: %s", server.Age.Round(time.Second), server.LeaderProblem)
+		all.add(aboutCluster(model.SeverityError, codeNoLeader, ""), "changes have waited for %s: %s", words.Duration(server.Age), server.LeaderProblem)
 	}
 	if v.Cluster().KillSwitch {
 		about := aboutCluster(model.SeverityWarning, "kill_switch", "berth cluster kill-switch off")

@@ -96,7 +96,7 @@ func (f *findings) checkStarts(n *model.Node, s *nodeStarts, now time.Time) {
 			continue
 		}
 		f.add(about, "starts fail on node %s (%s), %d in the last half hour, the latest at %s: %s. Run sudo berth doctor there; to keep runs away: berth node cordon %[1]s",
-			n.Name, reason, len(runs), failedAt(latest).UTC().Format("15:04 UTC"), latest.Message)
+			n.Name, reason, len(runs), words.Time(failedAt(latest)), latest.Message)
 	}
 }
 
@@ -125,7 +125,7 @@ func (f *findings) checkReleases(v *api.View, n *model.Node) {
 			if run := v.Run(holder.Run); d.State == gpu.Releasing && run != nil && run.Phase.IsTerminal() && v.Now().Sub(run.Times.Ended) > maxReleaseTime {
 				about := aboutNode(n, model.SeverityWarning, codeDeviceReleasing, "")
 				about.Command = "berth device get " + d.UUID
-				f.add(about, "%s isn't free, though its run ended at %s: check containerd there", d.NameOn(n.Name), run.Times.Ended.Format(model.TimeLayout))
+				f.add(about, "%s isn't free, though its run ended at %s: check containerd there", d.NameOn(n.Name), words.Time(run.Times.Ended))
 				return
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/api"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/oci"
 	"berth/state"
@@ -215,7 +216,7 @@ func awaitImages(ctx context.Context, v *api.View, node string, images []model.N
 		}
 		if err := latest.Wait(ctx, state.TopicNodes); err != nil {
 			return model.Errorf(model.CodeUnavailable,
-				"the image is imported, but its node hasn't reported it within %s: berth image ls shows it once it has", imageReportTimeout)
+				"the image is imported, but its node hasn't reported it within %s: berth image ls shows it once it has", words.Duration(imageReportTimeout))
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"berth/api"
 	"berth/cluster/notify/send"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -132,7 +133,7 @@ func warnAboutTargets(v *api.View, s *model.Overview) {
 		case t.HasExpired(v.Now()):
 			warn(s, about, "your notification target %s has expired with the credential that added the target: add its URL again with berth notify add", t.Name)
 		case t.LastError != "":
-			warn(s, about, "your notification target %s fails since %s: %s. To try again: berth notify test %[1]s", t.Name, t.FailingSince.Format(model.TimeLayout), t.LastError)
+			warn(s, about, "your notification target %s fails since %s: %s. To try again: berth notify test %[1]s", t.Name, words.Time(t.FailingSince), t.LastError)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"berth/api"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -100,7 +101,7 @@ func warnAboutReservations(v *api.View, s *model.Overview) {
 			warn(s, about, "reservation %s, %s: %s", r.Name, r.Period(), problem)
 		case r.IsActive:
 			about.Severity = model.SeverityInfo
-			warn(s, about, "reservation %s keeps %d of the GPUs for its holder until %s: %s", r.Name, r.GPUCount, r.Until.Format(model.TimeLayout), about.Command)
+			warn(s, about, "reservation %s keeps %d of the GPUs for its holder until %s: %s", r.Name, r.GPUCount, words.Time(r.Until), about.Command)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"berth/api"
 	"berth/internal/stream"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/runtime/archive"
@@ -73,7 +74,7 @@ func checkOutputRetained(run *model.Run) error {
 	if run.Log != model.LogDeleting && run.Log != model.LogDeleted {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "the output of the run was deleted on %s, at the end of its retention", run.LogExpiresAt.UTC().Format(model.TimeLayout))
+	return model.Errorf(model.CodeConflict, "the output of the run was deleted on %s, at the end of its retention", words.Time(run.LogExpiresAt))
 }
 
 type arrayResultsInput struct {

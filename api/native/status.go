@@ -37,7 +37,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	if ahead := v.At().Sub(v.Now()); ahead > clockWarning {
 		about := model.StatusWarning{Severity: model.SeverityError, Code: "clock_ahead", Kind: "cluster", Command: "berth cluster clock reset"}
 		warn(s, about, "the cluster's time is %s, %s ahead of this server's clock, and stands still until the clock has caught up. If the clock is right: %s",
-			v.At().Format("2006-01-02 15:04:05 UTC"), words.Duration(ahead), about.Command)
+			words.ExactTime(v.At()), words.Duration(ahead), about.Command)
 	}
 	if text := v.DescribeUpgrade(); text != "" {
 		warn(s, model.StatusWarning{Severity: model.SeverityInfo, Code: "upgrade_unfinished", Kind: "cluster"}, "%s", text)

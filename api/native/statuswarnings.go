@@ -80,7 +80,7 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 	}
 	about := model.StatusWarning{Severity: model.SeverityInfo, Code: "server_joined", Reason: n.JoinedFrom, Kind: "node", ID: n.ID, Name: n.Name, Command: "berth cluster token ls"}
 	warn(s, about, "node %s joined from %s on %s, and as a server has the keys for all secrets. If you don't know this host, a join token was stolen: %s",
-		n.Name, n.JoinedFrom, n.CreatedAt.Format("2006-01-02 15:04 UTC"), about.Command)
+		n.Name, n.JoinedFrom, words.Time(n.CreatedAt), about.Command)
 }
 
 // warnAboutDevices adds a warning for each kind of problem that GPUs of a node have. The warning describes the
@@ -105,7 +105,7 @@ func warnAboutDevices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.De
 			warnAboutGPUs(s, about, n, gpus, fmt.Sprintf(" can be used only by runs with one GPU (%s): %s", reason, p.Message))
 			continue
 		}
-		since := cmp.Or(first.FaultySince, first.Since).Format(model.TimeLayout)
+		since := words.Time(cmp.Or(first.FaultySince, first.Since))
 		warnAboutGPUs(s, about, n, gpus, fmt.Sprintf(" can't be used since %s (%s): %s", since, reason, first.Problem().Message))
 	}
 }
@@ -163,7 +163,7 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 	}
 	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "evictions_wait", Kind: "cluster", Command: "berth device ls"}
 	warn(to, about, "runs that wait to leave their broken GPUs: %d; the next may leave at %s, because %s. If the GPUs work, check the driver: %s",
-		plan.Waiting, plan.Next.Format("15:04 UTC"), state.EvictionLimitMessage, about.Command)
+		plan.Waiting, words.Time(plan.Next), state.EvictionLimitMessage, about.Command)
 }
 
 // warnAboutGuarantees adds a warning if the reachable nodes have too few working GPUs for all guarantees.

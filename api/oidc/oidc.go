@@ -16,6 +16,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 
 	"berth/api/access"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -125,7 +126,7 @@ func (v *Verifier) verify(ctx context.Context, token, audience string) (*oidc.ID
 	var expired *oidc.TokenExpiredError
 	switch {
 	case errors.As(err, &expired):
-		return nil, tokenError("it expired at %s", expired.Expiry.UTC().Format(time.RFC3339))
+		return nil, tokenError("it expired at %s", words.ExactTime(expired.Expiry))
 	case err != nil && strings.Contains(err.Error(), "fetching keys"): // go-oidc 3.21 has no error type for this; see TestIssuerWithoutKeys
 		return nil, issuerError(v.c.Issuer, err)
 	case err != nil:

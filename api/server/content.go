@@ -16,6 +16,7 @@ import (
 
 	"berth/api"
 	"berth/api/access"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -113,7 +114,7 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	switch {
 	case errors.As(err, &tooLarge):
 		return nil, api.NewProblem(http.StatusRequestEntityTooLarge, model.CodeMalformed,
-			fmt.Sprintf("the body is larger than %d KiB", limit>>10), nil)
+			fmt.Sprintf("the body is larger than %s", words.Bytes(limit)), nil)
 	case err != nil:
 		return nil, model.Errorf(model.CodeMalformed, "the body can't be read: %v", err)
 	case !model.IsFlatJSON(body):

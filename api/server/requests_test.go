@@ -64,7 +64,7 @@ func TestUnknownPathsAndMethods(t *testing.T) {
 func TestBodiesAreBounded(t *testing.T) {
 	r := newRig(t)
 	big := `{"name":"a","description":"` + strings.Repeat("x", api.MaxBody) + `"}`
-	wantProblem(t, r.request("POST", "workspaces", big), 413, model.CodeMalformed, "1024 KiB")
+	wantProblem(t, r.request("POST", "workspaces", big), 413, model.CodeMalformed, "1 MiB")
 	wantProblem(t, r.request("POST", "workspaces", `{}`, "Content-Type", "text/plain"), 415, model.CodeMalformed)
 	fits := `{"description":"` + strings.Repeat("x", api.MaxBody-18) + `"}`
 	if len(fits) != api.MaxBody {

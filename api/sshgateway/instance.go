@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/process"
 )
@@ -51,7 +52,7 @@ func (g *Gateway) connect(ctx context.Context, client, publicKey, loginName stri
 		err = cause
 	}
 	if !timer.Stop() {
-		err = model.Errorf(model.CodeUnavailable, "the SSH server in the container of %s hasn't answered for %s: try again, or restart the instance", loginName, connectTimeout)
+		err = model.Errorf(model.CodeUnavailable, "the SSH server in the container of %s hasn't answered for %s: try again, or restart the instance", loginName, words.Duration(connectTimeout))
 	}
 	return nil, err
 }

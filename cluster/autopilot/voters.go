@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"berth/internal/words"
 )
 
 // MaxVoters is the largest number of voters: each write waits for more than half of them.
@@ -237,13 +239,13 @@ func WhyNoVote(s *Server, all []Server, stabilizationTime time.Duration) string 
 	case s.IsVoter:
 		return ""
 	case s.SilentFor > 0:
-		return fmt.Sprintf("it hasn't answered for %s", s.SilentFor.Round(time.Second))
+		return fmt.Sprintf("it hasn't answered for %s", words.Duration(s.SilentFor))
 	case s.RaftAddress == "":
 		return "it is being added"
 	case s.HealthyFor == 0:
 		return fmt.Sprintf("it is catching up: %d entries behind", s.MissingEntries)
 	case s.HealthyFor < stabilizationTime:
-		return fmt.Sprintf("it has kept up for %s: it may vote after %s", s.HealthyFor.Round(time.Second), stabilizationTime)
+		return fmt.Sprintf("it has kept up for %s: it may vote after %s", words.Duration(s.HealthyFor), words.Duration(stabilizationTime))
 	case countVoters(all) >= MaxVoters:
 		return fmt.Sprintf("%d servers vote, no more are needed: it is a spare server", MaxVoters)
 	}

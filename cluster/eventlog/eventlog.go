@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -84,7 +85,7 @@ func (l *Log) Problem(now time.Time) string {
 		return fmt.Sprintf("events can't be exported (%s): %s", l.problem, diskAdvice)
 	case l.gap.First > 0 && now.Sub(l.gap.At) < gapWarningTime:
 		return fmt.Sprintf("its export lacks the events %d to %d, before %s: look for them in the files of the other servers",
-			l.gap.First, l.gap.Last, l.gap.At.Format("2006-01-02 15:04:05 UTC"))
+			l.gap.First, l.gap.Last, words.ExactTime(l.gap.At))
 	}
 	return ""
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/timeline"
 	"berth/state"
@@ -44,11 +45,11 @@ func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
 	case err != nil:
 		return nil, err
 	case q.To.IsZero() && !from.Before(to):
-		return nil, model.InvalidField("from", "%s is in the future: choose an earlier start, or add the end with to", from.Format(model.TimeLayout))
+		return nil, model.InvalidField("from", "%s is in the future: choose an earlier start, or add the end with to", words.Time(from))
 	case !from.Before(to):
-		return nil, model.InvalidField("to", "the end (%s) must be after the start (%s)", to.Format(time.RFC3339), from.Format(time.RFC3339))
+		return nil, model.InvalidField("to", "the end (%s) must be after the start (%s)", words.ExactTime(to), words.ExactTime(from))
 	case to.Unix() <= 0:
-		return nil, model.InvalidField("to", "%s is before 1970: choose a later end", to.Format(model.TimeLayout))
+		return nil, model.InvalidField("to", "%s is before 1970: choose a later end", words.Time(to))
 	}
 	first := max(0, from.Unix())
 	seconds, steps := to.Unix()-first, int64(max(1, min(maxSteps, maxLoadBytes/max(1, lanes))))

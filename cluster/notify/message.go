@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"berth/cluster/notify/send"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -74,7 +75,7 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 func droppedMessage(view state.View, t *model.NotificationTarget, oldest *state.QueuedNotification, now time.Time) send.Message {
 	m := ownMessage(view, t, now, "dropped", oldest.Place.Index, fmt.Sprintf("%d notifications were dropped", t.Dropped),
 		fmt.Sprintf("More than %d notifications have waited for this target, so those before %s are lost. The others follow.",
-			model.MaxQueuedNotifications, oldest.Event.At.Format(model.TimeLayout)))
+			model.MaxQueuedNotifications, words.Time(oldest.Event.At)))
 	m.ID += fmt.Sprintf("_%d", oldest.Place.Number)
 	return m
 }
@@ -92,7 +93,7 @@ func messageOf(view state.View, e *model.Event) send.Message {
 	return send.Message{
 		ID:    "event_" + cluster.ID + "_" + strings.ReplaceAll(e.ID, ".", "_"), // a dot separates the parts of a signed text
 		Title: cluster.Name + ": " + e.Notification.Title,
-		Text:  e.At.Format(model.TimeLayout) + ": " + e.Notification.Text,
+		Text:  words.Time(e.At) + ": " + e.Notification.Text,
 		Payload: payload{e.Type, e.At, details{Notification: *e.Notification, Cluster: cluster.Name, Event: e.ID,
 			Workspace: e.Workspace, Instance: e.Instance, Run: e.Run, Node: e.Node, Reason: e.Reason}},
 	}
@@ -100,5 +101,5 @@ func messageOf(view state.View, e *model.Event) send.Message {
 
 // paragraphOf returns a notification as a part of a message with several notifications.
 func paragraphOf(e *model.Event) string {
-	return e.At.Format(model.TimeLayout) + ": " + e.Notification.Title + ": " + e.Notification.Text + "\n"
+	return words.Time(e.At) + ": " + e.Notification.Title + ": " + e.Notification.Text + "\n"
 }

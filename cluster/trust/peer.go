@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"regexp"
 	"time"
+
+	"berth/internal/words"
 )
 
 // The roles of nodes.
@@ -58,7 +60,7 @@ var (
 // it returns the Peer too. It doesn't check whether the node is still a member.
 func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) (Peer, error) {
 	if now.Before(certificate.NotBefore) && certificate.CheckSignatureFrom(authority) == nil {
-		return Peer{}, fmt.Errorf("%w (it begins at %s, here it is %s)", ErrNotYetValid, certificate.NotBefore.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+		return Peer{}, fmt.Errorf("%w (it begins at %s, here it is %s)", ErrNotYetValid, words.ExactTime(certificate.NotBefore), words.ExactTime(now))
 	}
 	expired := now.After(certificate.NotAfter)
 	at := now
@@ -74,7 +76,7 @@ func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) 
 	}
 	p, err := peerOf(certificate)
 	if err == nil && expired {
-		err = fmt.Errorf("%w (%s, at %s)", ErrExpired, p, certificate.NotAfter.UTC().Format(time.RFC3339))
+		err = fmt.Errorf("%w (%s, at %s)", ErrExpired, p, words.ExactTime(certificate.NotAfter))
 	}
 	return p, err
 }

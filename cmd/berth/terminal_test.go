@@ -88,7 +88,7 @@ func TestOnATerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if got := runOnTerminal(t, "image", "import", archive); !strings.Contains(got, "\r\x1b[Ksent 3MiB of 3MiB (100 %)\r\x1b[Kimage ") {
+	if got := runOnTerminal(t, "image", "import", archive); !strings.Contains(got, "\r\x1b[Ksent 3 MiB of 3 MiB (100 %)\r\x1b[Kimage ") {
 		t.Errorf("an import shows\n%q", got)
 	}
 	runOnTerminal(t, "instance", "create", "demo", "-t", "demo")

@@ -17,6 +17,7 @@ import (
 
 	"berth/api/acme"
 	"berth/internal/config"
+	"berth/internal/words"
 )
 
 // certificates are the certificates for HTTPS clients. Connections between nodes use none of them.
@@ -205,9 +206,9 @@ func (f *certificateFiles) warning(now time.Time) string {
 	start, end := certificate.Leaf.NotBefore, certificate.Leaf.NotAfter
 	switch left := end.Sub(now); {
 	case left <= 0:
-		return fmt.Sprintf("the certificate %s expired at %s, so clients refuse the connection: %s", f.cert, end.UTC().Format("2006-01-02 15:04 UTC"), advice)
+		return fmt.Sprintf("the certificate %s expired at %s, so clients refuse the connection: %s", f.cert, words.Time(end), advice)
 	case left < min(maxExpiryNotice, end.Sub(start)/6):
-		return fmt.Sprintf("the certificate %s expires at %s: %s", f.cert, end.UTC().Format("2006-01-02 15:04 UTC"), advice)
+		return fmt.Sprintf("the certificate %s expires at %s: %s", f.cert, words.Time(end), advice)
 	}
 	return ""
 }

@@ -12,6 +12,7 @@ import (
 
 	"berth/internal/config"
 	"berth/internal/gate"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -54,7 +55,7 @@ func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, not
 		}
 		*s.to = s.set
 		if s.set > s.has {
-			excess = append(excess, fmt.Sprintf("%s %d of %d", s.name, s.set, s.has))
+			excess = append(excess, words.Field(s.name)+" "+words.Amount(s.name, s.set)+" instead of "+words.Amount(s.name, s.has))
 		}
 	}
 	if len(excess) == 0 {

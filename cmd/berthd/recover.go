@@ -11,7 +11,7 @@ import (
 	"berth/cluster"
 	"berth/internal/config"
 	"berth/internal/prompt"
-	"berth/model"
+	"berth/internal/words"
 )
 
 // recoverCommand returns berthd recover, which restores a cluster that has lost the majority of
@@ -64,9 +64,9 @@ func describeRecovery(r *cluster.Recovery, dir string) []string {
 	info, counts := r.View.Cluster(), r.View.Contents()
 	lines := []string{
 		fmt.Sprintf("%s has cluster %s (%s), incarnation %d, up to entry %d of term %d, of %s:",
-			dir, info.Name, info.ID, info.Incarnation, r.Index, r.Term, r.View.At().Format("2006-01-02 15:04:05 UTC")),
+			dir, info.Name, info.ID, info.Incarnation, r.Index, r.Term, words.ExactTime(r.View.At())),
 		fmt.Sprintf("  workspaces %d, instances %d, live runs %d, nodes %d, volumes %d, spent %s",
-			counts.Workspaces, counts.Instances, counts.LiveRuns, counts.Nodes, counts.Volumes, model.FormatUSD(counts.SpentMicroUSD)),
+			counts.Workspaces, counts.Instances, counts.LiveRuns, counts.Nodes, counts.Volumes, words.Money(counts.SpentMicroUSD)),
 		fmt.Sprintf("Voters of the cluster, of which it needs %d:", len(r.Voters)/2+1),
 	}
 	for _, id := range r.Voters {

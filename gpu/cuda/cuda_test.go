@@ -79,7 +79,7 @@ func TestInconclusiveFailures(t *testing.T) {
 		"cuModuleLoadData=218":  "compile a kernel",
 		"cuModuleLoadData=221":  "libnvidia-ptxjitcompiler",
 		"cuModuleLoadData=223":  "compile a kernel",
-		"cuMemGetInfo_v2=wrong": "less than 128 MB",
+		"cuMemGetInfo_v2=wrong": "less than 128 MiB",
 		"cuMemAllocHost_v2=304": "lock memory of the host",
 		"cuInit=kill":           "killed while starting CUDA",
 	} {

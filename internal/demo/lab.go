@@ -16,6 +16,7 @@ import (
 	"berth/cluster/leader"
 	"berth/daemon"
 	"berth/internal/demo/simhost"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -130,7 +131,7 @@ func (l *lab) catchUp(ctx context.Context) error {
 		}
 		l.setTime(slices.MaxFunc([]time.Time{next, l.cluster.clock.now()}, time.Time.Compare))
 		if err := errors.Join(l.step(ctx), l.failures, ctx.Err()); err != nil {
-			return fmt.Errorf("simulate the lab at %s: %w", l.now.Format(model.TimeLayout), err)
+			return fmt.Errorf("simulate the lab at %s: %w", words.Time(l.now), err)
 		}
 		l.record(ctx, isPresent)
 	}

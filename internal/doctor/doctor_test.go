@@ -201,7 +201,7 @@ func TestJudgements(t *testing.T) {
 		"libraries of Debian":  {func(m *machine) { moveLibraries(m, library+"nvidia/current/") }, nil},
 		"libraries of Red Hat": {func(m *machine) { moveLibraries(m, "/usr/lib64/") }, nil},
 
-		"disk is full":       {disk("/var/lib/berth", func(fs *Filesystem) { fs.Free = 100 * mib }), map[string]want{"disk-data": {fail, "100 MiB of 500.0 GiB"}}},
+		"disk is full":       {disk("/var/lib/berth", func(fs *Filesystem) { fs.Free = 100 * mib }), map[string]want{"disk-data": {fail, "100 MiB of 500 GiB"}}},
 		"below the reserve":  {disk("/var/lib/berth", func(fs *Filesystem) { fs.Free = 5 * gib }), map[string]want{"disk-data": {warn, "no storage can be allocated"}}},
 		"above high water":   {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.Free = 60 * gib }), map[string]want{"disk-images": {warn, "85 %"}}},
 		"few inodes":         {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.FreeInodes = 50 }), map[string]want{"disk-images": {warn, "950 of 1000 inodes"}}},
@@ -212,9 +212,9 @@ func TestJudgements(t *testing.T) {
 		"Raft on tmpfs":      {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "tmpfs" }), map[string]want{"disk-data-type": {warn, "lost at a reboot"}}},
 		"Raft on Btrfs":      {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "btrfs" }), map[string]want{"disk-data-type": {warn, "can't reserve space"}}},
 		"images on overlay":  {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.Type = "overlay" }), map[string]want{"disk-images-type": {fail, "doesn't support the layers"}}},
-		"slow disk":          {func(m *machine) { m.fsync = 21 * time.Millisecond }, map[string]want{"fsync": {warn, "21ms"}}},
+		"slow disk":          {func(m *machine) { m.fsync = 21 * time.Millisecond }, map[string]want{"fsync": {warn, "21 ms"}}},
 		"little memory":      {file("/proc/meminfo", "MemTotal: 1000000 kB\nMemAvailable: 900000 kB"), map[string]want{"memory": {warn, "977 MiB of memory"}}},
-		"memory is used up":  {file("/proc/meminfo", "MemTotal: 131072000 kB\nMemAvailable: 1000000 kB"), map[string]want{"memory": {warn, "977 MiB of 125.0 GiB"}}},
+		"memory is used up":  {file("/proc/meminfo", "MemTotal: 131072000 kB\nMemAvailable: 1000000 kB"), map[string]want{"memory": {warn, "976.6 MiB of 125 GiB"}}},
 		"no meminfo":         {without("/proc/meminfo"), map[string]want{"memory": {warn, "unknown"}}},
 		"clock runs free":    {func(m *machine) { m.clock.Synchronised = false }, map[string]want{"clock": {warn, "isn't synchronised"}}},
 

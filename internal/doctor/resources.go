@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -69,7 +70,7 @@ func (e *checker) checkDiskSpace(name, dir string) *Filesystem {
 		e.warn(name, "", "the disk of %s is unknown: %v", dir, err)
 		return nil
 	}
-	free := fmt.Sprintf("%s: %s of %s are free", dir, bytesText(fs.Free), bytesText(fs.Size))
+	free := fmt.Sprintf("%s: %s of %s are free", dir, words.Bytes(fs.Free), words.Bytes(fs.Size))
 	fixSpace := "free disk space, or use a larger disk"
 	switch {
 	case fs.Inodes > 0 && fs.FreeInodes == 0:
@@ -77,7 +78,7 @@ func (e *checker) checkDiskSpace(name, dir string) *Filesystem {
 	case fs.Free < minDiskFree:
 		e.fail(name, fixSpace, "%s", free)
 	case fs.Free < diskReserve:
-		e.warn(name, fixSpace, "%s, less than the %s that berthd reserves: no storage can be allocated", free, bytesText(diskReserve))
+		e.warn(name, fixSpace, "%s, less than the %s that berthd reserves: no storage can be allocated", free, words.Bytes(diskReserve))
 	case fs.Inodes > 0 && (fs.Inodes-fs.FreeInodes)*100/fs.Inodes >= maxInodeUse:
 		e.warn(name, "delete files, or recreate the file system with more inodes", "%s has used %d of %d inodes", dir, fs.Inodes-fs.FreeInodes, fs.Inodes)
 	case fs.Size > 0 && (fs.Size-min(fs.Free, fs.Size))*100/fs.Size >= imageGCThreshold:
@@ -130,13 +131,13 @@ func (e *checker) fsync(context.Context) {
 		return
 	}
 	slices.Sort(took)
-	median := took[len(took)/2].Round(10 * time.Microsecond)
+	median := took[len(took)/2]
 	if median > maxFsync {
 		e.warn("fsync", "move the data directory to a faster disk (SSD or NVMe with power-loss protection), since every change waits for the disk",
-			"writing 4 KiB to the disk of %s takes %v (median of %d), more than %v", dir, median, len(took), maxFsync)
+			"writing 4 KiB to the disk of %s takes %v (median of %d), more than %v", dir, words.Duration(median), len(took), words.Duration(maxFsync))
 		return
 	}
-	e.ok("fsync", "writing 4 KiB to the disk of %s takes %v (median of %d)", dir, median, len(took))
+	e.ok("fsync", "writing 4 KiB to the disk of %s takes %v (median of %d)", dir, words.Duration(median), len(took))
 }
 
 func (e *checker) memory(context.Context) {
@@ -154,11 +155,11 @@ func (e *checker) memory(context.Context) {
 		e.warn("memory", "", "the memory size is unknown: /proc/meminfo has no MemTotal")
 	case total < minMemory:
 		e.warn("memory", "lower [reserve] memory_mib in /etc/berth/berthd.toml, or add memory",
-			"%s of memory: berthd reserves 1.0 GiB of it for the host", bytesText(total))
+			"%s of memory: berthd reserves 1 GiB of it for the host", words.Bytes(total))
 	case available < total/20:
-		e.warn("memory", "find the largest processes: ps aux --sort -rss", "only %s of %s of memory are available", bytesText(available), bytesText(total))
+		e.warn("memory", "find the largest processes: ps aux --sort -rss", "only %s of %s of memory are available", words.Bytes(available), words.Bytes(total))
 	default:
-		e.ok("memory", "%s of %s are available", bytesText(available), bytesText(total))
+		e.ok("memory", "%s of %s are available", words.Bytes(available), words.Bytes(total))
 	}
 }
 
@@ -171,7 +172,7 @@ func (e *checker) clock(context.Context) {
 		e.warn("clock", "apt install chrony (or systemd-timesyncd), then check chronyc tracking or timedatectl",
 			"the clock isn't synchronised: the times in logs may be wrong, and a server whose clock is off by a second can't stay the leader")
 	default:
-		e.ok("clock", "synchronised, with an estimated error of at most %v", c.MaxError.Round(time.Millisecond))
+		e.ok("clock", "synchronised, with an estimated error of at most %v", words.Duration(c.MaxError))
 	}
 }
 
@@ -196,11 +197,4 @@ func (e *checker) openFiles(context.Context) {
 		return
 	}
 	e.warn("open-files", "", "the limit of open files is unknown")
-}
-
-func bytesText(n uint64) string {
-	if n >= gib {
-		return fmt.Sprintf("%.1f GiB", float64(n)/gib)
-	}
-	return fmt.Sprintf("%.0f MiB", float64(n)/mib)
 }

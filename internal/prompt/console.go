@@ -49,7 +49,7 @@ func (c *Console) ReadSecret(prompt, file string) (string, error) {
 	case err != nil:
 		return "", fmt.Errorf("read the secret: %w", err)
 	case len(text) > maxSecret:
-		return "", fmt.Errorf("the secret is longer than %d KiB: check that this is the right file", maxSecret>>10)
+		return "", fmt.Errorf("the secret is longer than %s: check that this is the right file", words.Bytes(maxSecret))
 	}
 	return strings.TrimRight(text, "\r\n"), nil
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/crypto/ssh"
+
+	"berth/internal/words"
 )
 
 // The options of authorized_keys that berth uses to restrict a key. The options mean the same as in OpenSSH.
@@ -79,7 +81,7 @@ func (k *authorizedKey) explainRefusal(address net.Addr) string {
 	client, _ := netip.ParseAddrPort(address.String()) // an invalid address is in no network
 	switch {
 	case k.hasExpired():
-		return "your SSH key has expired on " + k.expiresAt.Format("2006-01-02 15:04:05 UTC") +
+		return "your SSH key has expired on " + words.ExactTime(k.expiresAt) +
 			", with the API key or sign-in that has stored the key. Log in to berth and store the key again: berth ssh-key add FILE.pub"
 	case len(k.from) > 0 && !slices.ContainsFunc(k.from, func(network netip.Prefix) bool { return network.Contains(client.Addr()) }):
 		return "your SSH key isn't valid for a client at " + client.Addr().String() + ", because an API key with allowed_ips has stored the key"

@@ -1,16 +1,17 @@
-// Package words writes numbers, codes and names of fields as people say them. Each unit has one function here, and all
-// messages use these functions. The package imports no other package of berth, so every package may import words. Values
-// of flags, which a command must read again, are written by cmd/berth/quantity.
+// Package words writes numbers, times, codes and names of fields as people say them. Each unit has one function here, and
+// all messages and tables use these functions. web/src/format.ts does the same for the page; testdata/units.json has the
+// texts on which both must agree. The package reads no clock and imports no other package of berth.
 package words
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
 )
 
-// Size returns MiB with at most one decimal, such as "512 MB" or "1.5 GB". As in the flags of berth, 1 GB is 1024 MB.
+// Size returns MiB with at most one decimal, such as "512 MiB" or "1.5 GiB".
 func Size(mib int64) string { return sizeWith(mib, 1) }
 
 // Sizes returns two sizes that a message compares. Different sizes get as many decimals as are needed to differ.
@@ -23,22 +24,43 @@ func Sizes(a, b int64) (string, string) {
 }
 
 func sizeWith(mib int64, decimals int) string {
-	size, unit := float64(mib), "MB"
-	for _, next := range []string{"GB", "TB", "PB"} {
-		if size >= 1024 {
-			size, unit = size/1024, next
-		}
-	}
-	return strings.TrimSuffix(strings.TrimRight(strconv.FormatFloat(size, 'f', decimals, 64), "0"), ".") + " " + unit
+	unit, bytes := unitOf(float64(mib) * bytesPerMiB)
+	return rounded(float64(mib)*bytesPerMiB/bytes, decimals) + " " + unit
 }
 
-// Bytes is Size for a number of bytes. Less than 1 MB is rounded up to whole KB.
-func Bytes(n int64) string {
-	if n < 1<<20 {
-		return fmt.Sprintf("%d KB", (n+1023)/1024)
-	}
-	return Size((n + 1<<19) >> 20)
+// Bytes is Size for a number of bytes, such as "12 B" or "1.5 KiB".
+func Bytes[N int | int64 | uint64](n N) string {
+	unit, bytes := unitOf(float64(n))
+	return rounded(float64(n)/bytes, 1) + " " + unit
 }
+
+// PartOfSize returns two sizes in MiB for a table, both in the unit of the whole, such as "15.5/16 GiB".
+func PartOfSize(part, whole int64) string {
+	_, bytes := unitOf(float64(whole) * bytesPerMiB)
+	return rounded(float64(part)*bytesPerMiB/bytes, 1) + "/" + Size(whole)
+}
+
+const bytesPerMiB = 1 << 20
+
+// unitOf returns the largest unit that isn't larger than a size in bytes.
+func unitOf(size float64) (unit string, bytes float64) {
+	unit, bytes = "B", 1
+	for _, next := range []string{"KiB", "MiB", "GiB", "TiB", "PiB"} {
+		if math.Abs(size) >= 1024*bytes {
+			unit, bytes = next, 1024*bytes
+		}
+	}
+	return unit, bytes
+}
+
+// rounded returns a number with at most so many decimals.
+func rounded(x float64, decimals int) string {
+	scale := math.Pow10(decimals)
+	return strconv.FormatFloat(math.Round(x*scale)/scale, 'f', -1, 64)
+}
+
+// Number returns a number without a unit.
+func Number(n int64) string { return strconv.FormatInt(n, 10) }
 
 // Count returns a number with a noun whose plural ends in s, such as "1 node" or "2 nodes".
 func Count[N int | int64](n N, noun string) string {
@@ -63,8 +85,11 @@ func thousandths(milli int64, noun string) string {
 	if milli%1000 == 0 {
 		return Count(milli/1000, noun)
 	}
-	return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64) + " " + noun + "s"
+	return Milli(milli) + " " + noun + "s"
 }
+
+// Milli returns thousandths as a number without a unit, such as "1.5".
+func Milli(milli int64) string { return rounded(float64(milli)/1000, 3) }
 
 // Percent returns thousandths, such as "25 %".
 func Percent(milli int64) string {
@@ -94,6 +119,8 @@ func Seconds(seconds int64) string {
 // Duration returns a measured time in at most two units, such as "1.5 s", "3 min 20 s" or "2 h 18 min".
 func Duration(d time.Duration) string {
 	switch {
+	case d > 0 && d < 100*time.Millisecond:
+		return rounded(d.Seconds()*1000, 1) + " ms"
 	case d < 10*time.Second:
 		return strconv.FormatFloat(d.Round(100*time.Millisecond).Seconds(), 'g', 2, 64) + " s"
 	case d >= 48*time.Hour:
@@ -104,11 +131,38 @@ func Duration(d time.Duration) string {
 	return Seconds(int64(d.Round(time.Second) / time.Second))
 }
 
-// Money returns micro-USD rounded to cents, such as "$1,250.50". An amount below one cent isn't rounded.
+// Millis is Duration for milliseconds.
+func Millis(ms int64) string { return Duration(time.Duration(ms) * time.Millisecond) }
+
+// RoughDuration returns a time in one unit, such as "90 s" or "3 h", for ages and remaining times in tables.
+func RoughDuration(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch d = max(d, 0); {
+	case d < 100*time.Second:
+		return fmt.Sprintf("%d s", d.Round(time.Second)/time.Second)
+	case d < 100*time.Minute:
+		return fmt.Sprintf("%d min", d.Round(time.Minute)/time.Minute)
+	case d < 2*day:
+		return fmt.Sprintf("%d h", d.Round(time.Hour)/time.Hour)
+	}
+	return Count(int64(d.Round(day)/day), "day")
+}
+
+// Hours returns a sum of times in milliseconds. Prices are for an hour, so there are no days: "2 h 18 min", "1250 h".
+func Hours(ms int64) string {
+	const hour = 3_600_000
+	if ms < 10*hour {
+		return Millis(ms)
+	}
+	return fmt.Sprintf("%d h", (ms+hour/2)/hour)
+}
+
+// Money returns micro-USD rounded to cents, such as "$1,250.50". An amount below one cent keeps two digits: "$0.0047".
 func Money(micro int64) string {
-	const cent = 10_000
-	if micro >= cent {
-		micro = (micro-cent/2)/cent*cent + cent
+	for _, step := range []struct{ from, size int64 }{{10_000, 10_000}, {1000, 100}, {100, 10}} {
+		if micro >= step.from {
+			return ExactMoney((micro-step.size/2)/step.size*step.size + step.size)
+		}
 	}
 	return ExactMoney(micro)
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 
+	"berth/internal/words"
 	"berth/model/jobmetrics"
 )
 
@@ -38,9 +39,9 @@ func Read(name string, file io.ReaderAt, size int64, isFinished bool) jobmetrics
 	s := jobmetrics.Summary{Metrics: p.table.metrics()}
 	switch {
 	case size > MaxBytes && len(s.Metrics) == 0:
-		s.AddProblem(fmt.Sprintf("%s has more than %d MB and no lines with a JSON object: write one object on each line", name, MaxBytes>>20))
+		s.AddProblem(fmt.Sprintf("%s has more than %s and no lines with a JSON object: write one object on each line", name, words.Bytes(MaxBytes)))
 	case size > MaxBytes:
-		s.AddProblem(fmt.Sprintf("%s has more than %d MB, so the curves come from samples of the file", name, MaxBytes>>20))
+		s.AddProblem(fmt.Sprintf("%s has more than %s, so the curves come from samples of the file", name, words.Bytes(MaxBytes)))
 	case p.badLines > 0 && len(s.Metrics) == 0:
 		s.AddProblem(fmt.Sprintf(`line %d of %s isn't valid JSON: write one object such as {"loss": 0.3}, or one object on each line`, p.firstBadLine, name))
 	case p.badLines > 0:

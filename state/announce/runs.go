@@ -89,7 +89,7 @@ func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notific
 		return nil
 	}
 	return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon), Title: "is being stopped",
-		Text: "it ends by " + killAt.Format("2006-01-02 15:04:05 UTC") + ": " + e.Message}
+		Text: "it ends by " + words.ExactTime(killAt) + ": " + e.Message}
 }
 
 // gangRuns returns the runs that were started together with a run, including the run.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"berth/internal/durablefile"
-	"berth/model"
+	"berth/internal/words"
 	"berth/state"
 )
 
@@ -190,7 +190,7 @@ func (s *Schedule) Warnings() []string {
 	}
 	since := "there is no snapshot yet"
 	if !latest.IsZero() {
-		since = "the latest snapshot is of " + latest.UTC().Format(model.TimeLayout)
+		since = "the latest snapshot is of " + words.Time(latest)
 	}
 	return []string{fmt.Sprintf("can't write the scheduled snapshot of the state, %s: %v. snapshots.dir must be writable, and its disk must have free space", since, err)}
 }

@@ -84,7 +84,7 @@ func (l *budget) remedy(w *model.Workspace, day model.Day, waitsForJobs bool) st
 	if waitsForJobs {
 		wait = "wait for the end of running jobs (berth ps), or "
 	} else if _, next := l.period.around(day); l.period != forever {
-		wait = "wait until " + next.Start().Format(model.TimeLayout) + ", or "
+		wait = "wait until " + words.Time(next.Start()) + ", or "
 	}
 	switch {
 	case l.array != nil:

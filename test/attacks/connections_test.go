@@ -168,7 +168,7 @@ func TestFullWorkspace(t *testing.T) {
 		if err == nil && i < 1000 {
 			continue
 		}
-		if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "64 MB") {
+		if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "64 MiB") {
 			t.Errorf("after %d instances: %v", i, err)
 		}
 		break

@@ -137,7 +137,7 @@ func TestInventedHardware(t *testing.T) {
 	d.Run("instance", "create", "victim", "--template", "demo", "--gpus", "1", "--gpu-type", "B900")
 	victim := d.WaitStatus("victim", model.StatusPending, model.ReasonWaitingForAcceptance)
 	for command, want := range map[string]string{
-		"status": "berth node accept eve", "explain victim": "berth node accept eve", "node get eve": "NVIDIA B900 with 1 TB (GPU-invented)",
+		"status": "berth node accept eve", "explain victim": "berth node accept eve", "node get eve": "NVIDIA B900 with 1 TiB (GPU-invented)",
 		"device ls": "isn't accepted yet", "device get GPU-invented": "berth node accept " + eve, "events": "node.hardware_waiting",
 	} {
 		if out := d.Run(strings.Fields(command)...); !strings.Contains(out, want) {

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/internal/words"
 	"berth/model"
 	testdaemon "berth/test/daemon"
 	"berth/test/tier"
@@ -202,7 +203,7 @@ func (d *daemon) checkMoney(polite, stubborn string) {
 	})
 	var cost int64
 	for id, r := range ended {
-		d.T.Logf("run %s: %s (%s): %d ms charged, %s, %d ms unpaid: %s", id, r.Phase, r.Reason, r.ChargedMS, model.FormatUSD(r.Cost), r.UnpaidMS, r.Message)
+		d.T.Logf("run %s: %s (%s): %d ms charged, %s, %d ms unpaid: %s", id, r.Phase, r.Reason, r.ChargedMS, words.ExactMoney(r.Cost), r.UnpaidMS, r.Message)
 		if r.Phase != model.PhaseStopped || r.Reason != string(model.CodeWorkspaceBudget) {
 			d.T.Errorf("run %s is %s (%s): %s", id, r.Phase, r.Reason, r.Message)
 		}

@@ -31,19 +31,19 @@ func TestOutOfMemory(t *testing.T) {
 	d.StopInstance("called-off")
 	d.CreateInstance("main", "main", twice)
 	waiting := d.WaitStatus("main", model.StatusPending, model.ReasonRestartBackoff)
-	wantText(t, waiting.Message, "restart 1 of 1", "128 MB")
+	wantText(t, waiting.Message, "restart 1 of 1", "128 MiB")
 	d.CreateInstance("child", "child", nil)
 	d.CreateInstance("survivor", "survivor", nil)
 
-	wantText(t, d.WaitStatus("child", model.StatusFailed, "child_oom_killed").Message, "memory limit of 128 MB", "exit code 3", "more memory")
+	wantText(t, d.WaitStatus("child", model.StatusFailed, "child_oom_killed").Message, "memory limit of 128 MiB", "exit code 3", "more memory")
 	run := d.waitForEnd("survivor")
 	if run.Phase != model.PhaseSucceeded || !run.OOM {
 		t.Errorf("the run continues after the OOM kill of a child process: phase %s, OOM %t: %s", run.Phase, run.OOM, run.Message)
 	}
-	wantText(t, run.Message, "128 MB")
+	wantText(t, run.Message, "128 MiB")
 
 	given := d.WaitStatus("main", model.StatusFailed, "oom_killed")
-	wantText(t, given.Message, "memory limit of 128 MB", "more memory", "which is its limit")
+	wantText(t, given.Message, "memory limit of 128 MiB", "more memory", "which is its limit")
 	if given.Attempts != 2 {
 		t.Errorf("the instance had %d runs, want 2", given.Attempts)
 	}

@@ -64,7 +64,7 @@ func browse(t *testing.T, b *browser.Browser, what string, steps ...browser.Step
 }
 
 // exampleInstance is the example request of the exalsius page in the documentation, with
-// another image and a smaller volume, because the test host may not have 100 GB of free disk
+// another image and a smaller volume, because the test host may not have 100 GiB of free disk
 // space.
 const exampleInstance = `{
   "name": "my-jupyter-workspace",

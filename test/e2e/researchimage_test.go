@@ -100,11 +100,11 @@ func (d *daemon) checkShortages() {
 	wantText(d.T, d.Run("ps"), "child out of memory")
 	wantText(d.T, d.Run("top", "--instances"), "child out of memory")
 	wantText(d.T, d.Run("top"), "[child out of memory]")
-	wantText(d.T, d.Run("explain", "nb"), "memory limit of 128 MB")
+	wantText(d.T, d.Run("explain", "nb"), "memory limit of 128 MiB")
 	d.Inside("nb", "cat /dev/zero >/dev/shm/fill")
 	d.WaitStatus("nb", model.StatusRunning, "shm_full")
 	d.Inside("nb", "i=0; while true >file$i; do i=$((i+1)); done")
 	wantText(d.T, d.WaitStatus("nb", model.StatusRunning, "storage_full").Message, "no free inodes")
 	r := d.submitJob("full", "yes >model", "--image", "me:1", "--storage", "16MiB")
-	wantText(d.T, r.Stderr, "full has failed", "its disk of 16 MB is full")
+	wantText(d.T, r.Stderr, "full has failed", "its disk of 16 MiB is full")
 }

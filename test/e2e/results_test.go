@@ -125,7 +125,7 @@ func TestJobResults(t *testing.T) {
 	fetch("running")
 	d.Run("job", "cancel", "train", "--wait")
 	r := fetch("ended")
-	wantText(t, r.Stdout, "1 file (8B) copied to "+filepath.Join(dir, "ended"))
+	wantText(t, r.Stdout, "1 file (8 B) copied to "+filepath.Join(dir, "ended"))
 	wantText(t, r.Stderr, "berth keeps the results until 2")
 	wantText(t, d.RunWithInput("", "job", "rm", "train", "--yes", "--wait").Stderr, "The files of train are kept until 2", "--volume train")
 	fetch("deleted")

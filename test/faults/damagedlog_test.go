@@ -123,10 +123,10 @@ func TestRemovedHostJoinsAgain(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := first.Berth(ctx, "node", "remove", removed.Name, "--yes"); err == nil || !strings.Contains(err.Error(), "lab (16 MB)") || !strings.Contains(err.Error(), "berthd rejoin") {
+	if _, err := first.Berth(ctx, "node", "remove", removed.Name, "--yes"); err == nil || !strings.Contains(err.Error(), "lab (16 MiB)") || !strings.Contains(err.Error(), "berthd rejoin") {
 		t.Errorf("the refusal doesn't say what would be lost, and how to keep it: %v", err)
 	}
-	if out, err := first.Berth(ctx, "node", "remove", removed.Name, "--yes", "--lose-volumes"); err != nil || !strings.HasSuffix(out, "removed, with the data of lab (16MiB)") {
+	if out, err := first.Berth(ctx, "node", "remove", removed.Name, "--yes", "--lose-volumes"); err != nil || !strings.HasSuffix(out, "removed, with the data of lab (16 MiB)") {
 		t.Errorf("%q, %v", out, err)
 	}
 	out, err := removed.Berthd(ctx, "clear", "--move-files")

@@ -17,7 +17,7 @@ func testFreeTime(c *testCluster, healthy []string) {
 	c.must(c.first().Driver().Control(append(healthy, fmt.Sprintf("recovery_action@%d=2", d.Index))...))
 	c.eventually("true", func() string {
 		text := c.berth("instance", "get", "paid")
-		return fmt.Sprint(strings.Contains(text, "3600.00 USD/h; not charged: its ") && strings.Contains(text, name))
+		return fmt.Sprint(strings.Contains(text, "$3,600.00/h; not charged: its ") && strings.Contains(text, name))
 	})
 	c.berth("stop", "paid")
 	c.waitStatus("paid", model.StatusStopped)

@@ -128,7 +128,7 @@ func testMemoryLeft(c *testCluster, healthy []string) {
 		}
 		return got
 	})
-	if text := c.berth("device", "get", d.UUID); !strings.Contains(text, "40 GB of the memory of GPU") {
+	if text := c.berth("device", "get", d.UUID); !strings.Contains(text, "40 GiB of the memory of GPU") {
 		c.Errorf("device get:\n%s", text)
 	}
 	c.must(c.first().Driver().Control(healthy...))

@@ -108,6 +108,7 @@ func TestTree(t *testing.T) {
 	rules := map[string]func(*tree) []string{
 		"imports":          checkImports,
 		"words for people": checkWords,
+		"one formatter":    checkFormats,
 		"independence":     checkIndependence,
 		"adapters":         checkAdapters,
 		"import names":     checkImportNames,

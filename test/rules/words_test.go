@@ -59,6 +59,29 @@ func checkWords(t *tree) (problems []string) {
 	return problems
 }
 
+// privateFormat matches a format with the unit of a size or of money, and the layout of a time with the name of its zone.
+var privateFormat = regexp.MustCompile(`%[.\d]*[dfgv] ?([KMGT]i?B|USD)($|[^/])|15:04[:.\d]* (UTC|MST)`)
+
+// hasOwnFormats matches package words, tests, and the imitation of nvidia-smi.
+var hasOwnFormats = regexp.MustCompile(`^(internal/(words|demo/simhost)|test)(/|$)|test$`)
+
+// checkFormats finds sizes, amounts and times that are written without package words.
+func checkFormats(t *tree) (problems []string) {
+	for _, folder := range t.folders {
+		if hasOwnFormats.MatchString(folder.dir) {
+			continue
+		}
+		for _, f := range slices.DeleteFunc(slices.Clone(folder.files), file.isTest) {
+			for n := range ast.Preorder(f.ast) {
+				if literal, ok := n.(*ast.BasicLit); ok && privateFormat.MatchString(literal.Value) {
+					problems = append(problems, t.place(n)+": write the value with a function of package words")
+				}
+			}
+		}
+	}
+	return problems
+}
+
 // checkWordsOf checks one node. goesOn is false if the texts inside the node aren't messages.
 func checkWordsOf(n ast.Node) (problems []string, goesOn bool) {
 	switch n := n.(type) {
@@ -112,9 +135,10 @@ func TestRuleForWords(t *testing.T) {
 		`fmt.Sprintf("without %d MiB storage free", n)`, `"cpu_milli is too large"`, `"it is USER_DAILY_BUDGET_EXCEEDED now"`,
 		`fmt.Sprintf("it has failed (%s)", run.Reason)`, `fmt.Sprintf("run %s has no results", run.ID)`,
 		`fmt.Sprintf("it needs %d more", r.Resources.MemoryMiB)`, `fmt.Sprintf("it is %s now", inst.Status)`,
+		`fmt.Sprintf("%dMiB", n)`, `fmt.Sprintf("%.2f USD", x)`, `at.Format("15:04 MST")`,
 	} {
 		source, err := load(fstest.MapFS{"state/a.go": {Data: []byte("package state; var _ = " + bad)}})
-		if err != nil || len(checkWords(source)) == 0 {
+		if err != nil || len(checkWords(source))+len(checkFormats(source)) == 0 {
 			t.Errorf("the rule doesn't find %s: %v", bad, err)
 		}
 	}

@@ -168,7 +168,7 @@ func TestRemovedHostJoinsAgain(t *testing.T) {
 		r.PowerOff(removed)
 		first.Await("", "node", "fence", removed.Name, "--yes")
 		_, err := first.TryBerth(t.Context(), "node", "remove", removed.Name, "--yes")
-		wantError(t, err, "lab (16 MB)", "berthd rejoin")
+		wantError(t, err, "lab (16 MiB)", "berthd rejoin")
 		first.Berth("node", "remove", removed.Name, "--yes", "--lose-volumes")
 
 		removed.Dir = t.TempDir()

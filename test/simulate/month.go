@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 	"berth/scheduler"
 	"berth/state"
@@ -98,7 +99,7 @@ func Month(ctx context.Context, hosts, days int, seed uint64) (*MonthResult, err
 			l.submit(submitted, &work[submitted])
 		}
 		if err := errors.Join(l.schedule(ctx), l.err, ctx.Err()); err != nil {
-			return nil, fmt.Errorf("simulate %s: %w", l.now.Format(model.TimeLayout), err)
+			return nil, fmt.Errorf("simulate %s: %w", words.Time(l.now), err)
 		}
 	}
 	for _, name := range labPeople {

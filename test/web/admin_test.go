@@ -79,7 +79,7 @@ func TestAddHost(t *testing.T) {
 	p.do("the new host", browser.SeeText("host-2 has joined the cluster from 127.0.0.1"))
 
 	p.signIn(d.Client, "hosts/"+reportNewGPU(t, d, dir))
-	p.do("the new GPU", browser.SeeText("NVIDIA H100 with 79.6 GB (GPU-new)"), browser.SeeText("not accepted"))
+	p.do("the new GPU", browser.SeeText("NVIDIA H100 with 79.6 GiB (GPU-new)"), browser.SeeText("not accepted"))
 	p.do("the acceptance", browser.ClickText("Accept…"), browser.ClickText("Accept the hardware of host-2"),
 		browser.WaitFor(`!document.body.innerText.match(/not accepted|isn't accepted/)`))
 }

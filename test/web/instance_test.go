@@ -123,7 +123,7 @@ func TestMoreMemory(t *testing.T) {
 	p := newPage(t, d)
 	p.signIn(d.Client, "instances/"+inst.ID)
 	p.do("the advice", browser.SeeText("berth job submit train --again --memory 256MiB"))
-	p.do("the button", browser.ClickText("Start again with 256 MB of memory"), browser.SeeText("done after 2 starts"))
+	p.do("the button", browser.ClickText("Start again with 256 MiB of memory"), browser.SeeText("done after 2 starts"))
 	p.do("the end by the budget", browser.SeeText("the spending limit of workspace default is used up"), browser.SeeText("workspace set default --spending-limit"))
 
 	replace := func(name, text string) {
@@ -133,7 +133,7 @@ func TestMoreMemory(t *testing.T) {
 	p.do("the dialog", browser.SeeText("Running"), choose("Edit"))
 	replace("memory", "0.5")
 	replace("max-duration", "8")
-	p.do("the change", browser.ClickText("Save"), browser.SeeText("At the next start: memory 256 MB → 512 MB."))
+	p.do("the change", browser.ClickText("Save"), browser.SeeText("At the next start: memory 256 MiB → 512 MiB."))
 
 	// The receiver of the job finds its files too.
 	bob := d.As("bob", model.RoleMember)

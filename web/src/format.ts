@@ -1,4 +1,5 @@
-// Values as texts for people. A value that isn't known is "–", never 0.
+// Values as texts for people. A value that isn't known is "–", never 0. Package internal/words does the same for the
+// server and the client.
 
 const unknown = "–";
 
@@ -6,12 +7,15 @@ const isKnown = (value: number | null | undefined): value is number => value !==
 
 const dollars = (micro: number, digits: number) => (micro / 1e6).toLocaleString("en-US", { style: "currency", currency: "USD", minimumFractionDigits: digits, maximumFractionDigits: digits });
 
-/** Formats an amount in millionths of a US dollar: "$6.44", and without cents from $1,000 on. */
+/** Formats an amount in millionths of a US dollar: "$6.44", "$0.0047", and without cents from $1,000 on. */
 export function money(micro: number | null | undefined): string {
   if (!isKnown(micro)) return unknown;
-  if (micro > 0 && micro < 5000) return "< $0.01";
+  if (micro > 0 && micro < 10_000) return exactMoney(Number(micro.toPrecision(2)));
   return dollars(micro, Math.abs(micro) < 999_995_000 ? 2 : 0);
 }
+
+/** Formats a price that somebody has set, with all its digits: "$0.125". */
+export const exactMoney = (micro: number) => dollars(micro, 6).replace(/0{1,4}$/, "");
 
 /** Formats an amount with cents, however large: "$12,904.18". For amounts that grow while people watch. */
 export const cents = (micro: number | null | undefined) => (isKnown(micro) ? dollars(micro, 2) : unknown);
@@ -25,29 +29,27 @@ export function roughMoney(micro: number | null | undefined): string {
 /** Formats a price, such as "$2.80 an hour". */
 export const hourly = (micro: number | null | undefined) => (isKnown(micro) ? `${money(micro)} an hour` : unknown);
 
-/** Formats a size in MiB, such as "1.5 GB". A GB is 1024 MB, as on the label of a GPU. */
-export function size(mib: number | null | undefined): string {
-  if (!isKnown(mib)) return unknown;
-  const units = ["MB", "GB", "TB"];
-  let at = 0;
-  for (; mib >= 1024 && at < units.length - 1; at++) mib /= 1024;
-  return `${short(mib)} ${units[at]}`;
-}
+/** Formats a size in MiB, such as "1.5 GiB". */
+export const size = (mib: number | null | undefined) => (isKnown(mib) ? bytes(mib * 2 ** 20) : unknown);
 
-/** Formats a size in bytes, such as "12 KB". */
+const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+
+/** Returns the index of the largest unit that isn't larger than a size in bytes. */
+const unitOf = (count: number) => Math.max(0, units.findLastIndex((_, at) => count >= 1024 ** at));
+const inUnitOf = (whole: number, part: number) => Math.round((part / 1024 ** unitOf(whole)) * 10) / 10;
+
+/** Formats a size in bytes with at most one decimal, such as "12 KiB". */
 export function bytes(count: number | null | undefined): string {
   if (!isKnown(count)) return unknown;
-  if (count < 1024) return `${count} B`;
-  if (count < 1024 * 1024) return `${short(count / 1024)} KB`;
-  return size(count / 1024 / 1024);
+  return `${inUnitOf(count, count)} ${units[unitOf(count)]}`;
 }
 
-/** Formats a part of a size in the unit of the whole, both in bytes, such as "3.5 of 16 GB". */
-export function partOf(part: number | undefined, whole: number): string {
-  const text = bytes(whole);
-  const unit = 1024 ** ["B", "KB", "MB", "GB", "TB"].indexOf(text.split(" ")[1]);
-  return `${isKnown(part) ? short(part / unit) : unknown} of ${text}`;
-}
+/** Formats a part of a size in the unit of the whole, both in bytes, such as "3.5 of 16 GiB". */
+export const partOf = (part: number | undefined, whole: number) =>
+  `${isKnown(part) ? inUnitOf(whole, part) : unknown} of ${bytes(whole)}`;
+
+/** Formats MiB as the value of a flag, such as "13GiB". */
+export const flagSize = (mib: number) => (mib % 1024 ? `${mib}MiB` : `${mib / 1024}GiB`);
 
 /** Formats a share from 0 to 1, such as "42 %". */
 export const percent = (share: number | null | undefined) => (isKnown(share) ? `${Math.round(share * 100)} %` : unknown);
@@ -79,6 +81,9 @@ export function span(ms: number): string {
   if (minutes >= 48 * 60) return `${Math.round(minutes / 1440)} days`;
   return minutes % 60 ? `${Math.floor(minutes / 60)} h ${minutes % 60} min` : `${minutes / 60} h`;
 }
+
+/** Formats a sum of times in ms. Prices are for an hour, so there are no days: "2 h 18 min", "250 h". */
+export const hours = (ms: number) => (ms < 36_000_000 ? span(ms) : `${Math.round(ms / 3_600_000)} h`);
 
 /** A time as a text of the API, in ms, or as a date. All times are shown in the time zone of the browser. */
 type Moment = string | number | Date | null | undefined;

@@ -10,6 +10,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -53,7 +54,7 @@ func microUSD(field string, n *json.Number) (*int64, error) {
 	}
 	micro, ok := scale(*n, 6, model.MaxMoney)
 	if !ok {
-		return nil, model.InvalidField(field, "%.40s is above %s, the highest amount; null means unlimited", *n, model.FormatUSD(model.MaxMoney))
+		return nil, model.InvalidField(field, "%.40s is above %s, the highest amount; null means unlimited", *n, words.ExactMoney(model.MaxMoney))
 	}
 	return &micro, nil
 }

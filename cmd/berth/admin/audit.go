@@ -13,13 +13,13 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -27,7 +27,7 @@ func auditView(n *cli.NameResolver) output.View[model.AuditRecord] {
 	return output.View[model.AuditRecord]{
 		Columns: []output.Column[model.AuditRecord]{
 			{Title: "NO", Cell: func(r *model.AuditRecord) string { return strconv.FormatUint(r.Number, 10) }},
-			{Title: "TIME", Cell: func(r *model.AuditRecord) string { return r.At.UTC().Format(time.RFC3339) }},
+			{Title: "TIME", Cell: func(r *model.AuditRecord) string { return words.ExactTime(r.At) }},
 			{Title: "ACTOR", Cell: func(r *model.AuditRecord) string { return r.Actor }},
 			{Title: "KEY", Cell: func(r *model.AuditRecord) string { return r.Key }},
 			{Title: "ACTION", Cell: func(r *model.AuditRecord) string { return r.Action }},

@@ -1,13 +1,12 @@
 package admin
 
 import (
-	"time"
-
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/quantity"
+	"berth/cmd/berth/output"
+	"berth/internal/words"
 )
 
 func ClockCommand(a *cli.App) *cobra.Command {
@@ -31,7 +30,7 @@ that were set in the meantime aren't corrected.`,
 			case a.IsMachineReadable():
 				return a.WriteDocument(r)
 			case r.Reset:
-				a.PrintLine("cluster time set to %s; it was %s", quantity.FormatTimeAndAge(r.Now), r.Before.Format(time.RFC3339))
+				a.PrintLine("cluster time set to %s; it was %s", output.Time(r.Now), words.ExactTime(r.Before))
 			default:
 				a.PrintLine("nothing was changed: the cluster's time isn't ahead of the leader's clock")
 			}

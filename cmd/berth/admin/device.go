@@ -31,7 +31,7 @@ func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 			{Title: "UUID", Wide: true, Cell: func(d *gpu.Device) string { return d.UUID }},
 			{Title: "NAME", Cell: func(d *gpu.Device) string { return d.Name }},
 			{Title: "TYPE", Cell: func(d *gpu.Device) string { return d.Type }},
-			{Title: "MEMORY", Wide: true, Cell: func(d *gpu.Device) string { return quantity.FormatSize(d.MemoryMiB) }},
+			{Title: "MEMORY", Wide: true, Cell: func(d *gpu.Device) string { return words.Size(d.MemoryMiB) }},
 			{Title: "STATE", Cell: func(d *gpu.Device) string { return string(d.State) }},
 			{Title: "HEALTH", Cell: deviceHealth},
 			{Title: "HELD BY", Cell: func(d *gpu.Device) string { return cmp.Or(holderText(n, d), reservationText(d)) }},
@@ -53,7 +53,7 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 		{Label: "Model", Text: d.Model},
 		{Label: "Serial", Text: d.Board.Serial},
 		{Label: "Type", Text: d.Type},
-		{Label: "Memory", Text: quantity.FormatSize(d.MemoryMiB)},
+		{Label: "Memory", Text: words.Size(d.MemoryMiB)},
 		{Label: "Source", Text: deviceSource(d)},
 		{Label: "State", Text: string(d.State)},
 		{Label: "Health", Text: deviceHealth(d)},
@@ -61,7 +61,7 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 		{Label: "Message", Text: d.ShownProblem().Message},
 		{Label: "Drains", Rows: drainRows(d)},
 		{Label: "Notices", Rows: output.Map(d.Notices, func(notice gpu.Notice) []string { return []string{notice.Message} })},
-		{Label: "Since", Text: quantity.FormatTimeAndAge(d.Since)},
+		{Label: "Since", Text: output.Time(d.Since)},
 		{Label: "Kept for", Text: reservationText(d)},
 		{Label: "Blocked by", Text: d.Blocked},
 		{Label: "Repair", Text: repairText(d)},
@@ -152,7 +152,7 @@ func reservationText(d *gpu.Device) string {
 	if d.Reservation == "" {
 		return ""
 	}
-	return "reservation " + d.Reservation + " from " + d.ReservedFrom.Local().Format(reservationTimeLayout)
+	return "reservation " + d.Reservation + " from " + words.Time(d.ReservedFrom)
 }
 
 func holderState(h gpu.Holder) string {

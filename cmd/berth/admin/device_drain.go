@@ -68,7 +68,7 @@ func (f *deviceDrainFlags) completeRequest(now time.Time) (err error) {
 		}
 	case f.length == nil:
 	case *f.length < time.Second || *f.length > model.MaxDrainDuration:
-		return cli.Usagef("--for must be between 1s and %s: leave it out for a drain without an end", quantity.FormatExactDuration(model.MaxDrainDuration))
+		return cli.Usagef("--for must be between 1 s and %s: leave it out for a drain without an end", words.Duration(model.MaxDrainDuration))
 	default:
 		f.request.DurationSeconds = int64(f.length.Seconds())
 	}
@@ -150,7 +150,7 @@ func describeRunsLeft(d *gpu.Device, runs int) string {
 	case d.DrainDeadline().IsZero():
 		return words.Count(runs, "run") + " may go on there"
 	}
-	return words.Count(runs, "run") + " may go on there until " + localMoment(d.DrainDeadline())
+	return words.Count(runs, "run") + " may go on there until " + words.Time(d.DrainDeadline())
 }
 
 func deviceEnableCommand(a *cli.App) *cobra.Command {
@@ -204,7 +204,7 @@ func drainSummary(d *gpu.Device) string {
 	return strings.Join(output.Map(d.Drains, func(drain gpu.Drain) string {
 		text := "drained by " + drain.Owner()
 		if !drain.Until.IsZero() {
-			text += " until " + localMoment(drain.Until)
+			text += " until " + words.Time(drain.Until)
 		}
 		if drain.Reason != "" {
 			text += ": " + drain.Reason
@@ -217,11 +217,11 @@ func drainRows(d *gpu.Device) [][]string {
 	return output.Map(d.Drains, func(drain gpu.Drain) []string {
 		end, runs := "no end", ""
 		if !drain.Until.IsZero() {
-			end = "until " + localMoment(drain.Until)
+			end = "until " + words.Time(drain.Until)
 		}
 		if !drain.Deadline.IsZero() && !drain.DeadlinePassed && !drain.HasEnded(drain.Deadline) {
-			runs = "stops runs at " + localMoment(drain.Deadline)
+			runs = "stops runs at " + words.Time(drain.Deadline)
 		}
-		return []string{drain.Owner(), "since " + localMoment(drain.Since), end, runs, drain.Reason}
+		return []string{drain.Owner(), "since " + words.Time(drain.Since), end, runs, drain.Reason}
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/gpu"
-	"berth/model"
+	"berth/internal/words"
 )
 
 // warrantySteps is what NVIDIA's RMA process (docs.nvidia.com/deploy/rma-process) needs besides the history of a card.
@@ -68,7 +68,7 @@ func reduceForVendor(c *gpu.Card) {
 }
 
 func writeWarrantyReport(a *cli.App, cards []gpu.Card) {
-	a.PrintLine("GPU fault report of %s", time.Now().UTC().Format(model.TimeLayout))
+	a.PrintLine("GPU fault report of %s", words.Time(time.Now()))
 	for i := range cards {
 		c := &cards[i]
 		a.PrintLine("")

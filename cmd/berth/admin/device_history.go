@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -58,7 +57,7 @@ func cardPlace(c *gpu.Card) string {
 	if c.LeftAt.IsZero() {
 		return slotName(&c.Place)
 	}
-	return "left " + slotName(&c.Place) + " on " + c.LeftAt.UTC().Format(time.DateOnly)
+	return "left " + slotName(&c.Place) + " on " + words.Date(c.LeftAt)
 }
 
 func slotName(p *gpu.CardPlace) string { return p.Host + "/" + strconv.Itoa(p.Index) }
@@ -138,7 +137,7 @@ func cardEntries(c *gpu.Card) output.Section {
 	var rows [][]string
 	for i := range c.Entries {
 		e := &c.Entries[i]
-		head := []string{e.At.UTC().Format(model.TimeLayout), slotName(&e.Place), words.Reason(string(e.Kind))}
+		head := []string{words.Time(e.At), slotName(&e.Place), words.Reason(string(e.Kind))}
 		for _, line := range entryLines(e) {
 			rows, head = append(rows, append(head, line)), []string{" ", " ", " "}
 		}
@@ -156,7 +155,7 @@ func entryLines(e *gpu.CardEntry) []string {
 	}
 	course := "no end seen"
 	if !e.EndedAt.IsZero() {
-		course = "ended " + e.EndedAt.UTC().Format(model.TimeLayout)
+		course = "ended " + words.Time(e.EndedAt)
 	}
 	if e.Returns > 0 {
 		course = "returned " + words.Count(e.Returns, "time") + ", " + course

@@ -12,6 +12,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -173,5 +174,5 @@ func repairText(d *gpu.Device) string {
 	if o == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s (%s, ordered by %s): %s", o.Step, localMoment(o.Since), o.By, o.Message)
+	return fmt.Sprintf("%s (%s, ordered by %s): %s", o.Step, words.Time(o.Since), o.By, o.Message)
 }

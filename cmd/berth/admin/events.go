@@ -10,14 +10,13 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/internal/words"
 	"berth/model"
 )
 
 // eventMessage returns the message of an event. An event of a node names the node, since only the wide table has a column for nodes.
 func eventMessage(n *cli.NameResolver, e *model.Event) string {
-	text := n.InWorkspace(e.Workspace, quantity.InLocalTime(e.Message))
+	text := n.InWorkspace(e.Workspace, e.Message)
 	if !strings.HasPrefix(e.Type, "node.") {
 		return text
 	}
@@ -31,7 +30,7 @@ func eventView(n *cli.NameResolver) output.View[model.Event] {
 	return output.View[model.Event]{
 		Name: func(e *model.Event) string { return e.ID },
 		Columns: []output.Column[model.Event]{
-			{Title: "TIME", Cell: func(e *model.Event) string { return e.At.UTC().Format(quantity.TimeFormatMillis) }},
+			{Title: "TIME", Cell: func(e *model.Event) string { return words.MilliTime(e.At) }},
 			{Title: "TYPE", Cell: func(e *model.Event) string { return e.Type }},
 			{Title: "INSTANCE", Cell: func(e *model.Event) string { return n.Instance(e.Instance) }},
 			{Title: "REASON", Cell: func(e *model.Event) string { return words.Reason(e.Reason) }},

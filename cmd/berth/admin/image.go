@@ -6,7 +6,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -33,7 +33,7 @@ func imageView(n *cli.NameResolver) output.View[model.ImageOnNode] {
 			{Title: "REFERENCE", Cell: func(i *model.ImageOnNode) string { return i.Reference }},
 			{Title: "OWNER", Cell: func(i *model.ImageOnNode) string { return imageOwner(n, i) }},
 			{Title: "NODE", Cell: func(i *model.ImageOnNode) string { return i.NodeName }},
-			{Title: "SIZE", Cell: func(i *model.ImageOnNode) string { return quantity.FormatBytes(i.Size) }},
+			{Title: "SIZE", Cell: func(i *model.ImageOnNode) string { return words.Bytes(i.Size) }},
 			{Title: "DIGEST", Cell: func(i *model.ImageOnNode) string { return shortDigest(i.Digest) }},
 			{Title: "WHOLE DIGEST", Wide: true, Cell: func(i *model.ImageOnNode) string { return i.Digest }},
 		},

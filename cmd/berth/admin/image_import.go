@@ -13,7 +13,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -122,9 +122,9 @@ func sendArchive(ctx context.Context, a *cli.App, cl *client.Client, file string
 		case sent < next && sent != size:
 			return
 		case size > 0:
-			p.Show(fmt.Sprintf("sent %s of %s (%d %%)", quantity.FormatBytes(sent), quantity.FormatBytes(size), 100*sent/size))
+			p.Show(fmt.Sprintf("sent %s of %s (%d %%)", words.Bytes(sent), words.Bytes(size), 100*sent/size))
 		default:
-			p.Show("sent " + quantity.FormatBytes(sent))
+			p.Show("sent " + words.Bytes(sent))
 		}
 		next = sent + output.ProgressStep
 	})
@@ -145,7 +145,7 @@ func printStored(a *cli.App, images []importedImage, how string) error {
 			if i.Node != "" {
 				where = " on " + i.Node
 			}
-			a.PrintLine("image %s %s%s (%s, %s)", i.Reference, how, where, i.Digest, quantity.FormatBytes(i.Size))
+			a.PrintLine("image %s %s%s (%s, %s)", i.Reference, how, where, i.Digest, words.Bytes(i.Size))
 		}
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/oci"
 )
@@ -33,7 +33,7 @@ start faster. An interrupted pull continues where it stopped.`,
 			if err != nil {
 				return err
 			}
-			return a.PrintResult(image, image.Reference, "image %s pulled (%s, %s)", image.Reference, image.Digest, quantity.FormatBytes(image.Size))
+			return a.PrintResult(image, image.Reference, "image %s pulled (%s, %s)", image.Reference, image.Digest, words.Bytes(image.Size))
 		}),
 	}
 	c.Flags().StringVar(&node, "node", "", "target node (default: the daemon's host)")
@@ -47,7 +47,7 @@ func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullI
 	tenth := int64(-1)
 	return cl.PullImage(ctx, r, func(now oci.PullProgress) {
 		done := downloadedPercent(&now)
-		rest := fmt.Sprintf("%s of %s, %d of %d layers", quantity.FormatBytes(now.DoneBytes), quantity.FormatBytes(now.TotalBytes), now.LayersDone, now.Layers)
+		rest := fmt.Sprintf("%s of %s, %d of %d layers", words.Bytes(now.DoneBytes), words.Bytes(now.TotalBytes), now.LayersDone, now.Layers)
 		if now.Unpacking {
 			done, rest = 100, "unpacking"
 		}

@@ -91,7 +91,7 @@ func TestLostVolumes(t *testing.T) {
 		model.Volume{Name: "lost", Node: "n1", OnDisk: true, SizeMiB: 1},
 		model.Volume{Name: "planned", Node: "n1"},
 		model.Volume{Name: "elsewhere", Node: "n2", OnDisk: true})})
-	for node, want := range map[string]string{"full": ", with the data of lost (1MiB)", "empty": ""} {
+	for node, want := range map[string]string{"full": ", with the data of lost (1 MiB)", "empty": ""} {
 		if got, err := describeVolumesOn(t.Context(), cl, node); err != nil || got != want {
 			t.Errorf("%s: %q, %v", node, got, err)
 		}

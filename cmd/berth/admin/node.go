@@ -14,7 +14,6 @@ import (
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
@@ -37,15 +36,15 @@ func nodeView(n *cli.NameResolver) output.View[model.Node] {
 			{Title: "FREE GPUS", Cell: func(w *model.Node) string { return strconv.Itoa(freeDevices(n.NodeDevices(w.ID))) }},
 			{Title: "HELD BY", Wide: true, Cell: func(w *model.Node) string { return strings.Join(holderNames(n, n.NodeDevices(w.ID)), ", ") }},
 			{Title: "FREE CPUS", Cell: func(w *model.Node) string {
-				return quantity.FormatCores(w.Free.CPUMilli) + "/" + quantity.FormatCores(w.Facts.CPUMilli)
+				return words.Milli(w.Free.CPUMilli) + "/" + words.Milli(w.Facts.CPUMilli)
 			}},
 			{Title: "FREE MEMORY", Cell: func(w *model.Node) string {
-				return quantity.FormatPart(w.Free.MemoryMiB, w.Facts.MemoryMiB)
+				return words.PartOfSize(w.Free.MemoryMiB, w.Facts.MemoryMiB)
 			}},
 			{Title: "FREE STORAGE", Wide: true, Cell: func(w *model.Node) string {
-				return quantity.FormatPart(w.Free.StorageMiB, w.Facts.StorageMiB)
+				return words.PartOfSize(w.Free.StorageMiB, w.Facts.StorageMiB)
 			}},
-			{Title: "AGE", Cell: func(w *model.Node) string { return quantity.Age(w.CreatedAt) }},
+			{Title: "AGE", Cell: func(w *model.Node) string { return output.Age(w.CreatedAt) }},
 			{Title: "LABELS", Cell: func(w *model.Node) string { return label.Format(w.Labels) }},
 			{Title: "VERSION", Wide: true, Cell: func(w *model.Node) string { return w.Facts.Version }},
 			{Title: "RUNTIME", Wide: true, Cell: func(w *model.Node) string { return w.Facts.Runtime }},
@@ -61,7 +60,7 @@ func nodeStatus(w *model.Node) string {
 	status := "ready"
 	switch {
 	case !w.Reachable:
-		status = "unreachable for " + quantity.Age(w.Since)
+		status = "unreachable for " + output.Age(w.Since)
 	case !w.Ready:
 		status = "not ready"
 	}
@@ -73,7 +72,7 @@ func nodeStatus(w *model.Node) string {
 	case w.Draining && w.DrainDeadline.IsZero():
 		status += fmt.Sprintf(", draining for a repair (runs: %d)", len(w.Runs))
 	case w.Draining && !w.DrainDeadlinePassed:
-		status += fmt.Sprintf(", draining (runs: %d, for %s)", len(w.Runs), quantity.FormatDuration(time.Until(w.DrainDeadline)))
+		status += fmt.Sprintf(", draining (runs: %d, for %s)", len(w.Runs), words.RoughDuration(time.Until(w.DrainDeadline)))
 	case w.Draining:
 		status += fmt.Sprintf(", draining (runs: %d, stopping)", len(w.Runs))
 	case w.Cordoned:
@@ -102,7 +101,7 @@ func waitingHardwareSection(w *model.Node) output.Section {
 func nodeRunText(r model.NodeRun) []string {
 	ends := ""
 	if !r.EndsAt.IsZero() {
-		ends = "ends by " + r.EndsAt.UTC().Format(time.RFC3339)
+		ends = "ends by " + words.ExactTime(r.EndsAt)
 	}
 	return []string{cmp.Or(r.Name, r.Run, "(hidden)"), r.User, string(r.Phase), ends, afterDrainTexts[r.AfterStop]}
 }
@@ -124,19 +123,19 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		{Label: "Role", Text: w.Role},
 		{Label: "Next role", Text: w.NextRole},
 		{Label: "Role problem", Text: w.RoleProblem},
-		{Label: "Server until", Text: quantity.FormatTimeAndAge(w.DemotedAt)},
+		{Label: "Server until", Text: output.Time(w.DemotedAt)},
 		{Label: "Labels", Text: label.Format(w.Labels)},
 		{Label: "Status", Text: nodeStatus(w)},
 		{Label: "Reason", Text: words.Reason(w.Reason)},
 		{Label: "Message", Text: w.Message},
 		{Label: "Cordoned", Text: w.CordonReason},
 		waitingHardwareSection(w),
-		{Label: "Since", Text: quantity.FormatTimeAndAge(w.Since)},
+		{Label: "Since", Text: output.Time(w.Since)},
 		{Label: "Outlook", Text: w.RunsMessage},
 		{Label: "Address", Text: w.Address},
 		{Label: "Joined from", Text: w.JoinedFrom},
-		{Label: "Capacity", Text: fmt.Sprintf("%s cores, %s memory, %s storage", quantity.FormatCores(f.CPUMilli), quantity.FormatSize(f.MemoryMiB), quantity.FormatSize(f.StorageMiB))},
-		{Label: "Free", Text: fmt.Sprintf("%s cores, %s memory, %s storage", quantity.FormatCores(w.Free.CPUMilli), quantity.FormatSize(w.Free.MemoryMiB), quantity.FormatSize(w.Free.StorageMiB))},
+		{Label: "Capacity", Text: fmt.Sprintf("%s, %s memory, %s storage", words.Cores(f.CPUMilli), words.Size(f.MemoryMiB), words.Size(f.StorageMiB))},
+		{Label: "Free", Text: fmt.Sprintf("%s, %s memory, %s storage", words.Cores(w.Free.CPUMilli), words.Size(w.Free.MemoryMiB), words.Size(w.Free.StorageMiB))},
 		{Label: "CAPACITY NOTE", Text: f.CapacityNote},
 		{Label: "Runtime", Text: f.Runtime},
 		{Label: "Weak isolation", Text: f.Weakness},
@@ -154,7 +153,7 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		})},
 		{Label: "Runs", Rows: output.Map(w.Runs, nodeRunText)},
 		{Label: "Images", Rows: output.Map(w.Images, func(i model.NodeImage) []string {
-			return []string{i.Reference, i.Digest, quantity.FormatBytes(i.Size)}
+			return []string{i.Reference, i.Digest, words.Bytes(i.Size)}
 		})},
 		{Label: "Quarantined containers", Rows: output.Map(w.Orphans, func(o model.Orphan) []string {
 			return []string{o.Container, o.Reason, strings.Join(o.Devices, ", ")}
@@ -163,7 +162,7 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		{Label: "berthd", Text: f.Version},
 		{Label: "Kernel", Text: strings.TrimSpace(f.Kernel + " " + f.Arch)},
 		{Label: "Boot ID", Text: f.BootID},
-		{Label: "Joined", Text: quantity.FormatTimeAndAge(w.CreatedAt)},
+		{Label: "Joined", Text: output.Time(w.CreatedAt)},
 	}
 }
 

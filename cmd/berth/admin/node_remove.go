@@ -9,7 +9,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 )
 
 func nodeRemoveCommand(a *cli.App) *cobra.Command {
@@ -61,7 +61,7 @@ func describeVolumesOn(ctx context.Context, cl *client.Client, ref string) (stri
 	var lost []string
 	for _, v := range all {
 		if v.Node == node.ID && v.OnDisk {
-			lost = append(lost, fmt.Sprintf("%s (%s)", v.Name, quantity.FormatSize(v.SizeMiB)))
+			lost = append(lost, fmt.Sprintf("%s (%s)", v.Name, words.Size(v.SizeMiB)))
 		}
 	}
 	if len(lost) == 0 {

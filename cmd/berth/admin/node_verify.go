@@ -13,8 +13,8 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -99,7 +99,7 @@ func verifyNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []str
 		return err
 	}
 	if failed > 0 {
-		errs = append(errs, fmt.Errorf("%d of %s failed the test: no run starts there until a test succeeds", failed, quantity.Pluralize(len(gpus), "GPU")))
+		errs = append(errs, fmt.Errorf("%d of %s failed the test: no run starts there until a test succeeds", failed, words.Count(len(gpus), "GPU")))
 	}
 	return errors.Join(errs...)
 }
@@ -148,7 +148,7 @@ func verificationMessage(d *model.DeviceVerification) string {
 	}
 	var parts []string
 	if v.LoadSeconds > 0 {
-		parts = append(parts, fmt.Sprintf("computed for %d s", v.LoadSeconds))
+		parts = append(parts, "computed for "+words.Seconds(int64(v.LoadSeconds)))
 	}
 	if v.Temperature > 0 {
 		parts = append(parts, fmt.Sprintf("at most %d °C", v.Temperature))
@@ -166,7 +166,7 @@ func verifiedText(d *gpu.Device) string {
 	case v == nil:
 		return ""
 	case v.Failure != "":
-		return "failed " + quantity.FormatTimeAndAge(v.At)
+		return "failed " + output.Time(v.At)
 	}
-	return "ok " + quantity.FormatTimeAndAge(v.At)
+	return "ok " + output.Time(v.At)
 }

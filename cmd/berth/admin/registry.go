@@ -8,7 +8,6 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/model"
 )
 
@@ -22,7 +21,7 @@ func registryView(*cli.NameResolver) output.View[model.Registry] {
 		Columns: []output.Column[model.Registry]{
 			{Title: "HOST", Cell: func(r *model.Registry) string { return r.Host }},
 			{Title: "USERNAME", Cell: func(r *model.Registry) string { return r.Username }},
-			{Title: "AGE", Cell: func(r *model.Registry) string { return quantity.Age(r.UpdatedAt) }},
+			{Title: "AGE", Cell: func(r *model.Registry) string { return output.Age(r.UpdatedAt) }},
 		},
 	}
 }

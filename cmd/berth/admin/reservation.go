@@ -16,6 +16,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -94,7 +95,7 @@ func (f *reserveFlags) setPeriod(now time.Time) error {
 	case f.length == nil || *f.length < time.Second:
 		return cli.Usagef("a reservation needs an end: add a length such as --for 4h, or a time such as --until 18:00")
 	case *f.length > model.MaxReservationPeriod:
-		return cli.Usagef("--for: a reservation lasts at most %s", quantity.FormatExactDuration(model.MaxReservationPeriod))
+		return cli.Usagef("--for: a reservation lasts at most %s", words.Duration(model.MaxReservationPeriod))
 	default:
 		f.request.DurationSeconds = int64(f.length.Seconds())
 	}
@@ -125,8 +126,8 @@ func reserve(ctx context.Context, a *cli.App, cl *client.Client, request model.C
 	if err := a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedText(n, r), reservedForText(n, r)); err != nil || a.IsMachineReadable() || a.Format == "name" {
 		return err
 	}
-	a.PrintLine("from  %s, %s", localMoment(r.From), quantity.FormatTimeUntil(r.From))
-	a.PrintLine("until %s, after %s", localMoment(r.Until), quantity.FormatExactDuration(r.Until.Sub(r.From)))
+	a.PrintLine("from  %s, %s", localMoment(r.From), output.Remaining(r.From))
+	a.PrintLine("until %s, after %s", localMoment(r.Until), words.Duration(r.Until.Sub(r.From)))
 	for _, line := range describeRunsInTheWay(n, r) {
 		a.PrintLine("%s", line)
 	}
@@ -141,7 +142,7 @@ func reserve(ctx context.Context, a *cli.App, cl *client.Client, request model.C
 
 func describeRunsInTheWay(n *cli.NameResolver, r *model.Reservation) []string {
 	return output.Map(r.InTheWay, func(run model.RunInTheWay) string {
-		text := fmt.Sprintf("in the way: %s of %s in workspace %s is stopped by %s", run.Name, run.User, n.Workspace(run.Workspace), localMoment(run.EndsAt))
+		text := fmt.Sprintf("in the way: %s of %s in workspace %s is stopped by %s", run.Name, run.User, n.Workspace(run.Workspace), words.Time(run.EndsAt))
 		if run.Kind == model.KindJob {
 			text += ", and goes back to the queue"
 		}
@@ -165,7 +166,7 @@ func reservedForText(n *cli.NameResolver, r *model.Reservation) string {
 func reservedText(n *cli.NameResolver, r *model.Reservation) string {
 	return cmp.Or(strings.Join(output.Map(r.Hosts, func(h model.ReservedHost) string {
 		if r.GPUType == "" {
-			return quantity.Pluralize(len(h.GPUs), "GPU") + " on " + n.Node(h.Node)
+			return words.Count(len(h.GPUs), "GPU") + " on " + n.Node(h.Node)
 		}
 		return fmt.Sprintf("%d %s on %s", len(h.GPUs), r.GPUType, n.Node(h.Node))
 	}), " and "), "none")
@@ -182,8 +183,6 @@ func reservationStatus(r *model.Reservation) string {
 	return status
 }
 
-const reservationTimeLayout = "Mon 2006-01-02 15:04 MST"
-
 func reservationView(n *cli.NameResolver) output.View[model.Reservation] {
 	return output.View[model.Reservation]{
 		ID: func(r *model.Reservation) string { return r.ID },
@@ -192,8 +191,8 @@ func reservationView(n *cli.NameResolver) output.View[model.Reservation] {
 			{Title: "STATUS", Cell: reservationStatus},
 			{Title: "FOR", Cell: func(r *model.Reservation) string { return cmp.Or(r.User, reservedForText(n, r)) }},
 			{Title: "GPUS", Cell: func(r *model.Reservation) string { return reservedText(n, r) }},
-			{Title: "FROM", Cell: func(r *model.Reservation) string { return r.From.Local().Format(reservationTimeLayout) }},
-			{Title: "UNTIL", Cell: func(r *model.Reservation) string { return r.Until.Local().Format(reservationTimeLayout) }},
+			{Title: "FROM", Cell: func(r *model.Reservation) string { return words.Time(r.From) }},
+			{Title: "UNTIL", Cell: func(r *model.Reservation) string { return words.Time(r.Until) }},
 			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.Reservation) string { return n.Workspace(r.Workspace) }},
 			{Title: "ID", Wide: true, Cell: func(r *model.Reservation) string { return r.ID }},
 		},
@@ -209,8 +208,8 @@ func reservationDetail(n *cli.NameResolver, r *model.Reservation) []output.Secti
 		{Label: "Problem", Text: r.Problem},
 		{Label: "Note", Text: r.Note},
 		{Label: "For", Text: reservedForText(n, r)},
-		{Label: "From", Text: localMoment(r.From)},
-		{Label: "Until", Text: localMoment(r.Until)},
+		{Label: "From", Text: output.Time(r.From)},
+		{Label: "Until", Text: output.Time(r.Until)},
 		{Label: "Reserved", Rows: output.Map(r.Hosts, func(h model.ReservedHost) []string {
 			var indexes []string
 			for _, d := range n.NodeDevices(h.Node) {
@@ -218,13 +217,13 @@ func reservationDetail(n *cli.NameResolver, r *model.Reservation) []output.Secti
 					indexes = append(indexes, n.DeviceIndex(&d))
 				}
 			}
-			return []string{n.Node(h.Node), "GPU " + strings.Join(indexes, ", "), quantity.FormatCores(h.CPUMilli) + " cores", quantity.FormatBytes(h.MemoryMiB<<20) + " memory"}
+			return []string{n.Node(h.Node), "GPU " + strings.Join(indexes, ", "), words.Cores(h.CPUMilli), words.Size(h.MemoryMiB) + " memory"}
 		})},
 		{Label: "In the way", Rows: output.Map(r.InTheWay, func(run model.RunInTheWay) []string {
-			return []string{run.Name, run.User, n.Workspace(run.Workspace), "stopped by " + localMoment(run.EndsAt)}
+			return []string{run.Name, run.User, n.Workspace(run.Workspace), "stopped by " + words.Time(run.EndsAt)}
 		})},
 		{Label: "Made by", Text: r.CreatedBy},
-		{Label: "Created", Text: quantity.FormatTimeAndAge(r.CreatedAt)},
+		{Label: "Created", Text: output.Time(r.CreatedAt)},
 	}
 }
 

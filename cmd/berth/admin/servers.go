@@ -14,6 +14,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/internal/prompt"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/label"
 )
@@ -29,9 +30,9 @@ func tokenView(n *cli.NameResolver) output.View[model.JoinToken] {
 			{Title: "ROLE", Cell: func(j *model.JoinToken) string { return j.Role }},
 			{Title: "STATUS", Cell: func(j *model.JoinToken) string { return j.Status(time.Now()) }},
 			{Title: "USES LEFT", Cell: func(j *model.JoinToken) string { return strconv.Itoa(j.UsesLeft) }},
-			{Title: "EXPIRES", Cell: func(j *model.JoinToken) string { return j.ExpiresAt.UTC().Format(time.RFC3339) }},
+			{Title: "EXPIRES", Cell: func(j *model.JoinToken) string { return words.ExactTime(j.ExpiresAt) }},
 			{Title: "CREATED BY", Cell: func(j *model.JoinToken) string { return j.CreatedBy }},
-			{Title: "AGE", Cell: func(j *model.JoinToken) string { return quantity.Age(j.CreatedAt) }},
+			{Title: "AGE", Cell: func(j *model.JoinToken) string { return output.Age(j.CreatedAt) }},
 			{Title: "LABELS", Wide: true, Cell: func(j *model.JoinToken) string { return label.Format(j.Labels) }},
 			{Title: "USED BY", Cell: func(j *model.JoinToken) string { return strings.Join(joinedHosts(n, j), ", ") }},
 		},
@@ -112,7 +113,7 @@ users of a host can read: berthd join reads it from standard input.`,
 	}
 	c.Flags().StringVar(&token.Role, "role", model.NodeWorker, "role of the new node: worker or server")
 	c.Flags().IntVar(&token.Uses, "uses", model.DefaultJoinTokenUses, "number of hosts that can join with the token")
-	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "validity of the token, such as 30m or 7d (default: "+quantity.FormatExactDuration(*lasts)+")")
+	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "validity of the token, such as 30m or 7d (default: "+words.FlagSeconds(int64(lasts.Seconds()))+")")
 	addNodeSettingFlags(c, &token.Labels, &runs)
 	return c
 }
@@ -120,7 +121,7 @@ users of a host can read: berthd join reads it from standard input.`,
 // printJoinLines prints the lines to paste into the shell of the new host. A here-document passes the token, because
 // all users of a host can read command lines. "sudo NAME=TOKEN berthd" would show the token too.
 func printJoinLines(a *cli.App, made *model.IssuedJoinToken) {
-	a.PrintLine("Paste these lines as root on the new %s (valid until %s):", made.Role, quantity.FormatTimeAndAge(made.ExpiresAt))
+	a.PrintLine("Paste these lines as root on the new %s (valid until %s):", made.Role, output.Time(made.ExpiresAt))
 	for _, line := range []string{"", "berthd join " + made.Address + " <<END", made.Token, "END", ""} {
 		a.PrintLine("%s", line)
 	}
@@ -149,7 +150,7 @@ func serverView() output.View[model.Server] {
 			{Title: "INDEX", Cell: func(s *model.Server) string { return fmt.Sprint(s.Index) }},
 			{Title: "BEHIND", Cell: func(s *model.Server) string { return fmt.Sprint(s.MissingEntries) }},
 			{Title: "CLOCK", Cell: func(s *model.Server) string { return fmt.Sprintf("%+d ms", s.ClockOffsetMS) }},
-			{Title: "CERTIFICATE EXPIRES", Wide: true, Cell: func(s *model.Server) string { return quantity.FormatTimeAndAge(s.CertificateExpiresAt) }},
+			{Title: "CERTIFICATE EXPIRES", Wide: true, Cell: func(s *model.Server) string { return output.Time(s.CertificateExpiresAt) }},
 			{Title: "VERSION", Cell: func(s *model.Server) string { return s.Version }},
 			{Title: "MESSAGE", HasAdvice: true, Cell: func(s *model.Server) string { return s.Message }},
 		},

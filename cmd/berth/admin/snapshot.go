@@ -14,9 +14,9 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/internal/durablefile"
 	"berth/internal/snapshotfile"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -96,8 +96,8 @@ func printSaved(a *cli.App, file string, head *model.SnapshotHeader) error {
 }
 
 func contentsText(c *model.StateCounts) string {
-	return strings.Join([]string{quantity.Pluralize(c.Workspaces, "workspace"), quantity.Pluralize(c.Instances, "instance"), quantity.Pluralize(c.LiveRuns, "live run"),
-		quantity.Pluralize(c.Nodes, "node"), quantity.Pluralize(c.Volumes, "volume"), model.FormatUSD(c.SpentMicroUSD) + " spent"}, ", ")
+	return strings.Join([]string{words.Count(c.Workspaces, "workspace"), words.Count(c.Instances, "instance"), words.Count(c.LiveRuns, "live run"),
+		words.Count(c.Nodes, "node"), words.Count(c.Volumes, "volume"), words.Money(c.SpentMicroUSD) + " spent"}, ", ")
 }
 
 func snapshotInspectCommand(a *cli.App) *cobra.Command {
@@ -142,15 +142,15 @@ func snapshotDetail(h *model.SnapshotHeader) []output.Section {
 	return []output.Section{
 		{Label: "File", Text: "complete, checksums are valid"},
 		{Label: "Cluster", Text: fmt.Sprintf("%s (%s)", h.Name, h.Cluster)},
-		{Label: "Taken", Text: quantity.FormatTimeAndAge(h.TakenAt)},
+		{Label: "Taken", Text: output.Time(h.TakenAt)},
 		{Label: "Index", Text: fmt.Sprintf("%d, term %d, incarnation %d", h.Index, h.Term, h.Incarnation)},
 		{Label: "Required key", Text: keys},
-		{Label: "Size", Text: quantity.FormatBytes(h.Bytes)},
+		{Label: "Size", Text: words.Bytes(h.Bytes)},
 		{Label: "Workspaces", Text: fmt.Sprint(h.Contents.Workspaces)},
 		{Label: "Instances", Text: fmt.Sprint(h.Contents.Instances)},
 		{Label: "Live runs", Text: fmt.Sprint(h.Contents.LiveRuns)},
 		{Label: "Nodes", Text: fmt.Sprint(h.Contents.Nodes)},
 		{Label: "Volumes", Text: fmt.Sprint(h.Contents.Volumes)},
-		{Label: "Total spent", Text: model.FormatUSD(h.Contents.SpentMicroUSD)},
+		{Label: "Total spent", Text: words.Money(h.Contents.SpentMicroUSD)},
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -77,15 +77,15 @@ func printRestoration(a *cli.App, r *model.RestoreResult) error {
 // restorationText says what a restore would change, or has changed.
 func restorationText(r *model.RestoreResult) []string {
 	h := r.Snapshot
-	lines := []string{fmt.Sprintf("cluster %s will be restored to %s (index %d): %s", h.Name, h.TakenAt.Format("2006-01-02 15:04:05 UTC"), h.Index, contentsText(&h.Contents)),
+	lines := []string{fmt.Sprintf("cluster %s will be restored to %s (index %d): %s", h.Name, words.ExactTime(h.TakenAt), h.Index, contentsText(&h.Contents)),
 		fmt.Sprintf("current state at index %d: %s", r.Index, contentsText(&r.Replaced))}
 	if r.Applied {
 		lines = []string{fmt.Sprintf("cluster %s was restored to %s (index %d), incarnation %d: %s",
-			h.Name, h.TakenAt.Format("2006-01-02 15:04:05 UTC"), h.Index, r.Incarnation, contentsText(&h.Contents))}
+			h.Name, words.ExactTime(h.TakenAt), h.Index, r.Incarnation, contentsText(&h.Contents))}
 	}
 	add := func(label string, names []string, what, more string) {
 		if len(names) > 0 {
-			lines = append(lines, fmt.Sprintf("%s: %s%s: %s", label, quantity.Pluralize(len(names), what), more, joinLimited(names)))
+			lines = append(lines, fmt.Sprintf("%s: %s%s: %s", label, words.Count(len(names), what), more, joinLimited(names)))
 		}
 	}
 	add("lost", r.LostWorkspaces, "workspace", "")

@@ -16,8 +16,8 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -135,7 +135,7 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		}
 	}
 	for _, e := range s.EndingSoon {
-		a.PrintLine("ENDS SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, quantity.WarningText(e.Warning)))
+		a.PrintLine("ENDS SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, output.Ending(e.Warning.EndsAt, e.Warning.Message)))
 	}
 	return nil
 }
@@ -247,7 +247,7 @@ func idleDevicesText(ctx context.Context, cl *client.Client) string {
 	case rate == 0:
 		return fmt.Sprintf("%d held without use: berth top shows them", count)
 	}
-	return fmt.Sprintf("%d held without use, %s/h: berth top shows them", count, model.FormatUSD(rate))
+	return fmt.Sprintf("%d held without use, %s/h: berth top shows them", count, words.Money(rate))
 }
 
 var (

@@ -14,7 +14,6 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
@@ -92,7 +91,7 @@ func gpuLoadView(n *cli.NameResolver) output.View[gpuLoad] {
 			{Title: "MEMORY", Cell: func(l *gpuLoad) string { return l.Values.gpuMemory(gpu.MemoryUsed, float64(l.MemoryMiB<<20)) }},
 			{Title: "POWER", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Power, 1, "W") }},
 			{Title: "TEMP", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Temperature, 1, "°C") }},
-			{Title: "IDLE", Cell: func(l *gpuLoad) string { return quantity.Age(l.IdleSince) }},
+			{Title: "IDLE", Cell: func(l *gpuLoad) string { return output.Age(l.IdleSince) }},
 			{Title: "OWNER", Cell: func(l *gpuLoad) string { return strings.Join(l.Owners, ", ") }},
 			{Title: "HELD BY", Cell: func(l *gpuLoad) string {
 				return cmp.Or(holderText(n, &l.Device), string(l.State)) + shortagesText(n, l.Holders) + findingsText(&l.Device)
@@ -183,19 +182,19 @@ func (l load) text(q gpu.Quantity, factor float64, unit string) string {
 	return l.format(q, func(value float64) string { return fmt.Sprintf("%.0f%s", value*factor, unit) })
 }
 
-// gpuMemory returns the used memory and the size of GPUs, such as 54/80GiB.
+// gpuMemory returns the used memory and the size of GPUs, such as 54/80 GiB.
 func (l load) gpuMemory(q gpu.Quantity, size float64) string {
-	return l.format(q, func(used float64) string { return fmt.Sprintf("%.0f/%.0fGiB", used/(1<<30), size/(1<<30)) })
+	return l.format(q, func(used float64) string { return words.PartOfSize(int64(used)>>20, int64(size)>>20) })
 }
 
 // cores returns the cores in use and the limit, such as 1.5/4.
 func (l *instanceLoad) cores() string {
-	limit := quantity.FormatCores(l.ResourcesInUse().CPUMilli)
+	limit := words.Milli(l.ResourcesInUse().CPUMilli)
 	return l.Values.format(model.RunCPU, func(used float64) string { return fmt.Sprintf("%.1f/%s", used, limit) })
 }
 
-// memory returns the memory in use and the limit, such as 15.5/16GiB.
+// memory returns the memory in use and the limit, such as 15.5/16 GiB.
 func (l *instanceLoad) memory() string {
 	limit := l.ResourcesInUse().MemoryMiB
-	return l.Values.format(model.RunMemoryUsed, func(used float64) string { return quantity.FormatPart(int64(used)>>20, limit) })
+	return l.Values.format(model.RunMemoryUsed, func(used float64) string { return words.PartOfSize(int64(used)>>20, limit) })
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/sirupsen/logrus"
 
+	"berth/internal/words"
 	"berth/model/process"
 )
 
@@ -48,7 +49,7 @@ func ReadEnvFile(name string, file io.Reader) (*EnvFile, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", name, err)
 	case len(content) > maxEnvFile:
-		return nil, fmt.Errorf("%s is larger than %d KiB: check that this is the right file", name, maxEnvFile>>10)
+		return nil, fmt.Errorf("%s is larger than %s: check that this is the right file", name, words.Bytes(maxEnvFile))
 	case !utf8.Valid(content):
 		return nil, fmt.Errorf("%s isn't in UTF-8: save the file in this encoding", name)
 	}
@@ -91,7 +92,7 @@ func (p *envParser) readStatement(place string, lines []string) (count int, err 
 		case err != nil:
 			return 0, errors.New(lineNumber.ReplaceAllString(err.Error(), ""))
 		case p.inserted > maxEnvFile:
-			return 0, fmt.Errorf("the references to other variables insert more than %d KiB", maxEnvFile>>10)
+			return 0, fmt.Errorf("the references to other variables insert more than %s", words.Bytes(maxEnvFile))
 		}
 		for _, name := range slices.Sorted(maps.Keys(values)) {
 			p.earlier[name] = values[name]

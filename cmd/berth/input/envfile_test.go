@@ -25,8 +25,8 @@ func TestReadEnvFile(t *testing.T) {
 		"\nA=${NONE:?set it}":                           ".env:2: required variable NONE is missing a value: set it",
 		"\xff\xfeA\x00":                                 ".env isn't in UTF-8: save the file in this encoding",
 		strings.Repeat("#", maxEnvFile):                 "",
-		strings.Repeat("#", maxEnvFile+1):               ".env is larger than 1024 KiB: check that this is the right file",
-		"A=12345678\n" + strings.Repeat("A=$A$A\n", 64): ".env:18: the references to other variables insert more than 1024 KiB",
+		strings.Repeat("#", maxEnvFile+1):               ".env is larger than 1 MiB: check that this is the right file",
+		"A=12345678\n" + strings.Repeat("A=$A$A\n", 64): ".env:18: the references to other variables insert more than 1 MiB",
 	} {
 		var got []string
 		file, err := ReadEnvFile(".env", strings.NewReader(text))

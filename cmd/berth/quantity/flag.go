@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/label"
 )
@@ -101,11 +102,11 @@ type unit struct {
 }
 
 var units = map[string]unit{
-	"seconds": {"duration", parseSeconds, func(n int64) string { return FormatExactDuration(time.Duration(n) * time.Second) }},
-	"MiB":     {"size", parseSize, FormatSize},
-	"cores":   {"cores", parseCores, FormatCores},
+	"seconds": {"duration", parseSeconds, words.FlagSeconds},
+	"MiB":     {"size", parseSize, words.FlagSize},
+	"cores":   {"cores", parseCores, words.Milli},
 	"percent": {"percent", parseGPUShare, func(milli int64) string { return strconv.FormatInt(milli/10, 10) + "%" }},
-	"":        {"int", func(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }, FormatCount},
+	"":        {"int", func(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }, words.Number},
 }
 
 // NumberFlag returns a flag value for a number with a unit of model.Option.
@@ -167,17 +168,3 @@ func ParseUSD(text string) (micro int64, err error) {
 	}
 	return micro, err
 }
-
-// FormatLimit returns a limit in a format such as FormatAmount, or "none" without a limit.
-func FormatLimit(limit *int64, format func(int64) string) string {
-	if limit == nil {
-		return model.NoLimit
-	}
-	return format(*limit)
-}
-
-// FormatAmount returns an amount in USD without the unit, for a column whose heading has the unit.
-func FormatAmount(micro int64) string { return strings.TrimSuffix(model.FormatUSD(micro), " USD") }
-
-// FormatCount returns a number without a unit.
-func FormatCount(n int64) string { return strconv.FormatInt(n, 10) }

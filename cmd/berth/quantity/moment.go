@@ -115,7 +115,8 @@ func checkUnique(wall time.Time, zone *time.Location) (time.Time, error) {
 	return at, nil
 }
 
-// FormatMoment returns a time with its weekday, in a zone and in UTC: "Thu 2026-12-31 09:00 CET (08:00 UTC)".
+// FormatMoment repeats a time that a person has typed in a zone, and converts the time to UTC, as all other output shows it:
+// "Thu 2026-12-31 09:00 CET (08:00 UTC)".
 func FormatMoment(at time.Time, zone *time.Location) string {
 	local, clock := at.In(zone), "15:04"
 	if at.Second() != 0 {

@@ -1,5 +1,4 @@
-// Package quantity parses and formats sizes, numbers of cores, amounts of money and durations, and
-// has flag values for them.
+// Package quantity reads sizes, numbers of cores, amounts of money, durations and times from flags. Package words writes them.
 package quantity
 
 import (
@@ -8,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -33,46 +33,9 @@ func parseSize(text string) (mib int64, err error) {
 	}
 	size := math.Ceil(number * float64(per))
 	if size > model.MaxStorageMiB {
-		return 0, fmt.Errorf("%q exceeds the maximum of %s", text, FormatSize(model.MaxStorageMiB))
+		return 0, fmt.Errorf("%q exceeds the maximum of %s", text, words.Size(model.MaxStorageMiB))
 	}
 	return int64(size), nil
-}
-
-// FormatSize writes a size in the largest unit that needs no fraction, so that parseSize returns
-// the same number.
-func FormatSize(mib int64) string {
-	name, per := unitOf(mib)
-	return fmt.Sprintf("%d%s", mib/per, name)
-}
-
-// unitOf returns the largest unit that needs no fraction for a size, and the MiB of this unit.
-func unitOf(mib int64) (name string, per int64) {
-	switch {
-	case mib != 0 && mib%(1<<20) == 0:
-		return "TiB", 1 << 20
-	case mib != 0 && mib%(1<<10) == 0:
-		return "GiB", 1 << 10
-	}
-	return "MiB", 1
-}
-
-// FormatPart writes a part of a size in the unit of the whole, rounded down to one decimal, such as
-// 15.5/16GiB.
-func FormatPart(mib, whole int64) string {
-	_, per := unitOf(whole)
-	return strconv.FormatFloat(float64(mib*10/per)/10, 'f', -1, 64) + "/" + FormatSize(whole)
-}
-
-// FormatBytes writes a number of bytes with at most one decimal.
-func FormatBytes(n int64) string {
-	size, unit := float64(n), "B"
-	for _, next := range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if size < 1024 {
-			break
-		}
-		size, unit = size/1024, next
-	}
-	return strings.TrimSuffix(strconv.FormatFloat(size, 'f', 1, 64), ".0") + unit
 }
 
 // parseCores reads a number of cores such as "1.5", or thousandths of a core such as "500m", and
@@ -102,11 +65,6 @@ func notCores(text string) error {
 	return fmt.Errorf("%q is not a number of cores: use a value such as 2 or 1.5, with at most three decimals", text)
 }
 
-// FormatCores writes thousandths of a core as a number of cores.
-func FormatCores(milli int64) string {
-	return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64)
-}
-
 // parseGPUShare reads a fraction of one GPU such as "25%", and returns thousandths of a GPU.
 func parseGPUShare(text string) (milli int64, err error) {
 	percent, err := strconv.Atoi(strings.TrimSuffix(text, "%"))
@@ -114,12 +72,4 @@ func parseGPUShare(text string) (milli int64, err error) {
 		return 0, fmt.Errorf("%q is not a share of a GPU: use 1%% to 100%%, such as 25%%", text)
 	}
 	return int64(10 * percent), nil
-}
-
-// Pluralize returns the number with the noun in singular or plural.
-func Pluralize(n int, what string) string {
-	if n != 1 {
-		what += "s"
-	}
-	return fmt.Sprintf("%d %s", n, what)
 }

@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -28,8 +29,8 @@ func TestParseSize(t *testing.T) {
 func TestSizesComeBack(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		mib := rapid.Int64Range(0, model.MaxStorageMiB).Draw(t, "mib")
-		if got, err := parseSize(FormatSize(mib)); err != nil || got != mib {
-			t.Fatalf("%d MiB is written %s and read as %d, %v", mib, FormatSize(mib), got, err)
+		if got, err := parseSize(words.FlagSize(mib)); err != nil || got != mib {
+			t.Fatalf("%d MiB is written %s and read as %d, %v", mib, words.FlagSize(mib), got, err)
 		}
 	})
 }
@@ -65,18 +66,10 @@ func TestGPUShares(t *testing.T) {
 func TestCoresComeBack(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		milli := rapid.Int64Range(0, model.MaxCPUMilli).Draw(t, "milli")
-		if got, err := parseCores(FormatCores(milli)); err != nil || got != milli {
-			t.Fatalf("%d thousandths are written %s and read as %d, %v", milli, FormatCores(milli), got, err)
+		if got, err := parseCores(words.Milli(milli)); err != nil || got != milli {
+			t.Fatalf("%d thousandths are written %s and read as %d, %v", milli, words.Milli(milli), got, err)
 		}
 	})
-}
-
-func TestFormatBytes(t *testing.T) {
-	for n, want := range map[int64]string{0: "0B", 1023: "1023B", 1024: "1KiB", 1536: "1.5KiB", 3 << 20: "3MiB", 5 << 40: "5TiB"} {
-		if got := FormatBytes(n); got != want {
-			t.Errorf("formatBytes(%d) = %s, want %s", n, got, want)
-		}
-	}
 }
 
 func TestLargestSize(t *testing.T) {

@@ -36,7 +36,7 @@ func clusterDetail(c *model.Cluster) []output.Section {
 		}
 	}
 	defaults := append([][]string{{"Plan", cmp.Or(string(c.Defaults.Plan), string(model.PlanScale))}}, limitRows(&c.Defaults.LimitTable)...)
-	sections = append(sections, output.Section{Label: "Created", Text: quantity.FormatTimeAndAge(c.CreatedAt)}, output.Section{Label: "New workspaces", Rows: defaults})
+	sections = append(sections, output.Section{Label: "Created", Text: output.Time(c.CreatedAt)}, output.Section{Label: "New workspaces", Rows: defaults})
 	if ceilings := limitRows(&c.Defaults.Ceilings); len(ceilings) > 0 {
 		sections = append(sections, output.Section{Label: "Ceilings of new workspaces", Rows: ceilings})
 	}

@@ -14,6 +14,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/internal/prompt"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -29,13 +30,13 @@ func keyView(n *cli.NameResolver) output.View[model.Key] {
 			{Title: "USER", Cell: func(k *model.Key) string { return k.User }},
 			{Title: "WORKSPACE", Cell: func(k *model.Key) string { return n.Workspace(k.Workspace) }},
 			{Title: "STATUS", Cell: func(k *model.Key) string { return k.Status(time.Now()) }},
-			{Title: "EXPIRES", Cell: func(k *model.Key) string { return cmp.Or(quantity.FormatTime(k.ExpiresAt), "never") }},
-			{Title: "LAST USED", Cell: func(k *model.Key) string { return cmp.Or(quantity.FormatAgo(k.LastUsedAt), "never") }},
+			{Title: "EXPIRES", Cell: func(k *model.Key) string { return cmp.Or(words.Time(k.ExpiresAt), "never") }},
+			{Title: "LAST USED", Cell: func(k *model.Key) string { return cmp.Or(output.Ago(k.LastUsedAt), "never") }},
 			{Title: "NAME", Cell: func(k *model.Key) string { return k.Name }},
 			{Title: "LIMITS", Wide: true, Cell: keyLimits},
 			{Title: "CREATED BY", Wide: true, Cell: func(k *model.Key) string { return k.CreatedBy }},
 			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.Key) string { return strings.Join(k.IssuedWith, ",") }},
-			{Title: "AGE", Wide: true, Cell: func(k *model.Key) string { return quantity.Age(k.CreatedAt) }},
+			{Title: "AGE", Wide: true, Cell: func(k *model.Key) string { return output.Age(k.CreatedAt) }},
 		},
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -90,7 +90,7 @@ func stoppedRunsText(k *model.KillSwitch, how string) string {
 }
 
 func countedRunsText(runs []model.StoppedRun, how string) string {
-	return fmt.Sprintf("%s %s: %s", quantity.Pluralize(len(runs), "run"), how, strings.Join(output.Map(runs, stoppedRunText), ", "))
+	return fmt.Sprintf("%s %s: %s", words.Count(len(runs), "run"), how, strings.Join(output.Map(runs, stoppedRunText), ", "))
 }
 
 // stoppedRunText returns a run with its user and its host.

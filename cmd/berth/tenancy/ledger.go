@@ -13,8 +13,8 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/internal/durablefile"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -70,7 +70,7 @@ type ledgerExporter struct {
 }
 
 func (e *ledgerExporter) summary() string {
-	text := quantity.Pluralize(e.rows, "row") + ", " + model.FormatUSD(e.amount)
+	text := words.Count(e.rows, "row") + ", " + words.Money(e.amount)
 	if e.unfinished > 0 {
 		text += fmt.Sprintf("; %d of them not final", e.unfinished)
 	}

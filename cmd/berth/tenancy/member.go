@@ -29,7 +29,7 @@ func memberView(*cli.NameResolver) output.View[model.Member] {
 				}
 				return "active"
 			}},
-			{Title: "AGE", Cell: func(m *model.Member) string { return quantity.Age(m.CreatedAt) }},
+			{Title: "AGE", Cell: func(m *model.Member) string { return output.Age(m.CreatedAt) }},
 		},
 	}
 }

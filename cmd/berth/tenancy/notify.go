@@ -13,7 +13,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -35,7 +35,7 @@ func targetView(*cli.NameResolver) output.View[model.NotificationTarget] {
 			{Title: "ON", Cell: kindsText},
 			{Title: "QUEUED", Cell: func(t *target) string { return strconv.Itoa(t.Queued) }},
 			{Title: "ID", Wide: true, Cell: func(t *target) string { return t.ID }},
-			{Title: "EXPIRES", Wide: true, Cell: func(t *target) string { return cmp.Or(quantity.FormatTime(t.ExpiresAt), "never") }},
+			{Title: "EXPIRES", Wide: true, Cell: func(t *target) string { return cmp.Or(words.Time(t.ExpiresAt), "never") }},
 			{Title: "STATUS", HasAdvice: true, Cell: targetStatus},
 		},
 	}
@@ -61,13 +61,13 @@ func targetStatus(t *model.NotificationTarget) string {
 	case t.HasExpired(time.Now()):
 		return "expired with its credential: add the URL again"
 	case t.LastError != "" && t.Dropped > 0:
-		return fmt.Sprintf("fails since %s, %d dropped: %s", quantity.FormatTime(t.FailingSince), t.Dropped, t.LastError)
+		return fmt.Sprintf("fails since %s, %d dropped: %s", words.Time(t.FailingSince), t.Dropped, t.LastError)
 	case t.LastError != "":
-		return "fails since " + quantity.FormatTime(t.FailingSince) + ": " + t.LastError
+		return "fails since " + words.Time(t.FailingSince) + ": " + t.LastError
 	case t.DeliveredAt.IsZero():
 		return "nothing sent yet"
 	}
-	return "delivered " + quantity.FormatTime(t.DeliveredAt)
+	return "delivered " + words.Time(t.DeliveredAt)
 }
 
 func notifyListCommand(a *cli.App) *cobra.Command {

@@ -12,6 +12,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/gpu"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -27,7 +28,7 @@ func priceView(n *cli.NameResolver) output.View[model.Price] {
 			{Title: "RESOURCE", Cell: func(p *model.Price) string { return p.Resource }},
 			{Title: "GPU TYPE", Cell: func(p *model.Price) string { return p.GPUType }},
 			{Title: "NODE", Cell: func(p *model.Price) string { return n.Node(p.Node) }},
-			{Title: "USD/HOUR", Cell: func(p *model.Price) string { return quantity.FormatAmount(p.Amount) }},
+			{Title: "PER HOUR", Cell: func(p *model.Price) string { return words.ExactMoney(p.Amount) }},
 		},
 	}
 }
@@ -40,7 +41,7 @@ func priceListCommand(a *cli.App) *cobra.Command {
 		Use:     "ls",
 		Aliases: []string{"list"},
 		Short:   "List the price book",
-		Long: `Lists the prices per hour of GPUs by type, of a CPU core, and of a GB of memory. The
+		Long: `Lists the prices per hour of GPUs by type, of a CPU core, and of a GiB of memory. The
 longest matching GPU type applies; * matches all types. A price with a node applies
 only to this node. A resource without a price is free, but a GPU without a price can't
 be started in a workspace with a budget or spending limit.`,
@@ -105,7 +106,7 @@ func priceSetCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set gpu TYPE|cpu|memory AMOUNT",
 		Short: "Set the price per hour of a resource in USD",
-		Long: `Sets the price per hour of a GPU type, of a CPU core, or of a GB of memory. The price
+		Long: `Sets the price per hour of a GPU type, of a CPU core, or of a GiB of memory. The price
 applies to runs that are placed later; current runs keep their rate. A GPU type is
 written as people write it: a100, 'A100 80GB', 'RTX 4090', rtx4090 or 4090. '*' matches
 all types. The longest match applies, and the price of a node overrides the general
@@ -140,7 +141,7 @@ price.`,
 				}
 			}
 			n := cli.NewNameResolver(c.Context(), cl)
-			return a.PrintResult(set, priceName(set), "an hour of %s costs %s%s", priceName(set), model.FormatUSD(set.Amount), nodeSuffix(n, set))
+			return a.PrintResult(set, priceName(set), "an hour of %s costs %s%s", priceName(set), words.ExactMoney(set.Amount), nodeSuffix(n, set))
 		}),
 	}
 	addNodeFlag(c, &node)

@@ -29,7 +29,7 @@ func projectView(*cli.NameResolver) output.View[model.Project] {
 			{Title: "TITLE", Cell: func(p *model.Project) string { return p.Title }},
 			{Title: "STATUS", Cell: func(p *model.Project) string { return p.Status }},
 			{Title: "DESCRIPTION", Cell: func(p *model.Project) string { return model.TextOf(p.Description) }},
-			{Title: "AGE", Cell: func(p *model.Project) string { return quantity.Age(p.CreatedAt) }},
+			{Title: "AGE", Cell: func(p *model.Project) string { return output.Age(p.CreatedAt) }},
 			{Title: "ID", Wide: true, Cell: func(p *model.Project) string { return p.ID }},
 		},
 	}
@@ -58,8 +58,8 @@ func projectDetail(p *projectWithStats) []output.Section {
 		{Label: "Icon", Text: model.TextOf(p.Icon)},
 		{Label: "Status", Text: p.Status},
 		{Label: "Settings", Text: string(p.Settings)},
-		{Label: "Created", Text: quantity.FormatTimeAndAge(p.CreatedAt)},
-		{Label: "Updated", Text: quantity.FormatTimeAndAge(p.UpdatedAt)},
+		{Label: "Created", Text: output.Time(p.CreatedAt)},
+		{Label: "Updated", Text: output.Time(p.UpdatedAt)},
 		{Label: "Runs", Text: strconv.Itoa(p.Stats.Total)},
 		{Label: "By phase", Rows: output.Map(phases, func(phase string) []string { return []string{phase, strconv.Itoa(p.Stats.ByStatus[phase])} })},
 	}

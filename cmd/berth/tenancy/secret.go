@@ -9,7 +9,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -24,7 +24,7 @@ func secretView(*cli.NameResolver) output.View[model.NamedSecret] {
 		Columns: []output.Column[model.NamedSecret]{
 			{Title: "NAME", Cell: func(s *model.NamedSecret) string { return s.Name }},
 			{Title: "FOR", Cell: usersText},
-			{Title: "CHANGED", Cell: func(s *model.NamedSecret) string { return quantity.Age(s.UpdatedAt) }},
+			{Title: "CHANGED", Cell: func(s *model.NamedSecret) string { return output.Age(s.UpdatedAt) }},
 		},
 	}
 }
@@ -113,8 +113,8 @@ func sshKeyView(*cli.NameResolver) output.View[model.SSHKey] {
 		Columns: []output.Column[model.SSHKey]{
 			{Title: "NAME", Cell: func(k *model.SSHKey) string { return k.Name }},
 			{Title: "FINGERPRINT", Cell: (*model.SSHKey).Fingerprint},
-			{Title: "EXPIRES", Cell: func(k *model.SSHKey) string { return cmp.Or(quantity.FormatTime(k.ExpiresAt), "never") }},
-			{Title: "AGE", Cell: func(k *model.SSHKey) string { return quantity.Age(k.CreatedAt) }},
+			{Title: "EXPIRES", Cell: func(k *model.SSHKey) string { return cmp.Or(words.Time(k.ExpiresAt), "never") }},
+			{Title: "AGE", Cell: func(k *model.SSHKey) string { return output.Age(k.CreatedAt) }},
 			{Title: "CLIENTS", Wide: true, Cell: func(k *model.SSHKey) string { return cmp.Or(strings.Join(k.AllowedIPs, ","), "all") }},
 			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.SSHKey) string { return strings.Join(k.IssuedWith, ",") }},
 		},

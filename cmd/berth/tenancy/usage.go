@@ -13,7 +13,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -142,16 +142,14 @@ func showForecast(ctx context.Context, a *cli.App, cl *client.Client) error {
 }
 
 func forecastText(period, end string, p *model.SpendingPeriod) string {
-	const cent = 10_000
-	inCents := func(micro int64) string { return model.FormatUSD((micro + cent/2) / cent * cent) }
-	text := fmt.Sprintf("%s has cost %s so far, and will cost about %s %s.", period, inCents(p.Spent), inCents(p.Forecast), end)
+	text := fmt.Sprintf("%s has cost %s so far, and will cost about %s %s.", period, words.Money(p.Spent), words.Money(p.Forecast), end)
 	switch {
 	case p.Limit == nil:
 		return text
 	case p.UsedUpAt.IsZero():
-		return text + " The budget is " + model.FormatUSD(*p.Limit) + "."
+		return text + " The budget is " + words.ExactMoney(*p.Limit) + "."
 	}
-	return text + " The budget of " + model.FormatUSD(*p.Limit) + " lasts until about " + p.UsedUpAt.Format(model.TimeLayout) + "."
+	return text + " The budget of " + words.ExactMoney(*p.Limit) + " lasts until about " + words.Time(p.UsedUpAt) + "."
 }
 
 // dimensionCells maps a dimension of --by to its cell.
@@ -179,9 +177,9 @@ func usageColumns(n *cli.NameResolver, by []string) []output.Column[model.UsageR
 		}
 	}
 	return append(columns,
-		output.Column[model.UsageRow]{Title: "SPENT", Cell: func(r *model.UsageRow) string { return model.FormatUSD(r.Spent) }},
-		output.Column[model.UsageRow]{Title: "TIME", Cell: func(r *model.UsageRow) string { return formatHours(r.MS) }},
-		output.Column[model.UsageRow]{Title: "GPU TIME", Cell: func(r *model.UsageRow) string { return formatHours(r.GPUMS) }},
+		output.Column[model.UsageRow]{Title: "SPENT", Cell: func(r *model.UsageRow) string { return words.Money(r.Spent) }},
+		output.Column[model.UsageRow]{Title: "TIME", Cell: func(r *model.UsageRow) string { return words.Hours(r.MS) }},
+		output.Column[model.UsageRow]{Title: "GPU TIME", Cell: func(r *model.UsageRow) string { return words.Hours(r.GPUMS) }},
 		output.Column[model.UsageRow]{Title: "RUNS", Cell: func(r *model.UsageRow) string { return strconv.FormatInt(r.Runs, 10) }})
 }
 
@@ -189,19 +187,13 @@ func usageColumns(n *cli.NameResolver, by []string) []output.Column[model.UsageR
 func unusedColumns(total *model.UsageRow) (columns []output.Column[model.UsageRow]) {
 	if total.IdleGPUMS > 0 {
 		columns = append(columns,
-			output.Column[model.UsageRow]{Title: "IDLE GPU TIME", Cell: func(r *model.UsageRow) string { return formatHours(r.IdleGPUMS) }},
-			output.Column[model.UsageRow]{Title: "SPENT IDLE", Cell: func(r *model.UsageRow) string { return model.FormatUSD(r.IdleSpent) }})
+			output.Column[model.UsageRow]{Title: "IDLE GPU TIME", Cell: func(r *model.UsageRow) string { return words.Hours(r.IdleGPUMS) }},
+			output.Column[model.UsageRow]{Title: "SPENT IDLE", Cell: func(r *model.UsageRow) string { return words.Money(r.IdleSpent) }})
 	}
 	if total.BrokenGPUMS > 0 {
-		columns = append(columns, output.Column[model.UsageRow]{Title: "FREE GPU TIME", Cell: func(r *model.UsageRow) string { return formatHours(r.BrokenGPUMS) }})
+		columns = append(columns, output.Column[model.UsageRow]{Title: "FREE GPU TIME", Cell: func(r *model.UsageRow) string { return words.Hours(r.BrokenGPUMS) }})
 	}
 	return columns
-}
-
-// formatHours returns milliseconds as hours:minutes:seconds, rounded down.
-func formatHours(ms int64) string {
-	s := ms / 1000
-	return fmt.Sprintf("%d:%02d:%02d", s/3600, s/60%60, s%60)
 }
 
 func writeUsageCSV(a *cli.App, n *cli.NameResolver, report *model.UsageReport) error {
@@ -225,7 +217,7 @@ func writeUsageCSV(a *cli.App, n *cli.NameResolver, report *model.UsageReport) e
 			}
 			cells = append(cells, dimensionCells[d](n, r))
 		}
-		w.Write(append(cells, quantity.FormatAmount(r.Spent), strconv.FormatInt(r.Spent, 10), strconv.FormatInt(r.MS, 10),
+		w.Write(append(cells, words.DecimalMoney(r.Spent), strconv.FormatInt(r.Spent, 10), strconv.FormatInt(r.MS, 10),
 			strconv.FormatInt(r.GPUMS, 10), strconv.FormatInt(r.Runs, 10),
 			strconv.FormatInt(r.IdleGPUMS, 10), strconv.FormatInt(r.IdleSpent, 10), strconv.FormatInt(r.BrokenGPUMS, 10)))
 	}

@@ -8,7 +8,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -52,7 +52,7 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.Workspace != rows[0].Workspace }) {
 		add("WORKSPACE", func(r *model.FairShareUser) string { return n.Workspace(r.Workspace) })
 	}
-	add("RECENT GPU TIME", func(r *model.FairShareUser) string { return formatHours(r.RecentGPUMS) })
+	add("RECENT GPU TIME", func(r *model.FairShareUser) string { return words.Hours(r.RecentGPUMS) })
 	add("GPUS NOW", func(r *model.FairShareUser) string {
 		gpus := func(milli int64) string { return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64) }
 		if r.CountsAsMilli > 0 {
@@ -60,15 +60,15 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 		}
 		return gpus(r.HeldGPUMilli)
 	})
-	add("SCORE", func(r *model.FairShareUser) string { return formatHours(r.ScoreMS) })
+	add("SCORE", func(r *model.FairShareUser) string { return words.Hours(r.ScoreMS) })
 	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.GroupScoreMS > 0 }) {
-		add("GROUP SCORE", func(r *model.FairShareUser) string { return formatHours(max(r.GroupScoreMS, r.ScoreMS)) })
+		add("GROUP SCORE", func(r *model.FairShareUser) string { return words.Hours(max(r.GroupScoreMS, r.ScoreMS)) })
 	}
 	add("WAITING", func(r *model.FairShareUser) string { return strconv.Itoa(r.Waiting) })
 	add("NEXT", func(r *model.FairShareUser) string { return r.NextName })
 	start := func(r *model.FairShareUser) string {
 		if e := n.QueueEntry(r.NextInstance); e != nil && !e.StartsAt.IsZero() {
-			return quantity.FormatTimeAndRemaining(e.StartsAt)
+			return output.Time(e.StartsAt)
 		}
 		return ""
 	}

@@ -16,11 +16,3 @@ func TestAbsoluteDay(t *testing.T) {
 		}
 	}
 }
-
-func TestLongTime(t *testing.T) {
-	for ms, want := range map[int64]string{0: "0:00:00", 999: "0:00:00", 61_000: "0:01:01", 360_000_000: "100:00:00"} {
-		if got := formatHours(ms); got != want {
-			t.Errorf("%d: %s, want %s", ms, got, want)
-		}
-	}
-}

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +17,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/label"
 )
@@ -37,10 +37,10 @@ func workspaceView(*cli.NameResolver) output.View[model.Workspace] {
 			{Title: "STATUS", Cell: workspaceStatus},
 			{Title: "PLAN", Cell: func(w *model.Workspace) string { return string(w.Plan) }},
 			{Title: "MAX RUNS", Cell: func(w *model.Workspace) string {
-				return quantity.FormatLimit(w.Limits.MaxConcurrentRuns, quantity.FormatCount)
+				return model.FormatLimit(w.Limits.MaxConcurrentRuns, words.Number)
 			}},
-			{Title: "AGE", Cell: func(w *model.Workspace) string { return quantity.Age(w.CreatedAt) }},
-			{Title: "DAILY BUDGET", Wide: true, Cell: func(w *model.Workspace) string { return quantity.FormatLimit(w.Limits.DailyBudget, model.FormatUSD) }},
+			{Title: "AGE", Cell: func(w *model.Workspace) string { return output.Age(w.CreatedAt) }},
+			{Title: "DAILY BUDGET", Wide: true, Cell: func(w *model.Workspace) string { return model.FormatLimit(w.Limits.DailyBudget, words.ExactMoney) }},
 			{Title: "POOLS", Wide: true, Cell: poolsText},
 			{Title: "ID", Wide: true, Cell: func(w *model.Workspace) string { return w.ID }},
 			{Title: "DESCRIPTION", Wide: true, Cell: func(w *model.Workspace) string { return model.TextOf(w.Description) }},
@@ -74,9 +74,9 @@ func workspaceDetail(w *model.Workspace) []output.Section {
 		{Label: "Pools", Text: poolsText(w)},
 		{Label: "On GPU fault", Text: string(w.OnFault)},
 		{Label: "Settings", Text: string(w.Settings)},
-		{Label: "Created", Text: quantity.FormatTimeAndAge(w.CreatedAt)},
-		{Label: "Updated", Text: quantity.FormatTimeAndAge(w.UpdatedAt)},
-		{Label: "Archived", Text: quantity.FormatTimeAndAge(w.ArchivedAt)},
+		{Label: "Created", Text: output.Time(w.CreatedAt)},
+		{Label: "Updated", Text: output.Time(w.UpdatedAt)},
+		{Label: "Archived", Text: output.Time(w.ArchivedAt)},
 	})
 }
 
@@ -96,9 +96,9 @@ func idleTimeoutText(w *model.Workspace) string {
 	if w.IdleTimeout == 0 {
 		return "never"
 	}
-	text := quantity.FormatDuration(time.Duration(w.IdleTimeout) * time.Second)
+	text := words.Seconds(w.IdleTimeout)
 	if w.IdleWarn > 0 {
-		text += ", with a warning " + quantity.FormatDuration(time.Duration(w.IdleWarn)*time.Second) + " before"
+		text += ", with a warning " + words.Seconds(w.IdleWarn) + " before"
 	}
 	return text
 }

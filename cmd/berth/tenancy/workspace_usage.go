@@ -15,7 +15,6 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -59,11 +58,11 @@ func usageDetail(n *cli.NameResolver, u *model.WorkspaceUsage) []output.Section 
 	return []output.Section{
 		{Label: "Workspace", Text: u.Slug},
 		{Label: "Kill switch", Text: killSwitch},
-		{Label: "Total spent", Text: model.FormatUSD(u.Spent)},
-		{Label: "Reserved", Text: model.FormatUSD(u.Reserved)},
+		{Label: "Total spent", Text: words.Money(u.Spent)},
+		{Label: "Reserved", Text: words.Money(u.Reserved)},
 		{Label: "Runs this month", Text: monthText(u)},
 		{Label: "Concurrent runs", Text: concurrencyText(&u.Concurrency)},
-		{Label: "Budgets (USD)", Rows: budgetRows(u)},
+		{Label: "Budgets", Rows: budgetRows(u)},
 		{Label: "Active runs", Rows: holderRows(n, u.Concurrency.Holders)},
 		{Label: "Denied today", Rows: deniedRows(u.DeniedToday)},
 	}
@@ -94,7 +93,7 @@ func resetText(now, at time.Time) string {
 	if at.IsZero() {
 		return "never"
 	}
-	return fmt.Sprintf("in %s, at %s", quantity.FormatDuration(at.Sub(now)), at.UTC().Format(time.RFC3339))
+	return fmt.Sprintf("in %s, at %s", words.RoughDuration(at.Sub(now)), words.Time(at))
 }
 
 var budgetNames = map[string]string{
@@ -104,18 +103,17 @@ var budgetNames = map[string]string{
 }
 
 func budgetRows(u *model.WorkspaceUsage) [][]string {
-	limit := func(micro *int64) string { return quantity.FormatLimit(micro, quantity.FormatAmount) }
 	return withHeader(output.Map(u.Budgets, func(b model.BudgetUsage) []string {
-		return []string{cmp.Or(budgetNames[b.Budget], b.Budget), b.User, limit(b.Limit), quantity.FormatAmount(b.Spent),
-			quantity.FormatAmount(b.Reserved), limit(b.Left), resetText(u.At, b.ResetsAt)}
+		return []string{cmp.Or(budgetNames[b.Budget], b.Budget), b.User, model.FormatLimit(b.Limit, words.ExactMoney),
+			words.Money(b.Spent), words.Money(b.Reserved), model.FormatLimit(b.Left, words.Money), resetText(u.At, b.ResetsAt)}
 	}), "BUDGET", "USER", "LIMIT", "SPENT", "RESERVED", "LEFT", "RESETS")
 }
 
 func holderRows(n *cli.NameResolver, holders []model.ConcurrencyHolder) [][]string {
 	return withHeader(output.Map(holders, func(h model.ConcurrencyHolder) []string {
 		return []string{cmp.Or(h.Name, h.Run), h.User, string(h.Kind), string(h.Phase), n.Node(h.Node),
-			quantity.FormatTimeAndAge(h.Since), quantity.FormatAmount(h.Rate), quantity.FormatTime(h.PaidUntil)}
-	}), "NAME", "USER", "KIND", "PHASE", "NODE", "SINCE", "USD/HOUR", "PAID UNTIL")
+			output.Time(h.Since), words.Money(h.Rate), words.ExactTime(h.PaidUntil)}
+	}), "NAME", "USER", "KIND", "PHASE", "NODE", "SINCE", "PER HOUR", "PAID UNTIL")
 }
 
 // withHeader puts a row of titles before the rows, unless there are no rows.
@@ -128,7 +126,7 @@ func withHeader(rows [][]string, titles ...string) [][]string {
 
 func deniedRows(denied map[model.Code]int64) [][]string {
 	return output.Map(slices.Sorted(maps.Keys(denied)), func(code model.Code) []string {
-		return []string{words.Reason(string(code)), quantity.FormatCount(denied[code])}
+		return []string{words.Reason(string(code)), words.Number(denied[code])}
 	})
 }
 
@@ -212,10 +210,10 @@ func affectedRunsText(ctx context.Context, cl *client.Client, id string) (string
 	}
 	var parts []string
 	if stopped > 0 {
-		parts = append(parts, "stops "+quantity.Pluralize(stopped, "run"))
+		parts = append(parts, "stops "+words.Count(stopped, "run"))
 	}
 	if cancelled > 0 {
-		parts = append(parts, fmt.Sprintf("cancels %s in the queue", quantity.Pluralize(cancelled, "run")))
+		parts = append(parts, fmt.Sprintf("cancels %s in the queue", words.Count(cancelled, "run")))
 	}
 	return cmp.Or(strings.Join(parts, " and "), "stops nothing"), nil
 }

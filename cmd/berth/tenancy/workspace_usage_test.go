@@ -36,11 +36,11 @@ func TestUsageForPeople(t *testing.T) {
 	p.WriteSections(usageDetail(n, u))
 	for _, want := range []string{
 		"Kill switch:      ON for the cluster: no run can start",
-		"Runs this month:  7, resets in 29d, at 2026-01-31T00:00:00Z",
+		"Runs this month:  7, resets in 30 days, at 2026-01-31 00:00 UTC",
 		"Concurrent runs:  1 of 10, 2 waiting",
-		"  daily budget    -     5.00   4.00   0.50      0.00  in 12h, at 2026-01-02T00:00:00Z",
-		"  spending limit  -     none   4.00   0.00      none  never",
-		"  nb    alice  interactive  running  -     ", "  1.00      2026-01-01T13:00:00Z",
+		"  daily budget    -     $5.00  $4.00  $0.50     $0.00  in 12 h, at 2026-01-02 00:00 UTC",
+		"  spending limit  -     none   $4.00  $0.00     none   never",
+		"  nb    alice  interactive  running  -     ", "  $1.00     2026-01-01 13:00:00 UTC",
 		"  max concurrent runs exceeded  3",
 	} {
 		if !strings.Contains(out.String(), want) {

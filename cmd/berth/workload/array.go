@@ -85,7 +85,7 @@ func arrayPriceText(i *model.Instance) string {
 	if i.JobArray == nil {
 		return ""
 	}
-	p, members := i.JobArray.Price, quantity.Pluralize(i.JobArray.Counts.Total, "member")
+	p, members := i.JobArray.Price, words.Count(i.JobArray.Counts.Total, "member")
 	switch {
 	case p == nil && i.Budget == nil:
 		return ""
@@ -94,14 +94,14 @@ func arrayPriceText(i *model.Instance) string {
 	case p == nil:
 		return "its resources have no price, so the budget can't end it: berth price ls shows the prices"
 	}
-	text := fmt.Sprintf("%s at up to %s/h each: ", members, model.FormatUSD(p.MemberRate))
+	text := fmt.Sprintf("%s at up to %s/h each: ", members, words.Money(p.MemberRate))
 	if p.MaxCost > 0 {
-		text += "at most " + model.FormatUSD(p.MaxCost) + " without retries"
+		text += "at most " + words.Money(p.MaxCost) + " without retries"
 	} else {
-		text += model.FormatUSD(p.HourOfAll) + " if each runs for an hour"
+		text += words.Money(p.HourOfAll) + " if each runs for an hour"
 	}
 	if i.Budget != nil {
-		return text + "; the array ends at its budget of " + model.FormatUSD(*i.Budget)
+		return text + "; the array ends at its budget of " + words.ExactMoney(*i.Budget)
 	}
 	return text + "; --budget sets a sum at which the array ends"
 }
@@ -110,7 +110,7 @@ func arrayPriceText(i *model.Instance) string {
 func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error {
 	p := inst.Plan.Placement
 	p.Price = nil // the price of the array replaces the price of one run
-	if err := a.PrintResult(inst, inst.Name, "%s: %s; the first %s", inst.Name, quantity.Pluralize(inst.JobArray.Counts.Total, "member"), placementText(n, &p)); err != nil {
+	if err := a.PrintResult(inst, inst.Name, "%s: %s; the first %s", inst.Name, words.Count(inst.JobArray.Counts.Total, "member"), placementText(n, &p)); err != nil {
 		return err
 	}
 	if price := arrayPriceText(inst); price != "" && a.IsForPeople() {
@@ -199,7 +199,7 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 	a.PrintNote("%s has the results of %d of %d members, and %s with the status and the values of each member", to, copied, len(members), model.MemberTableName)
 	a.PrintNote("berth keeps the results %s", keptText(array))
 	if failed > 0 {
-		return fmt.Errorf("the results of %s weren't copied: see above", quantity.Pluralize(failed, "member"))
+		return fmt.Errorf("the results of %s weren't copied: see above", words.Count(failed, "member"))
 	}
 	return ctx.Err()
 }

@@ -18,7 +18,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime/archive"
 )
@@ -184,7 +184,7 @@ func (t *transfer) Write(p []byte) (int, error) {
 	t.sent += int64(len(p))
 	if t.progress.IsLive && t.sent >= t.next {
 		t.next = t.sent + output.ProgressStep
-		t.progress.Show(quantity.FormatBytes(t.sent) + " copied")
+		t.progress.Show(words.Bytes(t.sent) + " copied")
 	}
 	return len(p), nil
 }
@@ -224,7 +224,7 @@ func (t *transfer) finish(err error, destination string) error {
 	if err != nil {
 		return err
 	}
-	t.a.PrintLine("%s (%s) copied to %s", quantity.Pluralize(t.done.Files, "file"), quantity.FormatBytes(t.done.Bytes), destination)
+	t.a.PrintLine("%s (%s) copied to %s", words.Count(t.done.Files, "file"), words.Bytes(t.done.Bytes), destination)
 	if t.isFileIncomplete {
 		return errors.New("some files weren't copied, or not completely: see above")
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -108,7 +109,7 @@ func changeText(c model.Change) string {
 			return quantity.FormatNumber(int64(n), unit)
 		}
 		if span, err := time.ParseDuration(fmt.Sprint(value)); err == nil && c.Flag == "lifetime" {
-			return quantity.FormatExactDuration(span)
+			return words.FlagSeconds(int64(span.Seconds()))
 		}
 		return cmp.Or(fmt.Sprint(value), "none")
 	}

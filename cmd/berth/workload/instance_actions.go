@@ -10,7 +10,9 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -182,7 +184,7 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 			state += ", and the results of its members are deleted with it"
 		}
 		if inst.IsGang() {
-			state += fmt.Sprintf(", with %s", quantity.Pluralize(len(inst.GangMembers), "member"))
+			state += fmt.Sprintf(", with %s", words.Count(len(inst.GangMembers), "member"))
 		}
 		if inst.Owner != me.User {
 			state = "belongs to " + inst.Owner + " and " + state
@@ -210,7 +212,7 @@ This applies to the present run only, not after the next start.`,
 			if err != nil {
 				return err
 			}
-			return a.PrintResult(inst, inst.Name, "%s isn't stopped for being idle before %s", inst.Name, quantity.FormatTimeAndRemaining(until))
+			return a.PrintResult(inst, inst.Name, "%s isn't stopped for being idle before %s", inst.Name, output.Time(until))
 		}),
 	}
 	c.Flags().Var(quantity.DurationFlag(&span), "for", "time from now, such as 4h or 2d (default: 4h)")

@@ -5,7 +5,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/quantity"
+	"berth/cmd/berth/output"
 	"berth/model"
 )
 
@@ -32,5 +32,5 @@ func askText(ask *model.Ask) string {
 	if ask == nil {
 		return ""
 	}
-	return ask.By + ", " + quantity.FormatTimeAndAge(ask.At)
+	return ask.By + ", " + output.Time(ask.At)
 }

@@ -10,7 +10,6 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -42,7 +41,7 @@ func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Secti
 		{Label: "Status", Text: string(e.Status)},
 		{Label: "Reason", Text: words.Reason(e.Reason)},
 		{Label: "Message", Text: e.Message},
-		{Label: "Since", Text: quantity.FormatTimeAndAge(e.Since)},
+		{Label: "Since", Text: output.Time(e.Since)},
 		{Label: "After", Rows: dependencyRows(e.After)},
 		{Label: "Run", Text: e.Run},
 		{Label: "Phase", Text: string(e.Phase)},

@@ -8,6 +8,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
 )
@@ -32,7 +33,7 @@ takes a time that ends in Z (UTC) or in an offset such as +01:00.`,
 			}
 			text := "won't be deleted automatically"
 			if !inst.ToBeDeletedAt.IsZero() {
-				text = "will be deleted at " + quantity.FormatTimeAndRemaining(inst.ToBeDeletedAt)
+				text = "will be deleted at " + output.Time(inst.ToBeDeletedAt)
 			}
 			return a.PrintResult(inst, inst.Name, "%s %s", inst.Name, text)
 		}),

@@ -6,7 +6,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -15,6 +14,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -146,5 +146,5 @@ func idleTimeoutText(i *model.Instance) string {
 	if i.ChangeableOptions == nil || i.IdleTimeout == nil {
 		return ""
 	}
-	return quantity.FormatExactDuration(time.Duration(*i.IdleTimeout) * time.Second)
+	return words.Seconds(*i.IdleTimeout)
 }

@@ -8,11 +8,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -21,11 +19,11 @@ import (
 func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance] {
 	return l.viewWith(n, []output.Column[model.Instance]{
 		{Title: "GPUS", Cell: gpusCell},
-		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatCores(i.ResourcesInUse().CPUMilli) }},
-		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return quantity.FormatSize(i.ResourcesInUse().MemoryMiB) }},
+		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return words.Milli(i.ResourcesInUse().CPUMilli) }},
+		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return words.Size(i.ResourcesInUse().MemoryMiB) }},
 		{Title: "TEMPLATE", Wide: true, Cell: func(i *model.Instance) string { return i.Template.Name }},
 		{Title: "ACCESS", Cell: accessText},
-		{Title: "AGE", Wide: true, Cell: func(i *model.Instance) string { return quantity.Age(i.CreatedAt) }},
+		{Title: "AGE", Wide: true, Cell: func(i *model.Instance) string { return output.Age(i.CreatedAt) }},
 		{Title: "ENDS", Cell: endText},
 	})
 }
@@ -132,7 +130,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Message", Text: n.InWorkspace(i.Workspace, i.Message)},
 		{Label: "Others wait", Text: n.InWorkspace(i.Workspace, i.InTheWay)},
 		{Label: "Asked for by", Text: askText(i.Asked)},
-		{Label: "Since", Text: quantity.FormatTimeAndAge(i.Since)},
+		{Label: "Since", Text: output.Time(i.Since)},
 		{Label: "Desired state", Text: string(i.Desired)},
 		{Label: "Gang", Text: n.InWorkspace(i.Workspace, gangText(i))},
 		{Label: "After", Rows: dependencyRows(i.After)},
@@ -149,9 +147,9 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Priority", Text: priorityText(i)},
 		{Label: "On wait", Text: string(i.OnWait)},
 		{Label: "Volume", Text: i.Volume},
-		{Label: "To be deleted", Text: quantity.FormatTimeAndRemaining(i.ToBeDeletedAt)},
+		{Label: "To be deleted", Text: output.Time(i.ToBeDeletedAt)},
 		{Label: "Kept", Text: keptText(i)},
-		{Label: "Created", Text: quantity.FormatTimeAndAge(i.CreatedAt)},
+		{Label: "Created", Text: output.Time(i.CreatedAt)},
 	}
 	runs := runSections
 	if i.IsGang() {
@@ -188,7 +186,7 @@ func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Exit code", Text: exitText(run.Summary())},
 		{Label: "Rate", Text: cmp.Or(priceText(i.Price), rateText(run))},
 		{Label: "Cost", Text: cost},
-		{Label: "Pending until", Text: quantity.FormatTimeAndRemaining(run.ExpiresAt)},
+		{Label: "Pending until", Text: output.Time(run.ExpiresAt)},
 		{Label: "Max duration", Text: maxDurationText(run)},
 	}
 	if i.Kind == model.KindJob {
@@ -202,10 +200,10 @@ func resourcesText(r *model.Resources) string {
 	if r.GPUCount == 1 {
 		gpus = "GPU"
 	}
-	text := fmt.Sprintf("%s %s, %s cores, %s memory, %s storage",
-		gpusText(r), gpus, quantity.FormatCores(r.CPUMilli), quantity.FormatSize(r.MemoryMiB), quantity.FormatSize(r.StorageMiB))
+	text := fmt.Sprintf("%s %s, %s, %s memory, %s storage",
+		gpusText(r), gpus, words.Cores(r.CPUMilli), words.Size(r.MemoryMiB), words.Size(r.StorageMiB))
 	if r.GPUMemoryMiB > 0 {
-		text += ", " + gpus + " of at least " + quantity.FormatSize(r.GPUMemoryMiB)
+		text += ", " + gpus + " of at least " + words.Size(r.GPUMemoryMiB)
 	}
 	if r.NodeSelector != "" {
 		text += ", on " + r.NodeSelector
@@ -250,9 +248,9 @@ func endText(i *model.Instance) string {
 	case i.EndsAt.IsZero():
 		return ""
 	case i.EndsReason == model.ReasonLifetime && len(i.Warnings) == 0:
-		return quantity.FormatTimeUntil(i.EndsAt)
+		return output.Remaining(i.EndsAt)
 	}
-	return quantity.FormatTimeUntil(i.EndsAt) + ": " + words.Reason(i.EndsReason)
+	return output.Remaining(i.EndsAt) + ": " + words.Reason(i.EndsReason)
 }
 
 // runEndText returns when a run ends by itself, and why.
@@ -267,9 +265,9 @@ func runEndText(r *model.Run) string {
 	case r.Phase.IsTerminal():
 		return ""
 	case !end.IsZero():
-		return quantity.FormatTimeUntil(end) + ": " + words.Reason(reason)
+		return output.Remaining(end) + ": " + words.Reason(reason)
 	case !r.ExpiresAt.IsZero():
-		return quantity.FormatTimeUntil(r.ExpiresAt)
+		return output.Remaining(r.ExpiresAt)
 	}
 	return ""
 }
@@ -279,9 +277,9 @@ func maxDurationText(r *model.Run) string {
 	if r.Spec.MaxDuration == 0 {
 		return ""
 	}
-	text := quantity.FormatExactDuration(time.Duration(r.Spec.MaxDuration) * time.Second)
+	text := words.Seconds(r.Spec.MaxDuration)
 	if end := r.LatestEnd(); !end.IsZero() && !r.Phase.IsTerminal() {
-		text += ", over at " + quantity.FormatTimeAndRemaining(end)
+		text += ", over at " + output.Time(end)
 	}
 	return text
 }
@@ -290,7 +288,7 @@ func maxDurationText(r *model.Run) string {
 func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID string) []output.Section {
 	var sections []output.Section
 	for _, w := range warnings {
-		sections = append(sections, output.Section{Label: "Warning", Text: n.InWorkspace(workspaceID, quantity.WarningText(w))},
+		sections = append(sections, output.Section{Label: "Warning", Text: n.InWorkspace(workspaceID, output.Ending(w.EndsAt, w.Message))},
 			output.Section{Label: "Fix", Text: n.InWorkspace(workspaceID, w.Fix)})
 	}
 	return sections
@@ -300,7 +298,7 @@ func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID 
 // that says who waits for the instance.
 func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 	for _, w := range i.Warnings {
-		text := i.Name + " " + quantity.WarningText(w)
+		text := i.Name + " " + output.Ending(w.EndsAt, w.Message)
 		if !strings.Contains(w.Message, "berth ") { // some messages have a command of their own
 			text += "; to keep it running: " + w.Fix
 		}

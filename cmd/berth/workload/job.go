@@ -10,7 +10,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -28,12 +28,12 @@ func (l *listFlags) jobView(n *cli.NameResolver) output.View[model.Instance] {
 		{Title: "GPUS", Cell: gpusCell},
 		{Title: "COST", Cell: totalCostText},
 		{Title: "STARTED", Wide: true, Cell: func(j *model.Instance) string {
-			return latestRunText(j, func(r *model.RunSummary) string { return quantity.FormatAgo(r.StartedAt) })
+			return latestRunText(j, func(r *model.RunSummary) string { return output.Ago(r.StartedAt) })
 		}},
 		{Title: "ENDED", Wide: true, Cell: func(j *model.Instance) string {
-			return latestRunText(j, func(r *model.RunSummary) string { return quantity.FormatAgo(r.EndedAt) })
+			return latestRunText(j, func(r *model.RunSummary) string { return output.Ago(r.EndedAt) })
 		}},
-		{Title: "AGE", Cell: func(j *model.Instance) string { return quantity.Age(j.CreatedAt) }},
+		{Title: "AGE", Cell: func(j *model.Instance) string { return output.Age(j.CreatedAt) }},
 		{Title: "ENDS", Wide: true, Cell: endText},
 		{Title: "KEPT UNTIL", Wide: true, Cell: keptUntilCell},
 	})
@@ -84,7 +84,7 @@ func totalCostText(i *model.Instance) string {
 	if i.Cost == 0 && (i.LatestRun == nil || i.LatestRun.Rate == 0) {
 		return ""
 	}
-	return model.FormatUSD(i.Cost)
+	return words.Money(i.Cost)
 }
 
 // jobSections describe the retries and the times of a job's latest run.
@@ -93,8 +93,8 @@ func jobSections(j *model.Instance, r *model.Run) []output.Section {
 		{Label: "Attempt", Text: strconv.Itoa(r.Attempt)},
 		{Label: "Retries left", Text: retriesText(j)},
 		{Label: "Not before", Text: notBeforeText(r)},
-		{Label: "Started", Text: quantity.FormatTimeAndAge(r.Times.Running)},
-		{Label: "Ended", Text: quantity.FormatTimeAndAge(r.Times.Ended)},
+		{Label: "Started", Text: output.Time(r.Times.Running)},
+		{Label: "Ended", Text: output.Time(r.Times.Ended)},
 	}
 }
 
@@ -103,7 +103,7 @@ func notBeforeText(r *model.Run) string {
 	if r.Phase != model.PhasePending {
 		return ""
 	}
-	return quantity.FormatTimeAndRemaining(r.NotBefore)
+	return output.Time(r.NotBefore)
 }
 
 func jobGetCommand(a *cli.App) *cobra.Command {

@@ -12,6 +12,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -21,7 +22,7 @@ func keptText(j *model.Instance) string {
 	case j.Kind != model.KindJob:
 		return ""
 	case !j.DeletionTime().IsZero():
-		return "until " + quantity.FormatTimeAndRemaining(j.DeletionTime())
+		return "until " + output.Time(j.DeletionTime())
 	case j.Keep || !j.EndedAt.IsZero():
 		return "until you delete the job"
 	}
@@ -31,7 +32,7 @@ func keptText(j *model.Instance) string {
 func keptUntilCell(j *model.Instance) string {
 	switch {
 	case !j.DeletionTime().IsZero():
-		return j.DeletionTime().UTC().Format(time.DateOnly)
+		return words.Date(j.DeletionTime())
 	case j.Keep || !j.EndedAt.IsZero():
 		return "no limit"
 	}
@@ -97,9 +98,9 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 		return err
 	}
 	for _, j := range jobs {
-		a.PrintLine("%s of %s: %s, ended %s", j.Name, j.Owner, j.JobStatus(), quantity.FormatAgo(j.EndedAt))
+		a.PrintLine("%s of %s: %s, ended %s", j.Name, j.Owner, j.JobStatus(), output.Ago(j.EndedAt))
 	}
-	count := quantity.Pluralize(len(jobs), "job")
+	count := words.Count(len(jobs), "job")
 	effect := count + " would be deleted, with disks, logs and results"
 	if f.isDryRun || len(jobs) == 0 {
 		a.PrintNote("%s", effect)

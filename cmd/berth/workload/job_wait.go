@@ -12,6 +12,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -84,7 +85,7 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted: the job continues in the background (%s)", again)
 	case waiting.Err() != nil:
-		return model.Errorf(model.CodeUnavailable, "the job hasn't ended after %s: it continues in the background (%s)", w.timeout, again)
+		return model.Errorf(model.CodeUnavailable, "the job hasn't ended after %s: it continues in the background (%s)", words.Duration(w.timeout), again)
 	case model.CodeOf(err) == model.CodeUnavailable:
 		return fmt.Errorf("%w. The job continues in the background (%s)", err, again)
 	case err != nil && model.CodeOf(err) != model.CodeConflict:

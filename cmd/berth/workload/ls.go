@@ -6,7 +6,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model/listing"
 )
 
@@ -61,7 +61,7 @@ func fileView() output.View[listing.File] {
 		Columns: []output.Column[listing.File]{
 			{Title: "MODE", Cell: func(f *listing.File) string { return f.Mode }},
 			{Title: "SIZE", Cell: fileSizeText},
-			{Title: "MODIFIED", Cell: func(f *listing.File) string { return quantity.FormatAgo(f.ModifiedAt) }},
+			{Title: "MODIFIED", Cell: func(f *listing.File) string { return output.Ago(f.ModifiedAt) }},
 			{Title: "NAME", Cell: fileNameText},
 		},
 	}
@@ -71,7 +71,7 @@ func fileSizeText(f *listing.File) string {
 	if f.Size == nil {
 		return ""
 	}
-	return quantity.FormatBytes(*f.Size)
+	return words.Bytes(*f.Size)
 }
 
 // fileNameText marks directories and links, as ls -F does.

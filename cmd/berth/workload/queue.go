@@ -11,7 +11,6 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -42,7 +41,7 @@ func queueView(n *cli.NameResolver) output.View[model.QueueEntry] {
 			{Title: "WORKSPACE", Wide: true, Cell: func(e *model.QueueEntry) string { return n.Workspace(e.Workspace) }},
 			{Title: "USER", Cell: func(e *model.QueueEntry) string { return e.User }},
 			{Title: "GPUS", Cell: func(e *model.QueueEntry) string { return gpusText(&e.Resources) }},
-			{Title: "WAITED", Cell: func(e *model.QueueEntry) string { return quantity.Age(e.Since) }},
+			{Title: "WAITED", Cell: func(e *model.QueueEntry) string { return output.Age(e.Since) }},
 			{Title: "REASON", Wide: true, Cell: func(e *model.QueueEntry) string { return words.Reason(e.Reason) }},
 			{Title: "START", HasAdvice: true, Cell: func(e *model.QueueEntry) string { return n.InWorkspace(e.Workspace, startText(e)) }},
 		},
@@ -61,7 +60,7 @@ func startText(e *model.QueueEntry) string {
 	if e.StartsAt.IsZero() {
 		return "unknown, because " + e.UnknownBecause
 	}
-	return quantity.FormatTimeAndRemaining(e.StartsAt) + ", " + e.Why
+	return output.Time(e.StartsAt) + ", " + e.Why
 }
 
 // maxWaitNotes is the number of waiting instances whose expected start a list of instances shows. A list shows only
@@ -109,7 +108,7 @@ func blockerCells(b model.Blocker) []string {
 		who = b.Name + " (" + b.Owner + ")"
 	}
 	if !b.EndsBy.IsZero() {
-		end = "ends " + quantity.FormatTimeUntil(b.EndsBy) + " at the latest"
+		end = "ends " + output.Remaining(b.EndsBy) + " at the latest"
 	}
 	return []string{who, b.Holds + " on " + b.Node, end}
 }
@@ -122,7 +121,7 @@ func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
 	for _, advice := range e.Advice {
 		when := "now"
 		if !advice.StartsAt.IsZero() {
-			when = quantity.FormatTimeUntil(advice.StartsAt)
+			when = output.Remaining(advice.StartsAt)
 		}
 		add("with "+advice.Flags+" it would start "+when, advice.Flags)
 	}

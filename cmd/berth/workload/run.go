@@ -34,7 +34,7 @@ func runView(n *cli.NameResolver) output.View[model.Run] {
 			{Title: "GPUS", Cell: func(r *model.Run) string { return strconv.Itoa(len(r.Devices)) }},
 			{Title: "EXIT", Cell: func(r *model.Run) string { return exitText(r.Summary()) }},
 			{Title: "COST", Cell: costText},
-			{Title: "AGE", Cell: func(r *model.Run) string { return quantity.Age(r.Times.Created) }},
+			{Title: "AGE", Cell: func(r *model.Run) string { return output.Age(r.Times.Created) }},
 			{Title: "ENDS", Cell: runEndText},
 			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.Run) string { return n.Workspace(r.Workspace) }},
 			{Title: "USER", Wide: true, Cell: func(r *model.Run) string { return r.User }},
@@ -62,7 +62,7 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		{Label: "Phase", Text: string(r.Phase)},
 		{Label: "Reason", Text: words.Reason(r.Reason)},
 		{Label: "Message", Text: n.InWorkspace(r.Workspace, r.Message)},
-		{Label: "Since", Text: quantity.FormatTimeAndAge(r.Since)},
+		{Label: "Since", Text: output.Time(r.Since)},
 		{Label: "Desired state", Text: string(r.Desired)},
 		{Label: "Stop reason", Text: words.Reason(r.StopReason)},
 		{Label: "Image", Text: imageText(&r.Spec)},
@@ -106,7 +106,7 @@ func timeRows(t *model.RunTimes) [][]string {
 		{"running", t.Running}, {"stopping", t.Stopping}, {"ended", t.Ended},
 	} {
 		if !phase.at.IsZero() {
-			rows = append(rows, []string{phase.name, phase.at.UTC().Format(quantity.TimeFormatMillis)})
+			rows = append(rows, []string{phase.name, words.MilliTime(phase.at)})
 		}
 	}
 	return rows
@@ -167,9 +167,9 @@ func logSections(r *model.Run) []output.Section {
 	case r.Log == model.LogKept && r.LogExpiresAt.IsZero():
 		text = "kept as long as its job"
 	case r.Log == model.LogKept:
-		text = "kept until " + quantity.FormatTimeAndRemaining(r.LogExpiresAt)
+		text = "kept until " + output.Time(r.LogExpiresAt)
 	case r.Log != "":
-		text = "deleted: its retention ended at " + r.LogExpiresAt.UTC().Format(time.RFC3339)
+		text = "deleted: its retention ended at " + words.ExactTime(r.LogExpiresAt)
 	}
 	return []output.Section{{Label: "Log", Text: text}}
 }
@@ -217,5 +217,5 @@ func containerLimitsText(r *model.Run) string {
 		return ""
 	}
 	return fmt.Sprintf("/dev/shm %s, %d processes and threads",
-		quantity.FormatSize(r.Spec.ShmSize(r.Resources.MemoryMiB)), r.Spec.MaxPids(r.Resources.CPUMilli))
+		words.Size(r.Spec.ShmSize(r.Resources.MemoryMiB)), r.Spec.MaxPids(r.Resources.CPUMilli))
 }

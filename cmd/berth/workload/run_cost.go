@@ -5,7 +5,7 @@ import (
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -14,7 +14,7 @@ func rateText(r *model.Run) string {
 	if r.Rate == 0 {
 		return ""
 	}
-	return model.FormatUSD(r.Rate) + "/h"
+	return words.Money(r.Rate) + "/h"
 }
 
 // priceText returns the price of an hour and until when the budget lasts at this price, or "" for a free run.
@@ -22,12 +22,12 @@ func priceText(p *model.RunPrice) string {
 	if p == nil {
 		return ""
 	}
-	text := model.FormatUSD(p.Rate) + "/h"
+	text := words.Money(p.Rate) + "/h"
 	if p.Note != "" {
 		text += "; " + p.Note
 	}
 	if !p.PaidUntil.IsZero() {
-		text += fmt.Sprintf("; %s ends this run at about %s; to keep it running: %s", p.Budget, quantity.FormatClock(p.PaidUntil), p.Fix)
+		text += fmt.Sprintf("; %s ends this run at about %s; to keep it running: %s", p.Budget, output.ExpectedTime(p.PaidUntil), p.Fix)
 	}
 	return text
 }
@@ -48,7 +48,7 @@ func costText(r *model.Run) string {
 	if r.Rate == 0 && r.Cost == 0 {
 		return ""
 	}
-	return model.FormatUSD(r.Cost)
+	return words.Money(r.Cost)
 }
 
 // moneySections describe the cost of a run and until when it is paid.
@@ -58,21 +58,21 @@ func moneySections(r *model.Run) []output.Section {
 		{Label: "Cost", Text: costText(r)},
 	}
 	if r.Rate > 0 {
-		sections = append(sections, output.Section{Label: "Charged time", Text: quantity.FormatMillis(r.ChargedMS)})
+		sections = append(sections, output.Section{Label: "Charged time", Text: words.Millis(r.ChargedMS)})
 	}
 	if r.UnpaidMS > 0 {
-		sections = append(sections, output.Section{Label: "Unpaid time", Text: quantity.FormatMillis(r.UnpaidMS)})
+		sections = append(sections, output.Section{Label: "Unpaid time", Text: words.Millis(r.UnpaidMS)})
 	}
 	sections = append(sections, unusedSections(r)...)
 	if r.Lease != nil && !r.Phase.IsTerminal() {
-		sections = append(sections, output.Section{Label: "Paid until", Text: quantity.FormatTimeAndRemaining(r.Lease.PaidUntil) + leaseNote(r.Lease)})
+		sections = append(sections, output.Section{Label: "Paid until", Text: output.Time(r.Lease.PaidUntil) + leaseNote(r.Lease)})
 	}
 	end := "Pending until"
 	if r.Kind == model.KindExternal {
 		end = "Lease ends"
 	}
 	if !r.Phase.IsTerminal() {
-		sections = append(sections, output.Section{Label: end, Text: quantity.FormatTimeAndRemaining(r.ExpiresAt)})
+		sections = append(sections, output.Section{Label: end, Text: output.Time(r.ExpiresAt)})
 	}
 	return append(sections, output.Section{Label: "Max duration", Text: maxDurationText(r)})
 }
@@ -80,16 +80,16 @@ func moneySections(r *model.Run) []output.Section {
 // unusedSections describe the time in which the GPUs of a run were broken or idle.
 func unusedSections(r *model.Run) (sections []output.Section) {
 	if r.Unused.BrokenMS > 0 {
-		sections = append(sections, output.Section{Label: "Not charged", Text: quantity.FormatMillis(r.Unused.BrokenMS) + ": " + r.BrokenReason})
+		sections = append(sections, output.Section{Label: "Not charged", Text: words.Millis(r.Unused.BrokenMS) + ": " + r.BrokenReason})
 	}
 	if r.Unused.StartupMS > 0 {
-		text := quantity.FormatMillis(r.Unused.StartupMS) + " before the start of the process are charged"
+		text := words.Millis(r.Unused.StartupMS) + " before the start of the process are charged"
 		sections = append(sections, output.Section{Label: "Slow start", Text: text})
 	}
 	if r.Unused.IdleMS > 0 {
-		text := quantity.FormatMillis(r.Unused.IdleMS)
+		text := words.Millis(r.Unused.IdleMS)
 		if r.Rate > 0 {
-			text += ", which cost " + model.FormatUSD(model.Cost(r.Rate, r.Unused.IdleMS))
+			text += ", which cost " + words.Money(model.Cost(r.Rate, r.Unused.IdleMS))
 		}
 		sections = append(sections, output.Section{Label: "GPUs idle", Text: text})
 	}

@@ -8,7 +8,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -48,7 +48,7 @@ func sizeOrNothing(mib int64) string {
 	if mib == 0 {
 		return ""
 	}
-	return quantity.FormatSize(mib)
+	return words.Size(mib)
 }
 
 func shareListCommand(a *cli.App) *cobra.Command {

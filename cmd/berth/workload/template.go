@@ -12,7 +12,6 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/model"
 )
 
@@ -31,7 +30,7 @@ func templateView(*cli.NameResolver) output.View[model.Template] {
 				return strings.Join(output.Map(t.Variables, variableText), " ")
 			}},
 			{Title: "BUILT IN", Wide: true, Cell: func(t *model.Template) string { return output.YesOrNothing(t.BuiltIn) }},
-			{Title: "AGE", Cell: func(t *model.Template) string { return quantity.Age(t.CreatedAt) }},
+			{Title: "AGE", Cell: func(t *model.Template) string { return output.Age(t.CreatedAt) }},
 			{Title: "DESCRIPTION", Wide: true, Cell: func(t *model.Template) string { return t.Description }},
 		},
 		Detail: templateDetail,
@@ -79,8 +78,8 @@ func templateDetail(t *model.Template) []output.Section {
 		{Label: "Stop grace", Text: strconv.FormatInt(spec.StopGrace, 10) + "s"},
 		{Label: "Storage policy", Text: t.StoragePolicy},
 		{Label: "Built in", Text: output.YesOrNothing(t.BuiltIn)},
-		{Label: "Created", Text: quantity.FormatTimeAndAge(t.CreatedAt)},
-		{Label: "Updated", Text: quantity.FormatTimeAndAge(t.UpdatedAt)},
+		{Label: "Created", Text: output.Time(t.CreatedAt)},
+		{Label: "Updated", Text: output.Time(t.UpdatedAt)},
 	}
 }
 

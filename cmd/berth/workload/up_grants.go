@@ -12,7 +12,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -143,7 +143,7 @@ func (u *upFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	}
 	add("ports open to everybody in the network", u.openPorts(t)...)
 	if u.project.lifetime != nil && u.lifetime == nil {
-		add("a lifetime, after which the instance is deleted", quantity.FormatExactDuration(*u.project.lifetime))
+		add("a lifetime, after which the instance is deleted", words.FlagSeconds(int64(u.project.lifetime.Seconds())))
 	}
 	if file.StoragePolicy != "" && typed.StoragePolicy == "" {
 		add("a storage-policy for its files after the deletion", file.StoragePolicy)

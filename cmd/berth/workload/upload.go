@@ -20,7 +20,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime/archive"
 )
@@ -82,8 +82,8 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 		return fmt.Errorf("--upload %s: %w", u.dir, err)
 	}
 	r.WorkDir = source.Name
-	a.PrintNote("%s (%s, compressed %s) uploaded from %s", quantity.Pluralize(t.done.Files, "file"), quantity.FormatBytes(t.done.Bytes),
-		quantity.FormatBytes(r.Upload.Size), u.dir)
+	a.PrintNote("%s (%s, compressed %s) uploaded from %s", words.Count(t.done.Files, "file"), words.Bytes(t.done.Bytes),
+		words.Bytes(r.Upload.Size), u.dir)
 	return nil
 }
 
@@ -92,7 +92,7 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 func deadLinksText(d folder.DeadLinks) string {
 	text := fmt.Sprintf("the link %s leads to %s, which isn't uploaded", summarizeNames(d.Names[:1]), d.Place)
 	if len(d.Names) > 1 {
-		text = fmt.Sprintf("%s and %s lead to %s, which isn't uploaded", summarizeNames(d.Names[:1]), quantity.Pluralize(len(d.Names)-1, "other link"), d.Place)
+		text = fmt.Sprintf("%s and %s lead to %s, which isn't uploaded", summarizeNames(d.Names[:1]), words.Count(len(d.Names)-1, "other link"), d.Place)
 	}
 	if mayHaveSecrets(d.Place) {
 		return text + " and may have secrets"
@@ -225,7 +225,7 @@ func (u *uploadFlags) summarize() (string, error) {
 			top = append(top, e.Name)
 		}
 	}
-	return fmt.Sprintf("%d (%s) of %s: %s", done.Files, quantity.FormatBytes(done.Bytes), source.Path, summarizeNames(slices.Concat(private, hidden, top))), nil
+	return fmt.Sprintf("%d (%s) of %s: %s", done.Files, words.Bytes(done.Bytes), source.Path, summarizeNames(slices.Concat(private, hidden, top))), nil
 }
 
 // summarizeNames returns the first names, and shortens long names, so that a list can't move other lines out of the window.

@@ -5,14 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -31,12 +29,12 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 			{Title: "WORKSPACE", Wide: l.Workspace == "", Cell: func(v *model.Volume) string { return n.Workspace(v.Workspace) }},
 			{Title: "OWNER", Wide: true, Cell: func(v *model.Volume) string { return v.Owner }},
 			{Title: "NODE", Cell: func(v *model.Volume) string { return n.Node(v.Node) }},
-			{Title: "SIZE", Cell: func(v *model.Volume) string { return quantity.FormatSize(v.SizeMiB) }},
+			{Title: "SIZE", Cell: func(v *model.Volume) string { return words.Size(v.SizeMiB) }},
 			{Title: "ON DISK", Cell: spaceOnDisk},
 			{Title: "STATE", Cell: volumeState},
 			{Title: "POLICY", Cell: func(v *model.Volume) string { return v.Policy }},
 			{Title: "DELETION", Cell: volumeEnd},
-			{Title: "AGE", Cell: func(v *model.Volume) string { return quantity.Age(v.CreatedAt) }},
+			{Title: "AGE", Cell: func(v *model.Volume) string { return output.Age(v.CreatedAt) }},
 			{Title: "ID", Wide: true, Cell: func(v *model.Volume) string { return v.ID }},
 			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(v *model.Volume) string { return n.InWorkspace(v.Workspace, v.Message) }},
 		},
@@ -47,15 +45,15 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 				{Label: "Instance", Text: strings.TrimSpace(v.Name + " " + v.Instance)},
 				{Label: "Owner", Text: v.Owner},
 				{Label: "Node", Text: n.Node(v.Node)},
-				{Label: "Size", Text: quantity.FormatSize(v.SizeMiB)},
+				{Label: "Size", Text: words.Size(v.SizeMiB)},
 				{Label: "On disk", Text: spaceOnDisk(v)},
 				{Label: "State", Text: volumeState(v)},
 				{Label: "Reason", Text: words.Reason(v.Reason)},
 				{Label: "Message", Text: n.InWorkspace(v.Workspace, v.Message)},
 				{Label: "Storage policy", Text: v.Policy},
-				{Label: "To be deleted", Text: quantity.FormatTimeAndAge(v.PurgeAt)},
-				{Label: "Created", Text: quantity.FormatTimeAndAge(v.CreatedAt)},
-				{Label: "Updated", Text: quantity.FormatTimeAndAge(v.UpdatedAt)},
+				{Label: "To be deleted", Text: output.Time(v.PurgeAt)},
+				{Label: "Created", Text: output.Time(v.CreatedAt)},
+				{Label: "Updated", Text: output.Time(v.UpdatedAt)},
 			}
 		},
 	}
@@ -64,9 +62,9 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 // spaceOnDisk returns the space that a volume occupies on its node.
 func spaceOnDisk(v *model.Volume) string {
 	if v.IsLost() {
-		return quantity.FormatSize(0)
+		return words.Size(0)
 	}
-	return quantity.FormatSize(v.PromisedMiB())
+	return words.Size(v.PromisedMiB())
 }
 
 // volumeToKeep returns the id of the volume that the replacement of an instance takes over. The result is empty if the
@@ -94,7 +92,7 @@ func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Cli
 	if wanted, _ := changes[at].Wants.(float64); int64(wanted) >= v.SizeMiB { // encoding/json decodes numbers as float64
 		return changes, nil
 	}
-	a.PrintNote("The disk of %s keeps its size of %s, because a disk can't shrink", v.Name, quantity.FormatSize(v.SizeMiB))
+	a.PrintNote("The disk of %s keeps its size of %s, because a disk can't shrink", v.Name, words.Size(v.SizeMiB))
 	u.request.Resources.StorageMiB = &v.SizeMiB
 	return slices.Delete(changes, at, at+1), nil
 }
@@ -124,7 +122,7 @@ func volumeEnd(v *model.Volume) string {
 	case v.PurgeAt.IsZero():
 		return ""
 	}
-	return "in " + quantity.FormatDuration(time.Until(v.PurgeAt))
+	return output.Remaining(v.PurgeAt)
 }
 
 func volumeListCommand(a *cli.App) *cobra.Command {
@@ -173,7 +171,7 @@ removes them, or as long as --policy says from now on.`,
 				}
 				until := "until it is removed"
 				if !v.PurgeAt.IsZero() {
-					until = "until " + v.PurgeAt.UTC().Format(time.RFC3339)
+					until = "until " + words.ExactTime(v.PurgeAt)
 				}
 				return a.PrintResult(v, v.ID, "volume %s is kept %s", v.ID, until)
 			})
@@ -222,7 +220,7 @@ other users, unless you are an owner or admin of the workspace.`,
 				return nil
 			}
 			if !a.Yes {
-				if err := a.Confirm("Delete %s of deleted instances with all data?", quantity.Pluralize(len(ids), "volume")); err != nil {
+				if err := a.Confirm("Delete %s of deleted instances with all data?", words.Count(len(ids), "volume")); err != nil {
 					return err
 				}
 			}
@@ -236,9 +234,9 @@ other users, unless you are an owner or admin of the workspace.`,
 					return err
 				}
 			}
-			a.PrintLine("deleting %s", quantity.Pluralize(len(ids)-others, "volume"))
+			a.PrintLine("deleting %s", words.Count(len(ids)-others, "volume"))
 			if others > 0 {
-				a.PrintLine("%s of other users stay: only their owners, and owners and admins of the workspace, may delete them", quantity.Pluralize(others, "volume"))
+				a.PrintLine("%s of other users stay: only their owners, and owners and admins of the workspace, may delete them", words.Count(others, "volume"))
 			}
 			return nil
 		}),
@@ -311,5 +309,5 @@ func keptUntil(v *model.Volume) string {
 	if v.PurgeAt.IsZero() {
 		return "until you delete them"
 	}
-	return "until " + v.PurgeAt.UTC().Format(time.DateOnly)
+	return "until " + words.Date(v.PurgeAt)
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"berth/internal/words"
 )
 
 // archiveTimeout is how long the sender of an archive may pause. The import holds Store.importSlot meanwhile, so other
@@ -18,7 +20,7 @@ func withIdleTimeout(stream io.Reader) (archive io.Reader, stop func()) {
 		buffer := make([]byte, 256<<10)
 		for {
 			timer := time.AfterFunc(archiveTimeout, func() {
-				in.CloseWithError(fmt.Errorf("the sender has sent nothing for %s", archiveTimeout))
+				in.CloseWithError(fmt.Errorf("the sender has sent nothing for %s", words.Duration(archiveTimeout)))
 			})
 			n, err := stream.Read(buffer)
 			timer.Stop()

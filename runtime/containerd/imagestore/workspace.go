@@ -53,7 +53,7 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 		return nil, err
 	}
 	defer leave()
-	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration, fmt.Errorf("%w: the import has taken longer than %s", runtime.ErrInvalid, leaseDuration))
+	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration, fmt.Errorf("%w: the import has taken longer than %s", runtime.ErrInvalid, words.Duration(leaseDuration)))
 	defer cancel()
 	left, full, err := s.importSpaceLeft(ctx, scope, nil)
 	if err != nil {

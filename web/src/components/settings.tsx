@@ -21,8 +21,8 @@ export async function update({ id, workspace, modify_index }: Instance, body: co
 const amounts = [
   { flag: "gpus", label: "GPUs", field: "gpu_count", scale: 1, unit: "" },
   { flag: "cpus", label: "CPU cores", field: "cpu_milli", scale: 1000, unit: "" },
-  { flag: "memory", label: "Memory in GB", field: "memory_mib", scale: 1024, unit: "GiB" },
-  { flag: "storage", label: "Disk in GB", field: "storage_mib", scale: 1024, unit: "GiB" },
+  { flag: "memory", label: "Memory in GiB", field: "memory_mib", scale: 1024, unit: "GiB" },
+  { flag: "storage", label: "Disk in GiB", field: "storage_mib", scale: 1024, unit: "GiB" },
 ] as const;
 
 /** The inputs for time limits, in hours. An active run gets these limits at once. */

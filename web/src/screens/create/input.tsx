@@ -79,7 +79,7 @@ export function Lines(props: InputProps & { required?: boolean }) {
 export function OptionInput({ form, option }: { form: FormProps; option: Option }) {
   const { flag, type, unit, hint } = option;
   const words = flag.replaceAll("-", " ").replace("gpu", "GPU");
-  const label = words[0].toUpperCase() + words.slice(1) + (unit === "MiB" ? " in GB" : "");
+  const label = words[0].toUpperCase() + words.slice(1) + (unit === "MiB" ? " in GiB" : "");
   const props = { form, name: flag, label, hint };
   if (option.words || type === "boolean") {
     return <Choice {...props} options={[["", "default"], ...(option.words ?? ["true", "false"]).map((word): [string, string] => [word, word])]} />;

@@ -22,8 +22,8 @@ export function Resources(form: FormProps) {
       <Choice form={gpus} name="gpus" label="GPUs" path={["resources.gpu_count", "resources.gpu_share"]} options={counts(devices, nodes, gpu_count)} />
       {devices.length > 0 && <Choice form={form} name="gpu-type" label="GPU type" options={types(devices)} />}
       <NumberInput form={form} name="cpus" label="CPU cores" step="any" placeholder={cores(cpu_milli || 1000)} />
-      <NumberInput form={form} name="memory" label="Memory in GB" step="any" placeholder={inGiB(memory_mib, 2 * gib)} />
-      <NumberInput form={form} name="storage" label="Disk in GB" step="any" placeholder={inGiB(storage_mib, 10 * gib)} />
+      <NumberInput form={form} name="memory" label="Memory in GiB" step="any" placeholder={inGiB(memory_mib, 2 * gib)} />
+      <NumberInput form={form} name="storage" label="Disk in GiB" step="any" placeholder={inGiB(storage_mib, 10 * gib)} />
     </fieldset>
   );
 }

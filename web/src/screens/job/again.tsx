@@ -6,7 +6,7 @@ import { api, ApiError, bodyOf } from "../../api";
 import { quote, workspaceOption } from "../../commands";
 import { Action, Dialog, Failure } from "../../components/basics";
 import { Bone, CopyLine, Problem, Segments } from "../../components/parts";
-import { count, hourly, inLocalTime, roughMoney, span, when } from "../../format";
+import { count, flagSize, hourly, inLocalTime, roughMoney, span, when } from "../../format";
 import { mayChange } from "../../me";
 import type { Instance } from "../../model";
 import type { components } from "../../native.gen";
@@ -53,8 +53,8 @@ function AgainDialog({ onClose, ...props }: AgainProps & { onClose: () => void }
 /** The resources that the form can change, with the factor from the unit of the form to the unit of the API. */
 const amounts = [
   { field: "cpu_milli", label: "Cores", factor: 1000, flag: (value: number) => `--cpus ${value / 1000}` },
-  { field: "memory_mib", label: "Memory in GB", factor: 1024, flag: (value: number) => `--memory ${value}MiB` },
-  { field: "storage_mib", label: "Disk in GB", factor: 1024, flag: (value: number) => `--storage ${value}MiB` },
+  { field: "memory_mib", label: "Memory in GiB", factor: 1024, flag: (value: number) => `--memory ${flagSize(value)}` },
+  { field: "storage_mib", label: "Disk in GiB", factor: 1024, flag: (value: number) => `--storage ${flagSize(value)}` },
 ] as const;
 
 /** Returns the texts of the form, by the names of its inputs. */

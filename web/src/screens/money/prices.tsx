@@ -5,7 +5,7 @@ import { quote } from "../../commands";
 import { Action, Dialog, Field } from "../../components/basics";
 import { CopyLine, Problem, Section } from "../../components/parts";
 import { useNodes } from "../../data";
-import { listOf } from "../../format";
+import { exactMoney, listOf } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { mayManageCluster } from "../../me";
 import type { Price } from "../../model";
@@ -32,10 +32,7 @@ export function Prices() {
   );
 }
 
-const titles: Record<Price["resource"], string> = { gpu: "GPU", cpu: "CPU core", memory: "GB of memory" };
-
-/** Formats a price with all its digits: the price of a GB is often a fraction of a cent. */
-const priceText = (micro: number) => (micro / 1e6).toLocaleString("en-US", { style: "currency", currency: "USD", maximumFractionDigits: 6 });
+const titles: Record<Price["resource"], string> = { gpu: "GPU", cpu: "CPU core", memory: "GiB of memory" };
 
 function PriceTable({ prices, onEdit }: { prices: Price[]; onEdit?: (price: Price) => void }) {
   return (
@@ -49,7 +46,7 @@ function PriceTable({ prices, onEdit }: { prices: Price[]; onEdit?: (price: Pric
                 {title}
                 {price.node && <OnHost id={price.node} />}
               </td>
-              <td class="right">{priceText(price.amount_micro_usd_per_hour)} an hour</td>
+              <td class="right">{exactMoney(price.amount_micro_usd_per_hour)} an hour</td>
               {onEdit && (
                 <td class="right">
                   <button type="button" class="small" aria-label={`Change the price of ${title}`} onClick={() => onEdit(price)}>

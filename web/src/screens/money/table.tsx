@@ -1,7 +1,7 @@
 // The costs of each person, project, workspace or GPU type.
 import { useSignal } from "@preact/signals";
 import { Bone, Person, Section, Segments } from "../../components/parts";
-import { clock, money, percent, span } from "../../format";
+import { clock, hours, money, percent } from "../../format";
 import { query, setQuery } from "../../router";
 import { costText } from "./amount";
 import { type Dimension, dimensionsOf } from "./costs";
@@ -23,7 +23,7 @@ const orders: Record<string, (group: Group) => number> = { cost: ({ cost }) => c
 const firstRows = 25;
 const highIdleShare = 0.3;
 
-const gpuTime = (ms: number) => (ms >= 36_000_000 ? `${Math.round(ms / 3_600_000).toLocaleString("en-US")} h` : ms ? span(ms) : "–");
+const gpuTime = (ms: number) => (ms ? hours(ms) : "–");
 
 interface CostTableProps {
   scope: string;

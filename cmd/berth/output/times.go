@@ -1,0 +1,48 @@
+package output
+
+import (
+	"time"
+
+	"berth/internal/words"
+)
+
+// Age returns the time since a moment, such as "5 min", or "" for the zero time.
+func Age(at time.Time) string {
+	if at.IsZero() {
+		return ""
+	}
+	return words.RoughDuration(time.Since(at))
+}
+
+// Ago returns a past moment, such as "5 min ago", or "" for the zero time.
+func Ago(at time.Time) string {
+	if at.IsZero() {
+		return ""
+	}
+	return Age(at) + " ago"
+}
+
+// Remaining returns a future moment, such as "in 5 min". A moment that has passed is "now".
+func Remaining(at time.Time) string {
+	if left := time.Until(at); left > 0 {
+		return "in " + words.RoughDuration(left)
+	}
+	return "now"
+}
+
+// Time returns a moment with its distance from now, or "" for the zero time.
+func Time(at time.Time) string {
+	switch {
+	case at.IsZero():
+		return ""
+	case time.Until(at) > 0:
+		return words.ExactTime(at) + " (" + Remaining(at) + ")"
+	}
+	return words.ExactTime(at) + " (" + Ago(at) + ")"
+}
+
+// ExpectedTime is Time for a future moment that isn't known to the second.
+func ExpectedTime(at time.Time) string { return words.Time(at) + " (" + Remaining(at) + ")" }
+
+// Ending says when a run or an instance ends, and why.
+func Ending(at time.Time, why string) string { return "ends at " + ExpectedTime(at) + ": " + why }

@@ -1,0 +1,44 @@
+package words
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// The values of flags are for the commands that berth proposes. The values have no blanks and aren't rounded, so
+// cmd/berth/quantity reads the same number again.
+
+// FlagSize returns MiB in the largest unit that needs no fraction, such as "13GiB".
+func FlagSize(mib int64) string {
+	switch {
+	case mib == 0 || mib%(1<<10) != 0:
+		return fmt.Sprintf("%dMiB", mib)
+	case mib%(1<<20) != 0:
+		return fmt.Sprintf("%dGiB", mib>>10)
+	}
+	return fmt.Sprintf("%dTiB", mib>>20)
+}
+
+// FlagSeconds returns a duration such as "7d" or "1h30m".
+func FlagSeconds(seconds int64) string {
+	const day = 86400
+	switch text := (time.Duration(seconds) * time.Second).String(); {
+	case seconds > day && seconds%day == 0:
+		return fmt.Sprintf("%dd", seconds/day)
+	case seconds > 0 && seconds%3600 == 0:
+		return strings.TrimSuffix(text, "0m0s")
+	case seconds > 0 && seconds%60 == 0:
+		return strings.TrimSuffix(text, "0s")
+	default:
+		return text
+	}
+}
+
+// FlagMoney returns micro-USD such as "80" or "12.50".
+func FlagMoney(micro int64) string { return strings.TrimSuffix(DecimalMoney(micro), ".00") }
+
+// DecimalMoney is ExactMoney as a number for CSV and JSON, such as "1250.50".
+func DecimalMoney(micro int64) string {
+	return strings.ReplaceAll(strings.Replace(ExactMoney(micro), "$", "", 1), ",", "")
+}
