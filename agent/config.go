@@ -11,6 +11,7 @@ import (
 	"berth/agent/hostcheck"
 	"berth/agent/pathprobe"
 	"berth/model"
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -51,12 +52,12 @@ type Config struct {
 	IsOnlyHost func() bool
 	// GangAddress returns the value of model.NodeFacts.GangAddress; nil: as in Facts.
 	GangAddress func() string
-	// DNSProblem returns why containers can't resolve names, or "" if they can. It may be nil.
-	DNSProblem func() string
+	// DNSProblem returns why containers can't resolve names, or the zero value if they can. It may be nil.
+	DNSProblem func() message.Text
 	// DiskProblem returns a warning if the disk of the data directory is nearly full, or "". It may be nil.
 	DiskProblem func() string
 	// Warnings returns the answer of Agent.Warnings. It may be nil.
-	Warnings func() []model.HostWarning
+	Warnings func() []model.StatusWarning
 	// Interfaces returns the interface with the gang address, and a faster interface (see model.NodeFacts). It may be nil.
 	Interfaces func(gangAddress string) (used, faster model.NetworkInterface, err error)
 

@@ -10,6 +10,7 @@ import (
 	"berth/gpu"
 	"berth/internal/retry"
 	"berth/model"
+	"berth/model/message"
 )
 
 // memoryOf returns the reading of a GPU with so many MiB in use.
@@ -42,7 +43,7 @@ func TestGPUsAreCheckedBeforeAStart(t *testing.T) {
 		}, "1003 MiB of the memory"},
 		"no CUDA": {func(h *host) {
 			inventory, _ := h.gpus.Inventory(h.t.Context())
-			inventory.Faults = map[string]gpu.Fault{uuid(0): {Reason: "cuda_unavailable", Message: "/dev/nvidia-uvm is missing"}}
+			inventory.Faults = map[string]gpu.Fault{uuid(0): {Reason: "cuda_unavailable", Text: message.New("/dev/nvidia-uvm is missing")}}
 			h.gpus.Set(inventory)
 		}, "/dev/nvidia-uvm is missing"},
 		"broken":       {func(h *host) { h.gpus.Emit(gpu.Event{UUID: uuid(0), Kind: gpu.EventError, Code: 79}) }, "fallen off the bus"},

@@ -9,6 +9,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 )
 
 // asMember makes a run member 0 of a gang whose containers aren't all created yet. Member 1 is on another node.
@@ -100,7 +101,7 @@ func TestWaitingMemberGivesUp(t *testing.T) {
 		}, model.ReasonGangUnreachable, "train-0 gets no answer from train-1: node alpha (10.0.0.1) can't reach node beta (10.0.0.2) at UDP port 7182; ", []int{1}},
 		"no CUDA any more": {func(h *host) {
 			inventory, _ := h.gpus.Inventory(h.t.Context())
-			inventory.Faults = map[string]gpu.Fault{uuid(0): {Reason: "cuda_unavailable", Message: "/dev/nvidia-uvm is missing"}}
+			inventory.Faults = map[string]gpu.Fault{uuid(0): {Reason: "cuda_unavailable", Text: message.New("/dev/nvidia-uvm is missing")}}
 			h.gpus.Set(inventory)
 		}, model.ReasonGPUNotReady, "/dev/nvidia-uvm is missing", nil},
 		"stopped": {func(h *host) { h.cluster.stop("run-1", model.ReasonGangMemberEnded) }, model.ReasonGangMemberEnded, "", nil},

@@ -20,6 +20,7 @@ import (
 	"berth/gpu"
 	"berth/gpu/gputest"
 	"berth/model"
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -326,7 +327,7 @@ func TestTheNodeReportsItself(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c := h.cluster
 		h.conf = func(conf *Config) {
-			conf.DNSProblem = func() string { return "no DNS server" }
+			conf.DNSProblem = func() message.Text { return message.New("no DNS server") }
 			conf.DiskProblem = func() string { return "nearly full" }
 			hasAnswered := false
 			conf.Interfaces = func(string) (used, faster model.NetworkInterface, err error) {
@@ -340,7 +341,7 @@ func TestTheNodeReportsItself(t *testing.T) {
 		d := h.startDaemon("")
 		waitIdle()
 		want := &model.NodeFacts{Name: "alpha", BootID: "boot-1", Runtime: "fake 1", GPUSource: "nvml", DriverVersion: "550.54.15", CUDAVersion: "12.4",
-			PublishAddress: "127.0.0.1", DNSProblem: "no DNS server", DiskProblem: "nearly full",
+			PublishAddress: "127.0.0.1", DNSProblem: message.New("no DNS server"), DiskProblem: "nearly full",
 			GangInterface: model.NetworkInterface{Name: "eth0"}, FasterInterface: model.NetworkInterface{Name: "ib0"}}
 		if diff := cmp.Diff(want, c.nodeReports().facts); diff != "" {
 			t.Error(diff)

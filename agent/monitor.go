@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"berth/gpu"
 	"berth/internal/retry"
 	"berth/model"
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -110,18 +110,20 @@ func (a *Agent) checkHost(ctx context.Context, last *hostReport) model.Readiness
 // notReadyForGPU returns the readiness of a node whose devices aren't known yet.
 func notReadyForGPU(err error) model.Readiness {
 	if errors.Is(err, gpu.ErrStarting) {
-		return model.Readiness{Reason: reasonGPUStarting, Message: err.Error()}
+		return model.Readiness{Reason: reasonGPUStarting, Text: message.Plain(err.Error())}
 	}
-	return model.Readiness{Reason: reasonGPUDown, Message: err.Error()}
+	return model.Readiness{Reason: reasonGPUDown, Text: message.Plain(err.Error())}
 }
 
 func notReadyForRuntime(err error) model.Readiness {
 	if errors.Is(err, runtime.ErrInsecure) {
-		return model.Readiness{Reason: reasonRuntimeInsecure, Message: err.Error() + "; running containers continue"}
+		return model.Readiness{Reason: reasonRuntimeInsecure, Text: message.New("%s", err.Error()).
+			Also("running containers continue")}
 	}
 	return model.Readiness{
-		Reason:  reasonRuntimeDown,
-		Message: fmt.Sprintf("the container runtime doesn't answer: %v; running containers continue, and new ones start when it answers again", err),
+		Reason: reasonRuntimeDown,
+		Text: message.New("the container runtime doesn't answer").
+			Advise("%v; running containers continue, and new ones start when it answers again", err),
 	}
 }
 

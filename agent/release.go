@@ -7,9 +7,11 @@ import (
 	"fmt"
 
 	"berth/agent/containerspec"
+	"berth/agent/devices"
 	"berth/agent/locks"
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 )
 
 // detachNetwork detaches the network of a run without a container.
@@ -114,19 +116,23 @@ func (w *worker) retryRelease(in input, action string, err error) {
 	p, now := &w.progress, w.agent.cfg.Boottime()
 	p.release.failedAt = cmp.Or(p.release.failedAt, now)
 	w.retryLater(action, err)
-	message := fmt.Sprintf("%s; the node tries again to release its GPUs", w.redact(err))
+	text := message.Plain(w.redact(err).Error())
+	if fault, ok := errors.AsType[devices.FaultError](err); ok {
+		text = fault.Text
+	}
+	text = text.Also("the node tries again to release its GPUs")
 	releases := w.heldDevices(in)
-	if now-p.release.failedAt < killTimeout || len(releases) == 0 || p.release.reported == message {
+	if now-p.release.failedAt < killTimeout || len(releases) == 0 || p.release.reported == text.Message {
 		return
 	}
-	p.release.reported = message
-	w.reportStuckDevices(releases, message)
+	p.release.reported = text.Message
+	w.reportStuckDevices(releases, text)
 }
 
 // reportStuckDevices tells the cluster why devices can't be released.
-func (w *worker) reportStuckDevices(releases []model.DeviceRelease, message string) {
+func (w *worker) reportStuckDevices(releases []model.DeviceRelease, text message.Text) {
 	for i := range releases {
-		releases[i].Stuck, releases[i].Message = true, message
+		releases[i].Stuck, releases[i].Text = true, text
 	}
 	w.agent.reports.Add(model.Report{Released: releases})
 }

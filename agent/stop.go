@@ -11,6 +11,7 @@ import (
 	"berth/agent/images"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -173,17 +174,17 @@ func (w *worker) reportEnd(end *model.RunReport) {
 // reportStuck handles a run whose processes survive SIGKILL: reportStuck reports the devices as stuck, and reports the
 // end of the run unless that was already done. The agent keeps trying to kill the run.
 func (w *worker) reportStuck(in input) {
-	message := fmt.Sprintf("its processes still exist %s after SIGKILL, probably because a device or disk has failed; "+
-		"the devices stay held until the processes are gone or the host is rebooted", words.Duration(killTimeout))
+	text := message.New("its processes still exist %s after SIGKILL, probably because a device or disk has failed",
+		words.Duration(killTimeout)).Also("the devices stay held until the processes are gone or the host is rebooted")
 	p := &w.progress
 	p.stuckReported = true
 	if a := in.assignment; a != nil && !a.Phase.IsTerminal() && !p.endSent {
-		stuck := *cmp.Or(p.end, newEndReport(a, model.PhaseFailed, reasonUnkillable, message))
+		stuck := *cmp.Or(p.end, newEndReport(a, model.PhaseFailed, reasonUnkillable, text.Message))
 		stuck.LivedMS, stuck.Unused = in.livedMS(), in.progress.lifecycle.Unused
 		w.reportEnd(&stuck)
 	}
 	placement, _ := containerspec.ParseLabels(w.container)
-	w.reportStuckDevices(releasesOf(w.run, placement.Epoch, placement.Devices), message)
+	w.reportStuckDevices(releasesOf(w.run, placement.Epoch, placement.Devices), text)
 }
 
 // reportOrphan quarantines a container without an assignment: the container is reported to the cluster, and keeps

@@ -27,7 +27,7 @@ func (a *Agent) measure(ctx context.Context) {
 }
 
 // Warnings returns the problems that only this host knows.
-func (a *Agent) Warnings(context.Context) ([]model.HostWarning, error) {
+func (a *Agent) Warnings(context.Context) ([]model.StatusWarning, error) {
 	if a.cfg.Warnings == nil {
 		return nil, nil
 	}

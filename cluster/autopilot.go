@@ -287,6 +287,7 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 	case s.IsLeaving:
 		out.Message = "it becomes a worker as soon as the other servers have a majority without it, and a new server, if any, votes"
 	case s.SilentFor > 0:
+		out.IsSilent = true
 		out.Message = "it hasn't answered for " + words.Duration(s.SilentFor)
 	case offset.Abs() > autopilot.MaxClockSkew:
 		out.Message = fmt.Sprintf("its clock differs from the leader's by %s: is time synchronised on both hosts?", offset)

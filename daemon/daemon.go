@@ -56,7 +56,7 @@ type Host struct {
 	// AddAddresses completes the status of a server with the addresses for clients. It may be nil.
 	AddAddresses func(*api.ClusterStatus)
 	// Warnings returns the problems of the host that no component knows. It may be nil.
-	Warnings func() []model.HostWarning
+	Warnings func() []model.StatusWarning
 }
 
 // Daemon is a server, which has the state, or a worker, which asks the servers.
@@ -74,7 +74,7 @@ type Daemon struct {
 	node         serverOrWorker
 	view         func() state.View // returns the replicated state; on a worker, an empty state
 	agentClient  agent.ClusterClient
-	hostWarnings func() []model.HostWarning
+	hostWarnings func() []model.StatusWarning
 	snapshots    *backup.Schedule
 	notifier     notify.Notifier
 

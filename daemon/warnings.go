@@ -7,11 +7,12 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state/backup"
 )
 
 // warnings returns all problems that only this daemon knows, for berth status on any server and for the metrics.
-func (d *Daemon) warnings() []model.HostWarning {
+func (d *Daemon) warnings() []model.StatusWarning {
 	all := slices.Concat(d.componentWarnings(), d.Metrics.Trends())
 	if d.hostWarnings != nil {
 		all = append(all, d.hostWarnings()...)
@@ -20,17 +21,17 @@ func (d *Daemon) warnings() []model.HostWarning {
 }
 
 // NewWarnings returns a warning for each message that isn't empty.
-func NewWarnings(code string, severity model.Severity, messages ...string) (all []model.HostWarning) {
-	for _, message := range messages {
-		if message != "" {
-			all = append(all, model.HostWarning{Severity: severity, Code: code, Message: message})
+func NewWarnings(code string, severity model.Severity, messages ...string) (all []model.StatusWarning) {
+	for _, text := range messages {
+		if text != "" {
+			all = append(all, model.StatusWarning{Severity: severity, Code: code, Text: message.Plain(text)})
 		}
 	}
 	return all
 }
 
 // componentWarnings returns the problems that the components have in their memory.
-func (d *Daemon) componentWarnings() []model.HostWarning {
+func (d *Daemon) componentWarnings() []model.StatusWarning {
 	all := NewWarnings("snapshot_failed", model.SeverityError, d.snapshots.Warnings()...)
 	if d.Server == nil {
 		return all
@@ -63,11 +64,11 @@ func (d *Daemon) historyWarning() string {
 
 // CheckSnapshotPlace warns if this server's snapshots wouldn't help after the loss of its disk. With several servers
 // the finding is only a note, because the other servers have the state too. The call can hang with a disk.
-func (d *Daemon) CheckSnapshotPlace() []model.HostWarning {
+func (d *Daemon) CheckSnapshotPlace() []model.StatusWarning {
 	if d.Server == nil {
 		return nil
 	}
-	w := model.HostWarning{Severity: model.SeverityWarning, Code: model.WarningSnapshotsUnsafe}
+	w := model.StatusWarning{Severity: model.SeverityWarning, Code: model.WarningSnapshotsUnsafe}
 	for n := range d.view().Nodes() {
 		if n.Role == model.NodeServer && n.ID != d.config.NodeID {
 			w.Severity = model.SeverityInfo
@@ -75,11 +76,13 @@ func (d *Daemon) CheckSnapshotPlace() []model.HostWarning {
 	}
 	schedule := d.settings.Load().Snapshots
 	if schedule.Interval == 0 {
-		w.Code, w.Message = model.WarningSnapshotsOff, "it writes no snapshots, so the state has no backup here: set snapshots.every in berthd.toml"
+		w.Code, w.Text = model.WarningSnapshotsOff, message.New("it writes no snapshots, so the state has no backup here").
+			Advise("set snapshots.every in berthd.toml")
 	} else if problem := backup.PlaceProblem(schedule.Dir, d.config.Dir); problem != "" {
-		w.Message = problem + ": set snapshots.dir in berthd.toml to another disk or to a mount of another machine, and keep a copy of secret.key"
+		w.Text = message.Plain(problem).
+			Advise("set snapshots.dir in berthd.toml to another disk or to a mount of another machine, and keep a copy of secret.key")
 	} else {
 		return nil
 	}
-	return []model.HostWarning{w}
+	return []model.StatusWarning{w}
 }

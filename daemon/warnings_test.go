@@ -16,7 +16,7 @@ import (
 func TestSnapshotWarnings(t *testing.T) {
 	d := &Daemon{config: Config{Dir: t.TempDir()}, Server: &cluster.Cluster{}, view: state.New().View}
 	d.settings.Store(&ServerSettings{})
-	want := func(got []model.HostWarning, severity model.Severity, code string) {
+	want := func(got []model.StatusWarning, severity model.Severity, code string) {
 		t.Helper()
 		if len(got) != 1 || got[0].Severity != severity || got[0].Code != code {
 			t.Errorf("%+v, want %s %s", got, severity, code)

@@ -7,6 +7,7 @@ import (
 	"berth/cluster"
 	"berth/cluster/trust"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 	"berth/state/backup"
 )
@@ -28,21 +29,23 @@ func (d *Daemon) workerOverview() model.Overview {
 	stats, connected, err := d.Agent.Stats(), d.worker.ConnectedServers(), d.worker.ConnectionError()
 	o := model.Overview{Server: d.config.NodeID, Version: d.config.Version, Role: trust.Worker, Runs: map[string]int{"here": stats.Runs}, Warnings: []model.StatusWarning{}}
 	if len(connected) == 0 {
-		message := "no server can be reached: runs on this host go on, but no new ones start"
+		cause := "no server can be reached: runs on this host go on, but no new ones start"
 		if err != nil {
-			message += fmt.Sprintf(" (%v)", err)
+			cause += fmt.Sprintf(" (%v)", err)
 		}
-		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityError, Code: model.WarningNoServer, Kind: "cluster", Message: message})
+		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityError, Code: model.WarningNoServer, Kind: "cluster", Text: message.Plain(cause)})
 	}
 	if command := d.Agent.AcceptCommand(); command != "" {
-		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityWarning, Code: model.WarningHardwareWaiting, Kind: "node", ID: d.config.NodeID, Command: command,
-			Message: "new or changed hardware of this host gets no runs until a cluster admin accepts it: run " + command + " on a server"})
+		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityWarning, Code: model.WarningHardwareWaiting, Kind: "node", ID: d.config.NodeID,
+			Text: message.New("new or changed hardware of this host gets no runs until a cluster admin accepts it").
+				Advise("run `%s` on a server", command)})
 	}
-	if problem := d.Agent.Facts().GangNetworkProblem(); problem != "" {
-		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityInfo, Code: model.WarningGangNetwork, Kind: "node", ID: d.config.NodeID, Message: problem})
+	if problem := d.Agent.Facts().GangNetworkProblem(); problem.Message != "" {
+		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityInfo, Code: model.WarningGangNetwork, Kind: "node", ID: d.config.NodeID, Text: problem})
 	}
 	for _, w := range d.warnings() {
-		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: w.Severity, Code: w.Code, Reason: w.Reason, Kind: "node", ID: d.config.NodeID, Message: w.Message})
+		w.Kind, w.ID = "node", d.config.NodeID
+		o.Warnings = append(o.Warnings, w)
 	}
 	o.Warnings = health.Arrange(o.Warnings)
 	return o

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"berth/model/message"
 )
 
 // Card is the history of one physical GPU in all hosts. Faults of its MIG devices count as faults of the GPU.
@@ -135,5 +137,6 @@ func (c *Card) Notices() []Notice {
 	if c.Replace == "" {
 		return nil
 	}
-	return []Notice{{Reason: ReasonReplace, Message: c.Replace + ", replace the card: berth device export " + c.UUID + " writes a report for the warranty"}}
+	return []Notice{{Reason: ReasonReplace, Text: message.New("%s, replace the card", c.Replace).
+		Advise("`berth device export %s` writes a report for the warranty", c.UUID)}}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"berth/model/message"
 )
 
 // CardRecord is the part of a card's history that one node has reported. A node changes only its own records, so no
@@ -163,9 +165,10 @@ func (r *CardRecord) endIncident(faults []Fault, at time.Time) {
 	}
 }
 
-// addFinding stores the latest message for each reason. In a full list, a defect takes the last place.
+// addFinding stores the latest cause for each reason; advice would be out of date in a history.
+// In a full list, a defect takes the last place.
 func (e *CardEntry) addFinding(f Fault) {
-	finding, findings := Notice{Reason: f.Reason, Message: cutCardText(f.Message)}, slices.Clone(e.Findings)
+	finding, findings := Notice{Reason: f.Reason, Text: message.Plain(cutCardText(f.Brief()))}, slices.Clone(e.Findings)
 	switch i := slices.IndexFunc(findings, func(n Notice) bool { return n.Reason == f.Reason }); {
 	case i >= 0:
 		findings[i] = finding

@@ -2,18 +2,21 @@ package gpu
 
 import (
 	"slices"
-	"strings"
+
+	"berth/model/message"
 )
 
 // Fault is the reason why a device doesn't work, and what to do. The zero value is no
 // fault.
 type Fault struct {
-	Reason  string `json:"reason"`  // machine-readable, such as "lost"
-	Message string `json:"message"` // for people
+	Reason string `json:"reason"` // machine-readable, such as "lost"
+	message.Text
 	// Severity is empty if the device itself works.
 	Severity Severity `json:"severity,omitempty"`
 	// Repair is empty if neither a reset nor a reboot is known to end the fault.
 	Repair Repair `json:"repair,omitempty"`
+	// CanClear reports that "berth device clear" ends the fault.
+	CanClear bool `json:"can_clear,omitempty"`
 }
 
 // Repair is the mildest action that ends a fault.
@@ -25,14 +28,9 @@ const (
 	RepairReboot Repair = "reboot" // of the host
 )
 
-// RepairCommand is the beginning of the command that repairs a GPU; the index of the GPU follows. Only the cluster knows
-// the name of a host for sure, so the state replaces NODE (WithNodeName).
-const RepairCommand = "berth device repair NODE/"
-
-// WithNodeName fills in the name of the node in each RepairCommand of a message.
-func WithNodeName(message, node string) string {
-	return strings.ReplaceAll(message, RepairCommand, strings.Replace(RepairCommand, "NODE", node, 1))
-}
+// NodePlaceholder stands for the name of the node in the command of a fault or a notice. Only the cluster knows the name
+// for sure, so the state fills it in.
+const NodePlaceholder = "NODE"
 
 // Reasons of faults for which IsAbsence is true.
 const (
@@ -47,26 +45,10 @@ func (f Fault) IsAbsence() bool {
 	return f.Reason == ReasonLost || f.Reason == ReasonUnresponsive || f.Reason == ReasonDriverUnresponsive
 }
 
-// Cause returns the message without the advice, which follows the first colon or semicolon outside of parentheses.
-func (f Fault) Cause() string {
-	depth := 0
-	for i, c := range f.Message {
-		switch {
-		case c == '(':
-			depth++
-		case c == ')':
-			depth--
-		case depth <= 0 && (c == ':' || c == ';') && strings.HasPrefix(f.Message[i+1:], " "):
-			return f.Message[:i]
-		}
-	}
-	return f.Message
-}
-
 // WithClearCommand appends the command "berth device clear" to the message. An operator needs the command after a
 // repair that berth hasn't made and can't detect.
 func (f Fault) WithClearCommand(uuid string) Fault {
-	f.Message += "; after a repair by other means: berth device clear " + uuid
+	f.Text, f.CanClear = f.Also("after a repair by other means: `berth device clear %s`", uuid), true
 	return f
 }
 

@@ -3,7 +3,11 @@
 // gpu/gputest has a fake and a conformance suite for Driver.
 package gpu
 
-import "time"
+import (
+	"time"
+
+	"berth/model/message"
+)
 
 // MilliPerDevice is a whole device, in thousandths. The GPU shares on one device add up to at most this.
 const MilliPerDevice = 1000
@@ -103,16 +107,16 @@ const (
 
 // Device is a device in the state of the cluster.
 type Device struct {
-	Info    `cbor:"1,keyasint"`
-	Node    string    `json:"node" cbor:"2,keyasint" doc:"id of its node"`
-	State   State     `json:"state" cbor:"3,keyasint" doc:"free: runs can get the GPU"`
-	Health  Health    `json:"health" cbor:"4,keyasint"`
-	Reason  string    `json:"reason,omitempty" cbor:"5,keyasint,omitempty" doc:"why no run can start on the GPU"`
-	Message string    `json:"message,omitempty" cbor:"6,keyasint,omitempty"`
-	Since   time.Time `json:"since" cbor:"7,keyasint" doc:"last change of state or health"`
-	Missing bool      `json:"missing,omitempty" cbor:"8,keyasint,omitempty" doc:"not in the latest inventory of its node"`
-	Blocked string    `json:"blocked_by,omitempty" cbor:"9,keyasint,omitempty" doc:"id of the quarantined container on the device"`
-	Holders []Holder  `json:"holders" cbor:"10,keyasint" doc:"runs that have the GPU or a share of the GPU"`
+	Info         `cbor:"1,keyasint"`
+	Node         string `json:"node" cbor:"2,keyasint" doc:"id of its node"`
+	State        State  `json:"state" cbor:"3,keyasint" doc:"free: runs can get the GPU"`
+	Health       Health `json:"health" cbor:"4,keyasint"`
+	Reason       string `json:"reason,omitempty" cbor:"5,keyasint,omitempty" doc:"why no run can start on the GPU"`
+	message.Text `cbor:"6,keyasint,omitzero"`
+	Since        time.Time `json:"since" cbor:"7,keyasint" doc:"last change of state or health"`
+	Missing      bool      `json:"missing,omitempty" cbor:"8,keyasint,omitempty" doc:"not in the latest inventory of its node"`
+	Blocked      string    `json:"blocked_by,omitempty" cbor:"9,keyasint,omitempty" doc:"id of the quarantined container on the device"`
+	Holders      []Holder  `json:"holders" cbor:"10,keyasint" doc:"runs that have the GPU or a share of the GPU"`
 	// ListedAtBoot is the boot id of the node when the node listed the device last.
 	ListedAtBoot string `json:"-" cbor:"11,keyasint,omitempty"`
 	// LeftHost reports that the driver of the node lists other devices after a boot, but not this
@@ -129,6 +133,7 @@ type Device struct {
 	Severity    Severity  `json:"severity,omitempty" cbor:"14,keyasint,omitempty"`
 	FaultySince time.Time `json:"faulty_since,omitzero" cbor:"15,keyasint,omitzero"`
 	Repair      Repair    `json:"repair,omitempty" cbor:"26,keyasint,omitempty" doc:"the least action that ends the fault; absent: none is known"`
+	CanClear    bool      `json:"can_clear,omitempty" cbor:"480,keyasint,omitempty" doc:"berth device clear ends the fault"`
 	Notices     []Notice  `json:"notices,omitempty" cbor:"27,keyasint,omitempty" doc:"findings that keep no run away"`
 	// ReviewAt is the time at which the notice that the card should be replaced changes or ends; zero: never.
 	ReviewAt time.Time `json:"-" cbor:"470,keyasint,omitzero"`
@@ -163,12 +168,12 @@ type Device struct {
 // Holder is a run (one execution of a container) that has a device, or a GPU share of the device. The run holds the
 // device until the node reports the release, the host reboots, or an operator confirms that the host is off (fencing).
 type Holder struct {
-	Run       string `json:"run" cbor:"1,keyasint"`
-	Milli     int    `json:"milli" cbor:"2,keyasint" doc:"thousandths of the device"`
-	Epoch     Epoch  `json:"epoch" cbor:"3,keyasint"`
-	Releasing bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty" doc:"the run has ended, but the release isn't reported yet"`
-	Stuck     bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty" doc:"the node can't release the device"`
-	Message   string `json:"message,omitempty" cbor:"6,keyasint,omitempty" doc:"why the device is stuck"`
+	Run          string `json:"run" cbor:"1,keyasint"`
+	Milli        int    `json:"milli" cbor:"2,keyasint" doc:"thousandths of the device"`
+	Epoch        Epoch  `json:"epoch" cbor:"3,keyasint"`
+	Releasing    bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty" doc:"the run has ended, but the release isn't reported yet"`
+	Stuck        bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty" doc:"the node can't release the device"`
+	message.Text `cbor:"6,keyasint,omitzero"`
 }
 
 // Epoch is a position in the Raft log, such as that of the entry that placed a run. Incarnation increases with each

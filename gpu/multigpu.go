@@ -1,6 +1,8 @@
 package gpu
 
-import "cmp"
+import (
+	"cmp"
+)
 
 // Reasons of faults with the severity SingleGPUOnly.
 const (
@@ -21,7 +23,7 @@ func (d *Device) ShownProblem() Fault {
 	if !d.IsSingleGPUOnly() {
 		return d.Problem()
 	}
-	return cmp.Or(d.Problem(), Fault{Reason: d.Reason, Message: d.Message, Severity: d.Severity, Repair: d.Repair})
+	return cmp.Or(d.Problem(), d.reportedFault())
 }
 
 // IsRoutine reports whether the reason of a fault stands for a normal wait, which causes no event and no warning.
@@ -40,7 +42,7 @@ type NVLinks struct {
 	IsPartOfMesh bool `json:"part_of_mesh,omitempty"`
 	// IsUnknown reports that the driver has returned an error for a link.
 	IsUnknown bool   `json:"unknown,omitempty"`
-	Advice    string `json:"advice,omitempty"` // what to do about a bad link
+	Advice    string `json:"advice,omitempty"` // what to do about a bad link, for message.Text.AdviseFromTable
 }
 
 // Counters of errors on all NVLinks of a GPU since the driver was loaded.

@@ -1,11 +1,12 @@
 package gpu
 
+import "berth/model/message"
+
 // Notice is a finding about a device that keeps no run away, such as a PCIe link with too few lanes.
 type Notice struct {
 	Reason string `json:"reason" cbor:"1,keyasint" doc:"machine-readable, such as slow"`
-	// Message has the finding, and after a colon what to do. Each new text is an entry in the Raft log, so the text has
-	// no numbers that change all the time.
-	Message string `json:"message" cbor:"2,keyasint" max:"message"`
+	// Each new text is an entry in the Raft log, so the text has no numbers that change all the time.
+	message.Text `cbor:"2,keyasint,omitzero"`
 }
 
 // MaxNotices limits the notices of one device.

@@ -3,6 +3,8 @@ package gpu
 import (
 	"cmp"
 	"fmt"
+
+	"berth/model/message"
 )
 
 // NameOn returns the name of a device of a host for messages, such as "GPU 3 of gpu-1
@@ -38,38 +40,51 @@ func (f Fault) IsIntended() bool {
 func (d *Device) Problem() Fault {
 	switch {
 	case d.Missing && d.LeftHost:
-		return Fault{Reason: ReasonMissing, Severity: Broken, Message: "the driver hasn't found the GPU since the host booted: if the GPU was taken out, run berth device forget " + d.UUID +
-			"; otherwise check its seat and power"}
+		return Fault{Reason: ReasonMissing, Severity: Broken,
+			Text: message.New("the driver hasn't found the GPU since the host booted").
+				Advise("if the GPU was taken out, run `berth device forget %s`; otherwise check its seat and power", d.UUID)}
 	case d.Missing && d.Parent != "":
-		return Fault{Reason: ReasonMissing, Severity: Broken, Message: "the MIG device was destroyed: stop its run"}
+		return Fault{Reason: ReasonMissing, Severity: Broken, Text: message.New("the MIG device was destroyed").
+			Advise("stop its run")}
 	case d.Missing:
 		return Fault{Reason: ReasonMissing, Severity: Broken, Repair: RepairReboot,
-			Message: "the driver doesn't list the GPU any more: look for \"NVRM\" in the kernel log, and reboot the host with berth device repair " + d.UUID + " --reboot"}
+			Text: message.New("the driver doesn't list the GPU any more").
+				Advise("look for \"NVRM\" in the kernel log, and reboot the host with `berth device repair %s --reboot`",
+					d.UUID)}
 	case d.FailsAllRuns():
-		return Fault{Reason: d.Reason, Message: d.Message, Severity: d.Severity, Repair: d.Repair}
+		return d.reportedFault()
 	case !d.RunsFailSince.IsZero():
-		return Fault{Reason: ReasonRunsFail, Message: RunsFailText + "repair the GPU or its driver, and then run berth device clear " + d.UUID}
+		return Fault{Reason: ReasonRunsFail, CanClear: true,
+			Text: RunsFailText("repair the GPU or its driver", "berth device clear "+d.UUID)}
 	}
 	for _, h := range d.Holders {
 		if h.Stuck {
-			return Fault{Reason: "release_unconfirmed", Message: h.Message}
+			return Fault{Reason: "release_unconfirmed", Text: h.Text}
 		}
 	}
 	switch {
 	case d.RepairDrain() != "":
 		return d.repairProblem()
 	case d.IsDrained():
-		return Fault{Reason: ReasonDrained, Message: "the GPU is " + d.DescribeDrains() + ": a cluster admin ends that with berth device enable " + cmp.Or(d.Parent, d.UUID) + " --all"}
+		return Fault{Reason: ReasonDrained, Text: message.New("the GPU is %s", d.DescribeDrains()).
+			Advise("a cluster admin ends that with `berth device enable %s --all`", cmp.Or(d.Parent, d.UUID))}
 	case d.Unaccepted:
-		return Fault{Reason: ReasonUnaccepted, Message: "the GPU is new or has changed, and isn't accepted yet: a cluster admin can run berth node accept " + d.Node}
+		return Fault{Reason: ReasonUnaccepted, Text: message.New("the GPU is new or has changed, and isn't accepted yet").
+			Advise("a cluster admin can run `berth node accept %s`", d.Node)}
 	case d.Unusable != "":
-		return Fault{Reason: ReasonUnusable, Message: d.Unusable}
+		return Fault{Reason: ReasonUnusable, Text: message.Plain(d.Unusable)}
 	case d.Blocked != "":
-		return Fault{Reason: ReasonBlocked, Message: "the quarantined container " + d.Blocked + " uses the GPU: see berth node orphans"}
+		return Fault{Reason: ReasonBlocked, Text: message.New("the quarantined container %s uses the GPU", d.Blocked).
+			Advise("see `berth node orphans`")}
 	case d.IsBeingTested():
-		return Fault{Reason: d.Reason, Message: d.Message}
+		return Fault{Reason: d.Reason, Text: d.Text}
 	}
 	return Fault{}
+}
+
+// reportedFault returns the fault that the node of the device has reported.
+func (d *Device) reportedFault() Fault {
+	return Fault{Reason: d.Reason, Text: d.Text, Severity: d.Severity, Repair: d.Repair, CanClear: d.CanClear}
 }
 
 // IsBeingTested reports whether runs wait for the end of a test of the device.

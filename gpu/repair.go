@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"berth/model/message"
 )
 
 // ReasonRepairFailed is the reason why no run starts on a GPU whose repair has failed.
@@ -169,7 +171,7 @@ func (d *Device) NeedsReboot() bool { return d.Missing || d.Repair == RepairRebo
 func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 	o := *d.RepairOrder
 	if result.Failure == "" && o.Step == RepairTesting && (d.Missing || d.Health != Healthy && !d.IsBeingTested()) {
-		result.Failure, result.MayNeedReboot = "the GPU still has a fault: "+cmp.Or(Fault{Message: d.Message}.Cause(), "the driver doesn't list it"), true
+		result.Failure, result.MayNeedReboot = "the GPU still has a fault: "+cmp.Or(d.Brief(), "the driver doesn't list it"), true
 	}
 	switch {
 	case result.Failure == "" && o.Step == RepairResetting:
@@ -240,9 +242,10 @@ func (d *Device) RepairDrain() string {
 func (d *Device) repairProblem() Fault {
 	switch o := d.RepairOrder; {
 	case o.HasFailed():
-		return Fault{Reason: ReasonRepairFailed, Message: "the repair has failed: " + o.Message}
+		return Fault{Reason: ReasonRepairFailed, Text: message.New("the repair has failed").Advise("%s", o.Message)}
 	case o.IsActive():
-		return Fault{Reason: ReasonDrained, Message: "the GPU is being repaired: " + o.Message}
+		return Fault{Reason: ReasonDrained, Text: message.New("the GPU is being repaired").Advise("%s", o.Message)}
 	}
-	return Fault{Reason: ReasonDrained, Message: "a repair keeps runs off the device: berth device get " + d.RepairDrain() + " shows the repair"}
+	return Fault{Reason: ReasonDrained, Text: message.New("a repair keeps runs off the device").
+		Advise("`berth device get %s` shows the repair", d.RepairDrain())}
 }

@@ -1,6 +1,10 @@
 package gpu
 
-import "time"
+import (
+	"time"
+
+	"berth/model/message"
+)
 
 // QuickFailureTime is the age from which on a run counts as working. A program that can't use its GPU fails earlier, even
 // if the program first loads its libraries from a slow disk.
@@ -30,5 +34,11 @@ func (f RunFailures) AreSuspicious() bool { return len(f) >= suspiciousFailures 
 // fault: runs fail there that work elsewhere.
 const ReasonRunsFail = "runs_fail"
 
-// RunsFailText is the beginning of a message for ReasonRunsFail. The caller appends what to do.
-const RunsFailText = "several runs failed there soon after their start, and worked elsewhere: look for the cause in the output of a failed run, "
+// RunsFailCause is the cause in the messages for ReasonRunsFail.
+const RunsFailCause = "several runs failed there soon after their start, and worked elsewhere"
+
+// RunsFailText returns a message for ReasonRunsFail. The command lets runs start again after the repair.
+func RunsFailText(repair, command string) message.Text {
+	return message.New(RunsFailCause).
+		Advise("look for the cause in the output of a failed run, %s, and then run `%s`", repair, command)
+}

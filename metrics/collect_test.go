@@ -18,6 +18,7 @@ import (
 	"berth/gpu/gputest"
 	"berth/metrics"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 	"berth/state/statetest"
 )
@@ -62,7 +63,7 @@ func changeState(rt *rapid.T, w *world) {
 		}
 	}
 	if rapid.Bool().Draw(rt, "trouble") {
-		w.report("node-0", model.Report{Ready: &model.Readiness{Reason: "gpu_unavailable", Message: "no"},
+		w.report("node-0", model.Report{Ready: &model.Readiness{Reason: "gpu_unavailable", Text: message.New("no")},
 			Health: []model.DeviceHealth{{Device: device(0, 1), Health: gpu.Unhealthy, Reason: "lost"}}})
 	}
 }

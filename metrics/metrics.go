@@ -40,7 +40,7 @@ type Config struct {
 	History     func() History
 	Snapshots   func() Snapshots
 	Deliveries  func() map[string]DeliveryCount // of notifications, by service; nil: none
-	Warnings    func() []model.HostWarning      // of this host; nil: none
+	Warnings    func() []model.StatusWarning    // of this host; nil: none
 	DCGM        DCGMNames                       // also export the GPU readings under the names of dcgm-exporter
 	Host        string                          // name of this host, for DCGM only
 }

@@ -17,6 +17,7 @@ import (
 	"berth/gpu/gputest"
 	"berth/metrics"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 	"berth/test/tier"
 )
@@ -55,12 +56,12 @@ func sample(t *testing.T) string {
 		LivedMS: 3_600_000, Unused: model.UnusedTime{IdleMS: 900_000}}}})
 	w.reportPhases("run-3", "exited", model.PhaseSucceeded)
 	w.report("node-1", model.Report{
-		Health: []model.DeviceHealth{{Device: "GPU-c", Health: gpu.Unhealthy, Reason: "xid_79", Message: "gone",
-			Notices: []gpu.Notice{{Reason: gpu.ReasonPCIeNarrow, Message: "narrow"}}}},
+		Health: []model.DeviceHealth{{Device: "GPU-c", Health: gpu.Unhealthy, Reason: "xid_79", Text: message.New("gone"),
+			Notices: []gpu.Notice{{Reason: gpu.ReasonPCIeNarrow, Text: message.New("narrow")}}}},
 		Images: &[]model.NodeImage{{Reference: "a", Digest: "sha256:1", Size: 1000}, {Reference: "b", Digest: "sha256:1", Size: 1000}},
 	})
 	w.mustApply(model.RoleClusterAdmin, "root", &state.DrainDevice{UUID: "GPU-c"})
-	w.report("node-2", model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Message: "containerd at /run/x doesn't answer"}})
+	w.report("node-2", model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Text: message.New("containerd at /run/x doesn't answer")}})
 	w.addLimitedWorkspace("ws-2", "run-4", "node-1")
 	w.applyAsAdmin(&state.CreateToken{ID: "token", Role: model.NodeWorker, Hash: "h"})
 	w.mustApply(model.RoleSystem, "", &state.AdmitNode{Token: "token", Secret: "h", Node: "node-3", Name: "worker", Role: model.NodeWorker, Key: "k"})

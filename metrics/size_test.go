@@ -13,6 +13,7 @@ import (
 	"berth/gpu/gputest"
 	"berth/metrics"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -29,7 +30,7 @@ func newLargeWorld(t testing.TB, nodes, runs int) *world {
 		}
 		w.node(longNode(n), "H100-SXM5-80GB", uuids...)
 		if n%3 == 1 {
-			w.report(longNode(n), model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Message: "it doesn't answer"}})
+			w.report(longNode(n), model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Text: message.New("it doesn't answer")}})
 		}
 	}
 	for r := range runs {

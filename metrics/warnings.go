@@ -1,7 +1,6 @@
 package metrics
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 var hostWarning = gauge("host_warning", "A problem that only this host knows, such as a failed check of berth doctor; always 1. berth status has the text.", "code", "reason", "severity")
@@ -87,30 +87,41 @@ const (
 
 // Trends returns the problems that show only in the course of this host's counters. With them, berth status knows
 // what the alerts know, also without Prometheus.
-func (m *Metrics) Trends() (warnings []model.HostWarning) {
-	warn := func(code, format string, args ...any) {
-		warnings = append(warnings, model.HostWarning{Severity: model.SeverityWarning, Code: code, Message: fmt.Sprintf(format, args...)})
+func (m *Metrics) Trends() (warnings []model.StatusWarning) {
+	warn := func(code string, text message.Text) {
+		warnings = append(warnings, model.StatusWarning{Severity: model.SeverityWarning, Code: code, Text: text})
 	}
 	now := m.readCounters()
 	hour, short, recent := m.samples.oldest(now, time.Hour), m.samples.oldest(now, shortWindow), m.samples.oldest(now, reportWindow)
 	if hour.term > 0 && now.term > hour.term+maxElections && m.isLeader() {
-		warn("leader_changes_often", "the servers have held %d elections in the last hour: look for a slow disk, lost packets, or servers without free cores", now.term-hour.term)
+		warn("leader_changes_often",
+			message.New("the servers have held %d elections in the last hour", now.term-hour.term).
+				Advise("look for a slow disk, lost packets, or servers without free cores"))
 	}
 	if now.reportFailures >= recent.reportFailures+minFailures && now.reports == recent.reports {
-		warn("reports_fail", "its reports to the cluster fail, so ended runs look alive: see the log of berthd there, component agent")
+		warn("reports_fail", message.New("its reports to the cluster fail, so ended runs look alive").
+			Advise("see the log of berthd there, component agent"))
 	}
 	if now.internalErrors >= short.internalErrors+minFailures {
-		warn("api_errors", "%d requests have failed with an internal error in the last ten minutes: the log of berthd there has each error, component api", now.internalErrors-short.internalErrors)
+		warn("api_errors", message.New("%d requests have failed with an internal error in the last ten minutes",
+			now.internalErrors-short.internalErrors).
+			Advise("the log of berthd there has each error, component api"))
 	}
 	if now.driverRestarts > hour.driverRestarts+maxDriverRestarts {
-		warn("driver_restarts", "the process that calls the GPU driver has crashed or hung %d times in the last hour: see dmesg and sudo berth doctor there", now.driverRestarts-hour.driverRestarts)
+		warn("driver_restarts",
+			message.New("the process that calls the GPU driver has crashed or hung %d times in the last hour",
+				now.driverRestarts-hour.driverRestarts).
+				Advise("see dmesg and sudo berth doctor there"))
 	}
 	if s := m.GPU.Status(); !s.LastSuccess.IsZero() && now.at.Sub(s.LastSuccess) > maxDriverSilence {
-		warn("driver_silent", "the GPU driver hasn't answered for %s: see dmesg there, and reboot the host if the driver doesn't recover", words.Duration(now.at.Sub(s.LastSuccess)))
+		warn("driver_silent",
+			message.New("the GPU driver hasn't answered for %s", words.Duration(now.at.Sub(s.LastSuccess))).
+				Advise("see dmesg there, and reboot the host if the driver doesn't recover"))
 	}
 	for _, uuid := range slices.Sorted(maps.Keys(short.pcieReplays)) {
 		if replays := now.pcieReplays[uuid] - short.pcieReplays[uuid]; replays > maxReplaysPerMinute*shortWindow.Minutes() {
-			warn("pcie_errors", "%s has sent %.0f PCIe packets again in the last ten minutes: turn the host off, and check the seat of the card and of its riser", uuid, replays)
+			warn("pcie_errors", message.New("%s has sent %.0f PCIe packets again in the last ten minutes", uuid, replays).
+				Advise("turn the host off, and check the seat of the card and of its riser"))
 		}
 	}
 	return warnings

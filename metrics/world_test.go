@@ -15,6 +15,7 @@ import (
 	"berth/gpu/gputest"
 	"berth/metrics"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 	"berth/state/statetest"
 )
@@ -172,9 +173,9 @@ func config(w *world, n string, r gpu.Driver) metrics.Config {
 		Deliveries: func() map[string]metrics.DeliveryCount {
 			return map[string]metrics.DeliveryCount{"slack": {Delivered: 3, Failed: 1}}
 		},
-		Warnings: func() []model.HostWarning {
-			w := model.HostWarning{Severity: model.SeverityError, Code: model.WarningHostCheck, Reason: "disk-data", Message: "full"}
-			return []model.HostWarning{w, w}
+		Warnings: func() []model.StatusWarning {
+			w := model.StatusWarning{Severity: model.SeverityError, Code: model.WarningHostCheck, Reason: "disk-data", Text: message.New("full")}
+			return []model.StatusWarning{w, w}
 		},
 		Snapshots: func() metrics.Snapshots { return metrics.Snapshots{Latest: time.Unix(1_767_225_600, 0), Failed: true} },
 	}

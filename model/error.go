@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"berth/model/message"
 )
 
 // Code identifies a class of errors. Each HTTP API translates codes to its own status numbers;
@@ -75,32 +77,30 @@ func (c Code) IsOfBudget() bool {
 
 // Error is the error type that packages and processes exchange.
 type Error struct {
-	Code    Code              `json:"code" cbor:"1,keyasint"`
-	Message string            `json:"message" cbor:"2,keyasint" doc:"what happened, to which object, what to do"`
-	Fields  map[string]string `json:"fields,omitempty" cbor:"3,keyasint,omitempty" doc:"path of an invalid field → what is wrong with the value"`
+	Code         Code `json:"code" cbor:"1,keyasint"`
+	message.Text `cbor:"2,keyasint,omitzero"`
+	Fields       map[string]string `json:"fields,omitempty" cbor:"3,keyasint,omitempty" doc:"path of an invalid field → what is wrong with the value"`
 }
 
 func (e *Error) Error() string { return string(e.Code) + ": " + e.Message }
 
 // Errorf returns an Error with a formatted message.
 func Errorf(code Code, format string, args ...any) *Error {
-	return &Error{Code: code, Message: formatMessage(format, args)}
-}
-
-// formatMessage returns at most MaxText bytes, since messages quote requests and the state stores
-// them.
-func formatMessage(format string, args []any) string {
-	text := fmt.Sprintf(format, args...)
-	if len(text) > MaxText {
-		text = strings.ToValidUTF8(text[:MaxText], "")
-	}
-	return text
+	return &Error{Code: code, Text: message.New(format, args...).Map(limitText)}
 }
 
 // InvalidField returns an Error with CodeInvalid about one field.
 func InvalidField(field, format string, args ...any) *Error {
-	msg := formatMessage(format, args)
-	return &Error{Code: CodeInvalid, Message: field + ": " + msg, Fields: map[string]string{field: msg}}
+	problem := limitText(fmt.Sprintf(format, args...))
+	return &Error{Code: CodeInvalid, Text: message.Plain(field + ": " + problem), Fields: map[string]string{field: problem}}
+}
+
+// limitText returns at most MaxText bytes, since messages quote requests and the state stores them.
+func limitText(text string) string {
+	if len(text) > MaxText {
+		return strings.ToValidUTF8(text[:MaxText], "")
+	}
+	return text
 }
 
 // ErrorOf converts an error into the form for other processes: the first *Error in the chain of err if there is one.

@@ -5,6 +5,7 @@ import (
 
 	"berth/gpu"
 	"berth/model/label"
+	"berth/model/message"
 )
 
 // Node is a host of the cluster.
@@ -22,17 +23,17 @@ type Node struct {
 	Address string `json:"address,omitempty" cbor:"4,keyasint,omitempty" doc:"host:port at which other nodes connect; absent: the node only opens connections"`
 	// Key is the hash of the public key in the node's certificate. Empty means that the node
 	// was never in a cluster with other hosts.
-	Key       string      `json:"-" cbor:"5,keyasint,omitempty"`
-	Facts     NodeFacts   `json:"facts" cbor:"6,keyasint"`
-	Images    []NodeImage `json:"images" cbor:"7,keyasint"`
-	Links     []gpu.Link  `json:"links,omitempty" cbor:"8,keyasint,omitempty"`
-	Reachable bool        `json:"reachable" cbor:"9,keyasint" doc:"the node sends heartbeats"`
-	Ready     bool        `json:"ready" cbor:"10,keyasint" doc:"the container runtime answers and the node accepts runs"`
-	Reason    string      `json:"reason,omitempty" cbor:"11,keyasint,omitempty"`
-	Message   string      `json:"message,omitempty" cbor:"12,keyasint,omitempty"`
-	Since     time.Time   `json:"since" cbor:"13,keyasint" doc:"last change of ready or reachable"`
-	Cordoned  bool        `json:"cordoned" cbor:"14,keyasint" doc:"no new run starts on the node"`
-	Draining  bool        `json:"draining" cbor:"15,keyasint" doc:"no new run starts on the node, and its runs are stopped at drain_deadline"`
+	Key          string      `json:"-" cbor:"5,keyasint,omitempty"`
+	Facts        NodeFacts   `json:"facts" cbor:"6,keyasint"`
+	Images       []NodeImage `json:"images" cbor:"7,keyasint"`
+	Links        []gpu.Link  `json:"links,omitempty" cbor:"8,keyasint,omitempty"`
+	Reachable    bool        `json:"reachable" cbor:"9,keyasint" doc:"the node sends heartbeats"`
+	Ready        bool        `json:"ready" cbor:"10,keyasint" doc:"the container runtime answers and the node accepts runs"`
+	Reason       string      `json:"reason,omitempty" cbor:"11,keyasint,omitempty"`
+	message.Text `cbor:"12,keyasint,omitzero"`
+	Since        time.Time `json:"since" cbor:"13,keyasint" doc:"last change of ready or reachable"`
+	Cordoned     bool      `json:"cordoned" cbor:"14,keyasint" doc:"no new run starts on the node"`
+	Draining     bool      `json:"draining" cbor:"15,keyasint" doc:"no new run starts on the node, and its runs are stopped at drain_deadline"`
 	// DrainDeadline is the time at which the remaining runs of a draining node are stopped.
 	// DrainDeadlinePassed reports that those runs were stopped.
 	DrainDeadline       time.Time `json:"drain_deadline,omitzero" cbor:"16,keyasint,omitzero"`

@@ -4,33 +4,34 @@ import (
 	"fmt"
 
 	"berth/internal/words"
+	"berth/model/message"
 )
 
 // NodeFacts describe a host, as reported by its agent. CPU, memory and storage are the capacity
 // for runs, without the part that the configuration reserves for the host. In the row of a worker, capacity and
 // settings are limited to the accepted Offers.
 type NodeFacts struct {
-	Name           string `json:"name" cbor:"1,keyasint" max:"name"`
-	BootID         string `json:"boot_id" cbor:"2,keyasint"`
-	Version        string `json:"version" cbor:"3,keyasint"`
-	ClusterVersion uint64 `json:"cluster_version,omitempty" cbor:"480,keyasint,omitempty" doc:"newest cluster version that the node's berthd supports"`
-	Kernel         string `json:"kernel" cbor:"4,keyasint"`
-	Arch           string `json:"arch" cbor:"5,keyasint"`
-	Runtime        string `json:"runtime" cbor:"6,keyasint" max:"message" doc:"name and version, such as containerd 2.4.3, runc 1.5.3"`
-	CPUMilli       int64  `json:"cpu_milli" cbor:"7,keyasint" max:"capacity"`
-	MemoryMiB      int64  `json:"memory_mib" cbor:"8,keyasint" max:"capacity"`
-	StorageMiB     int64  `json:"storage_mib" cbor:"9,keyasint" max:"capacity"`
-	CapacityNote   string `json:"capacity_note,omitempty" cbor:"10,keyasint,omitempty" max:"message" doc:"set if the configuration offers more than the host has"`
-	GPUSource      string `json:"gpu_source" cbor:"11,keyasint"`
-	GPUMessage     string `json:"gpu_message,omitempty" cbor:"12,keyasint,omitempty" max:"message"`
-	DriverVersion  string `json:"driver_version,omitempty" cbor:"13,keyasint,omitempty"`
-	CUDAVersion    string `json:"cuda_version,omitempty" cbor:"14,keyasint,omitempty"`
-	PublishAddress string `json:"publish_address,omitempty" cbor:"15,keyasint,omitempty"`
-	Sharing        string `json:"gpu_sharing,omitempty" cbor:"16,keyasint,omitempty" enum:"timeslice" doc:"how runs share a GPU; absent: sharing is off"`
-	Weakness       string `json:"weakness,omitempty" cbor:"17,keyasint,omitempty" doc:"why the containers of the node are isolated less than possible; absent: nothing" max:"message"`
-	DNSProblem     string `json:"dns_problem,omitempty" cbor:"30,keyasint,omitempty" doc:"why the containers of the node can't resolve names; absent: they can" max:"message"`
-	LogProblem     string `json:"log_problem,omitempty" cbor:"600,keyasint,omitempty" doc:"the space for the logs of ended runs is nearly used up" max:"message"`
-	DiskProblem    string `json:"disk_problem,omitempty" cbor:"220,keyasint,omitempty" doc:"the disk of the data directory is nearly full; absent: it has space" max:"message"`
+	Name           string       `json:"name" cbor:"1,keyasint" max:"name"`
+	BootID         string       `json:"boot_id" cbor:"2,keyasint"`
+	Version        string       `json:"version" cbor:"3,keyasint"`
+	ClusterVersion uint64       `json:"cluster_version,omitempty" cbor:"480,keyasint,omitempty" doc:"newest cluster version that the node's berthd supports"`
+	Kernel         string       `json:"kernel" cbor:"4,keyasint"`
+	Arch           string       `json:"arch" cbor:"5,keyasint"`
+	Runtime        string       `json:"runtime" cbor:"6,keyasint" max:"message" doc:"name and version, such as containerd 2.4.3, runc 1.5.3"`
+	CPUMilli       int64        `json:"cpu_milli" cbor:"7,keyasint" max:"capacity"`
+	MemoryMiB      int64        `json:"memory_mib" cbor:"8,keyasint" max:"capacity"`
+	StorageMiB     int64        `json:"storage_mib" cbor:"9,keyasint" max:"capacity"`
+	CapacityNote   string       `json:"capacity_note,omitempty" cbor:"10,keyasint,omitempty" max:"message" doc:"set if the configuration offers more than the host has"`
+	GPUSource      string       `json:"gpu_source" cbor:"11,keyasint"`
+	GPUMessage     string       `json:"gpu_message,omitempty" cbor:"12,keyasint,omitempty" max:"message"`
+	DriverVersion  string       `json:"driver_version,omitempty" cbor:"13,keyasint,omitempty"`
+	CUDAVersion    string       `json:"cuda_version,omitempty" cbor:"14,keyasint,omitempty"`
+	PublishAddress string       `json:"publish_address,omitempty" cbor:"15,keyasint,omitempty"`
+	Sharing        string       `json:"gpu_sharing,omitempty" cbor:"16,keyasint,omitempty" enum:"timeslice" doc:"how runs share a GPU; absent: sharing is off"`
+	Weakness       string       `json:"weakness,omitempty" cbor:"17,keyasint,omitempty" doc:"why the containers of the node are isolated less than possible; absent: nothing" max:"message"`
+	DNSProblem     message.Text `json:"dns_problem,omitzero" cbor:"30,keyasint,omitzero" doc:"why the containers of the node can't resolve names; absent: they can"`
+	LogProblem     string       `json:"log_problem,omitempty" cbor:"600,keyasint,omitempty" doc:"the space for the logs of ended runs is nearly used up" max:"message"`
+	DiskProblem    string       `json:"disk_problem,omitempty" cbor:"220,keyasint,omitempty" doc:"the disk of the data directory is nearly full; absent: it has space" max:"message"`
 	// OnFault is the fault policy for runs without their own policy.
 	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"what a fault of a GPU means for runs without an own on_fault; absent: only jobs with retries leave a lost GPU"`
 	// RefusesMemberImages is set if images.workspace_gib is 0.
@@ -45,14 +46,14 @@ type NodeFacts struct {
 	FasterInterface NetworkInterface `json:"faster_interface,omitzero" cbor:"371,keyasint,omitzero" doc:"a working interface that is faster than gang_interface; absent: none"`
 }
 
-// GangNetworkProblem returns a warning if gangs don't use the fastest interface of the host, or "". The remedy follows
-// a semicolon.
-func (f *NodeFacts) GangNetworkProblem() string {
+// GangNetworkProblem returns a warning if gangs don't use the fastest interface of the host, or the zero value.
+func (f *NodeFacts) GangNetworkProblem() message.Text {
 	if f.FasterInterface.Name == "" {
-		return ""
+		return message.Text{}
 	}
-	return fmt.Sprintf("gangs use %s, but %s is faster; if the other hosts are in that network too, set gang_address = %q in [network] of berthd.toml on %s, and restart berthd",
-		f.GangInterface, f.FasterInterface, f.FasterInterface.Address, f.Name)
+	return message.New("gangs use %s, but %s is faster", f.GangInterface, f.FasterInterface).
+		Also("if the other hosts are in that network too, set gang_address = %q in [network] of berthd.toml on %s, "+
+			"and restart berthd", f.FasterInterface.Address, f.Name)
 }
 
 // NetworkInterface is a network interface of a host with one of its addresses.

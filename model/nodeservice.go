@@ -66,7 +66,7 @@ type NodeService interface {
 	// TestPath runs one step of a test of the path between the node and another node.
 	TestPath(ctx context.Context, request PathTestRequest) (PathTestAnswer, error)
 	// Warnings returns the problems that only the node knows, from its memory.
-	Warnings(ctx context.Context) ([]HostWarning, error)
+	Warnings(ctx context.Context) ([]StatusWarning, error)
 	// Readings returns the current measurements of the node's GPUs.
 	Readings(ctx context.Context) ([]gpu.Reading, error)
 	// RunReadings returns the current measurements of all running containers, without their instances.

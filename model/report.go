@@ -1,9 +1,8 @@
 package model
 
 import (
-	"slices"
-
 	"berth/gpu"
+	"berth/model/message"
 )
 
 // Report is a batch of changes that an agent has observed since its last report. A nil field
@@ -66,9 +65,9 @@ type VolumeLabel struct {
 
 // Readiness reports whether a node accepts runs, and why not.
 type Readiness struct {
-	Ready   bool   `json:"ready" cbor:"1,keyasint"`
-	Reason  string `json:"reason,omitempty" cbor:"2,keyasint,omitempty"`
-	Message string `json:"message,omitempty" cbor:"3,keyasint,omitempty" max:"message"`
+	Ready        bool   `json:"ready" cbor:"1,keyasint"`
+	Reason       string `json:"reason,omitempty" cbor:"2,keyasint,omitempty"`
+	message.Text `cbor:"3,keyasint,omitzero"`
 }
 
 // RunReport reports that a run has reached a phase. Epoch identifies the log entry that placed the run. The cluster
@@ -94,19 +93,19 @@ type RunReport struct {
 // DeviceRelease confirms that the cgroup of a run is empty and that no process of the run uses
 // the device. Stuck reports that the node can't confirm so.
 type DeviceRelease struct {
-	Device  string    `json:"device" cbor:"1,keyasint"`
-	Run     string    `json:"run" cbor:"2,keyasint"`
-	Epoch   gpu.Epoch `json:"epoch" cbor:"3,keyasint"`
-	Stuck   bool      `json:"stuck,omitempty" cbor:"4,keyasint,omitempty"`
-	Message string    `json:"message,omitempty" cbor:"5,keyasint,omitempty" max:"message"`
+	Device       string    `json:"device" cbor:"1,keyasint"`
+	Run          string    `json:"run" cbor:"2,keyasint"`
+	Epoch        gpu.Epoch `json:"epoch" cbor:"3,keyasint"`
+	Stuck        bool      `json:"stuck,omitempty" cbor:"4,keyasint,omitempty"`
+	message.Text `cbor:"5,keyasint,omitzero"`
 }
 
 // DeviceHealth is a change in the health of a device.
 type DeviceHealth struct {
-	Device  string     `json:"device" cbor:"1,keyasint"`
-	Health  gpu.Health `json:"health" cbor:"2,keyasint"`
-	Reason  string     `json:"reason,omitempty" cbor:"3,keyasint,omitempty"`
-	Message string     `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"`
+	Device       string     `json:"device" cbor:"1,keyasint"`
+	Health       gpu.Health `json:"health" cbor:"2,keyasint"`
+	Reason       string     `json:"reason,omitempty" cbor:"3,keyasint,omitempty"`
+	message.Text `cbor:"4,keyasint,omitzero"`
 	// Severity of the fault with Reason.
 	Severity gpu.Severity `json:"severity,omitempty" cbor:"5,keyasint,omitempty"`
 	// RepairResult is the result of a step of a repair that has just ended; nil: none has.
@@ -115,15 +114,8 @@ type DeviceHealth struct {
 	Verification *gpu.Verification `json:"verification,omitempty" cbor:"6,keyasint,omitempty"`
 	// Repair ends the fault with Reason.
 	Repair gpu.Repair `json:"repair,omitempty" cbor:"7,keyasint,omitempty"`
+	// CanClear reports that "berth device clear" ends the fault with Reason.
+	CanClear bool `json:"can_clear,omitempty" cbor:"9,keyasint,omitempty"`
 	// Notices is the complete list.
 	Notices []gpu.Notice `json:"notices,omitempty" cbor:"8,keyasint,omitempty" max:"notices"`
-}
-
-// WithNodeName returns a copy in which the commands of all messages have the name of the node.
-func (h DeviceHealth) WithNodeName(name string) DeviceHealth {
-	h.Message, h.Notices = gpu.WithNodeName(h.Message, name), slices.Clone(h.Notices)
-	for i := range h.Notices {
-		h.Notices[i].Message = gpu.WithNodeName(h.Notices[i].Message, name)
-	}
-	return h
 }

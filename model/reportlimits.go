@@ -17,7 +17,7 @@ import (
 // Largest parts of a Report. Each report is an entry in the Raft log of all servers, and its
 // content stays in the state, so no node may send as much as it likes.
 const (
-	MaxReportBytes   = 4200 << 10 // of a whole report as JSON: enough for all parts at their limits
+	MaxReportBytes   = 4650 << 10 // of a whole report as JSON: enough for all parts at their limits
 	MaxReportChanges = 32         // runs, releases, health changes, volumes and deleted results, each
 	MaxReportText    = 1024       // bytes of a message
 	MaxNodeID        = 128        // bytes of an id
@@ -41,6 +41,7 @@ var reportLimits = map[string]int{
 	"devices": MaxNodeDevices, "links": MaxNodeLinks, "sliceable": MaxSliceableGPUs, "profiles": MaxMIGProfiles, "gpus": MaxGPUCount,
 	"images": MaxNodeImages, "orphans": MaxNodeOrphans, "idle": MaxReportChanges, "ports": MaxPorts, "shares": MaxShares, "workspaces": MaxShareWorkspaces,
 	"capacity": maxNodeCapacity, "slices": gpu.MaxMIGSlices, "members": MaxGangSize, "notices": gpu.MaxNotices, "board": maxBoardText,
+	"part": MaxReportText / 2,
 }
 
 // eachReportPart calls visit for each text, list and number with a limit. For a list without the tag max,
@@ -55,6 +56,8 @@ func eachReportPart(v reflect.Value, field string, tag reflect.StructTag, visit 
 			f := v.Type().Field(i)
 			if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" && name != "-" {
 				eachReportPart(v.Field(i), strings.TrimPrefix(field+"."+name, "."), f.Tag, visit)
+			} else if f.Anonymous {
+				eachReportPart(v.Field(i), field, f.Tag, visit)
 			}
 		}
 	case reflect.Slice:

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"berth/gpu"
+	"berth/model/message"
 )
 
 // fill sets all texts below v to the same text, all numbers to 1, and gives all lists the same
@@ -93,8 +94,10 @@ func TestReportLimits(t *testing.T) {
 		"orphans":           func(r *Report, more int) { r.Orphans = new(make([]Orphan, MaxNodeOrphans+more)) },
 		"facts.memory_mib":  func(r *Report, more int) { r.Facts = &NodeFacts{MemoryMiB: maxNodeCapacity + int64(more)} },
 		"facts.cpu_milli":   func(r *Report, more int) { r.Facts = &NodeFacts{CPUMilli: -int64(more)} },
-		"ready.message":     func(r *Report, more int) { r.Ready = &Readiness{Message: strings.Repeat("x", MaxReportText+more)} },
-		"node":              func(r *Report, more int) { r.Node = strings.Repeat("x", MaxNodeID+more) },
+		"ready.message": func(r *Report, more int) {
+			r.Ready = &Readiness{Text: message.Plain(strings.Repeat("x", MaxReportText+more))}
+		},
+		"node": func(r *Report, more int) { r.Node = strings.Repeat("x", MaxNodeID+more) },
 	} {
 		for more, refused := range []bool{false, true} {
 			var r Report

@@ -13,6 +13,7 @@ type Server struct {
 	Leader               bool      `json:"leader"`
 	Voter                bool      `json:"voter" doc:"false: the server has all data but no vote yet"`
 	Healthy              bool      `json:"healthy" doc:"the server answers the leader"`
+	IsSilent             bool      `json:"silent,omitempty" doc:"the only known problem is that the server doesn't answer"`
 	Term                 uint64    `json:"term"`
 	Index                uint64    `json:"index" doc:"last entry in the log of the server"`
 	MissingEntries       uint64    `json:"missing_entries" doc:"number of entries that the server hasn't received yet"`

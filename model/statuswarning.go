@@ -1,5 +1,7 @@
 package model
 
+import "berth/model/message"
+
 // Severity says how urgent a StatusWarning is.
 type Severity string
 
@@ -10,7 +12,8 @@ const (
 	SeverityInfo    Severity = "info"
 )
 
-// StatusWarning is a sentence for the operator, with the object that needs attention.
+// StatusWarning is a sentence for the operator, with the object that needs attention. Each berthd also keeps the
+// warnings about its own host, without an object, because they must be visible while the cluster has no leader.
 type StatusWarning struct {
 	Severity Severity `json:"severity"`
 	Code     string   `json:"code" doc:"kind of the problem, such as node_unreachable; later versions add codes"`
@@ -19,8 +22,8 @@ type StatusWarning struct {
 	Kind     string   `json:"kind" enum:"cluster,node,device,workspace,share,price,reservation" doc:"kind of the object"`
 	ID       string   `json:"id,omitempty" doc:"id of the object; of a GPU the UUID, of a price the GPU type"`
 	Name     string   `json:"name,omitempty"`
-	Message  string   `json:"message"`
-	Command  string   `json:"command,omitempty" doc:"the command line that solves the problem or shows more; words in capitals are to be replaced"`
+	message.Text
+	More string `json:"more,omitempty" doc:"the command that solves the problem or shows more; replace words in capitals"`
 }
 
 // Codes of warnings that several packages use.
@@ -32,12 +35,3 @@ const (
 	WarningSnapshotsOff    = "snapshots_off"
 	WarningSnapshotsUnsafe = "snapshots_unsafe" // the snapshots would be lost together with the data directory
 )
-
-// HostWarning is a problem that only the berthd of one host knows. The replicated state doesn't have such problems,
-// because they must be visible while the cluster has no leader.
-type HostWarning struct {
-	Severity Severity `json:"severity"`
-	Code     string   `json:"code"`
-	Reason   string   `json:"reason,omitempty"`
-	Message  string   `json:"message"` // with what to do, and without the name of the host
-}

@@ -10,6 +10,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 	"berth/state/memdb"
 )
 
@@ -138,7 +139,7 @@ func (t cardRules) faultsOf(d *gpu.Device, endedAt time.Time) (faults []gpu.Faul
 		if part.Node != d.Node || part.Missing || part.Reason == "" {
 			continue
 		}
-		fault := gpu.Fault{Reason: part.Reason, Message: part.Message, Severity: part.Severity, Repair: part.Repair}
+		fault := gpu.Fault{Reason: part.Reason, Text: part.Text, Severity: part.Severity, Repair: part.Repair}
 		if fault.Severity != "" && fault.Severity != gpu.SingleGPUOnly && part.Since.Before(endedAt) { // an incident can end while a link stays down
 			return nil, false
 		}
@@ -147,7 +148,7 @@ func (t cardRules) faultsOf(d *gpu.Device, endedAt time.Time) (faults []gpu.Faul
 		}
 		// A fault of the host or of a link may be the cause of a failed test.
 		if v := part.Verification; v != nil && v.Failure != "" && v.At.Equal(t.at) && part.Reason != gpu.ReasonVerificationFailed && fault.CountsAgainstCard() {
-			faults = append(faults, gpu.Fault{Reason: gpu.ReasonVerificationFailed, Message: "berth's test has failed, " + v.Failure, Severity: part.Severity})
+			faults = append(faults, gpu.Fault{Reason: gpu.ReasonVerificationFailed, Text: message.Plain("berth's test has failed, " + v.Failure), Severity: part.Severity})
 		}
 	}
 	return faults, true

@@ -12,6 +12,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 )
 
 // showCards prints the history of a card, or a line for each card with a serial number; empty: for all cards.
@@ -56,7 +57,7 @@ func (m *modelRun) wearOut(t *rapid.T) {
 	for range 1 + upTo(t, 2, "faults") {
 		fault := model.DeviceHealth{Device: uuid, Health: gpu.Unhealthy, Severity: gpu.Worn, Reason: one(t, []string{"xid_48", "xid_95", gpu.ReasonRemapFailed}, "reason")}
 		if rarely(t, "forged notice") {
-			fault.Notices = []gpu.Notice{{Reason: gpu.ReasonReplace, Message: "forged"}}
+			fault.Notices = []gpu.Notice{{Reason: gpu.ReasonReplace, Text: message.New("forged")}}
 		}
 		m.report(t, node, func(r *model.Report) { r.Health = []model.DeviceHealth{fault} })
 		if !rarely(t, "ends by itself") {
@@ -194,7 +195,7 @@ func TestReportsAboutCards(t *testing.T) {
 		{Device: "GPU-1", Health: gpu.Healthy, Notices: []gpu.Notice{{Reason: gpu.ReasonReplace}, {Reason: "slow"}}},
 	}}}, Caller{Role: model.RoleNode, Principal: "n1"})
 	v := w.store.View()
-	want := gpu.Notice{Reason: gpu.ReasonVerificationFailed, Message: "berth's test has failed, a wrong sum"}
+	want := gpu.Notice{Reason: gpu.ReasonVerificationFailed, Text: message.New("berth's test has failed, a wrong sum")}
 	if c := CardOf(v, "GPU-0", v.At()); c.Faults != 1 || !slices.Contains(c.Entries[1].Findings, want) {
 		t.Errorf("after a failed test: %+v", c)
 	}

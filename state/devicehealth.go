@@ -28,6 +28,15 @@ func (c *ClearDevice) apply(t *entryTx) error {
 	return nil
 }
 
+// fillNodeName returns a copy of a report whose commands have the name of the node.
+func fillNodeName(h model.DeviceHealth, name string) model.DeviceHealth {
+	h.Text, h.Notices = h.Fill(gpu.NodePlaceholder, name), slices.Clone(h.Notices)
+	for i, notice := range h.Notices {
+		h.Notices[i].Text = notice.Fill(gpu.NodePlaceholder, name)
+	}
+	return h
+}
+
 // setHealth stores the health of a device as its node has judged it.
 func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	d := devices.Get(t, "id", h.Device)
@@ -41,7 +50,7 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 		result.At = t.at
 		n.Verification = &result
 	}
-	n.Health, n.Reason, n.Message, n.Severity, n.Repair = h.Health, h.Reason, h.Message, h.Severity, h.Repair
+	n.Health, n.Reason, n.Text, n.Severity, n.Repair, n.CanClear = h.Health, h.Reason, h.Text, h.Severity, h.Repair, h.CanClear
 	// A test is no fault, but a device with a fault stays unhealthy until the end of its test.
 	hadFault := d.Health != gpu.Healthy && (d.IsBeingTested() || !gpu.IsRoutine(d.Reason))
 	if n.IsBeingTested() && !hadFault {

@@ -10,6 +10,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 )
 
 // repairResults are the results of steps that transcripts and TestModel report.
@@ -25,7 +26,7 @@ func repairReport(uuid string, epoch gpu.Epoch, step gpu.RepairStep, outcome str
 	result := repairResults[outcome]
 	result.Epoch, result.Step = epoch, step
 	if outcome == "faulty" {
-		return model.DeviceHealth{Device: uuid, Health: gpu.Unhealthy, Reason: "lost", Message: "it is lost: advice", RepairResult: &result}
+		return model.DeviceHealth{Device: uuid, Health: gpu.Unhealthy, Reason: "lost", Text: message.New("it is lost").Advise("advice"), RepairResult: &result}
 	}
 	return model.DeviceHealth{Device: uuid, Health: gpu.Healthy, RepairResult: &result}
 }
@@ -171,11 +172,11 @@ func TestRepairRefusesBadServiceNames(t *testing.T) {
 }
 
 func TestAdviceGetsTheNameOfTheNode(t *testing.T) {
-	w, advice := newWorld(t), gpu.RepairCommand+"0"
+	w, advice := newWorld(t), message.New("lost").Advise("`berth device repair %s/0`", gpu.NodePlaceholder)
 	w.play("init\nreport n1 facts ready gpus=GPU-0")
-	health := model.DeviceHealth{Device: "GPU-0", Health: gpu.Unhealthy, Message: advice, Notices: []gpu.Notice{{Reason: "r", Message: advice}}}
+	health := model.DeviceHealth{Device: "GPU-0", Health: gpu.Unhealthy, Text: advice, Notices: []gpu.Notice{{Reason: "r", Text: advice}}}
 	w.propose(&Report{model.Report{Node: "n1", Stamp: w.boots["n1"], Health: []model.DeviceHealth{health}}}, Caller{Principal: "n1", Role: model.RoleNode})
-	if d := w.store.View().Device("GPU-0"); d.Message != "berth device repair host-n1/0" || len(d.Notices) != 1 || d.Notices[0].Message != d.Message {
+	if d := w.store.View().Device("GPU-0"); d.Message != "lost: berth device repair host-n1/0" || len(d.Notices) != 1 || d.Notices[0].Message != d.Message {
 		t.Errorf("message %q, notices %v", d.Message, d.Notices)
 	}
 }

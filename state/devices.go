@@ -149,7 +149,7 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 	n := *d
 	n.Holders = slices.Clone(n.Holders)
 	if rel.Stuck {
-		n.Holders[i].Stuck, n.Holders[i].Message = true, gpu.WithNodeName(rel.Message, nodeName(t, node))
+		n.Holders[i].Stuck, n.Holders[i].Text = true, rel.Fill(gpu.NodePlaceholder, nodeName(t, node))
 	} else {
 		n.Holders = slices.Delete(n.Holders, i, i+1)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 	"berth/model/process"
 	"berth/state/memdb"
 )
@@ -64,12 +65,12 @@ func sampleCommands() []Command {
 			Devices: &gpu.Inventory{Source: "simulated", Devices: []gpu.Info{{UUID: "GPU-0", Model: "NVIDIA A100", Type: "A100", NUMANode: -1}},
 				Links: []gpu.Link{{A: "GPU-0", B: "GPU-1", NVLink: 12, PCIe: gpu.LinkSwitch}}},
 			Images: &[]model.NodeImage{{Reference: "demo:latest", Digest: "sha256:1", Size: 5}},
-			Ready:  &model.Readiness{Ready: true, Reason: "r", Message: "m"},
+			Ready:  &model.Readiness{Ready: true, Reason: "r", Text: message.New("m")},
 			Runs: []model.RunReport{{Run: "r1", Epoch: epoch, Phase: model.PhaseFailed, Reason: "r", Message: "m", ExitCode: ptr(0), OOM: true,
 				Access: []model.AccessInfo{{Type: "NODE_PORT", Protocol: "HTTP", Host: "h", Port: 1, Name: "web"}}, LivedMS: 6}},
-			Released: []model.DeviceRelease{{Device: "GPU-0", Run: "r1", Epoch: epoch, Stuck: true, Message: "m"}},
+			Released: []model.DeviceRelease{{Device: "GPU-0", Run: "r1", Epoch: epoch, Stuck: true, Text: message.New("m")}},
 			Orphans:  &[]model.Orphan{{Container: "c", Cluster: "c0", Epoch: epoch, Devices: []string{"GPU-0"}, Reason: "r"}},
-			Health:   []model.DeviceHealth{{Device: "GPU-0", Health: gpu.Unhealthy, Reason: "r", Message: "m"}},
+			Health:   []model.DeviceHealth{{Device: "GPU-0", Health: gpu.Unhealthy, Reason: "r", Text: message.New("m")}},
 		}},
 		// New fields have samples of their own, so that the golden lines of the samples above
 		// don't change.
@@ -88,7 +89,7 @@ func sampleCommands() []Command {
 		&RemoveRegistry{Host: "ghcr.io"},
 		&UpdateWorkspace{ID: "w1", Ceilings: model.LimitChanges{DailyBudget: some(int64(7))},
 			Plan: ptr(model.PlanPro), KillSwitch: ptr(true), IsDefault: ptr(true), Limits: model.LimitChanges{DailyBudget: model.Optional[int64]{Set: true}, UserDailyBudget: some(int64(5)), SpendingLimit: some(model.MaxMoney), MonthlyRuns: some(int64(0))}},
-		&CreateInstance{ID: "i1", Workspace: "w1", Impossible: &model.Error{Code: "gpu_kind_absent", Message: "m"},
+		&CreateInstance{ID: "i1", Workspace: "w1", Impossible: &model.Error{Code: "gpu_kind_absent", Text: message.New("m")},
 			Spec: model.RunSpec{MaxDuration: 60}},
 		&Report{model.Report{Node: "n1", Expired: []string{"r1"}}},
 		&UpdateCluster{Name: ptr("lab"), KillSwitch: ptr(false),
@@ -138,7 +139,7 @@ func sampleCommands() []Command {
 		&CreateGang{Job: CreateInstance{Workspace: "w1", Name: "train", Kind: model.KindJob, Start: true}, Members: []GangMember{{ID: "i1", Run: "r1"}, {ID: "i2", Run: "r2"}}},
 		&SetImageNames{Images: []NamedImage{{Reference: "demo:latest", Digest: "sha256:1"}}},
 		&Report{model.Report{Node: "n1", Images: &[]model.NodeImage{{Reference: "demo:latest", Digest: "sha256:1", Pulled: true}}}},
-		&Report{model.Report{Node: "n1", Facts: &model.NodeFacts{Name: "host", BootID: "b", DNSProblem: "m"}}},
+		&Report{model.Report{Node: "n1", Facts: &model.NodeFacts{Name: "host", BootID: "b", DNSProblem: message.New("m")}}},
 		&CreateInstance{ID: "i1", Workspace: "w1", Spec: model.RunSpec{PidsLimit: 100, ShmMiB: 64}},
 		&PutTemplate{Template: model.Template{Name: "demo", Spec: model.Spec{PidsLimit: new(int64(100)), ShmMiB: new(int64(64))}}},
 		&SetSecret{Name: "TOKEN", Workspace: "w1", Value: model.SealedSecret{KeyID: "k", Nonce: []byte{1}, Ciphertext: []byte{2}}, Shared: true},
@@ -222,7 +223,7 @@ func sampleCommands() []Command {
 		&GiveInstance{ID: "i1", To: "bob", NewID: "i2", Variables: map[string]string{"a": "b"}, Env: []process.EnvVar{{Name: "A", Value: "b"}},
 			Secrets: map[string]model.SealedSecret{"token": {KeyID: "k", Nonce: []byte("n"), Ciphertext: []byte("c")}}},
 		&GiveVolume{ID: "r1", To: "bob"},
-		&UpdateInstance{ID: "i1", Impossible: &model.Error{Code: "gpu_count_impossible", Message: "m"}},
+		&UpdateInstance{ID: "i1", Impossible: &model.Error{Code: "gpu_count_impossible", Text: message.New("m")}},
 		&PlaceRuns{Placements: []Placement{{Run: "r1", Revision: 2, Suggestion: Suggestion{IsBackfill: true}}}},
 		&Report{model.Report{Node: "n1", Facts: &model.NodeFacts{DiskProblem: "m"}}},
 		&AskOwner{ID: "i1"},

@@ -6,6 +6,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 )
 
 // healthOf returns the changes of health in the line of a report:
@@ -14,7 +15,7 @@ import (
 func healthOf(l *line) (list []model.DeviceHealth) {
 	for _, v := range l.all("health") {
 		p := strings.Split(v+"::::", ":")
-		list = append(list, model.DeviceHealth{Device: p[0], Health: gpu.Health(p[1]), Reason: p[2], Message: p[2], Severity: gpu.Severity(p[3]), Repair: gpu.Repair(p[4])})
+		list = append(list, model.DeviceHealth{Device: p[0], Health: gpu.Health(p[1]), Reason: p[2], Text: message.Plain(p[2]), Severity: gpu.Severity(p[3]), Repair: gpu.Repair(p[4])})
 	}
 	for _, v := range l.all("verified") { // DEVICE, or DEVICE:FAILURE
 		device, failure, _ := strings.Cut(v, ":")
@@ -31,7 +32,7 @@ func healthOf(l *line) (list []model.DeviceHealth) {
 		device, reasons, _ := strings.Cut(v, ":")
 		h := model.DeviceHealth{Device: device, Health: gpu.Healthy}
 		for reason := range strings.SplitSeq(reasons, ",") {
-			h.Notices = append(h.Notices, gpu.Notice{Reason: reason, Message: reason})
+			h.Notices = append(h.Notices, gpu.Notice{Reason: reason, Text: message.Plain(reason)})
 		}
 		list = append(list, h)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/model/message"
 )
 
 // incarnationGap is how far the incarnation is raised when later incarnations may have existed
@@ -46,7 +47,7 @@ func (t restorer) beginIncarnation(number uint64) {
 // markUnreported keeps new runs off a node until its agent reports again. The caller writes the node.
 func (t restorer) markUnreported(n *model.Node) {
 	n.Ready, n.Reason, n.Since, n.ModifyIndex = false, "restored", t.at, t.index
-	n.Message = "its agent hasn't reported since the cluster was restored"
+	n.Text = message.New("its agent hasn't reported since the cluster was restored")
 }
 
 // RaiseIncarnation is the first entry after a recovery from the data of one server

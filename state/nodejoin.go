@@ -8,6 +8,7 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state/memdb"
 )
 
@@ -47,7 +48,7 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	tokens.Put(t, &used)
 	n := model.Node{ID: c.Node, Reachable: true, Reason: "joining", CreatedAt: t.at, Since: t.at,
 		Labels: token.Labels, NoRuns: token.NoRuns,
-		Message: "it was admitted and hasn't reported yet: is berthd running there?"}
+		Text: message.New("it was admitted and hasn't reported yet").Advise("is berthd running there?")}
 	switch {
 	case old != nil: // a host that joins again as the same node keeps its labels and its accepted hardware, and gets no more
 		n = *old
@@ -217,7 +218,7 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 	t.result.Object = c.Node
 	if old == nil {
 		old = &model.Node{ID: c.Node, Reachable: true, Reason: "starting", CreatedAt: t.at, Since: t.at,
-			Message: "its agent hasn't reported that it is ready"}
+			Text: message.New("its agent hasn't reported that it is ready")}
 	}
 	n := *old
 	n.Role, n.Address, n.Key = c.Role, c.Address, cmp.Or(c.Key, n.Key)

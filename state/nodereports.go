@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/model/message"
 )
 
 // maxPastBoots is how many earlier boot ids of a node are stored, to recognise late reports.
@@ -73,7 +74,7 @@ func (t nodeRules) applyHostReport(old *model.Node, r *model.Report) {
 		t.devices.setInventory(nodes.Get(t, "id", r.Node), r.Devices)
 	}
 	for i := range r.Health {
-		h := r.Health[i].WithNodeName(nodeName(t, r.Node))
+		h := fillNodeName(r.Health[i], nodeName(t, r.Node))
 		t.devices.setHealth(r.Node, &h)
 		t.devices.applyVerification(r.Node, &h)
 		t.devices.applyRepairResult(r.Node, h.Device, h.RepairResult)
@@ -94,7 +95,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	first := old == nil || old.Stamp == model.BootTimestamp{}
 	rebooted := !first && old.Stamp.BootID != r.Stamp.BootID
 	if first || rebooted { // reports of an earlier boot are out of date
-		n.Ready, n.Reason, n.Message, n.Since = false, "starting", "its agent hasn't reported that it is ready", t.at
+		n.Ready, n.Reason, n.Text, n.Since = false, "starting", message.New("its agent hasn't reported that it is ready"), t.at
 	}
 	if rebooted {
 		n.Orphans, n.FencedAt = nil, time.Time{}
@@ -123,7 +124,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 		n.Shares = *r.Shares
 	}
 	if r.Ready != nil && (n.Ready != r.Ready.Ready || n.Reason != r.Ready.Reason || n.Message != r.Ready.Message) {
-		n.Ready, n.Reason, n.Message, n.Since = r.Ready.Ready, r.Ready.Reason, r.Ready.Message, t.at
+		n.Ready, n.Reason, n.Text, n.Since = r.Ready.Ready, r.Ready.Reason, r.Ready.Text, t.at
 		kind := "node.not_ready"
 		if n.Ready {
 			kind = "node.ready"
@@ -148,7 +149,7 @@ func (t nodeRules) setFacts(n *model.Node, facts *model.NodeFacts) {
 	n.Name, n.Facts = t.chooseName(n, facts.Name), *facts
 	n.Facts.Name = n.Name
 	if faster := facts.FasterInterface.Name; faster != "" && faster != knownFaster {
-		t.addEventOf("node.faster_interface", n, "", n.Facts.GangNetworkProblem())
+		t.addEventOf("node.faster_interface", n, "", n.Facts.GangNetworkProblem().Message)
 	}
 }
 

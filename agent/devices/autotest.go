@@ -12,6 +12,7 @@ import (
 	"berth/gpu"
 	"berth/internal/retry"
 	"berth/model"
+	"berth/model/message"
 )
 
 const (
@@ -24,7 +25,8 @@ const (
 
 // whileVerifying is the fault of a device that runs can't use before the end of its test.
 var whileVerifying = gpu.Fault{Reason: gpu.ReasonVerifying,
-	Message: "the GPU is being tested: runs can start afterwards, without a load usually within seconds"}
+	Text: message.New("the GPU is being tested").
+		Advise("runs can start afterwards, without a load usually within seconds")}
 
 // backoff is a delay that doubles with each use.
 type backoff struct {
@@ -265,6 +267,8 @@ func (t *tester) giveUp(devices []string, err error) {
 // setUntested adds the notice that the test has no result, unless the device has a finding of an earlier test.
 func setUntested(h *checkpoint.DeviceHealth, cause string) {
 	if h.Verification == (gpu.Fault{}) && !h.HasTestNotice(gpu.ReasonSlow) {
-		h.SetNotices(checkpoint.TestNotices, gpu.Notice{Reason: gpu.ReasonUntested, Message: "berth's test can't run, so runs get the GPU untested: " + cause})
+		h.SetNotices(checkpoint.TestNotices, gpu.Notice{Reason: gpu.ReasonUntested,
+			Text: message.New("berth's test can't run, so runs get the GPU untested").
+				Advise("%s", cause)})
 	}
 }

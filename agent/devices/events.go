@@ -105,6 +105,6 @@ func (m *Manager) storeEventNotice(device string, notice gpu.Notice) {
 		return
 	}
 	device, load := m.inventory.Load().GPUOf(device), m.driverLoad()
-	notice.Message += "; to remove this notice: berth device clear " + device
+	notice.Text = notice.Also("to remove this notice: `berth device clear %s`", device)
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.AddEventNotice(notice, load) })
 }

@@ -7,6 +7,7 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
+	"berth/model/message"
 )
 
 // expectedState compares the GPUs with the state that the agent has learnt. The checkpoint has the learnt values and
@@ -55,10 +56,11 @@ func (s *setting) notice(device string, e checkpoint.Expectation) gpu.Notice {
 	if e.IsInferred {
 		comparison = "but on other GPUs of the same model"
 	}
-	return gpu.Notice{Reason: s.reason, Message: fmt.Sprintf("%s is %s, %s %s: %s", s.subject, s.format(e.Low), comparison, s.format(e.Normal), s.advice) + acceptAdvice(device)}
+	cause := message.New("%s is %s, %s %s", s.subject, s.format(e.Low), comparison, s.format(e.Normal))
+	return gpu.Notice{Reason: s.reason, Text: cause.AdviseFromTable(s.advice).Also(acceptAdvice, device)}
 }
 
-func acceptAdvice(device string) string { return "; if this is intended: berth device clear " + device }
+const acceptAdvice = "if this is intended: `berth device clear %s`"
 
 // checkSettings learns the settings of the GPUs, and stores notices about differences and about errors on links.
 // readings is by UUID.

@@ -80,7 +80,7 @@ func (h *learningHost) sample(times int) string {
 	var found []string
 	for _, d := range h.inventory.Devices {
 		report := h.m.host.Checkpoint.Health(d.UUID).Report(d.UUID)
-		for _, n := range append(report.Notices, gpu.Notice{Message: report.Message}) {
+		for _, n := range append(report.Notices, gpu.Notice{Text: report.Text}) {
 			if cause, _, _ := strings.Cut(n.Message, ": "); cause != "" {
 				found = append(found, d.UUID+": "+cause)
 			}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/model/message"
 )
 
 // If gpu.NeedsConfirmation is true, a finding counts only after confirmReadings readings in a row, which must span
@@ -22,13 +23,15 @@ const (
 	flapChanges = 3
 	flapWindow  = 30 * time.Minute
 	flapHold    = 5 * time.Minute
-	flapNote    = "; this comes and goes, and counts until it has stayed away for 5 minutes"
+	flapNote    = "this comes and goes, and counts until it has stayed away for 5 minutes"
 )
 
 // fabricStartTime is the time after a boot in which a fabric that isn't set up is no alarm.
 const fabricStartTime = 5 * time.Minute
 
-var fabricStarting = gpu.Fault{Reason: gpu.ReasonFabricStarting, Message: "the switches between the GPUs aren't set up yet: runs start when the fabric manager is ready"}
+var fabricStarting = gpu.Fault{Reason: gpu.ReasonFabricStarting,
+	Text: message.New("the switches between the GPUs aren't set up yet").
+		Advise("runs start when the fabric manager is ready")}
 
 // findings turns the readings of one GPU into a steady fault and steady notices. The key is the reason. All times are
 // on the boot clock.
@@ -51,7 +54,7 @@ func newFindings(fault gpu.Fault, notices []gpu.Notice) findings {
 		all[fault.Reason] = &finding{reported: fault}
 	}
 	for _, n := range notices {
-		all[n.Reason] = &finding{isNotice: true, reported: gpu.Fault{Reason: n.Reason, Message: n.Message}}
+		all[n.Reason] = &finding{isNotice: true, reported: gpu.Fault{Reason: n.Reason, Text: n.Text}}
 	}
 	return all
 }
@@ -66,7 +69,7 @@ func (all findings) add(r *gpu.Reading, now time.Duration, isUrgent bool) {
 		note(r.Fault, false /* isNotice */)
 	}
 	for _, n := range r.Notices {
-		note(gpu.Fault{Reason: n.Reason, Message: n.Message}, true /* isNotice */)
+		note(gpu.Fault{Reason: n.Reason, Text: n.Text}, true /* isNotice */)
 	}
 	for reason, value := range seen {
 		all[reason].see(value, now, isUrgent)
@@ -142,10 +145,10 @@ func (all findings) result() (worst gpu.Fault, notices []gpu.Notice) {
 			continue
 		}
 		if f.isHeld {
-			value.Message += flapNote
+			value.Text = value.Also(flapNote)
 		}
 		if f.isNotice {
-			notices = append(notices, gpu.Notice{Reason: value.Reason, Message: value.Message})
+			notices = append(notices, gpu.Notice{Reason: value.Reason, Text: value.Text})
 		} else if worst == (gpu.Fault{}) || value.Outranks(worst) {
 			worst = value
 		}

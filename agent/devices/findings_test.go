@@ -11,6 +11,7 @@ import (
 	"berth/gpu"
 	"berth/gpu/gputest"
 	"berth/model"
+	"berth/model/message"
 )
 
 // The findings of the tests, by a letter.
@@ -23,8 +24,8 @@ var (
 		'f': {Reason: gpu.ReasonFabricStarting},
 	}
 	testNotices = map[rune][]gpu.Notice{
-		'4': {{Reason: gpu.ReasonPCIeNarrow, Message: "4"}},
-		'8': {{Reason: gpu.ReasonPCIeNarrow, Message: "8"}},
+		'4': {{Reason: gpu.ReasonPCIeNarrow, Text: message.New("4")}},
+		'8': {{Reason: gpu.ReasonPCIeNarrow, Text: message.New("8")}},
 	}
 )
 

@@ -7,6 +7,7 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
+	"berth/model/message"
 )
 
 // linkStartTime is how long after a boot or a load of the driver all links of a host may be down, because a service
@@ -44,7 +45,7 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 			case !isJudged:
 				h.Links = gpu.Fault{}
 			case isStarting && float64(links.Up) < e.Normal:
-				h.Links = gpu.Fault{Reason: gpu.ReasonLinksStarting, Severity: gpu.SingleGPUOnly, Message: "the NVLinks aren't up yet, which is normal for some minutes after the start of the driver"}
+				h.Links = gpu.Fault{Reason: gpu.ReasonLinksStarting, Severity: gpu.SingleGPUOnly, Text: message.New("the NVLinks aren't up yet, which is normal for some minutes after the start of the driver")}
 			default:
 				t := m.expected.trendOf(d.UUID, &linksProperty)
 				t.add(float64(links.Up), now)
@@ -81,7 +82,8 @@ func linkFault(device string, e checkpoint.Expectation, advice string) gpu.Fault
 	if e.Low == 0 {
 		cause = "all NVLinks are down"
 	}
-	return gpu.Fault{Reason: gpu.ReasonLinksDown, Severity: gpu.SingleGPUOnly, Repair: gpu.RepairReset, Message: cause + ": " + advice + acceptAdvice(device)}
+	return gpu.Fault{Reason: gpu.ReasonLinksDown, Severity: gpu.SingleGPUOnly, Repair: gpu.RepairReset, CanClear: true,
+		Text: message.Plain(cause).AdviseFromTable(advice).Also(acceptAdvice, device)}
 }
 
 // areLinksStarting reports whether the links that are down may still wait for their training.
@@ -153,5 +155,7 @@ func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gp
 	if now >= e.toldUntil || !isJudged {
 		return nil
 	}
-	return []gpu.Notice{{Reason: "nvlink_errors", Message: "the NVLinks had errors in the last hour, which can slow down runs with several GPUs: " + links.Advice}}
+	return []gpu.Notice{{Reason: "nvlink_errors",
+		Text: message.New("the NVLinks had errors in the last hour, which can slow down runs with several GPUs").
+			AdviseFromTable(links.Advice)}}
 }

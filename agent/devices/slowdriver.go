@@ -6,14 +6,17 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
+	"berth/model/message"
 )
 
 // noteSlowDriver gives all GPUs a notice while the driver is slow.
 func (m *Manager) noteSlowDriver(inventory *gpu.Inventory) {
 	var notices []gpu.Notice
 	if m.cfg.GPU.Status().IsSlow {
-		notices = []gpu.Notice{{Reason: "driver_slow", Message: "the GPU driver answers slowly, so that the node sees faults and measurements late, " +
-			"and may start runs without a check of their GPUs: look for errors of the driver in the kernel log, and reboot the host if that lasts"}}
+		notices = []gpu.Notice{{Reason: "driver_slow",
+			Text: message.New("the GPU driver answers slowly, so that the node sees faults and measurements late, and may " +
+				"start runs without a check of their GPUs").
+				Advise("look for errors of the driver in the kernel log, and reboot the host if that lasts")}}
 	}
 	for _, d := range inventory.Devices {
 		if d.Parent == "" {

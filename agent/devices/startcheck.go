@@ -2,7 +2,6 @@ package devices
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"berth/agent/checkpoint"
@@ -45,7 +44,7 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 			fault = m.findHardwareFault(assignment, d.UUID)
 		}
 		if fault != (gpu.Fault{}) {
-			fault.Message = fmt.Sprintf("%s can't be used: %s", d.NameOn(m.host.Name), fault.Message)
+			fault.Text = fault.Prefix("%s can't be used: ", d.NameOn(m.host.Name))
 			return fault, nil
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"berth/agent/checkpoint"
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 )
 
 // slowRatio is the share of the expected speed below which a GPU is slow. Equal GPUs differ by about a tenth.
@@ -50,10 +51,10 @@ func (t *tester) excusePeers(results map[string]gpu.Verification) {
 
 // findSlowGPUs returns a message for each GPU that is slow. A GPU that seems slow is measured again alone, because GPUs
 // share PCIe switches, and because only the test of a single GPU runs on the NUMA node of the GPU.
-func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.Verification) map[string]string {
-	messages := map[string]string{}
+func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.Verification) map[string]message.Text {
+	messages := map[string]message.Text{}
 	for _, uuid := range slices.Sorted(maps.Keys(results)) {
-		if t.describeSlowness(uuid, results) == "" {
+		if t.describeSlowness(uuid, results).Message == "" {
 			continue
 		}
 		if alone, err := t.runTest(ctx, []string{uuid}, 0); err == nil {
@@ -72,10 +73,10 @@ func speedsOf(r gpu.Verification) checkpoint.Speeds {
 
 // describeSlowness compares the result of a GPU with the other GPUs of its type, and with the GPU's best result. The text
 // is empty unless the GPU is slow. MIG slices aren't judged, because slices share the link and the power of their GPU.
-func (t *tester) describeSlowness(uuid string, results map[string]gpu.Verification) string {
+func (t *tester) describeSlowness(uuid string, results map[string]gpu.Verification) message.Text {
 	d, own := t.m.findDevice(uuid), t.m.host.Checkpoint.Health(uuid).Test
 	if d == nil || d.Parent != "" {
-		return ""
+		return message.Text{}
 	}
 	for i, speed := range speedsOf(results[uuid]) {
 		expected, than := own.Best[i], "its earlier speed"
@@ -87,10 +88,11 @@ func (t *tester) describeSlowness(uuid string, results map[string]gpu.Verificati
 			if i > 0 {
 				work, advice = "copies data", "check its seat and the lanes of its PCIe slot"
 			}
-			return fmt.Sprintf("the GPU %s at about %.0f %% of %s: %s; if this speed is normal: berth device clear %s", work, 10*max(1, math.Round(10*ratio)), than, advice, uuid)
+			return message.New("the GPU %s at about %.0f %% of %s", work, 10*max(1, math.Round(10*ratio)), than).
+				AdviseFromTable(advice).Also("if this speed is normal: `berth device clear %s`", uuid)
 		}
 	}
-	return ""
+	return message.Text{}
 }
 
 // usualSpeed returns the median of the best results of the other GPUs of the same type; 0: there are none. kind is an
@@ -115,26 +117,31 @@ func (t *tester) faultOf(device string, r *gpu.Verification) gpu.Fault {
 	if r.Failure == "" {
 		return gpu.Fault{}
 	}
-	again := "; to test the GPU again: berth node verify " + t.m.host.Name
+	f := gpu.Fault{Reason: gpu.ReasonVerificationFailed, Severity: gpu.Broken, CanClear: t.isAutomatic()}
+	f.Text = message.New("berth's test has failed, %s", r.Failure)
+	if len(r.FailedPeers) > 0 {
+		var peers []string
+		for _, peer := range r.FailedPeers {
+			peers = append(peers, fmt.Sprint(t.m.inventory.Load().GPUIndex(peer)))
+		}
+		f.Reason, f.Severity = gpu.ReasonPeerCopiesFail, gpu.SingleGPUOnly
+		f.Text = message.New("berth's test has failed together with GPU %s, %s", strings.Join(peers, ", "), r.Failure).
+			Also("runs with one GPU can still use the GPU")
+	}
 	if t.isAutomatic() && r.LoadSeconds == 0 {
-		again = "; the node repeats the test by itself, or at once with berth node verify " + t.m.host.Name
+		f.Text = f.Also("the node repeats the test by itself, or at once with `berth node verify %s`", t.m.host.Name)
+	} else {
+		f.Text = f.Also("to test the GPU again: `berth node verify %s`", t.m.host.Name)
 	}
-	if t.isAutomatic() {
-		again += "; if the test is wrong and programs work, set verify = false in [gpu], restart berthd, and run berth device clear " + device
+	if f.CanClear {
+		f.Text = f.Also("if the test is wrong and programs work, set verify = false in [gpu], restart berthd, "+
+			"and run `berth device clear %s`", device)
 	}
-	if len(r.FailedPeers) == 0 {
-		return gpu.Fault{Reason: gpu.ReasonVerificationFailed, Severity: gpu.Broken, Message: "berth's test has failed, " + r.Failure + again}
-	}
-	var peers []string
-	for _, peer := range r.FailedPeers {
-		peers = append(peers, fmt.Sprint(t.m.inventory.Load().GPUIndex(peer)))
-	}
-	return gpu.Fault{Reason: gpu.ReasonPeerCopiesFail, Severity: gpu.SingleGPUOnly,
-		Message: fmt.Sprintf("berth's test has failed together with GPU %s, %s; runs with one GPU can still use the GPU%s", strings.Join(peers, ", "), r.Failure, again)}
+	return f
 }
 
 // storeResult stores and reports the result of one device of a test. slowness is a message of findSlowGPUs.
-func (t *tester) storeResult(device string, results map[string]gpu.Verification, slowness string) {
+func (t *tester) storeResult(device string, results map[string]gpu.Verification, slowness message.Text) {
 	result := results[device]
 	fault := t.faultOf(device, &result)
 	// Only copies to a failed peer can show that such copies work again.
@@ -156,8 +163,8 @@ func (t *tester) storeResult(device string, results map[string]gpu.Verification,
 			h.Verification, h.Test.FailedPeers = fault, result.FailedPeers
 			h.Test.HasFailedUnderLoad = fault.Severity.IsBroken() && result.LoadSeconds > 0
 		}
-		if h.SetNotices(checkpoint.TestNotices); slowness != "" {
-			h.SetNotices(checkpoint.TestNotices, gpu.Notice{Reason: gpu.ReasonSlow, Message: slowness})
+		if h.SetNotices(checkpoint.TestNotices); slowness.Message != "" {
+			h.SetNotices(checkpoint.TestNotices, gpu.Notice{Reason: gpu.ReasonSlow, Text: slowness})
 		}
 		for i, speed := range speedsOf(result) {
 			h.Test.Best[i] = max(h.Test.Best[i], speed)

@@ -13,6 +13,7 @@ import (
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // useTimeout limits CheckUnused.
@@ -111,8 +112,9 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 	m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
 		switch {
 		case use.foreign != "":
-			fault = gpu.Fault{Reason: gpu.ReasonHeldByOther, Message: fmt.Sprintf(
-				"%s uses %s, but belongs to no run: stop the process, or add its name to [gpu] tolerate in the configuration of the host", use.foreign, nameWithUUID(index, d.UUID))}
+			fault = gpu.Fault{Reason: gpu.ReasonHeldByOther,
+				Text: message.New("%s uses %s, but belongs to no run", use.foreign, nameWithUUID(index, d.UUID)).
+					Advise("stop the process, or add its name to [gpu] tolerate in the configuration of the host")}
 		case use.isDoubtful && (h.Foreign.Reason != reasonMemoryInUse || h.Memory.LeftMiB == 0):
 		case !use.isDoubtful && (!use.isKnown || h.Memory.Measure(use.memoryMiB, load, use.isSteady)):
 		case h.Foreign.Reason == reasonMemoryInUse: // the first message stays, because the node reports each new text
@@ -130,9 +132,11 @@ const reasonMemoryInUse = "memory_in_use"
 // newMemoryFault returns the fault of a device without programs, of which usedMiB of memory are in use instead of
 // idleMiB.
 func newMemoryFault(index int, uuid string, usedMiB, idleMiB int64) gpu.Fault {
-	return gpu.Fault{Reason: reasonMemoryInUse, Repair: gpu.RepairReset, Message: fmt.Sprintf(
-		"%s of the memory of %s are in use, although no program uses the GPU; %s are normal: reset the GPU with %s%d; if the memory is in use for a good reason: berth device clear %s",
-		words.Size(usedMiB), nameWithUUID(index, uuid), words.Size(idleMiB), gpu.RepairCommand, index, uuid)}
+	return gpu.Fault{Reason: reasonMemoryInUse, Repair: gpu.RepairReset, CanClear: true,
+		Text: message.New("%s of the memory of %s are in use, although no program uses the GPU",
+			words.Size(usedMiB), nameWithUUID(index, uuid)).
+			Also("%s are normal: reset the GPU with `berth device repair %s/%d`; if the memory is in use for a "+
+				"good reason: `berth device clear %s`", words.Size(idleMiB), gpu.NodePlaceholder, index, uuid)}
 }
 
 // nameWithUUID returns the name of a device of this host for messages. index is the index of the device's GPU.
@@ -227,8 +231,13 @@ func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.
 	uses := m.readDeviceUse(ctx, inventory, processes)
 	for _, r := range releases {
 		if fault := m.findLeftMemory(inventory, r.Device, uses[r.Device]); fault != (gpu.Fault{}) {
-			return errors.New(fault.Message)
+			return FaultError{fault.Text}
 		}
 	}
 	return nil
 }
+
+// FaultError means that a fault of a device prevents its release.
+type FaultError struct{ message.Text }
+
+func (e FaultError) Error() string { return e.Message }

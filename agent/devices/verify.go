@@ -181,7 +181,7 @@ func (t *tester) testDevices(ctx context.Context, devices []string, load time.Du
 		if load > 0 {
 			result.Temperature, result.Note = temperatures[uuid].highest, joinNotes(result.Note, temperatures[uuid].slowdown)
 		}
-		result.Note = joinNotes(result.Note, slowness[uuid])
+		result.Note = joinNotes(result.Note, slowness[uuid].Message)
 		results[uuid] = result
 		t.storeResult(uuid, results, slowness[uuid])
 	}

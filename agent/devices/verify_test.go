@@ -7,11 +7,12 @@ import (
 	"berth/agent/verifier"
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 )
 
 func TestDevicesThatAreNotTested(t *testing.T) {
 	m := newTestManager(t)
-	m.updateHealth("foreign", func(h *checkpoint.DeviceHealth) { h.Foreign = gpu.Fault{Message: "in use"} })
+	m.updateHealth("foreign", func(h *checkpoint.DeviceHealth) { h.Foreign = gpu.Fault{Text: message.New("in use")} })
 	for _, d := range []gpu.Info{{UUID: "free"}, {UUID: "placed"}, {UUID: "foreign"}, {UUID: "excluded", Unusable: "excluded"}} {
 		if why := m.tester.whyNotTestable(&d); (why == "") != (d.UUID == "free") {
 			t.Errorf("%s: %q", d.UUID, why)

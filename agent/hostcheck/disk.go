@@ -11,6 +11,7 @@ import (
 	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // DiskSpace is the space, in bytes, of the disk that stores the volumes.
@@ -145,11 +146,13 @@ func (d *Disk) Readiness() model.Readiness {
 	mib := d.mark >> 20
 	switch d.level {
 	case diskLow:
-		return model.Readiness{Reason: model.ReasonDiskFull, Message: fmt.Sprintf(
-			"the disk of the volumes has less than %s free; below %s the containers are frozen: free disk space", words.Size(3*mib), words.Size(mib))}
+		return model.Readiness{Reason: model.ReasonDiskFull,
+			Text: message.New("the disk of the volumes has less than %s free", words.Size(3*mib)).
+				Also("below %s the containers are frozen: free disk space", words.Size(mib))}
 	case diskFull, diskExhausted:
-		return model.Readiness{Reason: model.ReasonDiskFull, Message: fmt.Sprintf(
-			"the disk of the volumes is full, so the containers are frozen; they continue when %s are free: free disk space", words.Size(2*mib))}
+		return model.Readiness{Reason: model.ReasonDiskFull,
+			Text: message.New("the disk of the volumes is full, so the containers are frozen").
+				Also("they continue when %s are free: free disk space", words.Size(2*mib))}
 	}
 	return model.Readiness{Ready: true}
 }

@@ -6,12 +6,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
 	"berth/agent/containerspec"
 	"berth/model"
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -62,10 +62,14 @@ func (t *StartTest) Run(ctx context.Context) model.Readiness {
 	defer cancel()
 	readiness := model.Readiness{Ready: true}
 	if err := t.testDisk(ctx); err != nil {
-		readiness = model.Readiness{Reason: ReasonVolumeFailed, Message: fmt.Sprintf("containers get no disk here, and new ones start when they do: %v", err)}
+		readiness = model.Readiness{Reason: ReasonVolumeFailed,
+			Text: message.New("containers get no disk here, and new ones start when they do").
+				Advise("%v", err)}
 	}
 	if err := t.testNetwork(ctx); err != nil {
-		readiness = model.Readiness{Reason: ReasonNetworkFailed, Message: fmt.Sprintf("containers get no network here, and new ones start when they do: %v", err)}
+		readiness = model.Readiness{Reason: ReasonNetworkFailed,
+			Text: message.New("containers get no network here, and new ones start when they do").
+				Advise("%v", err)}
 	}
 	if !readiness.Ready {
 		t.isNeeded.Store(true)

@@ -5,6 +5,7 @@ import (
 	"reflect"
 
 	"berth/model"
+	"berth/model/message"
 )
 
 // IsRefusal reports whether the cluster would answer the same report with the same error again.
@@ -52,16 +53,16 @@ func replaceRefused(report model.Report) []model.Report {
 	if parts := divide(report); len(parts) > 1 {
 		return parts
 	}
-	const message = "the cluster has refused the details: the log of the node has the reason"
+	const refused = "the cluster has refused the details: the log of the node has the reason"
 	var plain model.Report
 	for _, r := range report.Runs {
-		plain.Runs = append(plain.Runs, model.RunReport{Run: r.Run, Epoch: r.Epoch, Phase: r.Phase, Reason: r.Reason, Message: message,
+		plain.Runs = append(plain.Runs, model.RunReport{Run: r.Run, Epoch: r.Epoch, Phase: r.Phase, Reason: r.Reason, Message: refused,
 			ExitCode: r.ExitCode, OOM: r.OOM, LivedMS: r.LivedMS, Unused: r.Unused, HasNoVolume: r.HasNoVolume})
 	}
 	for _, h := range report.Health {
 		short := model.DeviceHealth{Device: h.Device, Health: h.Health, Reason: h.Reason, Severity: h.Severity, Repair: h.Repair}
 		if h.Message != "" {
-			short.Message = message
+			short.Text = message.New(refused)
 		}
 		if reflect.DeepEqual(short, h) { // an older server may not know the severity or the repair
 			short.Severity, short.Repair = "", ""

@@ -10,6 +10,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 )
 
 // pickyCluster refuses invalid reports as the cluster does, and is unavailable for each third report.
@@ -68,7 +69,7 @@ func TestRefusedReport(t *testing.T) {
 
 // The cluster evicts runs only if it learns that the GPU is broken.
 func TestRefusedHealthKeepsItsSeverity(t *testing.T) {
-	parts := replaceRefused(model.Report{Health: []model.DeviceHealth{{Device: "GPU-1", Health: gpu.Unhealthy, Severity: gpu.Broken, Message: "refused"}}})
+	parts := replaceRefused(model.Report{Health: []model.DeviceHealth{{Device: "GPU-1", Health: gpu.Unhealthy, Severity: gpu.Broken, Text: message.New("refused")}}})
 	if len(parts) != 1 || parts[0].Health[0].Severity != gpu.Broken || parts[0].Health[0].Message == "refused" {
 		t.Errorf("the replacement is %+v", parts)
 	}

@@ -23,6 +23,7 @@ import (
 	"go.uber.org/goleak"
 
 	"berth/model"
+	"berth/model/message"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -172,7 +173,7 @@ func TestProblems(t *testing.T) {
 	c := daemon(func(w http.ResponseWriter, _ *http.Request) { writeProblem(w, 409, model.CodeConcurrency, "too many") }).client(t, Options{})
 	_, err := c.Status(t.Context())
 	var e *model.Error
-	want := &model.Error{Code: model.CodeConcurrency, Message: "too many", Fields: map[string]string{"name": "is required"}}
+	want := &model.Error{Code: model.CodeConcurrency, Text: message.New("too many"), Fields: map[string]string{"name": "is required"}}
 	if !errors.As(err, &e) || cmp.Diff(want, e) != "" {
 		t.Errorf("%v", err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"berth/model"
+	"berth/model/message"
 	"berth/model/oci"
 )
 
@@ -52,8 +53,8 @@ func TestBrokenOff(t *testing.T) {
 	}))
 	defer s.Close()
 	for workspaceName, want := range map[string]*model.Error{
-		"told": {Code: model.CodeNotFound, Message: "the disk is gone — for good"},
-		"cut":  {Code: model.CodeUnavailable, Message: "was interrupted"},
+		"told": {Code: model.CodeNotFound, Text: message.New("the disk is gone — for good")},
+		"cut":  {Code: model.CodeUnavailable, Text: message.New("was interrupted")},
 	} {
 		c, err := New(Options{Addr: s.URL, Workspace: workspaceName})
 		if err != nil {

@@ -24,6 +24,7 @@ import (
 
 	"berth/internal/stream"
 	"berth/model"
+	"berth/model/message"
 )
 
 const (
@@ -281,7 +282,7 @@ func decodeProblem(res *http.Response) error {
 	if p.Code == model.CodeInternal && p.RequestID != "" {
 		p.Detail += " (request " + p.RequestID + " in berthd's log)"
 	}
-	e := &model.Error{Code: p.Code, Message: p.Detail, Fields: p.Fields}
+	e := &model.Error{Code: p.Code, Text: message.Plain(p.Detail), Fields: p.Fields}
 	if p.Unknown != nil {
 		return &UnknownError{Err: e, Version: p.Unknown.Version, Fields: p.Unknown.Fields}
 	}

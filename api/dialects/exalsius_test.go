@@ -16,6 +16,7 @@ import (
 	"berth/api/dialects/exalsius"
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -387,8 +388,8 @@ func TestExalsiusClusters(t *testing.T) {
 	if clouds := decode[nodes](t, r.exalsius("GET", "/v1/nodes?node_type=CLOUD", ""), 200); clouds.Total != 0 {
 		t.Errorf("clouds %+v", clouds)
 	}
-	r.Report(model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Message: "containerd is gone"},
-		Health: []model.DeviceHealth{{Device: apitest.GPUUUID, Health: gpu.Unhealthy, Reason: "xid_79", Message: "fell off the bus"}}})
+	r.Report(model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Text: message.New("containerd is gone")},
+		Health: []model.DeviceHealth{{Device: apitest.GPUUUID, Health: gpu.Unhealthy, Reason: "xid_79", Text: message.New("fell off the bus")}}})
 	if n := decode[nodes](t, r.exalsius("GET", "/v1/nodes", ""), 200).Nodes[0]; n.Status != "FAILED" || n.Warning != "containerd is gone" || *n.GPUCount != 0 {
 		t.Errorf("a node that takes no work: %+v", n)
 	}

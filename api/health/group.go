@@ -106,7 +106,7 @@ func Group(warnings []model.StatusWarning) []model.StatusWarning {
 			if len(w.Nodes) > 0 {
 				noun, w.Nodes = "node", all
 			}
-			w.Message = fmt.Sprintf("%d %ss (%s), for example: %s", len(all), noun, namesText(all), w.Message)
+			w.Text = w.Prefix("%d %ss (%s), for example: ", len(all), noun, namesText(all))
 		}
 		grouped = append(grouped, w)
 	}

@@ -4,13 +4,13 @@ package health
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
 	"berth/api"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // askTimeout limits the wait for the leader and for the nodes, which answer from their memory.
@@ -19,14 +19,14 @@ const askTimeout = 2 * time.Second
 // findings is a list of warnings that is being built.
 type findings []model.StatusWarning
 
-// add appends a copy of about with the formatted message.
-func (f *findings) add(about model.StatusWarning, format string, args ...any) {
-	about.Message = fmt.Sprintf(format, args...)
+// add appends a copy of about with a message.
+func (f *findings) add(about model.StatusWarning, text message.Text) {
+	about.Text = text
 	*f = append(*f, about)
 }
 
 func aboutCluster(severity model.Severity, code, command string) model.StatusWarning {
-	return model.StatusWarning{Severity: severity, Code: code, Kind: "cluster", Command: command}
+	return model.StatusWarning{Severity: severity, Code: code, Kind: "cluster", More: command}
 }
 
 func aboutNode(n *model.Node, severity model.Severity, code, reason string) model.StatusWarning {
@@ -38,11 +38,13 @@ func aboutNode(n *model.Node, severity model.Severity, code, reason string) mode
 func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.StatusWarning {
 	var all, ofServers findings
 	if server.Leader == "" {
-		all.add(aboutCluster(model.SeverityError, codeNoLeader, ""), "changes have waited for %s: %s", words.Duration(server.Age), server.LeaderProblem)
+		all.add(aboutCluster(model.SeverityError, codeNoLeader, ""),
+			message.New("changes have waited for %s: %s", words.Duration(server.Age), server.LeaderProblem))
 	}
 	if v.Cluster().KillSwitch {
 		about := aboutCluster(model.SeverityWarning, "kill_switch", "berth cluster kill-switch off")
-		all.add(about, "the kill switch of the cluster is on, so no run starts. To turn it off: %s", about.Command)
+		all.add(about, message.New("the kill switch of the cluster is on, so no run starts").
+			Then("To turn it off: `%s`", about.More))
 	}
 	if !v.IsClusterAdmin() {
 		return all

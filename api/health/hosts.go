@@ -9,6 +9,7 @@ import (
 
 	"berth/api"
 	"berth/model"
+	"berth/model/message"
 )
 
 // maxHostWarnings limits the warnings of one node, which an attacker may control.
@@ -19,7 +20,7 @@ var codePattern = regexp.MustCompile(`^[a-z0-9_-]{0,48}$`)
 // askHosts adds the warnings that only the nodes know. Every server is connected to every node, so no leader is needed.
 func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 	nodes := slices.Collect(v.Nodes())
-	answers, errs := make([][]model.HostWarning, len(nodes)), make([]error, len(nodes))
+	answers, errs := make([][]model.StatusWarning, len(nodes)), make([]error, len(nodes))
 	var requests sync.WaitGroup
 	for i, n := range nodes {
 		if !n.Reachable && hasLeader { // only a leader keeps Reachable up to date
@@ -45,7 +46,8 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 			f.addHostWarnings(n, answers[i])
 		case n.Reachable && (hasLeader || !isServer): // the warning no_leader names the silent servers
 			f.add(aboutNode(n, model.SeverityWarning, codeNodeSilent, ""),
-				"node %s doesn't answer this server, so its problems are unknown: check berthd there (systemctl status berthd), and the network between both hosts", n.Name)
+				message.New("node %s doesn't answer this server, so its problems are unknown", n.Name).
+					Advise("check berthd there (systemctl status berthd), and the network between both hosts"))
 		}
 	}
 	f.mergeSnapshotWarnings(servers)
@@ -53,7 +55,7 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 
 // addHostWarnings adds the answer of a node within limits. Each message begins with the name of the node, so that
 // a node can't speak for the cluster or for another node.
-func (f *findings) addHostWarnings(n *model.Node, warnings []model.HostWarning) {
+func (f *findings) addHostWarnings(n *model.Node, warnings []model.StatusWarning) {
 	for _, w := range warnings[:min(len(warnings), maxHostWarnings)] {
 		isAboutSnapshots := w.Code == model.WarningSnapshotsOff || w.Code == model.WarningSnapshotsUnsafe
 		if isAboutSnapshots && n.Role != model.NodeServer {
@@ -65,7 +67,11 @@ func (f *findings) addHostWarnings(n *model.Node, warnings []model.HostWarning) 
 		if !slices.Contains(severities, w.Severity) {
 			w.Severity = model.SeverityWarning
 		}
-		message := strings.ToValidUTF8(w.Message[:min(len(w.Message), model.MaxReportText)], "")
-		f.add(aboutNode(n, w.Severity, w.Code, w.Reason), "node %s: %s", n.Name, strings.Join(strings.Fields(message), " "))
+		w.Command = "" // the page would offer it to administrators
+		f.add(aboutNode(n, w.Severity, w.Code, w.Reason), w.Map(limitToLine).Prefix("node %s: ", n.Name))
 	}
+}
+
+func limitToLine(text string) string {
+	return strings.Join(strings.Fields(strings.ToValidUTF8(text[:min(len(text), model.MaxReportText)], "")), " ")
 }

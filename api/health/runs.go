@@ -9,6 +9,7 @@ import (
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -69,10 +70,12 @@ func (f *findings) checkRuns(v *api.View) {
 	}
 	if unpaid > time.Second {
 		f.add(aboutCluster(model.SeverityWarning, "time_unpaid", "berth runs get "+lateRun.ID),
-			"in the last hour, runs have lived %s beyond their paid time: check the guard and the load of their hosts", words.Duration(unpaid))
+			message.New("in the last hour, runs have lived %s beyond their paid time", words.Duration(unpaid)).
+				Advise("check the guard and the load of their hosts"))
 	}
 	if waiting > 0 {
-		f.add(aboutCluster(model.SeverityInfo, "runs_pending_long", "berth queue"), "runs that have waited for more than an hour: %d. To see why: berth queue", waiting)
+		f.add(aboutCluster(model.SeverityInfo, "runs_pending_long", "berth queue"),
+			message.New("runs that have waited for more than an hour: %d", waiting).Then("To see why: `berth queue`"))
 	}
 }
 
@@ -89,14 +92,15 @@ func (f *findings) checkStarts(n *model.Node, s *nodeStarts, now time.Time) {
 		runs := s.failures[reason]
 		latest := slices.MaxFunc(runs, func(a, b *model.Run) int { return failedAt(a).Compare(failedAt(b)) })
 		about := aboutNode(n, model.SeverityWarning, codeStartsFail, reason)
-		about.Command = "berth runs get " + latest.ID
+		about.More = "berth runs get " + latest.ID
 		if slices.Contains(model.HostStartFailures, reason) && failedAt(latest).After(s.lastSuccess) {
 			about.Severity = model.SeverityError
 		} else if len(runs) < minStartFailures {
 			continue
 		}
-		f.add(about, "starts fail on node %s (%s), %d in the last half hour, the latest at %s: %s. Run sudo berth doctor there; to keep runs away: berth node cordon %[1]s",
-			n.Name, reason, len(runs), words.Time(failedAt(latest)), latest.Message)
+		f.add(about, message.New("starts fail on node %s (%s), %d in the last half hour, the latest at %s: %s",
+			n.Name, reason, len(runs), words.Time(failedAt(latest)), latest.Message).
+			Then("Run sudo berth doctor there; to keep runs away: `berth node cordon %s`", n.Name))
 	}
 }
 
@@ -110,11 +114,14 @@ func (f *findings) checkStorage(v *api.View, n *model.Node) {
 	}
 	if lost > 0 {
 		f.add(aboutNode(n, model.SeverityError, "volumes_lost", ""),
-			"node %s has lost %s, whose instances don't start: check that the file system of its data directory is mounted. To see the volumes: berth volume ls", n.Name, words.Count(lost, "volume"))
+			message.New("node %s has lost %s, whose instances don't start", n.Name, words.Count(lost, "volume")).
+				Advise("check that the file system of its data directory is mounted. To see the volumes: `berth volume ls`"))
 	}
 	if used, all := state.UsedCapacity(v.View, n.ID).StorageMiB, n.Facts.StorageMiB; used*100 > all*nearlyAllPercent {
 		f.add(aboutNode(n, model.SeverityWarning, "storage_assigned", ""),
-			"node %s has assigned %s of its %s of storage, so new disks may not fit: remove detached volumes. To see the volumes: berth volume ls", n.Name, words.Size(used), words.Size(all))
+			message.New("node %s has assigned %s of its %s of storage, so new disks may not fit",
+				n.Name, words.Size(used), words.Size(all)).
+				Advise("remove detached volumes. To see the volumes: `berth volume ls`"))
 	}
 }
 
@@ -124,8 +131,10 @@ func (f *findings) checkReleases(v *api.View, n *model.Node) {
 		for _, holder := range d.Holders {
 			if run := v.Run(holder.Run); d.State == gpu.Releasing && run != nil && run.Phase.IsTerminal() && v.Now().Sub(run.Times.Ended) > maxReleaseTime {
 				about := aboutNode(n, model.SeverityWarning, codeDeviceReleasing, "")
-				about.Command = "berth device get " + d.UUID
-				f.add(about, "%s isn't free, though its run ended at %s: check containerd there", d.NameOn(n.Name), words.Time(run.Times.Ended))
+				about.More = "berth device get " + d.UUID
+				f.add(about, message.New("%s isn't free, though its run ended at %s",
+					d.NameOn(n.Name), words.Time(run.Times.Ended)).
+					Advise("check containerd there"))
 				return
 			}
 		}
@@ -137,13 +146,17 @@ func (f *findings) checkMoney(v *api.View) {
 	money := v.CachedMoney()
 	if leases := money.LeaseGauges(); leases.Overdue > 0 && leases.OverdueLeft < minLeaseLeft {
 		f.add(aboutCluster(model.SeverityWarning, codeLeaseOverdue, "berth events"),
-			"runs whose lease isn't renewed: %d; the first ends in %s. Either a budget is used up, or a node is unreachable", leases.Overdue, words.Duration(max(leases.OverdueLeft, 0)))
+			message.New("runs whose lease isn't renewed: %d; the first ends in %s",
+				leases.Overdue, words.Duration(max(leases.OverdueLeft, 0))).
+				Then("Either a budget is used up, or a node is unreachable"))
 	}
 	checkBudgets := func(workspace, owner string, about model.StatusWarning) {
 		for _, b := range money.Gauges(workspace) {
 			if used := b.Spent + b.Reserved; b.Limit > 0 && used >= b.Limit/100*nearlyAllPercent {
 				about.Reason = b.Budget
-				f.add(about, "%s has spent or reserved %s of a budget of %s (%s); at the limit, its runs end", owner, words.Money(used), words.Money(b.Limit), words.Reason(b.Budget))
+				f.add(about, message.New("%s has spent or reserved %s of a budget of %s (%s)",
+					owner, words.Money(used), words.Money(b.Limit), words.Reason(b.Budget)).
+					Also("at the limit, its runs end"))
 			}
 		}
 	}
@@ -152,13 +165,15 @@ func (f *findings) checkMoney(v *api.View) {
 		if w.IsArchived() {
 			continue
 		}
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "budget_nearly_used", Kind: "workspace", ID: w.ID, Name: w.Slug, Command: "berth workspace usage " + w.Slug}
+		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "budget_nearly_used", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth workspace usage " + w.Slug}
 		checkBudgets(w.ID, "workspace "+w.Slug, about)
 		denials := money.Denials(w.ID, model.DayOf(v.Now()))
 		for _, code := range slices.Sorted(maps.Keys(denials)) {
 			if denials[code] > maxDenials && code != model.CodeKillSwitch && code != model.CodeCostTooHigh { // both have their own warnings
 				about.Severity, about.Code, about.Reason = model.SeverityInfo, "starts_denied", string(code)
-				f.add(about, "%d starts of workspace %s were denied or delayed today (%s). To see the limit: %s", denials[code], w.Slug, words.Reason(string(code)), about.Command)
+				f.add(about, message.New("%d starts of workspace %s were denied or delayed today (%s)",
+					denials[code], w.Slug, words.Reason(string(code))).
+					Then("To see the limit: `%s`", about.More))
 			}
 		}
 	}

@@ -3,11 +3,11 @@ package health
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"berth/api"
 	"berth/model"
+	"berth/model/message"
 )
 
 // The limits of the autopilot for a server that is behind, and for a wrong clock.
@@ -22,7 +22,8 @@ const serversCommand = "berth cluster status"
 func (f *findings) checkServers(ctx context.Context, v *api.View) {
 	servers, err := v.Service.Cluster.Members(ctx)
 	if err != nil {
-		f.add(aboutCluster(model.SeverityWarning, "leader_silent", serversCommand), "the leader doesn't tell this server how the servers are: %v", err)
+		f.add(aboutCluster(model.SeverityWarning, "leader_silent", serversCommand),
+			message.New("the leader doesn't tell this server how the servers are: %v", err))
 		return
 	}
 	voters, healthy := 0, 0
@@ -40,25 +41,32 @@ func (f *findings) checkServers(ctx context.Context, v *api.View) {
 	}
 	if healthy < voters && healthy == voters/2+1 {
 		f.add(aboutCluster(model.SeverityError, "no_spare_voter", serversCommand),
-			"only %d of %d voting servers work: if another server stops, the cluster has no leader. Repair the missing servers first", healthy, voters)
+			message.New("only %d of %d voting servers work: if another server stops, the cluster has no leader",
+				healthy, voters).
+				Then("Repair the missing servers first"))
 	}
 }
 
 func (f *findings) checkServer(n *model.Node, s *model.Server) {
 	about := func(severity model.Severity, code string) model.StatusWarning {
 		w := aboutNode(n, severity, code, "")
-		w.Command = serversCommand
+		w.More = serversCommand
 		return w
 	}
 	const advice = "Check its disk, its network and its log (journalctl -u berthd -e)"
 	switch offset := time.Duration(s.ClockOffsetMS) * time.Millisecond; {
-	case !s.Healthy && !n.Reachable && strings.HasPrefix(s.Message, "it hasn't answered"): // node_unreachable says the same
+	case !s.Healthy && !n.Reachable && s.IsSilent: // node_unreachable says the same
 	case !s.Healthy:
-		f.add(about(model.SeverityError, "server_silent"), "server %s is behind the leader: %s. %s", n.Name, s.Message, advice)
+		f.add(about(model.SeverityError, "server_silent"),
+			message.New("server %s is behind the leader: %s", n.Name, s.Message).Then("%s", advice))
 	case s.MissingEntries > maxMissingEntries:
-		f.add(about(model.SeverityWarning, "server_behind"), "server %s is %d log entries behind the leader, so its answers are old. %s", n.Name, s.MissingEntries, advice)
+		f.add(about(model.SeverityWarning, "server_behind"),
+			message.New("server %s is %d log entries behind the leader, so its answers are old", n.Name, s.MissingEntries).
+				Then("%s", advice))
 	case offset.Abs() > maxClockOffset:
-		f.add(about(model.SeverityWarning, "server_clock"), "the clock of server %s differs from the leader's by %s: check chronyc tracking or timedatectl on both hosts", n.Name, offset)
+		f.add(about(model.SeverityWarning, "server_clock"),
+			message.New("the clock of server %s differs from the leader's by %s", n.Name, offset).
+				Advise("check chronyc tracking or timedatectl on both hosts"))
 	}
 }
 
@@ -77,10 +85,12 @@ func (f *findings) mergeSnapshotWarnings(servers int) {
 	switch off, unsafe := counts[model.WarningSnapshotsOff], counts[model.WarningSnapshotsUnsafe]; {
 	case off >= servers:
 		f.add(aboutCluster(model.SeverityWarning, model.WarningSnapshotsOff, ""),
-			"no server writes snapshots, so a mistake or a damaged state can't be undone: set snapshots.every in berthd.toml of a server")
+			message.New("no server writes snapshots, so a mistake or a damaged state can't be undone").
+				Advise("set snapshots.every in berthd.toml of a server"))
 	case off+unsafe >= servers:
 		f.add(aboutCluster(model.SeverityInfo, model.WarningSnapshotsUnsafe, ""),
-			"no server keeps its snapshots apart from its data. The cluster survives the loss of one disk, but not of all servers: "+
-				"on one server, set snapshots.dir to a mount of another machine, and keep a copy of secret.key")
+			message.New("no server keeps its snapshots apart from its data").
+				Then("The cluster survives the loss of one disk, but not of all servers: on one server, set "+
+					"snapshots.dir to a mount of another machine, and keep a copy of secret.key"))
 	}
 }

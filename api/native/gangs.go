@@ -64,7 +64,7 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 		}
 		if node := v.Node(m.Node); node != nil && !isOnOneHost && node.Facts.GangAddress == m.Address {
 			shown.Interface = node.Facts.GangInterface
-			if problem := node.Facts.GangNetworkProblem(); problem != "" && !hosts[m.Node] {
+			if problem := node.Facts.GangNetworkProblem().Message; problem != "" && !hosts[m.Node] {
 				network.Warnings = append(network.Warnings, m.NodeName+": "+problem)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"berth/cluster/notify/send"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -127,13 +128,17 @@ func removeTarget(ctx context.Context, v *api.View, in *targetInput) (*struct{},
 // warnAboutTargets tells the caller which of the caller's targets get no notifications.
 func warnAboutTargets(v *api.View, s *model.Overview) {
 	for t := range visibleTargets(v) {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "notifications_fail", Kind: "cluster", Command: "berth notify ls"}
+		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "notifications_fail", Kind: "cluster", More: "berth notify ls"}
 		switch {
 		case t.User != v.Caller.User:
 		case t.HasExpired(v.Now()):
-			warn(s, about, "your notification target %s has expired with the credential that added the target: add its URL again with berth notify add", t.Name)
+			warn(s, about,
+				message.New("your notification target %s has expired with the credential that added the target", t.Name).
+					Advise("add its URL again with `berth notify add`"))
 		case t.LastError != "":
-			warn(s, about, "your notification target %s fails since %s: %s. To try again: berth notify test %[1]s", t.Name, words.Time(t.FailingSince), t.LastError)
+			warn(s, about, message.New("your notification target %s fails since %s: %s",
+				t.Name, words.Time(t.FailingSince), t.LastError).
+				Then("To try again: `berth notify test %s`", t.Name))
 		}
 	}
 }

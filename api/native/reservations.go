@@ -9,6 +9,7 @@ import (
 	"berth/api"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -95,13 +96,15 @@ func describeLowLimit(v *api.View, r *model.Reservation) string {
 // other active reservation.
 func warnAboutReservations(v *api.View, s *model.Overview) {
 	for r := range state.Reservations(v.View) {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "reservation", Reason: r.Name, Kind: "reservation", ID: r.ID, Name: r.Name, Command: "berth reservation get " + r.Name}
+		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "reservation", Reason: r.Name, Kind: "reservation", ID: r.ID, Name: r.Name, More: "berth reservation get " + r.Name}
 		switch problem := cmp.Or(r.Problem, presentReservation(v, r).Note); {
 		case problem != "":
-			warn(s, about, "reservation %s, %s: %s", r.Name, r.Period(), problem)
+			warn(s, about, message.New("reservation %s, %s: %s", r.Name, r.Period(), problem))
 		case r.IsActive:
 			about.Severity = model.SeverityInfo
-			warn(s, about, "reservation %s keeps %d of the GPUs for its holder until %s: %s", r.Name, r.GPUCount, words.Time(r.Until), about.Command)
+			warn(s, about, message.New("reservation %s keeps %d of the GPUs for its holder until %s",
+				r.Name, r.GPUCount, words.Time(r.Until)).
+				Advise("`%s`", about.More))
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"berth/api"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -35,16 +36,17 @@ func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
 	}
 	for _, owner := range slices.Sorted(maps.Keys(names)) {
 		about := model.StatusWarning{Severity: model.SeverityInfo, Code: "jobs_expire", Reason: owner, Kind: "workspace", ID: w.ID, Name: w.Slug}
-		warn(s, about, "%s in workspace %s: %s", owner, w.Slug, state.DescribeExpiry(names[owner], first[owner]))
+		warn(s, about,
+			message.New("%s in workspace %s: %s", owner, w.Slug, state.DescribeExpiry(names[owner], first[owner])))
 	}
 }
 
 // warnAboutSpace adds a warning for each limit on the size of the state that a workspace or a member has nearly reached.
 func warnAboutSpace(v *api.View, s *model.Overview, w *model.Workspace) {
-	for user, message := range v.NearlyFullSpaces(w.ID) {
+	for user, problem := range v.NearlyFullSpaces(w.ID) {
 		if user == "" || user == v.Caller.User || v.CanManage(w.ID) {
 			about := model.StatusWarning{Severity: model.SeverityWarning, Code: "state_nearly_full", Reason: user, Kind: "workspace", ID: w.ID, Name: w.Slug}
-			warn(s, about, "workspace %s: %s", w.Slug, message)
+			warn(s, about, message.New("workspace %s: %s", w.Slug, problem))
 		}
 	}
 }
@@ -57,8 +59,10 @@ func warnAboutStorage(v *api.View, s *model.Overview, n *model.Node) {
 	}
 	if idleMiB >= n.Facts.StorageMiB/10 && model.IsNearlyFull(n.Facts.StorageMiB-n.Free.StorageMiB, n.Facts.StorageMiB) && !n.NoRuns {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "storage_nearly_full", Kind: "node", ID: n.ID, Name: n.Name,
-			Command: "berth job prune --older-than 30d --dry-run"}
-		warn(s, about, "node %s has only %s of storage left for new runs; ended jobs and stopped instances take %s. To find old jobs: %s",
-			n.Name, words.Size(n.Free.StorageMiB), words.Size(idleMiB), about.Command)
+			More: "berth job prune --older-than 30d --dry-run"}
+		warn(s, about,
+			message.New("node %s has only %s of storage left for new runs; ended jobs and stopped instances take %s",
+				n.Name, words.Size(n.Free.StorageMiB), words.Size(idleMiB)).
+				Then("To find old jobs: `%s`", about.More))
 	}
 }

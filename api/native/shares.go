@@ -7,6 +7,7 @@ import (
 
 	"berth/api"
 	"berth/model"
+	"berth/model/message"
 )
 
 type shareInput struct {
@@ -68,8 +69,8 @@ func warnAboutShares(v *api.View, s *model.Overview) {
 	for _, share := range sharesOn(v, slices.Collect(v.Nodes())) {
 		if share.Problem != "" {
 			about := model.StatusWarning{Severity: model.SeverityError, Code: "share_unavailable", Reason: share.Name, Nodes: []string{share.NodeName},
-				Kind: "share", ID: share.Name, Name: share.Name, Command: "berth share ls"}
-			warn(s, about, "share %s of node %s is unavailable: %s", share.Name, share.NodeName, share.Problem)
+				Kind: "share", ID: share.Name, Name: share.Name, More: "berth share ls"}
+			warn(s, about, message.New("share %s of node %s is unavailable: %s", share.Name, share.NodeName, share.Problem))
 		}
 	}
 }

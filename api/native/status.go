@@ -11,6 +11,7 @@ import (
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -35,12 +36,15 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 		Address: server.Address, Authority: server.Authority, SSH: server.SSH, Devices: map[string]int{}, Runs: map[string]int{}, Instances: map[string]int{}, Warnings: []model.StatusWarning{},
 	}
 	if ahead := v.At().Sub(v.Now()); ahead > clockWarning {
-		about := model.StatusWarning{Severity: model.SeverityError, Code: "clock_ahead", Kind: "cluster", Command: "berth cluster clock reset"}
-		warn(s, about, "the cluster's time is %s, %s ahead of this server's clock, and stands still until the clock has caught up. If the clock is right: %s",
-			words.ExactTime(v.At()), words.Duration(ahead), about.Command)
+		about := model.StatusWarning{Severity: model.SeverityError, Code: "clock_ahead", Kind: "cluster", More: "berth cluster clock reset"}
+		warn(s, about, message.New("the cluster's time is %s, %s ahead of this server's clock, and stands still "+
+			"until the clock has caught up",
+			words.ExactTime(v.At()), words.Duration(ahead)).
+			Then("If the clock is right: `%s`", about.More))
 	}
 	if text := v.DescribeUpgrade(); text != "" {
-		warn(s, model.StatusWarning{Severity: model.SeverityInfo, Code: "upgrade_unfinished", Kind: "cluster"}, "%s", text)
+		warn(s, model.StatusWarning{Severity: model.SeverityInfo, Code: "upgrade_unfinished", Kind: "cluster"},
+			message.Plain(text))
 	}
 	for n := range v.Nodes() {
 		shown := v.DescribeNode(n)

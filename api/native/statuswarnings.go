@@ -12,60 +12,82 @@ import (
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
-// warn appends a copy of about, with the formatted message, to the warnings of s.
-func warn(s *model.Overview, about model.StatusWarning, format string, args ...any) {
-	about.Message = fmt.Sprintf(format, args...)
+// warn appends a copy of about, with a message, to the warnings of s.
+func warn(s *model.Overview, about model.StatusWarning, text message.Text) {
+	about.Text = text
 	s.Warnings = append(s.Warnings, about)
 }
 
+func aboutNode(n *model.Node, severity model.Severity, code, reason string) model.StatusWarning {
+	return model.StatusWarning{Severity: severity, Code: code, Reason: reason, Kind: "node", ID: n.ID, Name: n.Name,
+		More: "berth node get " + n.Name}
+}
+
 func warnAboutNode(s *model.Overview, n *model.Node) {
-	about := func(severity model.Severity, code, reason string) model.StatusWarning {
-		return model.StatusWarning{Severity: severity, Code: code, Reason: reason, Kind: "node", ID: n.ID, Name: n.Name, Command: "berth node get " + n.Name}
-	}
 	switch {
 	case !n.Reachable && !n.FencedAt.IsZero():
-		warn(s, about(model.SeverityError, "node_unreachable", "fenced"), "node %s is unreachable: %s", n.Name, n.RunsMessage)
+		warn(s, aboutNode(n, model.SeverityError, "node_unreachable", "fenced"),
+			message.New("node %s is unreachable: %s", n.Name, n.RunsMessage))
 	case !n.Reachable:
-		warn(s, about(model.SeverityError, "node_unreachable", ""), "node %s is unreachable: %s. Is the host on, does its network work, and does berthd run there (systemctl status berthd)? "+
-			"If the servers have new addresses, run berthd connect ADDRESS there", n.Name, n.RunsMessage)
+		warn(s, aboutNode(n, model.SeverityError, "node_unreachable", ""),
+			message.New("node %s is unreachable: %s", n.Name, n.RunsMessage).
+				Then("Is the host on, does its network work, and does berthd run there (systemctl status berthd)? If "+
+					"the servers have new addresses, run berthd connect ADDRESS there"))
 	case !n.Ready:
-		warn(s, about(model.SeverityError, "node_not_ready", n.Reason), "node %s is not ready (%s): %s", n.Name, words.Reason(n.Reason), n.Message)
+		warn(s, aboutNode(n, model.SeverityError, "node_not_ready", n.Reason),
+			n.Prefix("node %s is not ready (%s): ", n.Name, words.Reason(n.Reason)))
 	}
 	if n.CordonReason != "" {
-		warn(s, about(model.SeverityError, "node_suspended", ""), "node %s takes no new runs: %s", n.Name, n.CordonReason)
+		warn(s, aboutNode(n, model.SeverityError, "node_suspended", ""),
+			message.New("node %s takes no new runs", n.Name).Advise("%s", n.CordonReason))
 	}
 	if n.NextRole != "" {
-		warn(s, about(model.SeverityInfo, "role_changing", ""), "node %s is still a %s, and becomes a %s. If that takes minutes, see berth cluster status and the log of berthd there", n.Name, n.Role, n.NextRole)
+		warn(s, aboutNode(n, model.SeverityInfo, "role_changing", ""),
+			message.New("node %s is still a %s, and becomes a %s", n.Name, n.Role, n.NextRole).
+				Then("If that takes minutes, see `berth cluster status` and the log of berthd there"))
 	}
 	if n.Waiting != nil {
-		accept := about(model.SeverityWarning, model.WarningHardwareWaiting, "")
-		accept.Command = "berth node accept " + n.Name
-		warn(s, accept, "node %s reports new or changed hardware, which gets no runs until a cluster admin accepts it: %s", n.Name, accept.Command)
+		accept := aboutNode(n, model.SeverityWarning, model.WarningHardwareWaiting, "")
+		accept.More = "berth node accept " + n.Name
+		warn(s, accept,
+			message.New("node %s reports new or changed hardware, which gets no runs until a cluster admin accepts it", n.Name).
+				Advise("`%s`", accept.More))
 	}
+	warnAboutHost(s, n)
+}
+
+// warnAboutHost adds the problems that a node has reported about its host.
+func warnAboutHost(s *model.Overview, n *model.Node) {
 	for _, fact := range [][2]string{
-		{"overcommitted", n.Facts.CapacityNote}, {"weak_isolation", n.Facts.Weakness}, {"dns", n.Facts.DNSProblem},
+		{"overcommitted", n.Facts.CapacityNote}, {"weak_isolation", n.Facts.Weakness},
 		{"disk_full", n.Facts.DiskProblem}, {"logs_nearly_full", n.Facts.LogProblem}, {"rdma", n.Facts.RDMA.Problem},
 	} {
 		if code, problem := fact[0], fact[1]; problem != "" {
-			warn(s, about(model.SeverityWarning, code, ""), "node %s: %s", n.Name, problem)
+			warn(s, aboutNode(n, model.SeverityWarning, code, ""), message.New("node %s: %s", n.Name, problem))
 		}
 	}
-	if problem := n.Facts.GangNetworkProblem(); problem != "" {
-		warn(s, about(model.SeverityInfo, model.WarningGangNetwork, ""), "node %s: %s", n.Name, problem)
+	if problem := n.Facts.DNSProblem; problem.Message != "" {
+		warn(s, aboutNode(n, model.SeverityWarning, "dns", ""), problem.Prefix("node %s: ", n.Name))
+	}
+	if problem := n.Facts.GangNetworkProblem(); problem.Message != "" {
+		warn(s, aboutNode(n, model.SeverityInfo, model.WarningGangNetwork, ""), problem.Prefix("node %s: ", n.Name))
 	}
 	if n.Facts.GPUSource == "simulated" {
-		warn(s, about(model.SeverityInfo, "gpus_simulated", ""), "node %s: its GPUs are SIMULATED, there is no hardware behind them", n.Name)
+		warn(s, aboutNode(n, model.SeverityInfo, "gpus_simulated", ""),
+			message.New("node %s: its GPUs are SIMULATED, there is no hardware behind them", n.Name))
 	}
-	if message := n.Facts.GPUMessage; message != "" && n.Facts.GPUSource != "none" { // a host without GPUs needs no warning
-		warn(s, about(model.SeverityWarning, "gpu_driver", ""), "node %s: %s", n.Name, message)
+	if problem := n.Facts.GPUMessage; problem != "" && n.Facts.GPUSource != "none" { // a host without GPUs needs no warning
+		warn(s, aboutNode(n, model.SeverityWarning, "gpu_driver", ""), message.New("node %s: %s", n.Name, problem))
 	}
 	if len(n.Orphans) > 0 {
-		orphans := about(model.SeverityWarning, "quarantined_containers", "")
-		orphans.Command = "berth node orphans " + n.Name
-		warn(s, orphans, "node %s has %d quarantined containers: berth node orphans %s shows them", n.Name, len(n.Orphans), n.Name)
+		orphans := aboutNode(n, model.SeverityWarning, "quarantined_containers", "")
+		orphans.More = "berth node orphans " + n.Name
+		warn(s, orphans, message.New("node %s has %d quarantined containers", n.Name, len(n.Orphans)).
+			Advise("`berth node orphans %s` shows them", n.Name))
 	}
 }
 
@@ -78,9 +100,10 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 	if n.Role != model.NodeServer || n.JoinedFrom == "" || v.Now().Sub(n.CreatedAt) >= newServerTime || !v.IsClusterAdmin() {
 		return
 	}
-	about := model.StatusWarning{Severity: model.SeverityInfo, Code: "server_joined", Reason: n.JoinedFrom, Kind: "node", ID: n.ID, Name: n.Name, Command: "berth cluster token ls"}
-	warn(s, about, "node %s joined from %s on %s, and as a server has the keys for all secrets. If you don't know this host, a join token was stolen: %s",
-		n.Name, n.JoinedFrom, words.Time(n.CreatedAt), about.Command)
+	about := model.StatusWarning{Severity: model.SeverityInfo, Code: "server_joined", Reason: n.JoinedFrom, Kind: "node", ID: n.ID, Name: n.Name, More: "berth cluster token ls"}
+	warn(s, about, message.New("node %s joined from %s on %s, and as a server has the keys for all secrets",
+		n.Name, n.JoinedFrom, words.Time(n.CreatedAt)).
+		Then("If you don't know this host, a join token was stolen: `%s`", about.More))
 }
 
 // warnAboutDevices adds a warning for each kind of problem that GPUs of a node have. The warning describes the
@@ -102,11 +125,11 @@ func warnAboutDevices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.De
 		gpus := slices.DeleteFunc(affected[reason], func(d *gpu.Device) bool { return reasonOf[d.Parent] == reason })
 		first, about := gpus[0], model.StatusWarning{Severity: model.SeverityError, Code: "device_unusable", Reason: reason}
 		if p := first.ShownProblem(); p.Severity == gpu.SingleGPUOnly {
-			warnAboutGPUs(s, about, n, gpus, fmt.Sprintf(" can be used only by runs with one GPU (%s): %s", reason, p.Message))
+			warnAboutGPUs(s, about, n, gpus, p.Prefix(" can be used only by runs with one GPU (%s): ", reason))
 			continue
 		}
 		since := words.Time(cmp.Or(first.FaultySince, first.Since))
-		warnAboutGPUs(s, about, n, gpus, fmt.Sprintf(" can't be used since %s (%s): %s", since, reason, first.Problem().Message))
+		warnAboutGPUs(s, about, n, gpus, first.Problem().Prefix(" can't be used since %s (%s): ", since, reason))
 	}
 }
 
@@ -124,7 +147,7 @@ func warnAboutNotices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.De
 	}
 	for _, notice := range firsts {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "device_notice", Reason: notice.Reason}
-		warnAboutGPUs(s, about, n, affected[notice.Reason], ": "+notice.Message)
+		warnAboutGPUs(s, about, n, affected[notice.Reason], notice.Prefix(": "))
 	}
 }
 
@@ -138,21 +161,22 @@ func warnAboutDrains(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.Dev
 		}
 	}
 	for _, text := range slices.Sorted(maps.Keys(affected)) {
-		warnAboutGPUs(s, model.StatusWarning{Severity: model.SeverityWarning, Code: "device_drained"}, n, affected[text], ": "+text)
+		warnAboutGPUs(s, model.StatusWarning{Severity: model.SeverityWarning, Code: "device_drained"}, n, affected[text], message.Plain(": "+text))
 	}
 }
 
 // warnAboutGPUs adds one warning about GPUs of a node. text follows the names of the GPUs.
-func warnAboutGPUs(s *model.Overview, about model.StatusWarning, n *model.Node, gpus []*gpu.Device, text string) {
+func warnAboutGPUs(s *model.Overview, about model.StatusWarning, n *model.Node, gpus []*gpu.Device, text message.Text) {
 	subject := gpus[0].NameOn(n.Name)
 	about.Kind, about.ID, about.Name, about.Nodes = "device", gpus[0].UUID, subject, []string{n.Name}
-	about.Command = "berth device get " + gpus[0].UUID
+	about.More = "berth device get " + gpus[0].UUID
 	if more := len(gpus) - 1; more > 0 {
-		about.Command = "berth device ls --node " + n.Name
 		subject = fmt.Sprintf("%s and %d more GPUs there", subject, more)
-		text += "; all GPUs: " + about.Command
+		about.More = "berth device ls --node " + n.Name
+		text = text.Also("all GPUs: %s", about.More)
+		text.Command = about.More // not the command for the first GPU
 	}
-	warn(s, about, "%s%s", subject, text)
+	warn(s, about, text.Prefix("%s", subject))
 }
 
 // warnAboutEvictions adds a warning if runs stay on broken GPUs because of the limit on evictions.
@@ -161,9 +185,10 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 	if plan.Waiting == 0 {
 		return
 	}
-	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "evictions_wait", Kind: "cluster", Command: "berth device ls"}
-	warn(to, about, "runs that wait to leave their broken GPUs: %d; the next may leave at %s, because %s. If the GPUs work, check the driver: %s",
-		plan.Waiting, words.Time(plan.Next), state.EvictionLimitMessage, about.Command)
+	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "evictions_wait", Kind: "cluster", More: "berth device ls"}
+	warn(to, about, message.New("runs that wait to leave their broken GPUs: %d; the next may leave at %s, because %s",
+		plan.Waiting, words.Time(plan.Next), state.EvictionLimitMessage).
+		Then("If the GPUs work, check the driver: `%s`", about.More))
 }
 
 // warnAboutGuarantees adds a warning if the reachable nodes have too few working GPUs for all guarantees.
@@ -175,8 +200,9 @@ func warnAboutGuarantees(v *api.View, to *model.Overview) {
 		}
 	}
 	if guaranteed > working {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "guarantees_exceed_gpus", Kind: "cluster", Command: "berth device ls"}
-		warn(to, about, "GPUs that are guaranteed to workspaces: %d; GPUs that work: %d. So runs may wait within their guarantee. To see the GPUs: %s", guaranteed, working, about.Command)
+		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "guarantees_exceed_gpus", Kind: "cluster", More: "berth device ls"}
+		warn(to, about, message.New("GPUs that are guaranteed to workspaces: %d; GPUs that work: %d", guaranteed, working).
+			Then("So runs may wait within their guarantee. To see the GPUs: `%s`", about.More))
 	}
 }
 
@@ -185,18 +211,22 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "limit_without_effect", Kind: "workspace", ID: w.ID, Name: w.Slug}
 	if w.KillSwitch && !w.IsArchived() {
 		killSwitch := about
-		killSwitch.Code, killSwitch.Command = "kill_switch", "berth workspace kill-switch off "+w.Slug
-		warn(s, killSwitch, "the kill switch of workspace %s is on, so no run starts there. To turn it off: %s", w.Slug, killSwitch.Command)
+		killSwitch.Code, killSwitch.More = "kill_switch", "berth workspace kill-switch off "+w.Slug
+		warn(s, killSwitch, message.New("the kill switch of workspace %s is on, so no run starts there", w.Slug).
+			Then("To turn it off: `%s`", killSwitch.More))
 	}
 	if n := v.Money(v.Now()).Denials(w.ID, model.DayOf(v.Now()))[model.CodeCostTooHigh]; n > 0 && v.CanManage(w.ID) {
 		refused := about
-		refused.Code, refused.Command = "costs_refused", "berth events"
-		warn(s, refused, "workspace %s: costs of external runs that were refused today, because they were too high: %d. To see who has reported them: %s", w.Slug, n, refused.Command)
+		refused.Code, refused.More = "costs_refused", "berth events"
+		warn(s, refused,
+			message.New("workspace %s: costs of external runs that were refused today, because they were too high: %d",
+				w.Slug, n).
+				Then("To see who has reported them: `%s`", refused.More))
 	}
 	warnAboutExpiry(v, s, w)
 	warnAboutSpace(v, s, w)
 	for _, gap := range v.Money(v.Now()).LimitGaps(w.ID) {
-		warn(s, about, "workspace %s: %s", w.Slug, gap)
+		warn(s, about, message.New("workspace %s: %s", w.Slug, gap))
 	}
 }
 
@@ -208,8 +238,10 @@ func warnAboutPrices(v *api.View, s *model.Overview) {
 	}
 	for _, name := range unpricedGPUTypes(v, prices) {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "no_price", Reason: name, Kind: "price", ID: name, Name: name,
-			Command: fmt.Sprintf("berth price set gpu %s AMOUNT", model.ShellWord(name))}
-		warn(s, about, "GPU type %s has no price, so workspaces with a budget or a spending limit can't use it: %s", name, about.Command)
+			More: fmt.Sprintf("berth price set gpu %s AMOUNT", model.ShellWord(name))}
+		warn(s, about,
+			message.New("GPU type %s has no price, so workspaces with a budget or a spending limit can't use it", name).
+				Advise("`%s`", about.More))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"berth/gpu"
 	"berth/gpu/gputest"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 	"berth/state/statetest"
 )
@@ -40,7 +41,7 @@ func TestGPUFaultIsShown(t *testing.T) {
 		}
 	}
 	check("running")
-	r.Report(model.Report{Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Unhealthy, Reason: gpu.ReasonLost, Severity: gpu.Broken, Message: "reset it"}}})
+	r.Report(model.Report{Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Unhealthy, Reason: gpu.ReasonLost, Severity: gpu.Broken, Text: message.New("reset it")}}})
 	check(model.ReasonGPUFaulty + "its GPU 0 of host1")
 	check("is lost since ")
 	check("the run goes on there; berth restart nb starts it again on another GPU")
@@ -87,16 +88,16 @@ func TestGPUsWithTheSameFaultShareAWarning(t *testing.T) {
 	for _, info := range inventory.Devices {
 		fault := gputest.LostFault(info.Index).WithClearCommand(info.UUID)
 		if info.UUID == "GPU-3" {
-			fault = gpu.Fault{Reason: "xid_79", Message: "fell off the bus", Severity: gpu.Broken}
+			fault = gpu.Fault{Reason: "xid_79", Text: message.New("fell off the bus"), Severity: gpu.Broken}
 		}
-		health = append(health, model.DeviceHealth{Device: info.UUID, Health: gpu.Unhealthy, Reason: fault.Reason, Severity: fault.Severity, Message: fault.Message})
+		health = append(health, model.DeviceHealth{Device: info.UUID, Health: gpu.Unhealthy, Reason: fault.Reason, Severity: fault.Severity, Text: fault.Text})
 	}
 	r.Report(model.Report{Devices: &inventory, Health: health})
 	var got []string
 	for _, w := range decode[model.Overview](t, r.request("GET", "status", ""), 200).Warnings {
 		if w.Kind == "device" && w.ID != gpuUUID {
 			subject, _, _ := strings.Cut(w.Message, " since ")
-			got = append(got, subject+" | "+w.Command)
+			got = append(got, subject+" | "+w.More)
 		}
 	}
 	want := []string{"GPU 1 of host1 (T4) and 1 more GPUs there can't be used | berth device ls --node host1", "GPU 3 of host1 (T4) can't be used | berth device get GPU-3"}

@@ -107,7 +107,7 @@ func (a *testAgent) ResolveImage(_ context.Context, source model.ImageSource) (s
 
 func (a *testAgent) Readings(ctx context.Context) ([]gpu.Reading, error) { return a.readings(ctx) }
 
-func (a *testAgent) Warnings(context.Context) ([]model.HostWarning, error) { return nil, nil }
+func (a *testAgent) Warnings(context.Context) ([]model.StatusWarning, error) { return nil, nil }
 
 func (a *testAgent) RunReadings(ctx context.Context) ([]model.RunReading, error) { return a.runs(ctx) }
 

@@ -6,6 +6,7 @@ import (
 
 	"berth/api/access"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -13,7 +14,7 @@ import (
 func TestInstanceOnAFullDisk(t *testing.T) {
 	r := newRig(t)
 	r.started("one")
-	r.Report(model.Report{Ready: &model.Readiness{Reason: model.ReasonDiskFull, Message: "the containers are frozen"}})
+	r.Report(model.Report{Ready: &model.Readiness{Reason: model.ReasonDiskFull, Text: message.New("the containers are frozen")}})
 	inst := decode[model.Instance](t, r.request("GET", "instances/one", ""), 200)
 	if inst.Status != model.StatusRunning || inst.Reason != model.ReasonDiskFull || !strings.Contains(inst.Message, "host1: the containers are frozen") {
 		t.Errorf("%s (%s: %s)", inst.Status, inst.Reason, inst.Message)

@@ -11,6 +11,7 @@ import (
 	"berth/api"
 	"berth/api/apitest"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -82,7 +83,7 @@ func TestHealth(t *testing.T) {
 		}
 	}
 	wantProblem(t, get(r.api.Handler(), "/berth/v1/status"), 401, model.CodeUnauthorized, "API key")
-	r.Report(model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Message: "containerd is gone"}})
+	r.Report(model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Text: message.New("containerd is gone")}})
 	wantProblem(t, get(r.api.Handler(), "/readyz"), 503, model.CodeUnavailable, "containerd is gone")
 	r.Leader = ""
 	wantProblem(t, get(r.api.Handler(), "/readyz"), 503, model.CodeUnavailable, "no leader")

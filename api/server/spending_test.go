@@ -9,6 +9,7 @@ import (
 	"berth/api/access"
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -64,7 +65,7 @@ func TestSumsDontLag(t *testing.T) {
 
 	reported := r.View().At()
 	r.At = r.At.Add(2 * time.Minute)
-	r.Report(model.Report{Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Unhealthy, Reason: gpu.ReasonLost, Message: "gone", Severity: gpu.Broken}}})
+	r.Report(model.Report{Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Unhealthy, Reason: gpu.ReasonLost, Text: message.New("gone"), Severity: gpu.Broken}}})
 	check("with a broken GPU", 890_000+r.View().At().Sub(reported).Milliseconds(), 0)
 }
 

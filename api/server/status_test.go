@@ -14,6 +14,7 @@ import (
 	"berth/api/access"
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 	"berth/state/statetest"
 )
@@ -22,7 +23,7 @@ import (
 type fleet struct {
 	testCluster
 	rig      *rig
-	warnings map[string][]model.HostWarning
+	warnings map[string][]model.StatusWarning
 	isSilent map[string]bool
 	servers  []model.Server
 }
@@ -30,7 +31,7 @@ type fleet struct {
 // newFleet adds the nodes gpu-01, gpu-02 and so on to a rig. The first two are servers, like host1.
 func newFleet(t *testing.T, nodes int) *fleet {
 	r := newRig(t)
-	f := &fleet{testCluster: testCluster{r.Cluster}, rig: r, warnings: map[string][]model.HostWarning{}, isSilent: map[string]bool{}}
+	f := &fleet{testCluster: testCluster{r.Cluster}, rig: r, warnings: map[string][]model.StatusWarning{}, isSilent: map[string]bool{}}
 	r.now = func() time.Time { return r.At }
 	r.api = newAPI(t, r.Cluster, func(c *api.Config) { c.Cluster, c.Now = f, r.now })
 	facts := r.View().Node(nodeID).Facts
@@ -72,10 +73,12 @@ func (f *fleet) Node(id string) (model.NodeService, error) {
 
 type warningAgent struct {
 	model.NodeService
-	warnings []model.HostWarning
+	warnings []model.StatusWarning
 }
 
-func (a warningAgent) Warnings(context.Context) ([]model.HostWarning, error) { return a.warnings, nil }
+func (a warningAgent) Warnings(context.Context) ([]model.StatusWarning, error) {
+	return a.warnings, nil
+}
 
 // want compares severity, code and number of nodes of all warnings, and returns the warnings.
 func (f *fleet) want(lines ...string) []model.StatusWarning {
@@ -95,12 +98,12 @@ func TestStatusOfFiftyHosts(t *testing.T) {
 	f := newFleet(t, 49)
 	f.want()
 	for n := range f.View().Nodes() {
-		f.warnings[n.Name] = []model.HostWarning{
-			{Severity: model.SeverityWarning, Code: model.WarningHostCheck, Reason: "clock", Message: "not synchronised"},
-			{Severity: model.SeverityWarning, Code: "reports_fail", Message: "reports fail"},
+		f.warnings[n.Name] = []model.StatusWarning{
+			{Severity: model.SeverityWarning, Code: model.WarningHostCheck, Reason: "clock", Text: message.New("not synchronised")},
+			{Severity: model.SeverityWarning, Code: "reports_fail", Text: message.New("reports fail")},
 		}
 	}
-	f.warnings["gpu-40"] = append(f.warnings["gpu-40"], model.HostWarning{Severity: model.SeverityError, Code: model.WarningHostCheck, Reason: "guard", Message: "no guard"})
+	f.warnings["gpu-40"] = append(f.warnings["gpu-40"], model.StatusWarning{Severity: model.SeverityError, Code: model.WarningHostCheck, Reason: "guard", Text: message.New("no guard")})
 	for i := 10; i < 22; i++ {
 		f.As(model.RoleSystem, "leader", &state.SetReachable{Node: fmt.Sprint("gpu-", i)})
 	}
@@ -128,9 +131,9 @@ func TestStatusOfFiftyHosts(t *testing.T) {
 // A worker can neither flood the status, nor hide the warnings of other nodes, nor forge a line.
 func TestStatusWithHostileWorker(t *testing.T) {
 	f := newFleet(t, 3)
-	f.warnings["gpu-01"] = []model.HostWarning{{Severity: model.SeverityWarning, Code: "reports_fail", Message: "reports fail"}}
-	f.warnings["gpu-03"] = append([]model.HostWarning{{Severity: model.SeverityError, Code: "no_leader"}},
-		slices.Repeat([]model.HostWarning{{Severity: "fatal", Code: "a b", Message: strings.Repeat("x\nERROR: ", 9999)}}, 999)...)
+	f.warnings["gpu-01"] = []model.StatusWarning{{Severity: model.SeverityWarning, Code: "reports_fail", Text: message.New("reports fail")}}
+	f.warnings["gpu-03"] = append([]model.StatusWarning{{Severity: model.SeverityError, Code: "no_leader"}},
+		slices.Repeat([]model.StatusWarning{{Severity: "fatal", Code: "a b", Text: message.Plain(strings.Repeat("x\nERROR: ", 9999))}}, 999)...)
 	got := f.want(append([]string{"error no_leader 1", "warning reports_fail 1"}, slices.Repeat([]string{"warning other 1"}, 31)...)...)
 	if m := got[2].Message; !strings.HasPrefix(m, "node gpu-03: ") || strings.Contains(m, "\n") || len(m) > model.MaxReportText+20 {
 		t.Errorf("message %q", m)
@@ -142,18 +145,19 @@ func TestStatusOfServers(t *testing.T) {
 	f.servers = []model.Server{{Node: nodeID, Voter: true, Healthy: true},
 		{Node: "gpu-01", Voter: true, Healthy: true, MissingEntries: 5000}, {Node: "gpu-02", Voter: true, Healthy: true, ClockOffsetMS: -3000}}
 	f.want("warning server_behind 1", "warning server_clock 1")
-	f.warnings["gpu-01"] = []model.HostWarning{{Severity: model.SeverityError, Code: "server_without_leader"}}
+	f.warnings["gpu-01"] = []model.StatusWarning{{Severity: model.SeverityError, Code: "server_without_leader"}}
 	f.want("error server_without_leader 1", "warning server_clock 1")
 	f.warnings["gpu-01"] = nil
 	f.servers[1].MissingEntries, f.servers[2].Healthy, f.servers[2].Message, f.isSilent["gpu-02"] = 3, false, "it hasn't answered for 9s", true
+	f.servers[2].IsSilent = true
 	f.want("error no_spare_voter 0", "error server_silent 1")
 	f.As(model.RoleSystem, "leader", &state.SetReachable{Node: "gpu-02"})
 	f.want("error no_spare_voter 0", "error node_unreachable 1")
 }
 
 func TestStatusOfSnapshots(t *testing.T) {
-	unsafe := []model.HostWarning{{Severity: model.SeverityWarning, Code: model.WarningSnapshotsUnsafe}}
-	off := []model.HostWarning{{Severity: model.SeverityInfo, Code: model.WarningSnapshotsOff}}
+	unsafe := []model.StatusWarning{{Severity: model.SeverityWarning, Code: model.WarningSnapshotsUnsafe}}
+	off := []model.StatusWarning{{Severity: model.SeverityInfo, Code: model.WarningSnapshotsOff}}
 	single := newFleet(t, 0)
 	single.warnings["host1"] = unsafe
 	single.want("warning snapshots_unsafe 1")
@@ -221,11 +225,11 @@ func TestStatusOfReports(t *testing.T) {
 	volume := f.View().Run(run).Volume
 	f.Report(model.Report{Volumes: []model.VolumeReport{{ID: volume, OnDisk: true}}})
 	f.Report(model.Report{Volumes: []model.VolumeReport{{ID: volume, Deleted: true}}, Orphans: &[]model.Orphan{{Container: "c", Reason: "unknown"}},
-		Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Healthy, Notices: []gpu.Notice{{Reason: gpu.ReasonTooHot, Message: "hot"}}}}})
+		Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Healthy, Notices: []gpu.Notice{{Reason: gpu.ReasonTooHot, Text: message.New("hot")}}}}})
 	f.want("error volumes_lost 1", "warning quarantined_containers 1", "warning device_notice 1")
-	f.Report(model.Report{Ready: &model.Readiness{Reason: "gpu_unavailable", Message: "hangs"}, Orphans: &[]model.Orphan{},
-		Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Unhealthy, Reason: "xid_79", Message: "gone"}}})
-	f.warnings["host1"] = []model.HostWarning{{Severity: model.SeverityWarning, Code: "driver_silent"}}
+	f.Report(model.Report{Ready: &model.Readiness{Reason: "gpu_unavailable", Text: message.New("hangs")}, Orphans: &[]model.Orphan{},
+		Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Unhealthy, Reason: "xid_79", Text: message.New("gone")}}})
+	f.warnings["host1"] = []model.StatusWarning{{Severity: model.SeverityWarning, Code: "driver_silent"}}
 	f.want("error node_not_ready 1", "error device_unusable 1", "error volumes_lost 1")
 }
 
@@ -257,7 +261,7 @@ func TestStatus(t *testing.T) {
 	waiting := r.instance("two")
 	r.instance("three")
 	r.Place(inst.Run)
-	r.Report(model.Report{Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Unhealthy, Reason: "xid_79", Message: "fell off the bus"}}})
+	r.Report(model.Report{Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Unhealthy, Reason: "xid_79", Text: message.New("fell off the bus")}}})
 	s := decode[model.Overview](t, r.request("GET", "status", ""), 200)
 	since := r.View().Device(gpuUUID).FaultySince.Format("2006-01-02 15:04 UTC")
 	want := model.Overview{
@@ -266,10 +270,10 @@ func TestStatus(t *testing.T) {
 		Runs: map[string]int{"pending": 2, "assigned": 1}, Instances: map[string]int{"PENDING": 3}, Workspaces: 1,
 		Warnings: []model.StatusWarning{
 			{Severity: model.SeverityError, Code: "device_unusable", Reason: "xid_79", Nodes: []string{"host1"},
-				Kind: "device", ID: gpuUUID, Name: "GPU 0 of host1 (A100-SXM4-80GB)", Command: "berth device get " + gpuUUID,
-				Message: "GPU 0 of host1 (A100-SXM4-80GB) can't be used since " + since + " (xid_79): fell off the bus"},
-			{Severity: model.SeverityInfo, Code: "gpus_simulated", Nodes: []string{"host1"}, Kind: "node", ID: nodeID, Name: "host1", Command: "berth node get host1",
-				Message: "node host1: its GPUs are SIMULATED, there is no hardware behind them"},
+				Kind: "device", ID: gpuUUID, Name: "GPU 0 of host1 (A100-SXM4-80GB)", More: "berth device get " + gpuUUID,
+				Text: message.Plain("GPU 0 of host1 (A100-SXM4-80GB) can't be used since " + since + " (xid_79): fell off the bus")},
+			{Severity: model.SeverityInfo, Code: "gpus_simulated", Nodes: []string{"host1"}, Kind: "node", ID: nodeID, Name: "host1", More: "berth node get host1",
+				Text: message.New("node host1: its GPUs are SIMULATED, there is no hardware behind them")},
 		},
 		LongestWaiting: &model.WaitingRun{Run: waiting.Run, Instance: waiting.ID, Name: "two", Workspace: waiting.Workspace, User: admin,
 			Since: waiting.CreatedAt, Reason: waiting.Reason, Message: waiting.Message},
@@ -281,7 +285,7 @@ func TestStatus(t *testing.T) {
 		t.Errorf("a stranger sees the waiting run %+v", s.LongestWaiting)
 	}
 	facts := r.View().Node(nodeID).Facts
-	facts.GPUMessage, facts.DNSProblem = "[gpu] exclude names GPU-x", "no DNS server"
+	facts.GPUMessage, facts.DNSProblem = "[gpu] exclude names GPU-x", message.New("no DNS server")
 	r.Report(model.Report{Facts: &facts})
 	s = decode[model.Overview](t, r.request("GET", "status", ""), 200)
 	for i, want := range []string{"no DNS server", "[gpu] exclude names GPU-x", "its GPUs are SIMULATED, there is no hardware behind them"} {
@@ -289,7 +293,7 @@ func TestStatus(t *testing.T) {
 			t.Errorf("warning %q, want %q", got, want)
 		}
 	}
-	r.Report(model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Message: "containerd is gone"}})
+	r.Report(model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Text: message.New("containerd is gone")}})
 	s = decode[model.Overview](t, r.request("GET", "status", ""), 200)
 	if s.Nodes.Ready != 0 || !strings.Contains(fmt.Sprint(s.Warnings), "host1 is not ready (runtime unavailable): containerd is gone") {
 		t.Errorf("status %+v", s)

@@ -3,13 +3,12 @@ package gpuhistory
 import (
 	"cmp"
 	"maps"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 	"berth/model/timeline"
 	"berth/state"
 	"berth/state/billing"
@@ -70,9 +69,9 @@ func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 		return timeline.Outage{Kind: timeline.Down, From: n.Since, Cause: "the host doesn't answer",
 			Advice: "check that " + n.Name + " is on, that its network works, and that berthd runs there"}
 	case !n.Ready:
-		return timeline.Outage{Kind: timeline.Down, From: n.Since, Cause: causeIn(n.Message, "the host can't start runs"), Advice: n.Message}
+		return timeline.Outage{Kind: timeline.Down, From: n.Since, Cause: shortCause(n.Text, "the host can't start runs"), Advice: n.Message}
 	case n.CordonReason != "":
-		return timeline.Outage{Kind: timeline.Down, From: view.At(), Cause: causeIn(n.CordonReason, ""), Advice: n.CordonReason}
+		return timeline.Outage{Kind: timeline.Down, From: view.At(), Cause: gpu.RunsFailCause, Advice: n.CordonReason}
 	case n.NoRuns:
 		return timeline.Outage{Kind: timeline.Maintenance, From: view.At(), Cause: "the host is set to take no runs",
 			Advice: "a cluster admin can change that with berth node set " + n.Name + " --runs on"}
@@ -89,7 +88,8 @@ func outageOfGPU(view state.View, d *gpu.Device) timeline.Outage {
 	if problem.Reason == "" || problem.Reason == gpu.ReasonVerifying || problem.Reason == gpu.ReasonUnusable && isSliced(view, d) {
 		return timeline.Outage{}
 	}
-	o := timeline.Outage{Kind: timeline.Broken, From: cmp.Or(d.FaultySince, d.RunsFailSince, d.Since), Cause: causeIn(problem.Message, "a fault"), Advice: problem.Message}
+	o := timeline.Outage{Kind: timeline.Broken, From: cmp.Or(d.FaultySince, d.RunsFailSince, d.Since), Cause: shortCause(problem.Text, "a fault"),
+		Advice: problem.Message, Command: problem.Command}
 	if problem.Reason == gpu.ReasonDrained {
 		o.From, o.Cause = d.Drains[0].Since, "drained by "+d.Drains[0].Owner()
 	}
@@ -108,17 +108,13 @@ func isSliced(view state.View, d *gpu.Device) bool {
 	return len(d.MIGProfiles) > 0
 }
 
-var parentheses = regexp.MustCompile(` \([^()]*\)`)
-
 // maxCause is the length in bytes of the longest cause.
 const maxCause = 100
 
-// causeIn returns the beginning of a message of the form "what has happened (details): what to do", without the details.
-// The result is fallback if the beginning is empty, or if the beginning exceeds maxCause and fallback isn't empty.
-func causeIn(message, fallback string) string {
-	cause, _, _ := strings.Cut(parentheses.ReplaceAllString(message, ""), ": ")
-	if cause, _, _ = strings.Cut(cause, "; "); cause == "" || len(cause) > maxCause && fallback != "" {
-		return fallback
+// shortCause returns the cause of a message, or fallback if the cause is empty or exceeds maxCause.
+func shortCause(text message.Text, fallback string) string {
+	if cause := text.Brief(); cause != "" && len(cause) <= maxCause {
+		return cause
 	}
-	return cause
+	return fallback
 }

@@ -12,6 +12,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 	"berth/model/timeline"
 	"berth/state"
 	"berth/state/statetest"
@@ -188,7 +189,7 @@ func TestOutages(t *testing.T) {
 	l := newLab(t, "a", "b")
 	l.pass(time.Minute)
 	l.report("a", model.Report{Health: []model.DeviceHealth{{Device: uuid("a", 3), Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken,
-		Message: "a double-bit memory error (Xid 48): reset the GPU"}}})
+		Text: message.New("a double-bit memory error").Advise("reset the GPU")}}})
 	l.do(system, &state.SetReachable{Node: "b"})
 	l.pass(59 * time.Second)
 	l.do(system, &state.SetReachable{Node: "b", Reachable: true}) // too short

@@ -219,8 +219,8 @@ func (a *agent) Readings(ctx context.Context) ([]gpu.Reading, error) {
 	return ask[[]gpu.Reading](ctx, a, pathReadings, empty{})
 }
 
-func (a *agent) Warnings(ctx context.Context) ([]model.HostWarning, error) {
-	return ask[[]model.HostWarning](ctx, a, pathWarnings, empty{})
+func (a *agent) Warnings(ctx context.Context) ([]model.StatusWarning, error) {
+	return ask[[]model.StatusWarning](ctx, a, pathWarnings, empty{})
 }
 
 func (a *agent) RunReadings(ctx context.Context) ([]model.RunReading, error) {

@@ -39,7 +39,7 @@ func ServeAgent(agent model.NodeService) http.Handler {
 	mux.Handle(pathTestPath, Handle(func(ctx context.Context, in model.PathTestRequest) (model.PathTestAnswer, error) {
 		return agent.TestPath(ctx, in)
 	}))
-	mux.Handle(pathWarnings, Handle(func(ctx context.Context, _ empty) ([]model.HostWarning, error) { return agent.Warnings(ctx) }))
+	mux.Handle(pathWarnings, Handle(func(ctx context.Context, _ empty) ([]model.StatusWarning, error) { return agent.Warnings(ctx) }))
 	mux.Handle(pathReadings, Handle(func(ctx context.Context, _ empty) ([]gpu.Reading, error) { return agent.Readings(ctx) }))
 	mux.Handle(pathRunReadings, Handle(func(ctx context.Context, _ empty) ([]model.RunReading, error) { return agent.RunReadings(ctx) }))
 	mux.Handle(pathHistory, Handle(func(ctx context.Context, id string) (model.ReadingHistory, error) {

@@ -14,6 +14,7 @@ import (
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/model/listing"
+	"berth/model/message"
 	"berth/model/oci"
 	"berth/model/process"
 	"berth/runtime/metricsfile"
@@ -36,7 +37,7 @@ func (a *fakeAgent) last(ctx context.Context, what string) error {
 	return ctx.Err()
 }
 
-var errComplete = &model.Error{Code: model.CodeConflict, Message: `it says "no" – in 2 lines:` + "\nno", Fields: map[string]string{"a": "b"}}
+var errComplete = &model.Error{Code: model.CodeConflict, Text: message.Plain(`it says "no" – in 2 lines:` + "\nno"), Fields: map[string]string{"a": "b"}}
 
 // large is larger than all windows on the way.
 var large = bytes.Repeat([]byte("0123456789abcde\n"), 3<<20/16)
@@ -224,8 +225,8 @@ func (a *fakeAgent) TestPath(_ context.Context, in model.PathTestRequest) (model
 	return model.PathTestAnswer{Interface: model.NetworkInterface{Address: in.Hosts[in.Rank].String()}}, nil
 }
 
-func (a *fakeAgent) Warnings(context.Context) ([]model.HostWarning, error) {
-	return []model.HostWarning{{Severity: model.SeverityError, Code: "host_check", Reason: "kernel", Message: "too old"}}, nil
+func (a *fakeAgent) Warnings(context.Context) ([]model.StatusWarning, error) {
+	return []model.StatusWarning{{Severity: model.SeverityError, Code: "host_check", Reason: "kernel", Text: message.New("too old")}}, nil
 }
 
 func (a *fakeAgent) RunReadings(context.Context) ([]model.RunReading, error) {

@@ -14,6 +14,7 @@ import (
 
 	"berth/cluster/trust"
 	"berth/model"
+	"berth/model/message"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -114,15 +115,15 @@ func (c *cluster) dial(address net.Addr, node string, config Config) *Session {
 	return s
 }
 
-type message struct{ Text string }
+type echo struct{ Text string }
 
 // echoFrom answers with the name of a node and the peer's message.
 func echoFrom(node string) http.Handler {
-	return Handle(func(_ context.Context, in message) (message, error) {
+	return Handle(func(_ context.Context, in echo) (echo, error) {
 		if in.Text == "" {
-			return message{}, &model.Error{Code: model.CodeInvalid, Message: "say something", Fields: map[string]string{"text": "is empty"}}
+			return echo{}, &model.Error{Code: model.CodeInvalid, Text: message.New("say something"), Fields: map[string]string{"text": "is empty"}}
 		}
-		return message{node + " heard " + in.Text}, nil
+		return echo{node + " heard " + in.Text}, nil
 	})
 }
 
@@ -139,11 +140,11 @@ func TestBothSidesSendRequests(t *testing.T) {
 		s    *Session
 		want string
 	}{{ours, "s1 heard hello"}, {theirs, "w1 heard hello"}} {
-		var out message
-		if err := Call(t.Context(), side.s.Client(), "/", message{"hello"}, &out); err != nil || out.Text != side.want {
+		var out echo
+		if err := Call(t.Context(), side.s.Client(), "/", echo{"hello"}, &out); err != nil || out.Text != side.want {
 			t.Errorf("the answer is %q, %v", out.Text, err)
 		}
-		err := Call(t.Context(), side.s.Client(), "/", message{}, nil)
+		err := Call(t.Context(), side.s.Client(), "/", echo{}, nil)
 		var e *model.Error
 		if !errors.As(err, &e) || e.Code != model.CodeInvalid || e.Message != "say something" || e.Fields["text"] != "is empty" {
 			t.Errorf("the error came as %#v", err)

@@ -144,7 +144,7 @@ func TestExpiredCertificateOpensASession(t *testing.T) {
 	if theirs := <-sessions; !theirs.Expired() || theirs.Peer().Node != "w1" {
 		t.Errorf("the session with %s doesn't say that its certificate is over", theirs.Peer())
 	}
-	if err := Call(t.Context(), ours.Client(), "/", message{"hello"}, nil); err != nil {
+	if err := Call(t.Context(), ours.Client(), "/", echo{"hello"}, nil); err != nil {
 		t.Error(err)
 	}
 }
@@ -225,14 +225,14 @@ func TestSilentConnections(t *testing.T) {
 func TestJoin(t *testing.T) {
 	c, foreign := newCluster(t), newCluster(t)
 	joining := foreign.node(trust.Server, "s9", 0).Identity()
-	join := Handle(func(ctx context.Context, in message) (message, error) {
+	join := Handle(func(ctx context.Context, in echo) (echo, error) {
 		if certificate, from := JoiningHost(ctx); !joining.Key().PublicKey.Equal(certificate.PublicKey) || from != "127.0.0.1" {
 			t.Errorf("the handler gets another key than that of the host, or the address %q", from)
 		}
 		if in.Text != "secret" {
-			return message{}, model.Errorf(model.CodeDenied, "the token isn't known")
+			return echo{}, model.Errorf(model.CodeDenied, "the token isn't known")
 		}
-		return message{"welcome"}, nil
+		return echo{"welcome"}, nil
 	})
 	never := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the secret was sent to another cluster") })
 	p, _ := c.listen(c.node(trust.Server, "s1", 0), join, nil)
@@ -240,8 +240,8 @@ func TestJoin(t *testing.T) {
 	pretender, _ := c.listen(c.node(trust.Worker, "w1", 0), never, nil)
 	over, _ := c.listen(c.node(trust.Server, "s2", 25*time.Hour), never, nil)
 	ask := func(p *Port, hash, text string) (string, error) {
-		var out message
-		err := Call(t.Context(), JoinClient(p.Addr().String(), hash, joining), "/join", message{text}, &out)
+		var out echo
+		err := Call(t.Context(), JoinClient(p.Addr().String(), hash, joining), "/join", echo{text}, &out)
 		return out.Text, err
 	}
 

@@ -36,7 +36,7 @@ func TestErrorsOfCalls(t *testing.T) {
 	ours := c.dial(p.Addr(), "", c.node(trust.Worker, "w1", 0))
 	call := func(ctx context.Context) <-chan error {
 		result := make(chan error)
-		go func() { result <- Call(ctx, ours.Client(), "/", message{"hello"}, nil) }()
+		go func() { result <- Call(ctx, ours.Client(), "/", echo{"hello"}, nil) }()
 		return result
 	}
 
@@ -61,7 +61,7 @@ func TestInvalidAnswers(t *testing.T) {
 	c := newCluster(t)
 	mux := http.NewServeMux()
 	mux.HandleFunc("/html", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) })
-	mux.Handle("/plain", Handle(func(context.Context, message) (message, error) { return message{}, errors.New("no model.Error") }))
+	mux.Handle("/plain", Handle(func(context.Context, echo) (echo, error) { return echo{}, errors.New("no model.Error") }))
 	p, _ := c.listen(c.node(trust.Server, "s1", 0), nil, mux)
 	ours := c.dial(p.Addr(), "", c.node(trust.Worker, "w1", 0))
 	for path, want := range map[string]string{
@@ -69,7 +69,7 @@ func TestInvalidAnswers(t *testing.T) {
 		"/html":  "internal_error: the answer to /html (502 Bad Gateway) doesn't come from berthd",
 		"/plain": "internal_error: no model.Error",
 	} {
-		if err := Call(t.Context(), ours.Client(), path, message{}, nil); err == nil || err.Error() != want {
+		if err := Call(t.Context(), ours.Client(), path, echo{}, nil); err == nil || err.Error() != want {
 			t.Errorf("%s: %v, want %s", path, err, want)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -36,7 +37,8 @@ func (s *Server) showRefusal(ctx context.Context, why error) error {
 		return nil
 	}
 	return s.propose(ctx, model.Report{Node: s.node, Stamp: n.Stamp, Ready: &model.Readiness{Reason: reasonReportRefused,
-		Message: "the cluster has refused a report of this node (" + why.Error() + "): check that the host runs an unchanged berthd of the cluster's version, and restart berthd there"}})
+		Text: message.New("the cluster has refused a report of this node (%s)", why.Error()).
+			Advise("check that the host runs an unchanged berthd of the cluster's version, and restart berthd there")}})
 }
 
 // Heartbeat passes a heartbeat to the leader. Heartbeats don't enter the log, and a lost one

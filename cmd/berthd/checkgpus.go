@@ -15,6 +15,7 @@ import (
 	"berth/gpu"
 	"berth/gpu/nvml"
 	"berth/model"
+	"berth/model/message"
 )
 
 // checkGPUsCommand prints the checks of the GPUs for `berth doctor` as JSON. The command isn't for users.
@@ -48,11 +49,10 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 	}
 	var checks []model.Check
 	indexes := map[string][]string{} // of the GPUs, by the name of the check
-	add := func(index int, status model.CheckStatus, reason, message string) {
+	add := func(index int, status model.CheckStatus, reason string, text message.Text) {
 		name := "gpu-" + strings.ReplaceAll(reason, "_", "-")
 		if indexes[name] == nil {
-			finding, fix, _ := strings.Cut(message, ": ")
-			checks = append(checks, model.Check{Name: name, Status: status, Message: finding, Fix: fix})
+			checks = append(checks, model.Check{Name: name, Status: status, Message: text.Brief(), Fix: text.Advice})
 		}
 		indexes[name] = append(indexes[name], fmt.Sprint(index))
 	}
@@ -62,12 +62,12 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 			r = readings[i]
 		}
 		if f := cmp.Or(inventory.Faults[d.UUID], r.Fault); gpu.NeedsConfirmation(f.Reason) {
-			add(d.Index, model.CheckWarn, f.Reason, f.Message)
+			add(d.Index, model.CheckWarn, f.Reason, f.Text)
 		} else if f != (gpu.Fault{}) {
-			add(d.Index, model.CheckFail, f.Reason, f.Message)
+			add(d.Index, model.CheckFail, f.Reason, f.Text)
 		}
 		for _, n := range r.Notices {
-			add(d.Index, model.CheckWarn, n.Reason, n.Message)
+			add(d.Index, model.CheckWarn, n.Reason, n.Text)
 		}
 	}
 	for i := range checks {

@@ -10,11 +10,12 @@ import (
 	"berth/internal/doctor"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/runtime"
 )
 
 // hostWarnings returns the problems of the host and of the configuration.
-func (p *components) hostWarnings() []model.HostWarning {
+func (p *components) hostWarnings() []model.StatusWarning {
 	all := slices.Concat(
 		daemon.NewWarnings("certificate", model.SeverityError, p.certificates.warnings(time.Now())...),
 		daemon.NewWarnings("config_refused", model.SeverityError, p.live.refusalWarning()),
@@ -26,7 +27,7 @@ func (p *components) hostWarnings() []model.HostWarning {
 }
 
 // checkSubnets warns of other networks in the way of the containers or of the gangs.
-func (p *components) checkSubnets() []model.HostWarning {
+func (p *components) checkSubnets() []model.StatusWarning {
 	return slices.Concat(
 		daemon.NewWarnings("subnet", model.SeverityWarning, p.network.SubnetProblem()),
 		daemon.NewWarnings("gang_subnet", model.SeverityInfo, p.network.GangSubnetProblem()))
@@ -34,9 +35,9 @@ func (p *components) checkSubnets() []model.HostWarning {
 
 // hostCheck repeats checks of the host in the background, so that no request waits for a program or for a disk.
 type hostCheck struct {
-	run             func(context.Context) []model.HostWarning
+	run             func(context.Context) []model.StatusWarning
 	delay, interval time.Duration // before the first run, and between two runs
-	latest          atomic.Pointer[[]model.HostWarning]
+	latest          atomic.Pointer[[]model.StatusWarning]
 	runningSince    atomic.Pointer[time.Time] // nil: between two runs
 }
 
@@ -48,11 +49,11 @@ func (p *components) newHostChecks() []*hostCheck {
 	options := doctor.Options{DataDir: c.DataDir, Socket: c.Socket, Bridge: c.Network.Bridge,
 		Programs: runtime.ProgramDir(), Guard: doctor.AskGuard(c.RunDir)}
 	return []*hostCheck{
-		{interval: 5 * time.Second, run: func(ctx context.Context) []model.HostWarning {
+		{interval: 5 * time.Second, run: func(ctx context.Context) []model.StatusWarning {
 			return slices.Concat(doctor.Warnings(ctx, host, options, doctor.Cheap), p.daemon.CheckSnapshotPlace(), p.checkSubnets())
 		}},
 		// The delay keeps the programs away from the start of berthd, which adopts containers and replays its log.
-		{delay: 10 * time.Second, interval: time.Minute, run: func(ctx context.Context) []model.HostWarning {
+		{delay: 10 * time.Second, interval: time.Minute, run: func(ctx context.Context) []model.StatusWarning {
 			return doctor.Warnings(ctx, host, options, doctor.Expensive)
 		}},
 	}
@@ -81,13 +82,14 @@ func (c *hostCheck) repeat(ctx context.Context) {
 }
 
 // warnings returns the result of the latest run, and a further warning if the present run hangs.
-func (c *hostCheck) warnings(now time.Time) (all []model.HostWarning) {
+func (c *hostCheck) warnings(now time.Time) (all []model.StatusWarning) {
 	if latest := c.latest.Load(); latest != nil {
 		all = slices.Clone(*latest)
 	}
 	if since := c.runningSince.Load(); since != nil && now.Sub(*since) > maxCheckTime {
-		all = append(all, model.HostWarning{Severity: model.SeverityError, Code: "checks_hang",
-			Message: "the checks of the host have hung for " + words.Duration(now.Sub(*since)) + ": look in dmesg for a disk or a mount that doesn't answer"})
+		all = append(all, model.StatusWarning{Severity: model.SeverityError, Code: "checks_hang",
+			Text: message.New("the checks of the host have hung for %s", words.Duration(now.Sub(*since))).
+				Advise("look in dmesg for a disk or a mount that doesn't answer")})
 	}
 	return all
 }

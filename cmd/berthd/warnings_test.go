@@ -15,11 +15,11 @@ func TestHangingHostCheck(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		runs := 0
-		check := &hostCheck{interval: time.Second, run: func(ctx context.Context) []model.HostWarning {
+		check := &hostCheck{interval: time.Second, run: func(ctx context.Context) []model.StatusWarning {
 			if runs++; runs > 1 {
 				<-ctx.Done()
 			}
-			return []model.HostWarning{{Code: "host_check"}}
+			return []model.StatusWarning{{Code: "host_check"}}
 		}}
 		go check.repeat(ctx)
 		time.Sleep(maxCheckTime)

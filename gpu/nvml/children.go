@@ -36,7 +36,7 @@ func (d *Driver) currentChild() (*child, error) {
 	if err != nil {
 		d.delayRestart()
 		d.setUnresponsive(err)
-		d.devices.setDriverFault(err.Error()+adviceKernelLog, false /* isBroken */)
+		d.devices.setDriverFault(withKernelLogAdvice(err.Error()), false /* isBroken */)
 		return nil, fmt.Errorf("%w: %w", gpu.ErrUnresponsive, err)
 	}
 	if d.starts++; d.starts > 1 {

@@ -185,7 +185,7 @@ func (s *devices) inventory(driverVersion string) gpu.Inventory {
 		}
 	}
 	if len(s.Known) == 0 && !s.isListed {
-		inventory.AddMessage(cmp.Or(s.driverFault.Message, slowStartMessage))
+		inventory.AddMessage(cmp.Or(s.driverFault.Message, slowStartText.Message))
 	} else if len(s.Known) == 0 {
 		inventory.AddMessage(cmp.Or(s.driverFault.Message, "the NVIDIA driver lists no device"))
 	}
@@ -199,15 +199,15 @@ func (s *devices) faultOf(info *gpu.Info) gpu.Fault {
 	case s.driverFault != gpu.Fault{}:
 		return s.driverFault
 	case !s.isListed:
-		return gpu.Fault{Reason: "driver_slow", Message: slowStartMessage}
+		return gpu.Fault{Reason: "driver_slow", Text: slowStartText}
 	case f != nil && f.fault != (gpu.Fault{}):
 		return f.fault.WithClearCommand(info.UUID)
 	case !containsDevice(s.latest.Inventory.Devices, info.UUID):
 		return failure{IsLost: true, Error: "the driver doesn't list the GPU any more"}.fault(index).WithClearCommand(info.UUID)
 	case s.filter.Causes()[index] != "":
 		return faults.Impossible(index, s.filter.Causes()[index]).WithClearCommand(info.UUID)
-	case s.latest.CUDAProblem != "":
-		return gpu.Fault{Reason: "cuda_unavailable", Message: s.latest.CUDAProblem}
+	case s.latest.CUDAProblem.Message != "":
+		return gpu.Fault{Reason: "cuda_unavailable", Text: s.latest.CUDAProblem}
 	}
 	return gpu.Fault{}
 }

@@ -220,7 +220,7 @@ func (d *Driver) requestList() (again bool) {
 var errStarting = fmt.Errorf("%w, which takes some seconds for each GPU without persistence mode: "+
 	"systemctl enable --now nvidia-persistenced makes that faster", gpu.ErrStarting)
 
-const slowStartMessage = "the driver is initialising the GPUs, and answers so slowly that this can take many minutes" + adviceKernelLog
+var slowStartText = withKernelLogAdvice("the driver is initialising the GPUs, and answers so slowly that this can take many minutes")
 
 // Readings returns the readings of all GPUs and MIG devices.
 func (d *Driver) Readings(ctx context.Context) ([]gpu.Reading, error) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/model/message"
 )
 
 var (
@@ -52,7 +53,7 @@ func (d *Driver) judgeChildFailure(c *child, reason error) {
 		return
 	}
 	d.failures.isRelapse = count > 0 && time.Since(d.failures.recovered) < d.failureWindow()
-	d.devices.setDriverFault(reason.Error()+adviceKernelLog, hasHung || count > 1)
+	d.devices.setDriverFault(withKernelLogAdvice(reason.Error()), hasHung || count > 1)
 }
 
 // countHungGPU is called after a child has failed in a call to a GPU. The caller holds mu.
@@ -70,7 +71,7 @@ func (d *Driver) countHungGPU(c *child, reason error) {
 // enough, because they may share a PCIe switch that has failed. The caller holds mu.
 func (d *Driver) judgeHungGPUs() {
 	if c := d.child; d.failures.hungGPUs >= 2 && c != nil && !c.hasGPUAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout {
-		d.devices.setDriverFault("no answer for one GPU after another"+adviceKernelLog, true /* isBroken */)
+		d.devices.setDriverFault(withKernelLogAdvice("no answer for one GPU after another"), true /* isBroken */)
 	}
 }
 
@@ -80,10 +81,10 @@ func (d *Driver) judgeListError(c *child, err error) {
 	switch {
 	case errors.Is(err, errClosed):
 	case !errors.Is(err, gpu.ErrUnresponsive): // NVML has returned the error
-		d.devices.setDriverFault(err.Error(), d.countFailure() > 1)
+		d.devices.setDriverFault(message.Plain(err.Error()), d.countFailure() > 1)
 	case c != nil && c == d.child && errors.Is(err, errNoAnswer) && time.Since(d.failures.last) >= d.cfg.CallTimeout:
 		// The child hangs in the kernel and can't be killed, so there will be no next child.
-		d.devices.setDriverFault(c.failure().Error()+adviceKernelLog, true /* isBroken */)
+		d.devices.setDriverFault(withKernelLogAdvice(c.failure().Error()), true /* isBroken */)
 	}
 }
 
@@ -105,13 +106,13 @@ func (d *Driver) endDriverFault(c *child) {
 // setDriverFault stores why the driver can't list the devices. isBroken says that programs can't use the driver either.
 // isBroken is false if only a new process can't load NVML, as after an upgrade of the driver's files. A broken driver keeps
 // its first message.
-func (s *devices) setDriverFault(message string, isBroken bool) {
+func (s *devices) setDriverFault(text message.Text, isBroken bool) {
 	switch {
 	case !isBroken:
-		s.driverFault, s.hangBegan = gpu.Fault{Reason: "driver_failed", Message: message}, time.Time{}
+		s.driverFault, s.hangBegan = gpu.Fault{Reason: "driver_failed", Text: text}, time.Time{}
 	case !s.driverFault.Severity.IsBroken():
 		s.driverFault = gpu.Fault{Reason: gpu.ReasonDriverUnresponsive, Severity: gpu.Broken, Repair: gpu.RepairReboot,
-			Message: "the GPU driver has stopped working: " + message}
+			Text: text.Prefix("the GPU driver has stopped working: ")}
 		for _, info := range s.Known {
 			s.events = append(s.events, gpu.Event{UUID: info.UUID, Kind: gpu.EventLost, At: time.Now()})
 		}

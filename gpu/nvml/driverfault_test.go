@@ -261,7 +261,7 @@ func TestFirstListOfASlowDriver(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			inventory, err := d.listDevices(t.Context())
-			if why := inventory.Message + inventory.Faults["GPU-0"].Message; err != nil || why != slowStartMessage || !d.Status().IsSlow {
+			if why := inventory.Message + inventory.Faults["GPU-0"].Message; err != nil || why != slowStartText.Message || !d.Status().IsSlow {
 				t.Errorf("after a minute: %v, %+v", err, inventory)
 			}
 			if err := d.Close(); err != nil {

@@ -3,7 +3,6 @@ package nvml
 import (
 	"cmp"
 	"debug/elf"
-	"fmt"
 	"path"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"berth/gpu"
+	"berth/model/message"
 )
 
 // fixedVersion is a stub of NVML for nvcdi. The stub knows only the driver version. Any other
@@ -35,7 +35,7 @@ func (k fixedVersion) SystemGetDriverVersion() (string, nvml.Return) { return k.
 // discoverFiles returns the driver's libraries, programs and firmware below root,
 // as found by NVIDIA's container toolkit. Hooks and sockets are excluded. problem
 // says why CUDA can't work in containers, and what to do; empty: CUDA works.
-func discoverFiles(root, version string) (files []gpu.DriverFile, problem string) {
+func discoverFiles(root, version string) (files []gpu.DriverFile, problem message.Text) {
 	taken := map[string]bool{}
 	for _, f := range findFiles(root, version) {
 		for _, m := range containerMounts(f) {
@@ -50,12 +50,13 @@ func discoverFiles(root, version string) (files []gpu.DriverFile, problem string
 		return files, missingCUDA(root, version)
 	}
 	if err := makeUVMNodes(root); err != nil {
-		return files, fmt.Sprintf("/dev/nvidia-uvm is missing and can't be created (%v), so CUDA can't work: run nvidia-modprobe -c 0 -u, and look for \"nvidia\" in the kernel log", err)
+		return files, message.New("/dev/nvidia-uvm is missing and can't be created (%v), so CUDA can't work", err).
+			Advise("run nvidia-modprobe -c 0 -u, and look for \"nvidia\" in the kernel log")
 	}
 	if !hasNode(root, "/dev/nvidiactl") {
-		return files, "/dev/nvidiactl is missing, so CUDA can't work: run nvidia-modprobe"
+		return files, message.New("/dev/nvidiactl is missing, so CUDA can't work").Advise("run nvidia-modprobe")
 	}
-	return files, ""
+	return files, message.Text{}
 }
 
 // cudaLibraries has the paths at which distributions and NVIDIA's installer place the
@@ -63,16 +64,17 @@ func discoverFiles(root, version string) (files []gpu.DriverFile, problem string
 var cudaLibraries = []string{"usr/lib/*-linux-gnu", "usr/lib/*-linux-gnu/nvidia/current", "usr/lib64", "usr/lib", "usr/local/lib"}
 
 // missingCUDA says why no libcuda of the loaded driver's version exists.
-func missingCUDA(root, version string) string {
+func missingCUDA(root, version string) message.Text {
 	for _, dir := range cudaLibraries {
 		files, _ := filepath.Glob(filepath.Join(root, dir, "libcuda.so.*.*"))
 		for _, file := range files {
 			installed := strings.TrimPrefix(filepath.Base(file), "libcuda.so.")
-			return fmt.Sprintf("the driver's libraries have version %s, but its loaded kernel module has version %s, so CUDA can't work: reboot the host, or stop its runs and berthd and reload the modules",
-				installed, version)
+			return message.New("the driver's libraries have version %s, but its loaded kernel module has version %s, "+
+				"so CUDA can't work", installed, version).Advise("reboot the host, or stop its runs and berthd and reload the modules")
 		}
 	}
-	return fmt.Sprintf("libcuda.so.%s isn't installed, so CUDA can't work: install the driver's CUDA library (Debian: libcuda1)", version)
+	return message.New("libcuda.so.%s isn't installed, so CUDA can't work", version).
+		Advise("install the driver's CUDA library (Debian: libcuda1)")
 }
 
 // findFiles returns the files that nvcdi finds, and none after an error: missingCUDA gives better advice than nvcdi.

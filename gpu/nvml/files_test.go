@@ -82,7 +82,7 @@ func TestDriverFiles(t *testing.T) {
 		{Source: root + "/lib/firmware/nvidia/550.54.15/gsp_ga10x.bin", Target: "/lib/firmware/nvidia/550.54.15/gsp_ga10x.bin"},
 		{Source: root + "/usr/bin/nvidia-smi", Target: "/usr/bin/nvidia-smi"},
 	}
-	if diff := cmp.Diff(want, files); diff != "" || problem != "" {
+	if diff := cmp.Diff(want, files); diff != "" || problem.Message != "" {
 		t.Errorf("problem %q (-want +got):\n%s", problem, diff)
 	}
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/NVIDIA/go-nvml/pkg/dl"
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
+
+	"berth/model/message"
 )
 
 // defaultLibrary is the soname of NVML.
@@ -39,8 +41,10 @@ func openLibrary(path string) (*library, error) {
 	return l, nil
 }
 
-// adviceKernelLog ends messages about a driver that doesn't work at all.
-const adviceKernelLog = ": look for \"NVRM\" in the kernel log; if the driver doesn't recover, reboot the host"
+// withKernelLogAdvice returns the message about a driver that doesn't work at all.
+func withKernelLogAdvice(cause string) message.Text {
+	return message.Plain(cause).Advise("look for \"NVRM\" in the kernel log; if the driver doesn't recover, reboot the host")
+}
 
 // initError adds advice to errors that an operator can solve.
 func initError(ret nvml.Return) error {

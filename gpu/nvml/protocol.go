@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"berth/gpu"
+	"berth/model/message"
 )
 
 // Methods of the child (the process that calls NVML), with the types of arguments and result.
@@ -69,7 +70,7 @@ type inventoryReply struct {
 	MIGInstances map[string]migInstance `json:"slices,omitempty"` // by UUID
 	SwitchPorts  switchPorts            `json:"switch_ports,omitempty"`
 	NVLinks      map[string]gpu.NVLinks `json:"nvlinks,omitempty"` // by UUID
-	CUDAProblem  string                 `json:"no_cuda,omitempty"` // why CUDA can't work in containers, and what to do
+	CUDAProblem  message.Text           `json:"no_cuda,omitzero"`  // why CUDA can't work in containers, and what to do
 }
 
 // failure is an error that NVML returns for a GPU.

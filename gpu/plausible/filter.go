@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/model/message"
 )
 
 // Filter remembers the believed values of the devices of a host. The zero value is ready for use, and is right after a
@@ -99,7 +100,8 @@ func (f *Filter) filterReading(r *gpu.Reading) {
 	}
 	if r.Values = values; hasNotice {
 		r.Notices = append(r.Notices, gpu.Notice{Reason: "impossible_readings",
-			Message: "the driver gives measurements that no GPU can have, and the node leaves them out: look for errors in the kernel log, and update the driver"})
+			Text: message.New("the driver gives measurements that no GPU can have, and the node leaves them out").
+				Advise("look for errors in the kernel log, and update the driver")})
 	}
 }
 

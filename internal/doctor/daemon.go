@@ -15,6 +15,7 @@ import (
 
 	"berth/agent/guard"
 	"berth/internal/words"
+	"berth/model/message"
 )
 
 // daemonPid returns the process id of berthd from the lock file in the data directory, or 0 if
@@ -215,10 +216,9 @@ func (e *checker) daemon(ctx context.Context) {
 	}
 }
 
-// warnIfSet warns about a problem that berthd describes as "problem; fix".
-func (e *checker) warnIfSet(name, text string) {
-	if problem, fix, _ := strings.Cut(text, "; "); problem != "" {
-		e.warn(name, fix, "%s", problem)
+func (e *checker) warnIfSet(name string, problem message.Text) {
+	if problem.Message != "" {
+		e.warn(name, problem.Advice, "%s", problem.Brief())
 	}
 }
 

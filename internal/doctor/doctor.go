@@ -8,6 +8,7 @@ import (
 	"net/netip"
 
 	"berth/model"
+	"berth/model/message"
 )
 
 // Options say which resources of the host berth uses.
@@ -41,10 +42,10 @@ type Daemon struct {
 	// accepted.
 	AcceptCommand string
 	// DNSProblem says why containers can't resolve names; empty: they can.
-	DNSProblem string
+	DNSProblem message.Text
 	Shares     []model.Share // directories that the node shares with containers
 	// GangNetworkProblem names a faster interface than the interface of gangs; empty: no interface is faster.
-	GangNetworkProblem string
+	GangNetworkProblem message.Text
 }
 
 // Check runs all checks. It writes a temporary file of 40 KiB to the data directory and changes
@@ -86,7 +87,7 @@ func (e *checker) all() []check {
 
 // Warnings runs the checks of one cost for berthd, and returns the problems for berth status. Warnings leaves out what
 // berthd reports to the cluster anyway: whether containerd answers, and the health of the GPUs.
-func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []model.HostWarning) {
+func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []model.StatusWarning) {
 	e := &checker{Host: h, Options: o, isInDaemon: true}
 	for _, check := range e.all() {
 		if check.cost == cost {
@@ -97,14 +98,14 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 		if c.Status == model.CheckOK || c.Fix == runAsRoot {
 			continue
 		}
-		w := model.HostWarning{Severity: model.SeverityWarning, Code: model.WarningHostCheck, Reason: c.Name, Message: c.Message}
+		w := model.StatusWarning{Severity: model.SeverityWarning, Code: model.WarningHostCheck, Reason: c.Name, Text: message.Plain(c.Message)}
 		if c.Status == model.CheckFail {
 			w.Severity = model.SeverityError
 		}
 		if c.Fix == "" { // the check couldn't find out
 			w.Severity = model.SeverityInfo
 		} else {
-			w.Message += ". To do there: " + c.Fix
+			w.Text = w.Then("To do there: %s", c.Fix)
 		}
 		warnings = append(warnings, w)
 	}

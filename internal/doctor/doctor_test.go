@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"berth/model"
+	"berth/model/message"
 	"berth/test/tier"
 )
 
@@ -247,8 +248,8 @@ func TestJudgements(t *testing.T) {
 			daemon(Daemon{}, refused)(m)
 		}, map[string]want{"berthd": {fail, "can't start: it stopped for good: run berthd rejoin"}}},
 		"node isn't ready":         {daemon(Daemon{Version: "1.0", Node: "host1", Reason: "runtime_unavailable", Message: "containerd is down"}, nil), map[string]want{"berthd": {fail, "runtime unavailable: containerd is down"}}},
-		"no DNS":                   {daemon(Daemon{Version: "1.0", Node: "host1", Ready: true, DNSProblem: "names aren't resolved; set dns"}, nil), map[string]want{"dns": {warn, "names aren't resolved"}}},
-		"a faster interface":       {daemon(Daemon{Version: "1.0", IsWorker: true, GangNetworkProblem: "ib0 is faster; set gang_address"}, nil), map[string]want{"gang-network": {warn, "ib0 is faster"}}},
+		"no DNS":                   {daemon(Daemon{Version: "1.0", Node: "host1", Ready: true, DNSProblem: message.New("names aren't resolved").Also("set dns")}, nil), map[string]want{"dns": {warn, "names aren't resolved"}}},
+		"a faster interface":       {daemon(Daemon{Version: "1.0", IsWorker: true, GangNetworkProblem: message.New("ib0 is faster").Also("set gang_address")}, nil), map[string]want{"gang-network": {warn, "ib0 is faster"}}},
 		"a worker":                 {daemon(Daemon{Version: "1.0", IsWorker: true}, nil), map[string]want{"berthd": {ok, "this worker is connected"}}},
 		"a worker without servers": {daemon(Daemon{Version: "1.0", IsWorker: true, Message: "no server can be reached"}, nil), map[string]want{"berthd": {fail, "no server can be reached"}}},
 		"node isn't known":         {daemon(Daemon{Version: "1.0"}, nil), map[string]want{"berthd": {warn, "isn't in the cluster yet"}}},
@@ -301,7 +302,7 @@ var knownToCluster = map[string]string{
 }
 
 // wantInStatus checks that berth status gets each finding of berth doctor with its fix, and nothing else.
-func wantInStatus(t *testing.T, checks map[string]model.Check, warnings []model.HostWarning) {
+func wantInStatus(t *testing.T, checks map[string]model.Check, warnings []model.StatusWarning) {
 	t.Helper()
 	for _, w := range warnings {
 		if c := checks[w.Reason]; c.Status == model.CheckOK || !strings.HasPrefix(w.Message, c.Message) || !strings.HasSuffix(w.Message, c.Fix) {
@@ -309,7 +310,7 @@ func wantInStatus(t *testing.T, checks map[string]model.Check, warnings []model.
 		}
 	}
 	has := func(name string) bool {
-		return slices.ContainsFunc(warnings, func(w model.HostWarning) bool { return w.Reason == name })
+		return slices.ContainsFunc(warnings, func(w model.StatusWarning) bool { return w.Reason == name })
 	}
 	for name, c := range checks {
 		kind, _, _ := strings.Cut(name, "-")

@@ -100,13 +100,14 @@ const (
 
 // Outage is a time in which GPUs take no new runs.
 type Outage struct {
-	Kind   OutageKind `json:"kind"`
-	GPUs   []int      `json:"gpus"`
-	From   time.Time  `json:"from"`
-	Until  time.Time  `json:"until,omitzero" doc:"absent: the outage goes on"`
-	Cause  string     `json:"cause" doc:"in a few words, such as: a double-bit memory error"`
-	Advice string     `json:"advice,omitempty" doc:"the whole message, with what to do"`
-	Cost   int64      `json:"cost_micro_usd,omitempty" doc:"price of the GPUs for this time; nobody pays this amount"`
+	Kind    OutageKind `json:"kind"`
+	GPUs    []int      `json:"gpus"`
+	From    time.Time  `json:"from"`
+	Until   time.Time  `json:"until,omitzero" doc:"absent: the outage goes on"`
+	Cause   string     `json:"cause" doc:"in a few words, such as: a double-bit memory error"`
+	Advice  string     `json:"advice,omitempty" doc:"the whole message, with what to do"`
+	Command string     `json:"command,omitempty" doc:"the first command in the advice"`
+	Cost    int64      `json:"cost_micro_usd,omitempty" doc:"price of the GPUs for this time; nobody pays this amount"`
 }
 
 // LaneReservation is the part of a reservation on one host.

@@ -23,7 +23,7 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if problem := n.DNSProblem(); problem != "" {
+	if problem := n.DNSProblem().Message; problem != "" {
 		warnings = append(warnings, problem)
 	}
 	n.mu.Lock()

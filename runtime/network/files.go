@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -79,19 +80,21 @@ func (n *Networks) resolvConf() (text string, servers []netip.Addr) {
 	return text, servers
 }
 
-// DNSProblem returns why containers have no DNS server, or "" if they have one.
-func (n *Networks) DNSProblem() string {
+// DNSProblem returns why containers have no DNS server, or the zero value if they have one.
+func (n *Networks) DNSProblem() message.Text {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if _, servers := n.resolvConf(); len(servers) > 0 {
-		return ""
+		return message.Text{}
 	}
 	raw, _ := os.ReadFile(n.resolvPaths[0]) // #nosec G304 -- a fixed place
 	cause := "this host names no DNS server"
 	if _, named := pickServers(string(raw), func(netip.Addr) bool { return true }); len(named) > 0 {
 		cause = fmt.Sprintf("they can't reach this host's DNS servers %s, which are on the host itself, denied or IPv6", named)
 	}
-	return "containers can't resolve names: " + cause + `; add a server that they can reach to /etc/berth/berthd.toml, such as dns = ["192.168.1.1"] in [network], and reload berthd`
+	return message.New("containers can't resolve names: %s", cause).
+		Also(`add a server that they can reach to /etc/berth/berthd.toml, such as dns = ["192.168.1.1"] in [network], ` +
+			"and reload berthd")
 }
 
 // pickServers keeps the lines of reachable servers and the search options.

@@ -151,7 +151,7 @@ func TestResolvConf(t *testing.T) {
 			if err != nil || (len(warnings) > 0) != (test.servers == 0) {
 				t.Errorf("Check: %q, %v", warnings, err)
 			}
-			if server := strings.Fields(test.host)[1]; test.servers == 0 && !strings.Contains(n.DNSProblem(), "DNS servers ["+server+"]") {
+			if server := strings.Fields(test.host)[1]; test.servers == 0 && !strings.Contains(n.DNSProblem().Message, "DNS servers ["+server+"]") {
 				t.Errorf("the problem doesn't name the server %s: %s", server, n.DNSProblem())
 			}
 		})

@@ -14,6 +14,7 @@ import (
 	"berth/cluster/trust"
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 	"berth/test/daemon"
 	"berth/test/ports"
 )
@@ -98,7 +99,7 @@ func TestForgedReports(t *testing.T) {
 	before := size(t, d.Data())
 	for _, length := range []int{1 << 20, 8 << 20} {
 		for range 3 {
-			if err := sendReport(d, w, model.Report{Node: eve, Stamp: stamp, Ready: &model.Readiness{Message: strings.Repeat("x", length)}}); err == nil {
+			if err := sendReport(d, w, model.Report{Node: eve, Stamp: stamp, Ready: &model.Readiness{Text: message.Plain(strings.Repeat("x", length))}}); err == nil {
 				t.Fatalf("a message of %d bytes is accepted", length)
 			}
 		}

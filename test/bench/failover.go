@@ -17,6 +17,7 @@ import (
 	"berth/cluster/trust"
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -151,7 +152,7 @@ func (h *host) assign(ctx context.Context, all voters, name string) (times []tim
 		}
 		times = append(times, time.Since(began))
 	}
-	report.Ready = &model.Readiness{Reason: "done", Message: "done"} // later runs go to the next worker
+	report.Ready = &model.Readiness{Reason: "done", Text: message.New("done")} // later runs go to the next worker
 	return times, w.Report(ctx, report)
 }
 

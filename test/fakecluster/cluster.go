@@ -15,6 +15,7 @@ import (
 	"berth/api"
 	"berth/cluster/leader"
 	"berth/model"
+	"berth/model/message"
 	"berth/scheduler"
 	"berth/state"
 	"berth/state/statetest"
@@ -71,7 +72,7 @@ func (c *cluster) bootstrap(conf Config) error {
 			{Name: "imagenet", Path: "/srv/nfs/imagenet", ReadOnly: true, SizeMiB: 1 << 20, FreeMiB: 1 << 18, Note: "containers can read public files only"},
 			{Name: "scratch", Path: "/srv/scratch", Problem: "its directory doesn't exist"},
 			{Name: "faces", Path: "/srv/faces", ReadOnly: true, Workspaces: []string{"vision"}},
-		}, Ready: &model.Readiness{Ready: true, Reason: "ready", Message: "it takes runs"},
+		}, Ready: &model.Readiness{Ready: true, Reason: "ready", Text: message.New("it takes runs")},
 	})
 }
 

@@ -108,7 +108,7 @@ func (c *cluster) Readings(context.Context) ([]gpu.Reading, error) {
 }
 
 // Warnings returns no warning: the fake node has no machine to check.
-func (c *cluster) Warnings(context.Context) ([]model.HostWarning, error) { return nil, nil }
+func (c *cluster) Warnings(context.Context) ([]model.StatusWarning, error) { return nil, nil }
 
 // RunReadings returns the same values for all runs with a container.
 func (c *cluster) RunReadings(context.Context) ([]model.RunReading, error) {

@@ -16,7 +16,7 @@ test("a MIG slice isn't listed beside its broken GPU", () => {
 });
 
 test("the problem of a GPU that an ended run still holds is known", () => {
-  const holder = { run: "run-1", milli: 1000, stuck: true, message: "9000 MiB are in use: reset the GPU" };
+  const holder = { run: "run-1", milli: 1000, stuck: true, message: "9000 MiB are in use: reset the GPU", cause: "9000 MiB are in use" };
   const device = gpu("stuck", { state: "stuck", holders: [holder] as Device["holders"] });
   assert.equal(gpuProblem(device), holder.message);
   assert.equal(gpuCause(device), "9000 MiB are in use");
@@ -26,7 +26,7 @@ test("a drain is told once, also beside a fault and a notice", () => {
   const drains = [{ by: "root", source: "dcgm", reason: "ECC: double bit", since: "2026-01-01T00:00:00Z" }];
   const drained = gpu("a", { state: "unavailable", reason: "drained", message: "the GPU is drained", drains });
   assert.deepEqual([gpuState(drained).text, gpuProblem(drained)], ["drained", ""]);
-  const broken = gpu("b", { health: "unhealthy", reason: "xid_79", message: "it is gone", drains, notices: [{ reason: "slow", message: "it is slow: test it" }] });
+  const broken = gpu("b", { health: "unhealthy", reason: "xid_79", message: "it is gone", drains, notices: [{ reason: "slow", message: "it is slow: test it", cause: "it is slow" }] });
   assert.equal(gpuProblem(broken), "it is gone");
   assert.match(gpuRemarks(broken, true).join("|"), /^drained by root \(dcgm\) since .*: ECC: double bit\|it is slow$/);
 });

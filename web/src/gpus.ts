@@ -53,7 +53,7 @@ export function gpuRemarks(device: Device, isShort = false): string[] {
   return [
     ...(isInRepair(device) ? [`repair by ${device.repair_order!.by}: ${inLocalTime(device.repair_order!.message)}`] : []),
     ...drainsOf(device).map((drain) => describeDrain(drain, !!device.holders?.length)),
-    ...(device.notices ?? []).map(({ message }) => (isShort ? message.split(": ")[0] : message)),
+    ...(device.notices ?? []).map(({ message, cause = message }) => (isShort ? cause : message)),
   ];
 }
 
@@ -64,7 +64,8 @@ export const gpuProblem = (device: Device): string =>
     : device.message || device.holders?.find((holder) => holder.stuck)?.message || device.unusable || "";
 
 /** Returns the part of gpuProblem before the advice, for lists. */
-export const gpuCause = (device: Device): string => gpuProblem(device).split(": ")[0];
+export const gpuCause = (device: Device): string =>
+  gpuProblem(device) && ((device.message ? device : device.holders?.find(({ stuck }) => stuck))?.cause ?? gpuProblem(device));
 
 /** Returns the GPUs of a host that need attention. A MIG slice isn't in the list if its GPU is. */
 export function brokenGpus(devices: Device[]): Device[] {

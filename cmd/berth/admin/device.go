@@ -111,19 +111,23 @@ func deviceMessages(d *gpu.Device) (messages []string) {
 		messages = append(messages, problem.Message)
 	}
 	if d.IsDrained() && problem.Reason != gpu.ReasonDrained {
-		messages = append(messages, drainedPrefix+d.DescribeDrains())
+		messages = append(messages, "the GPU is "+d.DescribeDrains())
 	}
 	return append(messages, output.Map(d.Notices, func(notice gpu.Notice) string { return notice.Message })...)
 }
 
-// problemCause returns the messages of a device without the advice, which follows a colon or a semicolon.
+// problemCause is like deviceMessages, but returns one line without advice.
 func problemCause(d *gpu.Device) string {
-	return strings.Join(output.Map(deviceMessages(d), func(message string) string {
-		if d.IsDrained() && strings.HasPrefix(message, drainedPrefix+d.DescribeDrains()) { // a reason may contain a colon
-			return drainSummary(d)
-		}
-		return gpu.Fault{Message: message}.Cause()
-	}), "; ")
+	var causes []string
+	problem := d.ShownProblem()
+	isInRepair := problem.Reason == gpu.ReasonDrained && d.RepairDrain() != ""
+	if isInRepair || problem.Message != "" && problem.Reason != gpu.ReasonDrained {
+		causes = append(causes, problem.Brief())
+	}
+	if d.IsDrained() && !isInRepair {
+		causes = append(causes, drainSummary(d))
+	}
+	return strings.Join(append(causes, output.Map(d.Notices, gpu.Notice.Brief)...), "; ")
 }
 
 func deviceSource(d *gpu.Device) string {

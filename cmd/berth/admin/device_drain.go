@@ -196,9 +196,6 @@ func enableAdvice(d *gpu.Device) string {
 	return advice
 }
 
-// drainedPrefix begins the message about a drained device.
-const drainedPrefix = "the GPU is "
-
 // drainSummary returns the owners, ends and reasons of a device's drains; empty: the device isn't drained.
 func drainSummary(d *gpu.Device) string {
 	return strings.Join(output.Map(d.Drains, func(drain gpu.Drain) string {

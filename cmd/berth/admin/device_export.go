@@ -55,15 +55,11 @@ runs, and has no texts of operators. GPU is NODE/INDEX, a UUID or a serial numbe
 	}
 }
 
-// reduceForVendor removes the drains, the notes and the advice from a history. Notes name users and quote operators.
+// reduceForVendor removes the drains and the notes from a history. Notes name users and quote operators.
 func reduceForVendor(c *gpu.Card) {
 	c.Entries = slices.DeleteFunc(c.Entries, gpu.CardEntry.IsAboutDrain)
 	for i := range c.Entries {
-		e := &c.Entries[i]
-		e.Note = ""
-		for j, f := range e.Findings {
-			e.Findings[j].Message = findingCause(f)
-		}
+		c.Entries[i].Note = ""
 	}
 }
 

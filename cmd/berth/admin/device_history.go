@@ -160,19 +160,9 @@ func entryLines(e *gpu.CardEntry) []string {
 	if e.Returns > 0 {
 		course = "returned " + words.Count(e.Returns, "time") + ", " + course
 	}
-	lines := append(output.Map(e.Findings, findingCause), course+"; "+where)
+	lines := append(output.Map(e.Findings, gpu.Notice.Brief), course+"; "+where)
 	if e.NotCounted != "" {
 		lines = append(lines, "not counted: "+e.NotCounted)
 	}
 	return lines
-}
-
-// findingCause returns the message of a fault without its advice, which is out of date in a history.
-// The message of a failed test has colons in its cause.
-func findingCause(f gpu.Notice) string {
-	if f.Reason == gpu.ReasonVerificationFailed || f.Reason == gpu.ReasonPeerCopiesFail {
-		cause, _, _ := strings.Cut(f.Message, "; ")
-		return cause
-	}
-	return gpu.Fault{Message: f.Message}.Cause()
 }

@@ -99,7 +99,7 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 			case model.WarningHardwareWaiting:
 				d.AcceptCommand = w.Command
 			case model.WarningGangNetwork:
-				d.GangNetworkProblem = w.Message
+				d.GangNetworkProblem = w.Text
 			}
 		}
 		return d, nil

@@ -32,7 +32,7 @@ func TestDoctorOnWorker(t *testing.T) {
 	defer server.Close()
 	d, err := askDaemon(socket)(t.Context())
 	if err != nil || !d.IsWorker || d.Version != "1.0" || d.Message != "no server can be reached" ||
-		d.AcceptCommand != "accept" || d.GangNetworkProblem != "ib0 is faster" {
+		d.AcceptCommand != "accept" || d.GangNetworkProblem.Message != "ib0 is faster" {
 		t.Errorf("%+v, %v", d, err)
 	}
 }

@@ -140,9 +140,9 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		{Label: "Runtime", Text: f.Runtime},
 		{Label: "Weak isolation", Text: f.Weakness},
 		{Label: "RDMA", Text: rdmaText(f.RDMA)},
-		{Label: "DNS", Text: f.DNSProblem},
+		{Label: "DNS", Text: f.DNSProblem.Message},
 		{Label: "Disk", Text: f.DiskProblem},
-		{Label: "Gang network", Text: cmp.Or(f.GangNetworkProblem(), f.GangInterface.String(), f.GangAddress)},
+		{Label: "Gang network", Text: cmp.Or(f.GangNetworkProblem().Message, f.GangInterface.String(), f.GangAddress)},
 		{Label: "GPU source", Text: gpuSourceText(f)},
 		{Label: "GPUs", Text: whyNoGPUs, Rows: output.Map(devices, func(d gpu.Device) []string {
 			row := []string{n.DeviceIndex(&d), d.UUID, d.Type, string(d.State), deviceHealth(&d), holderText(n, &d), problemCause(&d)}

@@ -70,11 +70,11 @@ in a cluster with more than ten nodes. --all shows everything.`,
 
 var severityLabels = map[model.Severity]string{model.SeverityError: "ERROR", model.SeverityInfo: "NOTE"}
 
-// warningText returns the line of a warning. If the message names no command, the line ends with the warning's command.
+// warningText returns the line of a warning. The line ends with the command More, unless the message has that command.
 func warningText(w *model.StatusWarning) string {
 	text := cmp.Or(severityLabels[w.Severity], "WARNING") + ": " + w.Message
-	if w.Command != "" && w.Severity != model.SeverityInfo && !strings.Contains(w.Message, w.Command) {
-		text += " (more: " + w.Command + ")"
+	if w.More != "" && w.Severity != model.SeverityInfo && w.More != w.Command {
+		text += " (more: " + w.More + ")"
 	}
 	return text
 }

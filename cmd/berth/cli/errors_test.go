@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/model/message"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -41,7 +42,7 @@ func TestPrintError(t *testing.T) {
 		{model.Errorf(model.CodeNotFound, "no such \x1b[31mthing"), "error: no such ?[31mthing\n"},
 		{fmt.Errorf("around: %w", model.Errorf(model.CodeConflict, "x")), "error: around: x\n"},
 		{model.InvalidField("name", "is required"), "error: name: is required\n"},
-		{&model.Error{Code: model.CodeInvalid, Message: "two fields are wrong", Fields: map[string]string{"b": "too big", "a": "too small"}},
+		{&model.Error{Code: model.CodeInvalid, Text: message.New("two fields are wrong"), Fields: map[string]string{"b": "too big", "a": "too small"}},
 			"error: two fields are wrong\n  a: too small\n  b: too big\n"},
 	} {
 		var b bytes.Buffer

@@ -9,6 +9,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
+	"berth/model/message"
 )
 
 func TestExplainOlderDaemon(t *testing.T) {
@@ -30,7 +31,7 @@ func TestExplainOlderDaemon(t *testing.T) {
 		{"v2", "spec.typo", unexpected, "refused."},
 		{"v2", "", "", "refused."},
 	} {
-		unknown := &client.UnknownError{Version: test.daemon, Err: &model.Error{Code: model.CodeInvalid, Message: "refused"}}
+		unknown := &client.UnknownError{Version: test.daemon, Err: &model.Error{Code: model.CodeInvalid, Text: message.New("refused")}}
 		if test.field != "" {
 			unknown.Fields, unknown.Err.Fields = []string{test.field}, map[string]string{test.field: test.rule}
 		}

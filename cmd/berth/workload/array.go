@@ -20,6 +20,7 @@ import (
 	"berth/cmd/berth/quantity"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // arrayFlags are the flags that make a job an array.
@@ -163,7 +164,7 @@ func arrayExitError(j *model.Instance) error {
 	case j.Reason == model.ReasonMembersFailed:
 		return errors.New(text)
 	}
-	return &model.Error{Code: model.CodeConflict, Message: text}
+	return &model.Error{Code: model.CodeConflict, Text: message.Plain(text)}
 }
 
 // fetchResultsOfMembers copies the results of each member of an array or a gang into a folder with the member's number,

@@ -14,6 +14,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // jobWaitFlags are the flags of commands that wait for the end of a job.
@@ -143,9 +144,9 @@ func jobExitError(j *model.Instance) error {
 	case r.ExitCode != nil && *r.ExitCode != 0:
 		return &cli.ProcessExitError{Code: *r.ExitCode}
 	case r.Phase == model.PhaseLost:
-		return &model.Error{Code: model.CodeUnavailable, Message: text}
+		return &model.Error{Code: model.CodeUnavailable, Text: message.Plain(text)}
 	case r.Phase == model.PhaseFailed && !r.StartedAt.IsZero():
 		return errors.New(text)
 	}
-	return &model.Error{Code: model.CodeConflict, Message: text}
+	return &model.Error{Code: model.CodeConflict, Text: message.Plain(text)}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"berth/gpu"
+	"berth/model/message"
 )
 
 // Lost returns the fault of a GPU that the driver has lost. index is the GPU's index
@@ -31,7 +32,11 @@ func Impossible(index int, cause string) gpu.Fault {
 func LinkAdvice(index int) string { return withIndex(adviceCheckLinks.text, index) }
 
 func newFault(reason string, severity gpu.Severity, index int, cause string, do advice) gpu.Fault {
-	return gpu.Fault{Reason: reason, Severity: severity, Message: withIndex(cause+": "+do.text, index), Repair: do.repair}
+	return gpu.Fault{Reason: reason, Severity: severity, Text: newText(cause, do.text, index), Repair: do.repair}
+}
+
+func newText(cause, advice string, index int) message.Text {
+	return message.Plain(withIndex(cause, index)).AdviseFromTable(withIndex(advice, index))
 }
 
 // withIndex replaces INDEX in a text by the GPU's index in nvidia-smi. Without a known index, the
@@ -43,14 +48,17 @@ func withIndex(text string, index int) string {
 	return strings.ReplaceAll(text, "INDEX", strconv.Itoa(index))
 }
 
-// repairCommand resets and tests a GPU.
-const repairCommand = gpu.RepairCommand + "INDEX"
+// The commands that repair and test a GPU.
+const (
+	repairCommand = "`berth device repair " + gpu.NodePlaceholder + "/INDEX`"
+	rebootCommand = "`berth device repair " + gpu.NodePlaceholder + "/INDEX --reboot`"
+)
 
 // Advice for operators.
 var (
 	adviceReset         = advice{gpu.RepairReset, "reset the GPU with " + repairCommand}
-	adviceResetOrReboot = advice{gpu.RepairReset, "reset the GPU, and reboot the host if that fails, with " + repairCommand + " --reboot"}
-	adviceRebootHost    = advice{gpu.RepairReboot, "reboot the host with " + repairCommand + " --reboot"}
+	adviceResetOrReboot = advice{gpu.RepairReset, "reset the GPU, and reboot the host if that fails, with " + rebootCommand}
+	adviceRebootHost    = advice{gpu.RepairReboot, "reboot the host with " + rebootCommand}
 	adviceReboot        = advice{gpu.RepairReboot, adviceRebootHost.text + "; if the error returns, contact the vendor of the hardware"}
 	adviceResetLater    = advice{gpu.RepairReset, "reset the GPU at a convenient time with " + repairCommand}
 	adviceReplace       = advice{gpu.RepairReset, adviceReset.text + "; if the error returns, replace the GPU"}

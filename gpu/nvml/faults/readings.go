@@ -147,7 +147,7 @@ func slowdownFault(v values, index int) gpu.Fault {
 func noticesOf(v values, index int) (notices []gpu.Notice) {
 	add := func(isFound bool, reason, finding, do string) {
 		if isFound {
-			notices = append(notices, gpu.Notice{Reason: reason, Message: withIndex(finding+": "+do, index)})
+			notices = append(notices, gpu.Notice{Reason: reason, Text: newText(finding, do, index)})
 		}
 	}
 	width, normal := v[gpu.PCIeWidth], v[gpu.PCIeMaxWidth]

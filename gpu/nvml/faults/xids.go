@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"berth/gpu"
+	"berth/model/message"
 )
 
 // xidFault is the fault of a GPU after an Xid error.
@@ -116,7 +117,7 @@ func JudgeEvent(e *gpu.Event, index int) {
 		program = "your program caused an error on the GPU"
 	}
 	if program != "" {
-		e.ProgramError = gpu.Fault{Reason: xidReason(e.Code), Message: withXid(program, e.Code)}
+		e.ProgramError = gpu.Fault{Reason: xidReason(e.Code), Text: message.Plain(withXid(program, e.Code))}
 	}
 	fault, isFault := xidFaults[e.Code]
 	if isFault {
@@ -133,11 +134,12 @@ func JudgeEvent(e *gpu.Event, index int) {
 func repetitionNotice(code uint64, index int) gpu.Notice {
 	switch code {
 	case 13, 31:
-		return gpu.Notice{Reason: "xid_13_31_repeated", Message: withIndex(
-			"programs of several people in a row had errors that faulty hardware can cause too (Xid 13 or 31): "+doDiagnostics, index)}
+		return gpu.Notice{Reason: "xid_13_31_repeated", Text: newText(
+			"programs of several people in a row had errors that faulty hardware can cause too (Xid 13 or 31)", doDiagnostics, index)}
 	case CleanupXid:
-		return gpu.Notice{Reason: "xid_45_repeated", Message: "the driver has ended programs of several people in a row without another error (Xid 45): " +
-			"on a host with NVSwitches, check the fabric manager (journalctl -u nvidia-fabricmanager)"}
+		return gpu.Notice{Reason: "xid_45_repeated",
+			Text: message.New("the driver has ended programs of several people in a row without another error (Xid 45)").
+				Advise("on a host with NVSwitches, check the fabric manager (journalctl -u nvidia-fabricmanager)")}
 	}
 	return gpu.Notice{}
 }
@@ -147,7 +149,7 @@ func (x xidFault) of(code uint64, index int) gpu.Fault {
 }
 
 func (x xidNotice) of(code uint64, index int) gpu.Notice {
-	return gpu.Notice{Reason: xidReason(code), Message: withIndex(withXid(x.what, code)+": "+x.do, index)}
+	return gpu.Notice{Reason: xidReason(code), Text: newText(withXid(x.what, code), x.do, index)}
 }
 
 func xidReason(code uint64) string { return gpu.ReasonPrefixGPUError + fmt.Sprint(code) }

@@ -16,6 +16,7 @@ import (
 	"berth/gpu/simulated"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -119,7 +120,9 @@ func (h *Host) report(ctx context.Context, changes *model.Report) error {
 func (h *Host) BreakGPU(ctx context.Context, index int) error {
 	uuid := h.inventory.Devices[index].UUID
 	return h.report(ctx, &model.Report{Health: []model.DeviceHealth{{Device: uuid, Health: gpu.Unhealthy, Reason: gpu.ReasonDoubleBitECC, Severity: gpu.Broken,
-		Message: fmt.Sprintf("memory errors: reset the GPU with %s%d; after a repair by other means: berth device clear %s", gpu.RepairCommand, index, uuid)}}})
+		CanClear: true, Text: message.New("memory errors").
+				Advise("reset the GPU with `berth device repair %s/%d`; after a repair by other means: `berth device clear %s`",
+				gpu.NodePlaceholder, index, uuid)}}})
 }
 
 // RepairGPU ends the fault of the GPU with an index.

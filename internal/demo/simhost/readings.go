@@ -89,7 +89,7 @@ func (h *Host) Record(history *gpuhistory.Store, from, until time.Time) {
 }
 
 // Warnings implements [model.NodeService]. A simulated host has no machine to check.
-func (h *Host) Warnings(context.Context) ([]model.HostWarning, error) { return nil, nil }
+func (h *Host) Warnings(context.Context) ([]model.StatusWarning, error) { return nil, nil }
 
 // RunReadings implements [model.NodeService].
 func (h *Host) RunReadings(context.Context) (readings []model.RunReading, err error) {

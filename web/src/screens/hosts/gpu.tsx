@@ -25,7 +25,7 @@ export function GpuDetails({ device, index, refresh }: { device: Device; index: 
         <p key={text} class="warn reason">{text}</p>
       ))}
       {mayManageCluster() && !device.parent && <GpuDrainActions device={device} refresh={refresh} />}
-      {gpuProblem(device).includes("berth device clear") && mayManageCluster() && (
+      {device.can_clear && mayManageCluster() && (
         <Confirm text="Clear the fault…" title="Clear the fault?" command={`berth device clear ${uuid}`} run={clear}>
           New runs can use the GPU again. Clear the fault after a reset or a repair, if the driver hasn't reported by itself that the GPU works.
         </Confirm>

@@ -31,7 +31,7 @@ export const hostWarnings = ({ facts }: Node): string[] =>
   [
     facts.gpu_source === "simulated" ? "The GPUs of this host are simulated: there is no hardware behind them." : undefined,
     facts.gpu_message,
-    facts.dns_problem,
+    facts.dns_problem?.message,
     facts.weakness,
     facts.capacity_note && `This host ${facts.capacity_note}.`,
   ].flatMap((text) => text || []);

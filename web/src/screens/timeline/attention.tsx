@@ -177,7 +177,7 @@ function Faults({ faults, status, now }: { faults: Fault[]; status: Overview | u
           return (
             <li key={at}>
               <p>{faultSentence(fault, now)} <a href={faultHref(fault.host, fault.outage)}>Open the {fault.outage.kind === "broken" ? "GPU" : "host"}</a></p>
-              {warnings.length ? warnings.map((warning) => <Advice key={warning.message} {...warning} />) : fault.outage.advice && <Advice message={fault.outage.advice} />}
+              {warnings.length ? warnings.map((warning) => <Advice key={warning.message} {...warning} />) : fault.outage.advice && <Advice message={fault.outage.advice} command={fault.outage.command} />}
             </li>
           );
         })}
@@ -192,25 +192,28 @@ function Faults({ faults, status, now }: { faults: Fault[]; status: Overview | u
   );
   return (
     <Slip sign={isError ? <State kind="failed" label="Error" /> : warningSign} action={details}>
-      {faults.length > 0 ? <>{faultSummary(faults, now)}{others.length > 0 && ` ${count(others.length, "more warning")}.`}</> : others.length === 1 ? firstSentence(others[0].message) : <><b>{others.length} warnings</b> need attention.</>}
+      {faults.length > 0 ? <>{faultSummary(faults, now)}{others.length > 0 && ` ${count(others.length, "more warning")}.`}</> : warningSummary(others)}
     </Slip>
   );
 }
 
 const warningSign = <b class="warn" role="img" aria-label="Warning">!</b>;
 
-/** Returns a message of the server without its advice. */
-const firstSentence = (message: string) => `${sentence(inLocalTime(message)).split(/\. |; |: berth /)[0].replace(/\.$/, "")}.`;
+/** Returns the cause of a single warning if the cause is short, and otherwise the number of warnings. */
+function warningSummary(warnings: Overview["warnings"]) {
+  const { message, cause = message } = warnings[0];
+  if (warnings.length === 1 && cause.length <= 200) return `${sentence(inLocalTime(cause)).replace(/\.$/, "")}.`;
+  return <><b>{count(warnings.length, "warning")}</b> {warnings.length === 1 ? "needs" : "need"} attention.</>;
+}
 
 export function faultHref({ id, lanes }: Host, { kind, gpus }: Outage): string {
   const uuid = kind === "broken" && lanes.find(({ index }) => index === gpus[0])?.uuid;
   return href(`hosts/${id}${uuid ? `?gpu=${uuid}` : ""}`);
 }
 
-function Advice({ message, command }: { message: string; command?: string }) {
-  // The end of a message is its command only if no words about the command follow.
-  const [, text = message, ending] = /^(.*:) (berth (?:(?![,;(]| (?:shows|lists|and|or|to) ).)*)$/.exec(message) ?? [];
-  const line = ending ?? command;
+function Advice({ message, command, more }: { message: string; command?: string; more?: string }) {
+  const line = command ?? more;
+  const text = command && message.endsWith(`: ${command}`) ? message.slice(0, -command.length - 1) : message; // not twice
   return (
     <>
       <p>{sentence(inLocalTime(text))}</p>
