@@ -1,6 +1,6 @@
 // Lists that can be long: after an event, the page reads only the changed objects again.
-import type { Listener, Resource } from "./live";
 import type { Event } from "./model";
+import type { Listener, Resource } from "./resource";
 import { throttled } from "./throttle";
 
 export interface CollectionOptions<T> {

@@ -1,11 +1,12 @@
 // Data that follows the cluster. One stream of events says what has changed, and the page then reads
 // only these objects again. A hidden page reads nothing.
-import { computed, type Signal, signal } from "@preact/signals";
+import { computed, signal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
-import { api, ApiError, bodyOf } from "./api";
+import { api, bodyOf } from "./api";
 import { type CollectionOptions, collectionUpdater } from "./collection";
 import type { Event } from "./model";
 import { showNotification } from "./notifications";
+import { createResource, type Listener, type Resource } from "./resource";
 import { isServerAnswering } from "./session";
 import { throttled } from "./throttle";
 
@@ -18,8 +19,6 @@ export const isStale = computed(() => staleSince.value !== undefined);
 /** The time for texts such as "5 min ago", in ms. The value changes every 10 s while the page is visible. */
 export const now = signal(Date.now());
 
-/** Gets events. "reconnected" means that events may be missing. */
-export type Listener = (event: Event | "reconnected") => void;
 const listeners = new Set<Listener>();
 const tickers = new Set<() => void>();
 
@@ -104,13 +103,6 @@ document.addEventListener("visibilitychange", () => {
   publish("reconnected");
 });
 
-/** Data from the API. While new data is being read, value keeps the old data. */
-export interface Resource<T> {
-  value: Signal<T | undefined>;
-  error: Signal<ApiError | undefined>;
-  refresh: () => Promise<void>;
-}
-
 interface Options {
   /** Says whether an event changes the data. Without this function, events change nothing. */
   changedBy?: (event: Event) => boolean;
@@ -139,28 +131,6 @@ export function useResource<T>(load: () => Promise<T>, keys: unknown[], options:
       tickers.delete(resource.refresh);
     };
   }, [resource]);
-  return resource;
-}
-
-function createResource<T>(load: () => Promise<T>): Resource<T> {
-  const resource: Resource<T> = { value: signal(undefined), error: signal(undefined), refresh };
-  let sent = 0;
-  let received = 0; // the number of the latest request with an answer
-  async function refresh() {
-    const request = ++sent;
-    const receive = (value: T | undefined, error: ApiError | undefined) => {
-      if (request < received) return; // a later request has newer data
-      received = request;
-      if (!error) resource.value.value = value;
-      resource.error.value = error;
-    };
-    try {
-      receive(await load(), undefined);
-    } catch (error) {
-      if (!(error instanceof ApiError)) throw error;
-      receive(undefined, error);
-    }
-  }
   return resource;
 }
 

@@ -2,8 +2,9 @@
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
-import { isStale, type Resource } from "../live";
+import { isStale } from "../live";
 import { colour, initials, isMe } from "../people";
+import type { Resource } from "../resource";
 import { href } from "../router";
 import { copyText, Failure } from "./basics";
 

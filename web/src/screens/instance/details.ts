@@ -1,9 +1,10 @@
 // What the screen reads besides the instance.
 import { api, bodyOf } from "../../api";
 import { readEndpoints } from "../../components/connect";
-import { eventsOf, now, type Resource, useResource } from "../../live";
+import { eventsOf, now, useResource } from "../../live";
 import { mayChange, mayVisit } from "../../me";
 import type { Endpoint, Instance, QueueEntry, ReadingHistory, Run } from "../../model";
+import type { Resource } from "../../resource";
 import { type End, findEnd } from "./end";
 import { findLanes, type Lanes } from "./life-spans";
 import { useMeasurements } from "./metrics";

@@ -1,8 +1,9 @@
 // The data of the screens of jobs and sweeps.
 import { useEffect, useRef } from "preact/hooks";
 import { api, bodyOf, listAll } from "../../api";
-import { now, type Resource, useResource } from "../../live";
+import { now, useResource } from "../../live";
 import type { Instance } from "../../model";
+import type { Resource } from "../../resource";
 import type { Report } from "./metrics";
 
 export const isLive = ({ status }: Instance) => status === "RUNNING" || status === "PENDING";

@@ -1,10 +1,11 @@
 // The costs of a period by person, project, workspace or GPU type.
 import { api, bodyOf, listAll } from "../../api";
 import { gpuName } from "../../format";
-import { eventsOf, type Resource, useResource } from "../../live";
+import { eventsOf, useResource } from "../../live";
 import { findWorkspace } from "../../me";
 import type { UsageRow } from "../../model";
 import { colour, colourOf, projectColour, type Use } from "../../people";
+import type { Resource } from "../../resource";
 import { query } from "../../router";
 import { workspaceName } from "../workspaces";
 import { dayOf, type Period, periodAt, stepsUntil } from "./period";

@@ -10,10 +10,11 @@ import { Bone, Head, Person, Problem, Section, State } from "../../components/pa
 import { lookOf, Status } from "../../components/status";
 import { rateOf, readInstance } from "../../data";
 import { count, gpuName, listOf, money, percent, roughMoney, size, when } from "../../format";
-import { now, type Resource, useCollection } from "../../live";
+import { now, useCollection } from "../../live";
 import { mayRead, me } from "../../me";
 import type { Instance } from "../../model";
 import { isMe } from "../../people";
+import type { Resource } from "../../resource";
 import { instanceHref, query, setQuery } from "../../router";
 import { sentence } from "../instance/events";
 import { Remarks } from "../instance/story";
