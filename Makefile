@@ -62,7 +62,7 @@ build: prepare-runtime ## build bin/berthd, bin/berth, bin/berth-helper, and con
 	$(call build_programs,bin)
 
 # berthd contains the web page. The types and the inputs in web/src/*.gen.* come from the document of the API.
-web/dist/index.html: $(shell find web/src -type f ! -name '*.gen.*') web/build.mjs web/tsconfig.json docs/openapi/native.json web/node_modules/.package-lock.json
+web/dist/index.html: $(shell find web/src -type f ! -name '*.gen.*') web/build.mjs web/cycles.mjs web/tsconfig.json docs/openapi/native.json web/node_modules/.package-lock.json
 	cd web && npm run --silent build
 
 web/node_modules/.package-lock.json: web/package-lock.json

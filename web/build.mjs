@@ -4,8 +4,12 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { gzipSync } from "node:zlib";
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { context, transformSync } from "esbuild";
+import { findCycles } from "./cycles.mjs";
 
 const watch = process.argv.includes("--watch");
+
+const cycles = findCycles("src");
+if (cycles.length > 0) throw new Error(`modules import each other:\n${cycles.join("\n")}`);
 
 const { schemas } = JSON.parse(readFileSync("../docs/openapi/native.json", "utf8")).components;
 const forms = { options: optionsOf("CreateInstanceRequest"), workspaceLimits: limitsOf("WorkspaceLimitsChange"), clusterLimits: limitsOf("LimitChanges") };

@@ -1,0 +1,28 @@
+// Finds modules of the page that import each other, also through other modules. Imports of types count.
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+
+const filesIn = (folder) =>
+  readdirSync(folder, { withFileTypes: true }).flatMap((entry) =>
+    entry.isDirectory() ? filesIn(join(folder, entry.name)) : join(folder, entry.name),
+  );
+
+const importsOf = (file) =>
+  [...readFileSync(file, "utf8").matchAll(/\b(?:from |import ?\(?)"(\.[^"]*)"/g)].flatMap(([, path]) => {
+    const candidates = [".ts", ".tsx", "/index.ts", "/index.tsx"].map((end) => join(dirname(file), path + end));
+    return candidates.find(existsSync) ?? [];
+  });
+
+/** Returns the cycles of imports in a folder, each as a line. */
+export function findCycles(folder) {
+  const cycles = [];
+  const done = new Set();
+  function visit(file, path) {
+    if (path.includes(file)) return void cycles.push([...path.slice(path.indexOf(file)), file].join(" → "));
+    if (done.has(file)) return;
+    for (const next of importsOf(file)) visit(next, [...path, file]);
+    done.add(file);
+  }
+  for (const file of filesIn(folder)) if (/\.tsx?$/.test(file)) visit(file, []);
+  return cycles;
+}
