@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
 	"berth/cmd/berth/output"
 )
 
@@ -21,16 +19,6 @@ type grants struct {
 }
 
 func (f *Folder) grantsFile() string { return filepath.Join(f.state, "grants", f.ID+".json") }
-
-// birth returns the inode number and the creation time of the directory. They differ between a directory and its
-// successor at the same path, such as the clone of another repository.
-func (f *Folder) birth() string {
-	var s unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, f.Path, 0, unix.STATX_INO|unix.STATX_BTIME, &s); err != nil {
-		return err.Error()
-	}
-	return fmt.Sprintf("%d %d.%09d", s.Ino, s.Btime.Sec, s.Btime.Nsec) // some file systems have no creation time
-}
 
 // readGrants reads the folder's grants. The result has no grants if the file is missing or damaged, or if the directory
 // was replaced by a new directory at the same path. The user is then asked again.

@@ -1,0 +1,64 @@
+package archive
+
+import (
+	"archive/tar"
+	"errors"
+	"io/fs"
+	"os"
+	"path"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// addFile adds a regular file with the content and the modification time of an entry. The file gets its name when the
+// file is complete, so that a killed program leaves no incomplete file.
+func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
+	dir, err := u.openDir(path.Dir(name))
+	if err != nil {
+		return err
+	}
+	mode := uint32(entry.FileInfo().Mode().Perm())
+	fd, err := unix.Openat(int(dir.Fd()), ".", unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, mode)
+	if err != nil { // the file system can't store files without a name
+		return u.replace(name, func(temporary string) error { return u.addNamedFile(temporary, entry) })
+	}
+	f := os.NewFile(uintptr(fd), name)
+	defer func() { err = errors.Join(err, f.Close()) }()
+	if err := u.fill(f, entry); err != nil {
+		return err
+	}
+	link := func(name string) error {
+		return unix.Linkat(unix.AT_FDCWD, pathOf(f), int(dir.Fd()), path.Base(name), unix.AT_SYMLINK_FOLLOW)
+	}
+	if err = link(name); errors.Is(err, fs.ErrExist) {
+		return u.replace(name, link)
+	}
+	return err
+}
+
+// setTime sets the access and modification times of an open file.
+func setTime(f *os.File, t time.Time) error {
+	times := []unix.Timespec{unix.NsecToTimespec(t.UnixNano()), unix.NsecToTimespec(t.UnixNano())}
+	if unix.UtimesNanoAt(int(f.Fd()), "", times, unix.AT_EMPTY_PATH) == nil {
+		return nil
+	}
+	return os.Chtimes(pathOf(f), t, t) // for kernels before Linux 5.8
+}
+
+// pathOf returns a path of an open file, which may have no name.
+func pathOf(f *os.File) string { return "/proc/self/fd/" + strconv.Itoa(int(f.Fd())) }
+
+// openDir returns an open directory. The next call with another name closes the directory.
+func (u *unpacker) openDir(name string) (*os.File, error) {
+	if u.dir != nil && u.dirName == name {
+		return u.dir, nil
+	}
+	u.closeDir()
+	dir, err := u.root.Open(name)
+	if err == nil {
+		u.dir, u.dirName = dir, name
+	}
+	return dir, err
+}
