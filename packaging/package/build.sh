@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Packs the programs of one architecture. A FORMAT is deb, rpm or tar. The manual pages come from the programs in bin/.
+# Packs the programs of one architecture. A FORMAT is deb, rpm, tar, or darwin for the client in build/darwin-ARCH.
+# The manual pages come from the programs in bin/.
 #
 #   build.sh VERSION NFPM ARCH PROGRAMS_DIRECTORY TARGET_DIRECTORY FORMAT...
 set -euo pipefail
@@ -41,6 +42,11 @@ for format; do
 		name=berth_${version}_linux_$arch
 		tar --create --gzip --file "$target/$name.tar.gz" --owner=0 --group=0 --transform "s|^|$name/|" \
 			--directory "$PWD/$programs" berthd berth berth-helper runtime --directory "$PWD/build/package" licenses
+		;;
+	darwin)
+		name=berth_${version}_darwin_$arch
+		tar --create --gzip --file "$target/$name.tar.gz" --owner=0 --group=0 --transform "s|^|$name/|" \
+			--directory "$PWD/build/darwin-$arch" berth --directory "$PWD/build/package" licenses
 		;;
 	esac
 done

@@ -40,13 +40,23 @@ type savedLogin struct {
 	Workspace string `toml:"workspace,omitempty"`
 }
 
+// ConfigDir returns the directory with the logins and the SSH files of the user. Unlike os.UserConfigDir, it is the same
+// on macOS and on Linux.
+func ConfigDir() (string, error) {
+	if dir := os.Getenv("XDG_CONFIG_HOME"); filepath.IsAbs(dir) {
+		return filepath.Join(dir, "berth"), nil
+	}
+	home, err := os.UserHomeDir()
+	return filepath.Join(home, ".config", "berth"), err
+}
+
 // loadLogins reads the configuration file. A missing file means no logins.
 func loadLogins() (*savedLogins, error) {
-	dir, err := os.UserConfigDir()
+	dir, err := ConfigDir()
 	if err != nil { // no home directory, so there is no file
 		return &savedLogins{}, nil //nolint:nilerr // save reports the missing directory
 	}
-	c := &savedLogins{path: filepath.Join(dir, "berth", "config.toml")}
+	c := &savedLogins{path: filepath.Join(dir, "config.toml")}
 	info, err := os.Stat(c.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil

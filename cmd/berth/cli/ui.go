@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	goruntime "runtime"
 	"strings"
 	"time"
 
@@ -87,7 +88,8 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 }
 
 func hasDesktop() bool {
-	return os.Getenv("SSH_CONNECTION") == "" && os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != ""
+	hasDisplay := goruntime.GOOS == "darwin" || os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != ""
+	return hasDisplay && os.Getenv("SSH_CONNECTION") == ""
 }
 
 // openBrowser opens an address. Other users of this host can see command lines, so the browser gets the
@@ -104,6 +106,9 @@ func openBrowser(ctx context.Context, address string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
+	if goruntime.GOOS == "darwin" {
+		return exec.CommandContext(ctx, "open", file).Run()
+	}
 	return exec.CommandContext(ctx, "xdg-open", file).Run()
 }
 

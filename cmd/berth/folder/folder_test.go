@@ -146,3 +146,10 @@ func TestUserBeforeSudo(t *testing.T) {
 		t.Errorf("uid %d trusts %v", os.Geteuid(), own)
 	}
 }
+
+func TestNoGrantsWithoutBirth(t *testing.T) {
+	f := &Folder{ID: "id", Path: filepath.Join(t.TempDir(), "missing"), state: t.TempDir()}
+	if err := f.Grant("image", []string{"files"}); err != nil || len(f.Granted("image")) > 0 {
+		t.Errorf("%v, and the image may have %q", err, f.Granted("image"))
+	}
+}

@@ -13,19 +13,21 @@ import (
 // grants is the content of the file that stores, for one folder, what the user has allowed each container image to get.
 // berth up asks the user before an image gets local files, variables or secrets.
 type grants struct {
-	Folder string              `json:"folder"` // path, only for people who read the file
-	Birth  string              `json:"birth"`  // identity of the directory, see birth
+	Folder string `json:"folder"` // path, only for people who read the file
+	// Birth has the inode number and the creation time of the directory; empty: unknown. They differ between a directory
+	// and its successor at the same path, such as the clone of another repository.
+	Birth  string              `json:"birth"`
 	Images map[string][]string `json:"images"` // by image; entries such as "secrets: HF_TOKEN"
 }
 
 func (f *Folder) grantsFile() string { return filepath.Join(f.state, "grants", f.ID+".json") }
 
 // readGrants reads the folder's grants. The result has no grants if the file is missing or damaged, or if the directory
-// was replaced by a new directory at the same path. The user is then asked again.
+// may have been replaced by a new directory at the same path. The user is then asked again.
 func (f *Folder) readGrants() grants {
 	g := grants{}
 	text, err := os.ReadFile(f.grantsFile())
-	if err != nil || json.Unmarshal(text, &g) != nil || g.Images == nil || g.Birth != f.birth() {
+	if err != nil || json.Unmarshal(text, &g) != nil || g.Images == nil || g.Birth == "" || g.Birth != f.birth() {
 		return grants{Images: map[string][]string{}}
 	}
 	return g

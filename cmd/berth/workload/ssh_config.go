@@ -145,8 +145,8 @@ func writeSSHConfig(part string) (file string, err error) {
 }
 
 func sshFile(name string) (string, error) {
-	dir, err := os.UserConfigDir()
-	return filepath.Join(dir, "berth", name), err
+	dir, err := cli.ConfigDir()
+	return filepath.Join(dir, name), err
 }
 
 // sshHostSeed returns the Ed25519 seed of the SSH host key, in hexadecimal digits. The client sends the seed to the SSH

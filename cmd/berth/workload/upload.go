@@ -108,6 +108,7 @@ func mayHaveSecrets(place string) bool {
 		home = resolved
 	}
 	return strings.HasPrefix(home+"/", strings.TrimSuffix(place, "/")+"/") || strings.HasPrefix(place, home+"/.") ||
+		strings.HasPrefix(place+"/", home+"/Library/") || // the keychains and cookies of macOS
 		filepath.Base(place) == ".git" || slices.ContainsFunc(strings.Split(place, "/"), privateName.MatchString)
 }
 

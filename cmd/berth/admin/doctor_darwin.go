@@ -1,0 +1,17 @@
+package admin
+
+import (
+	"github.com/spf13/cobra"
+
+	"berth/cmd/berth/cli"
+)
+
+// DoctorCommand only says where the checks can run, because messages of berthd suggest the command.
+func DoctorCommand(*cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "doctor", Hidden: true,
+		RunE: func(*cobra.Command, []string) error {
+			return cli.Usagef("berth doctor checks the Linux host on which it runs: run it on a host of the cluster")
+		},
+	}
+}

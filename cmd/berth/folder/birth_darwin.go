@@ -1,0 +1,16 @@
+package folder
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+)
+
+// birth returns the value of grants.Birth.
+func (f *Folder) birth() string {
+	var s unix.Stat_t
+	if err := unix.Stat(f.Path, &s); err != nil || s.Btim.Sec <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d %d.%09d", s.Ino, s.Btim.Sec, s.Btim.Nsec)
+}

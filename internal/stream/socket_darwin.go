@@ -1,0 +1,6 @@
+package stream
+
+import "net"
+
+// PrepareSocket leaves the sizes of the buffers to macOS.
+func PrepareSocket(net.Conn) {}
