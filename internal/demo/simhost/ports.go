@@ -1,0 +1,35 @@
+package simhost
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"html"
+	"net"
+	"net/http"
+
+	"berth/model"
+)
+
+const placeholderPage = `<!doctype html><html lang="en"><meta charset="utf-8"><meta name="color-scheme" content="light dark"><title>%[1]s</title>
+<body style="font: 16px system-ui; max-width: 36em; margin: 20vh auto; padding: 0 1em"><main><h1>%[1]s</h1>
+<p>With real hosts, this address leads to the program on port %[2]d of the instance, such as Jupyter. The demo runs no programs.</p></main>`
+
+// Dial implements [model.NodeService]. Each port answers one HTTP request with a page that says that no program runs.
+func (h *Host) Dial(_ context.Context, run string, port int) (model.Stream, error) {
+	c, _ := h.container(run)
+	client, server := net.Pipe()
+	go func() {
+		defer server.Close()
+		if _, err := http.ReadRequest(bufio.NewReader(server)); err == nil {
+			page := fmt.Sprintf(placeholderPage, html.EscapeString(c.name), port)
+			fmt.Fprintf(server, "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", len(page), page)
+		}
+	}()
+	return pipe{client}, nil
+}
+
+// pipe is a [model.Stream] whose other end needs no end of its input.
+type pipe struct{ net.Conn }
+
+func (pipe) CloseWrite() error { return nil }
