@@ -29,9 +29,9 @@ const (
 	outputChunk = 32 << 10
 )
 
-// mark returns a message of the holder to the page. The message is an operating system command (ECMA-48), which other
+// Mark returns a message of the holder to the page. The message is an operating system command (ECMA-48), which other
 // terminal emulators ignore. web/src/screens/instance/shell.ts reads the marks.
-func mark(text string) []byte { return []byte("\x1b]7180;" + text + "\a") }
+func Mark(text string) []byte { return []byte("\x1b]7180;" + text + "\a") }
 
 // holder has the pseudoterminal of a kept terminal, and shows the terminal to one client at a time.
 type holder struct {
@@ -157,10 +157,10 @@ func (h *holder) serveClient(conn *net.UnixConn, listener net.Listener) {
 func (h *holder) attach(conn net.Conn, size []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.send(mark("moved"))
+	h.send(Mark("moved"))
 	h.disconnect()
 	h.client = conn
-	h.send(h.output.modeSequences(), h.output.text, mark("replayed"))
+	h.send(h.output.modeSequences(), h.output.text, Mark("replayed"))
 	if h.output.isCut {
 		h.resize(size, 1) // a change of the size makes a full-screen program draw its whole screen
 	}
@@ -204,7 +204,7 @@ func (h *holder) show(output []byte) {
 func (h *holder) recordEnd(code int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.endMark = mark("ended;" + strconv.Itoa(code))
+	h.endMark = Mark("ended;" + strconv.Itoa(code))
 	h.sendEnd()
 	close(h.shellEnded)
 }

@@ -52,13 +52,13 @@ func TestKeptTerminalMovesToTheNextClient(t *testing.T) {
 	_ = writeFrame(first, frameInput, []byte("one\n"))
 	readUntil(t, first, "first one")
 	second := attach()
-	readUntil(t, first, string(mark("moved")))
-	if replay := readUntil(t, second, string(mark("replayed"))); !strings.Contains(replay, "first one") {
+	readUntil(t, first, string(Mark("moved")))
+	if replay := readUntil(t, second, string(Mark("replayed"))); !strings.Contains(replay, "first one") {
 		t.Errorf("the second client sees %q", replay)
 	}
 	_ = writeFrame(second, frameInput, []byte("two\n"))
 	readUntil(t, second, "one two 30 100")
-	readUntil(t, second, string(mark("ended;3")))
+	readUntil(t, second, string(Mark("ended;3")))
 }
 
 // A client that reads nothing doesn't stop the program, and the output of the ended shell waits for the next client.
@@ -69,7 +69,7 @@ func TestKeptTerminalOutlastsAStalledClient(t *testing.T) {
 		defer h.mu.Unlock()
 		h.stallTimeout = timeout
 	}
-	readUntil(t, attach(), string(mark("replayed")))
+	readUntil(t, attach(), string(Mark("replayed")))
 	setTimeout(time.Millisecond)
 	_, _ = h.master.WriteString("\n")
 	<-h.shellEnded
@@ -78,7 +78,7 @@ func TestKeptTerminalOutlastsAStalledClient(t *testing.T) {
 	start := readUntil(t, second, "\x00")
 	rest := make([]byte, maxScrollback/2-1)
 	_, err := io.ReadFull(second, rest)
-	end := readUntil(t, second, string(mark("ended;0")))
+	end := readUntil(t, second, string(Mark("ended;0")))
 	if start != "\x1b[?1049h\x1b[?2004h\x1b[?25h\x00" || err != nil || !strings.Contains(end, "last") || len(rest)+len(end) > maxScrollback+100 {
 		t.Errorf("the replay begins with %q, has %d bytes, and ends with %q: %v", start, len(rest)+len(end), strings.TrimLeft(end, "\x00"), err)
 	}
@@ -95,6 +95,6 @@ func TestEndKillsAShellThatIgnoresTheHangUp(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	readUntil(t, conn, string(mark("ended;137")))
+	readUntil(t, conn, string(Mark("ended;137")))
 	<-h.done
 }

@@ -8,36 +8,56 @@ import (
 	"berth/gpu"
 )
 
+// runCommand returns the output and the exit code of a simulated command.
 func (h *Host) runCommand(c *container, args []string) (output string, code int) {
 	if len(args) == 0 {
 		return "", 0
 	}
-	all, name := h.filesOf(c), c.dataDir()
-	if last := args[len(args)-1]; path.IsAbs(last) {
-		name = path.Clean(last)
-	} else if len(args) > 1 && !strings.HasPrefix(last, "-") {
-		name = path.Join(name, last)
-	}
-	text, isFile := all[name]
-	switch program := args[0]; {
-	case program == "echo":
+	switch args[0] {
+	case "cat":
+		return h.runCat(c, pathArgument(c, args))
+	case "echo":
 		return strings.Join(args[1:], " ") + "\n", 0
-	case program == "hostname":
+	case "hostname":
 		return c.name + "\n", 0
-	case program == "pwd":
-		return c.dataDir() + "\n", 0
-	case program == "nvidia-smi":
+	case "ls":
+		return h.runLs(c, pathArgument(c, args))
+	case "nvidia-smi":
 		return h.describeGPUs(c), 0
-	case program == "cat" && isFile:
-		return text, 0
-	case program == "ls" && isFile:
-		return name + "\n", 0
-	case program == "ls" && len(all.below(name)) > 0:
-		return strings.Join(all.entries(name), "  ") + "\n", 0
-	case program == "ls" || program == "cat":
-		return fmt.Sprintf("%s: %s: no such file\n", program, name), 1
+	case "pwd":
+		return c.dataDir() + "\n", 0
 	}
 	return shellHelp + "\n", 127
+}
+
+// pathArgument returns the last argument as an absolute path, or the working directory if the command names no file.
+func pathArgument(c *container, args []string) string {
+	last := args[len(args)-1]
+	switch {
+	case len(args) == 1 || strings.HasPrefix(last, "-"):
+		return c.dataDir()
+	case path.IsAbs(last):
+		return path.Clean(last)
+	}
+	return path.Join(c.dataDir(), last)
+}
+
+func (h *Host) runCat(c *container, name string) (output string, code int) {
+	if text, isFile := h.filesOf(c)[name]; isFile {
+		return text, 0
+	}
+	return "cat: " + name + ": no such file\n", 1
+}
+
+func (h *Host) runLs(c *container, name string) (output string, code int) {
+	all := h.filesOf(c)
+	if _, isFile := all[name]; isFile {
+		return name + "\n", 0
+	}
+	if len(all.below(name)) > 0 {
+		return strings.Join(all.entries(name), "  ") + "\n", 0
+	}
+	return "ls: " + name + ": no such file\n", 1
 }
 
 func (h *Host) describeGPUs(c *container) string {

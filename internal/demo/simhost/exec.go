@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"berth/internal/terminal"
 	"berth/model"
 	"berth/model/process"
 )
@@ -28,15 +29,11 @@ func (h *Host) Exec(ctx context.Context, run string, spec process.ExecSpec, stre
 		streams.Stdout = io.Discard
 	}
 	if spec.IsKeptTerminal() {
-		return h.runKeptTerminal(ctx, &c, spec, streams)
+		return 0, h.runKeptTerminal(ctx, &c, spec, streams)
 	}
-	args := spec.Command
-	isShell := len(args) == 0 || slices.Contains([]string{path.Base(process.HelperPath), "sh", "bash"}, path.Base(args[0]))
-	if i := slices.Index(args, "-c"); isShell && i >= 0 && i+1 < len(args) {
-		args, isShell = strings.Fields(args[i+1]), false
-	}
-	if isShell {
-		return h.runShell(ctx, &c, spec.Size, streams)
+	args, isInteractive := unwrapShell(spec.Command)
+	if isInteractive {
+		return 0, h.runShell(ctx, &c, spec.Size, streams)
 	}
 	output, code := h.runCommand(&c, args)
 	if spec.Terminal {
@@ -46,12 +43,25 @@ func (h *Host) Exec(ctx context.Context, run string, spec process.ExecSpec, stre
 	return code, err
 }
 
-// runKeptTerminal sends the marks of a terminal that outlives its connection. Each connection gets a new shell, though.
-func (h *Host) runKeptTerminal(ctx context.Context, c *container, spec process.ExecSpec, streams process.ExecStreams) (code int, err error) {
-	if hasCommand := len(spec.Command) > 3; hasCommand {
-		fmt.Fprint(streams.Stdout, "\x1b]7180;replayed\a")
-		code, err = h.runShell(ctx, c, spec.Size, streams)
+// unwrapShell returns the words of LINE for "sh -c LINE", and any other program as it is. A shell without -c and an empty
+// command are interactive.
+func unwrapShell(command []string) (args []string, isInteractive bool) {
+	shells := []string{path.Base(process.HelperPath), "sh", "bash"}
+	if len(command) > 0 && !slices.Contains(shells, path.Base(command[0])) {
+		return command, false
 	}
-	fmt.Fprintf(streams.Stdout, "\x1b]7180;ended;%d\a", code)
-	return code, err
+	if i := slices.Index(command, "-c"); i >= 0 && i+1 < len(command) {
+		return strings.Fields(command[i+1]), false
+	}
+	return nil, true
+}
+
+// runKeptTerminal answers the web page as package terminal does. Each connection gets a new shell, though.
+func (h *Host) runKeptTerminal(ctx context.Context, c *container, spec process.ExecSpec, streams process.ExecStreams) error {
+	defer fmt.Fprintf(streams.Stdout, "%s", terminal.Mark("ended;0"))
+	if isOrderToEnd := len(spec.Command) == 3; isOrderToEnd { // "berth-helper terminal NAME" without a command
+		return nil
+	}
+	fmt.Fprintf(streams.Stdout, "%s", terminal.Mark("replayed")) // there is no earlier output
+	return h.runShell(ctx, c, spec.Size, streams)
 }

@@ -13,40 +13,52 @@ import (
 
 const shellHelp = "This is a demo, so no program runs. The simulated shell knows: cat, echo, exit, hostname, ls, nvidia-smi, pwd"
 
-// runShell reads commands until the input or ctx ends.
-func (h *Host) runShell(ctx context.Context, c *container, size process.TerminalSize, streams process.ExecStreams) (code int, err error) {
-	input, typed := io.Pipe() // a read from Stdin can't be interrupted
-	defer func() { _ = input.Close() }()
-	terminal := term.NewTerminal(struct {
-		io.Reader
-		io.Writer
-	}{input, streams.Stdout}, fmt.Sprintf("%s:%s$ ", c.name, c.dataDir()))
+// runShell shows a prompt and answers commands, until "exit", the end of the input, or the end of ctx.
+func (h *Host) runShell(ctx context.Context, c *container, size process.TerminalSize, streams process.ExecStreams) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() {
-		_, err := io.Copy(typed, streams.Stdin)
-		typed.CloseWithError(err)
-	}()
-	go func() {
-		defer func() { _ = typed.Close() }()
-		for ctx.Err() == nil {
-			if size.Columns > 0 {
-				_ = terminal.SetSize(int(size.Columns), int(size.Rows)) // the next write fails too
-			}
-			select {
-			case size = <-streams.Resize:
-			case <-ctx.Done():
-			}
+	prompt := fmt.Sprintf("%s:%s$ ", c.name, c.dataDir())
+	editor := term.NewTerminal(readWriter{newCancelableReader(ctx, streams.Stdin), streams.Stdout}, prompt)
+	go followSize(ctx, editor, size, streams.Resize)
+
+	output := shellHelp + "\n"
+	for {
+		if _, err := io.WriteString(editor, output); err != nil {
+			return err
 		}
-	}()
-	for output := shellHelp + "\n"; ; {
-		if _, err := io.WriteString(terminal, output); err != nil {
-			return 0, err
-		}
-		line, err := terminal.ReadLine()
+		line, err := editor.ReadLine()
 		if err != nil || strings.TrimSpace(line) == "exit" {
-			return 0, ctx.Err()
+			return ctx.Err()
 		}
 		output, _ = h.runCommand(c, strings.Fields(line))
+	}
+}
+
+type readWriter struct {
+	io.Reader
+	io.Writer
+}
+
+// newCancelableReader returns a reader of source whose Read returns when ctx ends, even if source blocks.
+func newCancelableReader(ctx context.Context, source io.Reader) io.Reader {
+	r, w := io.Pipe()
+	context.AfterFunc(ctx, func() { _ = w.Close() })
+	go func() {
+		_, err := io.Copy(w, source)
+		w.CloseWithError(err)
+	}()
+	return r
+}
+
+// followSize tells the line editor the first size of the user's window and each change, until ctx ends.
+func followSize(ctx context.Context, editor *term.Terminal, size process.TerminalSize, changes <-chan process.TerminalSize) {
+	for ctx.Err() == nil {
+		if size.Columns > 0 {
+			_ = editor.SetSize(int(size.Columns), int(size.Rows)) // after an error, the next write fails too
+		}
+		select {
+		case size = <-changes:
+		case <-ctx.Done():
+		}
 	}
 }
