@@ -88,8 +88,7 @@ func (t *tester) refresh(device string) { t.m.updateHealth(device, func(*checkpo
 // withTests extends a change of the health of a device: the end of a fault and an order of the cluster request a test,
 // and AwaitedTest is set in the same change. The caller holds t.mu until the change is done.
 func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth)) func(*checkpoint.DeviceHealth) {
-	isReserved := t.isReserved(device)
-	mayStart := t.mayTest(device) && !t.isMadeOnDemand(device)
+	facts := t.factsOf(device)
 	order, hasOrder := t.orders[device]
 	return func(h *checkpoint.DeviceHealth) {
 		hadFault := h.HasHardwareFault()
@@ -101,7 +100,8 @@ func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth))
 			h.Test.Order = order.epoch
 			h.RequestTest()
 		}
-		if h.AwaitedTest = (gpu.Fault{}); h.WorstFault() == (gpu.Fault{}) && (isReserved || mayStart && t.isRequested(h)) {
+		h.AwaitedTest = gpu.Fault{}
+		if state := facts.state(h); (state == testDue || state == testRunning) && h.WorstFault() == (gpu.Fault{}) {
 			h.AwaitedTest = whileVerifying
 		}
 	}
@@ -109,12 +109,6 @@ func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth))
 
 func (t *tester) isReserved(device string) bool {
 	return slices.Contains(t.m.host.Checkpoint.DeviceHolders(device), verifier.ContainerID)
-}
-
-// mayTest reports whether an automatic test can use a device now, apart from its health. The caller holds t.mu.
-func (t *tester) mayTest(device string) bool {
-	d := t.m.findDevice(device)
-	return t.isAutomatic() && d != nil && !d.Simulated && d.Unusable == "" && t.m.host.Boottime() >= t.pause.until && t.isFree(d)
 }
 
 // isFree reports whether no program of a run can use a device, its GPU or its MIG slices. The slices of one GPU are
@@ -125,37 +119,13 @@ func (t *tester) isFree(d *gpu.Info) bool {
 	})
 }
 
-// isMadeOnDemand reports whether a device is a MIG slice that the cluster may replace. Such a slice is tested when a run
-// needs the slice: if the slice were unavailable before, the scheduler would order another slice.
-func (t *tester) isMadeOnDemand(device string) bool {
-	inventory := t.m.inventory.Load()
-	parent := inventory.GPUOf(device)
-	return parent != device && slices.ContainsFunc(inventory.Sliceable, func(g gpu.SliceableGPU) bool { return g.UUID == parent })
-}
-
-// isRequested reports whether a device with this health needs a test before its next run. The caller holds t.mu.
-func (t *tester) isRequested(h *checkpoint.DeviceHealth) bool {
-	return h.Test.Load != t.driverLoad && allowsTest(h)
-}
-
-// allowsTest reports whether the device has no fault that a short test can't end.
-func allowsTest(h *checkpoint.DeviceHealth) bool {
-	return !h.HasHardwareFault() && h.Foreign == gpu.Fault{} && !h.Test.HasFailedUnderLoad
-}
-
-// isAwaited reports whether a test of a device runs, or must run before the next run. The caller holds t.mu.
-func (t *tester) isAwaited(device string) bool {
-	health := t.m.host.Checkpoint.Health(device)
-	return t.isReserved(device) || t.mayTest(device) && t.isRequested(&health)
-}
-
 // AwaitsTest returns a message if a run must wait for the test of one of its devices; empty: the run needn't wait.
 func (m *Manager) AwaitsTest(devices []model.DeviceAllocation) string {
 	t := &m.tester
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, a := range devices {
-		if d := m.findDevice(a.UUID); d != nil && t.isAwaited(a.UUID) {
+		if d := m.findDevice(a.UUID); d != nil && t.stateOf(a.UUID).delaysRuns() {
 			retry.Notify(t.wake)
 			return d.NameOn(m.host.Name) + " is being tested; the run starts afterwards"
 		}
@@ -210,7 +180,7 @@ func (t *tester) chooseDevices() (requested []string) {
 	var repeated []string
 	for _, d := range t.m.inventory.Load().Devices {
 		health := t.m.host.Checkpoint.Health(d.UUID)
-		if t.isAwaited(d.UUID) && (!t.isMadeOnDemand(d.UUID) || t.m.host.Runs.PlacedOn(d.UUID) != "") {
+		if state := t.stateOf(d.UUID); state.delaysRuns() && (state != testDueAtNextRun || t.m.host.Runs.PlacedOn(d.UUID) != "") {
 			requested = append(requested, d.UUID)
 		} else if devices := t.planRetest(d.UUID, &health); repeated == nil {
 			repeated = devices
@@ -248,8 +218,8 @@ func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string 
 
 // isIdle reports whether an automatic test can use a device without delaying a placed run. The caller holds t.mu.
 func (t *tester) isIdle(device string) bool {
-	health := t.m.host.Checkpoint.Health(device)
-	return t.mayTest(device) && allowsTest(&health) && t.m.host.Runs.PlacedOn(device) == ""
+	state := t.stateOf(device)
+	return state != testBlocked && state != testRunning && t.m.host.Runs.PlacedOn(device) == ""
 }
 
 // giveUp lets runs use devices whose test couldn't run, because this error says nothing about the devices. A device that

@@ -37,7 +37,9 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetDriver(fault, load) })
 		if fault == (gpu.Fault{}) && uses != nil {
 			use := uses[d.UUID]
-			use.isKnown = use.isKnown && len(m.host.Checkpoint.DeviceHolders(d.UUID)) == 1
+			if len(m.host.Checkpoint.DeviceHolders(d.UUID)) != 1 {
+				use.memory = memoryUnknown
+			}
 			fault = m.judgeUse(d, inventory.GPUIndex(d.UUID), use)
 		}
 		if fault == (gpu.Fault{}) {

@@ -23,13 +23,21 @@ const useTimeout = 5 * time.Second
 type deviceUse struct {
 	foreign   string // a process outside of berth, for messages; empty: none
 	memoryMiB int64  // memory in use, without the memory of tolerated processes
-	isKnown   bool   // memoryMiB is known, and doesn't include the memory of a run
-	// isUnanswered says that the memory is unknown because the call to the driver has failed or was too slow.
-	isUnanswered bool
-	// isSteady says that the previous periodic check has measured the same amount. isDoubtful says that the device is idle,
-	// but the amount is unknown or isn't steady. Then the device keeps its earlier health.
-	isSteady, isDoubtful bool
+	memory    memoryState
 }
+
+// memoryState says how far deviceUse.memoryMiB can be trusted.
+type memoryState int
+
+const (
+	memoryUnknown    memoryState = iota // not measured, or the amount may include the memory of a run
+	memoryUnanswered                    // the call to the driver has failed or was too slow
+	memoryMeasured
+
+	// The periodic check gives each idle device one of these states.
+	memorySteady   // measured, and the previous check has found no other amount
+	memoryDoubtful // not measured, or changing: the device keeps its earlier health
+)
 
 // readDeviceUse returns the use of each listed device. The memory is unknown if the driver doesn't answer.
 func (m *Manager) readDeviceUse(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process) map[string]deviceUse {
@@ -41,11 +49,12 @@ func (m *Manager) readDeviceUse(ctx context.Context, inventory *gpu.Inventory, p
 		}
 		use := uses[p.UUID]
 		switch {
-		case m.ownsCgroup(process.Cgroup):
-			use.isKnown = false
+		case m.ownsCgroup(process.Cgroup), m.isTolerated(process.Command) && p.UsedMiB <= 0:
+			if use.memory == memoryMeasured {
+				use.memory = memoryUnknown
+			}
 		case m.isTolerated(process.Command):
 			use.memoryMiB -= p.UsedMiB
-			use.isKnown = use.isKnown && p.UsedMiB > 0
 		case use.foreign == "":
 			// The text has no number that changes with time, because the node reports each new text to the cluster.
 			use.foreign = fmt.Sprintf("process %d (%s)", p.PID, process.Command)
@@ -70,7 +79,7 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 			m.warn("the memory of the GPUs can't be read, so what earlier programs have left there isn't noticed", err)
 		}
 		for _, d := range inventory.Devices {
-			uses[d.UUID] = deviceUse{isUnanswered: true}
+			uses[d.UUID] = deviceUse{memory: memoryUnanswered}
 		}
 		return uses
 	}
@@ -81,7 +90,7 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 		}
 		i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == use.UUID })
 		if i >= 0 && hasMemoryOfItsOwn(inventory, &inventory.Devices[i]) {
-			uses[use.UUID] = deviceUse{memoryMiB: use.UsedMiB, isKnown: true}
+			uses[use.UUID] = deviceUse{memoryMiB: use.UsedMiB, memory: memoryMeasured}
 		}
 	}
 	return uses
@@ -115,8 +124,7 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 			fault = gpu.Fault{Reason: gpu.ReasonHeldByOther,
 				Text: message.New("%s uses %s, but belongs to no run", use.foreign, nameWithUUID(index, d.UUID)).
 					Advise("stop the process, or add its name to [gpu] tolerate in the configuration of the host")}
-		case use.isDoubtful && (h.Foreign.Reason != reasonMemoryInUse || h.Memory.LeftMiB == 0):
-		case !use.isDoubtful && (!use.isKnown || h.Memory.Measure(use.memoryMiB, load, use.isSteady)):
+		case !use.hasLeftMemory(h, load):
 		case h.Foreign.Reason == reasonMemoryInUse: // the first message stays, because the node reports each new text
 			fault = h.Foreign
 		default:
@@ -125,6 +133,17 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 		h.Foreign = fault
 	})
 	return fault
+}
+
+// hasLeftMemory stores a measurement in h, and reports whether an earlier program has left memory in use.
+func (u deviceUse) hasLeftMemory(h *checkpoint.DeviceHealth, driverLoad string) bool {
+	switch u.memory {
+	case memoryMeasured, memorySteady:
+		return !h.Memory.Measure(u.memoryMiB, driverLoad, u.memory == memorySteady)
+	case memoryDoubtful:
+		return h.Foreign.Reason == reasonMemoryInUse && h.Memory.LeftMiB != 0
+	}
+	return false
 }
 
 const reasonMemoryInUse = "memory_in_use"
@@ -168,15 +187,21 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 	m.idleMemory = map[string]int64{}
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
-		use, isIdle := uses[d.UUID], !m.host.Checkpoint.IsDeviceHeld(d.UUID) && hasMemoryOfItsOwn(inventory, d)
+		use := uses[d.UUID]
 		before, wasMeasured := earlier[d.UUID]
-		if use.isKnown = use.isKnown && isIdle; use.isKnown {
-			m.idleMemory[d.UUID] = use.memoryMiB
-		} else if wasMeasured {
+		if wasMeasured {
 			m.idleMemory[d.UUID] = before
 		}
-		use.isSteady = use.isKnown && (!wasMeasured || checkpoint.IsSameMemory(before, use.memoryMiB))
-		use.isDoubtful = isIdle && !use.isSteady
+		switch {
+		case m.host.Checkpoint.IsDeviceHeld(d.UUID) || !hasMemoryOfItsOwn(inventory, d):
+			use.memory = memoryUnknown
+		case use.memory != memoryMeasured:
+			use.memory = memoryDoubtful
+		case wasMeasured && !checkpoint.IsSameMemory(before, use.memoryMiB):
+			use.memory, m.idleMemory[d.UUID] = memoryDoubtful, use.memoryMiB
+		default:
+			use.memory, m.idleMemory[d.UUID] = memorySteady, use.memoryMiB
+		}
 		m.judgeUse(d, inventory.GPUIndex(d.UUID), use)
 	}
 	return nil
@@ -185,12 +210,12 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 // findLeftMemory returns a fault if the last run on a device has left memory in use. The check is skipped while another
 // run or a process outside of berth uses the device. If the driver doesn't answer, the latest measurement counts.
 func (m *Manager) findLeftMemory(inventory *gpu.Inventory, device string, use deviceUse) (fault gpu.Fault) {
-	if !use.isKnown && !use.isUnanswered || use.foreign != "" || len(m.host.Checkpoint.DeviceHolders(device)) > 1 {
+	if use.memory == memoryUnknown || use.foreign != "" || len(m.host.Checkpoint.DeviceHolders(device)) > 1 {
 		return gpu.Fault{}
 	}
 	load := m.driverLoad()
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
-		if use.isKnown {
+		if use.memory == memoryMeasured {
 			h.Memory.Measure(use.memoryMiB, load, false /* isSteady */)
 		}
 		if h.Memory.LeftMiB > 0 {

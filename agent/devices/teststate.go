@@ -1,0 +1,77 @@
+package devices
+
+import (
+	"slices"
+
+	"berth/agent/checkpoint"
+	"berth/gpu"
+)
+
+// testState is the place of a device in the life cycle of automatic tests:
+//
+//	testDone → testDue or testDueAtNextRun → testRunning → testDone
+//
+// A boot, a load of the driver and DeviceHealth.RequestTest end testDone. The state is computed and not stored, so it is
+// right after a crash too.
+type testState int
+
+const (
+	// testBlocked means that no automatic test can start: the device is unavailable, or has a fault that a short test
+	// can't end. A request for a test stays, but no run waits for the test.
+	testBlocked testState = iota
+	// testDone means that no test is requested. If the latest test has found something, planRetest repeats it.
+	testDone
+	// testDue means that a test starts as soon as possible. Runs wait, and the health of the device is "verifying".
+	testDue
+	// testDueAtNextRun is testDue for a MIG slice that is made on demand. The slice stays healthy until a run is placed
+	// on it, because the scheduler would order another slice in place of an unavailable one.
+	testDueAtNextRun
+	// testRunning means that a test holds the device. Runs wait, and the health of the device is "verifying".
+	testRunning
+)
+
+func (s testState) delaysRuns() bool {
+	return s == testDue || s == testDueAtNextRun || s == testRunning
+}
+
+// testFacts is what the testState of a device depends on, apart from the health of the device.
+type testFacts struct {
+	isReserved     bool // by a test
+	isAvailable    bool // automatic tests are on and not paused, the device is real and usable, and no run uses it
+	isMadeOnDemand bool // the device is a MIG slice that the cluster may replace
+	driverLoad     string
+}
+
+func (f testFacts) state(h *checkpoint.DeviceHealth) testState {
+	switch {
+	case f.isReserved:
+		return testRunning
+	case !f.isAvailable || h.HasHardwareFault() || h.Foreign != gpu.Fault{} || h.Test.HasFailedUnderLoad:
+		return testBlocked
+	case h.Test.Load == f.driverLoad:
+		return testDone
+	case f.isMadeOnDemand:
+		return testDueAtNextRun
+	}
+	return testDue
+}
+
+// stateOf returns the present state of a device. The caller holds t.mu.
+func (t *tester) stateOf(device string) testState {
+	health := t.m.host.Checkpoint.Health(device)
+	return t.factsOf(device).state(&health)
+}
+
+// factsOf reads the checkpoint, so it can't be called during a change of health. The caller holds t.mu.
+func (t *tester) factsOf(device string) testFacts {
+	f := testFacts{isReserved: t.isReserved(device), driverLoad: t.driverLoad}
+	d := t.m.findDevice(device)
+	if d == nil || !t.isAutomatic() {
+		return f
+	}
+	isPaused := t.m.host.Boottime() < t.pause.until
+	f.isAvailable = !isPaused && !d.Simulated && d.Unusable == "" && t.isFree(d)
+	sliceable := t.m.inventory.Load().Sliceable
+	f.isMadeOnDemand = slices.ContainsFunc(sliceable, func(g gpu.SliceableGPU) bool { return g.UUID == d.Parent })
+	return f
+}
