@@ -18,7 +18,7 @@ var vendorFiles = map[string]string{
 	"gpu/nvml/":                        "the driver of NVIDIA",
 	"gpu/cuda/":                        "the test of NVIDIA's GPUs",
 	"gpu/simulated/simulated.go":       "programs look for the device nodes of NVIDIA",
-	"internal/demo/simhost/shell.go":   "the first command that visitors of the demo type",
+	"internal/demo/simhost/commands.go":   "the first command that visitors of the demo type",
 	"metrics/driver.go":                "published metrics",
 	"metrics/dcgm.go":                  "published metrics",
 	"internal/doctor/nvidia.go":        "checks of hosts, also without berthd",

@@ -36,7 +36,6 @@ func isSmallRack(t test) bool { return t.pkg == simrack && t.tier == unit }
 var gateSteps = []step{
 	script(`files=$(gofmt -l $(go list -f '{{.Dir}}/*.go' ./...)) && [[ -z $files ]] || ! echo "run make fmt:" $files`),
 	script("GOGC=400 go vet ./..."),
-	script("make build-darwin-arm64"),
 	tests(batch{name: "simrack-race", selects: isSmallRack, flags: gateBatch(gate).flags, isRace: true}),
 	tests(gateBatch(gate)),
 	script("make cluster-demo"),

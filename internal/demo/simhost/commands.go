@@ -68,3 +68,5 @@ func (h *Host) describeGPUs(c *container) string {
 	}
 	return text
 }
+
+const shellHelp = "This is a demo, so no program runs. The simulated shell knows: cat, echo, exit, hostname, ls, nvidia-smi, pwd"

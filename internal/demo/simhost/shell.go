@@ -11,8 +11,6 @@ import (
 	"berth/model/process"
 )
 
-const shellHelp = "This is a demo, so no program runs. The simulated shell knows: cat, echo, exit, hostname, ls, nvidia-smi, pwd"
-
 // runShell shows a prompt and answers commands, until "exit", the end of the input, or the end of ctx.
 func (h *Host) runShell(ctx context.Context, c *container, size process.TerminalSize, streams process.ExecStreams) error {
 	ctx, cancel := context.WithCancel(ctx)
