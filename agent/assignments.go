@@ -215,29 +215,3 @@ func (a *Agent) updateContainers(list []runtime.Container) {
 		}
 	}
 }
-
-// setOrphan adds a container to the quarantine, or removes the container if orphan is nil, and reports the new list. A
-// quarantined container has no assignment, and keeps running until an operator decides.
-func (a *Agent) setOrphan(container string, orphan *model.Orphan) {
-	a.mu.Lock()
-	defer a.mu.Unlock() // reports keep the order of the changes
-	_, wasOrphan := a.orphans[container]
-	if orphan == nil {
-		delete(a.orphans, container)
-	} else {
-		a.orphans[container] = *orphan
-	}
-	if wasOrphan || orphan != nil {
-		a.reportOrphans()
-	}
-}
-
-// reportOrphans reports the whole quarantine. The caller holds Agent.mu.
-func (a *Agent) reportOrphans() {
-	all := make([]model.Orphan, 0, len(a.orphans))
-	for _, id := range slices.Sorted(maps.Keys(a.orphans)) {
-		all = append(all, a.orphans[id])
-	}
-	a.view.hasReportedOrphans = true
-	a.reports.Add(model.Report{Orphans: &all})
-}

@@ -199,3 +199,11 @@ func (a *Agent) addInterfaces(facts *model.NodeFacts) {
 
 // Facts returns the properties of this host as they were last reported.
 func (a *Agent) Facts() *model.NodeFacts { return cmp.Or(a.reportedFacts.Load(), &a.cfg.Facts) }
+
+// Warnings returns the problems that only this host knows.
+func (a *Agent) Warnings(context.Context) ([]model.StatusWarning, error) {
+	if a.cfg.Warnings == nil {
+		return nil, nil
+	}
+	return a.cfg.Warnings(), nil
+}

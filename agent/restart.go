@@ -7,8 +7,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"berth/agent/containerspec"
-	"berth/internal/gate"
 	"berth/model"
 	"berth/runtime"
 )
@@ -64,34 +62,6 @@ func (a *Agent) isRestored(view *model.AssignmentView) bool {
 	return a.view.isReceived && (view.Cluster != a.view.clusterID || view.At.Incarnation > a.view.at.Incarnation)
 }
 
-// followClusterVersion takes the cluster version of a view. When the version rises, the agent restarts and so reports
-// everything again, with the fields that the cluster has left out until then.
-func (a *Agent) followClusterVersion(version uint64) error {
-	if version > gate.Version { // this agent would ignore parts of its assignments
-		return &gate.NewerDataError{Data: "the state of the cluster", Version: version}
-	}
-	before := a.clusterVersion.Load()
-	if version <= before {
-		return nil
-	}
-	a.clusterVersion.Store(version)
-	if a.cfg.OnClusterVersion != nil {
-		a.cfg.OnClusterVersion(version)
-	}
-	if before > 0 {
-		return errUpgraded
-	}
-	return nil
-}
-
-// fitReport returns a report without the values that older servers of the cluster don't know.
-func (a *Agent) fitReport(report model.Report) model.Report {
-	if version := a.clusterVersion.Load(); version > 0 {
-		report, _ = gate.Remove(report, version)
-	}
-	return report
-}
-
 // reset clears everything but the checkpoint. The agent's goroutines have ended, but other packages may call exported
 // methods meanwhile.
 func (a *Agent) reset() {
@@ -109,34 +79,4 @@ func (a *Agent) reset() {
 	default: // callers keep waiting on the same channel
 	}
 	a.containers, a.workers, a.orphans = map[string]runtime.State{}, map[string]*worker{}, map[string]model.Orphan{}
-}
-
-// hasDisplacedContainer reports whether the container was created before a restore of the cluster, and the restored
-// cluster has placed the same run again. The run can't have a second container.
-func (in *input) hasDisplacedContainer() bool {
-	if in.assignment == nil || in.container == nil {
-		return false
-	}
-	placement, err := containerspec.ParseLabels(in.container)
-	return err == nil && placement.Epoch.Incarnation < in.assignment.Epoch.Incarnation
-}
-
-// stepDisplaced ends the run but leaves its container alone. The container becomes an orphan (a container without an
-// assignment) once the cluster has recorded the end.
-func stepDisplaced(in input) action {
-	p, a := &in.progress, in.assignment
-	switch {
-	case !a.Phase.IsTerminal() && !p.endSent:
-		return action{do: doReportEnd, end: newEndReport(a, model.PhaseFailed, reasonDisplaced,
-			"the node still has a container of this run from before the restore, which is left alone; `berth node orphans` shows it")}
-	case a.Phase.IsTerminal() && a.Unreleased && !p.release.isDone:
-		return action{do: doReleaseUnstarted}
-	}
-	return action{do: doNothing}
-}
-
-// releaseUnstarted releases the devices of a run that never used them.
-func (w *worker) releaseUnstarted(in input) {
-	w.progress.release.isDone = true
-	w.agent.reports.Add(model.Report{Released: releasesOf(w.run, in.assignment.Epoch, in.assignment.Devices)})
 }

@@ -23,67 +23,6 @@ var errDevicesUnknown = errors.New("the devices of this host aren't known yet")
 
 const messageCreated = "its container is created"
 
-// execute runs one action. The next call of step sees the outcome. An error means that the checkpoint can't be written,
-// which is fatal to the agent.
-func (w *worker) execute(ctx context.Context, next action, in input) error {
-	actionCtx, cancel := context.WithTimeout(ctx, actionTimeout)
-	defer cancel()
-	switch next.do {
-	case doPull:
-		w.ensureImage(ctx, actionCtx, in)
-	case doReserveDevices:
-		return w.reserveDevices(in)
-	case doPrepare:
-		return w.prepareResources(ctx, in)
-	case doCheckDevices:
-		w.checkDevices(ctx, in)
-	case doAskGoAhead:
-		w.askGoAhead(ctx, in)
-	case doCreate:
-		w.createContainer(actionCtx, in)
-	case doAwaitLease:
-		w.reportDelay(in, reasonAwaitingLease, "everything is ready; the run waits until the cluster grants its lease")
-	case doAwaitGang, doPingGang:
-		w.awaitGang(ctx, next.do, in)
-	case doSetDeadline:
-		return w.setDeadline(actionCtx, in)
-	case doStart:
-		return w.startContainer(ctx, actionCtx, in)
-	case doAdopt:
-		return w.adoptContainer(ctx, in)
-	case doQueryGuard:
-		w.queryGuard(actionCtx, in)
-	case doWriteNotice:
-		w.writeFiles(in.assignment)
-	case doExpire:
-		w.agent.cfg.Crash(crashBeforeExpiry)
-		w.progress.end = in.expiryReport()
-	case doProbe:
-		w.startProbe(ctx, in)
-	case doTerm:
-		return w.terminate(actionCtx, in)
-	case doKill:
-		w.killContainer(actionCtx, in)
-	case doReportStuck:
-		w.reportStuck(in)
-	case doDelete:
-		return w.deleteContainer(actionCtx, next, in)
-	case doReportEnd:
-		w.reportEndAndFaults(ctx, next.end, in)
-	case doDetach:
-		w.detachNetwork(actionCtx, in)
-	case doUnmount:
-		w.unmountDisk(ctx, in)
-	case doRelease:
-		w.releaseDevices(actionCtx, in)
-	case doReleaseUnstarted:
-		w.releaseUnstarted(in)
-	case doQuarantine:
-		return w.reportOrphan(next.reason)
-	}
-	return nil
-}
-
 // reportEndAndFaults reports the end of a run after the faults of its GPUs, which may have caused the end.
 func (w *worker) reportEndAndFaults(ctx context.Context, end *model.RunReport, in input) {
 	w.agent.devices.ReportFaults(ctx, end, in.assignment.Devices)

@@ -4,9 +4,7 @@ import (
 	"strconv"
 	"time"
 
-	"berth/agent/checkpoint"
 	"berth/agent/containerspec"
-	"berth/agent/guard"
 	"berth/gpu"
 	"berth/model"
 	"berth/runtime"
@@ -24,67 +22,6 @@ type input struct {
 	isProbing        bool               // a job probes the container
 	progress         progress
 	now              time.Duration // on the boot clock, never 0
-}
-
-// progress records what this agent has done for a run. A new agent loads end,
-// graceStart and lifecycle from the checkpoint; everything else starts empty. Times
-// are on the boot clock, and 0 means "not yet".
-type progress struct {
-	phase            model.Phase              // last reported
-	reason           string                   // reported with phase
-	image            string                   // local reference of the image
-	devicesReserved  bool                     // the reservation is in the checkpoint
-	devicesCheckedAt time.Duration            // latest check of the GPUs before the start
-	resources        *containerspec.Resources // nil: not prepared
-	movedPorts       string                   // message about ports that have new host ports
-	networkAttached  bool                     // also true if an earlier agent may have attached the network
-	mountedDisk      string                   // disk that may be mounted for the run
-	createdMessage   string                   // to report with the phase starting
-	hasReachedGang   bool                     // all other members have answered the pings
-	goAheadAskedAt   time.Duration            // when the agent last asked for the permission to start
-	goAhead          *model.GoAheadAnswer
-	lifecycle        checkpoint.Lifecycle
-	guard            guardProgress
-	exitedMS         int64  // end of the process, ms on the boot clock; 0: running or unknown
-	noticeText       string // current content of the container's notice.json
-	keysText         string // current content of the file authorized_keys
-	exitWatched      bool   // a goroutine waits for the exit
-	stop             stopProgress
-	stuckReported    bool
-	end              *model.RunReport // decided end of the run
-	endSent          bool
-	release          releaseProgress
-	orphanReason     string        // why the container is in quarantine
-	retryAt          time.Duration // end of the back-off
-}
-
-// guardProgress is what the agent knows about the guard's entry of a run. The guard is a separate process that kills
-// runs at their deadline.
-type guardProgress struct {
-	isQueried         bool         // since the exit of the process or the start of this agent
-	entry             *guard.Entry // result of the query; nil: none
-	deadlineUnknown   bool         // the guard may not have the deadline
-	killedBeforeStart bool         // the guard killed the container before its start
-	failures          int          // in a row
-	retryAt           time.Duration
-}
-
-// stopProgress is the progress of the end of a container.
-type stopProgress struct {
-	graceStart     time.Duration // first attempt to send SIGTERM
-	termSent       bool          // by this agent
-	killedAt       time.Duration // first SIGKILL
-	nextKillAt     time.Duration
-	deleteFailedAt time.Duration // first failure to delete the container
-	deleteError    string
-}
-
-// releaseProgress is the progress of the release of a run's devices.
-type releaseProgress struct {
-	isDone        bool
-	failedAt      time.Duration         // first failure
-	reported      string                // error, as reported
-	orphanDevices []model.DeviceRelease // to release after an orphan was removed
 }
 
 // verb is the kind of an action.
@@ -318,40 +255,6 @@ func stepCleanUp(in input) action {
 		return action{do: doRelease}
 	}
 	return action{do: doForget}
-}
-
-// stepOrphan handles a container without an assignment. The container is killed in two cases only: the leader confirms
-// that the run has ended, and the leader's log position is at least the epoch in the container's labels; or an operator
-// orders the end of a quarantined container. A quarantined container is reported to the cluster and left running.
-func stepOrphan(in input) action {
-	placement, err := containerspec.ParseLabels(in.container)
-	answer := in.progress.goAhead
-	switch {
-	case in.killOrphan && in.progress.orphanReason != "": // an operator can only mean a container that is in quarantine
-		return stepStop(in)
-	case err != nil:
-		return in.quarantineOrphan("not_ours")
-	case placement.Cluster != in.clusterID:
-		return in.quarantineOrphan("other_cluster")
-	case answer == nil || answer.Cluster != in.clusterID || answer.At.Less(placement.Epoch):
-		return action{do: doAskGoAhead}
-	case placement.Epoch.Incarnation < answer.At.Incarnation && in.container.State == runtime.StateExited:
-		return stepStop(in) // nothing is left to adopt, and the container would block its GPUs and its volume
-	case placement.Epoch.Incarnation < answer.At.Incarnation:
-		return in.quarantineOrphan("earlier_incarnation")
-	case !answer.Known:
-		return in.quarantineOrphan("unknown_run")
-	case !answer.Ended:
-		return action{do: doAskGoAhead}
-	}
-	return stepStop(in)
-}
-
-func (in *input) quarantineOrphan(reason string) action {
-	if in.progress.orphanReason == reason {
-		return action{do: doNothing}
-	}
-	return action{do: doQuarantine, reason: reason}
 }
 
 // isRunning reports whether the run has a running container.

@@ -187,30 +187,6 @@ func (w *worker) reportStuck(in input) {
 	w.reportStuckDevices(releasesOf(w.run, placement.Epoch, placement.Devices), text)
 }
 
-// reportOrphan quarantines a container without an assignment: the container is reported to the cluster, and keeps
-// running until an operator decides. An error means that the checkpoint can't be written.
-func (w *worker) reportOrphan(reason string) error {
-	w.progress.orphanReason = reason
-	placement, _ := containerspec.ParseLabels(w.container)
-	w.agent.cfg.Log.Warn("a container has no assigned run; it keeps running until an operator ends it",
-		"container", w.run, "reason", reason, "cluster", placement.Cluster)
-	o := model.Orphan{
-		Container: w.run, Cluster: placement.Cluster, Epoch: placement.Epoch, Devices: containerspec.UUIDs(placement.Devices), Reason: reason,
-		Instance: placement.Instance, Volume: placement.Volume,
-	}
-	if len(placement.Devices) > 0 {
-		o.Milli = placement.Devices[0].Milli
-	}
-	if w.container.State == runtime.StateRunning { // the lifetime counts from here if the container is adopted later
-		if err := w.recordStart(w.container.StartedAt); err != nil {
-			return err
-		}
-		o.Started = model.BootTimestamp{BootID: w.agent.cfg.BootID, BoottimeMS: w.progress.lifecycle.StartedMS}
-	}
-	w.agent.setOrphan(w.run, &o)
-	return nil
-}
-
 func (w *worker) killAt() time.Duration {
 	in := w.input()
 	return in.killAt()

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
-	"berth/agent/verifier"
 	"berth/gpu"
 	"berth/internal/retry"
 	"berth/model"
@@ -39,12 +38,6 @@ func (b *backoff) begin(now time.Duration) {
 	b.count++
 }
 
-// delayedOrder is an order of the cluster that takes effect at a time on the boot clock.
-type delayedOrder struct {
-	epoch gpu.Epoch
-	at    time.Duration
-}
-
 func (t *tester) isAutomatic() bool { return t.m.cfg.TestsAutomatically && t.m.cfg.Verifier != nil }
 
 // setDriver stores the boot of the host and the load of the driver, and suspends tests until the call of resume.
@@ -60,26 +53,6 @@ func (t *tester) resume() {
 	defer t.mu.Unlock()
 	t.isConfigured = true
 	retry.Notify(t.wake)
-}
-
-// setOrders stores the cluster's orders to test devices. A delay counts from the arrival of its order.
-func (t *tester) setOrders(orders map[string]gpu.TestOrder) {
-	if !t.isAutomatic() {
-		return
-	}
-	t.mu.Lock()
-	known := t.orders
-	t.orders = map[string]delayedOrder{}
-	for device, order := range orders {
-		if t.orders[device] = known[device]; known[device].epoch != order.Epoch {
-			t.orders[device] = delayedOrder{order.Epoch, t.m.host.Boottime() + time.Duration(order.DelaySeconds)*time.Second}
-			retry.Notify(t.wake)
-		}
-	}
-	t.mu.Unlock()
-	for device := range orders {
-		t.refresh(device)
-	}
 }
 
 // refresh updates whether a device waits for a test.
@@ -105,18 +78,6 @@ func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth))
 			h.AwaitedTest = whileVerifying
 		}
 	}
-}
-
-func (t *tester) isReserved(device string) bool {
-	return slices.Contains(t.m.host.Checkpoint.DeviceHolders(device), verifier.ContainerID)
-}
-
-// isFree reports whether no program of a run can use a device, its GPU or its MIG slices. The slices of one GPU are
-// isolated from each other. The caller holds t.mu.
-func (t *tester) isFree(d *gpu.Info) bool {
-	return !slices.ContainsFunc(append(t.m.withSlices(d.UUID), d.Parent), func(device string) bool {
-		return slices.ContainsFunc(t.m.host.Checkpoint.DeviceHolders(device), func(run string) bool { return run != verifier.ContainerID && !t.endedRuns[run] })
-	})
 }
 
 // AwaitsTest returns a message if a run must wait for the test of one of its devices; empty: the run needn't wait.
@@ -214,12 +175,6 @@ func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string 
 		return nil
 	}
 	return []string{device}
-}
-
-// isIdle reports whether an automatic test can use a device without delaying a placed run. The caller holds t.mu.
-func (t *tester) isIdle(device string) bool {
-	state := t.stateOf(device)
-	return state != testBlocked && state != testRunning && t.m.host.Runs.PlacedOn(device) == ""
 }
 
 // giveUp lets runs use devices whose test couldn't run, because this error says nothing about the devices. A device that

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"berth/agent/checkpoint"
+	"berth/agent/verifier"
 	"berth/gpu"
 )
 
@@ -74,4 +75,22 @@ func (t *tester) factsOf(device string) testFacts {
 	sliceable := t.m.inventory.Load().Sliceable
 	f.isMadeOnDemand = slices.ContainsFunc(sliceable, func(g gpu.SliceableGPU) bool { return g.UUID == d.Parent })
 	return f
+}
+
+func (t *tester) isReserved(device string) bool {
+	return slices.Contains(t.m.host.Checkpoint.DeviceHolders(device), verifier.ContainerID)
+}
+
+// isFree reports whether no program of a run can use a device, its GPU or its MIG slices. The slices of one GPU are
+// isolated from each other. The caller holds t.mu.
+func (t *tester) isFree(d *gpu.Info) bool {
+	return !slices.ContainsFunc(append(t.m.withSlices(d.UUID), d.Parent), func(device string) bool {
+		return slices.ContainsFunc(t.m.host.Checkpoint.DeviceHolders(device), func(run string) bool { return run != verifier.ContainerID && !t.endedRuns[run] })
+	})
+}
+
+// isIdle reports whether an automatic test can use a device without delaying a placed run. The caller holds t.mu.
+func (t *tester) isIdle(device string) bool {
+	state := t.stateOf(device)
+	return state != testBlocked && state != testRunning && t.m.host.Runs.PlacedOn(device) == ""
 }

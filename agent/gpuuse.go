@@ -1,0 +1,58 @@
+package agent
+
+import "time"
+
+// gpuUse says whether the GPUs of a run can work and do work.
+type gpuUse struct {
+	isBroken    bool          // the run needs all its GPUs, so one broken GPU is enough
+	idle, total int           // number of GPUs
+	unanswered  time.Duration // for how long a call to the driver has had no answer
+}
+
+// maxUndecidedTime limits the time that isn't reported while a call to the driver has no answer. A driver that hangs gets
+// its fault within this time.
+const maxUndecidedTime = 5 * time.Minute
+
+// decidedMS returns the part of a running process's age of which the agent knows whether the GPUs have worked. The cluster
+// never takes a charge back, so the rest is reported later: as broken time if a GPU gets a fault, or else as used time.
+func (use gpuUse) decidedMS(ageMS int64) int64 {
+	if use.isBroken {
+		return ageMS
+	}
+	// After a lifetime of 0, addLifetime would count the rest as used.
+	return max(ageMS-min(use.unanswered, maxUndecidedTime).Milliseconds(), min(ageMS, 1))
+}
+
+// addLifetime raises the lifetime of a process to livedMS. Depending on use, the added time counts as broken or idle
+// time of the GPUs. The first known lifetime counts as used, because this agent may have adopted a container that had
+// run before.
+func (s *processInfo) addLifetime(livedMS int64, use gpuUse) {
+	added := livedMS - s.livedMS
+	switch {
+	case added <= 0 || s.livedMS == 0:
+	case use.isBroken:
+		s.unused.BrokenMS += added
+	case use.total > 0:
+		s.unused.IdleMS += added * int64(use.idle) / int64(use.total)
+	}
+	s.livedMS = max(s.livedMS, livedMS)
+}
+
+// gpuUseOf returns the present use of a run's GPUs. A GPU whose utilization is unknown counts as used.
+// The caller holds Agent.mu.
+func (a *Agent) gpuUseOf(run string) (use gpuUse) {
+	assignment := a.view.assignments[run]
+	if assignment == nil {
+		return use
+	}
+	use.total = len(assignment.Devices)
+	acceptsFaults := a.cfg.Facts.OnFault.AcceptsFaults(assignment.Spec.OnFault)
+	for _, d := range assignment.Devices {
+		use.isBroken = use.isBroken || a.devices.IsBroken(d.UUID, acceptsFaults)
+		use.unanswered = max(use.unanswered, a.devices.UnansweredFor(d.UUID))
+		if a.meter.IsIdle(d.UUID) {
+			use.idle++
+		}
+	}
+	return use
+}

@@ -1,0 +1,94 @@
+package agent
+
+import (
+	"maps"
+	"slices"
+
+	"berth/agent/containerspec"
+	"berth/model"
+	"berth/runtime"
+)
+
+// setOrphan adds a container to the quarantine, or removes the container if orphan is nil, and reports the new list. A
+// quarantined container has no assignment, and keeps running until an operator decides.
+func (a *Agent) setOrphan(container string, orphan *model.Orphan) {
+	a.mu.Lock()
+	defer a.mu.Unlock() // reports keep the order of the changes
+	_, wasOrphan := a.orphans[container]
+	if orphan == nil {
+		delete(a.orphans, container)
+	} else {
+		a.orphans[container] = *orphan
+	}
+	if wasOrphan || orphan != nil {
+		a.reportOrphans()
+	}
+}
+
+// reportOrphans reports the whole quarantine. The caller holds Agent.mu.
+func (a *Agent) reportOrphans() {
+	all := make([]model.Orphan, 0, len(a.orphans))
+	for _, id := range slices.Sorted(maps.Keys(a.orphans)) {
+		all = append(all, a.orphans[id])
+	}
+	a.view.hasReportedOrphans = true
+	a.reports.Add(model.Report{Orphans: &all})
+}
+
+// reportOrphan quarantines a container without an assignment: the container is reported to the cluster, and keeps
+// running until an operator decides. An error means that the checkpoint can't be written.
+func (w *worker) reportOrphan(reason string) error {
+	w.progress.orphanReason = reason
+	placement, _ := containerspec.ParseLabels(w.container)
+	w.agent.cfg.Log.Warn("a container has no assigned run; it keeps running until an operator ends it",
+		"container", w.run, "reason", reason, "cluster", placement.Cluster)
+	o := model.Orphan{
+		Container: w.run, Cluster: placement.Cluster, Epoch: placement.Epoch, Devices: containerspec.UUIDs(placement.Devices), Reason: reason,
+		Instance: placement.Instance, Volume: placement.Volume,
+	}
+	if len(placement.Devices) > 0 {
+		o.Milli = placement.Devices[0].Milli
+	}
+	if w.container.State == runtime.StateRunning { // the lifetime counts from here if the container is adopted later
+		if err := w.recordStart(w.container.StartedAt); err != nil {
+			return err
+		}
+		o.Started = model.BootTimestamp{BootID: w.agent.cfg.BootID, BoottimeMS: w.progress.lifecycle.StartedMS}
+	}
+	w.agent.setOrphan(w.run, &o)
+	return nil
+}
+
+// stepOrphan handles a container without an assignment. The container is killed in two cases only: the leader confirms
+// that the run has ended, and the leader's log position is at least the epoch in the container's labels; or an operator
+// orders the end of a quarantined container. A quarantined container is reported to the cluster and left running.
+func stepOrphan(in input) action {
+	placement, err := containerspec.ParseLabels(in.container)
+	answer := in.progress.goAhead
+	switch {
+	case in.killOrphan && in.progress.orphanReason != "": // an operator can only mean a container that is in quarantine
+		return stepStop(in)
+	case err != nil:
+		return in.quarantineOrphan("not_ours")
+	case placement.Cluster != in.clusterID:
+		return in.quarantineOrphan("other_cluster")
+	case answer == nil || answer.Cluster != in.clusterID || answer.At.Less(placement.Epoch):
+		return action{do: doAskGoAhead}
+	case placement.Epoch.Incarnation < answer.At.Incarnation && in.container.State == runtime.StateExited:
+		return stepStop(in) // nothing is left to adopt, and the container would block its GPUs and its volume
+	case placement.Epoch.Incarnation < answer.At.Incarnation:
+		return in.quarantineOrphan("earlier_incarnation")
+	case !answer.Known:
+		return in.quarantineOrphan("unknown_run")
+	case !answer.Ended:
+		return action{do: doAskGoAhead}
+	}
+	return stepStop(in)
+}
+
+func (in *input) quarantineOrphan(reason string) action {
+	if in.progress.orphanReason == reason {
+		return action{do: doNothing}
+	}
+	return action{do: doQuarantine, reason: reason}
+}

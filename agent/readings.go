@@ -1,0 +1,64 @@
+package agent
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"berth/agent/containerspec"
+	"berth/agent/readings"
+	"berth/agent/shortage"
+	"berth/gpu"
+	"berth/model"
+	"berth/runtime"
+)
+
+// measure measures GPUs and runs until ctx ends, and reports idle runs and shortages.
+func (a *Agent) measure(ctx context.Context) {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() {
+		shortage.Watch(ctx, shortage.Config{Runs: a.runsWithoutStop, Measure: a.cfg.Runtime.Shortages, Report: a.reports.Add, Boottime: a.cfg.Boottime})
+	})
+	unused := map[string]time.Time{}
+	a.meter.Run(ctx, func(list []gpu.Reading) { unused = a.reportIdleRuns(list, unused) })
+}
+
+// Readings returns the latest readings of this host's devices.
+func (a *Agent) Readings(ctx context.Context) ([]gpu.Reading, error) { return a.meter.Readings(ctx) }
+
+// RunReadings returns the latest measurements of all running containers, in order of run.
+func (a *Agent) RunReadings(context.Context) ([]model.RunReading, error) {
+	return a.meter.RunReadings(), nil
+}
+
+// ReadingHistory returns the measurements of a run or a GPU in the last hour. The result is empty for a
+// run without a running container.
+func (a *Agent) ReadingHistory(_ context.Context, id string) (model.ReadingHistory, error) {
+	a.mu.Lock()
+	var devices []string
+	if assignment := a.view.assignments[id]; assignment != nil {
+		devices = containerspec.UUIDs(assignment.Devices)
+	}
+	a.mu.Unlock()
+	return a.readings.History(id, devices...), nil
+}
+
+// running returns the runs with a running container.
+func (a *Agent) running() []readings.Running {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var list []readings.Running
+	for run, w := range a.workers {
+		assignment := a.view.assignments[run]
+		if assignment == nil || w.containerState != runtime.StateRunning {
+			continue
+		}
+		r := readings.Running{Assignment: assignment}
+		if w.process.startedMS != 0 {
+			r.Started = time.Now().Add(milliseconds(w.process.startedMS) - a.cfg.Boottime())
+		}
+		list = append(list, r)
+	}
+	return list
+}
