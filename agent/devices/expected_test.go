@@ -10,6 +10,7 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
+	"berth/gpu/flap"
 	"berth/gpu/gputest"
 	"berth/model"
 )
@@ -127,7 +128,7 @@ func TestClearAcceptsNoHiddenLinkFault(t *testing.T) {
 func TestResetEndsTheHoldOfALinkFault(t *testing.T) {
 	for lowSamples, normalSamples := range []int{1, 2} { // the links may come up a moment after the reset
 		h := newLearningHost(t, 4, 4, 4)
-		for hold := minHold; hold < maxHold; hold *= 2 {
+		for hold := lowValueHold.FirstHold; hold < flap.MaxHold; hold *= 2 {
 			h.setLinks(3)
 			h.sample(1)
 			h.setLinks(4)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/gpu/flap"
+	"berth/internal/words"
 	"berth/model/message"
 )
 
@@ -18,13 +20,13 @@ const (
 	quickConfirmTime = 2 * time.Second
 )
 
-// A finding that has begun or changed flapChanges times within flapWindow ends only after flapHold without the finding.
-const (
-	flapChanges = 3
-	flapWindow  = 30 * time.Minute
-	flapHold    = 5 * time.Minute
-	flapNote    = "this comes and goes, and counts until it has stayed away for 5 minutes"
-)
+// findingHold holds a finding that has begun or changed for the third time.
+var findingHold = flap.Rule{FirstHold: 5 * time.Minute, FreeEpisodes: 2}
+
+const flapNote = "this comes and goes, and counts until it has stayed away for "
+
+// bootMoment converts a time on the boot clock for package flap, which only compares times.
+func bootMoment(now time.Duration) time.Time { return time.Unix(0, 0).Add(now) }
 
 // fabricStartTime is the time after a boot in which a fabric that isn't set up is no alarm.
 const fabricStartTime = 5 * time.Minute
@@ -44,7 +46,7 @@ type finding struct {
 	isHeld          bool      // the finding is reported although a reading was without the finding
 	readings        int       // in a row with the finding, up to the latest reading
 	since, lastSeen time.Duration
-	changes         []time.Duration // the latest, at most flapChanges
+	history         flap.History
 }
 
 // newFindings returns the stored fault and notices as findings that need no new confirmation.
@@ -89,25 +91,22 @@ func (f *finding) see(value gpu.Fault, now time.Duration, isUrgent bool) {
 		f.since = now
 	}
 	f.lastSeen = now
-	switch {
-	case f.reported == gpu.Fault{}:
-		if gpu.NeedsConfirmation(value.Reason) && !f.isConfirmed(isUrgent && !f.isNotice) {
+	isReported := f.reported != gpu.Fault{}
+	if !isReported && gpu.NeedsConfirmation(value.Reason) && !f.isConfirmed(isUrgent && !f.isNotice) {
+		return
+	}
+	f.history.Observe(f.rule(), bootMoment(now), true /* isSeen */)
+	if isReported && value != f.reported && value.Reason != gpu.ReasonFabricDown {
+		if f.isFlapping() {
 			return
 		}
-		f.noteChange(now)
-	case f.isHeld && f.readings == 1:
-		f.noteChange(now)
-	case value == f.reported || value.Reason == gpu.ReasonFabricDown:
-	case f.isFlapping(now):
-		return
-	default:
-		f.noteChange(now)
+		f.history.BeginEpisode(bootMoment(now))
 	}
-	isNew := f.reported.Reason != gpu.ReasonFabricDown && !f.isConfirmed(false /* isQuick */) && !f.isFlapping(now)
+	isNew := f.reported.Reason != gpu.ReasonFabricDown && !f.isConfirmed(false /* isQuick */) && !f.isFlapping()
 	if value.Reason == gpu.ReasonFabricDown && (now < fabricStartTime || isNew) {
 		value = fabricStarting
 	}
-	if f.isHeld = f.isHeld && f.isFlapping(now); !f.isHeld || f.reported == fabricStarting {
+	if f.isHeld = f.isHeld && f.isFlapping(); !f.isHeld || f.reported == fabricStarting {
 		f.reported = value
 	}
 }
@@ -115,7 +114,7 @@ func (f *finding) see(value gpu.Fault, now time.Duration, isUrgent bool) {
 // miss updates the finding after a reading that doesn't show the finding.
 func (f *finding) miss(now time.Duration) {
 	f.readings = 0
-	if f.isHeld = f.isFlapping(now) && now-f.lastSeen < flapHold; !f.isHeld {
+	if f.isHeld = f.history.Observe(f.rule(), bootMoment(now), false /* isSeen */); !f.isHeld {
 		f.reported = gpu.Fault{}
 	}
 }
@@ -125,16 +124,15 @@ func (f *finding) isConfirmed(isQuick bool) bool {
 	return f.readings >= confirmReadings && (lasted >= confirmTime || isQuick && lasted >= quickConfirmTime)
 }
 
-func (f *finding) noteChange(now time.Duration) {
-	f.changes = append(f.changes, now)
-	f.changes = f.changes[max(0, len(f.changes)-flapChanges):]
+// rule returns no hold for a recovery action, because charges and evictions must follow the driver at once.
+func (f *finding) rule() flap.Rule {
+	if f.reported.Reason == gpu.ReasonRecoveryAction {
+		return flap.Rule{}
+	}
+	return findingHold
 }
 
-// isFlapping reports whether the finding has changed too often. isFlapping is never true for a recovery action, because
-// charges and evictions must follow the driver at once.
-func (f *finding) isFlapping(now time.Duration) bool {
-	return len(f.changes) == flapChanges && now-f.changes[0] < flapWindow && f.reported.Reason != gpu.ReasonRecoveryAction
-}
+func (f *finding) isFlapping() bool { return f.history.Hold(f.rule()) > 0 }
 
 // result returns the fault with the most effect on runs, and the notices in order of reason.
 func (all findings) result() (worst gpu.Fault, notices []gpu.Notice) {
@@ -145,7 +143,7 @@ func (all findings) result() (worst gpu.Fault, notices []gpu.Notice) {
 			continue
 		}
 		if f.isHeld {
-			value.Text = value.Also(flapNote)
+			value.Text = value.Also(flapNote + words.Duration(f.history.Hold(f.rule())))
 		}
 		if f.isNotice {
 			notices = append(notices, gpu.Notice{Reason: value.Reason, Text: value.Text})

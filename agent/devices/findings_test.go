@@ -53,6 +53,7 @@ func TestFindingsAreSteady(t *testing.T) {
 		{name: "slowdown", readings: "ssss.", want: "..ss."},
 		{name: "a state counts at once", readings: "r.r.", want: "r.r."},
 		{name: "a state that jumps", readings: "r.r.r.r.r...........", want: "r.r.rrrrrrrrrrrrrr.."},
+		{name: "a return doubles the hold", readings: "r.r.r..........r...........", want: "r.r.rrrrrrrrrr.rrrrrrrrrrrr"},
 		{name: "the driver's verdict isn't held", readings: "a.a.a.a.", want: "a.a.a.a."},
 		{name: "a blip hides a fault", readings: "rsrs.", want: "rrrr."},
 		{name: "a number that jumps", readings: "4848484848", want: "..48444444"},
@@ -182,7 +183,7 @@ func TestDoubtfulFindingIsReadAgain(t *testing.T) {
 func TestClearEndsAFindingThatComesAndGoes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newCheckedHost(t)
-		for range flapChanges {
+		for range findingHold.FreeEpisodes + 1 {
 			h.read(values{})
 			h.read(values{gpu.RemapPending: 1})
 		}

@@ -7,6 +7,7 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
+	"berth/gpu/flap"
 	"berth/model/message"
 )
 
@@ -114,7 +115,7 @@ func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) 
 }
 
 // linkErrorHold is how long the notice about errors on links stays after the last error.
-const linkErrorHold = time.Hour
+var linkErrorHold = flap.Rule{FirstHold: time.Hour}
 
 // linkErrorRates has the errors per second above which a counter is a finding. The limits are those of DCGM's health
 // check: any replay or recovery, and 100 wrong checksums.
@@ -123,7 +124,7 @@ var linkErrorRates = map[gpu.Quantity]float64{gpu.NVLinkReplays: 0, gpu.NVLinkRe
 // linkErrors has the recent values of the error counters of one GPU.
 type linkErrors struct {
 	earlier, previous counterSample
-	toldUntil         time.Duration
+	history           flap.History
 	cleared           gpu.Epoch
 }
 
@@ -143,16 +144,17 @@ func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gp
 		e = &linkErrors{cleared: cleared}
 		s.errors[device] = e
 	}
+	hasErrors := false
 	for q, rate := range linkErrorRates {
 		base, hasBase := e.earlier.values[q]
 		increase := min(e.previous.values[q], values[q]) - base
 		if hasBase && increase > rate*max(1, (e.previous.at-e.earlier.at).Seconds()) {
-			e.toldUntil = now + linkErrorHold
+			hasErrors = true
 		}
 	}
 	e.earlier, e.previous = e.previous, counterSample{now, values}
 	links, isJudged := inventory.NVLinks[device]
-	if now >= e.toldUntil || !isJudged {
+	if !e.history.Observe(linkErrorHold, bootMoment(now), hasErrors) || !isJudged {
 		return nil
 	}
 	return []gpu.Notice{{Reason: "nvlink_errors",

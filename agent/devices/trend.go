@@ -4,18 +4,16 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
+	"berth/gpu/flap"
 )
 
-// Limits that keep jumping values from changing the expected state or the findings.
+// A value is steady after steadyTime and steadySamples without a change. Only a steady improvement is learnt.
 const (
-	// A value is steady after steadyTime and steadySamples without a change. Only a steady improvement is learnt.
 	steadyTime    = 5 * time.Minute
 	steadySamples = 3
-	// A finding ends after minHold with normal values. The time doubles, up to maxHold, with each return of the finding
-	// within maxHold.
-	minHold = time.Minute
-	maxHold = 64 * time.Minute
 )
+
+var lowValueHold = flap.Rule{FirstHold: time.Minute}
 
 // property is something that a GPU is expected to keep.
 type property struct {
@@ -29,9 +27,7 @@ type trend struct {
 	value   float64
 	samples int           // in a row with this value
 	since   time.Duration // of the first of these samples
-
-	hold      time.Duration // of the latest finding; 0: none since the start of berthd, or since the normal value has changed
-	holdUntil time.Duration
+	lows    flap.History  // since the start of berthd, a repair, or a change of the normal value
 }
 
 func (t *trend) add(value float64, now time.Duration) {
@@ -45,27 +41,24 @@ func (t *trend) add(value float64, now time.Duration) {
 func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) checkpoint.Expectation {
 	isSteady := t.samples >= steadySamples && now-t.since >= steadyTime
 	isLow := t.value < e.Normal*(1-p.tolerance)
-	switch {
-	case isLow && e.IsAccepted, t.value > e.Normal && isSteady && !e.IsLow:
-		t.hold = 0
+	if isLow && e.IsAccepted || t.value > e.Normal && isSteady && !e.IsLow {
+		t.lows = flap.History{}
 		return checkpoint.Expectation{Normal: t.value}
-	case !isLow && (!e.IsLow || e.IsRepaired || now >= t.holdUntil):
-		return checkpoint.Expectation{Normal: e.Normal}
-	case !isLow:
-		return e
+	}
+	if e.IsRepaired {
+		t.lows = flap.History{}
 	}
 	isConfirmed := t.samples >= p.confirmations
+	isFinding := t.lows.Observe(lowValueHold, bootMoment(now), isLow && (e.IsLow || isConfirmed))
 	switch {
-	case !e.IsLow && !isConfirmed:
+	case !isLow && (!isFinding || !e.IsLow):
+		return checkpoint.Expectation{Normal: e.Normal}
+	case !isLow, !e.IsLow && !isConfirmed:
 		return e
-	case !e.IsLow && t.hold > 0 && now < t.holdUntil+maxHold:
-		t.hold = min(2*t.hold, maxHold)
-	case !e.IsLow || t.hold == 0 || e.IsRepaired: // links need a moment after a reset
-		t.hold = minHold
 	}
 	if !e.IsLow || isConfirmed && t.value < e.Low || isSteady {
 		e.Low = t.value
 	}
-	e.IsLow, e.IsRepaired, t.holdUntil = true, false, now+t.hold
+	e.IsLow, e.IsRepaired = true, false
 	return e
 }

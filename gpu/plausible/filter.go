@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/gpu/flap"
 	"berth/model/message"
 )
 
@@ -26,18 +27,17 @@ type Filter struct {
 // validUUID matches the UUIDs that can be part of commands, paths and labels of metrics.
 var validUUID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9/-]{0,95}$`)
 
-const (
-	// holdTime is for how long the last believed value replaces values that aren't believed.
-	holdTime = 30 * time.Second
-	// noticeTime is for how long a quantity must have possible values until its notice ends.
-	noticeTime = 10 * time.Minute
-)
+// holdTime is for how long the last believed value replaces values that aren't believed.
+const holdTime = 30 * time.Second
+
+// noticeHold is for how long a quantity must have possible values until its notice ends.
+var noticeHold = flap.Rule{FirstHold: 10 * time.Minute}
 
 // series has the recent samples of one quantity of one device.
 type series struct {
 	believed, jumped sample
 	impossibleSince  time.Time // zero: the latest value was possible
-	noticeUntil      time.Time
+	notice           flap.History
 }
 
 // sample is a value with its time. The zero value is no sample.
@@ -52,12 +52,9 @@ func (s *series) add(next sample, l limits, isPossible bool) (float64, bool) {
 	case !isPossible && s.impossibleSince.IsZero():
 		s.impossibleSince = next.at
 	case !isPossible:
-		if next.at.Sub(s.impossibleSince) >= holdTime {
-			s.noticeUntil = next.at.Add(noticeTime)
-		}
 	case s.believed.at.IsZero() || !l.isJump(s.believed.value, next.value),
 		!s.jumped.at.IsZero() && next.at.Sub(s.jumped.at) >= time.Second && l.confirms(s.believed.value, s.jumped.value, next.value):
-		*s = series{believed: next, noticeUntil: s.noticeUntil}
+		*s = series{believed: next, notice: s.notice}
 	default:
 		if s.jumped.at.IsZero() || !l.confirms(s.believed.value, s.jumped.value, next.value) {
 			s.jumped = next
@@ -65,6 +62,11 @@ func (s *series) add(next sample, l limits, isPossible bool) (float64, bool) {
 		s.impossibleSince = time.Time{}
 	}
 	return s.believed.value, !s.believed.at.IsZero() && next.at.Sub(s.believed.at) < holdTime
+}
+
+// updateNotice reports whether the quantity has a notice after its latest sample.
+func (s *series) updateNotice(now time.Time) bool {
+	return s.notice.Observe(noticeHold, now, !s.impossibleSince.IsZero() && now.Sub(s.impossibleSince) >= holdTime)
 }
 
 // Readings returns the readings with believable values only. For holdTime, the last believed value takes the place of an
@@ -96,7 +98,7 @@ func (f *Filter) filterReading(r *gpu.Reading) {
 		if believed, ok := all[q].add(sample{value, r.At}, limitsOf(q), isPossible(q, r.Values, memoryMiB)); ok {
 			values[q] = believed
 		}
-		hasNotice = hasNotice || r.At.Before(all[q].noticeUntil)
+		hasNotice = all[q].updateNotice(r.At) || hasNotice
 	}
 	if r.Values = values; hasNotice {
 		r.Notices = append(r.Notices, gpu.Notice{Reason: "impossible_readings",

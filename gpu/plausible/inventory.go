@@ -1,6 +1,7 @@
 package plausible
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/gpu/flap"
 )
 
 // Limits of an inventory.
@@ -27,14 +29,11 @@ var (
 	validVersion = regexp.MustCompile(`^[0-9]{1,4}(\.[0-9]{1,4}){1,3}$`)
 )
 
-const (
-	// changeTime is for how long a device must have another size or address until the change is believed.
-	changeTime = 5 * time.Minute
-	// recoveryTime is for how long a GPU must have a possible description until its fault ends. The time doubles with each
-	// relapse, up to maxDoublings times.
-	recoveryTime = time.Minute
-	maxDoublings = 6
-)
+// changeTime is for how long a device must have another size or address until the change is believed.
+const changeTime = 5 * time.Minute
+
+// faultHold is for how long a GPU must have a possible description until its fault ends.
+var faultHold = flap.Rule{FirstHold: time.Minute}
 
 // identity has the values of a GPU that never change while the driver is loaded and the number of GPUs stays.
 type identity struct {
@@ -44,9 +43,8 @@ type identity struct {
 
 // impossibleGPU is a GPU whose description was impossible.
 type impossibleGPU struct {
-	cause    string    // empty: the fault has ended
-	last     time.Time // of the latest impossible description
-	relapses int
+	cause   string // empty: the fault has ended
+	history flap.History
 }
 
 // Inventory replaces the impossible values in a new list of the driver. known has the devices of earlier lists, also from
@@ -102,19 +100,19 @@ func (f *Filter) Causes() map[int]string {
 // Retry lets the next possible description of a GPU end its cause at once.
 func (f *Filter) Retry() {
 	for _, g := range f.impossible {
-		g.last, g.relapses = time.Time{}, 0
+		g.history = flap.History{}
 	}
 }
 
 func (f *Filter) noteCause(index int, cause string, now time.Time) {
+	if f.impossible[index] == nil && cause != "" {
+		f.impossible[index] = &impossibleGPU{}
+	}
 	switch g := f.impossible[index]; {
-	case cause != "" && g == nil:
-		f.impossible[index] = &impossibleGPU{cause: cause, last: now}
-	case cause != "" && g.cause == "":
-		g.cause, g.last, g.relapses = cause, now, g.relapses+1
-	case cause != "":
-		g.last = now
-	case g != nil && now.Sub(g.last) >= recoveryTime<<min(g.relapses, maxDoublings):
+	case g == nil:
+	case g.history.Observe(faultHold, now, cause != ""):
+		g.cause = cmp.Or(g.cause, cause)
+	default:
 		g.cause = ""
 	}
 }

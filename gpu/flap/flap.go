@@ -1,0 +1,60 @@
+// Package flap turns a problem that comes and goes into one steady fault or notice. A problem counts until it has stayed
+// away for some time, the hold. The hold doubles with each return of the problem. The package has no clock.
+package flap
+
+import "time"
+
+// MaxHold is the longest hold. A problem that hasn't come or gone for MaxHold after its hold counts as new again.
+const MaxHold = time.Hour
+
+// Rule has the settings for one kind of problem. With the zero value, a problem always ends at once.
+type Rule struct {
+	FirstHold    time.Duration
+	FreeEpisodes int // so many episodes end at once, before the first hold
+}
+
+// History has the recent episodes of one problem. An episode lasts from the first sample with the problem to the end of
+// the hold. The zero value has no episodes.
+type History struct {
+	episodes   int
+	inEpisode  bool
+	wasSeen    bool // in the latest sample
+	lastSeen   time.Time
+	lastChange time.Time
+}
+
+// Observe adds a sample with or without the problem, and reports whether the problem counts now.
+func (h *History) Observe(r Rule, now time.Time, isSeen bool) bool {
+	if now.Sub(h.lastChange) >= h.Hold(r)+MaxHold {
+		h.episodes = 0
+		if h.inEpisode {
+			h.episodes = 1
+		}
+	}
+	if isSeen != h.wasSeen {
+		h.wasSeen, h.lastChange = isSeen, now
+	}
+	if isSeen && !h.inEpisode {
+		h.BeginEpisode(now)
+	}
+	if isSeen {
+		h.lastSeen = now
+	} else if now.Sub(h.lastSeen) >= h.Hold(r) {
+		h.inEpisode = false
+	}
+	return h.inEpisode
+}
+
+// BeginEpisode counts a return of the problem. Callers need the method only for a problem that changes without going away.
+func (h *History) BeginEpisode(now time.Time) {
+	h.episodes, h.inEpisode, h.lastChange = h.episodes+1, true, now
+}
+
+// Hold returns for how long the problem must stay away until the latest episode ends.
+func (h *History) Hold(r Rule) time.Duration {
+	const maxDoublings = 16 // prevents an overflow
+	if h.episodes <= r.FreeEpisodes {
+		return 0
+	}
+	return min(r.FirstHold<<min(h.episodes-r.FreeEpisodes-1, maxDoublings), MaxHold)
+}
