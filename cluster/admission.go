@@ -13,6 +13,7 @@ import (
 	"berth/cluster/link"
 	"berth/cluster/nodeapi"
 	"berth/cluster/trust"
+	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
 	"berth/state"
@@ -216,7 +217,7 @@ func (c *Cluster) registerWhenReady() {
 			return
 		}
 		c.log.Warn("can't write this server's address to the state; retrying", "error", err)
-		sleep(c.ctx, registrationPause)
+		retry.Sleep(c.ctx, registrationPause, nil)
 	}
 }
 

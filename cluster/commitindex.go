@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"berth/internal/retry"
 )
 
 // commitIndexPause is the time between two attempts to send the commit index.
@@ -67,7 +69,7 @@ func (c *Cluster) sendCommitIndex(ctx context.Context, node string) {
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.raftID), Addr: self},
 			Term:      term, PrevLogEntry: index, PrevLogTerm: entry.Term, LeaderCommitIndex: index,
 		}, &answer)
-		if err != nil || answer.Success || !sleep(ctx, commitIndexPause) { // without success, the follower lacks the entry
+		if err != nil || answer.Success || !retry.Sleep(ctx, commitIndexPause, nil) { // without success, the follower lacks the entry
 			return
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
 )
@@ -95,7 +96,7 @@ func (c *Cluster) replaceEndedLeader(node string) {
 		_, leader := c.raft.LeaderWithID()
 		return NodeOf(leader) == node
 	}
-	if !isExpectedToLead() || !sleep(c.ctx, time.Until(c.raft.LastContact().Add(silence))) {
+	if !isExpectedToLead() || !retry.Sleep(c.ctx, time.Until(c.raft.LastContact().Add(silence)), nil) {
 		return
 	}
 	if !isExpectedToLead() || time.Since(c.raft.LastContact()) < silence {

@@ -117,6 +117,3 @@ func waitFor(ctx context.Context, event <-chan struct{}, timeout <-chan time.Tim
 	}
 	return ctx.Err() == nil
 }
-
-// sleep waits for a duration. The result is false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool { return waitFor(ctx, nil, time.After(d)) }

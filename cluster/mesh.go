@@ -13,6 +13,7 @@ import (
 
 	"berth/cluster/link"
 	"berth/cluster/trust"
+	"berth/internal/retry"
 	"berth/model"
 )
 
@@ -211,7 +212,7 @@ func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
 		if errors.Is(err, syscall.ECONNREFUSED) && m.onRefused != nil {
 			m.onRefused(node)
 		}
-		sleep(ctx, pause)
+		retry.Sleep(ctx, pause, nil)
 		pause = min(2*pause, maxDialPause)
 	}
 }

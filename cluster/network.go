@@ -16,6 +16,7 @@ import (
 
 	"berth/cluster/link"
 	"berth/cluster/trust"
+	"berth/internal/retry"
 )
 
 // network connects a server with all nodes. It holds the server's certificate, the port, the
@@ -113,7 +114,7 @@ func (n *network) openedPort() *link.Port {
 
 // disconnectRemovedNodes closes the connections of nodes after their removal from the cluster.
 func (n *network) disconnectRemovedNodes() {
-	for sleep(n.ctx, recheckInterval) {
+	for retry.Sleep(n.ctx, recheckInterval, nil) {
 		if port := n.openedPort(); port != nil {
 			port.DisconnectRemoved()
 		}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"berth/internal/retry"
 	"berth/internal/words"
 )
 
@@ -68,6 +69,6 @@ func (c *Cluster) snapshotAfterPanics() {
 		if err := c.raft.Snapshot().Error(); err != nil && c.ctx.Err() == nil {
 			c.log.Warn("no snapshot was written after the failure of a rule", "error", err)
 		}
-		sleep(c.ctx, panicInterval)
+		retry.Sleep(c.ctx, panicInterval, nil)
 	}
 }

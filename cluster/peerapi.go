@@ -10,6 +10,7 @@ import (
 	"berth/cluster/link"
 	"berth/cluster/nodeapi"
 	"berth/cluster/trust"
+	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
 	"berth/state"
@@ -152,7 +153,7 @@ const maxLeaderSilence = 3 * time.Second
 func (c *Cluster) untilLeaderLost(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		for sleep(ctx, time.Second) {
+		for retry.Sleep(ctx, time.Second, nil) {
 			if s := c.Status(); s.SinceLeader > maxLeaderSilence {
 				cancel(model.Errorf(model.CodeUnavailable, "this server has had no contact with a leader for %s", words.Duration(s.SinceLeader)))
 			}

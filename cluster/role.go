@@ -12,6 +12,7 @@ import (
 
 	"berth/cluster/link"
 	"berth/cluster/trust"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
 )
@@ -136,7 +137,7 @@ const (
 // run ends the node with a roleChange as soon as a server has sent the files for another role. run returns when ctx ends.
 func (w *roleWatcher) run(ctx context.Context, end *fatalError) {
 	logged := ""
-	for pause := minRolePause; sleep(ctx, pause); {
+	for pause := minRolePause; retry.Sleep(ctx, pause, nil); {
 		servers := w.serversToAsk()
 		if pause = min(2*pause, maxRolePause); len(servers) == 0 {
 			pause, logged = minRolePause, ""

@@ -15,6 +15,7 @@ import (
 	"berth/cluster/link"
 	"berth/cluster/trust"
 	"berth/internal/durablefile"
+	"berth/internal/retry"
 	"berth/model"
 )
 
@@ -56,7 +57,7 @@ func (s *serverSearch) serversToDial() map[string]string {
 
 // run searches while this node is stranded or can't dial a server, until ctx ends.
 func (s *serverSearch) run(ctx context.Context) {
-	for pause := minSearchPause; sleep(ctx, pause); {
+	for pause := minSearchPause; retry.Sleep(ctx, pause, nil); {
 		pause = min(2*pause, maxSearchPause)
 		if !s.isNeeded() {
 			s.mesh.addresses.setFailed(nil)

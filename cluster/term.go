@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"berth/internal/retry"
 	"berth/state"
 )
 
@@ -96,7 +97,7 @@ func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 func (c *Cluster) applyEarlierEntries(ctx context.Context) error {
 	for {
 		err := c.raft.Barrier(0).Error()
-		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || !sleep(ctx, retryPause) {
+		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || !retry.Sleep(ctx, retryPause, nil) {
 			return err
 		}
 	}
@@ -120,7 +121,7 @@ func (c *Cluster) runLeaderWork(ctx context.Context, term uint64) {
 			return
 		}
 		c.log.Warn("no other server can lead; retrying the leader's work", "after", pause)
-		if !sleep(ctx, pause) {
+		if !retry.Sleep(ctx, pause, nil) {
 			return
 		}
 	}
@@ -168,7 +169,7 @@ func (t termClock) waitForClockJump(ctx context.Context) time.Duration {
 		} else if ahead == jumpConfirmations {
 			return jump
 		}
-		if !sleep(ctx, jumpCheckInterval) {
+		if !retry.Sleep(ctx, jumpCheckInterval, nil) {
 			return 0
 		}
 	}

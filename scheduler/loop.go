@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"berth/internal/retry"
 	"berth/model"
 	"berth/scheduler/queue"
 	"berth/state"
@@ -60,9 +61,9 @@ func (l *Loop) Run(ctx context.Context) error {
 		}
 		switch {
 		case len(proposed) == 0: // without pauses, frequent changes and a long queue would keep one core busy
-			pause(ctx, time.Since(started))
+			retry.Sleep(ctx, min(time.Since(started), maxPause), nil)
 		case slices.EqualFunc(proposed, last, isSamePlacement): // the state has refused these placements and may refuse them again
-			pause(ctx, time.Millisecond<<repeats)
+			retry.Sleep(ctx, min(time.Millisecond<<repeats, maxPause), nil)
 			repeats = min(repeats+1, 10)
 		default:
 			repeats = 0
@@ -76,14 +77,6 @@ func (l *Loop) Run(ctx context.Context) error {
 
 func isSamePlacement(a, b state.Placement) bool {
 	return a.Run == b.Run && a.Suggestion.Node == b.Suggestion.Node && a.Suggestion.Reason == b.Suggestion.Reason
-}
-
-// pause waits for a duration, but at most for maxPause.
-func pause(ctx context.Context, duration time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(min(duration, maxPause)):
-	}
 }
 
 // maxPause limits the pause between two rounds, because the pause delays the start of new runs.

@@ -33,7 +33,7 @@ type Supervisor struct {
 
 // Run starts the guard again whenever the guard has ended, until ctx ends.
 func (s *Supervisor) Run(ctx context.Context) error {
-	for retry.Sleep(ctx, checkInterval, nil); ctx.Err() == nil; retry.Sleep(ctx, checkInterval, nil) {
+	for retry.Sleep(ctx, checkInterval, nil) {
 		s.EnsureRunning(ctx)
 	}
 	return nil

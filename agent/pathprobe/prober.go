@@ -98,7 +98,7 @@ func (p *Prober) open(ctx context.Context, r *model.PathTestRequest) (answer mod
 		return answer, model.Errorf(model.CodeConflict, "another test of a path is running there, for at most %s: try again later", words.Duration(lifetime))
 	}
 	for p.locks.TryLock(networkID, locks.Network(networkID)) != "" { // the garbage collector removes a leftover
-		if retry.Sleep(ctx, lockInterval, nil); ctx.Err() != nil {
+		if !retry.Sleep(ctx, lockInterval, nil) {
 			return answer, context.Cause(ctx)
 		}
 	}

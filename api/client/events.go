@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"time"
 
+	"berth/internal/retry"
 	"berth/model"
 )
 
@@ -44,7 +45,7 @@ func (c *Client) FollowEvents(ctx context.Context, f EventFilter) iter.Seq2[mode
 				connected = time.Now()
 			}
 			isFinal := model.CodeOf(err) != model.CodeUnavailable || time.Since(connected) > reconnectTime
-			if err != nil && isFinal || ctx.Err() != nil || !sleep(ctx, reconnectPause) {
+			if err != nil && isFinal || ctx.Err() != nil || !retry.Sleep(ctx, reconnectPause, nil) {
 				yield(model.Event{}, cmp.Or(ctx.Err(), err))
 				return
 			}

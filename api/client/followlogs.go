@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"berth/internal/retry"
 	"berth/model"
 )
 
@@ -21,7 +22,7 @@ func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.
 		if opened {
 			lostAt = time.Now()
 		}
-		if model.CodeOf(err) != model.CodeUnavailable || isFirst && !opened || time.Since(lostAt) > reconnectTime || !sleep(ctx, reconnectPause) {
+		if model.CodeOf(err) != model.CodeUnavailable || isFirst && !opened || time.Since(lostAt) > reconnectTime || !retry.Sleep(ctx, reconnectPause, nil) {
 			return err
 		}
 		if out.reconnect(); out.resume.time != "" {

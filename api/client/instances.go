@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"berth/internal/retry"
 	"berth/model"
 )
 
@@ -91,7 +92,7 @@ func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Durat
 		if phase == "deleted" && model.CodeOf(err) == model.CodeNotFound {
 			return last, nil
 		}
-		if model.CodeOf(err) == model.CodeUnavailable && time.Since(answered) < reconnectTime && time.Until(deadline) > 0 && sleep(ctx, reconnectPause) {
+		if model.CodeOf(err) == model.CodeUnavailable && time.Since(answered) < reconnectTime && time.Until(deadline) > 0 && retry.Sleep(ctx, reconnectPause, nil) {
 			continue
 		}
 		if err != nil {

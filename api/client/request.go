@@ -22,6 +22,7 @@ import (
 	"syscall"
 	"time"
 
+	"berth/internal/retry"
 	"berth/internal/stream"
 	"berth/model"
 	"berth/model/message"
@@ -139,7 +140,7 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 		pause, again := retryAfter(res)
 		err = decodeProblem(res)
 		res.Body.Close()
-		if !again || r.stream != nil || attempt == maxAttempts || !sleep(ctx, pause) {
+		if !again || r.stream != nil || attempt == maxAttempts || !retry.Sleep(ctx, pause, nil) {
 			return nil, err
 		}
 	}
@@ -250,16 +251,6 @@ func retryAfter(res *http.Response) (time.Duration, bool) {
 		return 0, false
 	}
 	return min(time.Duration(seconds)*time.Second, maxRetryPause), true
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // decodeProblem returns the error of an unsuccessful response (RFC 9457).

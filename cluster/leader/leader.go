@@ -140,13 +140,6 @@ func repeat(ctx context.Context, step func() error) error {
 	return nil
 }
 
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
-
 // prepareState creates the cluster if there is none, updates the built-in templates,
 // and removes the uploaded snapshot parts of a restore that a change of leaders has interrupted.
 func (l *Leader) prepareState(ctx context.Context, t *term) error {

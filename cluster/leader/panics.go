@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
 )
@@ -22,7 +23,7 @@ func (l *Leader) keepRunning(ctx context.Context, name string, loop func(context
 		if err != nil && !hasRuleFailed(err) {
 			return err
 		}
-		sleep(ctx, failedRulePause)
+		retry.Sleep(ctx, failedRulePause, nil)
 		return nil
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
 )
@@ -70,7 +71,7 @@ func (e *evictor) Run(ctx context.Context) error {
 		view, started := e.cluster.View(), time.Now()
 		next, err := e.RunOnce(ctx, view)
 		if err == nil {
-			sleep(ctx, min(10*time.Since(started), evictionRetry)) // frequent changes must not keep a core busy
+			retry.Sleep(ctx, min(10*time.Since(started), evictionRetry), nil) // frequent changes must not keep a core busy
 			waitForChange(ctx, view, next, state.TopicDevices, state.TopicNodes, state.TopicRuns)
 		}
 		return err

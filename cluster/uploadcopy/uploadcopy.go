@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
 )
@@ -112,7 +113,7 @@ func (c *Copier) Run(ctx context.Context) error {
 		for _, cancel := range obsolete {
 			cancel()
 		}
-		sleep(ctx, passPause)
+		retry.Sleep(ctx, passPause, nil)
 		_ = view.Wait(ctx, state.TopicInstances) // the next pass finds out what has changed
 	}
 	return nil
@@ -123,7 +124,7 @@ func (c *Copier) copyUntilStored(ctx context.Context, upload *model.Upload) {
 	for failures := 0; ctx.Err() == nil; {
 		agent, err := c.Cluster.Node(c.NodeID)
 		if err != nil { // the server has no agent, or the agent hasn't started yet
-			sleep(ctx, agentInterval)
+			retry.Sleep(ctx, agentInterval, nil)
 			continue
 		}
 		if err = c.copy(ctx, agent, upload); err == nil || ctx.Err() != nil {
@@ -132,14 +133,7 @@ func (c *Copier) copyUntilStored(ctx context.Context, upload *model.Upload) {
 		if failures++; failures == 1 {
 			c.Log.Warn("an upload can't be copied to this server; it will be tried again", "upload", upload.ID, "error", err)
 		}
-		sleep(ctx, model.RestartDelay(failures))
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
+		retry.Sleep(ctx, model.RestartDelay(failures), nil)
 	}
 }
 

@@ -23,20 +23,21 @@ func Backoff(n int) time.Duration {
 	return min(d, MaxBackoff)
 }
 
-// Sleep returns after d, when wake receives, or when ctx ends.
-func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
+// Sleep returns after d, when wake receives, or when ctx ends. wake may be nil. The result is false if ctx has ended.
+func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	select {
 	case <-ctx.Done():
 	case <-wake:
 	case <-time.After(d):
 	}
+	return ctx.Err() == nil
 }
 
 // Poll calls isDone at once and then at each interval, until isDone returns true. The result is false if the
 // timeout is over or ctx has ended before.
 func Poll(ctx context.Context, interval, timeout time.Duration, isDone func() bool) bool {
 	for end := time.Now().Add(timeout); !isDone(); {
-		if Sleep(ctx, interval, nil); ctx.Err() != nil || time.Now().After(end) {
+		if !Sleep(ctx, interval, nil) || time.Now().After(end) {
 			return false
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"time"
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/log"
@@ -180,14 +179,4 @@ func (r *Runtime) Close() error {
 	r.background.Wait()
 	r.namespaces.close()
 	return r.client.Close()
-}
-
-// sleep waits for the duration. The result is false if ctx has ended before.
-func sleep(ctx context.Context, duration time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(duration):
-		return true
-	}
 }

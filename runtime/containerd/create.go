@@ -22,6 +22,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"berth/internal/retry"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/imagestore"
@@ -256,7 +257,7 @@ func (r *Runtime) deleteTask(ctx context.Context, id string) (isKnown bool, err 
 		if err == nil || connection.IsNotFound(err) {
 			return err == nil, nil
 		}
-		if connection.IsUnavailable(err) || time.Now().After(deadline) || !sleep(ctx, deleteRetryInterval) {
+		if connection.IsUnavailable(err) || time.Now().After(deadline) || !retry.Sleep(ctx, deleteRetryInterval, nil) {
 			return false, err
 		}
 	}

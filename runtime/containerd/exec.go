@@ -15,6 +15,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"berth/internal/retry"
 	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
@@ -227,7 +228,7 @@ func (e *execution) kill(ctx context.Context) {
 func (e *execution) isAlive() bool { return slices.Contains(e.r.cgroups.Processes(e.cgroup), e.pid) }
 
 func (e *execution) waitForEnd(ctx context.Context) {
-	for pause := time.Millisecond; e.isAlive() && sleep(ctx, pause); {
+	for pause := time.Millisecond; e.isAlive() && retry.Sleep(ctx, pause, nil); {
 		pause = min(2*pause, 50*time.Millisecond)
 	}
 }
@@ -259,7 +260,7 @@ func (e *execution) deleteProcess(ctx context.Context) error {
 	_, _ = service.CloseIO(ctx, &tasks.CloseIORequest{ContainerID: e.dir.container, ExecID: e.dir.exec, Stdin: true})
 	for {
 		_, err := service.DeleteProcess(ctx, &tasks.DeleteProcessRequest{ContainerID: e.dir.container, ExecID: e.dir.exec})
-		if err = connection.IgnoreNotFound(err); err == nil || connection.IsUnavailable(err) || !sleep(ctx, deleteRetryInterval) {
+		if err = connection.IgnoreNotFound(err); err == nil || connection.IsUnavailable(err) || !retry.Sleep(ctx, deleteRetryInterval, nil) {
 			return e.r.client.WrapError(err, "delete an exec of container %s", e.dir.container)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
 
+	"berth/internal/retry"
 	"berth/runtime/containerd/connection"
 )
 
@@ -120,7 +121,7 @@ func (r *Runtime) endAbandonedExecs(ctx context.Context, abandoned []*execDir) {
 				break
 			}
 			r.cfg.Log.Debug("a process that a killed berthd has started can't be ended yet; it will be tried again", "container", d.container, "error", err)
-			if !sleep(ctx, endRetryInterval) {
+			if !retry.Sleep(ctx, endRetryInterval, nil) {
 				d.unlock()
 				break
 			}

@@ -9,6 +9,8 @@ import (
 
 	tasks "github.com/containerd/containerd/api/services/tasks/v1"
 	"golang.org/x/sys/unix"
+
+	"berth/internal/retry"
 )
 
 // copyInput copies the input to the process. A blocked Read can't be interrupted, so copyInput may
@@ -59,7 +61,7 @@ func (e *execution) endTerminalInput(newline bool) {
 func (e *execution) closeStdin(ctx context.Context) {
 	_, _ = e.r.client.TaskService().CloseIO(ctx, &tasks.CloseIORequest{ContainerID: e.dir.container, ExecID: e.dir.exec, Stdin: true})
 	e.pipes.stdin.Close()
-	for pause := 10 * time.Millisecond; pause < 20*time.Second && sleep(ctx, pause); pause *= 10 {
+	for pause := 10 * time.Millisecond; pause < 20*time.Second && retry.Sleep(ctx, pause, nil); pause *= 10 {
 		withDescriptor(e.pipes.stdinRead, func(fd uintptr) {
 			if end, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", fd), os.O_WRONLY|unix.O_NONBLOCK, 0); err == nil {
 				end.Close()

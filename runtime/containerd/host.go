@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"berth/internal/durablefile"
+	"berth/internal/retry"
 	"berth/runtime"
 )
 
@@ -187,7 +188,7 @@ func (h *HostRuntime) Supervise(ctx context.Context) error {
 		if err := rotateLog(OwnDir(h.dataDir)); err != nil {
 			h.cfg.Log.Warn("the log of berth's own containerd can't be shortened; it will be tried again", "error", err)
 		}
-		if !sleep(ctx, checkInterval) {
+		if !retry.Sleep(ctx, checkInterval, nil) {
 			return nil
 		}
 	}
