@@ -219,14 +219,9 @@ func joinNotices(ofCluster, ofNode []gpu.Notice) []gpu.Notice {
 
 func deviceReviewAt(d *gpu.Device) time.Time { return d.ReviewAt }
 
-// sweep reviews a card whose oldest fault has stopped counting. The result is false if no card is due.
-func (t cardRules) sweep() bool {
-	d := memdb.First(devices.ScanFrom(t, "review"))
-	if d == nil || d.ReviewAt.After(t.at) {
-		return false
-	}
+// sweep reviews a card whose oldest fault has stopped counting.
+func (t cardRules) sweep(d *gpu.Device) {
 	t.review(d.UUID)
-	return true
 }
 
 // makeRoom reports whether a node may have one more row. If necessary, makeRoom deletes a row of the same node.

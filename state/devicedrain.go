@@ -242,17 +242,12 @@ func drainDueAt(d *gpu.Device) time.Time {
 	return at
 }
 
-func (t deviceRules) sweepDrains() bool {
-	d := memdb.First(devices.ScanFrom(t, "drain_due"))
-	if d == nil || drainDueAt(d).After(t.at) {
-		return false
-	}
+func (t deviceRules) sweepDrains(d *gpu.Device) {
 	if isOver := func(o gpu.Drain) bool { return o.HasEnded(t.at) }; slices.ContainsFunc(d.Drains, isOver) {
 		t.endDrains(d, isOver, "has reached its end")
 	} else {
 		t.enforceDeadlines(d)
 	}
-	return true
 }
 
 // restoreDrains copies the drains, and the repairs that cause drains, from the present state into a restored state: a

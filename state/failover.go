@@ -96,15 +96,10 @@ func nextFailover(in memdb.Reader) (next *model.Run, at time.Time) {
 }
 
 // sweepFailover records in a pending run that its failover time has passed. The write wakes the scheduler.
-func (t runRules) sweepFailover() bool {
-	run, due := nextFailover(t)
-	if run == nil || due.After(t.at) {
-		return false
-	}
+func (t runRules) sweepFailover(run *model.Run) {
 	n := *run
 	n.FailoverCheckedAt = t.at
 	t.put(&n)
-	return true
 }
 
 // lacksWorkingGPUs reports whether a GPU of the previous run is broken or drained, and the other GPUs of the node are too

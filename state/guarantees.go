@@ -358,13 +358,8 @@ func reclaimExpiresAt(r *model.Run) time.Time {
 	return r.Warnings.Of(model.ReasonReclaimed).EndsAt.Add(reclaimSlack)
 }
 
-func (t runRules) sweepReclaim() bool {
-	r := memdb.First(runs.ScanFrom(t, "reclaimed"))
-	if r == nil || reclaimExpiresAt(r).After(t.at) {
-		return false
-	}
+func (t runRules) sweepReclaim(r *model.Run) {
 	t.withdrawWarning(r, model.ReasonReclaimed, "its lent GPUs aren't needed any more, so it goes on")
-	return true
 }
 
 // NextReclaimEnd returns the first end of a warning about lent GPUs after a time; zero: there is none.

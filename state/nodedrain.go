@@ -5,7 +5,6 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
-	"berth/state/memdb"
 )
 
 // CordonNode stops the placement of new runs on a node, or allows new runs again, also on a
@@ -90,15 +89,6 @@ func nodeDueAt(n *model.Node) time.Time {
 		return time.Time{}
 	}
 	return n.DrainDeadline
-}
-
-func (t nodeRules) sweep() bool {
-	n := memdb.First(nodes.ScanFrom(t, "due"))
-	if n == nil || nodeDueAt(n).After(t.at) {
-		return false
-	}
-	t.endDrain(n)
-	return true
 }
 
 // endDrain stops the remaining runs of a drained node. The desired state of their instances stays "running", so

@@ -277,7 +277,7 @@ func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
 
 // calendarDueAt returns when a Sweep has something to do for reservations; zero: never.
 func (v View) calendarDueAt() time.Time {
-	due := nextDueAt(v, runs, "displaced", displacedAt)
+	_, due := firstDue(runs, "displaced", displacedAt)(v)
 	if due.IsZero() && memdb.First(Reservations(v)) == nil {
 		return due
 	}

@@ -130,18 +130,13 @@ func jobDueAt(job *model.Instance) time.Time {
 	return earliestKnown(job.WarnAt, job.ExpiresAt)
 }
 
-// sweep warns of the expiry of a job, or deletes the job. It returns false if no job is due.
-func (t retentionRules) sweep() bool {
-	job := memdb.First(instances.Scan(t, "expiring"))
-	switch {
-	case job == nil || jobDueAt(job).After(t.at):
-		return false
-	case job.ExpiresSoon():
+// sweep warns of the expiry of a job, or deletes the job.
+func (t retentionRules) sweep(job *model.Instance) {
+	if job.ExpiresSoon() {
 		t.expire(job, model.ReasonExpired, "deleted with its files: the retention of its workspace is over")
-	default:
+	} else {
 		t.warn(job)
 	}
-	return true
 }
 
 // warn tells the owner of a job about its expiry. The same message covers the owner's jobs whose warnings would follow

@@ -279,12 +279,7 @@ func nextProof(in memdb.Reader) (place runPlace, at time.Time) {
 	return place, at
 }
 
-// sweepFailures suspends a place if a run elsewhere has become old enough. It returns false if none has.
-func (t runRules) sweepFailures() bool {
-	p, at := nextProof(t)
-	if at.IsZero() || at.After(t.at) {
-		return false
-	}
+// sweepFailures suspends a place after a run elsewhere has become old enough.
+func (t runRules) sweepFailures(p runPlace) {
 	t.suspendIfAtFault(t.noteWorkingRuns(p))
-	return true
 }

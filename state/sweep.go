@@ -21,24 +21,71 @@ type Sweep struct {
 // rest is done by the next Sweep.
 const maxSweptPerEntry = 1000
 
-// sweepParts returns the kinds of work of a Sweep. Each function does one step, and returns false if nothing is due.
-func (t *entryTx) sweepParts() []func() bool {
-	return []func() bool{
-		t.volumes.sweep, t.runs.sweep, t.runs.sweepWarning, t.instances.sweep, t.nodes.sweep, t.runs.sweepFailures,
-		t.calendar.sweep, t.runs.sweepReclaim, t.runs.sweepFailover, t.devices.sweepDrains, t.cards.sweep, t.retention.sweep,
+// timer is one kind of work that becomes due by time.
+type timer struct {
+	dueAt func(View) time.Time // zero: never, unless the state changes
+	step  func() bool          // does one piece of the work; false: nothing is due
+}
+
+// timers is the only list of the work of a Sweep. Only the steps use the transaction.
+func (t *entryTx) timers() []timer {
+	return []timer{
+		newTimer(t, firstDue(volumes, "due", volumeDueAt), t.volumes.sweep),
+		newTimer(t, firstDue(runs, "due", runDueAt), t.runs.sweep),
+		newTimer(t, firstDue(runs, "ending", runWarningDueAt), t.runs.sweepWarning),
+		newTimer(t, firstDue(instances, "due", instanceDueAt), t.instances.sweep),
+		newTimer(t, firstDue(nodes, "due", nodeDueAt), t.nodes.endDrain),
+		newTimer(t, nextProof, t.runs.sweepFailures),
+		{View.calendarDueAt, t.calendar.sweep},
+		newTimer(t, firstDue(runs, "reclaimed", reclaimExpiresAt), t.runs.sweepReclaim),
+		newTimer(t, nextFailover, t.runs.sweepFailover),
+		newTimer(t, firstDue(devices, "drain_due", drainDueAt), t.devices.sweepDrains),
+		newTimer(t, firstDue(devices, "review", deviceReviewAt), t.cards.sweep),
+		newTimer(t, firstDue(instances, "expiring", jobDueAt), t.retention.sweep),
+	}
+}
+
+// nextDue returns the object that is due first, and its time; zero: there is none.
+type nextDue[T any] = func(memdb.Reader) (T, time.Time)
+
+// newTimer returns a timer that calls sweep for each object whose time has come.
+func newTimer[T any](t *entryTx, next nextDue[T], sweep func(T)) timer {
+	return timer{
+		dueAt: func(v View) time.Time {
+			_, at := next(v)
+			return at
+		},
+		step: func() bool {
+			object, at := next(t)
+			if at.IsZero() || at.After(t.at) {
+				return false
+			}
+			sweep(object)
+			return true
+		},
+	}
+}
+
+// firstDue reads the first row of an index by time.
+func firstDue[T any](table *memdb.Table[T], index string, dueAt func(*T) time.Time) nextDue[*T] {
+	return func(in memdb.Reader) (*T, time.Time) {
+		if row := memdb.First(table.Scan(in, index)); row != nil {
+			return row, dueAt(row)
+		}
+		return nil, time.Time{}
 	}
 }
 
 // SweepParts returns the highest value of Sweep.Part.
-func SweepParts() int { return len(new(entryTx).sweepParts()) }
+func SweepParts() int { return len(new(entryTx).timers()) }
 
 func (c *Sweep) apply(t *entryTx) error {
-	parts := t.sweepParts()
-	if c.Part > 0 && c.Part <= len(parts) {
-		parts = parts[c.Part-1 : c.Part]
+	timers := t.timers()
+	if c.Part > 0 && c.Part <= len(timers) {
+		timers = timers[c.Part-1 : c.Part]
 	}
 	for range maxSweptPerEntry {
-		if !slices.ContainsFunc(parts, func(step func() bool) bool { return step() }) {
+		if !slices.ContainsFunc(timers, func(each timer) bool { return each.step() }) {
 			break
 		}
 	}
@@ -53,21 +100,11 @@ func dueKey(at time.Time, id string) []byte {
 // NextSweepAt returns when the next Sweep has something to do; zero: nothing is due at any
 // time. The answer changes only with TopicVolumes, TopicRuns, TopicInstances, TopicNodes, TopicDevices and
 // TopicReservations.
-func (v View) NextSweepAt() time.Time {
-	_, proof := nextProof(v.txn)
-	_, failover := nextFailover(v.txn)
-	return earliestKnown(proof, failover, v.calendarDueAt(), nextDueAt(v, volumes, "due", volumeDueAt), nextDueAt(v, runs, "due", runDueAt), nextDueAt(v, runs, "reclaimed", reclaimExpiresAt),
-		nextDueAt(v, runs, "ending", runWarningDueAt), nextDueAt(v, instances, "due", instanceDueAt), nextDueAt(v, nodes, "due", nodeDueAt),
-		nextDueAt(v, devices, "drain_due", drainDueAt), nextDueAt(v, devices, "review", deviceReviewAt),
-		nextDueAt(v, instances, "expiring", jobDueAt))
-}
-
-// nextDueAt returns the time of the first row of an index by time; zero: the index is empty.
-func nextDueAt[T any](v View, table *memdb.Table[T], index string, dueAt func(*T) time.Time) time.Time {
-	if row := memdb.First(table.Scan(v.txn, index)); row != nil {
-		return dueAt(row)
+func (v View) NextSweepAt() (at time.Time) {
+	for _, each := range new(entryTx).timers() {
+		at = earliestKnown(at, each.dueAt(v))
 	}
-	return time.Time{}
+	return at
 }
 
 // earliestKnown returns the earliest of the times that aren't zero; zero: all are zero.
@@ -80,16 +117,11 @@ func earliestKnown(times ...time.Time) (first time.Time) {
 	return first
 }
 
-// sweep warns of the deletion of a volume, or orders the deletion. It returns false if no
-// volume is due.
-func (t volumeRules) sweep() bool {
-	v := memdb.First(volumes.ScanFrom(t, "due"))
-	if v == nil || volumeDueAt(v).After(t.at) {
-		return false
-	}
+// sweep warns of the deletion of a volume, or orders the deletion.
+func (t volumeRules) sweep(v *model.Volume) {
 	if v.PurgeAnnounced {
 		t.purge(v, "its time is over")
-		return true
+		return
 	}
 	n := *v
 	n.PurgeAnnounced = true
@@ -100,7 +132,6 @@ func (t volumeRules) sweep() bool {
 	t.addEventOf("volume.purge_soon", &n, "", fmt.Sprintf(
 		"the volume of instance %s on node %s is deleted on %s: berth volume keep %s keeps it", n.Name, nodeName(t, n.Node),
 		words.Time(n.PurgeAt), n.ID))
-	return true
 }
 
 // runDueAt returns when a Sweep has something to do for a run: a start timeout, the end of an external run without
@@ -122,11 +153,7 @@ func runDueAt(r *model.Run) time.Time {
 	return r.ExpiresAt
 }
 
-func (t runRules) sweep() bool {
-	r := memdb.First(runs.ScanFrom(t, "due"))
-	if r == nil || runDueAt(r).After(t.at) {
-		return false
-	}
+func (t runRules) sweep(r *model.Run) {
 	switch {
 	case r.Phase == model.PhasePending:
 		t.end(r, model.PhaseFailed, model.ReasonStartTimeout, fmt.Sprintf("it has waited for %s: %s", words.Duration(model.StartTimeout), r.Message))
@@ -143,7 +170,6 @@ func (t runRules) sweep() bool {
 	default:
 		t.expireLog(r)
 	}
-	return true
 }
 
 // endWarning is how long before the end of an instance or a run its owner is warned.
@@ -165,14 +191,9 @@ func maxDuration(r *model.Run) time.Duration {
 	return time.Duration(r.Spec.MaxDuration) * time.Second
 }
 
-func (t runRules) sweepWarning() bool {
-	r := memdb.First(runs.ScanFrom(t, "ending"))
-	if r == nil || runWarningDueAt(r).After(t.at) {
-		return false
-	}
+func (t runRules) sweepWarning(r *model.Run) {
 	t.warn(r, model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(), Fix: t.view().ExtensionCommand(r, callerOf(r), t.at),
 		Message: fmt.Sprintf("its max duration of %s ends then", words.Seconds(r.Spec.MaxDuration)) + describeGrace(r.Spec.MaxDurationGrace())})
-	return true
 }
 
 // instanceDueAt returns when a Sweep has to warn of the deletion of an instance, or to delete
@@ -187,17 +208,13 @@ func instanceDueAt(i *model.Instance) time.Time {
 	return i.ToBeDeletedAt
 }
 
-// sweep warns of the deletion of an instance, or deletes it. With warns, an instance whose time of deletion has passed
+// sweep warns of the deletion of an instance, or deletes it. An instance whose time of deletion has passed
 // without a warning is warned now, and is deleted after endWarning.
-func (t instanceRules) sweep() bool {
-	i := memdb.First(instances.ScanFrom(t, "due"))
-	if i == nil || instanceDueAt(i).After(t.at) {
-		return false
-	}
+func (t instanceRules) sweep(i *model.Instance) {
 	late := !i.ToBeDeletedAt.After(t.at)
 	if late && i.Warning != nil {
 		t.delete(i, "deleted: its lifetime is over since "+words.Time(i.ToBeDeletedAt))
-		return true
+		return
 	}
 	n := *i
 	why := ""
@@ -209,5 +226,4 @@ func (t instanceRules) sweep() bool {
 		"it is deleted at %s%s: berth instance extend %s --by 1d changes that", words.Time(n.ToBeDeletedAt), why, i.Name)}
 	t.put(&n)
 	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, "instance "+n.Name+": "+n.Warning.Message)
-	return true
 }
