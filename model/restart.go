@@ -96,6 +96,15 @@ func (t *Template) PoliciesOfNew(r *CreateInstanceRequest) Policies {
 // HasFailover reports whether an instance is a job with a failover time. Such a job doesn't depend on its node.
 func (i *Instance) HasFailover() bool { return i.Kind == KindJob && i.FailoverAfter > 0 }
 
+// IsLostJobRun reports whether a run of a job with a failover time has ended because its node had no contact to the
+// cluster. If the contact is back before the leader ends the run, the node itself reports the end of the lease. By
+// then, another member of the gang may have failed, so that the run was asked to stop.
+func (i *Instance) IsLostJobRun(run *Run) bool {
+	hasExpired := run.Phase == PhaseStopped && run.Reason == ReasonLeaseExpired &&
+		(run.StopReason == "" || run.StopReason == ReasonGangMemberEnded)
+	return i.HasFailover() && (run.Phase == PhaseLost || hasExpired)
+}
+
 // AllowsRestart reports whether a new run follows if a run fails. restarts is Run.Restarts of the failing run.
 func (p RestartPolicy) AllowsRestart(kind RunKind, restarts int) bool {
 	return p.WithDefault(kind).ShouldRestart(PhaseFailed) && (p.MaxRestarts == 0 || restarts < p.MaxRestarts)

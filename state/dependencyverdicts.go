@@ -47,7 +47,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 			return result(model.DependencyFailed, job, "starts again after each end", "berth set "+job.Name+" --restart on-failure")
 		case !hasEnded: // a later member of the gang can still show that the dependency has failed
 			live = cmp.Or(live, job)
-		case !isSuccess && (failed == nil || runs.Get(in, "id", failed.Run).StopReason == model.ReasonGangMemberEnded):
+		case !isSuccess:
 			failed = job
 		}
 	}
@@ -56,6 +56,9 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	}
 	if failed == nil || !needsSuccess {
 		return result(model.DependencyMet, nil, "", "")
+	}
+	if len(jobs) > 1 {
+		failed = instances.Get(in, "id", findEndCause(in, jobs).Instance)
 	}
 	return result(model.DependencyFailed, failed, describeEnd(runs.Get(in, "id", failed.Run)), "berth start "+failed.Name)
 }

@@ -2,8 +2,10 @@ package state
 
 import (
 	"fmt"
+	"slices"
 
 	"berth/model"
+	"berth/state/memdb"
 )
 
 // endsGang reports whether a run has ended or is stopping so that the other members can't go
@@ -48,31 +50,25 @@ func (t instanceRules) stopGangs() {
 	}
 }
 
-// gangEndCause returns the run whose end decides whether the gang restarts: the first run that
-// ended by itself and didn't succeed, or the last run if all have succeeded. It returns nil
-// until the last member has ended, and if a member is deleted or stopped for good. A lost member
-// comes before a failed process: the other members often fail before the cluster notices the loss.
+// gangEndCause returns the run whose end decides whether the gang restarts. The result is nil until the last member has
+// ended, and if a member is deleted or stopped for good.
 func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *model.Run {
 	if inst.Group == "" {
 		return last
 	}
-	members, cause := gangMembers(t, inst), last
-	var lost *model.Run
-	for _, m := range members {
-		r := t.latestRun(m)
-		if m.Desired != model.DesiredRunning || !r.Phase.IsTerminal() || len(members) != inst.Size {
-			return nil
-		}
-		if endsGang(r) && r.StopReason != model.ReasonGangMemberEnded &&
-			(!endsGang(cause) || cause.StopReason == model.ReasonGangMemberEnded || r.Times.Ended.Before(cause.Times.Ended)) {
-			cause = r
-		}
-		if isLostJobRun(m, r) {
-			lost = r
-		}
+	members := gangMembers(t, inst)
+	isStopped := func(m *model.Instance) bool { return m.Desired != model.DesiredRunning }
+	if len(members) != inst.Size || slices.ContainsFunc(members, isStopped) {
+		return nil
 	}
-	if lost != nil && cause.Phase == model.PhaseFailed && model.IsProcessFailure(cause.Reason) {
-		return lost
+	return findEndCause(t, members)
+}
+
+// findEndCause is model.Instance.FindEndCause for the latest runs of the members of a gang. Each member must have a run.
+func findEndCause(in memdb.Reader, members []*model.Instance) *model.Run {
+	latest := make([]*model.Run, len(members))
+	for i, m := range members {
+		latest[i] = runs.Get(in, "id", m.Run)
 	}
-	return cause
+	return members[0].FindEndCause(latest)
 }

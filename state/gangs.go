@@ -7,7 +7,6 @@ import (
 
 	"berth/model"
 	"berth/model/process"
-	"berth/state/announce"
 	"berth/state/memdb"
 )
 
@@ -117,12 +116,12 @@ func findGang(in memdb.Reader, id string) *model.Instance {
 	if len(latest) == 0 || slices.Contains(latest, nil) { // a gang has no runs after a hand-over
 		return model.DescribeGang(members, members[0])
 	}
-	return model.DescribeGang(members, instances.Get(in, "id", decidingRun(latest).Instance))
+	return model.DescribeGang(members, instances.Get(in, "id", decidingRun(members[0], latest).Instance))
 }
 
 // decidingRun returns the run whose status is the status of a gang: the first ready run that waits for its gang, or
 // else the first run that hasn't started, or else the first run that hasn't ended, or else the run that has ended the gang.
-func decidingRun(latest []*model.Run) *model.Run {
+func decidingRun(inst *model.Instance, latest []*model.Run) *model.Run {
 	if at := slices.IndexFunc(latest, func(r *model.Run) bool { return awaitsGang(r) && r.Reason == model.ReasonWaitingForGang }); at >= 0 {
 		return latest[at]
 	}
@@ -132,7 +131,7 @@ func decidingRun(latest []*model.Run) *model.Run {
 	if at := slices.IndexFunc(latest, hasProcess); at >= 0 {
 		return latest[at]
 	}
-	return announce.FindEndCause(latest)
+	return inst.FindEndCause(latest)
 }
 
 // namedInstances returns the instances that the id in a command names: one instance, or the members of a gang. Deleted

@@ -106,33 +106,10 @@ func (in entry) gangRuns(inst *model.Instance, run *model.Run) (all []*model.Run
 	return all
 }
 
-// FindEndCause returns the run that explains the end of a gang: the first run that has ended by itself without success.
-// A lost run comes before a failed process, which often fails because of the loss. The result is nil until all runs have ended.
-func FindEndCause(runs []*model.Run) *model.Run {
-	if len(runs) == 0 || slices.ContainsFunc(runs, func(r *model.Run) bool { return !r.Phase.IsTerminal() }) {
-		return nil
-	}
-	rank := func(r *model.Run) int {
-		switch {
-		case r.StopReason == model.ReasonGangMemberEnded:
-			return 1
-		case r.Phase == model.PhaseSucceeded:
-			return 2
-		}
-		return 0
-	}
-	first := slices.MinFunc(runs, func(a, b *model.Run) int { return cmp.Or(rank(a)-rank(b), a.Times.Ended.Compare(b.Times.Ended)) })
-	lost := slices.IndexFunc(runs, func(r *model.Run) bool { return r.Phase == model.PhaseLost })
-	if lost >= 0 && first.Phase == model.PhaseFailed && model.IsProcessFailure(first.Reason) {
-		return runs[lost]
-	}
-	return first
-}
-
 // runEnded announces the end of a run or of a whole gang. Of quick restarts in a row, only the first and the last end are
 // announced.
 func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notification {
-	run := FindEndCause(in.gangRuns(inst, in.Run(e.Run)))
+	run := inst.FindEndCause(in.gangRuns(inst, in.Run(e.Run)))
 	next := in.Run(inst.Run)
 	startsAgain := next != nil && next.ID != e.Run
 	if run == nil || startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts && wasShort(run) || isEndWanted(inst, run) {

@@ -1,0 +1,30 @@
+package model
+
+import (
+	"cmp"
+	"slices"
+)
+
+// FindEndCause returns the run that has ended the gang of an instance: the first run that has ended by itself without
+// success, or the first run if all have succeeded. A lost run comes before a failed process, which often fails because of
+// the loss. The result is nil until all runs have ended. Status, restart, dependencies and notification all follow this run.
+func (i *Instance) FindEndCause(runs []*Run) *Run {
+	if len(runs) == 0 || slices.ContainsFunc(runs, func(r *Run) bool { return !r.Phase.IsTerminal() }) {
+		return nil
+	}
+	order := func(r *Run) int {
+		switch {
+		case r.Phase == PhaseSucceeded:
+			return 2
+		case r.StopReason == ReasonGangMemberEnded:
+			return 1
+		}
+		return 0
+	}
+	first := slices.MinFunc(runs, func(a, b *Run) int { return cmp.Or(order(a)-order(b), a.Times.Ended.Compare(b.Times.Ended)) })
+	lost := slices.IndexFunc(runs, func(r *Run) bool { return r.Phase == PhaseLost || i.IsLostJobRun(r) })
+	if lost >= 0 && first.Phase == PhaseFailed && IsProcessFailure(first.Reason) {
+		return runs[lost]
+	}
+	return first
+}
