@@ -59,3 +59,16 @@ func TestChangeLimits(t *testing.T) {
 		}
 	}
 }
+
+// Messages take the noun from the unit, so a row that is copied for a new limit must not keep the old unit.
+func TestLimitsHaveTheirUnits(t *testing.T) {
+	for _, l := range Limits {
+		want := strings.ToLower(l.Unit)
+		if l.IsMoney() {
+			want = "_micro_usd"
+		}
+		if want == "" || !strings.Contains(l.Name, want) {
+			t.Errorf("limit %s has the unit %q", l.Name, l.Unit)
+		}
+	}
+}
