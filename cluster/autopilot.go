@@ -290,7 +290,7 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 		out.IsSilent = true
 		out.Message = "it hasn't answered for " + words.Duration(s.SilentFor)
 	case offset.Abs() > autopilot.MaxClockSkew:
-		out.Message = fmt.Sprintf("its clock differs from the leader's by %s: is time synchronised on both hosts?", offset)
+		out.Message = fmt.Sprintf("its clock differs from the leader's by %s: is time synchronised on both hosts?", words.Duration(offset))
 	}
 	return out
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"berth/internal/retry"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -108,7 +109,7 @@ func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Durat
 		last, ref = inst, inst.ID
 		if time.Until(deadline) <= 0 {
 			return inst, model.Errorf(model.CodeUnavailable, "instance %s is not %s after %s: it %s",
-				inst.Name, phase, timeout, inst.DescribeStatus(inst.LatestRun))
+				inst.Name, phase, words.Duration(timeout), inst.DescribeStatus(inst.LatestRun))
 		}
 	}
 }

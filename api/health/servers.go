@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"berth/api"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/message"
 )
@@ -65,7 +66,7 @@ func (f *findings) checkServer(n *model.Node, s *model.Server) {
 				Then("%s", advice))
 	case offset.Abs() > maxClockOffset:
 		f.add(about(model.SeverityWarning, "server_clock"),
-			message.New("the clock of server %s differs from the leader's by %s", n.Name, offset).
+			message.New("the clock of server %s differs from the leader's by %s", n.Name, words.Duration(offset)).
 				Advise("check chronyc tracking or timedatectl on both hosts"))
 	}
 }

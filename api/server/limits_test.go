@@ -158,7 +158,7 @@ func TestDefaultLimitsBind(t *testing.T) {
 	}
 	// A cluster admin who sets a higher limit also raises the ceiling.
 	decode[model.Workspace](t, r.request("PATCH", "workspaces/mine", `{"limits":{"daily_budget_micro_usd":7000000}}`), 200)
-	wantProblem(t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{"limits":{"daily_budget_micro_usd":7000001}}`), 403, model.CodeDenied, "7.00 USD")
+	wantProblem(t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{"limits":{"daily_budget_micro_usd":7000001}}`), 403, model.CodeDenied, "$7.00")
 	decode[model.Workspace](t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{"limits":{"daily_budget_micro_usd":1}}`), 200)
 	decode[model.Workspace](t, r.requestAs(mallory, "PATCH", "workspaces/mine", `{"limits":{"daily_budget_micro_usd":7000000}}`), 200)
 }

@@ -10,6 +10,7 @@ import (
 
 	"berth/gpu"
 	"berth/gpu/nvml/faults"
+	"berth/internal/words"
 )
 
 // call sends a request to the child (the process that calls NVML) and waits for the answer, or until ctx ends. slot is
@@ -112,7 +113,7 @@ func (d *Driver) awaitAnswer(c *child, method string, p *pendingRequest) (json.R
 		current := c.stepOf(p)
 		limit := d.stepTimeout(method, current.step)
 		if time.Since(current.began) >= limit {
-			d.failChild(c, fmt.Errorf("%w to %q within %s", errNoAnswer, method, limit), current.GPU)
+			d.failChild(c, fmt.Errorf("%w to %q within %s", errNoAnswer, method, words.Duration(limit)), current.GPU)
 			return nil, c.failure()
 		}
 		select {

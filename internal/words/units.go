@@ -34,10 +34,14 @@ func Bytes[N int | int64 | uint64](n N) string {
 	return rounded(float64(n)/bytes, 1) + " " + unit
 }
 
-// PartOfSize returns two sizes in MiB for a table, both in the unit of the whole, such as "15.5/16 GiB".
+// PartOfSize returns two sizes in MiB for a table, both in the unit of the whole, such as "15.5/16 GiB". A whole below 10 TiB
+// is in GiB at most, because 40 GiB of free memory must not be "0/1 TiB".
 func PartOfSize(part, whole int64) string {
-	_, bytes := unitOf(float64(whole) * bytesPerMiB)
-	return rounded(float64(part)*bytesPerMiB/bytes, 1) + "/" + Size(whole)
+	unit, bytes := unitOf(float64(whole) * bytesPerMiB)
+	if unit == "TiB" && whole < 10<<20 {
+		unit, bytes = "GiB", 1<<30
+	}
+	return rounded(float64(part)*bytesPerMiB/bytes, 1) + "/" + rounded(float64(whole)*bytesPerMiB/bytes, 1) + " " + unit
 }
 
 const bytesPerMiB = 1 << 20
@@ -119,6 +123,8 @@ func Seconds(seconds int64) string {
 // Duration returns a measured time in at most two units, such as "1.5 s", "3 min 20 s" or "2 h 18 min".
 func Duration(d time.Duration) string {
 	switch {
+	case d < 0:
+		return "-" + Duration(d.Abs())
 	case d > 0 && d < 100*time.Millisecond:
 		return rounded(d.Seconds()*1000, 1) + " ms"
 	case d < 10*time.Second:

@@ -8,6 +8,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -50,7 +51,7 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 		}
 	}
 	return nil, model.Errorf(model.CodeUnavailable, "node %s isn't working as a %s after %s, and the change goes on: see berth cluster status, and the log of berthd on the host",
-		n.Name, role, roleTimeout)
+		n.Name, role, words.Duration(roleTimeout))
 }
 
 // isAnsweringServer reports whether the leader has heard from a node as a server.

@@ -171,7 +171,11 @@ var dimensionCells = map[string]func(*cli.NameResolver, *model.UsageRow) string{
 func usageColumns(n *cli.NameResolver, by []string) []output.Column[model.UsageRow] {
 	var columns []output.Column[model.UsageRow]
 	for _, d := range by {
-		if cell := dimensionCells[d]; cell != nil {
+		cell := dimensionCells[d]
+		if d == "hour" { // dimensionCells has the form for CSV
+			cell = func(_ *cli.NameResolver, r *model.UsageRow) string { return words.Time(r.Hour) }
+		}
+		if cell != nil {
 			columns = append(columns, output.Column[model.UsageRow]{Title: strings.ToUpper(strings.ReplaceAll(d, "_", " ")),
 				Cell: func(r *model.UsageRow) string { return cell(n, r) }})
 		}

@@ -253,5 +253,5 @@ func (s *Store) watchUnpacking(ctx context.Context, space *diskSpace) (watched c
 }
 
 func newUnpackTimeoutError(limit time.Duration) error {
-	return fmt.Errorf("%w: its layers can't be unpacked within %s", runtime.ErrInvalid, limit)
+	return fmt.Errorf("%w: its layers can't be unpacked within %s", runtime.ErrInvalid, words.Duration(limit))
 }

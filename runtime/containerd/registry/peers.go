@@ -18,6 +18,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/internal/words"
 	"berth/model/oci"
 	"berth/runtime"
 	"berth/runtime/imagearchive"
@@ -197,7 +198,7 @@ func (t *peers) readPart(ctx context.Context, name string, offset int64, isDocum
 		case isDocument && part.NeedsRegistry:
 			return part, runtime.ErrNotFound
 		case time.Since(began) >= limit:
-			return part, fmt.Errorf("they have sent nothing for %s", limit)
+			return part, fmt.Errorf("they have sent nothing for %s", words.Duration(limit))
 		}
 		select {
 		case <-ctx.Done():
