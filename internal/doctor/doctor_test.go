@@ -214,7 +214,7 @@ func TestJudgements(t *testing.T) {
 		"Raft on Btrfs":      {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "btrfs" }), map[string]want{"disk-data-type": {warn, "can't reserve space"}}},
 		"images on overlay":  {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.Type = "overlay" }), map[string]want{"disk-images-type": {fail, "doesn't support the layers"}}},
 		"slow disk":          {func(m *machine) { m.fsync = 21 * time.Millisecond }, map[string]want{"fsync": {warn, "21 ms"}}},
-		"little memory":      {file("/proc/meminfo", "MemTotal: 1000000 kB\nMemAvailable: 900000 kB"), map[string]want{"memory": {warn, "977 MiB of memory"}}},
+		"little memory":      {file("/proc/meminfo", "MemTotal: 1000000 kB\nMemAvailable: 900000 kB"), map[string]want{"memory": {warn, "976.6 MiB of memory"}}},
 		"memory is used up":  {file("/proc/meminfo", "MemTotal: 131072000 kB\nMemAvailable: 1000000 kB"), map[string]want{"memory": {warn, "976.6 MiB of 125 GiB"}}},
 		"no meminfo":         {without("/proc/meminfo"), map[string]want{"memory": {warn, "unknown"}}},
 		"clock runs free":    {func(m *machine) { m.clock.Synchronised = false }, map[string]want{"clock": {warn, "isn't synchronised"}}},
