@@ -16,6 +16,7 @@ import (
 	"berth/agent/gc"
 	"berth/agent/guard"
 	"berth/model"
+	"berth/model/message"
 )
 
 // notice reads the notice of a run's container.
@@ -52,7 +53,7 @@ func TestWarningsInTheNotice(t *testing.T) {
 		if diff := cmp.Diff(notice{Warnings: []model.Warning{}}, h.notice("run-1")); diff != "" {
 			t.Error(diff)
 		}
-		soon := []model.Warning{{Reason: "max_duration", Message: "it ends in an hour", EndsAt: time.Now().UTC().Add(time.Hour)}}
+		soon := []model.Warning{{Reason: "max_duration", Text: message.New("it ends in an hour"), EndsAt: time.Now().UTC().Add(time.Hour)}}
 		c.edit("run-1", func(r *clusterRun) { r.Warnings = soon })
 		waitIdle()
 		if diff := cmp.Diff(notice{Warnings: soon}, h.notice("run-1")); diff != "" {
@@ -115,7 +116,7 @@ func TestLeaseEndInTheNotice(t *testing.T) {
 				c := h.cluster
 				c.setGrants(true)
 				d := h.startRun(t, all(command("ignore-term"), withLease(time.Minute), func(a *model.Assignment) {
-					a.Warnings = []model.Warning{{Reason: "long", Message: strings.Repeat("x", guard.MaxNotice)}}
+					a.Warnings = []model.Warning{{Reason: "long", Text: message.Plain(strings.Repeat("x", guard.MaxNotice))}}
 				}))
 				c.setGrants(false)
 				if !alive {
@@ -163,7 +164,7 @@ func TestSizeOfTheNotice(t *testing.T) {
 		w := &worker{agent: &Agent{cfg: Config{Boottime: func() time.Duration { return tableNow }}}}
 		encode := func(padding int) string {
 			a := limited(stampIn(60))
-			a.Warnings = []model.Warning{{Message: strings.Repeat("x", padding)}}
+			a.Warnings = []model.Warning{{Text: message.Plain(strings.Repeat("x", padding))}}
 			in := input{assignment: a, now: tableNow}
 			return w.expiryNotice(&in, checkpoint.Deadline{Kill: hourMS})
 		}

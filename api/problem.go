@@ -26,6 +26,9 @@ type Problem struct {
 	Title     string            `json:"title"`
 	Status    int               `json:"status"`
 	Detail    string            `json:"detail" doc:"what happened, to which object, and what to do"`
+	Cause     string            `json:"cause,omitempty" doc:"the detail without its advice"`
+	Advice    string            `json:"advice,omitempty" doc:"what to do"`
+	Command   string            `json:"command,omitempty" doc:"the first command in the advice"`
 	Code      model.Code        `json:"code"`
 	Fields    map[string]string `json:"fields,omitempty" doc:"path of a field → the rule that the field breaks"`
 	RequestID string            `json:"request_id"`
@@ -78,7 +81,9 @@ func ProblemOf(err error) *Problem {
 		return p
 	}
 	e := model.ErrorOf(err)
-	return NewProblem(statusOf(e.Code), e.Code, e.Message, e.Fields)
+	p := NewProblem(statusOf(e.Code), e.Code, e.Message, e.Fields)
+	p.Cause, p.Advice, p.Command = e.Cause, e.Advice, e.Command
+	return p
 }
 
 // NewProblem returns a problem with an explicit HTTP status, which may differ from statusOf(code).

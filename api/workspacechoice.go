@@ -98,7 +98,8 @@ func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 	case ref != "" && v.Chosen != "":
 		return nil, model.Errorf(model.CodeNotFound, "there is no workspace %q at this address, which is only for workspace %s", ref, v.Workspace(v.Chosen).Slug)
 	case ref != "" || v.Caller.Workspace != "":
-		return nil, model.Errorf(model.CodeNotFound, "there is no workspace %q: berth workspace ls shows them", cmp.Or(ref, v.Caller.Workspace))
+		return nil, model.Errorf(model.CodeNotFound, "there is no workspace %q", cmp.Or(ref, v.Caller.Workspace)).
+			Advise("`berth workspace ls` shows them")
 	}
 	var slugs []string
 	for _, w := range v.implicitWorkspaces() {

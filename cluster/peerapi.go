@@ -40,7 +40,7 @@ func (c *Cluster) Node(id string) (model.NodeService, error) {
 	}
 	node := c.View().Node(id)
 	if node == nil {
-		return nil, model.Errorf(model.CodeNotFound, "there is no node %q: berth node ls lists them", id)
+		return nil, model.Errorf(model.CodeNotFound, "there is no node %q", id).Advise("`berth node ls` lists them")
 	}
 	return nil, model.Errorf(model.CodeUnavailable, "node %s isn't connected: is berthd running there?", node.Name)
 }
@@ -195,8 +195,9 @@ func (c *Cluster) hasLostLeader() bool {
 }
 
 func errOtherKey(p trust.Peer, node *model.Node) error {
-	return model.Errorf(model.CodeDenied, "%s uses another key than when it joined, or its key was reset: to get a new key, run berth node reset-key %s on a server, and on the host "+
-		"delete node.pem and run berthd join", p, node.Name)
+	return model.Errorf(model.CodeDenied, "%s uses another key than when it joined, or its key was reset", p).
+		Advise("to get a new key, run '`berth node reset-key %s`' on a server, and on the host delete "+
+			"node.pem and run berthd join", node.Name)
 }
 
 func errOtherRole(p trust.Peer, node *model.Node) error {

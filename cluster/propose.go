@@ -221,7 +221,8 @@ func isOutcomeLost(err error) bool {
 
 func errLeaderless() error {
 	return model.Errorf(model.CodeUnavailable,
-		"nothing was done, because no leader answered within %s: try again, or see berth cluster status", words.Duration(leaderTimeout))
+		"nothing was done, because no leader answered within %s", words.Duration(leaderTimeout)).
+		Advise("try again, or see `berth cluster status`")
 }
 
 func errCanceled(ctx context.Context) error {

@@ -38,7 +38,7 @@ func (d *Daemon) workerOverview() model.Overview {
 	if command := d.Agent.AcceptCommand(); command != "" {
 		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityWarning, Code: model.WarningHardwareWaiting, Kind: "node", ID: d.config.NodeID,
 			Text: message.New("new or changed hardware of this host gets no runs until a cluster admin accepts it").
-				Advise("run `%s` on a server", command)})
+				Advise("run '`%s`' on a server", command)})
 	}
 	if problem := d.Agent.Facts().GangNetworkProblem(); problem.Message != "" {
 		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityInfo, Code: model.WarningGangNetwork, Kind: "node", ID: d.config.NodeID, Text: problem})

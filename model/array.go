@@ -59,6 +59,7 @@ type Array struct {
 	// StopReason says why no further member starts; empty: the array goes on.
 	StopReason  string `json:"-" cbor:"6,keyasint,omitempty"`
 	StopMessage string `json:"-" cbor:"7,keyasint,omitempty"`
+	StoppedBy   string `json:"-" cbor:"645,keyasint,omitempty"` // with ReasonStopRequested
 	// WaitReason says why no member is created yet: ReasonWaitingForDependency or ReasonDependencyFailed; empty: the
 	// array waits for no other job.
 	WaitReason  string `json:"-" cbor:"200,keyasint,omitempty"`
@@ -124,12 +125,13 @@ func (a *Array) Count(running int) {
 func (a *Array) HasEnded() bool { return a.Counts.Waiting+a.Counts.Running == 0 }
 
 // WithStop returns a copy of the array that starts no further member. A nil or ended array is returned unchanged.
-func (a *Array) WithStop(reason, message string) *Array {
+func (a *Array) WithStop(reason, message, by string) *Array {
 	if a == nil || a.HasEnded() {
 		return a
 	}
 	n := *a
 	n.StopReason, n.StopMessage, n.WaitReason, n.WaitMessage = reason, message, "", ""
+	n.StoppedBy = by
 	return &n
 }
 

@@ -82,8 +82,9 @@ func (i *Instance) NoContainerError(command string) error {
 	} else {
 		kind, first = "an array", MemberRef(i.Name, i.JobArray.Layout().Number(0))
 	}
-	return Errorf(CodeConflict, "%s is %s, and each member has its own container: name a member, as in %s (berth job ls --array %[1]s shows the members)",
-		i.Name, kind, strings.Replace(command, "%s", first, 1))
+	return Errorf(CodeConflict, "%s is %s, and each member has its own container", i.Name, kind).
+		Advise("name a member, as in %s (`berth job ls --array %s` shows the members)",
+			strings.Replace(command, "%s", first, 1), i.Name)
 }
 
 // MemberNumber returns the number in the name of a member of an array or a gang.

@@ -89,6 +89,25 @@ func Errorf(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Text: message.New(format, args...).Map(limitText)}
 }
 
+// Advise returns a copy of the error with advice after a colon. See message.Text for the format.
+func (e *Error) Advise(format string, args ...any) *Error {
+	return e.withText(e.Text.Advise(format, args...))
+}
+
+// Also is like Advise, with a semicolon.
+func (e *Error) Also(format string, args ...any) *Error {
+	return e.withText(e.Text.Also(format, args...))
+}
+
+// Then is like Advise, with a new sentence.
+func (e *Error) Then(format string, args ...any) *Error {
+	return e.withText(e.Text.Then(format, args...))
+}
+
+func (e *Error) withText(text message.Text) *Error {
+	return &Error{Code: e.Code, Text: text.Map(limitText), Fields: e.Fields}
+}
+
 // InvalidField returns an Error with CodeInvalid about one field.
 func InvalidField(field, format string, args ...any) *Error {
 	problem := limitText(fmt.Sprintf(format, args...))

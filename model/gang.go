@@ -116,6 +116,9 @@ func DescribeGang(members []*Instance, deciding *Instance) *Instance {
 	isAboutAll := g.Message == MessageRunning || g.Message == MessageReady || g.Reason == ReasonWaitingForGang
 	if !isAboutAll && slices.ContainsFunc(members, func(m *Instance) bool { return m.Message != g.Message }) {
 		g.Message = fmt.Sprintf("member %d: %s", deciding.Rank, g.Message)
+		if g.Cause != "" {
+			g.Cause = fmt.Sprintf("member %d: %s", deciding.Rank, g.Cause)
+		}
 	}
 	return &g
 }

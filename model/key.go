@@ -117,7 +117,7 @@ func HashKey(secret string) string {
 
 // LoginAdvice says how a user who may not use the control socket of a host gets access.
 func LoginAdvice(user string) string {
-	return "to get an API key, ask an administrator to run berth member add " + ShellWord(user) + " --key; then run berth login"
+	return `to get an API key, ask an administrator to run "berth member add ` + ShellWord(user) + ` --key"; then run berth login`
 }
 
 // LoginCode is a one-time code with which a browser gets a session.

@@ -59,6 +59,6 @@ type RunPrice struct {
 	// PaidUntil is a forecast: it changes when other runs start or end.
 	PaidUntil time.Time `json:"paid_until,omitzero" doc:"about when the first budget is used up, if the active runs go on; absent: the budgets pay without end"`
 	Budget    string    `json:"budget,omitempty" doc:"the budget that is used up then"`
-	Fix       string    `json:"fix,omitempty" doc:"command that raises the budgets, and whom to ask if the caller may not run the command"`
+	Fix       Fix       `json:"fix,omitzero" doc:"raises the budgets"`
 	Note      string    `json:"note,omitempty" doc:"why a price or a budget has no effect on the run, though it was set"`
 }

@@ -3,15 +3,31 @@ package model
 import (
 	"slices"
 	"time"
+
+	"berth/model/message"
 )
 
 // Warning announces that an instance or a run will end soon.
 type Warning struct {
-	Reason  string    `json:"reason" cbor:"1,keyasint" doc:"such as WORKSPACE_DAILY_BUDGET_EXCEEDED, lifetime or max_duration"`
-	Message string    `json:"message" cbor:"2,keyasint"`
-	EndsAt  time.Time `json:"ends_at" cbor:"3,keyasint"`
+	Reason       string `json:"reason" cbor:"1,keyasint" doc:"such as WORKSPACE_DAILY_BUDGET_EXCEEDED, lifetime or max_duration"`
+	message.Text `cbor:"2,keyasint,omitzero"`
+	EndsAt       time.Time `json:"ends_at" cbor:"3,keyasint"`
 	// Fix depends on the caller, so only answers of the API have the field.
-	Fix string `json:"fix,omitempty" cbor:"-" doc:"command that prevents the end, and whom to ask if the caller may not run the command"`
+	Fix Fix `json:"fix,omitzero" cbor:"-"`
+}
+
+// Fix is a command that prevents the end of a run.
+type Fix struct {
+	Command string `json:"command"`
+	Ask     string `json:"ask,omitempty" doc:"who may run the command, such as: anna or bob; absent: the caller"`
+}
+
+// String returns the fix as a part of a sentence.
+func (f Fix) String() string {
+	if f.Ask == "" {
+		return f.Command
+	}
+	return "ask " + f.Ask + " to run " + f.Command
 }
 
 // IsOfBudget reports whether a budget ends the run. w may be nil.

@@ -76,10 +76,10 @@ const (
 func possibleChanges(run *model.Run, hosts []host) (kinds [][]change) {
 	var durations, counts, fewerCores, lessMemory []change
 	// The message of a run that waits for a reservation already suggests a max duration (describeObstacle).
-	hasHint := strings.Contains(run.Message, "with --max-duration ")
+	needsDuration := Code(run.Reason) != CodeWaitingForReservation
 	for _, text := range strings.Fields("24h 12h 8h 6h 4h 3h 2h 1h 30m 15m") {
 		d, _ := time.ParseDuration(text) // the texts are valid
-		if seconds := int64((d + adviceLifetime).Seconds()); !hasHint && (run.Spec.MaxDuration == 0 || seconds < run.Spec.MaxDuration) {
+		if seconds := int64((d + adviceLifetime).Seconds()); needsDuration && (run.Spec.MaxDuration == 0 || seconds < run.Spec.MaxDuration) {
 			durations = append(durations, change{"--max-duration " + text, func(r *model.Run) { r.Spec.MaxDuration = seconds }})
 		}
 	}

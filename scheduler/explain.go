@@ -55,7 +55,12 @@ type Reason struct {
 	// Message. The summary has no numbers that change when other runs start or end, because each
 	// change of the stored text is a log entry and an event.
 	Summary string
+	// AdviceFormat is the end of the message, as a format for the name of the instance. Equal requests share a reason, so only
+	// round.refuse appends the advice.
+	AdviceFormat string
 }
+
+const freshVolumeAdvice = " (berth instance start %s --fresh-volume)"
 
 // Final reports whether the run fails, because no registered node can ever run it.
 func (r *Reason) Final() bool { return model.Code(r.Code).IsImpossible() }
@@ -182,8 +187,8 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	c := d.candidateOn(&hosts[i])
 	if !ruleFilter.passes(c) {
 		return &Reason{Code: CodeWaitingForVolume, Message: fmt.Sprintf(
-			"its volume is on node %s, which %s: it waits until it may use that node, or starts elsewhere with an empty volume (berth instance start %s --fresh-volume)",
-			c.host.node.Name, ruleFilter.describe(c), anyInstance)}
+			"its volume is on node %s, which %s: it waits until it may use that node, or starts elsewhere with an empty volume",
+			c.host.node.Name, ruleFilter.describe(c)), AdviceFormat: freshVolumeAdvice}
 	}
 	for _, f := range filters {
 		if !f.canEverPass(c) {
@@ -201,8 +206,8 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	}
 	if closed := statusText(c.host.node.Status); closed != "" {
 		return &Reason{Code: CodeWaitingForVolume, Message: fmt.Sprintf(
-			"its volume is on node %s, which is %s: it waits for that node, or starts elsewhere with an empty one (berth instance start %s --fresh-volume)",
-			c.host.node.Name, closed, anyInstance)}
+			"its volume is on node %s, which is %s: it waits for that node, or starts elsewhere with an empty one",
+			c.host.node.Name, closed), AdviceFormat: freshVolumeAdvice}
 	}
 	return nil
 }
@@ -343,7 +348,7 @@ func describeLack(f *filter, d *demand, free int64, areSeveral bool) string {
 	if f != gpuFilter {
 		has, needs := formatPair(f, free, f.requested(d))
 		if free <= 0 {
-			has, only = has[strings.LastIndex(has, " ")+1:], "no" // the noun, such as "memory"
+			has, only = f.noun, "no"
 		}
 		return fmt.Sprintf("has %s %s free, and the run needs %s", only, has, needs)
 	}
@@ -366,5 +371,5 @@ func formatPair(f *filter, a, b int64) (string, string) {
 		return words.Cores(a), words.Cores(b)
 	}
 	first, second := words.Sizes(a, b)
-	return strings.Replace(f.format(a), words.Size(a), first, 1), second
+	return first + " of " + f.noun, second
 }

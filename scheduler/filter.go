@@ -25,6 +25,7 @@ type filter struct {
 	available func(c candidate) int64 // amount that the host has free now
 	capacity  func(c candidate) int64 // amount that the host has when it is idle and takes new runs
 	format    func(int64) string      // writes an amount with its unit; nil for GPUs
+	noun      string                  // what the amount measures; empty for GPUs
 }
 
 // passes reports whether a host meets the condition now.
@@ -134,6 +135,7 @@ var cpuFilter = &filter{
 	available: func(c candidate) int64 { return c.host.free.CPUMilli },
 	capacity:  func(c candidate) int64 { return c.host.node.Total.CPUMilli },
 	format:    words.Cores,
+	noun:      "cores",
 }
 
 var memoryFilter = &filter{
@@ -143,6 +145,7 @@ var memoryFilter = &filter{
 	available: func(c candidate) int64 { return c.host.free.MemoryMiB },
 	capacity:  func(c candidate) int64 { return c.host.node.Total.MemoryMiB },
 	format:    memory,
+	noun:      "memory",
 }
 
 var storageFilter = &filter{
@@ -152,6 +155,7 @@ var storageFilter = &filter{
 	available: func(c candidate) int64 { return max(0, c.host.free.StorageMiB) + c.demand.existingStorage(c.host) },
 	capacity:  func(c candidate) int64 { return max(c.host.node.Total.StorageMiB, c.demand.existingStorage(c.host)) },
 	format:    storage,
+	noun:      "storage",
 }
 
 var fullFilter = &filter{

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"berth/internal/words"
@@ -147,22 +146,22 @@ func (o *outlook) describeEndless(blockers []*allocation) string {
 		return cmp.Or(cmp.Compare(boolToInt(a.run.Kind == model.KindInteractive), boolToInt(b.run.Kind == model.KindInteractive)),
 			b.run.Times.Assigned.Compare(a.run.Times.Assigned))
 	}).run
-	who := "a run of another workspace"
+	who, comma := "a run of another workspace", ""
 	if name, owner := o.nameOf(first); name != "" {
 		who = fmt.Sprintf("%s (%s)", name, owner)
 	}
 	if !o.future.starts[first.ID].IsZero() {
-		who += ", which starts first,"
+		who, comma = who+", which starts first", ","
 	}
 	switch {
 	case len(blockers) > 1:
-		return fmt.Sprintf("%s and %s have no end", who, words.Count(len(blockers)-1, "other run"))
+		return fmt.Sprintf("%s and %s have no end", who+comma, words.Count(len(blockers)-1, "other run"))
 	case isEnding(first):
-		return who + " takes too long to stop"
+		return who + comma + " takes too long to stop"
 	case first.IsEndPostponed:
-		return "the end of " + strings.TrimSuffix(who, ",") + " was postponed before"
+		return "the end of " + who + " was postponed before"
 	}
-	return who + " has no end"
+	return who + comma + " has no end"
 }
 
 // listBlockers returns the active runs that must end before the run at an index of the queue fits. If the run would fit

@@ -202,7 +202,7 @@ func TestReasons(t *testing.T) {
 			CodeWaitingForVolume, "its volume is on node a, which is not in the cluster; bring the node back, or start with a fresh volume"},
 		{"volume on a node that takes no runs", []NodeInfo{withChange(newTestNode("a", h100, 8), func(n *NodeInfo) { n.Status = fit.NodeDraining }), newTestNode("b", h100, 8)},
 			Request{Resources: gpus(2, "h100"), Node: "a"}, CodeWaitingForVolume,
-			"its volume is on node a, which is draining: it waits for that node, or starts elsewhere with an empty one (berth instance start INSTANCE --fresh-volume)"},
+			"its volume is on node a, which is draining: it waits for that node, or starts elsewhere with an empty one (berth instance start %s --fresh-volume)"},
 		{"volume where it can never run", []NodeInfo{newTestNode("a", t4, 8), newTestNode("b", h100, 8)}, Request{Resources: gpus(2, "h100"), Node: "a"},
 			CodeWaitingForVolume, "its volume is on node a, which can never run it, because the node has no H100; ask for less, move the volume, or start with a fresh one"},
 	} {
@@ -211,7 +211,7 @@ func TestReasons(t *testing.T) {
 			t.Errorf("%s: placed on %s", test.name, got.Node)
 			continue
 		}
-		if diff := cmp.Diff(Reason{Code: test.code, Message: test.message}, Reason{Code: got.Reason.Code, Message: got.Reason.Message}); diff != "" {
+		if diff := cmp.Diff(Reason{Code: test.code, Message: test.message}, Reason{Code: got.Reason.Code, Message: got.Reason.Message + got.Reason.AdviceFormat}); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", test.name, diff)
 		}
 	}

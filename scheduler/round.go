@@ -2,7 +2,7 @@ package scheduler
 
 import (
 	"cmp"
-	"strings"
+	"fmt"
 	"time"
 
 	"berth/model"
@@ -221,17 +221,13 @@ func (r *round) backfillOrMakeSlice(d *demand) (decision Decision, options []sli
 	return r.makeSlice(d)
 }
 
-// anyInstance is the placeholder for the name of the instance in the command that a reason suggests. Equal requests
-// share a reason, so only round.refuse inserts the name.
-const anyInstance = "INSTANCE"
-
-// refuse returns the decision that a run waits, with the name of the run's instance in the reason.
+// refuse returns the decision that a run waits, with the advice for the run's instance in the message.
 func (r *round) refuse(request *Request, reason *Reason) Decision {
-	if before, after, found := strings.Cut(reason.Message, " start "+anyInstance); found {
+	if reason.AdviceFormat != "" {
 		if run := r.view.Run(request.Run); run != nil && r.view.Instance(run.Instance) != nil {
-			named := *reason
-			named.Message = before + " start " + r.view.Instance(run.Instance).Name + after
-			reason = &named
+			advised := *reason
+			advised.Message, advised.AdviceFormat = reason.Message+fmt.Sprintf(reason.AdviceFormat, r.view.Instance(run.Instance).Name), ""
+			reason = &advised
 		}
 	}
 	return Decision{Run: request.Run, Reason: reason}

@@ -139,7 +139,8 @@ func (c *RotateKey) apply(t *entryTx) error {
 		return err
 	}
 	if status := old.Status(t.at); status != "valid" {
-		return model.Errorf(model.CodeConflict, "API key %s is %s: make another (berth key create)", old.ID, status)
+		return model.Errorf(model.CodeConflict, "API key %s is %s", old.ID, status).
+			Advise("make another (`berth key create`)")
 	}
 	// The caller gets the new secret, so the rules for a new key apply.
 	if err := cmp.Or(t.keys.checkGrant(old), t.keys.checkBounds("API key "+old.ID, &old.Bounds)); err != nil {
@@ -181,7 +182,7 @@ func (t keyRules) require(id string) (*model.Key, error) {
 			return k, t.checkRank(k.Workspace, k.User)
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no API key %.40q: berth key ls lists them", id)
+	return nil, model.Errorf(model.CodeNotFound, "there is no API key %.40q", id).Advise("`berth key ls` lists them")
 }
 
 // prune deletes keys that expired or were revoked longer than keyRetention ago. The issuers of valid credentials stay,

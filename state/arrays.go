@@ -266,8 +266,9 @@ func (t arrayRules) deleteResults(array string) {
 // start starts a new array, or starts the failed and cancelled members of an array again.
 func (t arrayRules) start(inst *model.Instance) error {
 	if a := inst.JobArray; a.Counts.Succeeded == a.Counts.Total {
-		return model.Errorf(model.CodeConflict, "all %d members of array %s have succeeded: to run one member again, name the member, as in berth start %s",
-			a.Counts.Total, inst.Name, model.MemberRef(inst.Name, a.Layout().Number(0)))
+		return model.Errorf(model.CodeConflict, "all %d members of array %s have succeeded", a.Counts.Total, inst.Name).
+			Advise("to run one member again, name the member, as in `berth start %s`",
+				model.MemberRef(inst.Name, a.Layout().Number(0)))
 	}
 	u := t.edit(inst)
 	u.ExitCode = 0
@@ -286,7 +287,8 @@ func (u *arrayUpdate) resume() error {
 		return denial
 	}
 	if u.inst.Desired != model.DesiredRunning && u.Counts.Running > 0 {
-		return model.Errorf(model.CodeConflict, "members of array %s are still stopping: try again after berth job wait %[1]s", u.inst.Name)
+		return model.Errorf(model.CodeConflict, "members of array %s are still stopping", u.inst.Name).
+			Advise("try again after `berth job wait %s`", u.inst.Name)
 	}
 	if err := u.dependencies.holdArray(u.inst); err != nil {
 		return err
@@ -353,7 +355,9 @@ func refuseRestart(inst *model.Instance) error {
 	if inst == nil || inst.JobArray == nil {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "%s is an array: berth start %[1]s runs the failed and cancelled members again, and berth job cancel %[1]s stops all members", inst.Name)
+	return model.Errorf(model.CodeConflict, "%s is an array", inst.Name).
+		Advise("`berth start %s` runs the failed and cancelled members again, and "+
+			"`berth job cancel %s` stops all members", inst.Name, inst.Name)
 }
 
 // checkBudgetChange refuses a budget below the money that the members have spent or reserved.
@@ -373,7 +377,7 @@ func (t arrayRules) stopAllOf(workspace, user string) {
 	for inst := range instances.Scan(t, "workspace", workspace) {
 		if a := inst.JobArray; a != nil && !a.HasEnded() && a.StopReason == "" && (inst.Owner == user || a.User == user) {
 			n := *inst
-			n.JobArray = a.WithStop(reasonUserRemoved, "no further member starts, because "+user+" was removed from the workspace")
+			n.JobArray = a.WithStop(reasonUserRemoved, "no further member starts, because "+user+" was removed from the workspace", "")
 			t.instances.put(&n)
 		}
 	}

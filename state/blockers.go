@@ -158,11 +158,13 @@ func (c *AskOwner) apply(t *entryTx) error {
 	isRecent := func(r *model.Run) bool { return r.Asked != nil && t.at.Sub(r.Asked.At).Abs() < model.AskInterval }
 	switch {
 	case inst.JobArray != nil:
-		return model.Errorf(model.CodeConflict, "%s is an array: ask about one of its members, which berth job ls --array %[1]s shows", inst.Name)
+		return model.Errorf(model.CodeConflict, "%s is an array", inst.Name).
+			Advise("ask about one of its members, which `berth job ls --array %s` shows", inst.Name)
 	case run == nil || !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped:
 		return model.Errorf(model.CodeConflict, "%s isn't running, so there is nothing to give back", inst.Name)
 	case inst.Owner == by:
-		return model.Errorf(model.CodeConflict, "%s is yours. To give its resources back: berth stop %[1]s", inst.Name)
+		return model.Errorf(model.CodeConflict, "%s is yours", inst.Name).
+			Then("To give its resources back: `berth stop %s`", inst.Name)
 	case isRecent(run):
 		return model.Errorf(model.CodeConflict, "%s has already asked %s about %s: the next question is possible at %s",
 			run.Asked.By, inst.Owner, inst.Name, words.Time(run.Asked.At.Add(model.AskInterval)))

@@ -8,6 +8,7 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state/billing"
 )
 
@@ -21,7 +22,7 @@ func (m Money) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	case len(short) == 0:
 		return nil
 	}
-	w := &model.Warning{Reason: string(short[0].Code), EndsAt: short[0].EndsAt, Message: short[0].Title + " is used up at about that time",
+	w := &model.Warning{Reason: string(short[0].Code), EndsAt: short[0].EndsAt, Text: message.Plain(short[0].Title + " is used up at about that time"),
 		Fix: m.adviseRaise(m.Workspace(run.Workspace), run.Rate, short, by)}
 	if denial != nil {
 		w.EndsAt, w.Message = denial.EndsAt, short[0].Title+" is used up then"
@@ -31,8 +32,8 @@ func (m Money) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 }
 
 // adviseRaise returns a command line that raises the budgets that will end a run. short has these budgets, the earliest
-// first, and rate is the rate of the run. If the caller may not run the command, the text says whom to ask.
-func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Shortfall, by Caller) string {
+// first, and rate is the rate of the run.
+func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Shortfall, by Caller) model.Fix {
 	const usd = 1_000_000
 	var ofArray, ofWorkspace, ofCluster string
 	needsClusterAdmin := false
@@ -62,11 +63,11 @@ func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 	command := strings.Join(slices.DeleteFunc([]string{ofArray, ofWorkspace, ofCluster}, func(c string) bool { return c == "" }), " && ")
 	switch {
 	case needsClusterAdmin:
-		return "ask a cluster admin to run " + command
+		return model.Fix{Command: command, Ask: "a cluster admin"}
 	case command == ofArray || roleOf(m, by, w.ID).IsManager():
-		return command
+		return model.Fix{Command: command}
 	}
-	return "ask " + cmp.Or(m.nameManagers(w.ID), "a cluster admin") + " to run " + command
+	return model.Fix{Command: command, Ask: cmp.Or(m.nameManagers(w.ID), "a cluster admin")}
 }
 
 // nameManagers returns up to three owners or admins of a workspace, such as "anna or bob".

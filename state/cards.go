@@ -5,7 +5,6 @@ import (
 	"iter"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"berth/gpu"
@@ -30,13 +29,12 @@ const (
 	maxRemovedNodeCards = 2048
 )
 
-// cardEvents has the events that are entries in the history of a card.
-var cardEvents = map[string]gpu.CardEntryKind{
-	"device.cleared":       gpu.CardCleared,
-	"device.drained":       gpu.CardDrained,
-	"device.enabled":       gpu.CardEnabled,
-	"device.repaired":      gpu.CardRepaired,
-	"device.repair_failed": gpu.CardRepairFailed,
+// cardNote is an entry for the history of a card. The entry is written after the faults that the same command records.
+type cardNote struct {
+	card   cardKey
+	kind   gpu.CardEntryKind
+	text   string
+	repair gpu.Repair
 }
 
 // cardKey is the key of a row in the table cards.
@@ -68,13 +66,13 @@ func (t cardRules) updateAll() {
 	for _, key := range t.staleCards {
 		t.record(key)
 	}
-	for i := range t.events {
-		t.recordEvent(&t.events[i])
+	for _, note := range t.cardNotes {
+		t.recordNote(note)
 	}
 	for _, key := range t.staleCards {
 		t.review(key.uuid)
 	}
-	t.staleCards = nil
+	t.staleCards, t.cardNotes = nil, nil
 }
 
 // record makes a row agree with the device. A restored state is older than the histories, so a restore changes only the
@@ -168,21 +166,17 @@ func (t cardRules) blameHostIfAllFail(node string) {
 	}
 }
 
-// recordEvent adds an entry to the history of a card if an event is in cardEvents.
-func (t cardRules) recordEvent(e *model.Event) {
-	kind, isEntry := cardEvents[e.Type]
-	if !isEntry {
-		return
-	}
-	d := devices.Get(t, "id", e.Object)
-	if d == nil {
-		return
-	}
-	if old := cards.Get(t, "id", cardKeyOf(d).uuid, d.Node); old != nil {
+// addNote queues an entry for the history of a card. repair is empty unless the entry is about a repair.
+func (t cardRules) addNote(d *gpu.Device, kind gpu.CardEntryKind, text string, repair gpu.Repair) {
+	t.cardNotes = append(t.cardNotes, cardNote{cardKeyOf(d), kind, text, repair})
+}
+
+func (t cardRules) recordNote(note cardNote) {
+	if old := cards.Get(t, "id", note.card.uuid, note.card.node); old != nil {
 		r := *old
-		r.AddEntry(kind, strings.TrimLeft(strings.TrimPrefix(e.Message, t.devices.name(d)), ": "), t.at)
-		if kind == gpu.CardRepaired || e.Reason == string(gpu.RepairReboot) { // a repair can fail before its reset
-			r.Entries[len(r.Entries)-1].Repair = gpu.Repair(e.Reason)
+		r.AddEntry(note.kind, note.text, t.at)
+		if note.kind == gpu.CardRepaired || note.repair == gpu.RepairReboot { // a repair can fail before its reset
+			r.Entries[len(r.Entries)-1].Repair = note.repair
 		}
 		cards.Put(t, &r)
 	}

@@ -78,8 +78,8 @@ func checkActiveLimits(in memdb.Reader, w *model.Workspace, user string, needs R
 			what = "active or waiting runs"
 		}
 		holder, command := l.describe(w)
-		return model.Errorf(model.CodeConcurrency, "%s has %s of %d %s: stop a run (berth ps), or ask an admin to raise the limit: %s",
-			holder, words.Milli(has), l.value, what, command)
+		return model.Errorf(model.CodeConcurrency, "%s has %s of %d %s", holder, words.Milli(has), l.value, what).
+			Advise("stop a run (`berth ps`), or ask an admin to raise the limit: %s", command)
 	}
 	return nil
 }

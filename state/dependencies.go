@@ -190,7 +190,10 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 // leaveQueue takes the pending run of an instance out of the queue if a new dependency isn't met.
 func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 	if reason, _ := explainDependencies(t, inst); reason != "" && memdb.First(storedMembers(t, inst.ID)) != nil {
-		return model.Errorf(model.CodeConflict, "array %s has members in the queue or on nodes, so it is too late to wait: run berth job cancel %[1]s --wait, repeat this command, then run berth start %[1]s", inst.Name)
+		return model.Errorf(model.CodeConflict,
+			"array %s has members in the queue or on nodes, so it is too late to wait", inst.Name).
+			Advise("run `berth job cancel %s --wait`, repeat this command, then run `berth start %s`",
+				inst.Name, inst.Name)
 	}
 	run := t.latestRun(inst)
 	if run == nil || run.Phase != model.PhasePending || run.AwaitsDependencies {

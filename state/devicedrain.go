@@ -44,7 +44,8 @@ func (c *DrainDevice) apply(t *entryTx) error {
 		limit /= 2
 	}
 	if len(d.Drains) >= limit && !slices.ContainsFunc(d.Drains, isOwn) {
-		return model.Errorf(model.CodeConflict, "%s has %d drains already, and gets no more: berth device get %s shows them", t.devices.name(d), len(d.Drains), d.UUID)
+		return model.Errorf(model.CodeConflict, "%s has %d drains already, and gets no more", t.devices.name(d), len(d.Drains)).
+			Advise("`berth device get %s` shows them", d.UUID)
 	}
 	t.devices.drain(d, drain)
 	return nil
@@ -80,6 +81,7 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 	t.putDrained(&n)
 	if isNews {
 		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+" is drained "+drain.Describe())
+		t.cards.addNote(&n, gpu.CardDrained, "is drained "+drain.Describe(), "")
 	}
 	t.enforceDeadlines(&n)
 }
@@ -195,7 +197,8 @@ func (c *EnableDevice) apply(t *entryTx) error {
 		return t.deniedError("only a cluster admin may end the drains of others")
 	}
 	if repaired := d.RepairDrain(); repaired != "" && c.All {
-		return model.Errorf(model.CodeConflict, "a repair keeps runs off %s: a cluster admin ends that with berth device repair %s --cancel", t.devices.name(d), repaired)
+		return model.Errorf(model.CodeConflict, "a repair keeps runs off %s", t.devices.name(d)).
+			Advise("a cluster admin ends that with `berth device repair %s --cancel`", repaired)
 	}
 	t.devices.endDrains(d, func(o gpu.Drain) bool { return c.All || o.HasOwner(t.env.Principal, c.Source) }, "was ended by "+t.env.Principal)
 	return nil
@@ -217,9 +220,11 @@ func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how 
 		return
 	}
 	t.putDrained(&n)
-	message := fmt.Sprintf("%s: the drain by %s %s", t.name(&n), strings.Join(owners, " and "), how)
+	note := fmt.Sprintf("the drain by %s %s", strings.Join(owners, " and "), how)
 	if n.IsDrained() {
-		t.addEventOf("device.drained", &n, gpu.ReasonDrained, message+", but the GPU is still "+n.DescribeDrains())
+		note += ", but the GPU is still " + n.DescribeDrains()
+		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+": "+note)
+		t.cards.addNote(&n, gpu.CardDrained, note, "")
 		return
 	}
 	for _, enabled := range slices.AppendSeq([]*gpu.Device{&n}, devices.Scan(t, "parent", d.UUID)) {
@@ -227,7 +232,8 @@ func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how 
 		t.requireTest(&tested, 0)
 		t.put(&tested)
 	}
-	t.addEventOf("device.enabled", &n, "", message)
+	t.addEventOf("device.enabled", &n, "", t.name(&n)+": "+note)
+	t.cards.addNote(&n, gpu.CardEnabled, note, "")
 }
 
 // drainDueAt returns when a Sweep has to stop the runs of a drained GPU, or to end a drain; zero: never.

@@ -23,8 +23,9 @@ func (c *ClearDevice) apply(t *entryTx) error {
 	d.SliceOrder = d.SliceOrder.WithoutFailure()
 	t.devices.put(&d)
 	t.devices.resume(&d)
-	t.addEventOf("device.cleared", &d, "",
-		t.devices.name(&d)+": its earlier faults were cleared by "+t.env.Principal)
+	note := "its earlier faults were cleared by " + t.env.Principal
+	t.addEventOf("device.cleared", &d, "", t.devices.name(&d)+": "+note)
+	t.cards.addNote(&d, gpu.CardCleared, note, "")
 	return nil
 }
 

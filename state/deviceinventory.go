@@ -122,9 +122,11 @@ func (c *ForgetDevice) apply(t *entryTx) error {
 	case !d.Missing:
 		return model.Errorf(model.CodeConflict, "%s is still there: take it out of the host first, or exclude it with [gpu] exclude in the configuration of the host", name)
 	case len(d.Holders) > 0 || t.devices.isParentOrSliceHeld(d):
-		return model.Errorf(model.CodeConflict, "a run still holds %s: stop the run, or reboot the host; berth device get %s shows the run", name, d.UUID)
+		return model.Errorf(model.CodeConflict, "a run still holds %s", name).
+			Advise("stop the run, or reboot the host; `berth device get %s` shows the run", d.UUID)
 	case d.Blocked != "":
-		return model.Errorf(model.CodeConflict, "the quarantined container %s still holds %s: berth node reap %s %s", d.Blocked, name, nodeName(t, d.Node), d.Blocked)
+		return model.Errorf(model.CodeConflict, "the quarantined container %s still holds %s", d.Blocked, name).
+			Advise("`berth node reap %s %s`", nodeName(t, d.Node), d.Blocked)
 	}
 	devices.Delete(t, d)
 	t.nodes.revokeGPU(d)

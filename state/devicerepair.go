@@ -44,7 +44,8 @@ func (c *RepairDevice) apply(t *entryTx) error {
 	case c.Reboot && node.Role == model.NodeServer && memdb.Count(nodes.Scan(t, "id"), isServer) == 2:
 		return model.Errorf(model.CodeConflict, "the cluster has two servers, so a reboot of %s may stop the whole cluster: add a third server, or leave out --reboot and reboot the host yourself", node.Name)
 	case isNew && d.NeedsReboot() && !c.Reboot:
-		return model.Errorf(model.CodeConflict, "only a reboot of the host can repair %s: berth device repair %s --reboot drains and reboots the host", name, d.UUID)
+		return model.Errorf(model.CodeConflict, "only a reboot of the host can repair %s", name).
+			Advise("`berth device repair %s --reboot` drains and reboots the host", d.UUID)
 	case isNew:
 		t.addEventOf("device.repair_started", d, "", "the repair of "+name+" was ordered by "+o.By)
 	}
@@ -104,8 +105,11 @@ func (t deviceRules) endRepair(d *gpu.Device, o gpu.RepairOrder, step gpu.Repair
 	case gpu.RepairSucceeded:
 		t.resume(devices.Get(t, "id", d.UUID))
 		t.addEventOf("device.repaired", d, string(o.Method()), t.name(d)+" is repaired: "+message)
+		t.cards.addNote(d, gpu.CardRepaired, "is repaired: "+message, o.Method())
 	case gpu.RepairFailed:
-		t.addEventOf("device.repair_failed", d, string(o.Method()), "the repair of "+t.name(d)+" has failed: "+message)
+		note := "the repair of " + t.name(d) + " has failed: " + message
+		t.addEventOf("device.repair_failed", d, string(o.Method()), note)
+		t.cards.addNote(d, gpu.CardRepairFailed, note, o.Method())
 	default:
 		t.addEventOf("device.repair_canceled", d, string(o.Method()), "the repair of "+t.name(d)+" was "+message)
 	}

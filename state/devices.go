@@ -211,7 +211,7 @@ func (t deviceRules) name(d *gpu.Device) string { return d.NameOn(nodeName(t, d.
 func (t deviceRules) require(uuid string) (*gpu.Device, error) {
 	d := devices.Get(t, "id", uuid)
 	if d == nil {
-		return nil, model.Errorf(model.CodeNotFound, "there is no GPU %.60q: berth device ls lists them", uuid)
+		return nil, model.Errorf(model.CodeNotFound, "there is no GPU %.60q", uuid).Advise("`berth device ls` lists them")
 	}
 	t.result.Object = d.UUID
 	return d, nil

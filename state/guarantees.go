@@ -8,6 +8,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 	"berth/state/fit"
 	"berth/state/memdb"
 )
@@ -335,7 +336,7 @@ func (t runRules) warnReclaimed(run *model.Run, end time.Time) {
 		return
 	}
 	outlook, _ := reclaimOutlook(instances.Get(t, "id", run.Instance))
-	t.warn(run, model.Warning{Reason: model.ReasonReclaimed, EndsAt: end, Message: reclaimCause + outlook})
+	t.warn(run, model.Warning{Reason: model.ReasonReclaimed, EndsAt: end, Text: message.Plain(reclaimCause + outlook)})
 }
 
 func (t runRules) stopReclaimed(run *model.Run) {

@@ -35,8 +35,8 @@ func (c *GiveInstance) apply(t *entryTx) error {
 		return err
 	}
 	if old.Group != "" && c.ID == old.ID {
-		return model.Errorf(model.CodeConflict, "%s is a member of a gang, which is handed over as a whole: berth instance give %s --to %s",
-			old.Name, old.JobName(), model.ShellWord(c.To))
+		return model.Errorf(model.CodeConflict, "%s is a member of a gang, which is handed over as a whole", old.Name).
+			Advise("`berth instance give %s --to %s`", old.JobName(), model.ShellWord(c.To))
 	}
 	if err := checkNewID("instance", c.NewID, instances.Get(t, "id", c.NewID)); err != nil {
 		return err
@@ -171,9 +171,12 @@ func (t instanceRules) checkGivable(inst *model.Instance, to string) error {
 	isPrivate := t.view().ImportScope(digest, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}).Owner != ""
 	switch run := t.latestRun(inst); {
 	case inst.JobArray != nil && !inst.JobArray.HasEnded():
-		return model.Errorf(model.CodeConflict, "array %s can be handed over only after its end: berth stop %[1]s --wait", inst.Name)
+		return model.Errorf(model.CodeConflict, "array %s can be handed over only after its end", inst.Name).
+			Advise("`berth stop %s --wait`", inst.Name)
 	case run != nil && !run.Phase.IsTerminal():
-		return model.Errorf(model.CodeConflict, "instance %s can be handed over only while it is stopped, and its run is %s: berth stop %s --wait", inst.Name, run.Phase, inst.JobName())
+		return model.Errorf(model.CodeConflict,
+			"instance %s can be handed over only while it is stopped, and its run is %s", inst.Name, run.Phase).
+			Advise("`berth stop %s --wait`", inst.JobName())
 	case isPrivate && !t.view().IsImportedImage(digest, inst.Workspace, to):
 		return model.Errorf(model.CodeConflict, "image %s was imported only for %s, so %s or an admin of the workspace must import it first%s",
 			inst.Spec.Image, inst.Owner, to, t.adviseOnlyFiles(inst, to))
@@ -208,9 +211,13 @@ func (c *GiveVolume) apply(t *entryTx) error {
 	case err != nil:
 		return err
 	case v.Array != "":
-		return model.Errorf(model.CodeConflict, "volume %s has the results of a member of an array, and is deleted with the array: berth job results %s copies the results", v.ID, v.Name)
+		return model.Errorf(model.CodeConflict,
+			"volume %s has the results of a member of an array, and is deleted with the array", v.ID).
+			Advise("`berth job results %s` copies the results", v.Name)
 	case !v.Detached:
-		return model.Errorf(model.CodeConflict, "volume %s belongs to instance %s, which is handed over together with its files: berth instance give %s --to %s", v.ID, v.Name, v.Name, model.ShellWord(c.To))
+		return model.Errorf(model.CodeConflict,
+			"volume %s belongs to instance %s, which is handed over together with its files", v.ID, v.Name).
+			Advise("`berth instance give %s --to %s`", v.Name, model.ShellWord(c.To))
 	case v.Purging:
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // applyIdle warns the owner of a run that has become idle, or removes the warning when the run is in use
@@ -34,7 +35,8 @@ func (t runRules) warnIdle(run *model.Run) {
 	n := *run
 	n.IdleWarningTerm = t.term
 	t.warn(&n, model.Warning{Reason: model.ReasonIdle, EndsAt: end,
-		Message: fmt.Sprintf("its GPUs are idle; berth instance keep %s --for 4h keeps it running", instanceName(t, run))})
+		Text: message.New("its GPUs are idle").
+			Also("`berth instance keep %s --for 4h` keeps it running", instanceName(t, run))})
 }
 
 // idleStopAt returns when a Sweep stops an idle run; zero: never.
@@ -78,7 +80,8 @@ func (c *KeepInstance) apply(t *entryTx) error {
 	run := t.latestRun(inst)
 	switch longest := t.at.Add(model.MaxIdleTimeout * time.Second); {
 	case run == nil || run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped:
-		return model.Errorf(model.CodeConflict, "instance %s isn't running: berth start %s starts it", inst.Name, inst.Name)
+		return model.Errorf(model.CodeConflict, "instance %s isn't running", inst.Name).
+			Advise("`berth start %s` starts it", inst.Name)
 	case run.Spec.IdleTimeout == 0:
 		return model.Errorf(model.CodeConflict, "instance %s has no idle timeout, so it isn't stopped when it is idle", inst.Name)
 	case !c.Until.After(t.at) || c.Until.After(longest):

@@ -96,7 +96,8 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 		return model.InvalidField("digest", "%v", err)
 	}
 	if old == nil && scope == (oci.Scope{}) && countRows(imageNames.Scan(t, "workspace", "")) >= maxImageNames {
-		return model.Errorf(model.CodeConflict, "the cluster has %d image names, the most there may be: remove images with berth image rm IMAGE", maxImageNames)
+		return model.Errorf(model.CodeConflict, "the cluster has %d image names, the most there may be", maxImageNames).
+			Advise("remove images with `berth image rm IMAGE`")
 	}
 	if old != nil && old.Digest != image.Digest {
 		t.keepReplacedImage(old)

@@ -190,8 +190,8 @@ func (c *RestartInstance) apply(t *entryTx) error {
 	if gang := findGang(t, c.ID); gang != nil && run != nil {
 		hasEnded = runs.Get(t, "id", gang.Run).Phase.IsTerminal()
 	} else if inst.Group != "" && !hasEnded {
-		return model.Errorf(model.CodeConflict, "instance %s is a member of a gang, whose members start together: berth restart %s",
-			inst.Name, inst.JobName())
+		return model.Errorf(model.CodeConflict, "instance %s is a member of a gang, whose members start together", inst.Name).
+			Advise("`berth restart %s`", inst.JobName())
 	}
 	switch {
 	case hasEnded && inst.Group != "":
@@ -286,7 +286,7 @@ func instanceOfLatest(in memdb.Reader, run *model.Run) *model.Instance {
 func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 	n := *inst
 	n.Desired, n.NextRun, n.NextUser = model.DesiredStopped, "", ""
-	n.JobArray = n.JobArray.WithStop(reason, message)
+	n.JobArray = n.JobArray.WithStop(reason, message, t.requesterOfStop(reason))
 	t.put(&n)
 	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
 		t.runs.stop(run, reason, message)

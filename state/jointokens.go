@@ -77,7 +77,8 @@ type RevokeToken struct {
 func (c *RevokeToken) apply(t *entryTx) error {
 	old := tokens.Get(t, "id", c.ID)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "there is no join token %.40q: berth cluster token ls lists them", c.ID)
+		return model.Errorf(model.CodeNotFound, "there is no join token %.40q", c.ID).
+			Advise("`berth cluster token ls` lists them")
 	}
 	t.result.Object = old.ID
 	if old.RevokedAt.IsZero() {

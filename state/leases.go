@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/model/message"
 	"berth/state/billing"
 )
 
@@ -45,7 +46,7 @@ func (t runRules) warnOfBudgets(money Money, before, after *billing.Meter) {
 		t.withdrawWarning(runs.Get(t, "id", after.Run), model.ReasonAnyBudget, "its lease is renewed again")
 	default:
 		n := *runs.Get(t, "id", after.Run)
-		n.Warnings = n.Warnings.With(model.Warning{Reason: string(after.DenialCode), EndsAt: after.Lease.PaidUntil, Message: after.DenialMessage})
+		n.Warnings = n.Warnings.With(model.Warning{Reason: string(after.DenialCode), EndsAt: after.Lease.PaidUntil, Text: message.Plain(after.DenialMessage)})
 		n.IsBudgetEndAnnounced = true
 		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)))
 	}
@@ -74,7 +75,7 @@ func (t runRules) moveWarning(run string, end time.Time) {
 	old := runs.Get(t, "id", run)
 	if w := old.Warnings.Of(model.ReasonAnyBudget); w != nil && end.After(w.EndsAt) {
 		n := *old
-		n.Warnings = n.Warnings.With(model.Warning{Reason: w.Reason, Message: w.Message, EndsAt: end})
+		n.Warnings = n.Warnings.With(model.Warning{Reason: w.Reason, Text: w.Text, EndsAt: end})
 		t.put(&n)
 	}
 }

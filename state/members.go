@@ -37,7 +37,8 @@ func (c *SetMember) apply(t *entryTx) error {
 	}
 	switch {
 	case c.New && was != "":
-		return model.Errorf(model.CodeExists, "%s is a member of workspace %s already, with role %s: to change the role, run berth member set %s --role ROLE", c.User, w.Slug, was, model.ShellWord(c.User))
+		return model.Errorf(model.CodeExists, "%s is a member of workspace %s already, with role %s", c.User, w.Slug, was).
+			Advise("to change the role, run `berth member set %s --role ROLE`", model.ShellWord(c.User))
 	case !c.New && was == "":
 		return notMemberError(w, c.User)
 	}
@@ -110,7 +111,8 @@ func colourFor(in memdb.Reader, user string) int {
 }
 
 func notMemberError(w *model.Workspace, user string) error {
-	return model.Errorf(model.CodeNotFound, "%.40q is no member of workspace %s: berth member ls shows them", user, w.Slug)
+	return model.Errorf(model.CodeNotFound, "%.40q is no member of workspace %s", user, w.Slug).
+		Advise("`berth member ls` shows them")
 }
 
 // checkRoleChange checks that the caller may change a user's role from was to role. The empty
@@ -214,8 +216,9 @@ func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLog
 	switch validKeys, name := t.keys.countValid(user), model.ShellWord(user); {
 	case isServiceUser(t, user):
 	case t.env.isClusterAdmin() && validKeys > 0 && isNewLogin:
-		return model.Errorf(model.CodeConflict, "%s is an existing user with %s. Add the same person without a new key. "+
-			"For another person, choose another name, or first run berth user rm %s", user, words.Count(validKeys, "API key"), name)
+		return model.Errorf(model.CodeConflict, "%s is an existing user with %s", user, words.Count(validKeys, "API key")).
+			Then("Add the same person without a new key. For another person, choose another name, or "+
+				"first run `berth user rm %s`", name)
 	case t.env.isClusterAdmin() && validKeys > 0:
 		t.result.Notice = fmt.Sprintf("%s is an existing user with %s. For another person, choose another name, or first run berth user rm %s",
 			user, words.Count(validKeys, "API key"), name)

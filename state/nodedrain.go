@@ -20,7 +20,8 @@ func (c *CordonNode) apply(t *entryTx) error {
 		return err
 	}
 	if !c.On && old.Draining {
-		return model.Errorf(model.CodeConflict, "node %s is being drained: berth node undrain %s ends that", old.Name, old.Name)
+		return model.Errorf(model.CodeConflict, "node %s is being drained", old.Name).
+			Advise("`berth node undrain %s` ends that", old.Name)
 	}
 	if old.Cordoned == c.On && old.CordonReason == "" && (c.On || old.FencedAt.IsZero() && len(old.FailedPaths) == 0) {
 		return nil
@@ -55,7 +56,9 @@ func (c *DrainNode) apply(t *entryTx) error {
 		return err
 	}
 	if c.Off && old.IsDrainedForRepair {
-		return model.Errorf(model.CodeConflict, "node %s is drained for the repair of a GPU: berth device ls --node %[1]s shows the GPU, and berth device repair GPU --cancel ends the drain", old.Name)
+		return model.Errorf(model.CodeConflict, "node %s is drained for the repair of a GPU", old.Name).
+			Advise("`berth device ls --node %s` shows the GPU, and `berth device repair GPU --cancel` ends the drain",
+				old.Name)
 	}
 	n := *old
 	n.IsDrainedForRepair = false // the drain of an operator stays after the repair

@@ -14,9 +14,9 @@ func (c *FenceNode) apply(t *entryTx) error {
 		return err
 	}
 	if old.Reachable {
-		return model.Errorf(model.CodeConflict,
-			"node %s is reachable, so its runs may be active: to empty it, run berth node drain %s; to remove the host, switch it off first, and fence the node when berth node ls shows it as unreachable (after about 10 s)",
-			old.Name, old.Name)
+		return model.Errorf(model.CodeConflict, "node %s is reachable, so its runs may be active", old.Name).
+			Advise("to empty it, run `berth node drain %s`; to remove the host, switch it off first, and fence the "+
+				"node when `berth node ls` shows it as unreachable (after about 10 s)", old.Name)
 	}
 	if !old.FencedAt.IsZero() {
 		return nil // no run was placed there since the first fence

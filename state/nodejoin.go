@@ -91,7 +91,8 @@ func CheckJoin(in memdb.Reader, c *AdmitNode, at time.Time) error {
 	if len(token.Hosts) > 0 {
 		last = ". The last host was " + token.Hosts[len(token.Hosts)-1].String() + ": if you don't know this host, somebody has stolen the token"
 	}
-	return model.Errorf(model.CodeDenied, "join token %s is used up: create another (berth cluster token create)%s", token.ID, last)
+	return model.Errorf(model.CodeDenied, "join token %s is used up", token.ID).
+		Advise("create another (`berth cluster token create`)%s", last)
 }
 
 // findJoinToken returns the join token of a host if the token is valid at a time. Callers
@@ -135,12 +136,13 @@ func checkJoiningHost(in memdb.Reader, c *AdmitNode, old *model.Node) error {
 	case c.Role == model.NodeServer && c.Address == "":
 		return model.InvalidField("address", "a server needs an address that other nodes can connect to; a host without one can join as a worker")
 	case old != nil && old.Key != c.Key && old.Key != resetKey:
-		return model.Errorf(model.CodeConflict,
-			"node %s (%s) is in the cluster already, with another key. If this host has a copy of its disk, run berthd clear --move-files here and join again. If this host is the node itself and has lost its key, run berth node reset-key %s on a server, and join again",
-			old.Name, old.ID, old.Name)
+		return model.Errorf(model.CodeConflict, "node %s (%s) is in the cluster already, with another key", old.Name, old.ID).
+			Then("If this host has a copy of its disk, run berthd clear --move-files here and join again. If "+
+				"this host is the node itself and has lost its key, run '`berth node reset-key %s`' on a server, and join again",
+				old.Name)
 	case old != nil && old.Role != c.Role:
-		return model.Errorf(model.CodeConflict, "node %s is a %s of this cluster already: to make it a %s, run berth node set %s --role %s on a server",
-			old.Name, old.Role, c.Role, old.Name, c.Role)
+		return model.Errorf(model.CodeConflict, "node %s is a %s of this cluster already", old.Name, old.Role).
+			Advise("to make it a %s, run '`berth node set %s --role %s`' on a server", c.Role, old.Name, c.Role)
 	}
 	return checkNodeName(in, c.Node, c.Name)
 }
@@ -174,8 +176,9 @@ func checkNodeName(in memdb.Reader, node, name string) error {
 	}
 	for n := range nodes.Scan(in, "id") {
 		if n.ID != node && (strings.EqualFold(n.Name, name) || strings.EqualFold(n.ID, name) || strings.EqualFold(n.Name, node)) {
-			return model.Errorf(model.CodeExists,
-				"another node is called %s (%s): give this host another name, or remove that node if this host took its place (berth node remove %s)", n.Name, n.ID, n.ID)
+			return model.Errorf(model.CodeExists, "another node is called %s (%s)", n.Name, n.ID).
+				Advise("give this host another name, or remove that node if this host took its place (`berth node remove %s`)",
+					n.ID)
 		}
 	}
 	return nil

@@ -23,7 +23,9 @@ func (c *AcceptNode) apply(t *entryTx) error {
 		return err
 	}
 	if c.IfIndex != 0 && c.IfIndex != n.Offers.WaitingIndex {
-		return model.Errorf(model.CodeConflict, "node %s has reported other hardware meanwhile, so nothing was accepted: berth node get %s shows the hardware", n.Name, n.Name)
+		return model.Errorf(model.CodeConflict,
+			"node %s has reported other hardware meanwhile, so nothing was accepted", n.Name).
+			Advise("`berth node get %s` shows the hardware", n.Name)
 	}
 	t.nodes.acceptOffers(n, "by "+t.env.Principal)
 	return nil

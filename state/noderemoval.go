@@ -51,8 +51,9 @@ func (t nodeRules) drop(n *model.Node) {
 // checkRemoval returns what prevents the removal of a node, and how to solve that.
 func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 	if isStayingServer(n) && memdb.Count(nodes.Scan(t, "id"), isStayingServer) == 1 {
-		return model.Errorf(model.CodeConflict,
-			"node %s is the last server: the cluster's state is there. Let another server join first (berth cluster token create --role server)", n.Name)
+		return model.Errorf(model.CodeConflict, "node %s is the last server", n.Name).
+			Advise("the cluster's state is there. Let another server join first " +
+				"(`berth cluster token create --role server`)")
 	}
 	live, releasing := countNodeRuns(t, n.ID)
 	empty := fmt.Sprintf(": berth node drain %s --now --wait empties it", n.Name)
@@ -63,14 +64,16 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 	case live > 0:
 		return model.Errorf(model.CodeConflict, "node %s has %s%s", n.Name, words.Count(live, "live run"), empty)
 	case releasing > 0:
-		return model.Errorf(model.CodeConflict, "node %s hasn't released the GPUs of %s: wait for that (berth device ls), or switch the host off and fence the node",
-			n.Name, words.Count(releasing, "ended run"))
+		return model.Errorf(model.CodeConflict,
+			"node %s hasn't released the GPUs of %s", n.Name, words.Count(releasing, "ended run")).
+			Advise("wait for that (`berth device ls`), or switch the host off and fence the node")
 	}
 	if lost := t.volumes.describeOn(n.ID); len(lost) > 0 && !loseVolumes {
-		return model.Errorf(model.CodeConflict,
-			"node %s has %s with data, which would be lost: %s. If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host repairs it, and the volumes stay. "+
-				"Only if the host is gone for good, or you have copied the data (berth cp INSTANCE:PATH DIRECTORY), run berth node remove %s --lose-volumes",
-			n.Name, words.Count(len(lost), "volume"), shortList(lost), n.Name)
+		return model.Errorf(model.CodeConflict, "node %s has %s with data, which would be lost: %s",
+			n.Name, words.Count(len(lost), "volume"), shortList(lost)).
+			Then("If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host "+
+				"repairs it, and the volumes stay. Only if the host is gone for good, or you have copied the data (`berth cp INSTANCE:PATH DIRECTORY`), run `berth node remove %s --lose-volumes`",
+				n.Name)
 	}
 	return nil
 }

@@ -62,10 +62,12 @@ func (t nodeRules) checkDemotion(leaving *model.Node) error {
 	}
 	switch {
 	case staying == 0:
-		return model.Errorf(model.CodeConflict, "node %s is the last server: the cluster's state is there. Make another node a server first (berth node set NODE --role server)", leaving.Name)
+		return model.Errorf(model.CodeConflict, "node %s is the last server", leaving.Name).
+			Advise("the cluster's state is there. Make another node a server first (`berth node set NODE --role server`)")
 	case 2*len(unreachable) >= staying:
-		return model.Errorf(model.CodeConflict, "without node %s, the reachable servers would be no majority: first start berthd on %s, or make another node a server (berth node set NODE --role server)",
-			leaving.Name, shortList(unreachable))
+		return model.Errorf(model.CodeConflict, "without node %s, the reachable servers would be no majority", leaving.Name).
+			Advise("first start berthd on %s, or make another node a server (`berth node set NODE --role server`)",
+				shortList(unreachable))
 	}
 	return nil
 }

@@ -164,7 +164,7 @@ func (t nodeRules) require(id string) (*model.Node, error) {
 		if err := checkNotRemoved(t, id); err != nil {
 			return nil, err
 		}
-		return nil, model.Errorf(model.CodeNotFound, "there is no node %.40q: berth node ls lists them", id)
+		return nil, model.Errorf(model.CodeNotFound, "there is no node %.40q", id).Advise("`berth node ls` lists them")
 	}
 	t.result.Object = n.ID
 	return n, nil

@@ -83,9 +83,11 @@ func (c *AddTarget) apply(t *entryTx) (err error) {
 	n.AllowedIPs = nil // a target has no clients
 	switch {
 	case slices.Contains(takenNames, n.Name):
-		return model.Errorf(model.CodeExists, "you have a notification target %s: choose another name, or run berth notify rm %[1]s first", n.Name)
+		return model.Errorf(model.CodeExists, "you have a notification target %s", n.Name).
+			Advise("choose another name, or run `berth notify rm %s` first", n.Name)
 	case len(takenNames) >= model.MaxTargets:
-		return model.Errorf(model.CodeConflict, "you have %d notification targets, the most that are stored: berth notify ls shows them", len(takenNames))
+		return model.Errorf(model.CodeConflict, "you have %d notification targets, the most that are stored", len(takenNames)).
+			Advise("`berth notify ls` shows them")
 	}
 	t.putTarget(&n)
 	t.result.Object = n.ID
@@ -119,7 +121,8 @@ func MaySeeTarget(by Caller, n *model.NotificationTarget) bool {
 func (t *entryTx) requireTarget(id string) (*model.NotificationTarget, error) {
 	n := targets.Get(t, "id", id)
 	if n == nil || !MaySeeTarget(t.env.Caller, n) {
-		return nil, model.Errorf(model.CodeNotFound, "there is no notification target %.40q: berth notify ls shows them", id)
+		return nil, model.Errorf(model.CodeNotFound, "there is no notification target %.40q", id).
+			Advise("`berth notify ls` shows them")
 	}
 	t.result.Object = n.ID
 	return n, nil
@@ -163,7 +166,9 @@ func (c *TestTarget) apply(t *entryTx) error {
 		return err
 	}
 	if old.HasExpired(t.at) {
-		return model.Errorf(model.CodeConflict, "notification target %s has expired with the credential that added the target: add its URL again with berth notify add", old.Name)
+		return model.Errorf(model.CodeConflict,
+			"notification target %s has expired with the credential that added the target", old.Name).
+			Advise("add its URL again with `berth notify add`")
 	}
 	n := *old
 	n.PendingTest = t.index

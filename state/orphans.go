@@ -65,7 +65,8 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 func (t orphanRules) require(n *model.Node, container string) (*model.Orphan, error) {
 	i := slices.IndexFunc(n.Orphans, func(o model.Orphan) bool { return o.Container == container })
 	if i < 0 {
-		return nil, model.Errorf(model.CodeNotFound, "node %s has no quarantined container %.80q: berth node orphans %s lists them", n.Name, container, n.Name)
+		return nil, model.Errorf(model.CodeNotFound, "node %s has no quarantined container %.80q", n.Name, container).
+			Advise("`berth node orphans %s` lists them", n.Name)
 	}
 	return &n.Orphans[i], nil
 }

@@ -104,7 +104,7 @@ func (t workspaceRules) requireProject(id string) (*model.Project, error) {
 	if p := projects.Get(t, "id", id); p != nil && t.isMemberOf(p.Workspace) {
 		return p, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no project %.40q: berth project ls shows them", id)
+	return nil, model.Errorf(model.CodeNotFound, "there is no project %.40q", id).Advise("`berth project ls` shows them")
 }
 
 func (t workspaceRules) putProject(p *model.Project, what string) error {

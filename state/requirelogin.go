@@ -15,8 +15,8 @@ func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
 	case n.Page == model.PagePublic && old.Page != model.PagePublic:
 		return model.Errorf(model.CodeDenied, "the operator of this cluster forbids pages without a login: use --page members")
 	case slices.ContainsFunc(n.Ports, isPublished) && !slices.ContainsFunc(old.Ports, isPublished):
-		return model.Errorf(model.CodeDenied, "the operator of this cluster forbids ports without a login: "+
-			"publish no port, and use berth port-forward INSTANCE PORT")
+		return model.Errorf(model.CodeDenied, "the operator of this cluster forbids ports without a login").
+			Advise("publish no port, and use `berth port-forward INSTANCE PORT`")
 	}
 	return nil
 }

@@ -51,7 +51,8 @@ func (c *CreateReservation) apply(t *entryTx) error {
 	}
 	r := c.newReservation(t)
 	if !t.env.isClusterAdmin() {
-		return model.Errorf(model.CodeDenied, "only a cluster admin may reserve GPUs, and you are %s (%s): ask a cluster admin to run %s", t.env.Principal, t.env.Role, c.commandLine(t, r, w))
+		return model.Errorf(model.CodeDenied, "only a cluster admin may reserve GPUs, and you are %s (%s)",
+			t.env.Principal, t.env.Role).Advise("ask a cluster admin to run `%s`", c.commandLine(t, r, w))
 	}
 	if err := cmp.Or(r.Validate(t.at), checkNewID("reservation", r.ID, reservations.Get(t, "id", r.ID)), t.calendar.checkNew(r, w)); err != nil {
 		return err
@@ -122,9 +123,11 @@ func (t calendarRules) checkNew(r *model.Reservation, w *model.Workspace) error 
 	case r.User != "" && r.User != t.env.Principal && (m == nil || m.Role == ""): // cluster admins need no membership
 		return notMemberError(w, r.User)
 	case reservations.Get(t, "name", r.Name) != nil:
-		return model.Errorf(model.CodeExists, "a reservation with the name %s exists: choose another name, or delete it with berth reservation rm %[1]s", r.Name)
+		return model.Errorf(model.CodeExists, "a reservation with the name %s exists", r.Name).
+			Advise("choose another name, or delete it with `berth reservation rm %s`", r.Name)
 	case countRows(Reservations(t)) >= model.MaxReservations:
-		return model.Errorf(model.CodeConflict, "the cluster has %d reservations, and stores no more: berth reservation ls shows them", model.MaxReservations)
+		return model.Errorf(model.CodeConflict, "the cluster has %d reservations, and stores no more", model.MaxReservations).
+			Advise("`berth reservation ls` shows them")
 	}
 	return nil
 }
@@ -142,7 +145,8 @@ func (t calendarRules) explainShortage(r *model.Reservation, free int) error {
 	}
 	text := fmt.Sprintf("%s can't be reserved %s, the most is %d", countedGPUs(r.GPUCount, r.GPUType), r.Period(), free)
 	if len(others) > 0 {
-		return model.Errorf(model.CodeConflict, "%s, because of other reservations (%s): ask for fewer GPUs or another time; berth reservation ls shows all reservations", text, shortList(others))
+		return model.Errorf(model.CodeConflict, "%s, because of other reservations (%s)", text, shortList(others)).
+			Advise("ask for fewer GPUs or another time; `berth reservation ls` shows all reservations")
 	}
 	switch existing := memdb.Count(devices.Scan(t, "id"), isWanted); {
 	case existing == 0 && r.Node == "":
@@ -150,7 +154,7 @@ func (t calendarRules) explainShortage(r *model.Reservation, free int) error {
 	case existing > free:
 		text += ", because other GPUs are broken or drained, have MIG slices that can change, or are on nodes that take no runs of the workspace"
 	}
-	return model.Errorf(model.CodeConflict, "%s: berth device ls shows the GPUs", text)
+	return model.Errorf(model.CodeConflict, "%s", text).Advise("`berth device ls` shows the GPUs")
 }
 
 // DeleteReservation ends a reservation, or cancels it before its start. The runs of the holder go on.
@@ -162,7 +166,8 @@ func (c *DeleteReservation) apply(t *entryTx) error {
 	r := reservations.Get(t, "id", c.ID)
 	switch {
 	case r == nil:
-		return model.Errorf(model.CodeNotFound, "there is no reservation %.40q: berth reservation ls shows them", c.ID)
+		return model.Errorf(model.CodeNotFound, "there is no reservation %.40q", c.ID).
+			Advise("`berth reservation ls` shows them")
 	case checkOwner(t, t.env.Caller, r) != nil:
 		return model.Errorf(model.CodeDenied, "reservation %s isn't yours: only its user, owners and admins of its workspace, and cluster admins may delete it; you are %s", r.Name, t.env.Principal)
 	}

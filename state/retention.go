@@ -224,7 +224,8 @@ func (c *PruneJobs) checkPrunable(job *model.Instance) error {
 	case !c.EndedBy.IsZero() && job.EndedAt.After(c.EndedBy):
 		return model.Errorf(model.CodeConflict, "job %s has run again since it was chosen: choose the jobs again", job.JobName())
 	case job.Keep:
-		return model.Errorf(model.CodeConflict, "job %s is marked to be kept. To remove the mark: berth job keep %[1]s --undo", job.JobName())
+		return model.Errorf(model.CodeConflict, "job %s is marked to be kept", job.JobName()).
+			Then("To remove the mark: `berth job keep %s --undo`", job.JobName())
 	}
 	return nil
 }

@@ -175,18 +175,27 @@ func (t runRules) updateStartTimeout(n *model.Run, before string) {
 
 // stop tells the node to stop a run. A run without a container ends at once.
 func (t runRules) stop(run *model.Run, reason, message string) {
+	n := *run
+	n.StoppedBy = t.requesterOfStop(reason)
 	if run.Phase == model.PhasePending {
-		t.end(run, model.PhaseStopped, reason, message)
+		t.end(&n, model.PhaseStopped, reason, message)
 		return
 	}
 	if run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped {
 		return
 	}
-	n := *run
 	n.Desired, n.Reason, n.Message = model.RunDesiredStopped, reason, message
 	n.StopReason, n.StopMessage = reason, message
 	t.put(&n)
 	t.addEventOf("run.stop_requested", &n, reason, message)
+}
+
+// requesterOfStop returns the user who has asked for a stop with this reason; empty: a rule of the cluster stops the run.
+func (t *entryTx) requesterOfStop(reason string) string {
+	if reason == model.ReasonStopRequested || reason == model.ReasonRestartRequested {
+		return t.env.Principal
+	}
+	return ""
 }
 
 // end ends a run without a final report of its node. The time that was charged so far counts as its lifetime.

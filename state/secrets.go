@@ -56,7 +56,8 @@ func (c *RemoveSecret) apply(t *entryTx) error {
 	}
 	old := secrets.Get(t, "id", w.ID, owner, c.Name)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "%s has no secret %.40q: berth secret ls shows them", cmp.Or(owner, "workspace "+w.Slug), c.Name)
+		return model.Errorf(model.CodeNotFound, "%s has no secret %.40q", cmp.Or(owner, "workspace "+w.Slug), c.Name).
+			Advise("`berth secret ls` shows them")
 	}
 	secrets.Delete(t, old)
 	t.addSecretEvent(old, "removed")
@@ -100,8 +101,10 @@ func (v View) Secret(inst *model.Instance, name string) (*model.NamedSecret, err
 	if s := cmp.Or(secrets.Get(v.txn, "id", inst.Workspace, inst.Owner, name), secrets.Get(v.txn, "id", inst.Workspace, "", name)); s != nil {
 		return s, nil
 	}
-	return nil, model.Errorf(model.CodeConflict, "instance %s needs the secret %s, and neither %s nor the workspace has a secret of this name: create it with berth secret set %s",
-		inst.Name, name, cmp.Or(inst.Owner, "its owner"), name)
+	return nil, model.Errorf(model.CodeConflict,
+		"instance %s needs the secret %s, and neither %s nor the workspace has a secret of this name",
+		inst.Name, name, cmp.Or(inst.Owner, "its owner")).
+		Advise("create it with `berth secret set %s`", name)
 }
 
 // Secrets returns the shared secrets of a workspace, then those of a user, each in order of name.

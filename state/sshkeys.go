@@ -75,7 +75,8 @@ func (c *RemoveAuthorizedKey) apply(t *entryTx) error {
 	}
 	old := authorizedKeys.Get(t, "id", w.ID, t.env.Principal)
 	if old == nil || findSSHKey(old, c.ID) == nil {
-		return model.Errorf(model.CodeNotFound, "you have no SSH key %.40q in workspace %s: berth ssh-key ls shows them", c.ID, w.Slug)
+		return model.Errorf(model.CodeNotFound, "you have no SSH key %.40q in workspace %s", c.ID, w.Slug).
+			Advise("`berth ssh-key ls` shows them")
 	}
 	t.result.Object = c.ID
 	t.keys.removeSSHKeysOf(old, func(k model.SSHKey) bool { return k.ID == c.ID })

@@ -7,6 +7,7 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state/memdb"
 )
 
@@ -192,8 +193,10 @@ func maxDuration(r *model.Run) time.Duration {
 }
 
 func (t runRules) sweepWarning(r *model.Run) {
-	t.warn(r, model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(), Fix: t.view().ExtensionCommand(r, callerOf(r), t.at),
-		Message: fmt.Sprintf("its max duration of %s ends then", words.Seconds(r.Spec.MaxDuration)) + describeGrace(r.Spec.MaxDurationGrace())})
+	t.warn(r, model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(),
+		Fix: model.Fix{Command: t.view().ExtensionCommand(r, callerOf(r), t.at)},
+		Text: message.New("its max duration of %s ends then%s",
+			words.Seconds(r.Spec.MaxDuration), describeGrace(r.Spec.MaxDurationGrace()))})
 }
 
 // instanceDueAt returns when a Sweep has to warn of the deletion of an instance, or to delete
@@ -222,8 +225,9 @@ func (t instanceRules) sweep(i *model.Instance) {
 		n.ToBeDeletedAt = t.at.Add(endWarning)
 		why = ", not at " + words.Time(i.ToBeDeletedAt) + ", because there was no warning before"
 	}
-	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt, Message: fmt.Sprintf(
-		"it is deleted at %s%s: berth instance extend %s --by 1d changes that", words.Time(n.ToBeDeletedAt), why, i.Name)}
+	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt,
+		Text: message.New("it is deleted at %s%s", words.Time(n.ToBeDeletedAt), why).
+			Advise("`berth instance extend %s --by 1d` changes that", i.Name)}
 	t.put(&n)
 	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, "instance "+n.Name+": "+n.Warning.Message)
 }

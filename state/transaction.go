@@ -42,6 +42,7 @@ type entryTx struct {
 	staleJobs       idQueue        // jobs and whole gangs that may have ended or started again, for retentionRules.updateAll
 	staleImages     idQueue        // digests of images that have lost a user, for dropReplacedImages
 	staleCards      []cardKey      // GPUs whose devices the entry has written, for cardRules.updateAll
+	cardNotes       []cardNote     // for cardRules.updateAll
 	staleGuarantees []string       // ids of the workspaces whose guaranteed runs may change, for applyGuarantees
 	staleWarnings   []string       // ids of nodes, for runRules.updatePlaceWarnings
 

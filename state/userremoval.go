@@ -337,8 +337,9 @@ func (t instanceRules) checkStartable(inst *model.Instance) error {
 
 func checkOwnerIsPresent(inst *model.Instance) error {
 	if user, isFormer := strings.CutPrefix(inst.Owner, model.FormerUserPrefix); isFormer {
-		return model.Errorf(model.CodeConflict, "instance %s can't start, because its owner %s was removed: "+
-			"hand it over with berth instance give %[1]s --to USER", inst.JobName(), user)
+		return model.Errorf(model.CodeConflict,
+			"instance %s can't start, because its owner %s was removed", inst.JobName(), user).
+			Advise("hand it over with `berth instance give %s --to USER`", inst.JobName())
 	}
 	return nil
 }

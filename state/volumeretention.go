@@ -175,7 +175,8 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	}
 	if v.Array != "" {
 		array, _, _ := model.SplitMemberRef(v.Name)
-		return model.Errorf(model.CodeConflict, "volume %s is deleted with its array. To keep the array: berth job keep %s", v.ID, array)
+		return model.Errorf(model.CodeConflict, "volume %s is deleted with its array", v.ID).
+			Then("To keep the array: `berth job keep %s`", array)
 	}
 	if v.Purging {
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted: its policy can't be changed any more", v.ID)

@@ -7,6 +7,7 @@ import (
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state/billing"
 	"berth/state/memdb"
 )
@@ -17,7 +18,7 @@ import (
 // warn writes a run with a new or changed warning, and tells the owner.
 func (t runRules) warn(run *model.Run, w model.Warning) {
 	n, stored := *run, w
-	stored.Fix = "" // depends on the reader
+	stored.Fix = model.Fix{} // depends on the reader
 	n.Warnings = n.Warnings.With(stored)
 	t.putWarned(&n, &w)
 }
@@ -26,8 +27,8 @@ func (t runRules) warn(run *model.Run, w model.Warning) {
 func (t runRules) putWarned(n *model.Run, w *model.Warning) {
 	t.put(n)
 	message := "it ends at " + words.ExactTime(w.EndsAt) + ": " + w.Message
-	if w.Fix != "" {
-		message += "; to keep it running: " + w.Fix
+	if w.Fix.Command != "" {
+		message += "; to keep it running: " + w.Fix.String()
 	}
 	t.addEventOf("run.ends_soon", n, w.Reason, message)
 }
@@ -67,7 +68,7 @@ func findNodeDrain(in memdb.Reader, run *model.Run) model.Warning {
 			end = earliestKnown(end, o.Deadline)
 		}
 	}
-	return model.Warning{EndsAt: end, Message: "node " + node.Name + " is drained"}
+	return model.Warning{EndsAt: end, Text: message.Plain("node " + node.Name + " is drained")}
 }
 
 func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
@@ -75,7 +76,7 @@ func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
 	if d == nil {
 		return model.Warning{}
 	}
-	return model.Warning{EndsAt: d.DrainDeadline(), Message: d.NameOn(nodeName(in, d.Node)) + " is " + d.DescribeDrains()}
+	return model.Warning{EndsAt: d.DrainDeadline(), Text: message.Plain(d.NameOn(nodeName(in, d.Node)) + " is " + d.DescribeDrains())}
 }
 
 func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
@@ -84,8 +85,8 @@ func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 		return model.Warning{}
 	}
 	return model.Warning{EndsAt: m.Lease.PaidUntil,
-		Message: "node " + node.Name + " is unreachable, so the lease isn't renewed" + describeGrace(stopGrace(run)) +
-			"; the run goes on if the node is back in time"}
+		Text: message.New("node %s is unreachable, so the lease isn't renewed%s", node.Name, describeGrace(stopGrace(run))).
+			Also("the run goes on if the node is back in time")}
 }
 
 // noteWarningChange notes the nodes whose runs may need other placeWarnings after a write. was and row may be nil.

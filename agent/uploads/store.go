@@ -112,7 +112,9 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 		size += n
 		switch {
 		case size > model.MaxUploadBytes:
-			return size, model.Errorf(model.CodeInvalid, "the uploaded files have more than %s, compressed: copy large data with berth cp DIRECTORY INSTANCE:", words.Bytes(model.MaxUploadBytes))
+			return size, model.Errorf(model.CodeInvalid,
+				"the uploaded files have more than %s, compressed", words.Bytes(model.MaxUploadBytes)).
+				Advise("copy large data with `berth cp DIRECTORY INSTANCE:`")
 		case size > quota:
 			return size, model.Errorf(model.CodeConflict, "your uploads for unfinished jobs and for instances that haven't started yet take %s, which is the maximum: delete some of these instances", words.Bytes(model.MaxUploadsOfUser))
 		case together > model.MaxUploadsTogether:

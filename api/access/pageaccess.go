@@ -100,7 +100,8 @@ func (g *Gate) admitVisitor(r *http.Request, n pageName, inst *model.Instance) (
 	return r, g.CountRequest("user " + caller.User + " at instance " + inst.ID)
 }
 
-var errNoPage = model.Errorf(model.CodeNotFound, "there is no such page, or you may not open it: berth instance access NAME shows the addresses of an instance")
+var errNoPage = model.Errorf(model.CodeNotFound, "there is no such page, or you may not open it").
+	Advise("`berth instance access NAME` shows the addresses of an instance")
 
 // openPage leads a browser with a session to the page of an instance. A browser without a session gets the
 // sign-in, which loads this address again.
@@ -112,7 +113,8 @@ func (g *Gate) openPage(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.TLS != nil && g.config.PublicURL.Host == "" {
-		g.api.WriteError(w, r, model.Errorf(model.CodeNotFound, "the pages of instances have no host names for other hosts: use berth port-forward INSTANCE PORT, or ask an operator for a domain"))
+		g.api.WriteError(w, r, model.Errorf(model.CodeNotFound, "the pages of instances have no host names for other hosts").
+			Advise("use `berth port-forward INSTANCE PORT`, or ask an operator for a domain"))
 		return
 	}
 	if !isSameOrigin(r) && !query.Has("again") {

@@ -62,7 +62,8 @@ func PrincipalOf(ctx context.Context) (Principal, error) {
 		return p, errMetricsOnly
 	}
 	if !ok || p.Role == "" {
-		return p, model.Errorf(model.CodeUnauthorized, "the request has no credentials: run berth login, or send an API key (Authorization: Bearer berth_…)")
+		return p, model.Errorf(model.CodeUnauthorized, "the request has no credentials").
+			Advise("run `berth login`, or send an API key (Authorization: Bearer berth_…)")
 	}
 	return p, nil
 }
@@ -85,9 +86,11 @@ func CheckMetrics(ctx context.Context) error {
 	who, ok := ctx.Value(principalKey{}).(Principal)
 	switch {
 	case !ok:
-		return model.Errorf(model.CodeUnauthorized, "from other hosts, /metrics needs an API key: create one with berth key create --metrics")
+		return model.Errorf(model.CodeUnauthorized, "from other hosts, /metrics needs an API key").
+			Advise("create one with `berth key create --metrics`")
 	case !who.MetricsOnly && who.Role != model.RoleClusterAdmin:
-		return model.Errorf(model.CodeDenied, "/metrics needs an API key of kind metrics or admin: create one with berth key create --metrics")
+		return model.Errorf(model.CodeDenied, "/metrics needs an API key of kind metrics or admin").
+			Advise("create one with `berth key create --metrics`")
 	}
 	return nil
 }

@@ -143,7 +143,9 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 	}
 	if old, err := PrincipalOf(r.Context()); err == nil && in.Code != "" && old.User != caller.User {
 		// Login CSRF: a link on another site could contain an attacker's code and replace the person's session.
-		return caller, s, model.Errorf(model.CodeConflict, "the code signs in %s, but you are signed in as %s: sign out first, then run berth ui again", caller.User, old.User)
+		return caller, s, model.Errorf(model.CodeConflict,
+			"the code signs in %s, but you are signed in as %s", caller.User, old.User).
+			Advise("sign out first, then run `berth ui` again")
 	}
 	return caller, s, nil
 }

@@ -55,8 +55,11 @@ func (g *Gate) callerOf(ctx context.Context, claims TokenClaims) (Principal, err
 		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %q, which doesn't exist: ask a cluster admin to create it", claims.Workspace)
 	}
 	if claims.Workspace != w.ID && w.SlugUnconfirmed {
-		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %s, but a user has chosen this slug, so the workspace may not belong to your team. "+
-			"Ask a cluster admin to look at its owners, and then to give it another slug, or to run berth workspace set %s --confirm-slug", w.Slug, w.Slug)
+		return Principal{}, model.Errorf(model.CodeDenied,
+			"this token is for workspace %s, but a user has chosen this slug, so the workspace "+
+				"may not belong to your team", w.Slug).
+			Then("Ask a cluster admin to look at its owners, and then to give it another slug, or to run "+
+				"`berth workspace set %s --confirm-slug`", w.Slug)
 	}
 	p.Workspace = w.ID
 	if err := checkRemoval(view); err != nil {

@@ -304,7 +304,7 @@ func TestUnreachable(t *testing.T) {
 	expect(model.CodeUnavailable, "berthd isn't running", "systemctl status berthd")
 	// The tests run as root, who may open every socket: use a made-up error of the kernel.
 	denied := &url.Error{Op: "Get", URL: "http://berthd/", Err: &net.OpError{Op: "dial", Err: os.NewSyscallError("connect", syscall.EACCES)}}
-	if err := c.connectionError(t.Context(), denied); model.CodeOf(err) != model.CodeDenied || !strings.Contains(err.Error(), "--key; then run berth login") {
+	if err := c.connectionError(t.Context(), denied); model.CodeOf(err) != model.CodeDenied || !strings.Contains(err.Error(), "--key\"; then run berth login") {
 		t.Error(err)
 	}
 	if c, err = New(Options{Addr: "http://127.0.0.1:1"}); err != nil {

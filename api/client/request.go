@@ -206,16 +206,23 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, errAuthorityChanged):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s is not the expected one: %v. Nothing was sent. If the cluster was reinstalled or has a new certificate, log in with the line that berth status on a server shows; otherwise this may be an attack", c.options.displayAddress(), err)
+			"the certificate of %s is not the expected one: %v", c.options.displayAddress(), err).
+			Then("Nothing was sent. If the cluster was reinstalled or has a new certificate, log in with the " +
+				"line that '`berth status`' on a server shows; otherwise this may be an attack")
 	case errors.As(err, &unverified) && isOutsideValidity(unverified.Err):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s isn't valid now: %v. If the clock of this host is right, an administrator must renew the certificate (berth status on a server names the file)", c.options.displayAddress(), unverified.Err)
+			"the certificate of %s isn't valid now: %v", c.options.displayAddress(), unverified.Err).
+			Then("If the clock of this host is right, an administrator must renew the certificate " +
+				"('`berth status`' on a server names the file)")
 	case errors.As(err, &unverified) && errors.As(unverified.Err, new(x509.HostnameError)):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s can't be verified: %v: log in with a name that the certificate has, as in the line that berth status on a server shows", c.options.displayAddress(), unverified.Err)
+			"the certificate of %s can't be verified: %v", c.options.displayAddress(), unverified.Err).
+			Advise("log in with a name that the certificate has, as in the line that '`berth status`' on a server shows")
 	case errors.As(err, &unverified):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s can't be verified: %v: log in with the line that berth status on a server shows, or name the certificate's authority: berth login %s --ca-file FILE", c.options.displayAddress(), unverified.Err, c.options.displayAddress())
+			"the certificate of %s can't be verified: %v", c.options.displayAddress(), unverified.Err).
+			Advise("log in with the line that '`berth status`' on a server shows, or name the certificate's "+
+				"authority: `berth login %s --ca-file FILE`", c.options.displayAddress())
 	case c.options.Addr != "":
 		hint = "check the address, and that berthd runs there"
 	case errors.Is(err, os.ErrPermission):
@@ -256,6 +263,7 @@ func retryAfter(res *http.Response) (time.Duration, bool) {
 // decodeProblem returns the error of an unsuccessful response (RFC 9457).
 func decodeProblem(res *http.Response) error {
 	var p struct {
+		message.Text
 		Code      model.Code        `json:"code"`
 		Detail    string            `json:"detail"`
 		Fields    map[string]string `json:"fields"`
@@ -273,7 +281,8 @@ func decodeProblem(res *http.Response) error {
 	if p.Code == model.CodeInternal && p.RequestID != "" {
 		p.Detail += " (request " + p.RequestID + " in berthd's log)"
 	}
-	e := &model.Error{Code: p.Code, Text: message.Plain(p.Detail), Fields: p.Fields}
+	p.Message = p.Detail
+	e := &model.Error{Code: p.Code, Text: p.Text, Fields: p.Fields}
 	if p.Unknown != nil {
 		return &UnknownError{Err: e, Version: p.Unknown.Version, Fields: p.Unknown.Fields}
 	}

@@ -98,7 +98,8 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 			return named[i], nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no image %q: berth image ls shows the images, and whose they are", in.Reference)
+	return nil, model.Errorf(model.CodeNotFound, "there is no image %q", in.Reference).
+		Advise("`berth image ls` shows the images, and whose they are")
 }
 
 func imageKey(i *model.ImageOnNode) string {
@@ -216,7 +217,8 @@ func awaitImages(ctx context.Context, v *api.View, node string, images []model.N
 		}
 		if err := latest.Wait(ctx, state.TopicNodes); err != nil {
 			return model.Errorf(model.CodeUnavailable,
-				"the image is imported, but its node hasn't reported it within %s: berth image ls shows it once it has", words.Duration(imageReportTimeout))
+				"the image is imported, but its node hasn't reported it within %s", words.Duration(imageReportTimeout)).
+				Advise("`berth image ls` shows it once it has")
 		}
 	}
 }

@@ -102,8 +102,9 @@ const resolveTimeout = 20 * time.Second
 func resolveDigest(ctx context.Context, v *api.View, source model.ImageSource) (string, error) {
 	agent, err := v.ServerAgent()
 	if err != nil {
-		return "", model.Errorf(model.CodeOf(err), "image %s is on no node, and its registry can't be asked: %s; import the image (berth image import FILE), or try again later",
-			source.Reference, api.ProblemOf(err).Detail)
+		return "", model.Errorf(model.CodeOf(err), "image %s is on no node, and its registry can't be asked: %s",
+			source.Reference, api.ProblemOf(err).Detail).
+			Also("import the image (`berth image import FILE`), or try again later")
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()

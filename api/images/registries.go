@@ -43,7 +43,8 @@ func getRegistry(_ context.Context, v *api.View, in *registryInput) (*model.Regi
 	if login := v.Registry(in.Host); login != nil {
 		return login, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no login to registry %q: berth registry ls shows them", in.Host)
+	return nil, model.Errorf(model.CodeNotFound, "there is no login to registry %q", in.Host).
+		Advise("`berth registry ls` shows them")
 }
 
 // setRegistry seals the password. No response and no log entry contains the password in clear.

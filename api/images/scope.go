@@ -53,8 +53,10 @@ func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 	if creator == "" || len(others) < maxWorkspacesPerUser {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "node %s has images of %d other workspaces that %s has created, and more aren't allowed: remove the images of one (berth image rm IMAGE), or ask a cluster admin to import the image",
-		n.Name, len(others), creator)
+	return model.Errorf(model.CodeConflict,
+		"node %s has images of %d other workspaces that %s has created, and more aren't allowed",
+		n.Name, len(others), creator).
+		Advise("remove the images of one (`berth image rm IMAGE`), or ask a cluster admin to import the image")
 }
 
 // removalScope returns the scope of the image that the caller wants to remove from a node. With an owner, it is
@@ -83,7 +85,8 @@ func removalScope(v *api.View, n *model.Node, reference, workspaceRef, owner str
 	if v.IsClusterAdmin() && owner == "" {
 		return oci.Scope{}, nil
 	}
-	return oci.Scope{}, model.Errorf(model.CodeNotFound, "workspace %s has no image %s on node %s: berth image ls shows the images, and whose they are", w.Slug, reference, n.Name)
+	return oci.Scope{}, model.Errorf(model.CodeNotFound, "workspace %s has no image %s on node %s", w.Slug, reference, n.Name).
+		Advise("`berth image ls` shows the images, and whose they are")
 }
 
 // findStored returns the name under which a node stores an image of a scope; empty: the node lacks the image.

@@ -57,16 +57,18 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 		inst.Lent = inst.Lent || state.IsLent(v.View, v.Run(m.Run))
 		for _, w := range warnings(v, m) {
 			if len(first) == 0 || w.EndsAt.Before(first[0].EndsAt) {
-				w.Message = "member " + m.Name + ": " + w.Message
+				w.Text = w.Prefix("member %s: ", m.Name)
 				first = []model.Warning{w}
 			}
 		}
 	}
 	inst.Warnings = slices.Concat(first, inst.Warnings)
+	inst.Cause = cmp.Or(inst.JobArray.StopMessage, inst.JobArray.WaitMessage)
 	if next := nextMember(v, inst); next != nil && next.Reason != model.ReasonWaitingForPlacement {
 		shown := *next
 		addHolders(v, &shown)
-		inst.Message += "; " + next.Name + " waits: " + shown.Message
+		inst.Cause = next.Name + " waits: " + shown.Message
+		inst.Message += "; " + inst.Cause
 		if inst.Status == model.StatusPending {
 			inst.Reason = next.Reason
 		}

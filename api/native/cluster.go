@@ -63,5 +63,6 @@ func getServer(ctx context.Context, v *api.View, in *nodeInput) (*model.Server, 
 	if i := slices.IndexFunc(all, func(s model.Server) bool { return s.Node == model.CanonicalID(in.ID) || s.Name == in.ID }); i >= 0 {
 		return &all[i], nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no server %q: berth cluster status shows them", in.ID)
+	return nil, model.Errorf(model.CodeNotFound, "there is no server %q", in.ID).
+		Advise("`berth cluster status` shows them")
 }

@@ -66,7 +66,8 @@ func getEvent(_ context.Context, v *api.View, in *getByIDInput) (*model.Event, e
 			return e, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no event %q: berth events shows the stored events", in.ID)
+	return nil, model.Errorf(model.CodeNotFound, "there is no event %q", in.ID).
+		Advise("`berth events` shows the stored events")
 }
 
 // eventKey returns a text that sorts events by time.

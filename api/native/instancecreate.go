@@ -157,7 +157,8 @@ func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instanc
 		lastKnown.ID, lastKnown.Run = old.Object, old.Run
 		inst = asDeleted(lastKnown)
 	case !v.CanSee(inst.Workspace):
-		return nil, model.Errorf(model.CodeNotFound, "there is no instance %q: berth instance ls shows them", old.Object)
+		return nil, model.Errorf(model.CodeNotFound, "there is no instance %q", old.Object).
+			Advise("`berth instance ls` shows them")
 	}
 	return PresentInstance(v, inst), nil
 }

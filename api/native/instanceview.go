@@ -29,6 +29,10 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	addGPUFault(v, &out)
 	addNodeProblem(v, &out)
 	addArrayProgress(v, &out)
+	if r := out.Remedy; r != nil && out.Reason == inst.Reason {
+		out.Cause = out.Message
+		out.Message += "; to start it again with " + r.Amount + ": " + r.Command
+	}
 	return &out
 }
 
@@ -96,7 +100,6 @@ func addRemedy(v *api.View, inst *model.Instance) {
 	remedy := changed.RemedyFor(run, &v.Node(run.Node).Facts)
 	if remedy != nil && v.CheckOwner(inst) == nil && (inst.Priority <= 0 || v.IsClusterAdmin()) {
 		inst.Remedy = remedy
-		inst.Message += "; to start it again with " + remedy.Amount + ": " + remedy.Command
 	}
 }
 
@@ -178,9 +181,9 @@ func runWarnings(v *api.View, run *model.Run) []model.Warning {
 		switch w, inst := &all[i], v.Instance(run.Instance); {
 		case inst == nil:
 		case w.Reason == model.ReasonIdle:
-			w.Fix = fmt.Sprintf("berth instance keep %s --for 4h", inst.Name)
+			w.Fix.Command = fmt.Sprintf("berth instance keep %s --for 4h", inst.Name)
 		case w.Reason == model.ReasonMaxDuration:
-			w.Fix = v.ExtensionCommand(run, v.Caller.StateCaller(), v.Now())
+			w.Fix.Command = v.ExtensionCommand(run, v.Caller.StateCaller(), v.Now())
 		}
 	}
 	isDenied := run.Warnings.Of(model.ReasonAnyBudget) != nil
@@ -195,14 +198,14 @@ func warnings(v *api.View, inst *model.Instance) []model.Warning {
 	var all []model.Warning
 	if inst.Warning != nil {
 		all = append(all, *inst.Warning)
-		all[0].Fix = fmt.Sprintf("berth instance extend %s --by 4h", inst.Name)
+		all[0].Fix.Command = fmt.Sprintf("berth instance extend %s --by 4h", inst.Name)
 	}
 	if run := v.Run(inst.Run); run != nil {
 		all = append(all, runWarnings(v, run)...)
 	}
 	if len(all) > 0 && v.CheckOwner(inst) != nil {
 		for i := range all {
-			all[i].Fix = ""
+			all[i].Fix = model.Fix{}
 		}
 	}
 	slices.SortStableFunc(all, func(x, y model.Warning) int { return x.EndsAt.Compare(y.EndsAt) })

@@ -75,17 +75,21 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 	code := job.Spec.Upload
 	switch {
 	case job.Kind != model.KindJob:
-		return model.Errorf(model.CodeConflict, "%s is no job: berth restart %[1]s starts it again", job.Name)
+		return model.Errorf(model.CodeConflict, "%s is no job", job.Name).
+			Advise("`berth restart %s` starts it again", job.Name)
 	case job.Owner != v.Caller.User && len(job.Secrets)+len(job.Spec.Secrets)+len(keys) > 0:
 		return model.Errorf(model.CodeDenied, "%s has secrets or SSH keys of %s, so only %[2]s can submit it again", job.Name, job.Owner)
 	case code == nil:
 		return nil
 	case code.ID == "":
-		return model.Errorf(model.CodeConflict, "the code of %s was uploaded by its previous owner: berth job submit %[1]s --again runs the job with the files on its disk", job.Name)
+		return model.Errorf(model.CodeConflict, "the code of %s was uploaded by its previous owner", job.Name).
+			Advise("`berth job submit %s --again` runs the job with the files on its disk", job.Name)
 	}
 	err := uploadcopy.Check(ctx, v.Service.Cluster, code)
 	if model.CodeOf(err) == model.CodeNotFound {
-		return model.Errorf(model.CodeConflict, "the server doesn't have the uploaded code of %s any more: submit a new job from your folder, or run this job with the files on its disk: berth job submit %[1]s --again", job.Name)
+		return model.Errorf(model.CodeConflict, "the server doesn't have the uploaded code of %s any more", job.Name).
+			Advise("submit a new job from your folder, or run this job with the files on its disk: "+
+				"`berth job submit %s --again`", job.Name)
 	}
 	return err
 }

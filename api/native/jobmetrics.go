@@ -80,7 +80,8 @@ func fillReports(ctx context.Context, v *api.View, reports []*jobmetrics.Report,
 	var requests sync.WaitGroup
 	for id, ofNode := range byNode {
 		problem := "the host with the results was removed from the cluster"
-		if node := v.Node(id); node != nil {
+		node := v.Node(id)
+		if node != nil {
 			problem = "host " + node.Name + " doesn't answer: the metrics return with the host"
 		}
 		agent, err := v.Service.Cluster.Node(id)
@@ -90,7 +91,7 @@ func fillReports(ctx context.Context, v *api.View, reports []*jobmetrics.Report,
 					err = askForMetrics(ctx, agent, jobmetrics.Request{Runs: runs, Curve: curve}, ofNode)
 				}
 				for i := 0; err != nil && i < len(runs); i++ {
-					ofNode[runs[i]].Problem = problem
+					ofNode[runs[i]].Problem, ofNode[runs[i]].IsHostSilent = problem, node != nil
 				}
 			}
 		})

@@ -30,7 +30,8 @@ func getToken(_ context.Context, v *api.View, in *getByIDInput) (*model.JoinToke
 	if token := v.Token(in.ID); token != nil {
 		return token, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no join token %q: berth cluster token ls shows them", in.ID)
+	return nil, model.Errorf(model.CodeNotFound, "there is no join token %q", in.ID).
+		Advise("`berth cluster token ls` shows them")
 }
 
 func revokeToken(ctx context.Context, v *api.View, in *idInput) (*struct{}, error) {

@@ -109,7 +109,7 @@ func getKey(_ context.Context, v *api.View, in *getByIDInput) (*model.Key, error
 	if k := v.Key(in.ID); k != nil && canSeeKey(v, k) {
 		return k, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no API key %q: berth key ls shows them", in.ID)
+	return nil, model.Errorf(model.CodeNotFound, "there is no API key %q", in.ID).Advise("`berth key ls` shows them")
 }
 
 // VisibleKeys returns the API keys that the caller may revoke, in order of id, also expired ones.
@@ -153,7 +153,8 @@ func CallerKey(v *api.View) (*model.Key, error) {
 	if k := v.Key(v.Caller.Key); k != nil {
 		return k, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "the request has no API key: create one with berth key create")
+	return nil, model.Errorf(model.CodeNotFound, "the request has no API key").
+		Advise("create one with `berth key create`")
 }
 
 // RotateCallerKey replaces the secret of the request's API key. The old secret is invalid at once.

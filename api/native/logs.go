@@ -94,14 +94,16 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	}
 	switch {
 	case in.Run != "" && (run == nil || run.Instance != inst.ID):
-		return nil, model.Errorf(model.CodeNotFound, "instance %s has no run %q: berth runs ls --instance %s shows them", inst.Name, in.Run, inst.Name)
+		return nil, model.Errorf(model.CodeNotFound, "instance %s has no run %q", inst.Name, in.Run).
+			Advise("`berth runs ls --instance %s` shows them", inst.Name)
 	case run == nil && inst.Array != "":
 		return nil, model.Errorf(model.CodeConflict, "member %s has no output: %s", inst.Name, inst.Message)
 	case run == nil:
 		return nil, model.Errorf(model.CodeConflict, "instance %s was never started: it has written nothing", inst.Name)
 	case run.Node == "" && run.Replaces != "":
-		return nil, model.Errorf(model.CodeConflict, "run %d of instance %s has no container, it is %s: %s; berth logs %s --previous shows the output of the run before",
-			run.Attempt, inst.Name, run.Phase, run.Message, inst.Name)
+		return nil, model.Errorf(model.CodeConflict,
+			"run %d of instance %s has no container, it is %s: %s", run.Attempt, inst.Name, run.Phase, run.Message).
+			Also("`berth logs %s --previous` shows the output of the run before", inst.Name)
 	case run.Node == "":
 		return nil, model.Errorf(model.CodeConflict, "run %d of instance %s has no container, it is %s: %s", run.Attempt, inst.Name, run.Phase, run.Message)
 	}

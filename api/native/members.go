@@ -53,7 +53,8 @@ func getMember(_ context.Context, v *api.View, w *model.Workspace, in *memberInp
 	if m := v.Member(w.ID, in.User); m != nil {
 		return m, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "%q is no member of workspace %s: berth member ls shows the members", in.User, w.Slug)
+	return nil, model.Errorf(model.CodeNotFound, "%q is no member of workspace %s", in.User, w.Slug).
+		Advise("`berth member ls` shows the members")
 }
 
 func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemberInput) (*model.Member, error) {

@@ -154,8 +154,8 @@ func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.No
 		case len(now.Runs) == 0, !reflect.DeepEqual(now.Runs, first.Runs):
 			return now, nil
 		case !now.Draining:
-			return nil, model.Errorf(model.CodeConflict,
-				"node %s isn't drained, so its runs continue: to drain it, run berth node drain %s", now.Name, now.Name)
+			return nil, model.Errorf(model.CodeConflict, "node %s isn't drained, so its runs continue", now.Name).
+				Advise("to drain it, run `berth node drain %s`", now.Name)
 		case v.Wait(ctx, state.TopicRuns, state.TopicNodes) != nil:
 			return now, nil
 		}

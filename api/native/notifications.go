@@ -63,7 +63,8 @@ func findTarget(v *api.View, ref string) (*model.NotificationTarget, error) {
 		if strings.ContainsAny(ref, ":@") { // a URL is a secret
 			ref = "…"
 		}
-		err = model.Errorf(model.CodeNotFound, "you have no notification target %.40q: berth notify ls shows your targets", ref)
+		err = model.Errorf(model.CodeNotFound, "you have no notification target %.40q", ref).
+			Advise("`berth notify ls` shows your targets")
 	}
 	return found, err
 }

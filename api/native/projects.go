@@ -58,9 +58,11 @@ func FindProject(v *api.View, w *model.Workspace, ref string) (*model.Project, e
 	case err != nil:
 		return nil, err
 	case len(named) > 1:
-		return nil, model.Errorf(model.CodeConflict, "several projects of workspace %s are called %q: name the one by its id (berth project ls -o wide)", w.Slug, ref)
+		return nil, model.Errorf(model.CodeConflict, "several projects of workspace %s are called %q", w.Slug, ref).
+			Advise("name the one by its id (`berth project ls -o wide`)")
 	case p == nil:
-		return nil, model.Errorf(model.CodeNotFound, "there is no project %q in workspace %s: berth project ls shows them", ref, w.Slug)
+		return nil, model.Errorf(model.CodeNotFound, "there is no project %q in workspace %s", ref, w.Slug).
+			Advise("`berth project ls` shows them")
 	}
 	return p, nil
 }

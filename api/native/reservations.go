@@ -41,7 +41,8 @@ func (t ReservationTarget) Find(v *api.View) (*model.Reservation, error) {
 	if r != nil || err != nil {
 		return r, err
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no reservation %q, or it has ended: berth reservation ls shows them", t.ID)
+	return nil, model.Errorf(model.CodeNotFound, "there is no reservation %q, or it has ended", t.ID).
+		Advise("`berth reservation ls` shows them")
 }
 
 func listReservations(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Reservation], error) {

@@ -50,7 +50,8 @@ func getSecret(_ context.Context, v *api.View, w *model.Workspace, in *secretInp
 	if s := cmp.Or(findSecret(v, w, in.Name, in.Shared), findSecret(v, w, in.Name, true)); s != nil {
 		return s, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no secret %q in workspace %s: berth secret ls shows them", in.Name, w.Slug)
+	return nil, model.Errorf(model.CodeNotFound, "there is no secret %q in workspace %s", in.Name, w.Slug).
+		Advise("`berth secret ls` shows them")
 }
 
 // findSecret returns a secret of the workspace or of the caller, or nil.

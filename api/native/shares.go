@@ -31,7 +31,7 @@ func getShare(_ context.Context, v *api.View, in *shareInput) (*model.ShareOnNod
 			return s, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no share %q: berth share ls shows them", in.Name)
+	return nil, model.Errorf(model.CodeNotFound, "there is no share %q", in.Name).Advise("`berth share ls` shows them")
 }
 
 func listShares(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[model.ShareOnNode], error) {

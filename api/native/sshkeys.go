@@ -47,7 +47,8 @@ func getSSHKey(_ context.Context, v *api.View, w *model.Workspace, in *sshKeyInp
 			return k, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "you have no SSH key %q in workspace %s: berth ssh-key ls shows your keys", in.Key, w.Slug)
+	return nil, model.Errorf(model.CodeNotFound, "you have no SSH key %q in workspace %s", in.Key, w.Slug).
+		Advise("`berth ssh-key ls` shows your keys")
 }
 
 func addSSHKey(ctx context.Context, v *api.View, w *model.Workspace, in *addSSHKeyInput) (*model.SSHKey, error) {

@@ -84,13 +84,16 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 	case inst.JobArray != nil:
 		return nil, inst.NoContainerError("berth ls %s:")
 	case inst.Status == model.StatusPending:
-		return nil, model.Errorf(model.CodeConflict, "instance %s has no files yet, since it waits: berth explain %[1]s says for what", inst.Name)
+		return nil, model.Errorf(model.CodeConflict, "instance %s has no files yet, since it waits", inst.Name).
+			Advise("`berth explain %s` says for what", inst.Name)
 	case inst.Array != "":
-		return nil, model.Errorf(model.CodeConflict, "%s has kept no files except for its results, if any: berth job results %[1]s gets them", inst.Name)
+		return nil, model.Errorf(model.CodeConflict, "%s has kept no files except for its results, if any", inst.Name).
+			Advise("`berth job results %s` gets them", inst.Name)
 	}
 	return nil, model.Errorf(model.CodeConflict,
-		"instance %s has no files, it is %s: only the disk of a template with a data directory is kept when a run ends. berth instance start %s starts it",
-		inst.Name, strings.ToLower(string(inst.Status)), inst.Name)
+		"instance %s has no files, it is %s", inst.Name, strings.ToLower(string(inst.Status))).
+		Advise("only the disk of a template with a data directory is kept when a run ends. "+
+			"`berth instance start %s` starts it", inst.Name)
 }
 
 // runToShow returns the run with whose image the files of an instance are shown: the last run on the volume. If that run

@@ -88,7 +88,8 @@ func getTemplate(_ context.Context, v *api.View, in *templateInput) (*model.Temp
 	if t := v.Template(in.Name); t != nil {
 		return t, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no template %q: berth template ls shows them", in.Name)
+	return nil, model.Errorf(model.CodeNotFound, "there is no template %q", in.Name).
+		Advise("`berth template ls` shows them")
 }
 
 func deleteTemplate(ctx context.Context, v *api.View, in *deleteTemplateInput) (*struct{}, error) {

@@ -31,7 +31,8 @@ func getUser(_ context.Context, v *api.View, in *userInput) (*model.User, error)
 			return u, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no user %q: berth member ls shows the members of a workspace", in.User)
+	return nil, model.Errorf(model.CodeNotFound, "there is no user %q", in.User).
+		Advise("`berth member ls` shows the members of a workspace")
 }
 
 func removeUser(ctx context.Context, v *api.View, in *removeUserInput) (*struct{}, error) {

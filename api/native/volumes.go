@@ -106,10 +106,12 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 	case len(detached) == 1:
 		return detached[0], nil
 	case len(detached) > 1:
-		return nil, model.Errorf(model.CodeConflict, "%d deleted instances were named %s: name the volume of one by its id, such as %s (berth volume ls shows them)",
-			len(detached), ref, detached[len(detached)-1].ID)
+		return nil, model.Errorf(model.CodeConflict, "%d deleted instances were named %s", len(detached), ref).
+			Advise("name the volume of one by its id, such as %s (`berth volume ls` shows them)",
+				detached[len(detached)-1].ID)
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no volume %q in workspace %s: berth volume ls shows them", ref, w.Slug)
+	return nil, model.Errorf(model.CodeNotFound, "there is no volume %q in workspace %s", ref, w.Slug).
+		Advise("`berth volume ls` shows them")
 }
 
 // findVolumeToAttach returns the id of the volume that a new instance should use; empty: none.

@@ -378,7 +378,7 @@ func TestBudgetEndIsAnnounced(t *testing.T) {
 			t.Fatalf("%s, at the start: events %q, warnings %v, end %s", c.command, events, inst.Warnings, inst.EndsAt)
 		}
 		events, ofAnna := runUntil(30*time.Minute), listed(anna).Warnings
-		if len(events) != 1 || !strings.Contains(events[0], c.ofMember+c.command) || len(ofAnna) != 1 || !strings.HasPrefix(ofAnna[0].Fix, c.ofMember+c.command) {
+		if len(events) != 1 || !strings.Contains(events[0], c.ofMember+c.command) || len(ofAnna) != 1 || !strings.HasPrefix(ofAnna[0].Fix.String(), c.ofMember+c.command) {
 			t.Fatalf("%s, 100 minutes before the end: events %q, warnings %v", c.command, events, ofAnna)
 		}
 		if events := runUntil(125 * time.Minute); len(events) != 2 || r.View().Run(id).Warnings.Of(model.ReasonAnyBudget) == nil {
@@ -388,7 +388,7 @@ func TestBudgetEndIsAnnounced(t *testing.T) {
 		if strings.Contains(c.ofMember, "olga") {
 			helper = access.Principal{User: "olga", Role: model.RoleMember}
 		}
-		usd, _ := strings.CutPrefix(listed(helper).Warnings[0].Fix, c.command)
+		usd, _ := strings.CutPrefix(listed(helper).Warnings[0].Fix.String(), c.command)
 		decode[object](t, r.requestAs(helper, "PATCH", c.path, `{"limits":{"`+c.limit+`":`+usd+`000000}}`), 200)
 		if events := runUntil(5 * time.Hour); len(events) != 2 || listed(anna).Warnings != nil || r.View().Meter(id).GrantedMS <= lived.Milliseconds() {
 			t.Errorf("after %s%s: events %q, lease %+v", c.command, usd, events, r.View().Meter(id))
@@ -410,7 +410,7 @@ func TestAdviceOnBudgets(t *testing.T) {
 		{`"daily_budget_micro_usd":10500000`, "ask a cluster admin to run berth workspace set default --daily-budget 25"},
 	} {
 		decode[object](t, r.request("PATCH", "workspaces/default", `{"limits":{`+c[0]+`}}`), 200)
-		if fix := decode[model.Instance](t, r.requestAs(olga, "GET", "instances/nb", ""), 200).Price.Fix; fix != c[1] {
+		if fix := decode[model.Instance](t, r.requestAs(olga, "GET", "instances/nb", ""), 200).Price.Fix.String(); fix != c[1] {
 			t.Errorf("with %s, the advice is %q", c[0], fix)
 		}
 	}

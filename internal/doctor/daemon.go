@@ -194,7 +194,7 @@ func (e *checker) daemon(ctx context.Context) {
 	case d.IsWorker && d.Message != "":
 		e.fail("berthd", "correct the cause, which is also in the log: journalctl -u berthd -e", "berthd %s answers, but %s", d.Version, d.Message)
 	case d.AcceptCommand != "":
-		e.warn("berthd", "run "+d.AcceptCommand+" on a server", "berthd %s answers, but new or changed hardware of this host gets no runs until a cluster admin accepts it", d.Version)
+		e.warn("berthd", "run '"+d.AcceptCommand+"' on a server", "berthd %s answers, but new or changed hardware of this host gets no runs until a cluster admin accepts it", d.Version)
 	case d.IsWorker:
 		e.ok("berthd", "berthd %s answers, and this worker is connected to a server; there, berth node ls shows whether the node is ready", d.Version)
 	case d.Node == "":

@@ -63,6 +63,7 @@ type Report struct {
 	Instance string `json:"instance"`
 	Name     string `json:"name"`
 	Summary
+	IsHostSilent bool `json:"host_silent,omitempty" doc:"the host with the metrics doesn't answer: ask again later"`
 }
 
 // IsEmpty reports whether the run has left nothing.

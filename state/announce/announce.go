@@ -181,7 +181,7 @@ func ofInstance(describe instanceRule) rule {
 			n = describeMember(in, e, inst)
 		}
 		if n != nil {
-			n.User, n.Title = inst.Owner, subjectOf(inst)+" "+n.Title
+			n.User, n.Title, n.IsOfJob = inst.Owner, subjectOf(inst)+" "+n.Title, inst.Kind == model.KindJob
 		}
 		return n
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"berth/internal/words"
@@ -150,8 +149,7 @@ func wasShort(run *model.Run) bool {
 
 // isEndWanted reports whether the owner has asked for the end of a run. The deletion of an instance has its own event.
 func isEndWanted(inst *model.Instance, run *model.Run) bool {
-	stop := strings.TrimPrefix(cmp.Or(run.StopMessage, run.Message), "its array has ended: ")
-	return inst.Desired == model.DesiredDeleted || stop == "stopped by "+inst.Owner || stop == "restarted by "+inst.Owner
+	return inst.Desired == model.DesiredDeleted || run.StoppedBy == inst.Owner
 }
 
 // describeFailure doesn't use the message of the run, which can quote the command, the image or the output.
@@ -171,7 +169,7 @@ func arrayEnded(_ entry, e *model.Event, inst *model.Instance) *model.Notificati
 	case "failed":
 		n.Kinds = slices.Insert(n.Kinds, 0, model.NotifyFailed)
 	case "cancelled":
-		if inst.JobArray.StopMessage == "stopped by "+inst.Owner {
+		if a := inst.JobArray; a.StopReason == model.ReasonStopRequested && a.StoppedBy == inst.Owner {
 			return nil
 		}
 		n.Title = "was cancelled"

@@ -20,7 +20,7 @@ func TestOperatorChangesWorker(t *testing.T) {
 	isTold := func() string {
 		out, err := worker.Berth(t.Context(), "status")
 		c.must(err)
-		return fmt.Sprint(strings.Contains(out, "berth "+accept+" on a server"))
+		return fmt.Sprint(strings.Contains(out, "berth "+accept+"' on a server"))
 	}
 
 	// The worker joins before its driver is loaded.

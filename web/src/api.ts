@@ -10,6 +10,8 @@ export class ApiError extends Error {
     message: string,
     readonly code: string,
     readonly fields: Record<string, string> = {},
+    /** The command that the message suggests. */
+    readonly command?: string,
   ) {
     super(message);
   }
@@ -79,7 +81,8 @@ function unreachable(cause: unknown) {
 function problemError(status: number, body: unknown) {
   const problem = (body ?? {}) as Partial<Problem>;
   if (status === 401) sessionEnded(problem.detail);
-  return new ApiError(problem.detail || `The server answered with status ${status}.`, problem.code ?? "", problem.fields);
+  const message = problem.detail || `The server answered with status ${status}.`;
+  return new ApiError(message, problem.code ?? "", problem.fields, problem.command);
 }
 
 interface Page<T> {

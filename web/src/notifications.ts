@@ -40,7 +40,7 @@ export function showNotification({ notification, id, instance, array }: Event) {
     shown.onclick = () => {
       window.focus();
       shown.close();
-      if (instance) navigate(`${/^(job|array|gang) /.test(title) ? "jobs" : "instances"}/${array ?? instance}`);
+      if (instance) navigate(`${notification.of_job ? "jobs" : "instances"}/${array ?? instance}`);
     };
   } catch {
     // Browsers on phones show only the notifications of service workers.

@@ -17,11 +17,9 @@ import (
 // eventMessage returns the message of an event. An event of a node names the node, since only the wide table has a column for nodes.
 func eventMessage(n *cli.NameResolver, e *model.Event) string {
 	text := n.InWorkspace(e.Workspace, e.Message)
-	if !strings.HasPrefix(e.Type, "node.") {
-		return text
-	}
-	if node := "node " + n.Node(e.Node); !strings.Contains(text, node) {
-		return strings.TrimSuffix(node+": "+text, ": ")
+	switch e.Type {
+	case "node.ready", "node.not_ready", "node.disk_low", "node.faster_interface": // the node has written the message
+		return strings.TrimSuffix("node "+n.Node(e.Node)+": "+text, ": ")
 	}
 	return text
 }

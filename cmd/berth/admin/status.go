@@ -96,7 +96,7 @@ func showWorker(a *cli.App, s *model.Overview) {
 	a.WriteSections([]output.Section{
 		{Label: "Host", Text: fmt.Sprintf("a worker (berthd %s)", s.Version)},
 		{Label: "Runs on this host", Text: fmt.Sprint(s.Runs["here"])},
-		{Label: "More", Text: "run berth status on a server, or here with an API key (BERTH_TOKEN)"},
+		{Label: "More", Text: "run 'berth status' on a server, or here with an API key (BERTH_TOKEN)"},
 	})
 }
 

@@ -62,17 +62,13 @@ func FindCommand(c *cobra.Command, words []string) (found *cobra.Command, rest [
 
 var (
 	// programOrQuote matches either the word berth with the following space, or a quoted string. A quoted string is
-	// data, such as a path or a description, so commands inside the string are not rewritten.
-	programOrQuote = regexp.MustCompile("(?:^|[ (`])berth |" + `(?:^| )(?:'[^']*'(?:\\''[^']*')*|"(?:[^"\\]|\\.)*")`)
+	// data, such as a path or a description, or a command for another host or person. Such a string is not rewritten.
+	programOrQuote = regexp.MustCompile("(?:^|[ (`])berth |" + `(?:^|[ (])(?:'[^']*'(?:\\''[^']*')*|"(?:[^"\\]|\\.)*")`)
 	// commandWords matches the words that may be names of commands.
 	commandWords = regexp.MustCompile(`^[a-z][a-z -]*`)
-	// needsNoFlags matches the rest of a command that shows a help text, or that the user must type on another host.
-	needsNoFlags = regexp.MustCompile(`^[^,;:()]*( --help| on a server)`)
+	// needsNoFlags matches the rest of a command that shows a help text.
+	needsNoFlags = regexp.MustCompile(`^[^,;:()]* --help`)
 )
-
-// forAdministrator precedes a command for another person. Such a command gets no flags, because that person has other
-// logins.
-const forAdministrator = "ask an administrator to run "
 
 // rewriteCommands replaces the word "berth" at the beginning of each command in a text by the result of program. program
 // gets the scope of the command, and whether the command has the flag -w already.
@@ -89,7 +85,7 @@ func rewriteCommands(root *cobra.Command, text string, program func(scope Scope,
 			_, rest, _ = strings.Cut(after, " ")
 		}
 		c, _ := FindCommand(root, strings.Fields(commandWords.FindString(rest)))
-		if c == root || needsNoFlags.MatchString(rest) || strings.HasSuffix(text[:start], forAdministrator) {
+		if c == root || needsNoFlags.MatchString(rest) {
 			continue
 		}
 		out.WriteString(text[done:start] + program(ScopeOf(c), hasWorkspace) + " ")

@@ -175,9 +175,9 @@ func authenticate(ctx context.Context, a *App, login *savedLogin) (*model.Overvi
 // confirmAuthority asks the user to confirm the fingerprint of the cluster's own certificate authority.
 func confirmAuthority(a *App, address, hash string) error {
 	if !a.IsInteractive() {
-		return Usagef("the certificate of %s is signed by the cluster's own authority (fingerprint %s), which must be confirmed: if berth status on a server shows the same fingerprint, add --ca-hash %s", address, hash, hash)
+		return Usagef("the certificate of %s is signed by the cluster's own authority (fingerprint %s), which must be confirmed: if 'berth status' on a server shows the same fingerprint, add --ca-hash %s", address, hash, hash)
 	}
-	return a.Confirm("The certificate of %s is signed by the cluster's own authority (fingerprint %s). Does berth status on a server show the same fingerprint?", address, hash)
+	return a.Confirm("The certificate of %s is signed by the cluster's own authority (fingerprint %s). Does 'berth status' on a server show the same fingerprint?", address, hash)
 }
 
 // readAPIKey returns the API key of BERTH_TOKEN, or else reads the key from the terminal or standard input.

@@ -289,7 +289,7 @@ func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID 
 	var sections []output.Section
 	for _, w := range warnings {
 		sections = append(sections, output.Section{Label: "Warning", Text: n.InWorkspace(workspaceID, output.Ending(w.EndsAt, w.Message))},
-			output.Section{Label: "Fix", Text: n.InWorkspace(workspaceID, w.Fix)})
+			output.Section{Label: "Fix", Text: n.InWorkspace(workspaceID, w.Fix.String())})
 	}
 	return sections
 }
@@ -299,10 +299,10 @@ func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID 
 func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 	for _, w := range i.Warnings {
 		text := i.Name + " " + output.Ending(w.EndsAt, w.Message)
-		if !strings.Contains(w.Message, "berth ") { // some messages have a command of their own
-			text += "; to keep it running: " + w.Fix
+		if w.Command == "" { // some messages have a command of their own
+			text += "; to keep it running: " + w.Fix.String()
 		}
-		if w.Fix != "" {
+		if w.Fix.Command != "" {
 			notes = append(notes, n.InWorkspace(i.Workspace, text))
 		}
 	}

@@ -54,13 +54,12 @@ export function Status({ instance }: { instance: Instance }) {
 export const resourcesInUse = ({ latest_run: run, resources }: Instance) => (run?.node && !run.ended_at ? run.resources : resources);
 
 /** The command that prevents the end of a run, after the words that say whom to ask. */
-export function Fix({ workspace, fix }: { workspace?: string; fix: string | undefined }) {
-  const at = fix?.search(/\bberth /) ?? -1;
-  if (!fix || at < 0) return null;
+export function Fix({ workspace, fix }: { workspace?: string; fix: { command: string; ask?: string } | undefined }) {
+  if (!fix) return null;
   return (
     <>
-      To keep it running: {fix.slice(0, at)}
-      <Command text={withWorkspace(workspace, fix.slice(at))} />
+      To keep it running: {fix.ask && `ask ${fix.ask} to run `}
+      <Command text={withWorkspace(workspace, fix.command)} />
     </>
   );
 }

@@ -18,10 +18,12 @@ export function clause(message: string | undefined, { workspace }: Instance): st
 export const sentence = (message: string | undefined, instance: Instance) =>
   clause(message, instance).replace(/^(its?|the|a|an|no|all|instance|job|run|member|node|host|image|waiting|waits|looking|stopped|restarted|deleted|handed|exit|out|after|at)\b(?![-_])/, (word) => word[0].toUpperCase() + word.slice(1));
 
-export function describeEvent({ type, message = "" }: Event, instance: Instance): string {
-  if (type === "instance.created") return sentence(message.replace(/^instance \S+ created/, "it was created"), instance);
-  if (type === "run.pending") return sentence(message.replace(/ of instance \S+ was created/, " was requested"), instance);
-  if (type === "run.assigned" && message.startsWith("placed ")) return `It was ${clause(message, instance)}`;
+/** Reports whether the message of a stopped run only names a user. A member of an array can end with its array instead. */
+export const isStoppedByUser = (reason: string, { array }: Instance) => reason === "stop_requested" && !array;
+
+export function describeEvent({ type, reason, message = "" }: Event, instance: Instance): string {
+  if (type === "instance.created") return `It was created from template ${instance.template.name}.`;
+  if (type === "run.assigned" && reason === "assigned") return `It was ${clause(message, instance)}`;
   if (type === "run.stop_requested") return `It is asked to stop: ${clause(message, instance)}`;
   if (type === "run.stopped") return "It has stopped.";
   if (type === "run.succeeded") return "It has ended without an error.";

@@ -6,7 +6,7 @@ import { absolute, money, span, when } from "../../format";
 import { now, useResource } from "../../live";
 import { mayRead } from "../../me";
 import type { Instance, Run } from "../../model";
-import { clause, describeEvent, useEvents } from "./events";
+import { clause, describeEvent, isStoppedByUser, useEvents } from "./events";
 import { tabAddress, type TabProps } from "./tab";
 
 const shown = 100; // the newest runs and events
@@ -57,13 +57,13 @@ function RunRow({ run, instance }: { run: Run; instance: Instance }) {
   );
 }
 
-function describeRun({ times, phase, message, stop_message }: Run, instance: Instance): string {
+function describeRun({ times, phase, reason, message, stop_message }: Run, instance: Instance): string {
   const why = clause(stop_message || message, instance);
   if (!times?.running) return times?.ended ? `It ended at ${when(times.ended)}, before its start: ${why}` : `It has been waiting since ${when(times?.created)}.`;
   const length = span((times.ended ? Date.parse(times.ended) : now.value) - Date.parse(times.running));
   if (!times.ended) return `It has been running for ${length}, since ${when(times.running)}.`;
   const ran = `It ran for ${length} from ${when(times.running)}`;
   if (phase === "succeeded") return `${ran}, and ended without an error.`;
-  if (phase === "stopped") return why.startsWith("stopped by") ? `${ran}, and was ${why}` : `${ran}, and was stopped: ${why}`;
+  if (phase === "stopped") return isStoppedByUser(reason, instance) ? `${ran}, and was ${why}` : `${ran}, and was stopped: ${why}`;
   return `${ran}, and ${phase === "lost" ? "was lost" : "failed"}: ${why}`;
 }

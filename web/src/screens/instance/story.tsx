@@ -15,7 +15,7 @@ import { isMe } from "../../people";
 import { Asked } from "../money/ask";
 import { type Details, isLive, isNotebook } from "./details";
 import type { End } from "./end";
-import { clause, sentence } from "./events";
+import { clause, isStoppedByUser, sentence } from "./events";
 import { Keep } from "./keep";
 
 interface StoryProps {
@@ -58,7 +58,7 @@ export function Story({ instance, details, onChange }: StoryProps & { onChange: 
 function describe(instance: Instance, { idleSince, queue, run: full }: Details): ComponentChildren {
   const { owner, kind, reason, status, latest_run: run } = instance;
   const it = `${isMe(owner) ? "Your" : `${owner}'s`} ${kind === "job" ? "job" : isNotebook(instance) ? "notebook" : "instance"}`;
-  const why = clause(instance.remedy ? instance.message.split("; to start it again")[0] : instance.message, instance); // a button offers the remedy
+  const why = clause(instance.cause ?? instance.message, instance); // a button offers the remedy
   const host = <b>{run?.node_name ?? "its host"}</b>;
   const gpus = resourcesInUse(instance).gpu_count ?? 0;
   if (status === "DELETED") return `${it} is being deleted.`;
@@ -70,7 +70,7 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
   if (run.phase === "stopped") {
     const cause = clause(full?.stop_message || instance.message, instance);
     const files = instance.volume ? " Its files are kept." : "";
-    return cause.startsWith("stopped by") ? <>{it} was {cause.slice(0, -1)} at {at(run.ended_at)}.{files}</> : <>{it} was stopped at {at(run.ended_at)}: {cause}</>;
+    return isStoppedByUser(reason, instance) ? <>{it} was {cause.slice(0, -1)} at {at(run.ended_at)}.{files}</> : <>{it} was stopped at {at(run.ended_at)}: {cause}</>;
   }
   if (reason === "restarting") return `${it} starts again as soon as its programs have ended.`;
   if (!isLive(instance) || run.phase === "stopping") return `${it} is stopping. Its files are kept.`;
@@ -110,18 +110,18 @@ interface RemarksProps {
 export function Remarks({ instance, queue, onChange }: RemarksProps) {
   const { price, remedy, warnings = [], workspace } = instance;
   const told = warnings?.filter(({ reason }) => !["idle_timeout", "max_duration", "lifetime"].includes(reason)) ?? [];
-  const hasProblem = instance.status === "RUNNING" && !instance.job_array && (!usualReasons.includes(instance.reason) || instance.message.includes("; at "));
+  const hasProblem = instance.status === "RUNNING" && !instance.job_array && (!usualReasons.includes(instance.reason) || instance.latest_run?.has_program_error);
   return (
     <div class="remarks">
-      {hasProblem && <p class="warn">{sentence(instance.message.split("; to start it again")[0], instance)}</p>}
+      {hasProblem && <p class="warn">{sentence(instance.cause ?? instance.message, instance)}</p>}
       {remedy && mayChange(instance) && (
         <div class="buttons">
           <GiveMore instance={instance} onChange={onChange} /> <Command text={withWorkspace(workspace, remedy.command)} />
         </div>
       )}
-      {told.map(({ reason, message, ends_at, fix }) => (
+      {told.map(({ reason, message, command, ends_at, fix }) => (
         <p key={reason} class="warn">
-          It ends at {when(ends_at)}: {clause(message, instance)} {!message.includes("berth ") && <Fix workspace={workspace} fix={fix} />}
+          It ends at {when(ends_at)}: {clause(message, instance)} {!command && <Fix workspace={workspace} fix={fix} />}
         </p>
       ))}
       {price?.paid_until && !told.some(({ reason }) => isBudget(reason)) && (

@@ -18,7 +18,7 @@ export const readMetrics = (id: string, curve: string) => listAll<Report>((page)
 export function useMetrics(job: Instance, load: () => Promise<Report[]>): Resource<Report[]> {
   const resource = useResource(load, [job.id]);
   const { total = 1, running = 0, waiting = 0 } = job.job_array?.counts ?? {};
-  const mayChange = job.status === "RUNNING" || resource.error.value || resource.value.value?.some(({ problem }) => problem?.includes("doesn't answer"));
+  const mayChange = job.status === "RUNNING" || resource.error.value || resource.value.value?.some(({ host_silent }) => host_silent);
   const tick = mayChange ? Math.floor(now.value / Math.max(5000, total * 10)) : 0;
   const version = [tick, job.status, job.run, total <= 200 ? running + waiting : 0].join();
   const asked = useRef(version);

@@ -82,8 +82,8 @@ export function JobResults({ job }: { job: Instance }) {
   );
 }
 
-/** Returns a message of the server as a sentence. The name of a file keeps its small letter. */
-const asSentence = (message: string) => `${message.startsWith("metrics.") ? message : message[0].toUpperCase() + message.slice(1)}.`;
+/** The name of a file keeps its small first letter. */
+const asSentence = (text: string) => `${text.replace(/^\w(?=\w* )/, (letter) => letter.toUpperCase())}.`;
 
 function MetricWithCurve({ metric, ink }: { metric: Metric; ink: string }) {
   const curve = metric.curve!;

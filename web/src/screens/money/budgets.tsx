@@ -105,7 +105,7 @@ function WorkspaceRules({ usage, refresh, onEdit }: { usage: WorkspaceUsage; ref
       {usage.kill_switch && <p class="bad">The kill switch of the {usage.kill_switch} is on: no run starts.</p>}
       {usage.warnings?.map((warning) => (
         <p key={warning} class="warn reason">
-          {warning.replace(/^budget_never_binds: /, "")}
+          {warning}
         </p>
       ))}
     </Rules>

@@ -151,10 +151,10 @@ function Sentence({ array, view: { runs, best, goal, parameters } }: { array: In
   );
 }
 
-/** Returns why no run runs, if the counts of the runs don't explain it. The message of an array begins with the counts. */
-function causeOf({ message, reason, job_array }: Instance): string {
+/** Returns why no run runs, if the counts of the runs don't explain it. */
+function causeOf({ cause = "", reason, job_array }: Instance): string {
   if (job_array!.counts.running || ["exited", "members_failed"].includes(reason)) return "";
-  return message.replace(/^\d+ of \d+ succeeded[^;]*(; )?/, "");
+  return cause;
 }
 
 /** Says why metrics are missing, once for each cause. */

@@ -236,7 +236,7 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
         {ending.map((one) => (
           <li key={one.instance ?? one.run}>
             <p>{ends(one)}</p>
-            <Advice message={withWorkspace(one.workspace, one.message)} />
+            <Advice message={withWorkspace(one.workspace, one.message)} command={withWorkspace(one.workspace, one.command)} />
           </li>
         ))}
       </ul>

@@ -72,7 +72,7 @@ function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onR
   const request = requestOf(wish, holder);
   const trial = useResource(() => send({ ...request, dry_run: true }), [JSON.stringify(request)]);
   const [result, error] = [trial.value.value, trial.error.value];
-  const command = error && /berth reserve .*/.exec(error.message)?.[0];
+  const command = error?.code === "denied" && error.command;
   if (command && !me.value?.cluster_admin) {
     return (
       <div class="stack">

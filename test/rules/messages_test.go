@@ -1,0 +1,52 @@
+package rules
+
+import (
+	"io/fs"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// messageName matches the usual names of variables and fields with a sentence for people.
+const messageName = `\b(\w*[mM]essage|[aA]dvice|[cC]ause|[wW]hy|[pP]roblem|[wW]arning|[fF]ix)`
+
+var (
+	// readsMessage matches code in Go or TypeScript that looks for a literal text or a pattern in a message.
+	readsMessage = regexp.MustCompile(
+		`strings\.(Cut|Contains|Has|Index|LastIndex|Split|Replace|Trim(Pre|Suf))\w*\([\w.]*` + messageName + `, "` +
+			`|` + messageName + `\??\.(includes|startsWith|endsWith|split|match|search|indexOf|replace(All)?)\(["/]` +
+			`|\.(exec|test|MatchString|FindString\w*|ReplaceAllString)\([\w.]*` + messageName + `[,)]`)
+	sourceFile = regexp.MustCompile(`\.(go|tsx?)$`)
+	// mayReadMessages matches tests and the exceptions.
+	mayReadMessages = regexp.MustCompile(`test(\.go|\.ts)?$|node_modules$|^(\.git|build)$|^model/message` +
+		`|^api/problem\.go|/exalsius/logs\.go`) // texts of huma and of containers
+)
+
+func TestNoProgramReadsMessages(t *testing.T) {
+	for _, bad := range []string{`strings.Cut(run.StopMessage, ": ")`, `run.message.includes("; at ")`, `/a/.exec(e.message)`} {
+		if !readsMessage.MatchString(bad) {
+			t.Errorf("the rule doesn't find %s", bad)
+		}
+	}
+	files := os.DirFS(root)
+	err := fs.WalkDir(files, ".", func(path string, entry fs.DirEntry, err error) error {
+		switch isExempt := mayReadMessages.MatchString(path); {
+		case err == nil && isExempt && entry.IsDir():
+			return fs.SkipDir
+		case err != nil || isExempt || !sourceFile.MatchString(path):
+			return err
+		}
+		text, err := fs.ReadFile(files, path)
+		for line := range strings.Lines(string(text)) {
+			mayMatch := !strings.HasSuffix(path, ".go") || strings.Contains(line, "strings.") || strings.Contains(line, "String")
+			if mayMatch && readsMessage.MatchString(line) {
+				t.Errorf("%s: decide by a reason, or use a part of message.Text: %s", path, strings.TrimSpace(line))
+			}
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
