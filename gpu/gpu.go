@@ -70,7 +70,8 @@ type Info struct {
 	// Unusable is the reason why runs can't use a listed device: MIG is enabled,
 	// the driver has lost the device, or the configuration excludes it. Empty:
 	// usable.
-	Unusable string `json:"unusable,omitempty" cbor:"14,keyasint,omitempty" max:"name"`
+	Unusable       string `json:"unusable,omitempty" cbor:"14,keyasint,omitempty" max:"name"`
+	UnusableAdvice string `json:"unusable_advice,omitempty" cbor:"16,keyasint,omitempty"`
 	// MIGStart is the first memory slice of a MIG device on a GPU in Inventory.Sliceable.
 	MIGStart int `json:"mig_start,omitempty" cbor:"15,keyasint,omitempty" max:"slices"`
 	// Board is empty for a MIG device.

@@ -17,7 +17,7 @@ import (
 // Largest parts of a Report. Each report is an entry in the Raft log of all servers, and its
 // content stays in the state, so no node may send as much as it likes.
 const (
-	MaxReportBytes   = 4650 << 10 // of a whole report as JSON: enough for all parts at their limits
+	MaxReportBytes   = 4800 << 10 // of a whole report as JSON: enough for all parts at their limits
 	MaxReportChanges = 32         // runs, releases, health changes, volumes and deleted results, each
 	MaxReportText    = 1024       // bytes of a message
 	MaxNodeID        = 128        // bytes of an id

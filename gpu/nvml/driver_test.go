@@ -154,7 +154,7 @@ func TestProcesses(t *testing.T) {
 }
 
 // migEnabledMessage is the reason why a GPU with MIG devices is unusable.
-const migEnabledMessage = "MIG is enabled; its MIG devices are offered instead"
+const migEnabledMessage = "MIG is enabled"
 
 func TestSlices(t *testing.T) {
 	s := newStub(t, "new")

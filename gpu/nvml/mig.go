@@ -21,7 +21,8 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 		return nil
 	}
 	if current != pending {
-		d.info.Unusable = "its MIG mode changes at the next reset; reset it or reboot this host"
+		d.info.Unusable = "its MIG mode changes at the next reset"
+		d.info.UnusableAdvice = "reset it or reboot this host"
 	}
 	if current != nvml.DEVICE_MIG_ENABLE {
 		return nil
@@ -50,9 +51,11 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 	case d.sliceable != nil:
 		d.info.Unusable = "MIG is enabled, and slices are made when runs ask for them"
 	case len(found) > 0: // CUDA can use only its MIG devices
-		d.info.Unusable = "MIG is enabled; its MIG devices are offered instead"
+		d.info.Unusable = "MIG is enabled"
+		d.info.UnusableAdvice = "its MIG devices are offered instead"
 	default:
-		d.info.Unusable = fmt.Sprintf("MIG is enabled without instances; create some (nvidia-smi mig -i %d -cgi … -C) or disable MIG (nvidia-smi -i %d -mig 0)",
+		d.info.Unusable = "MIG is enabled without instances"
+		d.info.UnusableAdvice = fmt.Sprintf("create some (nvidia-smi mig -i %d -cgi … -C) or disable MIG (nvidia-smi -i %d -mig 0)",
 			d.info.Index, d.info.Index)
 	}
 	return found

@@ -245,13 +245,13 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 
 // withPlainTexts empties each text of a description that is long or isn't printable. Unusable doesn't come from the driver.
 func withPlainTexts(d gpu.Info) gpu.Info {
-	unusable := d.Unusable
+	unusable, advice := d.Unusable, d.UnusableAdvice
 	for v, i := reflect.ValueOf(&d).Elem(), 0; i < v.NumField(); i++ {
 		if field := v.Field(i); field.Kind() == reflect.String && !plainText.MatchString(field.String()) {
 			field.SetString("")
 		}
 	}
-	d.Unusable = unusable
+	d.Unusable, d.UnusableAdvice = unusable, advice
 	return d
 }
 
