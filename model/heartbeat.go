@@ -1,5 +1,7 @@
 package model
 
+import "cmp"
+
 // Heartbeat is the periodic message of a node to the leader, with the ages of the node's
 // processes at the time of Stamp. Heartbeats are not written to the log; the leader keeps the
 // latest of each node.
@@ -22,4 +24,18 @@ type RunLifetime struct {
 	Unused UnusedTime `json:"unused,omitzero" cbor:"4,keyasint,omitzero"`
 	// PulledMiB is the progress of the largest pull of an image for which the run has waited.
 	PulledMiB int64 `json:"pulled_mib,omitempty" cbor:"30,keyasint,omitempty"`
+}
+
+// Validate checks the number of runs and the length of all ids. The boot id enters the log with
+// each renewal of a lease.
+func (b *Heartbeat) Validate() error {
+	err := cmp.Or(
+		validateText("stamp.boot_id", b.Stamp.BootID, MaxNodeID),
+		validateCount("runs", len(b.Runs), MaxNodeRuns),
+		ValidateRange("stamp.boottime_ms", b.Stamp.BoottimeMS, 0, maxNodeCapacity),
+	)
+	for i := range b.Runs {
+		err = cmp.Or(err, validateText("runs", b.Runs[i].Run, MaxNodeID))
+	}
+	return err
 }

@@ -4,8 +4,6 @@ import (
 	"reflect"
 	"slices"
 	"time"
-
-	"berth/internal/words"
 )
 
 // UpdateInstanceRequest changes the fields of an instance that are present. Of the options in Spec and PolicyRequest,
@@ -87,21 +85,6 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 	return changed
 }
 
-// CheckIdleTimeout refuses an idle timeout or a warning time that a request sets, if the setting would have no effect.
-// s has the final options.
-func (s *RunSpec) CheckIdleTimeout(requested *Spec, gpuCount int) error {
-	hasOwnWarning := requested.IdleWarn != nil && *requested.IdleWarn > 0
-	switch {
-	case requested.IdleTimeout != nil && *requested.IdleTimeout > 0 && gpuCount == 0:
-		return InvalidField("idle_timeout_seconds", "only an instance with GPUs can be idle: set 0 for an instance without GPUs")
-	case hasOwnWarning && s.IdleTimeout == 0:
-		return InvalidField("idle_warn_seconds", "the instance has no idle timeout, so there is no stop to warn of")
-	case hasOwnWarning && *requested.IdleWarn >= s.IdleTimeout:
-		return InvalidField("idle_warn_seconds", "%s isn't less than the idle timeout of %s", words.Seconds(*requested.IdleWarn), words.Seconds(s.IdleTimeout))
-	}
-	return nil
-}
-
 // RenderChange checks the environment and the secrets that a request sets for the instance, and returns the options in
 // the form of a RunSpec.
 func (i *Instance) RenderChange(requested Spec) (Spec, error) {
@@ -143,13 +126,6 @@ func (r *Run) WithSettingsOf(i *Instance) *Run {
 		n.Resources, n.Project, n.InheritsOnFault = i.Resources, i.Project, false
 	}
 	return &n
-}
-
-// InheritOnFault gives a run without an own fault policy the policy of its workspace.
-func (r *Run) InheritOnFault(w *Workspace) {
-	if r.InheritsOnFault || r.Spec.OnFault == "" {
-		r.Spec.OnFault, r.InheritsOnFault = w.OnFault, w.OnFault != ""
-	}
 }
 
 // ChangesSince returns the settings in which the instance differs from its active run. failoverAfter is the value

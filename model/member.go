@@ -1,9 +1,6 @@
 package model
 
-import (
-	"strings"
-	"time"
-)
+import "time"
 
 // Role is the role of a member in a workspace, or of a caller in the cluster.
 type Role string
@@ -50,18 +47,6 @@ func (m *Member) Validate() error {
 		return InvalidField("role", "%.40q is none of owner, admin, member", m.Role)
 	}
 	return ValidateUser(m.User)
-}
-
-// FormerUserPrefix is put before the owner of the instances, volumes and images of a removed user. No user can have
-// such a name, so a later user with the old name owns none of these objects.
-const FormerUserPrefix = "former:"
-
-// ValidateUser checks the name of a user.
-func ValidateUser(name string) error {
-	if strings.HasPrefix(name, FormerUserPrefix) {
-		return InvalidField("user", "names that begin with %q stand for removed users: choose another name", FormerUserPrefix)
-	}
-	return validateRequiredName("user", name)
 }
 
 // AddMemberRequest adds a user to a workspace.

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"regexp"
 	"time"
 
 	"berth/gpu"
@@ -124,6 +125,17 @@ type FreeCapacity struct {
 func ValidateNodeLabels(field string, labels map[string]string) error {
 	if err := label.Validate(labels); err != nil {
 		return InvalidField(field, "%v", err)
+	}
+	return nil
+}
+
+var hostName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]*$`)
+
+// ValidateNodeName checks a host name. Operators choose nodes by their names, so two names must
+// not look the same.
+func ValidateNodeName(field, name string) error {
+	if len(name) > MaxName || !hostName.MatchString(name) {
+		return InvalidField(field, "%.80q isn't the name of a host: use 1 to %d letters, digits, hyphens, dots and underscores, and begin with a letter or digit", name, MaxName)
 	}
 	return nil
 }

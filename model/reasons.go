@@ -44,3 +44,12 @@ const (
 func IsProcessFailure(reason string) bool {
 	return slices.Contains([]string{ReasonExited, ReasonExitUnknown, ReasonCreateFailed, ReasonStartFailed}, reason)
 }
+
+// HostStartFailures are the reasons of a delayed or failed start that only the host or its network can cause.
+var HostStartFailures = []string{
+	"disk_full", "guard_unavailable", "host_not_ready", "network_failed", "no_address", "no_port", "no_space",
+	"pull_failed", "registry_unavailable", "share_unavailable", "unkillable", "volume_corrupt", "volume_failed",
+}
+
+// AmbiguousStartFailures are the reasons of a failed start that the host can cause, and also the image or the command.
+var AmbiguousStartFailures = []string{ReasonCreateFailed, "image_missing", ReasonStartFailed, "upload_failed"}

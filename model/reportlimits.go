@@ -170,31 +170,6 @@ func cutText(text string, most int) string {
 	return text[:end] + ellipsis
 }
 
-// Validate checks the number of runs and the length of all ids. The boot id enters the log with
-// each renewal of a lease.
-func (b *Heartbeat) Validate() error {
-	err := cmp.Or(
-		validateText("stamp.boot_id", b.Stamp.BootID, MaxNodeID),
-		validateCount("runs", len(b.Runs), MaxNodeRuns),
-		ValidateRange("stamp.boottime_ms", b.Stamp.BoottimeMS, 0, maxNodeCapacity),
-	)
-	for i := range b.Runs {
-		err = cmp.Or(err, validateText("runs", b.Runs[i].Run, MaxNodeID))
-	}
-	return err
-}
-
-var hostName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]*$`)
-
-// ValidateNodeName checks a host name. Operators choose nodes by their names, so two names must
-// not look the same.
-func ValidateNodeName(field, name string) error {
-	if len(name) > MaxName || !hostName.MatchString(name) {
-		return InvalidField(field, "%.80q isn't the name of a host: use 1 to %d letters, digits, hyphens, dots and underscores, and begin with a letter or digit", name, MaxName)
-	}
-	return nil
-}
-
 // DivideReport returns the changes that fit into one report, and the rest. Releases, volumes and expired results wait
 // until all changes of runs fit, because the cluster ignores the release of a device whose run hasn't ended.
 func DivideReport(all Report) (next, rest Report, isComplete bool) {

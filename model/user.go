@@ -1,5 +1,7 @@
 package model
 
+import "strings"
+
 // User lists the memberships of a user, as far as the caller may see them.
 type User struct {
 	Name        string   `json:"name" doc:"login name, or the user of an API key"`
@@ -28,4 +30,16 @@ type WorkspaceRole struct {
 	Role      Role    `json:"role" enum:"cluster_admin,owner,admin,member"`
 	IsDefault bool    `json:"default,omitempty"`
 	Archived  bool    `json:"archived,omitempty"`
+}
+
+// FormerUserPrefix is put before the owner of the instances, volumes and images of a removed user. No user can have
+// such a name, so a later user with the old name owns none of these objects.
+const FormerUserPrefix = "former:"
+
+// ValidateUser checks the name of a user.
+func ValidateUser(name string) error {
+	if strings.HasPrefix(name, FormerUserPrefix) {
+		return InvalidField("user", "names that begin with %q stand for removed users: choose another name", FormerUserPrefix)
+	}
+	return validateRequiredName("user", name)
 }

@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -228,29 +227,4 @@ func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
 // couldUse reports whether a run of the holder needs GPUs, and the reservation has enough GPUs for the run and its gang.
 func couldUse(run *model.Run, res *model.Reservation) bool {
 	return run.Resources.GPUCount > 0 && run.Resources.GPUCount*max(1, run.Size) <= res.GPUCount
-}
-
-// place decides about a run. If the run waits because of a reservation, the reason names the reservation.
-func (r *round) place(request *Request) Decision {
-	if decision, ok := r.calendar.holders[request.Run]; ok {
-		return decision
-	}
-	if decision, ok := r.placeOnKept(request); ok {
-		return decision
-	}
-	decision := r.findPlace(request)
-	if len(r.calendar.hosts) == 0 || request.Gang != "" || decision.Reason == nil || decision.Preparation.Node != "" {
-		return decision
-	}
-	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(resourceWaits, code) {
-		return decision
-	}
-	key := request.withoutOwner()
-	reason, isKnown := r.calendar.reasons[key]
-	if !isKnown {
-		reason = cmp.Or(r.explainOwnReservation(request), r.explainReservation(newDemand(request)))
-		r.calendar.reasons[key] = reason
-	}
-	decision.Reason = cmp.Or(reason, decision.Reason)
-	return decision
 }

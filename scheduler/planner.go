@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"iter"
 	"slices"
 	"sync"
@@ -10,7 +9,6 @@ import (
 
 	"berth/gpu"
 	"berth/model"
-	"berth/scheduler/queue"
 	"berth/scheduler/score"
 	"berth/state"
 	"berth/state/fit"
@@ -83,32 +81,6 @@ func (p *Planner) updateMix(view state.View) {
 	p.scores.Mix, p.mixIndex = countRequests(view), index
 }
 
-func newSuggestion(d Decision) state.Suggestion {
-	if d.Reason == nil {
-		return state.Suggestion{Node: d.Node, Devices: d.Devices, IsBackfill: d.IsBackfill}
-	}
-	s := d.Preparation
-	s.Reason, s.Message = string(d.Reason.Code), cmp.Or(d.Reason.Summary, d.Reason.Message)
-	s.Impossible, s.PlaceReserved = d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode, d.HasReservation
-	return s
-}
-
-func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
-	var devices []gpu.Device
-	for d := range view.NodeDevices(n.ID) {
-		devices = append(devices, *d)
-	}
-	node := newNodeInfo(n, devices, state.UsedCapacity(view, n.ID))
-	node.Runs = state.CountNodeRuns(view, n.ID)
-	node.calendar = hostCalendar{Calendar: state.CalendarOf(view, n), now: view.At()}
-	for v := range view.NodeVolumes(n.ID) {
-		if v.Detached && !v.IsLost() {
-			node.DetachedVolumesMiB += v.PromisedMiB()
-		}
-	}
-	return node
-}
-
 // countRequests counts the resource requests of all active and pending runs. Long runs are counted more often than
 // short runs, which matches their use of the hosts.
 func countRequests(view state.View) *score.Mix {
@@ -124,85 +96,6 @@ func countRequests(view state.View) *score.Mix {
 		m.Add(r.Resources)
 	}
 	return m
-}
-
-// DryRun returns where up to count equal runs would be placed now, behind all waiting runs.
-// Nodes with an id in without are ignored. The result ends with the first run that gets no
-// place, since the next runs would wait for the same reason. Nothing is reserved.
-func (p *Planner) DryRun(view state.View, request Request, count int, without []string) (decisions []Decision) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.cache.update(view, &p.scores)
-	p.updateMix(view)
-	hosts, scores := p.cache.hosts, &p.scores
-	if len(without) > 0 {
-		ignored := make(map[string]bool, len(without))
-		for _, node := range without {
-			ignored[node] = true
-		}
-		hosts = slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return ignored[h.node.ID] })
-		if len(hosts) == 0 {
-			return []Decision{{Run: request.Run, Reason: &Reason{Code: CodeWaitingForNode, Message: "no node would be left"}}}
-		}
-		sortHosts(hosts)
-		scores = scores.ForOtherHosts()
-	}
-	r := newRound(view, view.At(), hosts, scores)
-	defer p.resetHosts(r)
-	r.holdKeptPlaces()
-	run := &model.Run{ID: request.Run, Workspace: request.Workspace, User: request.User, Priority: request.Priority, Resources: request.Resources}
-	r.placeRunsAhead(queue.Eligible(view, view.At(), nil), run)
-	for range count {
-		d := r.place(&request)
-		decisions = append(decisions, d)
-		if d.Reason != nil {
-			break
-		}
-	}
-	return decisions
-}
-
-// placeRunsAhead places the runs that are before a run in the queue. eligible is the queue; the run itself may be
-// missing there.
-func (r *round) placeRunsAhead(eligible []*model.Run, run *model.Run) {
-	if len(r.calendar.hosts) > 0 {
-		r.placeHolders(queue.Sort(r.view, slices.Clone(eligible)))
-	}
-	for _, earlier := range queue.Ahead(r.view, eligible, run) {
-		request := RequestForRun(r.view, earlier)
-		r.placeNext(&request)
-	}
-}
-
-// Explain returns where a run would be placed now, or why it waits. A run without an id is a
-// dry run of a new run.
-func Explain(view state.View, run *model.Run) Decision {
-	if run.NotBefore.After(view.At()) {
-		return Decision{Run: run.ID, Reason: &Reason{Code: model.ReasonRestartBackoff, Message: run.Message}}
-	}
-	var reason *Reason
-	eligible := queue.Eligible(view, view.At(), func(r *model.Run, s state.Suggestion) {
-		if r.ID == run.ID {
-			reason = &Reason{Code: Code(s.Reason), Message: s.Message}
-		}
-	})
-	if reason != nil {
-		return Decision{Run: run.ID, Reason: reason}
-	}
-	cache, scores := hostCache{}, &score.Scorer{Mix: countRequests(view)}
-	cache.update(view, scores)
-	r := newRound(view, view.At(), cache.hosts, scores)
-	r.holdKeptPlaces()
-	r.placeRunsAhead(eligible, run)
-	request := RequestForRun(view, run)
-	d := r.place(&request)
-	if d.Reason != nil || view.Workspace(run.Workspace) == nil {
-		return d
-	}
-	if denial := view.CheckAdmission(run, &state.Suggestion{Node: d.Node, Devices: d.Devices}, view.At()); denial != nil {
-		return Decision{Run: run.ID, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}
-	}
-	return d
 }
 
 // CanMove reports whether the cluster could hold a run, or all runs of its gang, once other runs have ended. Faulty

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"berth/model"
@@ -307,4 +308,29 @@ func (r *round) admit(d Decision) Decision {
 		return Decision{Run: d.Run, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}
 	}
 	return d
+}
+
+// place decides about a run. If the run waits because of a reservation, the reason names the reservation.
+func (r *round) place(request *Request) Decision {
+	if decision, ok := r.calendar.holders[request.Run]; ok {
+		return decision
+	}
+	if decision, ok := r.placeOnKept(request); ok {
+		return decision
+	}
+	decision := r.findPlace(request)
+	if len(r.calendar.hosts) == 0 || request.Gang != "" || decision.Reason == nil || decision.Preparation.Node != "" {
+		return decision
+	}
+	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(resourceWaits, code) {
+		return decision
+	}
+	key := request.withoutOwner()
+	reason, isKnown := r.calendar.reasons[key]
+	if !isKnown {
+		reason = cmp.Or(r.explainOwnReservation(request), r.explainReservation(newDemand(request)))
+		r.calendar.reasons[key] = reason
+	}
+	decision.Reason = cmp.Or(reason, decision.Reason)
+	return decision
 }

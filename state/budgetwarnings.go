@@ -80,3 +80,47 @@ func (m Money) nameManagers(workspace string) string {
 	}
 	return strings.Join(names, " or ")
 }
+
+// warnOfBudgets warns the owner of a run that a budget ends the run. The first warning comes model.BudgetWarningTime
+// before the expected end. The second warning has the exact end, and comes when the lease isn't renewed.
+func (t runRules) warnOfBudgets(money Money, before, after *billing.Meter) {
+	switch after.DenialCode {
+	case before.DenialCode:
+		t.moveWarning(after.Run, after.Lease.PaidUntil)
+	case "":
+		t.withdrawWarning(runs.Get(t, "id", after.Run), model.ReasonAnyBudget, "its lease is renewed again")
+	default:
+		n := *runs.Get(t, "id", after.Run)
+		n.Warnings = n.Warnings.With(model.Warning{Reason: string(after.DenialCode), EndsAt: after.Lease.PaidUntil, Text: message.Plain(after.DenialMessage)})
+		n.IsBudgetEndAnnounced = true
+		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)))
+	}
+	if after.DenialCode != "" {
+		return
+	}
+	left := 3 * model.BudgetWarningTime
+	if all := money.ShortfallsOf(after.Run); len(all) > 0 {
+		left = all[0].EndsAt.Sub(t.at)
+	}
+	switch n := *runs.Get(t, "id", after.Run); {
+	case !n.IsBudgetEndAnnounced && left <= model.BudgetWarningTime:
+		n.IsBudgetEndAnnounced = true
+		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)))
+	case n.IsBudgetEndAnnounced && left > 2*model.BudgetWarningTime: // a forecast that moves a little causes no second event
+		n.IsBudgetEndAnnounced = false
+		t.put(&n)
+	}
+}
+
+// callerOf returns the user of a run as a caller with the role that the user has as a member of the workspace.
+func callerOf(run *model.Run) Caller { return Caller{Principal: run.User, Role: model.RoleMember} }
+
+// moveWarning changes the end that the warning of a budget announces. Without such a warning, moveWarning does nothing.
+func (t runRules) moveWarning(run string, end time.Time) {
+	old := runs.Get(t, "id", run)
+	if w := old.Warnings.Of(model.ReasonAnyBudget); w != nil && end.After(w.EndsAt) {
+		n := *old
+		n.Warnings = n.Warnings.With(model.Warning{Reason: w.Reason, Text: w.Text, EndsAt: end})
+		t.put(&n)
+	}
+}

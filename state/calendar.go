@@ -45,11 +45,6 @@ func newCalendar(in memdb.Reader, node *model.Node, bookings []fit.Booking) fit.
 	return c
 }
 
-// goesOn reports whether a run is active, and nothing has begun to stop it.
-func goesOn(run *model.Run) bool {
-	return run.Phase.IsActive() && run.Phase != model.PhaseStopping && run.Desired == model.RunDesiredRunning
-}
-
 // TermOf returns the time limits of a run.
 func TermOf(in memdb.Reader, run *model.Run) fit.Term {
 	term := fit.Term{MaxDuration: maxDuration(run), StopGrace: stopGrace(run)}
@@ -58,8 +53,6 @@ func TermOf(in memdb.Reader, run *model.Run) fit.Term {
 	}
 	return term
 }
-
-func stopGrace(run *model.Run) time.Duration { return time.Duration(run.Spec.StopGrace) * time.Second }
 
 func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant {
 	term := TermOf(in, run)

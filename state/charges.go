@@ -81,3 +81,51 @@ func (v View) LiveMoney(now time.Time) Money {
 	books.Flush()
 	return live.Money(now)
 }
+
+// Meter returns the lease and the money of an active run, nil for other runs.
+func (v View) Meter(run string) *model.RunMetering {
+	m := billing.Meters.Get(v.txn, run)
+	if m == nil {
+		return nil
+	}
+	return &model.RunMetering{Lease: new(m.Lease), Cost: m.Spent(), ChargedMS: m.ChargedMS, GrantedMS: m.GrantedMS,
+		Reserved: m.Reserved(), DeadlineConfirmed: m.DeadlineConfirmed, Unused: m.UnusedTime(), BrokenReason: m.ExplainBrokenTime()}
+}
+
+// WithMeter returns a run for the API. An active run gets its cost until now, and gets its
+// lease if the lease is a deadline.
+func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
+	m := billing.Meters.Get(v, run.ID)
+	if m == nil {
+		return run
+	}
+	n := *run
+	n.ChargedMS, _ = v.estimateLifetime(m, now)
+	n.Cost, n.Unused, n.BrokenReason = m.Spent()+m.Cost(m.ChargedMS, n.ChargedMS), m.UnusedTime(), m.ExplainBrokenTime()
+	if m.Lease.IsDeadline {
+		n.Lease = new(m.Lease)
+	}
+	return &n
+}
+
+// estimateLifetime returns the time that a run would be charged for if its node reported now, in ms, and by how much
+// the cost grows, in micro-USD an hour. Runs are charged only once a minute.
+func (v View) estimateLifetime(m *billing.Meter, now time.Time) (lifetime, rate int64) {
+	run := v.Run(m.Run)
+	if run.Times.Running.IsZero() || run.Kind == model.KindExternal {
+		return m.ChargedMS, 0
+	}
+	from := run.Times.Running
+	if d := v.UnchargedGPU(run); d != nil {
+		return m.EstimateLifetime(from, d.FaultySince), 0
+	}
+	for _, a := range run.Devices {
+		if d := v.Device(a.UUID); d != nil && m.BrokenReason != "" && d.Since.After(from) { // the GPU may have been broken until then
+			from = d.Since
+		}
+	}
+	if lifetime = m.EstimateLifetime(from, v.effectiveTime(now)); lifetime == m.GrantedMS {
+		return lifetime, 0
+	}
+	return lifetime, m.Rate
+}

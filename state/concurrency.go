@@ -138,3 +138,14 @@ func (t runRules) waitsForColleagues(run *model.Run) bool {
 		return held
 	}) == nil
 }
+
+// checkLimitsWithout checks the limits on runs and GPUs at a time for a run that takes the place of another run.
+func (v View) checkLimitsWithout(run, replaced *model.Run) *model.Error {
+	return checkActiveLimits(v, v.Workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
+		held := CountRuns(v, s, RunsActive).RunTotals
+		if replaced.Phase.IsActive() {
+			held.Add(&replaced.Resources, -1)
+		}
+		return held
+	})
+}

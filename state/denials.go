@@ -30,3 +30,14 @@ func (t *entryTx) countDenial(workspace string, code model.Code) {
 	n.Count++
 	denials.Put(t, &n)
 }
+
+// Denials returns how often admission has refused a start in a workspace on a day; 0: on all days.
+func (m Money) Denials(workspace string, day model.Day) map[model.Code]int64 {
+	all := map[model.Code]int64{}
+	for d := range denials.Scan(m, "id", workspace) {
+		if day == 0 || d.Day == day {
+			all[d.Code] += d.Count
+		}
+	}
+	return all
+}

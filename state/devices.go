@@ -216,3 +216,12 @@ func (t deviceRules) require(uuid string) (*gpu.Device, error) {
 	t.result.Object = d.UUID
 	return d, nil
 }
+
+// holdersOf returns the holders of a GPU and of its slices.
+func holdersOf(in memdb.Reader, d *gpu.Device) []gpu.Holder {
+	holders := slices.Clone(d.Holders)
+	for slice := range devices.Scan(in, "parent", d.UUID) {
+		holders = append(holders, slice.Holders...)
+	}
+	return holders
+}

@@ -71,11 +71,6 @@ func hasFailingGPUs(run *model.Run, gpus []*gpu.Device) bool {
 	return gpuFailuresUntil(run, gpus[0].FaultySince) >= maxGPUFailures
 }
 
-// hasStarted reports whether the process of a run may have started.
-func hasStarted(run *model.Run) bool {
-	return !run.Times.Starting.IsZero() || !run.Times.Running.IsZero()
-}
-
 // mayRunAgain reports whether a run may start again after the failure of its GPU, which the restart policy treats like
 // the loss of a node. Only the run's own fault policy overrides the restart policy.
 func mayRunAgain(inst *model.Instance, run *model.Run) bool {
@@ -147,15 +142,6 @@ func runsOnFaultyGPUs(in memdb.Reader) (all []*model.Run) {
 	}
 	slices.SortFunc(all, func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) })
 	return slices.Compact(all)
-}
-
-// holdersOf returns the holders of a GPU and of its slices.
-func holdersOf(in memdb.Reader, d *gpu.Device) []gpu.Holder {
-	holders := slices.Clone(d.Holders)
-	for slice := range devices.Scan(in, "parent", d.UUID) {
-		holders = append(holders, slice.Holders...)
-	}
-	return holders
 }
 
 // EvictionPlan has the runs that leave their broken GPUs.

@@ -340,17 +340,6 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	return nil
 }
 
-// checkLimitsWithout checks the limits on runs and GPUs at a time for a run that takes the place of another run.
-func (v View) checkLimitsWithout(run, replaced *model.Run) *model.Error {
-	return checkActiveLimits(v, v.Workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
-		held := CountRuns(v, s, RunsActive).RunTotals
-		if replaced.Phase.IsActive() {
-			held.Add(&replaced.Resources, -1)
-		}
-		return held
-	})
-}
-
 // changeActive writes an active run with new settings, and removes the warnings that followed from the old settings.
 // The sweep, the next renewal of the lease and the node warn again if the run still ends soon.
 func (t runRules) changeActive(old, n *model.Run) {
@@ -367,8 +356,6 @@ func (t runRules) changeActive(old, n *model.Run) {
 		t.result.Notice = "node " + node.Name + " is unreachable: the run keeps its old time limits until the node is back"
 	}
 }
-
-func isLarger(a, b *model.Run) bool { return a.Size > 0 || !a.Resources.IsWithin(&b.Resources) }
 
 // ChangesAtNextStart returns the settings of an instance that its active run doesn't have.
 func (v View) ChangesAtNextStart(inst *model.Instance) []model.Change {

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/model/message"
 	"berth/state/billing"
 )
 
@@ -36,50 +35,6 @@ func (c *RenewLeases) apply(t *entryTx) error {
 	return nil
 }
 
-// warnOfBudgets warns the owner of a run that a budget ends the run. The first warning comes model.BudgetWarningTime
-// before the expected end. The second warning has the exact end, and comes when the lease isn't renewed.
-func (t runRules) warnOfBudgets(money Money, before, after *billing.Meter) {
-	switch after.DenialCode {
-	case before.DenialCode:
-		t.moveWarning(after.Run, after.Lease.PaidUntil)
-	case "":
-		t.withdrawWarning(runs.Get(t, "id", after.Run), model.ReasonAnyBudget, "its lease is renewed again")
-	default:
-		n := *runs.Get(t, "id", after.Run)
-		n.Warnings = n.Warnings.With(model.Warning{Reason: string(after.DenialCode), EndsAt: after.Lease.PaidUntil, Text: message.Plain(after.DenialMessage)})
-		n.IsBudgetEndAnnounced = true
-		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)))
-	}
-	if after.DenialCode != "" {
-		return
-	}
-	left := 3 * model.BudgetWarningTime
-	if all := money.ShortfallsOf(after.Run); len(all) > 0 {
-		left = all[0].EndsAt.Sub(t.at)
-	}
-	switch n := *runs.Get(t, "id", after.Run); {
-	case !n.IsBudgetEndAnnounced && left <= model.BudgetWarningTime:
-		n.IsBudgetEndAnnounced = true
-		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)))
-	case n.IsBudgetEndAnnounced && left > 2*model.BudgetWarningTime: // a forecast that moves a little causes no second event
-		n.IsBudgetEndAnnounced = false
-		t.put(&n)
-	}
-}
-
-// callerOf returns the user of a run as a caller with the role that the user has as a member of the workspace.
-func callerOf(run *model.Run) Caller { return Caller{Principal: run.User, Role: model.RoleMember} }
-
-// moveWarning changes the end that the warning of a budget announces. Without such a warning, moveWarning does nothing.
-func (t runRules) moveWarning(run string, end time.Time) {
-	old := runs.Get(t, "id", run)
-	if w := old.Warnings.Of(model.ReasonAnyBudget); w != nil && end.After(w.EndsAt) {
-		n := *old
-		n.Warnings = n.Warnings.With(model.Warning{Reason: w.Reason, Text: w.Text, EndsAt: end})
-		t.put(&n)
-	}
-}
-
 // ExpireLeases ends runs on unreachable nodes after their leases have ended by the clock of
 // the leader.
 type ExpireLeases struct {
@@ -109,16 +64,6 @@ func (c *ExpireLeases) apply(t *entryTx) error {
 	return nil
 }
 
-// Meter returns the lease and the money of an active run, nil for other runs.
-func (v View) Meter(run string) *model.RunMetering {
-	m := billing.Meters.Get(v.txn, run)
-	if m == nil {
-		return nil
-	}
-	return &model.RunMetering{Lease: new(m.Lease), Cost: m.Spent(), ChargedMS: m.ChargedMS, GrantedMS: m.GrantedMS,
-		Reserved: m.Reserved(), DeadlineConfirmed: m.DeadlineConfirmed, Unused: m.UnusedTime(), BrokenReason: m.ExplainBrokenTime()}
-}
-
 // LeaseIndex returns the index of the entry that last changed the deadline of an active run,
 // and 0 for other runs.
 func (v View) LeaseIndex(run string) uint64 {
@@ -126,44 +71,6 @@ func (v View) LeaseIndex(run string) uint64 {
 		return m.LeaseIndex
 	}
 	return 0
-}
-
-// WithMeter returns a run for the API. An active run gets its cost until now, and gets its
-// lease if the lease is a deadline.
-func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
-	m := billing.Meters.Get(v, run.ID)
-	if m == nil {
-		return run
-	}
-	n := *run
-	n.ChargedMS, _ = v.estimateLifetime(m, now)
-	n.Cost, n.Unused, n.BrokenReason = m.Spent()+m.Cost(m.ChargedMS, n.ChargedMS), m.UnusedTime(), m.ExplainBrokenTime()
-	if m.Lease.IsDeadline {
-		n.Lease = new(m.Lease)
-	}
-	return &n
-}
-
-// estimateLifetime returns the time that a run would be charged for if its node reported now, in ms, and by how much
-// the cost grows, in micro-USD an hour. Runs are charged only once a minute.
-func (v View) estimateLifetime(m *billing.Meter, now time.Time) (lifetime, rate int64) {
-	run := v.Run(m.Run)
-	if run.Times.Running.IsZero() || run.Kind == model.KindExternal {
-		return m.ChargedMS, 0
-	}
-	from := run.Times.Running
-	if d := v.UnchargedGPU(run); d != nil {
-		return m.EstimateLifetime(from, d.FaultySince), 0
-	}
-	for _, a := range run.Devices {
-		if d := v.Device(a.UUID); d != nil && m.BrokenReason != "" && d.Since.After(from) { // the GPU may have been broken until then
-			from = d.Since
-		}
-	}
-	if lifetime = m.EstimateLifetime(from, v.effectiveTime(now)); lifetime == m.GrantedMS {
-		return lifetime, 0
-	}
-	return lifetime, m.Rate
 }
 
 // LeaseGauges count the leases of active runs.

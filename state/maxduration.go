@@ -92,3 +92,5 @@ func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 		return isShared && needs <= l.value*1000 && needs+CountRuns(v, l.scope, RunsActive).milli(l.Limit) > l.value*1000
 	})
 }
+
+func isLarger(a, b *model.Run) bool { return a.Size > 0 || !a.Resources.IsWithin(&b.Resources) }

@@ -64,3 +64,8 @@ func monthEnd(at time.Time) time.Time {
 	y, m, _ := at.Date()
 	return time.Date(y, m+1, 1, 0, 0, 0, 0, time.UTC)
 }
+
+// MonthlyRuns returns the number of runs of a workspace that were first placed this month.
+func (m Money) MonthlyRuns(workspace string) int64 {
+	return monthlyRuns(m, workspace, "", model.Month(m.at))
+}

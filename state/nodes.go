@@ -169,3 +169,13 @@ func (t nodeRules) require(id string) (*model.Node, error) {
 	t.result.Object = n.ID
 	return n, nil
 }
+
+func nodeName(in memdb.Reader, id string) string {
+	if n := nodes.Get(in, "id", id); n != nil {
+		return n.Name
+	}
+	if d := removedNodes.Get(in, "id", id); d != nil {
+		return d.Name
+	}
+	return id
+}

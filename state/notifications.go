@@ -260,57 +260,6 @@ func (v View) MayReceive(n *model.NotificationTarget, e *model.Event, at time.Ti
 	return !n.HasExpired(at) && (n.IsAdmin || e.Notification.User == n.User) && v.MayRead(by, e)
 }
 
-// announceState is the state for the package announce. The state includes the rows that the entry has deleted.
-type announceState struct {
-	View
-	deleted []any
-}
-
-func (s announceState) Instance(id string) *model.Instance {
-	return orDeleted(s.View.Instance(id), s.deleted, func(i *model.Instance) bool { return i.ID == id })
-}
-
-func (s announceState) Volume(id string) *model.Volume {
-	return orDeleted(s.View.Volume(id), s.deleted, func(v *model.Volume) bool { return v.ID == id })
-}
-
-func (s announceState) Reservation(id string) *model.Reservation {
-	return orDeleted(reservations.Get(s.txn, "id", id), s.deleted, func(r *model.Reservation) bool { return r.ID == id })
-}
-
-func orDeleted[T any](row *T, deleted []any, isWanted func(*T) bool) *T {
-	for i := 0; row == nil && i < len(deleted); i++ {
-		if old, ok := deleted[i].(*T); ok && isWanted(old) {
-			return old
-		}
-	}
-	return row
-}
-
-func (s announceState) GangMembers(inst *model.Instance) []*model.Instance {
-	return gangMembers(s.txn, inst)
-}
-
-func (s announceState) EventsSince(at time.Time) iter.Seq[*model.Event] {
-	return func(yield func(*model.Event) bool) {
-		for row := range events.ScanReverse(s.txn) {
-			for i := range row.Events {
-				if row.Events[i].At.Before(at) || !yield(&row.Events[i]) {
-					return
-				}
-			}
-		}
-	}
-}
-
-func (s announceState) WorkspaceFlag(id string) string {
-	w := s.Workspace(id)
-	if w == nil || memdb.First(memdb.Filter(s.Workspaces(""), func(other *model.Workspace) bool { return other.ID != id })) == nil {
-		return ""
-	}
-	return w.Slug
-}
-
 // restoreTargets replaces the targets and queues of a snapshot by those of the state before the restore, so that no
 // removed target comes back and no notification is sent again. If the snapshot is of another cluster, its targets stay.
 func (t restorer) restoreTargets(present View) {

@@ -111,11 +111,6 @@ func (v View) TryReservation(c *CreateReservation, by Caller, now time.Time) (Vi
 	return View{txn: t.Txn, db: v.db}, err
 }
 
-// forkAt returns a transaction for the next entry, whose writes are never committed.
-func (v View) forkAt(now time.Time) *entryTx {
-	return withRules(&entryTx{Txn: v.txn.Fork(), at: v.effectiveTime(now), index: v.Index() + 1})
-}
-
 func (t calendarRules) checkNew(r *model.Reservation, w *model.Workspace) error {
 	switch m := members.Get(t, "id", w.ID, r.User); {
 	case w.IsArchived():
@@ -213,13 +208,6 @@ func countedGPUs(n int, gpuType string) string {
 		return words.Count(n, "GPU")
 	}
 	return fmt.Sprintf("%d %s", n, gpuType)
-}
-
-func reservedGPUs(r *model.Reservation) (uuids []string) {
-	for _, h := range r.Hosts {
-		uuids = append(uuids, h.GPUs...)
-	}
-	return uuids
 }
 
 // WithReservation returns a copy of a device with its present or next reservation. A free GPU of an active reservation

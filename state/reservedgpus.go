@@ -157,3 +157,10 @@ func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model
 	}
 	return &r
 }
+
+func reservedGPUs(r *model.Reservation) (uuids []string) {
+	for _, h := range r.Hosts {
+		uuids = append(uuids, h.GPUs...)
+	}
+	return uuids
+}

@@ -262,3 +262,15 @@ func (t runRules) put(run *model.Run) {
 		t.instances.put(inst)
 	}
 }
+
+// goesOn reports whether a run is active, and nothing has begun to stop it.
+func goesOn(run *model.Run) bool {
+	return run.Phase.IsActive() && run.Phase != model.PhaseStopping && run.Desired == model.RunDesiredRunning
+}
+
+func stopGrace(run *model.Run) time.Duration { return time.Duration(run.Spec.StopGrace) * time.Second }
+
+// hasStarted reports whether the process of a run may have started.
+func hasStarted(run *model.Run) bool {
+	return !run.Times.Starting.IsZero() || !run.Times.Running.IsZero()
+}

@@ -192,3 +192,8 @@ func (t *entryTx) derivedID() string {
 	id[8] = id[8]&0x3f | 0x80 // variant of RFC 9562
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }
+
+// forkAt returns a transaction for the next entry, whose writes are never committed.
+func (v View) forkAt(now time.Time) *entryTx {
+	return withRules(&entryTx{Txn: v.txn.Fork(), at: v.effectiveTime(now), index: v.Index() + 1})
+}

@@ -52,19 +52,3 @@ func (m Money) concurrencyUsage(w *model.Workspace) model.ConcurrencyUsage {
 	u.Active = len(u.Holders)
 	return u
 }
-
-// MonthlyRuns returns the number of runs of a workspace that were first placed this month.
-func (m Money) MonthlyRuns(workspace string) int64 {
-	return monthlyRuns(m, workspace, "", model.Month(m.at))
-}
-
-// Denials returns how often admission has refused a start in a workspace on a day; 0: on all days.
-func (m Money) Denials(workspace string, day model.Day) map[model.Code]int64 {
-	all := map[model.Code]int64{}
-	for d := range denials.Scan(m, "id", workspace) {
-		if day == 0 || d.Day == day {
-			all[d.Code] += d.Count
-		}
-	}
-	return all
-}

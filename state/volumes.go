@@ -87,16 +87,6 @@ func blockerOf(in memdb.Reader, v *model.Volume, run *model.Run) (reason, messag
 	return "", ""
 }
 
-func nodeName(in memdb.Reader, id string) string {
-	if n := nodes.Get(in, "id", id); n != nil {
-		return n.Name
-	}
-	if d := removedNodes.Get(in, "id", id); d != nil {
-		return d.Name
-	}
-	return id
-}
-
 // plan returns the volume that a run would have on a node: the instance's volume, grown if
 // necessary, or a new one. Nothing is written. The volume is nil if the run doesn't use one.
 func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, reason, message string) {

@@ -6,7 +6,6 @@ import (
 	"reflect"
 
 	"berth/api"
-	"berth/api/pathverify"
 	"berth/model"
 	"berth/state"
 )
@@ -39,16 +38,6 @@ type removeNodeInput struct {
 type orphanInput struct {
 	NodeTarget
 	Container string `path:"container" doc:"id from the node's list of orphans"`
-}
-
-type verifyInput struct {
-	NodeTarget
-	Body model.VerifyNodeRequest
-}
-
-type verifyPathInput struct {
-	NodeTarget
-	Body model.VerifyPathRequest
 }
 
 type waitNodeInput struct {
@@ -160,41 +149,4 @@ func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.No
 			return now, nil
 		}
 	}
-}
-
-// verifyNode tests the free GPUs of a node. The test ends with the request.
-func verifyNode(ctx context.Context, v *api.View, in *verifyInput) (*model.NodeVerification, error) {
-	if err := v.RequireClusterAdmin("test GPUs"); err != nil {
-		return nil, err
-	}
-	n, err := v.FindNode(in.ID)
-	if err != nil {
-		return nil, err
-	}
-	agent, err := v.Service.Cluster.Node(n.ID)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := v.WithShutdown(ctx)
-	defer cancel()
-	results, err := agent.VerifyGPUs(ctx, in.Body)
-	return &model.NodeVerification{Node: n.ID, Name: n.Name, GPUs: results}, err
-}
-
-// verifyPath measures the path between two nodes. The test ends with the request.
-func verifyPath(ctx context.Context, v *api.View, in *verifyPathInput) (*model.PathVerification, error) {
-	if err := v.RequireClusterAdmin("test the path between nodes"); err != nil {
-		return nil, err
-	}
-	var nodes [2]*model.Node
-	for rank, ref := range []string{in.ID, in.Body.With} {
-		n, err := v.FindNode(ref)
-		if err != nil {
-			return nil, err
-		}
-		nodes[rank] = n
-	}
-	ctx, cancel := v.WithShutdown(ctx)
-	defer cancel()
-	return pathverify.Run(ctx, nodes, v.Service.Cluster.Node)
 }

@@ -1,19 +1,13 @@
 package native
 
 import (
-	"cmp"
 	"fmt"
-	"iter"
-	"maps"
-	"slices"
 	"time"
 
 	"berth/api"
-	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/message"
-	"berth/state"
 )
 
 // warn appends a copy of about, with a message, to the warnings of s.
@@ -104,106 +98,6 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 	warn(s, about, message.New("node %s joined from %s on %s, and as a server has the keys for all secrets",
 		n.Name, n.JoinedFrom, words.Time(n.CreatedAt)).
 		Then("If you don't know this host, a join token was stolen: `%s`", about.More))
-}
-
-// warnAboutDevices adds a warning for each kind of problem that GPUs of a node have. The warning describes the
-// problem of the first GPU. A MIG slice isn't counted if its parent GPU has the same problem.
-func warnAboutDevices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.Device]) {
-	affected := map[string][]*gpu.Device{} // by reason
-	reasonOf := map[string]string{}        // by UUID
-	var reasons []string                   // in the order of the devices
-	for d := range devices {
-		if p := d.ShownProblem(); p != (gpu.Fault{}) && !p.IsIntended() {
-			reasonOf[d.UUID] = p.Reason
-			if affected[p.Reason] == nil {
-				reasons = append(reasons, p.Reason)
-			}
-			affected[p.Reason] = append(affected[p.Reason], d)
-		}
-	}
-	for _, reason := range reasons {
-		gpus := slices.DeleteFunc(affected[reason], func(d *gpu.Device) bool { return reasonOf[d.Parent] == reason })
-		first, about := gpus[0], model.StatusWarning{Severity: model.SeverityError, Code: "device_unusable", Reason: reason}
-		if p := first.ShownProblem(); p.Severity == gpu.SingleGPUOnly {
-			warnAboutGPUs(s, about, n, gpus, p.Prefix(" can be used only by runs with one GPU (%s): ", reason))
-			continue
-		}
-		since := words.Time(cmp.Or(first.FaultySince, first.Since))
-		warnAboutGPUs(s, about, n, gpus, first.Problem().Prefix(" can't be used since %s (%s): ", since, reason))
-	}
-}
-
-// warnAboutNotices adds a warning for each kind of notice that GPUs of a node have, with the message of the first GPU.
-func warnAboutNotices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.Device]) {
-	affected := map[string][]*gpu.Device{} // by reason
-	var firsts []gpu.Notice
-	for d := range devices {
-		for _, notice := range d.Notices {
-			if affected[notice.Reason] == nil {
-				firsts = append(firsts, notice)
-			}
-			affected[notice.Reason] = append(affected[notice.Reason], d)
-		}
-	}
-	for _, notice := range firsts {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "device_notice", Reason: notice.Reason}
-		warnAboutGPUs(s, about, n, affected[notice.Reason], notice.Prefix(": "))
-	}
-}
-
-// warnAboutDrains adds a warning for the drained GPUs of a node, also if they have a fault. GPUs with the same text
-// share a warning.
-func warnAboutDrains(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.Device]) {
-	affected := map[string][]*gpu.Device{} // by text
-	for d := range devices {
-		if d.IsDrained() && d.Parent == "" {
-			affected[d.DescribeDrains()] = append(affected[d.DescribeDrains()], d)
-		}
-	}
-	for _, text := range slices.Sorted(maps.Keys(affected)) {
-		warnAboutGPUs(s, model.StatusWarning{Severity: model.SeverityWarning, Code: "device_drained"}, n, affected[text], message.Plain(": "+text))
-	}
-}
-
-// warnAboutGPUs adds one warning about GPUs of a node. text follows the names of the GPUs.
-func warnAboutGPUs(s *model.Overview, about model.StatusWarning, n *model.Node, gpus []*gpu.Device, text message.Text) {
-	subject := gpus[0].NameOn(n.Name)
-	about.Kind, about.ID, about.Name, about.Nodes = "device", gpus[0].UUID, subject, []string{n.Name}
-	about.More = "berth device get " + gpus[0].UUID
-	if more := len(gpus) - 1; more > 0 {
-		subject = fmt.Sprintf("%s and %d more GPUs there", subject, more)
-		about.More = "berth device ls --node " + n.Name
-		text = text.Also("all GPUs: %s", about.More)
-		text.Command = about.More // not the command for the first GPU
-	}
-	warn(s, about, text.Prefix("%s", subject))
-}
-
-// warnAboutEvictions adds a warning if runs stay on broken GPUs because of the limit on evictions.
-func warnAboutEvictions(v *api.View, to *model.Overview) {
-	plan := v.PlanEvictions(v.Now(), func(run *model.Run) bool { return v.CanMove(v.View, run) })
-	if plan.Waiting == 0 {
-		return
-	}
-	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "evictions_wait", Kind: "cluster", More: "berth device ls"}
-	warn(to, about, message.New("runs that wait to leave their broken GPUs: %d; the next may leave at %s, because %s",
-		plan.Waiting, words.Time(plan.Next), state.EvictionLimitMessage).
-		Then("If the GPUs work, check the driver: `%s`", about.More))
-}
-
-// warnAboutGuarantees adds a warning if the reachable nodes have too few working GPUs for all guarantees.
-func warnAboutGuarantees(v *api.View, to *model.Overview) {
-	guaranteed, working := state.GuaranteedGPUs(v.View), int64(0)
-	for d := range v.Devices() {
-		if state.IsWholeGPU(d) && !d.Problem().Severity.IsBroken() && !d.IsDrained() && v.Node(d.Node).Reachable && !v.Node(d.Node).NoRuns {
-			working++
-		}
-	}
-	if guaranteed > working {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "guarantees_exceed_gpus", Kind: "cluster", More: "berth device ls"}
-		warn(to, about, message.New("GPUs that are guaranteed to workspaces: %d; GPUs that work: %d", guaranteed, working).
-			Then("So runs may wait within their guarantee. To see the GPUs: `%s`", about.More))
-	}
 }
 
 // warnAboutWorkspace adds warnings about the kill switch, and about limits without an effect.

@@ -1,17 +1,11 @@
 package native
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
-	"fmt"
 	"slices"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"berth/api"
-	"berth/internal/stream"
 	"berth/model"
 	"berth/scheduler/queue"
 )
@@ -32,11 +26,6 @@ type usageInput struct {
 type scopeInput struct {
 	api.Scope
 	api.ReadOptions
-}
-
-type ledgerInput struct {
-	DateRange
-	api.RawConnection
 }
 
 func registerUsage(r *api.Router) {
@@ -154,29 +143,4 @@ func parseDay(field, text string) (model.Day, error) {
 		return 0, nil
 	}
 	return model.ParseDay(field, text)
-}
-
-// exportLedger writes the entries of one snapshot of the state, however long the export takes. Lines are
-// buffered: otherwise each line would be a packet of its own.
-func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.StreamResponse, error) {
-	q, err := usageQuery(v, &in.DateRange)
-	if err != nil {
-		return nil, err
-	}
-	return v.Stream(ctx, &in.RawConnection, api.NDJSON, "", false, func(ctx context.Context, d *stream.Response) error {
-		out := bufio.NewWriterSize(d, 64<<10)
-		rows := json.NewEncoder(out)
-		for e := range v.Money(v.At()).Ledger(q.Workspace, q.Since, q.Until) {
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			if q.Includes != nil && !q.Includes(e.Workspace) {
-				continue
-			}
-			if err := rows.Encode(e); err != nil {
-				return fmt.Errorf("write the ledger: %w", err)
-			}
-		}
-		return out.Flush()
-	})
 }

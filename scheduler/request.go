@@ -3,45 +3,10 @@ package scheduler
 import (
 	"time"
 
-	"berth/gpu"
 	"berth/model"
 	"berth/state"
 	"berth/state/fit"
 )
-
-// NodeInfo is the state of a node, as placement needs it.
-type NodeInfo struct {
-	ID     string
-	Name   string
-	Labels map[string]string
-	// Status has the problems that keep all new runs off the node ([fit.NodeStatus]).
-	Status fit.Problems
-	Reason string // why the node isn't ready; valid only with fit.NodeNotReady in Status
-	// HasReportedDevices is false until the node has sent its first list of devices. Before
-	// that, no GPU type counts as missing.
-	HasReportedDevices bool
-	// AllowsSharing is true if several runs may use one GPU together, each with a GPU share.
-	AllowsSharing bool
-	// RunsFail is true if several runs in a row have failed on the node.
-	RunsFail bool
-	// OnFault is model.FaultObserve if runs may start on faulty devices.
-	OnFault model.FaultPolicy
-	// DetachedVolumesMiB is the part of Used that belongs to detached volumes.
-	DetachedVolumesMiB int64
-	Total              fit.Capacity
-	Used               fit.Capacity // by active runs and by volumes
-	Runs               int          // number of active runs
-	Devices            []gpu.Device
-	Links              []gpu.Link
-	Shares             []model.Share // shared directories of the node
-	Images             []model.NodeImage
-	// RefusesMemberImages is true if images that members have imported can't be copied to the node.
-	RefusesMemberImages bool
-	Gang                fit.GangHost
-	calendar            hostCalendar
-	// IfAccepted is the node with the hardware that waits for the acceptance of a cluster admin; nil: no hardware waits.
-	IfAccepted *NodeInfo
-}
 
 // Request asks for a node and devices for one run.
 type Request struct {
@@ -130,60 +95,4 @@ func RequestForNewInstance(view state.View, c *state.CreateInstance) Request {
 	return Request{
 		Run: c.Run, Workspace: c.Workspace, Priority: c.Priority, Resources: c.Resources, HasRetry: c.RestartPolicy.AllowsRestart(c.Kind, 0),
 	}.withSpec(view, &c.Spec, "").withVolume(view.Volume(c.Volume))
-}
-
-// Decision is the result for one request: a node with devices, or a reason.
-type Decision struct {
-	Run            string
-	Node           string // empty: not placed
-	Devices        []model.DeviceAllocation
-	Reason         *Reason              // nil: placed
-	HasReservation bool                 // not placed, but a place is reserved
-	IsBackfill     bool                 // placed on a reserved place, because of the time limit of the run
-	Expected       *model.ExpectedPlace // place that a waiting run will probably get; nil: unknown
-	// Preparation is what a node must do before the run fits there: stop other runs, or make a MIG slice. Zero: nothing.
-	Preparation state.Suggestion
-}
-
-// newNodeInfo returns the state of a node. used is what its runs and volumes use.
-func newNodeInfo(n *model.Node, devices []gpu.Device, used fit.Capacity) NodeInfo {
-	return NodeInfo{
-		ID:                  n.ID,
-		Name:                n.Name,
-		Labels:              n.Labels,
-		Status:              fit.NodeStatus(n),
-		Reason:              n.Reason,
-		HasReportedDevices:  n.Facts.GPUSource != "",
-		AllowsSharing:       n.Facts.Sharing != "",
-		RunsFail:            n.RunFailures.AreSuspicious(),
-		OnFault:             n.Facts.OnFault,
-		Total:               fit.Capacity{CPUMilli: n.Facts.CPUMilli, MemoryMiB: n.Facts.MemoryMiB, StorageMiB: n.Facts.StorageMiB},
-		Used:                used,
-		Devices:             devices,
-		Links:               n.Links,
-		RefusesMemberImages: n.Facts.RefusesMemberImages,
-		Shares:              n.Shares,
-		Images:              n.Images,
-		Gang:                fit.GangHostOf(n),
-		IfAccepted:          infoIfAccepted(n, devices, used),
-	}
-}
-
-// statusText names the problem that an operator must solve first before a node takes new runs;
-// empty: there is no problem.
-func statusText(status fit.Problems) string {
-	switch {
-	case status&fit.NodeFenced != 0:
-		return "fenced"
-	case status&fit.NodeDraining != 0:
-		return "draining"
-	case status&fit.NodeCordoned != 0:
-		return "cordoned"
-	case status&fit.NodeUnreachable != 0:
-		return "unreachable"
-	case status&fit.NodeNotReady != 0:
-		return "not ready"
-	default:
-		return ""
-	}
 }

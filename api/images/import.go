@@ -1,0 +1,120 @@
+package images
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"berth/api"
+	"berth/internal/words"
+	"berth/model"
+	"berth/model/oci"
+	"berth/state"
+)
+
+func importImage(ctx context.Context, v *api.View, in *importInput) (*importResponse, error) {
+	if err := in.CheckArchive(); err != nil {
+		return nil, err
+	}
+	scope, err := importScope(v, in.Ref())
+	if err != nil {
+		return nil, err
+	}
+	if _, err := oci.ParseReference(in.Name); in.Name != "" && err != nil {
+		return nil, model.InvalidField("name", "%v", err)
+	}
+	node, agent, err := findImageAgent(v, in.Node)
+	if err != nil {
+		return nil, err
+	}
+	// The zero scope is the whole cluster. Only cluster admins import there, and the limits below don't apply to them.
+	body := in.Upload()
+	if scope != (oci.Scope{}) {
+		if err := checkOtherWorkspaces(v, node, scope.Workspace); err != nil {
+			return nil, err
+		}
+		body.HasMinRate = true
+		release, err := v.Acquire(ctx, "imports of "+v.Caller.User, maxImportsPerUser)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
+	images, err := storeArchive(ctx, node, agent, body, scope.StoredName(in.Name), state.NeededImages(v, node, scope)...)
+	if err != nil {
+		body.DiscardRest()
+		return nil, err
+	}
+	if err := nameImages(ctx, v, agent, scope, images); err != nil {
+		return nil, err
+	}
+	if err := awaitImages(ctx, v, node.ID, images); err != nil {
+		return nil, err
+	}
+	v.Refresh()
+	answer := &importResponse{Meta: v.Meta(), Body: api.Page[model.NodeImage]{Items: []*model.NodeImage{}}}
+	for i := range images {
+		_, images[i].Reference = oci.CutScope(images[i].Reference)
+		answer.Body.Items = append(answer.Body.Items, &images[i])
+	}
+	return answer, nil
+}
+
+// maxImportsPerUser limits the concurrent imports of one user at each server. A node accepts only a few imports at a
+// time. The limit is per user and not per workspace, because a user can have many workspaces.
+const maxImportsPerUser = 2
+
+// nameImages stores the mapping from image name to digest in the state, for a scope (cluster, workspace or member). The
+// names and digests must come from an archive that a server has read. If the state refuses the names, for example
+// because the user has left the workspace meanwhile, the node deletes the images. The names are also stored if the
+// client disconnects.
+func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope oci.Scope, images []model.NodeImage) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), imageReportTimeout)
+	defer cancel()
+	names := make([]state.NamedImage, len(images))
+	for i, image := range images {
+		_, reference := oci.CutScope(image.Reference)
+		names[i] = state.NamedImage{Reference: reference, Digest: image.Digest}
+	}
+	_, err := v.Propose(ctx, setImageNames(scope, names))
+	if err != nil && model.CodeOf(err) != model.CodeUnavailable && scope != (oci.Scope{}) {
+		for _, image := range images {
+			_ = agent.RemoveImage(ctx, image.Reference) // the error of the proposal matters more
+		}
+	}
+	return err
+}
+
+func setImageNames(scope oci.Scope, names []state.NamedImage) state.Command {
+	if scope == (oci.Scope{}) {
+		return &state.SetImageNames{Images: names}
+	}
+	return &state.SetWorkspaceImageNames{Workspace: scope.Workspace, Owner: scope.Owner, Images: names}
+}
+
+// imageReportTimeout is how long awaitImages waits for the node's next report.
+const imageReportTimeout = 10 * time.Second
+
+// awaitImages waits until the state contains images that a node has just stored. After that, instances can
+// use the images. For an image without a reference, only the digest is compared.
+func awaitImages(ctx context.Context, v *api.View, node string, images []model.NodeImage) error {
+	ctx, cancel := context.WithTimeout(ctx, imageReportTimeout)
+	defer cancel()
+	for {
+		latest := v.Service.Cluster.View() // v itself must not change: several calls can share it
+		n := latest.Node(node)
+		missing := slices.ContainsFunc(images, func(want model.NodeImage) bool {
+			return n == nil || !slices.ContainsFunc(n.Images, func(has model.NodeImage) bool {
+				return has.Digest == want.Digest && (want.Reference == "" || has.Reference == want.Reference)
+			})
+		})
+		if !missing {
+			return nil
+		}
+		if err := latest.Wait(ctx, state.TopicNodes); err != nil {
+			return model.Errorf(model.CodeUnavailable,
+				"the image is imported, but its node hasn't reported it within %s", words.Duration(imageReportTimeout)).
+				Advise("`berth image ls` shows it once it has")
+		}
+	}
+}

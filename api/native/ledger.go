@@ -1,0 +1,43 @@
+package native
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"berth/api"
+	"berth/internal/stream"
+)
+
+type ledgerInput struct {
+	DateRange
+	api.RawConnection
+}
+
+// exportLedger writes the entries of one snapshot of the state, however long the export takes. Lines are
+// buffered: otherwise each line would be a packet of its own.
+func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.StreamResponse, error) {
+	q, err := usageQuery(v, &in.DateRange)
+	if err != nil {
+		return nil, err
+	}
+	return v.Stream(ctx, &in.RawConnection, api.NDJSON, "", false, func(ctx context.Context, d *stream.Response) error {
+		out := bufio.NewWriterSize(d, 64<<10)
+		rows := json.NewEncoder(out)
+		for e := range v.Money(v.At()).Ledger(q.Workspace, q.Since, q.Until) {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			if q.Includes != nil && !q.Includes(e.Workspace) {
+				continue
+			}
+			if err := rows.Encode(e); err != nil {
+				return fmt.Errorf("write the ledger: %w", err)
+			}
+		}
+		return out.Flush()
+	})
+}

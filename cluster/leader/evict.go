@@ -1,0 +1,51 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"berth/internal/retry"
+	"berth/model"
+	"berth/state"
+)
+
+// evictionRetry is the wait after proposed evictions. If the state ignores an eviction, no change wakes the evictor, so
+// the evictor checks again after this time.
+const evictionRetry = time.Second
+
+// evictor moves runs from broken GPUs to other GPUs.
+type evictor struct {
+	cluster proposer
+	canMove func(state.View, *model.Run) bool // reports whether other GPUs could hold a run
+}
+
+// Run works until ctx ends, which is no error. Changes of devices, nodes and runs wake the evictor.
+func (e *evictor) Run(ctx context.Context) error {
+	return repeat(ctx, func() error {
+		view, started := e.cluster.View(), time.Now()
+		next, err := e.RunOnce(ctx, view)
+		if err == nil {
+			retry.Sleep(ctx, min(10*time.Since(started), evictionRetry), nil) // frequent changes must not keep a core busy
+			waitForChange(ctx, view, next, state.TopicDevices, state.TopicNodes, state.TopicRuns)
+		}
+		return err
+	})
+}
+
+// RunOnce proposes the evictions that are due in the view, and returns the time until more are due; noTimeout: none
+// becomes due unless the state changes.
+func (e *evictor) RunOnce(ctx context.Context, view state.View) (next time.Duration, err error) {
+	now := e.cluster.Now()
+	plan := view.PlanEvictions(now, func(run *model.Run) bool { return e.canMove(view, run) })
+	if len(plan.Now) > 0 {
+		if err := e.cluster.Propose(ctx, &state.EvictRuns{Runs: plan.Now}); err != nil {
+			return 0, fmt.Errorf("evict %d runs from broken GPUs: %w", len(plan.Now), err)
+		}
+		return evictionRetry, nil
+	}
+	if plan.Waiting == 0 {
+		return noTimeout, nil
+	}
+	return max(evictionRetry, plan.Next.Sub(now)), nil
+}

@@ -1,0 +1,89 @@
+package tenancy
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/internal/words"
+	"berth/model"
+)
+
+func SSHKeyCommand(a *cli.App) *cobra.Command {
+	return a.Group("ssh-key", "Manage the SSH keys that open your instances", []string{"ssh-keys"}, sshKeyNames,
+		sshKeyListCommand(a), sshKeyAddCommand(a), sshKeyRemoveCommand(a))
+}
+
+func sshKeyView(*cli.NameResolver) output.View[model.SSHKey] {
+	return output.View[model.SSHKey]{
+		ID: func(k *model.SSHKey) string { return k.ID },
+		Columns: []output.Column[model.SSHKey]{
+			{Title: "NAME", Cell: func(k *model.SSHKey) string { return k.Name }},
+			{Title: "FINGERPRINT", Cell: (*model.SSHKey).Fingerprint},
+			{Title: "EXPIRES", Cell: func(k *model.SSHKey) string { return cmp.Or(words.Time(k.ExpiresAt), "never") }},
+			{Title: "AGE", Cell: func(k *model.SSHKey) string { return output.Age(k.CreatedAt) }},
+			{Title: "CLIENTS", Wide: true, Cell: func(k *model.SSHKey) string { return cmp.Or(strings.Join(k.AllowedIPs, ","), "all") }},
+			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.SSHKey) string { return strings.Join(k.IssuedWith, ",") }},
+		},
+	}
+}
+
+var sshKeyNames = cli.SSHKeys.All().Names(func(k *model.SSHKey) string { return k.Name })
+
+func sshKeyListCommand(a *cli.App) *cobra.Command {
+	return cli.ListCommand(a, cobra.Command{
+		Short: "List your SSH keys in the workspace",
+		Example: `  berth ssh-key ls
+  berth ssh-key ls -w vision`,
+	}, cli.SSHKeys.All(), sshKeyView)
+}
+
+func sshKeyAddCommand(a *cli.App) *cobra.Command {
+	var name string
+	c := &cobra.Command{
+		Use:   "add FILE",
+		Short: "Store a public SSH key from a file (-: standard input)",
+		Long: `Stores a public SSH key in the workspace. The key opens your instances there, also running
+ones, for computers without berth: through the SSH gateway if the operator has opened it
+(see berth status), and through an SSH server in the instance, as in the template ssh-dev.
+
+The SSH key expires with your API key or token, works from the same addresses, and is
+deleted when your API key is revoked. To renew an SSH key, add it again with a newer login.`,
+		Example: `  berth ssh-key add ~/.ssh/id_ed25519.pub
+  berth ssh-key add key.pub --name laptop`,
+		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
+			text, err := a.ReadSecret("", args[0])
+			switch {
+			case err != nil:
+				return err
+			case strings.Contains(text, "PRIVATE KEY-----"):
+				return cli.Usagef("%s is a private key, which must stay on your host: add the .pub file beside it", args[0])
+			}
+			k, err := cl.SSHKeys(ref).Create(c.Context(), model.AddSSHKeyRequest{Name: name, PublicKey: text})
+			if err != nil {
+				return err
+			}
+			if err := a.PrintResult(k, k.Name, "SSH key %s opens your instances in workspace %s", k.Name, ref); err != nil {
+				return err
+			}
+			if s, err := cl.Status(c.Context()); err == nil && s.SSH != nil {
+				a.PrintNote("  %s", cli.SSHCommand(s.SSH))
+			}
+			return nil
+		}),
+	}
+	c.Flags().StringVar(&name, "name", "", "name of the key (default: its comment)")
+	return c
+}
+
+func sshKeyRemoveCommand(a *cli.App) *cobra.Command {
+	return cli.DeleteCommand(a, cobra.Command{
+		Use:     "rm NAME...",
+		Short:   "Delete SSH keys, and end their connections through the SSH gateway",
+		Example: `  berth ssh-key rm laptop`,
+	}, cli.SSHKeys, "SSH key %s deleted")
+}

@@ -1,0 +1,85 @@
+package network
+
+import (
+	"fmt"
+
+	"github.com/vishvananda/netlink"
+
+	"berth/runtime"
+)
+
+// ensureBridge creates the missing parts of the bridge and returns their descriptions.
+func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err error) {
+	bridge, err = findLink(n.bridge)
+	if err == nil && bridge == nil {
+		missing = append(missing, "bridge "+n.bridge)
+		bridge, err = n.makeBridge()
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := n.checkOwner(bridge); err != nil {
+		return nil, nil, err
+	}
+	addresses, err := netlink.AddrList(bridge, netlink.FAMILY_V4)
+	if err != nil {
+		return nil, nil, fmt.Errorf("addresses of %s: %w", n.bridge, err)
+	}
+	want := netlink.Addr{IPNet: ipNetwork(n.gateway, n.subnet.Bits())}
+	has := false
+	for _, address := range addresses {
+		if address.Equal(want) {
+			has = true
+		} else if err := netlink.AddrDel(bridge, &address); err != nil { // address of an earlier configuration
+			return nil, nil, fmt.Errorf("remove %s from %s: %w", address.IPNet, n.bridge, err)
+		}
+	}
+	if !has {
+		if err := n.checkMainRoutes(); err != nil {
+			return nil, nil, err
+		}
+		missing = append(missing, "address "+want.IPNet.String()+" of "+n.bridge)
+		if err := netlink.AddrReplace(bridge, &want); err != nil {
+			return nil, nil, fmt.Errorf("give %s the address %s: %w", n.bridge, want.IPNet, err)
+		}
+	}
+	return bridge, missing, nil
+}
+
+func (n *Networks) makeBridge() (netlink.Link, error) {
+	if err := n.checkMainRoutes(); err != nil {
+		return nil, err
+	}
+	attrs := netlink.NewLinkAttrs()
+	attrs.Name, attrs.MTU, attrs.HardwareAddr = n.bridge, uplinkMTU(), macOf(n.gateway)
+	if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attrs}); err != nil {
+		return nil, fmt.Errorf("make bridge %s (needs root and the kernel's bridge module): %w", n.bridge, err)
+	}
+	bridge, err := netlink.LinkByName(n.bridge)
+	if err == nil {
+		err = netlink.LinkSetAlias(bridge, n.owner())
+	}
+	if err != nil {
+		return nil, fmt.Errorf("bridge %s: %w", n.bridge, err)
+	}
+	bridge.Attrs().Alias = n.owner()
+	return bridge, nil
+}
+
+// owner returns the interface alias that marks the bridge as belonging to this Config.Dir, so that two configurations
+// of berth don't share a bridge.
+func (n *Networks) owner() string {
+	alias := "berth " + n.dir
+	return alias[:min(len(alias), 255)]
+}
+
+// checkOwner accepts a bridge with the mark of this configuration, and an unmarked bridge,
+// which a crash may have left.
+func (n *Networks) checkOwner(link netlink.Link) error {
+	alias := link.Attrs().Alias
+	if link.Type() == "bridge" && (alias == n.owner() || alias == "" && link.Attrs().HardwareAddr.String() == macOf(n.gateway).String()) {
+		return nil
+	}
+	return fmt.Errorf("interface %s exists and isn't of this berth (%s, marked %q, want %q): set network.bridge to another name, or remove it with 'ip link del %s': %w",
+		n.bridge, link.Type(), alias, n.owner(), n.bridge, runtime.ErrUnavailable)
+}

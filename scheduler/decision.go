@@ -1,0 +1,31 @@
+package scheduler
+
+import (
+	"cmp"
+
+	"berth/model"
+	"berth/state"
+)
+
+// Decision is the result for one request: a node with devices, or a reason.
+type Decision struct {
+	Run            string
+	Node           string // empty: not placed
+	Devices        []model.DeviceAllocation
+	Reason         *Reason              // nil: placed
+	HasReservation bool                 // not placed, but a place is reserved
+	IsBackfill     bool                 // placed on a reserved place, because of the time limit of the run
+	Expected       *model.ExpectedPlace // place that a waiting run will probably get; nil: unknown
+	// Preparation is what a node must do before the run fits there: stop other runs, or make a MIG slice. Zero: nothing.
+	Preparation state.Suggestion
+}
+
+func newSuggestion(d Decision) state.Suggestion {
+	if d.Reason == nil {
+		return state.Suggestion{Node: d.Node, Devices: d.Devices, IsBackfill: d.IsBackfill}
+	}
+	s := d.Preparation
+	s.Reason, s.Message = string(d.Reason.Code), cmp.Or(d.Reason.Summary, d.Reason.Message)
+	s.Impossible, s.PlaceReserved = d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode, d.HasReservation
+	return s
+}

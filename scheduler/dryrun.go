@@ -1,0 +1,89 @@
+package scheduler
+
+import (
+	"slices"
+
+	"berth/model"
+	"berth/scheduler/queue"
+	"berth/scheduler/score"
+	"berth/state"
+)
+
+// DryRun returns where up to count equal runs would be placed now, behind all waiting runs.
+// Nodes with an id in without are ignored. The result ends with the first run that gets no
+// place, since the next runs would wait for the same reason. Nothing is reserved.
+func (p *Planner) DryRun(view state.View, request Request, count int, without []string) (decisions []Decision) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.cache.update(view, &p.scores)
+	p.updateMix(view)
+	hosts, scores := p.cache.hosts, &p.scores
+	if len(without) > 0 {
+		ignored := make(map[string]bool, len(without))
+		for _, node := range without {
+			ignored[node] = true
+		}
+		hosts = slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return ignored[h.node.ID] })
+		if len(hosts) == 0 {
+			return []Decision{{Run: request.Run, Reason: &Reason{Code: CodeWaitingForNode, Message: "no node would be left"}}}
+		}
+		sortHosts(hosts)
+		scores = scores.ForOtherHosts()
+	}
+	r := newRound(view, view.At(), hosts, scores)
+	defer p.resetHosts(r)
+	r.holdKeptPlaces()
+	run := &model.Run{ID: request.Run, Workspace: request.Workspace, User: request.User, Priority: request.Priority, Resources: request.Resources}
+	r.placeRunsAhead(queue.Eligible(view, view.At(), nil), run)
+	for range count {
+		d := r.place(&request)
+		decisions = append(decisions, d)
+		if d.Reason != nil {
+			break
+		}
+	}
+	return decisions
+}
+
+// placeRunsAhead places the runs that are before a run in the queue. eligible is the queue; the run itself may be
+// missing there.
+func (r *round) placeRunsAhead(eligible []*model.Run, run *model.Run) {
+	if len(r.calendar.hosts) > 0 {
+		r.placeHolders(queue.Sort(r.view, slices.Clone(eligible)))
+	}
+	for _, earlier := range queue.Ahead(r.view, eligible, run) {
+		request := RequestForRun(r.view, earlier)
+		r.placeNext(&request)
+	}
+}
+
+// Explain returns where a run would be placed now, or why it waits. A run without an id is a
+// dry run of a new run.
+func Explain(view state.View, run *model.Run) Decision {
+	if run.NotBefore.After(view.At()) {
+		return Decision{Run: run.ID, Reason: &Reason{Code: model.ReasonRestartBackoff, Message: run.Message}}
+	}
+	var reason *Reason
+	eligible := queue.Eligible(view, view.At(), func(r *model.Run, s state.Suggestion) {
+		if r.ID == run.ID {
+			reason = &Reason{Code: Code(s.Reason), Message: s.Message}
+		}
+	})
+	if reason != nil {
+		return Decision{Run: run.ID, Reason: reason}
+	}
+	cache, scores := hostCache{}, &score.Scorer{Mix: countRequests(view)}
+	cache.update(view, scores)
+	r := newRound(view, view.At(), cache.hosts, scores)
+	r.holdKeptPlaces()
+	r.placeRunsAhead(eligible, run)
+	request := RequestForRun(view, run)
+	d := r.place(&request)
+	if d.Reason != nil || view.Workspace(run.Workspace) == nil {
+		return d
+	}
+	if denial := view.CheckAdmission(run, &state.Suggestion{Node: d.Node, Devices: d.Devices}, view.At()); denial != nil {
+		return Decision{Run: run.ID, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}
+	}
+	return d
+}
