@@ -3,31 +3,9 @@ package model
 import (
 	"cmp"
 	"time"
-
-	"berth/internal/words"
 )
 
-// MaxExternalLease is the longest time that an external run (a run outside of berth) stays active without a renewal.
-const MaxExternalLease = 30 * 24 * time.Hour
-
-// StartExternalRunRequest asks for permission to run something outside of berth. The run counts
-// for the limits of the workspace. All fields are optional.
-type StartExternalRunRequest struct {
-	Workspace    string `json:"workspace,omitempty" doc:"id or slug"`
-	User         string `json:"user,omitempty" doc:"user who owns the run; default: the caller"`
-	Name         string `json:"name,omitempty" doc:"display name"`
-	Rate         int64  `json:"rate_micro_usd_per_hour,omitempty" minimum:"0" doc:"price per hour; default: 0"`
-	LeaseSeconds int64  `json:"lease_seconds,omitempty" minimum:"0" doc:"time until the run ends unless it is renewed; at most 30 days; default: one day"`
-}
-
-// Lease returns the requested lease, or 0 if the request has none. A lease above
-// MaxExternalLease is an error with CodeInvalid.
-func (n *StartExternalRunRequest) Lease() (time.Duration, error) {
-	if n.LeaseSeconds < 0 || n.LeaseSeconds > int64(MaxExternalLease/time.Second) {
-		return 0, InvalidField("lease_seconds", "%s (0 means a day)", words.OutOfRange("lease_seconds", n.LeaseSeconds, 0, int64(MaxExternalLease/time.Second)))
-	}
-	return time.Duration(n.LeaseSeconds) * time.Second, nil
-}
+// An external run is a process outside of berth that counts for the limits of a workspace. Only its steps cost money.
 
 // MaxOpenSteps is how many steps of an external run may be open at once. A step is a part of the run, such as one call
 // of a language model. A step is open from its start until the client reports its cost.

@@ -219,7 +219,6 @@ func TestLimitsOfValidation(t *testing.T) {
 		"domain":    {noLeast, 253, func(n int64) error { return ValidateDomain("domain", strings.Repeat("a.", 120)+letters(n-240)) }},
 		"decimals":  {1, 6, func(n int64) error { return errorOf(ParseUSD("usd", "1."+strings.Repeat("1", int(n)))) }},
 		"amount":    {0, MaxMoney, func(n int64) error { return errorOf(ParseUSD("usd", words.FlagMoney(n))) }},
-		"lease":     {0, 30 * 24 * 3600, func(n int64) error { return errorOf((&StartExternalRunRequest{LeaseSeconds: n}).Lease()) }},
 		"named team": {1, MaxName, func(n int64) error {
 			return (&Workspace{Slug: "a", Plan: PlanPro, Name: new(letters(n)), Retention: Retention{"days", 1}}).Validate()
 		}},

@@ -36,10 +36,10 @@ func (r *round) impose(all ...*reservedPlace) {
 		case res.room != nil:
 			r.rooms = append(r.rooms, res)
 			r.changeHost(res.hostIndex, res.room.hold)
-		case r.reservationOn(h) == nil:
+		case r.reservedPlaceOn(h) == nil:
 			res.unreserved = h.clone()
 			r.reservedPlaces = append(r.reservedPlaces, res)
-			r.applyReservation(res)
+			r.applyReservedPlace(res)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func (r *round) changeHost(index int, change func(*host)) {
 	h.updateTotals()
 	r.markChanged(h)
 	if res != nil {
-		r.applyReservation(res)
+		r.applyReservedPlace(res)
 	}
 }
 

@@ -109,7 +109,7 @@ var calendarFilter = &filter{
 // roundCalendar is what a round knows about reservations.
 type roundCalendar struct {
 	hosts   []int               // indexes of the hosts with reservations
-	holders map[string]Decision // by run: the decisions of placeHolders
+	holders map[string]Decision // by run: the decisions of placeReservationHolders
 	reasons map[Request]*Reason // cache of explainReservation, by request without owner
 }
 
@@ -185,10 +185,10 @@ func choosePreferred(c candidate) (chosen []int, sum preference) {
 	return chosen, sum
 }
 
-// placeHolders places runs on the GPUs of their own active reservations, ahead of the queue: otherwise earlier runs in
+// placeReservationHolders places runs on the GPUs of their own active reservations, ahead of the queue: otherwise earlier runs in
 // the queue could use up a limit of the workspace or the cluster. A holder's first run that doesn't fit there now keeps
 // its turn in the queue, and so do the later runs of this holder.
-func (r *round) placeHolders(waiting []*model.Run) {
+func (r *round) placeReservationHolders(waiting []*model.Run) {
 	for res := range state.Reservations(r.view) {
 		for i := 0; i < len(waiting) && res.Covers(r.now); i++ {
 			run := waiting[i]

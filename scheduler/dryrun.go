@@ -49,7 +49,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int, without []
 // missing there.
 func (r *round) placeRunsAhead(eligible []*model.Run, run *model.Run) {
 	if len(r.calendar.hosts) > 0 {
-		r.placeHolders(queue.Sort(r.view, slices.Clone(eligible)))
+		r.placeReservationHolders(queue.Sort(r.view, slices.Clone(eligible)))
 	}
 	for _, earlier := range queue.Ahead(r.view, eligible, run) {
 		request := RequestForRun(r.view, earlier)

@@ -184,7 +184,7 @@ func (r *round) memberRequests(members []*model.Run, followsGang bool) (requests
 }
 
 func (r *round) saveHost(h *host) savedHost {
-	saved := savedHost{host: h.clone(), reservedPlace: r.reservationOn(h)}
+	saved := savedHost{host: h.clone(), reservedPlace: r.reservedPlaceOn(h)}
 	if saved.reservedPlace != nil {
 		saved.original = *saved.reservedPlace
 		saved.original.unreserved = saved.reservedPlace.unreserved.clone()

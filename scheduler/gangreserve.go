@@ -176,7 +176,7 @@ func sumRequests(a, b *Request) Request {
 func (r *round) slotsByHost(sums []*demand, startOn func(*host, *demand) *earliestStart) (all [][]gangSlot) {
 	for i := range r.hosts {
 		h := &r.hosts[i]
-		if r.reservationOn(h) != nil {
+		if r.reservedPlaceOn(h) != nil {
 			continue
 		}
 		var onHost []gangSlot

@@ -28,7 +28,7 @@ func TestFailedGangKeepsReservations(t *testing.T) {
 	r := roundOn(newTestNode("a", t4, 2))
 	res := &reservedPlace{unreserved: r.hosts[0].clone(), earliest: &earliestStart{reserved: []int{0}}, milli: 1000, spare: r.hosts[0].free}
 	r.reservedPlaces = []*reservedPlace{res}
-	r.applyReservation(res)
+	r.applyReservedPlace(res)
 	spare, member := res.spare, &model.Run{Resources: gpus(1, "")}
 	if failure := r.placeMembers([]*model.Run{member, member}, make([]Decision, 2)); failure.fitting != 1 {
 		t.Fatalf("%+v", failure)

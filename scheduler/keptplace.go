@@ -77,7 +77,7 @@ func (r *round) placeOnKept(request *Request) (decision Decision, ok bool) {
 func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	h := &r.hosts[k.hostIndex]
 	trial, isKept := h.clone(), func(a *allocation) bool { return a.run == k.run }
-	if res := r.reservationOn(h); res != nil {
+	if res := r.reservedPlaceOn(h); res != nil {
 		if trial = res.unreserved.clone(); !slices.ContainsFunc(res.earliest.blockers, isKept) {
 			trial.free = h.free
 		}

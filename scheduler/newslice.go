@@ -69,8 +69,8 @@ type sliceOption struct {
 	layout fit.MIGLayout
 }
 
-// withReservations returns a layout of the GPU with the placements that are reserved for other runs.
-func (o *sliceOption) withReservations(l gpu.MIGLayout) gpu.MIGLayout {
+// withReservedRooms returns a layout of the GPU with the placements that are reserved for other runs.
+func (o *sliceOption) withReservedRooms(l gpu.MIGLayout) gpu.MIGLayout {
 	l.Slices = append(slices.Clip(l.Slices), o.host.devices[o.gpu].reserved...)
 	return l
 }
@@ -183,7 +183,7 @@ func placeSlice(options []sliceOption, profile string, mix *score.Mix) (on, star
 	all, used := make([]gpu.MIGLayout, len(options)), make([]gpu.MIGLayout, len(options))
 	for i := range options {
 		o := &options[i]
-		all[i], used[i] = o.withReservations(o.layout.MIGLayout), o.withReservations(o.layout.InUse())
+		all[i], used[i] = o.withReservedRooms(o.layout.MIGLayout), o.withReservedRooms(o.layout.InUse())
 	}
 	mix = cmp.Or(mix, &score.Mix{})
 	for _, layouts := range [][]gpu.MIGLayout{all, used} {

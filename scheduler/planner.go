@@ -43,7 +43,7 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 		r := newRound(view, now, p.cache.hosts, &p.scores)
 		defer p.resetHosts(r)
 		r.holdKeptPlaces()
-		r.placeHolders(waiting)
+		r.placeReservationHolders(waiting)
 		placed := 0
 		for i, run := range waiting {
 			if placed >= maxRoundPlacements && (run.Group == "" || run.Group != waiting[i-1].Group) {

@@ -125,6 +125,7 @@ func (r *round) earliestStartOn(h *host, d *demand) *earliestStart {
 }
 
 // isBlockedByRunsOnly reports whether a run would fit on the host if no other run were there.
+// It ignores faults and drains of GPUs, imported images and reservations.
 func (h *host) isBlockedByRunsOnly(d *demand) bool {
 	c := d.candidateOn(h)
 	return canEverFit(c) && schedulableFilter.passes(c) && sharedDirFilter.passes(c)
@@ -219,10 +220,10 @@ func (d *demand) freeResourcesOn(h *host) freeResources {
 	return freeResources{int64(min(d.count, len(d.candidateOn(h).freeDevices))), min(r.CPUMilli, h.free.CPUMilli), min(r.MemoryMiB, h.free.MemoryMiB)}
 }
 
-// findReservation returns the best place to reserve for a run that fits nowhere now; nil: there is none, or too many
+// findPlaceToReserve returns the best place to reserve for a run that fits nowhere now; nil: there is none, or too many
 // runs have a reserved place. Places that preemption frees don't count, because the wait is short. The caller must
 // check whether the runs in the way end soon.
-func (r *round) findReservation(d *demand) *reservedPlace {
+func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 	count := 0
 	for _, res := range r.reservedPlaces {
 		count += boolToInt(!res.earliest.byPreemption)
@@ -234,7 +235,7 @@ func (r *round) findReservation(d *demand) *reservedPlace {
 	bestHost, best := -1, (*earliestStart)(nil)
 	for i := range r.hosts {
 		h := &r.hosts[i]
-		if r.reservationOn(h) != nil {
+		if r.reservedPlaceOn(h) != nil {
 			continue
 		}
 		e := r.earliestStartOn(h, d)
@@ -251,13 +252,13 @@ func (r *round) findReservation(d *demand) *reservedPlace {
 	return &reservedPlace{request: d.request, hostIndex: bestHost, unreserved: r.hosts[bestHost].clone(), earliest: best, milli: d.milli, spare: best.remaining}
 }
 
-// reservationOn returns the reserved place on a host, or nil.
-func (r *round) reservationOn(h *host) *reservedPlace {
+// reservedPlaceOn returns the reserved place on a host, or nil.
+func (r *round) reservedPlaceOn(h *host) *reservedPlace {
 	return placeAt(r.reservedPlaces, h.index)
 }
 
-// applyReservation removes the reserved part from the host that other runs see.
-func (r *round) applyReservation(res *reservedPlace) {
+// applyReservedPlace removes the reserved part from the host that other runs see.
+func (r *round) applyReservedPlace(res *reservedPlace) {
 	h := res.unreserved.clone()
 	for _, i := range res.earliest.reserved {
 		h.devices[i].heldMilli += res.milli

@@ -251,10 +251,10 @@ func (r *round) explain(d *demand) *Reason {
 func (r *round) allocate(h *host, d *demand, chosen []int) {
 	h.allocate(d, chosen)
 	r.markChanged(h)
-	if res := r.reservationOn(h); res != nil {
+	if res := r.reservedPlaceOn(h); res != nil {
 		res.unreserved.allocate(d, chosen)
 		res.spare = res.spare.Minus(d.addsTo(h))
-		r.applyReservation(res)
+		r.applyReservedPlace(res)
 	}
 }
 
@@ -269,7 +269,7 @@ func (r *round) markChanged(h *host) {
 // has only the expected place, if this place is known. If the run would exceed a limit at the place, nothing is
 // reserved, and the decision has the limit as its reason.
 func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) {
-	res := r.findReservation(d)
+	res := r.findPlaceToReserve(d)
 	if res == nil {
 		return decision, false
 	}

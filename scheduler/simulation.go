@@ -146,7 +146,7 @@ func (s *simulation) waitingRuns() (runs []*model.Run) {
 func (s *simulation) step() (next time.Time) {
 	r, decisions := s.newRound(), make([]Decision, len(s.waiting))
 	if len(r.calendar.hosts) > 0 {
-		r.placeHolders(s.waitingRuns())
+		r.placeReservationHolders(s.waitingRuns())
 	}
 	for i := range s.waiting {
 		decisions[i] = r.placeNext(&s.waiting[i].request)

@@ -63,7 +63,7 @@ func (r *round) findNextPlacement(options []sliceOption, request *Request) slice
 	var places []slicePlacement
 	for i := range options {
 		o := &options[i]
-		used := o.withReservations(o.layout.InUse())
+		used := o.withReservedRooms(o.layout.InUse())
 		for _, start := range o.profile.Starts {
 			slice := gpu.MIGSlice{Profile: o.profile, Start: start}
 			inUse := o.conflictsIn(&used, slice)

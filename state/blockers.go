@@ -10,6 +10,8 @@ import (
 	"berth/state/memdb"
 )
 
+// A blocker is an active run that holds what a pending run waits for. Its owner is told; nothing here stops a run.
+
 // MaxBlockers is the largest number of runs whose owners are told of one waiting run.
 const MaxBlockers = 64
 

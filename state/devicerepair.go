@@ -201,7 +201,7 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 	if len(node.Orphans) > 0 {
 		return "a quarantined container: berth node orphans " + node.Name
 	}
-	live, _ := countNodeRuns(t, node.ID)
+	live, _ := countActiveAndReleasing(t, node.ID)
 	if wait := describeWait(node, o, live); wait != "" || !isServer(node) {
 		return wait
 	}

@@ -145,7 +145,7 @@ func repairsHold(before, after View, _ Command) error {
 		if o.Step != gpu.RepairRebooting {
 			continue
 		}
-		if live, _ := countNodeRuns(after.txn, n.ID); live > 0 || !n.Draining || !o.MayReboot || o.HasRebooted {
+		if live, _ := countActiveAndReleasing(after.txn, n.ID); live > 0 || !n.Draining || !o.MayReboot || o.HasRebooted {
 			return fmt.Errorf("%s is rebooted with %d runs (drained: %v) for %+v", n.ID, live, n.Draining, o)
 		}
 		if old := before.Device(d.UUID); old != nil && old.RepairOrder.IsActive() && old.RepairOrder.BootID != o.BootID {

@@ -205,8 +205,6 @@ func (t deviceRules) put(d *gpu.Device) {
 // name returns the name of a device for messages.
 func (t deviceRules) name(d *gpu.Device) string { return d.NameOn(nodeName(t, d.Node)) }
 
-// Commands of operators for devices.
-
 // require returns the device that a command names.
 func (t deviceRules) require(uuid string) (*gpu.Device, error) {
 	d := devices.Get(t, "id", uuid)

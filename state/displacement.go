@@ -9,6 +9,8 @@ import (
 	"berth/state/fit"
 )
 
+// A run is displaced if it holds resources that a reservation needs. It is warned, and then stopped.
+
 // updateRuns warns or stops the runs that are in the way of a reservation, and withdraws the warnings of other runs.
 func (t calendarRules) updateRuns() (hasChanged bool) {
 	isSeen, isInTheWay := map[string]bool{}, map[string]bool{} // by node, and by run

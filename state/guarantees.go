@@ -13,7 +13,7 @@ import (
 	"berth/state/memdb"
 )
 
-// Run.Guaranteed marks the runs within the guarantee of their workspace (model/limits.go explains guarantees). These runs
+// Run.Guaranteed marks the runs within the guarantee of their workspace (model/guarantee.go explains guarantees). These runs
 // never have more GPUs than the guarantee, and keep the mark until their end, unless the guarantee is lowered.
 
 // GuaranteedGPUs returns the sum of the guarantees of all workspaces.

@@ -8,6 +8,8 @@ import (
 	"berth/model/message"
 )
 
+// The incarnation of a cluster is a number that rises with each restore or recovery, so that nodes recognise older data.
+
 // incarnationGap is how far the incarnation is raised when later incarnations may have existed
 // that the state doesn't know. Nodes that have seen them refuse lower numbers.
 const incarnationGap = 1000

@@ -81,7 +81,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	}
 	t.addEventOf("node.draining", &n, "", "node "+n.Name+" is drained by "+t.env.Principal+": its runs are stopped "+until)
 	if c.Seconds == 0 {
-		t.nodes.endDrain(&n)
+		t.nodes.enforceDrainDeadline(&n)
 	}
 	return nil
 }
@@ -94,9 +94,9 @@ func nodeDueAt(n *model.Node) time.Time {
 	return n.DrainDeadline
 }
 
-// endDrain stops the remaining runs of a drained node. The desired state of their instances stays "running", so
+// enforceDrainDeadline stops the remaining runs of a drained node. The desired state of their instances stays "running", so
 // instances.afterRunEnded starts them on other nodes.
-func (t nodeRules) endDrain(old *model.Node) {
+func (t nodeRules) enforceDrainDeadline(old *model.Node) {
 	n := *old
 	n.DrainDeadlinePassed = true
 	t.put(&n)

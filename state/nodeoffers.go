@@ -10,6 +10,8 @@ import (
 	"berth/state/fit"
 )
 
+// An offer is hardware or a setting that a worker reports. Runs use only accepted offers; model.Offer says why.
+
 // AcceptNode lets runs use the new or changed hardware of a worker.
 type AcceptNode struct {
 	Node string `cbor:"1,keyasint"`

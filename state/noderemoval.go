@@ -55,7 +55,7 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 			Advise("the cluster's state is there. Let another server join first " +
 				"(`berth cluster token create --role server`)")
 	}
-	live, releasing := countNodeRuns(t, n.ID)
+	live, releasing := countActiveAndReleasing(t, n.ID)
 	empty := fmt.Sprintf(": berth node drain %s --now --wait empties it", n.Name)
 	if !n.Reachable {
 		empty = fmt.Sprintf(" and is unreachable: if the host is off, run berth node fence %s", n.Name)

@@ -155,8 +155,6 @@ func (t nodeRules) restore(present View) {
 	}
 }
 
-// Commands of operators for nodes that stay in the cluster.
-
 // require returns the node that a command names.
 func (t nodeRules) require(id string) (*model.Node, error) {
 	n := nodes.Get(t, "id", id)

@@ -69,7 +69,7 @@ func (v View) drainOutlook(n *model.Node) string {
 	if !n.Draining {
 		return ""
 	}
-	switch live, releasing := countNodeRuns(v, n.ID); {
+	switch live, releasing := countActiveAndReleasing(v, n.ID); {
 	case live > 0 && n.DrainDeadline.IsZero():
 		return "the reboot that repairs a GPU waits for the end of " + words.Count(live, "run")
 	case live == 1 && !n.DrainDeadlinePassed:
@@ -118,9 +118,9 @@ func unreachableOutlook(n *model.Node) string {
 	return since + ": " + cmp.Or(strings.Join(fate, ", "), "no run is there")
 }
 
-// countNodeRuns counts the active runs of a node, and the ended runs whose devices the node hasn't
+// countActiveAndReleasing counts the active runs of a node, and the ended runs whose devices the node hasn't
 // released.
-func countNodeRuns(in memdb.Reader, node string) (live, releasing int) {
+func countActiveAndReleasing(in memdb.Reader, node string) (live, releasing int) {
 	for r := range runs.Scan(in, "node", node) {
 		if r.Phase.IsActive() {
 			live++

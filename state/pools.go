@@ -13,6 +13,9 @@ import (
 	"berth/state/memdb"
 )
 
+// A pool is the nodes with the same value of the label pool. A pool that a workspace names is closed: only the
+// workspaces that name it start runs there.
+
 // NodeRuleOf returns which nodes a run of a workspace may use. An unknown workspace has no pools.
 func NodeRuleOf(in memdb.Reader, workspace string, r *model.Resources) fit.NodeRule {
 	var pools []string

@@ -9,7 +9,7 @@ import (
 )
 
 // When an import takes the name of an imported image, the old image stays under its oci.ReplacedName, on its node and in
-// imageNames, for as long as an instance needs it. So a sweep ends with the image with which it has begun.
+// imageNames, for as long as an instance needs it. So an array ends with the image with which it has begun.
 
 // neededDigest returns the digest of the image that an instance needs for its runs, or to show its files; empty: none. An
 // ended job gets the present image of the name at its next start. inst may be nil.

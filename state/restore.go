@@ -15,6 +15,9 @@ import (
 	"berth/state/memdb"
 )
 
+// In the code of a restore, present is the state that is being replaced, and saved is the snapshot. After replaceState,
+// t reads and writes the restored state.
+
 // A snapshot is restored by log entries. LoadSnapshot entries bring its bytes in parts and change nothing else. Then
 // one RestoreSnapshot entry replaces the state. So all servers do it at the same index, or none does. Raft's own
 // restore isn't used, because there the leader installs the snapshot without a log entry: if that leader fails before

@@ -2,6 +2,9 @@
 // reads no clock, draws no random number and does no I/O, so all servers have the same bytes after the same log
 // entries. All rules that must never be broken are checked here, where all writes are in one order. DESIGN.md describes
 // how an entry is applied.
+//
+// Begin with commands.go, apply.go and transaction.go. A stored row is never changed: a rule copies the row, changes the
+// copy, and writes the copy. runs is a table, and t.runs has its rules: t.runs.put also updates the run's instance.
 package state
 
 import (

@@ -35,7 +35,7 @@ func (t *entryTx) timers() []timer {
 		newTimer(t, firstDue(runs, "due", runDueAt), t.runs.sweep),
 		newTimer(t, firstDue(runs, "ending", runWarningDueAt), t.runs.sweepWarning),
 		newTimer(t, firstDue(instances, "due", instanceDueAt), t.instances.sweep),
-		newTimer(t, firstDue(nodes, "due", nodeDueAt), t.nodes.endDrain),
+		newTimer(t, firstDue(nodes, "due", nodeDueAt), t.nodes.enforceDrainDeadline),
 		newTimer(t, nextProof, t.runs.sweepFailures),
 		{View.calendarDueAt, t.calendar.sweep},
 		newTimer(t, firstDue(runs, "reclaimed", reclaimExpiresAt), t.runs.sweepReclaim),

@@ -82,7 +82,8 @@ func (t *entryTx) DeleteRow(in memdb.AnyTable, row any) (was any) {
 	return was
 }
 
-// noteWrite updates the counts of runs, the used space and the list of changed nodes after a write.
+// noteWrite follows each write. It updates the derived tables, and notes what must be brought up to date after the
+// command. was is nil for a new row, and row is nil for a deleted one.
 func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 	// Usage and ledger entries are written when a run or a step ends, which no limit may prevent.
 	if s := updateSpace(t.Txn, was, row); s.kind != "" && to != billing.UsageSums && to != billing.Ledger && !slices.Contains(t.grown, s) {

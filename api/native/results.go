@@ -26,7 +26,7 @@ type runResultsInput struct {
 	api.RawConnection
 }
 
-func getResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma.StreamResponse, error) {
+func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma.StreamResponse, error) {
 	files, err := findResults(v, in.ID)
 	if err != nil {
 		return nil, err
@@ -82,14 +82,14 @@ type arrayResultsInput struct {
 	api.RawConnection
 }
 
-// getArrayResults answers with one folder that has members.csv, and a folder with the results of each member. A member
+// getJobResults answers with one folder that has members.csv, and a folder with the results of each member. A member
 // whose results can't be copied doesn't stop the other copies: problems.txt names the member.
-func getArrayResults(ctx context.Context, v *api.View, array *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
+func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
 	if err := v.CheckOwner(array); err != nil {
 		return nil, err
 	}
 	if !array.HasMembers() {
-		return getResultsOfJob(ctx, v, array, in)
+		return getSingleJobResults(ctx, v, array, in)
 	}
 	var members []model.Instance
 	var reports []*jobmetrics.Report
@@ -144,8 +144,8 @@ func copiesOfMembers(v *api.View, array *model.Instance, members []model.Instanc
 	return copies
 }
 
-// getResultsOfJob answers with the results of a job without members.
-func getResultsOfJob(ctx context.Context, v *api.View, job *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
+// getSingleJobResults answers with the results of a job without members.
+func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
 	run, disk := job.Volume, job.Volume // a job that was handed over has no run, and its volume has the id of an earlier run
 	if report := newReport(v, job); report != nil {
 		run, disk = report.Run, v.Run(report.Run).Volume
@@ -155,7 +155,7 @@ func getResultsOfJob(ctx context.Context, v *api.View, job *model.Instance, in *
 	case len(copies) == 0 && run == "":
 		return nil, model.Errorf(model.CodeConflict, "%s has no results, because it hasn't started yet", job.Name)
 	case len(copies) == 0:
-		return getResults(ctx, v, &runResultsInput{ID: run, RawConnection: in.RawConnection})
+		return getRunResults(ctx, v, &runResultsInput{ID: run, RawConnection: in.RawConnection})
 	}
 	copies = append(copies, newResultCopy(v, job.Name, "", run))
 	return v.Stream(ctx, &in.RawConnection, api.TarType, job.ID, false, func(ctx context.Context, w *stream.Response) error {

@@ -117,7 +117,7 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 			fmt.Sprintf("the body is larger than %s", words.Bytes(limit)), nil)
 	case err != nil:
 		return nil, model.Errorf(model.CodeMalformed, "the body can't be read: %v", err)
-	case !model.IsFlatJSON(body):
+	case !model.IsWithinJSONDepth(body):
 		return nil, model.Errorf(model.CodeMalformed, "the body has more than %d levels of nested objects and lists", model.MaxJSONDepth)
 	}
 	return body, nil
