@@ -120,3 +120,6 @@ export function relative(time: string | undefined, now: number): string {
 
 /** Formats an exact time, such as "21 Dec 15:04:05". */
 export const absolute = (at: Moment) => formatTime(at, (date) => `${day(date)} ${clock(date)}:${two(date.getSeconds())}`);
+
+/** Converts the times in a message of the server to the time zone of the browser. */
+export const inLocalTime = (message = "") => message.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d(?::\d\d)?) UTC/g, (_, day, time) => absolute(`${day}T${time}Z`));

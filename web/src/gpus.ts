@@ -1,6 +1,6 @@
 // The state of GPUs for people.
 import type { Tone } from "./components/parts";
-import { when } from "./format";
+import { inLocalTime, when } from "./format";
 import type { Device } from "./model";
 
 interface GpuState {
@@ -51,7 +51,7 @@ function describeDrain(drain: GpuDrain, isHeld: boolean): string {
 /** Returns what a person should know besides gpuProblem: a running repair, drains, and notices. isShort leaves advice out. */
 export function gpuRemarks(device: Device, isShort = false): string[] {
   return [
-    ...(isInRepair(device) ? [`repair by ${device.repair_order!.by}: ${device.repair_order!.message ?? ""}`] : []),
+    ...(isInRepair(device) ? [`repair by ${device.repair_order!.by}: ${inLocalTime(device.repair_order!.message)}`] : []),
     ...drainsOf(device).map((drain) => describeDrain(drain, !!device.holders?.length)),
     ...(device.notices ?? []).map(({ message, cause = message }) => (isShort ? cause : message)),
   ];

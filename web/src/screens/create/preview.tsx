@@ -5,7 +5,7 @@ import { api, bodyOf } from "../../api";
 import { State } from "../../components/parts";
 import { Fix } from "../../components/status";
 import { useNodes } from "../../data";
-import { hourly, money, when } from "../../format";
+import { hourly, inLocalTime, money, when } from "../../format";
 import { useResource } from "../../live";
 import type { CreateInstanceRequest, Placement, Template } from "../../model";
 import { type Draft, isComplete, requestOf } from "./draft";
@@ -35,10 +35,10 @@ export function Answer({ answer }: { answer: Placement }) {
       )}
       {fits && !rate && <p class="price">No charge</p>}
       {denied && <State kind="failed">Can't start now</State>}
-      {denied && <p class="reason">{denied}</p>}
+      {denied && <p class="reason">{inLocalTime(denied)}</p>}
       {fits && !denied && <State kind="running">Would start now{name && ` on ${name}`}</State>}
       {!fits && <State kind={impossible ? "failed" : "waiting"}>{impossible ? "Can't start" : "Would wait"}</State>}
-      {!fits && <p class="reason">{message}</p>}
+      {!fits && <p class="reason">{inLocalTime(message)}</p>}
       {price?.paid_until && (
         <p class="soft">
           Ends at about {when(price.paid_until)}, when {price.budget} is used up. <Fix fix={price.fix} />

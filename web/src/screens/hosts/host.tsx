@@ -4,7 +4,7 @@ import { api, bodyOf } from "../../api";
 import { Elapsed, Empty } from "../../components/basics";
 import { Badge, Bone, Head, Problem, Section, Who } from "../../components/parts";
 import { useDevices, useReadings } from "../../data";
-import { bytes } from "../../format";
+import { bytes, inLocalTime } from "../../format";
 import { gpuIndex } from "../../gpus";
 import { useResource } from "../../live";
 import type { Device, Node } from "../../model";
@@ -74,7 +74,7 @@ function Title({ node, devices }: { node: Node; devices: Device[] | undefined })
       <Head crumb={crumb} title={node.name} state={<Badge tone={tone}>{text}</Badge>} sentence={sentence}>
         <HostActions node={node} />
       </Head>
-      {message && <p class="reason">{message}</p>}
+      {message && <p class="reason">{inLocalTime(message)}</p>}
       {hostWarnings(node).map((warning) => (
         <p key={warning} class="host-notes reason">
           {warning}

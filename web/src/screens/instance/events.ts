@@ -1,6 +1,7 @@
 // The events of an instance, and the messages of the server as sentences.
 import { api, listAll } from "../../api";
 import { withWorkspace } from "../../commands";
+import { inLocalTime } from "../../format";
 import { useResource } from "../../live";
 import type { Event, Instance } from "../../model";
 
@@ -10,7 +11,7 @@ export const useEvents = ({ id }: Instance) =>
 
 /** Returns a message of the server as the end of a sentence. A message with a command gets no full stop, because people copy the command. */
 export function clause(message: string | undefined, { workspace }: Instance): string {
-  const text = withWorkspace(workspace, message);
+  const text = withWorkspace(workspace, inLocalTime(message));
   return !text || /\bberth [a-z-]|[.!?]$/.test(text) ? text : `${text}.`;
 }
 

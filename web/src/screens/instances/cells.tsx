@@ -4,7 +4,7 @@ import { LiveAmount } from "../../components/amount";
 import { Elapsed, Meter } from "../../components/basics";
 import { State, Who } from "../../components/parts";
 import { endReason, lentText, lookOf, resourcesInUse, Status } from "../../components/status";
-import { cores, count, gpuName, hourly, money, partOf, percent, size, span, when } from "../../format";
+import { cores, count, gpuName, hourly, inLocalTime, money, partOf, percent, size, span, when } from "../../format";
 import { now } from "../../live";
 import { findWorkspace, me } from "../../me";
 import type { Instance } from "../../model";
@@ -40,7 +40,7 @@ export function NameCell({ instance }: CellProps) {
 /** The status with its reason, or with the time since the last change of the status. */
 export function StatusCell({ instance, activity }: CellProps & { activity?: Activity }) {
   const { warnings, status, since, lent, job_array, latest_run: run } = instance;
-  const readable = (text: string | undefined) => withWorkspace(instance.workspace, text);
+  const readable = (text: string | undefined) => inLocalTime(withWorkspace(instance.workspace, text));
   const warning = readable(warnings?.[0]?.message ?? instance.in_the_way);
   const pulled = run?.phase === "pulling" && run.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of the image is loaded` : "";
   const start = status === "PENDING" && activity?.starts.value?.get(instance.id);

@@ -6,7 +6,7 @@ import { api, ApiError, bodyOf } from "../../api";
 import { quote, workspaceOption } from "../../commands";
 import { Action, Dialog, Failure } from "../../components/basics";
 import { Bone, CopyLine, Problem, Segments } from "../../components/parts";
-import { count, flagSize, hourly, roughMoney, span, when } from "../../format";
+import { count, flagSize, hourly, inLocalTime, roughMoney, span, when } from "../../format";
 import { mayChange } from "../../me";
 import type { Instance } from "../../model";
 import type { components } from "../../native.gen";
@@ -195,7 +195,7 @@ function Outcome({ plan, usualTime }: { plan: Instance; usualTime: number | unde
         {!rate ? "" : usualTime ? `, about ${roughMoney((runs * rate * usualTime) / 3_600_000)}` : ` at ${hourly(rate)}${runs > 1 ? " each" : ""}`}
       </b>
       {rate && usualTime ? ` if ${runs > 1 ? "each" : "it"} takes ${span(usualTime)} again` : ""}.{" "}
-      {denied ? `${first} has to wait: ${denied}.` : fits ? `${first} starts now.` : expected?.starts_by ? `${first} starts at about ${when(expected.starts_by)}.` : `${first} waits in the queue.`}
+      {denied ? `${first} has to wait: ${inLocalTime(denied)}.` : fits ? `${first} starts now.` : expected?.starts_by ? `${first} starts at about ${when(expected.starts_by)}.` : `${first} waits in the queue.`}
     </p>
   );
 }

@@ -7,7 +7,7 @@ import { Action, Dialog } from "../../components/basics";
 import { CopyLine, State } from "../../components/parts";
 import { stopWithUndo } from "../../components/undo";
 import { readInstance } from "../../data";
-import { count, hourly, when } from "../../format";
+import { count, hourly, inLocalTime, when } from "../../format";
 import { useResource } from "../../live";
 import { mayManage, me } from "../../me";
 import type { IdleSpan, LaneRun, Outage, Overview } from "../../model";
@@ -202,7 +202,7 @@ const warningSign = <b class="warn" role="img" aria-label="Warning">!</b>;
 /** Returns the cause of a single warning if the cause is short, and otherwise the number of warnings. */
 function warningSummary(warnings: Overview["warnings"]) {
   const { message, cause = message } = warnings[0];
-  if (warnings.length === 1 && cause.length <= 200) return `${sentence(cause).replace(/\.$/, "")}.`;
+  if (warnings.length === 1 && cause.length <= 200) return `${sentence(inLocalTime(cause)).replace(/\.$/, "")}.`;
   return <><b>{count(warnings.length, "warning")}</b> {warnings.length === 1 ? "needs" : "need"} attention.</>;
 }
 
@@ -216,7 +216,7 @@ function Advice({ message, command, more }: { message: string; command?: string;
   const text = command && message.endsWith(`: ${command}`) ? message.slice(0, -command.length - 1) : message; // not twice
   return (
     <>
-      <p>{sentence(text)}</p>
+      <p>{sentence(inLocalTime(text))}</p>
       {line && <CopyLine text={line} />}
     </>
   );

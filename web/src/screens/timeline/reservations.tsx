@@ -4,7 +4,7 @@ import { api, bodyOf } from "../../api";
 import { Action, Dialog } from "../../components/basics";
 import { Section } from "../../components/parts";
 import { toast } from "../../components/undo";
-import { count, listOf, when } from "../../format";
+import { count, inLocalTime, listOf, when } from "../../format";
 import { findWorkspace, mayManage, me } from "../../me";
 import type { Reservation } from "../../model";
 import { isMe, youOr } from "../../people";
@@ -70,7 +70,7 @@ export function ReservationDialog({ reservation, hosts, now, onDeleted, onClose 
           <dd>{periodOf(reservation, now)}</dd>
           {creator && <><dt>Made by</dt><dd>{youOr(creator)}</dd></>}
           {!!inTheWay?.length && <><dt>Stops</dt><dd>{listOf(inTheWay.map((run) => `${run.instance_name} of ${run.user}`))}</dd></>}
-          {(problem || note) && <><dt>Problem</dt><dd class="bad">{problem || note}</dd></>}
+          {(problem || note) && <><dt>Problem</dt><dd class="bad">{inLocalTime(problem || note || "")}</dd></>}
         </dl>
         {isAsking.value && <p role="alert">Delete {name}? Everybody can then use its GPUs, and only a cluster admin can reserve them again. Runs go on.</p>}
         {mayDelete && (

@@ -5,7 +5,7 @@ import { api, bodyOf } from "../../api";
 import { Action, Dialog, Failure, Field } from "../../components/basics";
 import { CopyLine } from "../../components/parts";
 import { toast } from "../../components/undo";
-import { count, listOf, money, when } from "../../format";
+import { count, inLocalTime, listOf, money, when } from "../../format";
 import { useResource } from "../../live";
 import { me, openWorkspaces } from "../../me";
 import type { CreateReservationRequest } from "../../model";
@@ -90,7 +90,7 @@ function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onR
   const stopped = result?.in_the_way?.map((run) => `${run.instance_name} of ${run.user}`) ?? [];
   return (
     <div class="stack outcome">
-      <Failure error={error} />
+      <Failure error={error && new Error(inLocalTime(error.message))} />
       {stopped.length > 0 && <p class="warn">The reservation stops {listOf(stopped)} when it begins.</p>}
       {result?.note && <p class="warn">Note: {result.note}</p>}
       {me.value?.cluster_admin && <Action kind="primary" disabled={!result} run={reserve}>Reserve</Action>}

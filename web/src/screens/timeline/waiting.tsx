@@ -1,7 +1,7 @@
 // The waiting runs in their order: on the axis of the lanes if there is room, else as a list.
 import { withWorkspace } from "../../commands";
 import { Section, Who } from "../../components/parts";
-import { count, span, when } from "../../format";
+import { count, inLocalTime, span, when } from "../../format";
 import type { QueueEntry } from "../../model";
 import { colour, isMe, youOr } from "../../people";
 import { query, setQuery } from "../../router";
@@ -34,7 +34,7 @@ const nameOf = (line: Line) => (line.hidden ? <span class="soft">{anotherWorkspa
 const startOf = ({ starts_at: start }: Line, now: number) => (!start ? "no known start" : Date.parse(start) <= now ? "now" : `about ${when(start, now)}`);
 
 function whyOf({ workspace, why, runs }: Line) {
-  return [withWorkspace(workspace, why), runs > 1 && `${count(runs - 1, "more run")} after that`].filter(Boolean).join("; ");
+  return [inLocalTime(withWorkspace(workspace, why)), runs > 1 && `${count(runs - 1, "more run")} after that`].filter(Boolean).join("; ");
 }
 
 function More({ runs, queue }: { runs: number; queue: QueueEntry[] }) {

@@ -1,5 +1,5 @@
 // What the timeline says about a block, in labels, in the tooltip and in the table.
-import { count, gpuName, listOf, money, span, when } from "../../format";
+import { count, gpuName, inLocalTime, listOf, money, span, when } from "../../format";
 import type { LaneRun, Outage, QueueEntry } from "../../model";
 import { youOr } from "../../people";
 import { href, instanceHref } from "../../router";
@@ -64,7 +64,7 @@ export function describe(block: Block, now: number): Description {
       const { entry } = block;
       const name = entry.hidden ? anotherWorkspace : block.count > 1 ? `${entry.array}, ${block.count} runs` : entry.name;
       const time = `expected at about ${at(from)}${to < Infinity ? `, until about ${at(to)}` : ""}`;
-      return { ...plain, name, user: entry.user && youOr(entry.user), place: placeOf(entry.gpus ?? []), time, notes: entry.starts_at && entry.why ? [`Start: ${entry.why}`] : [] };
+      return { ...plain, name, user: entry.user && youOr(entry.user), place: placeOf(entry.gpus ?? []), time, notes: entry.starts_at && entry.why ? [`Start: ${inLocalTime(entry.why)}`] : [] };
     }
     case "reserved": {
       const { name, user, gpus } = block.reservation;
